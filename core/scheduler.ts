@@ -1,9 +1,9 @@
-import { armPolicyTimer, runPolicyTimer } from './asking/timer.ts';
 import { markHost } from './books/marks.ts';
 import { ZERO } from './books/resources.ts';
 import { newSession } from './books/session-book.ts';
 import { restoreState, type Snapshot, takeSnapshot } from './books/snapshot.ts';
 import { addSession, type CoreOptions, newState, type State } from './books/state.ts';
+import { advanceTotals } from './books/totals.ts';
 import { noteKept } from './cards/keeping.ts';
 import { adoptExecution, adoptSession } from './cells/adoption.ts';
 import { containerLost, deviceExcluded, deviceRestored, hostLost } from './cells/losses.ts';
@@ -32,9 +32,9 @@ import {
   startSucceeded,
 } from './kernels/replicas.ts';
 import { beginRound, emptyForLong } from './kernels/scaling.ts';
-import { PLACEMENTS } from './policies/placements/index.ts';
+import { PLACEMENTS } from './placements/index.ts';
 import type { Policy } from './policies/policy.ts';
-import { advanceTotals } from './record/totals.ts';
+import { armPolicyTimer, runPolicyTimer } from './policy-timer.ts';
 import { settle } from './settle.ts';
 import { setPrompt } from './turns/prompts.ts';
 import { armTurnTimer, setShare } from './turns/ranks.ts';

@@ -17,9 +17,9 @@ export {
 } from '../traces/index.ts';
 export { resample, type SampleRequest, sample } from '../traces/native/sample.ts';
 export { type SynthesisRequest, synthesize, synthesizeDemo } from '../traces/synthesize/index.ts';
-export { type Study, studyOf } from './builtin/study.ts';
 export { type Matrix, parseExperiment, readExperiment } from './matrix/matrix.ts';
 export { writeReport } from './report/report.ts';
+export { type Study, studyOf } from './report/study.ts';
 export { type Verdict, verdictsOf } from './report/verdict.ts';
 export type { ComparedRun } from './run/compare.ts';
 export {

@@ -116,7 +116,7 @@ test('core is pure: no async, clock, chance, output, or import from elsewhere', 
   assert.equal(foreign, []);
 });
 
-const LIFECYCLE = 'live/gateway/lifecycle/';
+const LIFECYCLE = 'live/gateway/kernels/lifecycle/';
 
 /** Files outside the state machine whose pure functions and constants it uses. */
 const PURE_HELPERS =

@@ -2,7 +2,7 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { OPTIONS } from '../core/config/options.ts';
 import { ERROR_CODES } from '../core/errors.ts';
-import { REASONS, REFUSALS } from '../core/record/reasons.ts';
+import { REASONS, REFUSALS } from '../core/reasons.ts';
 import { sources } from './source-files.ts';
 
 const PROGRAM = sources().filter(({ path }) => !path.startsWith('test/'));
@@ -33,13 +33,13 @@ test('every error code is thrown', () => {
 test('every reason is given to some cell', () => {
   const given = (code: string): string =>
     `(\\b(noteReason|reject|giveUp)\\([^;]*|\\breason(:| =) )'${code}'`;
-  assert.equal(unused(REASONS, 'core/record/reasons.ts', given), []);
+  assert.equal(unused(REASONS, 'core/reasons.ts', given), []);
 });
 
 test('every refusal is returned for some host', () => {
   const returned = (code: string): string =>
     `: Refusal \\| null \\{((?!\\n\\})[^])*return '${code}'`;
-  assert.equal(unused(REFUSALS, 'core/record/reasons.ts', returned), []);
+  assert.equal(unused(REFUSALS, 'core/reasons.ts', returned), []);
 });
 
 test.run();

@@ -1,7 +1,6 @@
 // Workload traces: `loadTrace` reads any supported format into a `Trace` (native/trace.ts).
 
 export { CsvWriter, escapeCsv } from './files/csv.ts';
-export { ReportTable, RunFolder, type RunRecord, readReport, readRun } from './files/run-folder.ts';
 export { detectFormat } from './formats/detect.ts';
 export {
   IMPORT_OPTIONS,
@@ -14,9 +13,10 @@ export {
 export { type LoadedTrace, type LoadOptions, loadTrace } from './formats/load.ts';
 export { readOpenbNodes } from './formats/openb.ts';
 export { type CheckResult, checkTrace, type Finding } from './inspect/check.ts';
-export { mean, quantileSorted, sortedCopy } from './inspect/quantiles.ts';
 export { type CellInput, type SessionInput, TraceBuilder, type TraceMeta } from './native/build.ts';
 export { fitToHosts, type OversizePolicy } from './native/oversize.ts';
+export { mean, quantileSorted, sortedCopy } from './native/quantiles.ts';
 export type { CellColumns, ImportNote, SessionColumns, Trace } from './native/trace.ts';
 export { type WriteOptions, writeNativeTrace } from './native/writer.ts';
+export { ReportTable, RunFolder, type RunRecord, readReport, readRun } from './runs/run-folder.ts';
 export { readTable, type Table, type TableRow } from './tables/table.ts';

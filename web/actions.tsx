@@ -1,6 +1,6 @@
 import { signal } from '@preact/signals';
 import { useEffect, useRef } from 'preact/hooks';
-import type { MigrateAnswer } from '../live/admin-types.ts';
+import type { MigrateAnswer } from '../live/api/admin-types.ts';
 import { ask } from './ask.ts';
 import { view } from './model/model.ts';
 import type { NotebookRow } from './rows.ts';

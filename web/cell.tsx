@@ -1,6 +1,6 @@
 import { useSignal } from '@preact/signals';
-import { REFUSALS } from '../core/record/reasons.ts';
-import type { CellRecord } from '../live/admin-types.ts';
+import { REFUSALS } from '../core/reasons.ts';
+import type { CellRecord } from '../live/api/admin-types.ts';
 import type { CellView } from './model/view.ts';
 import { Output } from './output.tsx';
 import { type Part, STEP_WORDS, timeText, wayText } from './words.ts';

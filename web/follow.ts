@@ -1,5 +1,5 @@
 import { signal } from '@preact/signals';
-import type { SystemStatus } from '../live/admin-types.ts';
+import type { SystemStatus } from '../live/api/admin-types.ts';
 
 const EVERY_MS = 1_000;
 const LIMIT_MS = 5_000;

@@ -1,4 +1,4 @@
-import { reasonText } from '../core/record/reasons.ts';
+import { reasonText } from '../core/reasons.ts';
 import type { Happening, HappeningKind } from './model/view.ts';
 import { gpusText, nameOf } from './words.ts';
 

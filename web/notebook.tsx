@@ -1,7 +1,7 @@
 import { signal } from '@preact/signals';
 import { useEffect, useRef } from 'preact/hooks';
-import type { CellRecord } from '../live/admin-types.ts';
-import { SAVING_LABELS } from '../live/saving-status.ts';
+import type { CellRecord } from '../live/api/admin-types.ts';
+import { SAVING_LABELS } from '../live/api/saving-status.ts';
 import { Actions, Outcome } from './actions.tsx';
 import { ask } from './ask.ts';
 import { Cell } from './cell.tsx';

@@ -1,5 +1,5 @@
 import { signal } from '@preact/signals';
-import { SAVING_LABELS, type SavingState } from '../live/saving-status.ts';
+import { SAVING_LABELS, type SavingState } from '../live/api/saving-status.ts';
 import { Outcome } from './actions.tsx';
 import { colourOf } from './colours.ts';
 import { chosen } from './model/model.ts';

@@ -1,4 +1,4 @@
-import type { HostStatus, KernelStatus, SystemStatus } from '../live/admin-types.ts';
+import type { HostStatus, KernelStatus, SystemStatus } from '../live/api/admin-types.ts';
 import type { GpuView, HostView, NotebookView, View } from './model/view.ts';
 import { gpusText, nameOf } from './words.ts';
 

@@ -1,6 +1,6 @@
 import type { DelayStep, RunStep } from '../core/cell-steps.ts';
 import { formatDuration } from '../core/config/duration.ts';
-import { reasonText } from '../core/record/reasons.ts';
+import { reasonText } from '../core/reasons.ts';
 import type { CellView } from './model/view.ts';
 
 /** Labels of notebook states, in sort order: the most active first. */

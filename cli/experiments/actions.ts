@@ -4,13 +4,13 @@ import type { PartialConfig } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
 import { POLICIES } from '../../core/policies/index.ts';
 import { findStudy } from '../../experiments/builtin/index.ts';
-import type { Study } from '../../experiments/builtin/study.ts';
 import { pointsOf, writePdfs } from '../../experiments/figures/drawing/pdf.ts';
 import type { Names } from '../../experiments/figures/index.ts';
 import { pointCount } from '../../experiments/matrix/matrix.ts';
 import { planMatrices, runsOf } from '../../experiments/matrix/plan.ts';
 import { loadFile } from '../../experiments/matrix/trace-source.ts';
 import { writeReport } from '../../experiments/report/report.ts';
+import type { Study } from '../../experiments/report/study.ts';
 import {
   type ComparedPolicies,
   type CompareOptions,

@@ -2,6 +2,8 @@ import { existsSync } from 'node:fs';
 import { readdir } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
+import { SECRET_NAMES } from '../../live/gateway/grants/secret-names.ts';
+import { usersIn } from '../../live/gateway/users.ts';
 import {
   type Backup,
   backupOf,
@@ -11,9 +13,7 @@ import {
   restoreOutside,
   SECRETS_FILE,
   writeBackup,
-} from '../../live/backup.ts';
-import { SECRET_NAMES } from '../../live/gateway/grants/secret-names.ts';
-import { usersIn } from '../../live/gateway/users.ts';
+} from '../../live/maintenance/backup.ts';
 import {
   type Arguments,
   demandedText,
@@ -22,11 +22,11 @@ import {
   printResult,
   textOf,
 } from '../arguments.ts';
+import { dataFolder, knownCluster, servedFolder } from './options/cluster-file.ts';
 import { assumedStores, usedStores } from './options/used-stores.ts';
-import { dataFolder, knownCluster, servedFolder } from './serve/cluster-file.ts';
 import { lockData } from './serve/data-lock.ts';
+import { gatewayData } from './settings/site-file.ts';
 import { outsideFiles } from './site/remembered.ts';
-import { gatewayData } from './site/site-file.ts';
 
 /** `nbos backup FILE`: saves the state that would be lost with the gateway's machine. */
 export async function backUp(given: Arguments): Promise<void> {

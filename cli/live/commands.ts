@@ -21,7 +21,7 @@ import {
   GATEWAY_FLAGS,
   SHARED_FLAGS,
   SITE_FLAG,
-} from './site/flags.ts';
+} from './settings/flags.ts';
 import { addUpkeepCommands } from './upkeep-commands.ts';
 
 /** Simulator and experiment functions that are injected into the live commands. */

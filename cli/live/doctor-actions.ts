@@ -10,12 +10,12 @@ import type { Finding } from '../../live/doctor/finding.ts';
 import { findingText, verdictText } from '../../live/doctor/findings-text.ts';
 import type { Subject } from '../../live/doctor/subject.ts';
 import { type Arguments, isSet, numberOf, printResult, textOf } from '../arguments.ts';
+import { dataFolder, servedFolder } from './options/cluster-file.ts';
 import { describedDocker } from './options/docker-options.ts';
 import { describedGrants } from './options/grant-options.ts';
-import { dataFolder, servedFolder } from './serve/cluster-file.ts';
+import type { Settings } from './settings/settings.ts';
+import { hostSettings, readSite } from './settings/site-file.ts';
 import { storedArguments } from './site/joined.ts';
-import type { Settings } from './site/settings.ts';
-import { hostSettings, readSite } from './site/site-file.ts';
 
 /** `nbos doctor`: checks this host, or diagnoses a dead kernel. Exits with 1 on a problem. */
 export async function examineHost(given: Arguments): Promise<void> {

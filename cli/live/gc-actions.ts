@@ -1,13 +1,13 @@
 import { AdminClient } from '../../live/client/admin-client.ts';
 import { systemOn } from '../../live/client/running.ts';
-import { type Garbage, oldFiles, strayKernels } from '../../live/garbage.ts';
+import { type Garbage, oldFiles, strayKernels } from '../../live/maintenance/garbage.ts';
 import type { KernelStore } from '../../live/stores/kernel-store.ts';
 import { shortNumber, textTable } from '../../traces/files/text-table.ts';
 import { type Arguments, isSet, numberOf, printNote, printResult } from '../arguments.ts';
+import { knownCluster, servedFolder } from './options/cluster-file.ts';
 import { kernelStoreOf } from './options/system-options.ts';
 import { assumedStores, usedStores } from './options/used-stores.ts';
-import { knownCluster, servedFolder } from './serve/cluster-file.ts';
-import { gatewayData } from './site/site-file.ts';
+import { gatewayData } from './settings/site-file.ts';
 
 const DAY_MS = 86_400_000;
 const BYTES_PER_MB = 1e6;

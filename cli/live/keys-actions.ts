@@ -2,22 +2,22 @@ import { existsSync } from 'node:fs';
 import { mkdir } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
-import { sealKeyOf } from '../../live/stores/seal.ts';
-import { type GatewayKeys, gatewayKeysOf } from '../../live/wire/gateway-keys.ts';
+import { writeWhole } from '../../live/files/write-whole.ts';
+import { type GatewayKeys, gatewayKeysOf } from '../../live/keys/gateway-keys.ts';
 import {
   HOST_KEYS_FORMAT,
   type HostKeys,
   readHostKeys,
   SHARED_KEYS,
-} from '../../live/wire/host-keys.ts';
-import { AllowList, allow, type KeyPair, keyPair, newKeyPair } from '../../live/wire/keys.ts';
-import { writeWhole } from '../../live/write-whole.ts';
+} from '../../live/keys/host-keys.ts';
+import { AllowList, allow, type KeyPair, keyPair, newKeyPair } from '../../live/keys/keys.ts';
+import { sealKeyOf } from '../../live/stores/seal.ts';
 import { unwritable } from '../../traces/files/output.ts';
 import { type Arguments, commaList, isSet, printResult, textOf } from '../arguments.ts';
 import { clusterOf } from './cluster-api.ts';
 import { makeSecret } from './keys-secret.ts';
-import { dataFolder } from './serve/cluster-file.ts';
-import { gatewayData } from './site/site-file.ts';
+import { dataFolder } from './options/cluster-file.ts';
+import { gatewayData } from './settings/site-file.ts';
 
 const HOST = /^[A-Za-z0-9_-]{1,32}$/;
 const GATEWAY = 'gateway';

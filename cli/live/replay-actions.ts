@@ -4,6 +4,7 @@ import { basename, join, resolve } from 'node:path';
 import { formatDuration } from '../../core/config/duration.ts';
 import type { HostType } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
+import type { CellCounts, Comparison, PlayerReport } from '../../live/api/workload-types.ts';
 import { AdminClient } from '../../live/client/admin-client.ts';
 import { type KernelListener, RemoteKernel } from '../../live/client/remote-kernel.ts';
 import { WorkloadClock } from '../../live/client/replay/clock.ts';
@@ -13,10 +14,9 @@ import { Progress } from '../../live/client/replay/progress.ts';
 import { Reporter } from '../../live/client/replay/reporter.ts';
 import { type PlayedSession, playSession } from '../../live/client/replay/session-player.ts';
 import { findSystem, plainUrl } from '../../live/client/running.ts';
-import type { CellCounts, Comparison, PlayerReport } from '../../live/workload-types.ts';
-import { RUN_FILE } from '../../traces/files/run-folder.ts';
 import { sample } from '../../traces/native/sample.ts';
 import type { Trace } from '../../traces/native/trace.ts';
+import { RUN_FILE } from '../../traces/runs/run-folder.ts';
 import {
   type Arguments,
   demandedText,

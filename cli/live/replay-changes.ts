@@ -1,6 +1,6 @@
 import { formatDuration } from '../../core/config/duration.ts';
 import { NbosError } from '../../core/errors.ts';
-import type { ChangeWorkload, Workload } from '../../live/workload-types.ts';
+import type { ChangeWorkload, Workload } from '../../live/api/workload-types.ts';
 import { textTable } from '../../traces/files/text-table.ts';
 import { type Arguments, demandedText, numberOf, printResult, textOf } from '../arguments.ts';
 import { clientOf } from './replay-actions.ts';

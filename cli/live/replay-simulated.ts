@@ -7,8 +7,12 @@ import {
   fidelityRows,
   fidelityWords,
 } from '../../experiments/fidelity/fidelity.ts';
+import {
+  CHART_COLUMNS,
+  type Comparison,
+  type PlayerOrders,
+} from '../../live/api/workload-types.ts';
 import { Usage } from '../../live/client/replay/gpus-in-use.ts';
-import { CHART_COLUMNS, type Comparison, type PlayerOrders } from '../../live/workload-types.ts';
 import { Engine } from '../../sim/engine.ts';
 import { configFor, resolvePolicy } from '../../sim/policy-file.ts';
 import type { Trace } from '../../traces/native/trace.ts';

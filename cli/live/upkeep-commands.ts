@@ -8,7 +8,7 @@ import {
   type Program,
   word,
 } from '../arguments.ts';
-import { SITE_FLAG } from './site/flags.ts';
+import { SITE_FLAG } from './settings/flags.ts';
 
 const DATA = word('data directory of the gateway (default ~/.local/share/nbos)');
 const SERVED = word('data directory of the gateway (default: that of the running one)');

@@ -1,5 +1,5 @@
 import { NbosError } from '../../core/errors.ts';
-import type { MonthlyUsage, QuotaChange, Used, UserUsage } from '../../live/admin-types.ts';
+import type { MonthlyUsage, QuotaChange, Used, UserUsage } from '../../live/api/admin-types.ts';
 import { escapeCsv } from '../../traces/files/csv.ts';
 import { shortNumber, textTable } from '../../traces/files/text-table.ts';
 import { type Arguments, demandedText, isSet, printResult, textOf } from '../arguments.ts';

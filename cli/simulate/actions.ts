@@ -1,8 +1,8 @@
 import { existsSync, statSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { DURATION_FORM } from '../../core/config/duration.ts';
+import { PLACEMENTS } from '../../core/placements/index.ts';
 import { POLICIES } from '../../core/policies/index.ts';
-import { PLACEMENTS } from '../../core/policies/placements/index.ts';
 import { JOURNAL_FILE } from '../../core/record/journal.ts';
 import type { RunSource } from '../../experiments/run/execute.ts';
 import { configFor, resolvePolicy } from '../../sim/policy-file.ts';

@@ -70,7 +70,7 @@ export function addSimulationCommands(program: Program): void {
       port: tcpPort(0, 'port of the page on this machine (default: any free one)'),
       trace: word('where the trace lies now, when it was moved'),
     },
-    async (given) => (await import('../view/actions.ts')).viewRun(given),
+    async (given) => (await import('./view/actions.ts')).viewRun(given),
     { run: { type: 'string', describe: 'folder of a finished run', demandOption: true } },
   );
   addPlan(program);

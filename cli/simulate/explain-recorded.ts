@@ -10,9 +10,9 @@ import {
 } from '../../experiments/fidelity/journal.ts';
 import { notebookName, recordedWork } from '../../experiments/fidelity/recorded-trace.ts';
 import { readHistory } from '../../experiments/fidelity/run-history.ts';
+import { JOB_ID, type JobStatus } from '../../live/api/job-types.ts';
 import { AdminClient, kernelNamed } from '../../live/client/admin-client.ts';
 import { findSystem } from '../../live/client/running.ts';
-import { JOB_ID, type JobStatus } from '../../live/job-types.ts';
 import { type Arguments, demandedText, numberOf, textOf } from '../arguments.ts';
 import { CellWatch, type Explanation, explanationOf } from './explanation.ts';
 import { explainFromRecord, recordedHops } from './explanation-from-record.ts';

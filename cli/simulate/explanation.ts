@@ -3,9 +3,9 @@ import { DELAY_STEPS } from '../../core/cell-steps.ts';
 import { formatDuration } from '../../core/config/duration.ts';
 import type { Effect } from '../../core/effects.ts';
 import type { Event } from '../../core/events.ts';
+import { reasonText, refusalText } from '../../core/reasons.ts';
 import { tctOf } from '../../core/record/cell-row.ts';
 import type { PastCell } from '../../core/record/history.ts';
-import { reasonText, refusalText } from '../../core/record/reasons.ts';
 import { shortNumber } from '../../traces/files/text-table.ts';
 
 export interface Explanation {

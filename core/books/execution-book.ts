@@ -1,7 +1,7 @@
 import { DELAY_STEPS, RUN_STEPS } from '../cell-steps.ts';
 import { assert } from '../errors.ts';
 import type { JobFacts } from '../job-facts.ts';
-import type { Reason } from '../record/reasons.ts';
+import type { Reason } from '../reasons.ts';
 import type { Lease } from './host-book.ts';
 import { type ResourceVector, ZERO } from './resources.ts';
 import type { Turn } from './share-book.ts';

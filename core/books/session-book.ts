@@ -1,4 +1,4 @@
-import type { Reason } from '../record/reasons.ts';
+import type { Reason } from '../reasons.ts';
 import type { Lease } from './host-book.ts';
 import type { ResourceVector } from './resources.ts';
 

@@ -1,6 +1,5 @@
 import { NbosError } from '../errors.ts';
 import type { PolicyState } from '../policies/policy.ts';
-import type { Totals } from '../record/totals.ts';
 import type { Container } from './container-book.ts';
 import { type Execution, isUnderWay } from './execution-book.ts';
 import type { Host } from './host-book.ts';
@@ -8,6 +7,7 @@ import type { Marks } from './marks.ts';
 import type { Session } from './session-book.ts';
 import type { Share } from './share-book.ts';
 import { type PoolEstimate, type Scaling, type State, seesCluster } from './state.ts';
+import type { Totals } from './totals.ts';
 
 /** Version of the snapshot's form; a newer one is refused. 3: hosts have keepers. */
 export const SNAPSHOT_VERSION = 3;

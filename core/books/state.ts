@@ -2,9 +2,7 @@ import { type HostBounds, hostBoundsOf, hostTypesOf } from '../config/config.ts'
 import type { Config, HostType } from '../config/options.ts';
 import type { Effect, FactKind } from '../effects.ts';
 import { NO_JOB_FACTS } from '../job-facts.ts';
-import type { Placement } from '../policies/placements/placement.ts';
 import type { ExecutionView, Policy, PolicyOptions, PolicyState } from '../policies/policy.ts';
-import { newTotals, type Totals } from '../record/totals.ts';
 import type { Container } from './container-book.ts';
 import { Contenders } from './contenders.ts';
 import { type Execution, type ExecutionTable, newExecutionTable } from './execution-book.ts';
@@ -12,9 +10,11 @@ import type { Host } from './host-book.ts';
 import { HostIndex } from './host-index.ts';
 import { HOST_ORDERS, type HostOrder } from './host-orders.ts';
 import { type Marks, newMarks } from './marks.ts';
+import type { Placement } from './placement.ts';
 import { RunIndex } from './run-index.ts';
 import type { Session } from './session-book.ts';
 import type { Share } from './share-book.ts';
+import { newTotals, type Totals } from './totals.ts';
 import {
   byExpectedTime,
   byFairShare,

@@ -4,7 +4,7 @@ import type { Session } from '../books/session-book.ts';
 import { fact, type State } from '../books/state.ts';
 import { closeSession } from '../kernels/kernel.ts';
 import { armReclamation } from '../kernels/reclamation.ts';
-import type { Reason } from '../record/reasons.ts';
+import type { Reason } from '../reasons.ts';
 
 /** Reasons in ascending order of weight. An execution reports the heaviest that applied to it. */
 const REASON_WEIGHT: readonly Reason[] = [

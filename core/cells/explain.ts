@@ -4,7 +4,7 @@ import { fact, type State } from '../books/state.ts';
 import { shutOut } from '../cards/own-card.ts';
 import { refusalOf } from '../hosts/admission.ts';
 import { shareOf } from '../hosts/spread.ts';
-import type { Refusal } from '../record/reasons.ts';
+import type { Refusal } from '../reasons.ts';
 
 /** For the cell named by the option `explain`, records why each host cannot serve it. */
 export function explainRefusals(state: State, execution: Execution): void {

@@ -10,7 +10,7 @@ import { askForHosts, nominate } from '../hosts/demand.ts';
 import { obtainContainer } from '../hosts/pool.ts';
 import { mostReserved, reserveForSession } from '../hosts/reservations.ts';
 import { isOverLimit, mostClaimed } from '../hosts/subscription.ts';
-import type { Reason } from '../record/reasons.ts';
+import type { Reason } from '../reasons.ts';
 import {
   awaitHosts,
   claim,

@@ -1,6 +1,6 @@
 import type { Config, HostType } from '../config/options.ts';
 import type { JobFacts } from '../job-facts.ts';
-import type { Reason } from '../record/reasons.ts';
+import type { Reason } from '../reasons.ts';
 
 /**
  * What the functions of a policy see. Views are copies, so changing one changes nothing. GPUs are

@@ -1,5 +1,5 @@
 import { assert } from '../errors.ts';
-import { LOG_FORMAT, type MemberId, NOBODY } from './entry.ts';
+import { LOG_FORMAT, type MemberId, NOBODY } from './log/entry.ts';
 import { type Member, syncProgress } from './member.ts';
 
 /**

@@ -5,7 +5,7 @@ import {
   becomePreCandidate,
   giveVote,
 } from './become.ts';
-import { NOBODY } from './entry.ts';
+import { NOBODY } from './log/entry.ts';
 import type { Member } from './member.ts';
 import type { VoteReply, VoteRequest } from './messages.ts';
 import { tally } from './quorum.ts';

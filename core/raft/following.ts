@@ -1,5 +1,5 @@
 import { followLeader } from './become.ts';
-import { type MemberId, NOBODY } from './entry.ts';
+import { type MemberId, NOBODY } from './log/entry.ts';
 import type { Member } from './member.ts';
 import type { Append, Heartbeat, InstallSnapshot } from './messages.ts';
 import { mayRest } from './rest.ts';

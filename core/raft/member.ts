@@ -1,7 +1,7 @@
 import { assert } from '../errors.ts';
-import { type Configuration, isVoter, membersOf } from './configuration.ts';
-import { type HardState, type MemberId, NOBODY } from './entry.ts';
-import { RaftLog } from './log.ts';
+import { type Configuration, isVoter, membersOf } from './log/configuration.ts';
+import { type HardState, type MemberId, NOBODY } from './log/entry.ts';
+import { RaftLog } from './log/log.ts';
 import type { Message } from './messages.ts';
 import { limitsOf, type RaftLimits, type RaftOptions } from './options.ts';
 import { Progress } from './progress.ts';

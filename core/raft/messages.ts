@@ -1,5 +1,5 @@
-import { isConfiguration } from './configuration.ts';
-import type { Entry, MemberId, Snapshot } from './entry.ts';
+import { isConfiguration } from './log/configuration.ts';
+import type { Entry, MemberId, Snapshot } from './log/entry.ts';
 
 interface Envelope {
   readonly from: MemberId;

@@ -1,7 +1,7 @@
 import { assert } from '../errors.ts';
 import { becomeFollower, forgetLeader } from './become.ts';
-import type { ConfigChange, Configuration } from './configuration.ts';
 import { campaign, onOwnVoteDurable, tickElection } from './election.ts';
+import type { ConfigChange, Configuration } from './log/configuration.ts';
 import {
   bytesOf,
   type Entry,
@@ -11,7 +11,7 @@ import {
   NOBODY,
   type Payload,
   type Snapshot,
-} from './entry.ts';
+} from './log/entry.ts';
 import { Member } from './member.ts';
 import type { Message, MessageType } from './messages.ts';
 import type { RaftOptions } from './options.ts';

@@ -1,6 +1,6 @@
 import { NbosError } from '../errors.ts';
-import type { MemberId } from './entry.ts';
-import type { RaftStorage } from './storage.ts';
+import type { MemberId } from './log/entry.ts';
+import type { RaftStorage } from './log/storage.ts';
 
 /** Times are in ticks, whose length the caller chooses. For sizes, see payloadBytes. */
 export interface RaftLimits {

@@ -1,4 +1,4 @@
-import { type ConfigChange, changed } from './configuration.ts';
+import { type ConfigChange, changed } from './log/configuration.ts';
 import {
   ENTRY_OVERHEAD_BYTES,
   type Entry,
@@ -6,7 +6,7 @@ import {
   NOBODY,
   type Payload,
   payloadBytes,
-} from './entry.ts';
+} from './log/entry.ts';
 import { type Member, syncProgress } from './member.ts';
 
 /** Reasons for refusing a request. A refused request changes nothing. */

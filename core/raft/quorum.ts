@@ -1,5 +1,5 @@
-import type { Configuration } from './configuration.ts';
-import type { MemberId } from './entry.ts';
+import type { Configuration } from './log/configuration.ts';
+import type { MemberId } from './log/entry.ts';
 
 export function majority(voters: number): number {
   return Math.floor(voters / 2) + 1;

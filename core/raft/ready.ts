@@ -1,4 +1,4 @@
-import type { Entry, HardState, MemberId, Snapshot } from './entry.ts';
+import type { Entry, HardState, MemberId, Snapshot } from './log/entry.ts';
 import type { Message } from './messages.ts';
 
 export type Role = 'follower' | 'pre-candidate' | 'candidate' | 'leader';

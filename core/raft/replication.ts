@@ -1,6 +1,6 @@
 import { becomeFollower } from './become.ts';
-import { isVoter } from './configuration.ts';
-import { assertReadable, bytesOf, type MemberId, NOBODY } from './entry.ts';
+import { isVoter } from './log/configuration.ts';
+import { assertReadable, bytesOf, type MemberId, NOBODY } from './log/entry.ts';
 import type { Member } from './member.ts';
 import type { AppendReply, HeartbeatReply } from './messages.ts';
 import type { Progress } from './progress.ts';

@@ -1,4 +1,4 @@
-import { NOBODY } from './entry.ts';
+import { NOBODY } from './log/entry.ts';
 import type { Member } from './member.ts';
 import { sendHeartbeats } from './replication.ts';
 

@@ -1,5 +1,5 @@
-import type { Configuration } from './configuration.ts';
-import type { MemberId } from './entry.ts';
+import type { Configuration } from './log/configuration.ts';
+import type { MemberId } from './log/entry.ts';
 import type { Member } from './member.ts';
 import type { ProgressState } from './progress.ts';
 import type { RoleStatus } from './ready.ts';

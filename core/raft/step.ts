@@ -1,7 +1,7 @@
 import { becomeFollower } from './become.ts';
 import { campaignForTransfer, inLease, onVoteReply, onVoteRequest } from './election.ts';
-import { LOG_FORMAT, NOBODY } from './entry.ts';
 import { correct, onAppend, onHeartbeat, onSnapshot } from './following.ts';
+import { LOG_FORMAT, NOBODY } from './log/entry.ts';
 import type { Member } from './member.ts';
 import type { Message, MessageOf, MessageType } from './messages.ts';
 import { onAppendReply, onHeartbeatReply } from './replication.ts';

@@ -1,5 +1,5 @@
-import { isVoter } from './configuration.ts';
-import { type MemberId, NOBODY } from './entry.ts';
+import { isVoter } from './log/configuration.ts';
+import { type MemberId, NOBODY } from './log/entry.ts';
 import type { Member } from './member.ts';
 import type { Progress } from './progress.ts';
 import type { Refusal } from './proposals.ts';

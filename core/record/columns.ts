@@ -90,7 +90,7 @@ export const CELL_COLUMNS: readonly Column[] = [
   number('gpus', 'GPUs asked for'),
   integer('vram_mb', 'GPU memory asked for'),
   text('status', 'completed, aborted, rejected or unfinished'),
-  text('reason', 'why it started when it did, a code of core/record/reasons.ts'),
+  text('reason', 'why it started when it did, a code of core/reasons.ts'),
   integer('warmup', '1 when submitted during the warm-up'),
   integer(
     'immediate',

@@ -5,9 +5,9 @@ import { comparisonsOf, groupsOf, measureGroup, partnerFinder } from '../report/
 import { drawnMeasure, intervalTable } from '../report/conclude.ts';
 import type { Findings } from '../report/findings.ts';
 import { workRemarksOf } from '../report/overview.ts';
+import type { Study } from '../report/study.ts';
 import { verdictsOf } from '../report/verdict.ts';
-import type { ResultRow } from '../run/result.ts';
-import type { Study } from './study.ts';
+import type { ResultRow } from '../store/result.ts';
 import {
   CLUSTER,
   commandOf,

@@ -3,6 +3,7 @@ import { resolve } from 'node:path';
 import { suggestion } from '../../core/config/suggest.ts';
 import { NbosError } from '../../core/errors.ts';
 import { readExperiment } from '../matrix/matrix.ts';
+import { type Study, studyOf } from '../report/study.ts';
 import { faultStudy } from './faults.ts';
 import { frontierStudy } from './frontier.ts';
 import { modelStudy } from './models.ts';
@@ -10,7 +11,6 @@ import { paperStudy } from './paper.ts';
 import { scaleStudy } from './scale.ts';
 import { scenarioStudy } from './scenarios.ts';
 import { sensitivityStudy } from './sensitivity.ts';
-import { type Study, studyOf } from './study.ts';
 import type { StudyOptions } from './workloads.ts';
 
 /** The experiments that come with the program, by name. */

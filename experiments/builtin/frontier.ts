@@ -1,13 +1,13 @@
 import type { PartialConfig } from '../../core/config/options.ts';
 import { SCENARIOS } from '../../sim/scenarios.ts';
-import { quantileSorted } from '../../traces/inspect/quantiles.ts';
+import { quantileSorted } from '../../traces/native/quantiles.ts';
 import { durationLabel, frontierFigure, unbeaten } from '../figures/index.ts';
 import { describe, type PolicyEntry } from '../matrix/matrix.ts';
 import { comparisonsOf, type Group, groupsOf } from '../report/comparison.ts';
 import type { Findings, Table } from '../report/findings.ts';
 import { workRemarksOf } from '../report/overview.ts';
-import type { ResultRow } from '../run/result.ts';
-import type { Study } from './study.ts';
+import type { Study } from '../report/study.ts';
+import type { ResultRow } from '../store/result.ts';
 import { delaysAfterWarmup, sumAfterWarmup, WARMUP, WARMUP_MS, withWarmup } from './warm-up.ts';
 import { CLUSTER, commandOf, excerpt, type StudyOptions, seedsUpTo } from './workloads.ts';
 

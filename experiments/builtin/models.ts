@@ -5,9 +5,9 @@ import type { Matrix } from '../matrix/matrix.ts';
 import { comparisonsOf, groupsOf, measureGroup, partnerFinder } from '../report/comparison.ts';
 import type { Findings } from '../report/findings.ts';
 import { workRemarksOf } from '../report/overview.ts';
-import type { Interval } from '../report/statistics.ts';
-import type { ResultRow } from '../run/result.ts';
-import type { Study } from './study.ts';
+import type { Study } from '../report/study.ts';
+import type { Interval } from '../statistics.ts';
+import type { ResultRow } from '../store/result.ts';
 import {
   CLUSTER,
   commandOf,

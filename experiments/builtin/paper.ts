@@ -14,10 +14,10 @@ import type { Findings, Table } from '../report/findings.ts';
 import { shownInterval, workRemarksOf } from '../report/overview.ts';
 import { loadRun } from '../report/run-data.ts';
 import { policyFigures } from '../report/run-figures.ts';
+import type { Study } from '../report/study.ts';
 import { verdictsOf } from '../report/verdict.ts';
-import type { ResultRow } from '../run/result.ts';
+import type { ResultRow } from '../store/result.ts';
 import { cutMatrix, savingsFigure, savingsRange, savingsTable } from './savings.ts';
-import type { Study } from './study.ts';
 import {
   CLUSTER,
   commandOf,

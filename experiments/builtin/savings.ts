@@ -5,7 +5,7 @@ import { type Matrix, NO_OPTIONS } from '../matrix/matrix.ts';
 import { type Group, groupsOf, measureGroup, partnerFinder } from '../report/comparison.ts';
 import { drawnMeasure } from '../report/conclude.ts';
 import type { Table } from '../report/findings.ts';
-import type { ResultRow } from '../run/result.ts';
+import type { ResultRow } from '../store/result.ts';
 import {
   allCuts,
   CLUSTER,

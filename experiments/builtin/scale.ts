@@ -5,9 +5,9 @@ import { comparisonsOf, groupsOf, measureGroup, partnerFinder } from '../report/
 import { drawnMeasure, intervalTable } from '../report/conclude.ts';
 import type { Findings } from '../report/findings.ts';
 import { workRemarksOf } from '../report/overview.ts';
+import type { Study } from '../report/study.ts';
 import { verdictsOf } from '../report/verdict.ts';
-import type { ResultRow } from '../run/result.ts';
-import type { Study } from './study.ts';
+import type { ResultRow } from '../store/result.ts';
 import { commandOf, GPUS_PER_HOST, policies, type StudyOptions, seedsUpTo } from './workloads.ts';
 
 const SIZES = [15, 30, 60, 120, 240, 480] as const;

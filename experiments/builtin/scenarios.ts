@@ -1,14 +1,14 @@
 import { shownValue } from '../../sim/record/measures.ts';
 import { SCENARIOS, type ScenarioName } from '../../sim/scenarios.ts';
 import { textTable } from '../../traces/files/text-table.ts';
-import { quantileSorted } from '../../traces/inspect/quantiles.ts';
+import { quantileSorted } from '../../traces/native/quantiles.ts';
 import type { OptionSet } from '../matrix/matrix.ts';
 import { comparisonsOf } from '../report/comparison.ts';
 import type { Findings } from '../report/findings.ts';
 import { workRemarksOf } from '../report/overview.ts';
-import { bootstrapInterval, type Interval } from '../report/statistics.ts';
-import type { ResultRow } from '../run/result.ts';
-import type { Study } from './study.ts';
+import type { Study } from '../report/study.ts';
+import { bootstrapInterval, type Interval } from '../statistics.ts';
+import type { ResultRow } from '../store/result.ts';
 import { delaysAfterWarmup, sumAfterWarmup, WARMUP, withWarmup } from './warm-up.ts';
 import {
   CLUSTER,

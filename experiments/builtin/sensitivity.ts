@@ -7,10 +7,10 @@ import { comparisonsOf, groupsOf, measureGroup, partnerFinder } from '../report/
 import { drawnMeasure } from '../report/conclude.ts';
 import type { Findings, Table } from '../report/findings.ts';
 import { workRemarksOf } from '../report/overview.ts';
-import { bootstrapInterval, type Interval } from '../report/statistics.ts';
-import type { ResultRow } from '../run/result.ts';
+import type { Study } from '../report/study.ts';
+import { bootstrapInterval, type Interval } from '../statistics.ts';
+import type { ResultRow } from '../store/result.ts';
 import { cutMatrix, savingsFigure, savingsTable } from './savings.ts';
-import type { Study } from './study.ts';
 import { SWEEPS, sweepFigures, sweepMatrices, sweepTable } from './sweeps.ts';
 import { doubtfulVariations, optionLabel, type Variation } from './variations.ts';
 import {

@@ -12,7 +12,7 @@ import {
 } from '../report/comparison.ts';
 import { drawnMeasure } from '../report/conclude.ts';
 import type { Table } from '../report/findings.ts';
-import type { ResultRow } from '../run/result.ts';
+import type { ResultRow } from '../store/result.ts';
 import {
   CLUSTER,
   excerpt,

@@ -5,10 +5,10 @@ import { configFor } from '../../sim/policy-file.ts';
 import { MEASURES, type Measure, shownValue } from '../../sim/record/measures.ts';
 import type { Summary } from '../../sim/record/summary.ts';
 import { simulate } from '../../sim/simulate.ts';
-import { readRun } from '../../traces/files/run-folder.ts';
 import { textTable } from '../../traces/files/text-table.ts';
-import { quantileSorted, sortedCopy } from '../../traces/inspect/quantiles.ts';
+import { quantileSorted, sortedCopy } from '../../traces/native/quantiles.ts';
 import type { Trace } from '../../traces/native/trace.ts';
+import { readRun } from '../../traces/runs/run-folder.ts';
 import { fittedLatencies } from './fitted.ts';
 import { samplesOfRecord, summaryOfRecord } from './from-record.ts';
 import {

@@ -1,5 +1,5 @@
 import type { PartialConfig, Quantiles } from '../../core/config/options.ts';
-import { mean, quantileSorted, sortedCopy } from '../../traces/inspect/quantiles.ts';
+import { mean, quantileSorted, sortedCopy } from '../../traces/native/quantiles.ts';
 import type { StepSamples } from './step-samples.ts';
 
 /**

@@ -12,7 +12,7 @@ import {
   type RunRecord,
   readReport,
   readRun,
-} from '../../traces/files/run-folder.ts';
+} from '../../traces/runs/run-folder.ts';
 
 const FIRST_DATE_MS = Date.UTC(1980);
 

@@ -6,7 +6,7 @@ import type {
   ExecutionReplied,
   ReplicaJoined,
 } from '../../core/events.ts';
-import { quantileSorted, sortedCopy } from '../../traces/inspect/quantiles.ts';
+import { quantileSorted, sortedCopy } from '../../traces/native/quantiles.ts';
 import { type JournalPart, replayPart } from './journal.ts';
 import { renewalSamples } from './renewal.ts';
 

@@ -7,8 +7,8 @@ import { Recorder } from '../../sim/record/recorder.ts';
 import { writeHosts, writeSessions, writeSummary } from '../../sim/record/reports.ts';
 import { type Summary, summarize } from '../../sim/record/summary.ts';
 import { Timeline } from '../../sim/record/timeline.ts';
-import { RunFolder } from '../../traces/files/run-folder.ts';
 import { oracleOf } from '../../traces/inspect/oracle.ts';
+import { RunFolder } from '../../traces/runs/run-folder.ts';
 import { summaryOfRecord } from './from-record.ts';
 import {
   historyOf,

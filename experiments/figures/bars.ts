@@ -1,5 +1,5 @@
 import * as Plot from '@observablehq/plot';
-import type { Interval } from '../report/statistics.ts';
+import type { Interval } from '../statistics.ts';
 import { backdrop, drawPanel } from './drawing/document.ts';
 import { textWidth } from './drawing/labels.ts';
 import type { SeriesStyles } from './drawing/looks.ts';

@@ -1,4 +1,4 @@
-import type { Interval } from '../report/statistics.ts';
+import type { Interval } from '../statistics.ts';
 import { linesPanel, type Series } from './drawing/lines.ts';
 import type { SeriesStyles } from './drawing/looks.ts';
 import { shortNumber, spacedTicks } from './drawing/numbers.ts';

@@ -1,6 +1,6 @@
 import * as Plot from '@observablehq/plot';
-import { quantileSorted } from '../../traces/inspect/quantiles.ts';
-import { thinCdf } from '../report/statistics.ts';
+import { quantileSorted } from '../../traces/native/quantiles.ts';
+import { thinCdf } from '../statistics.ts';
 import type { RunColumns } from './data.ts';
 import { backdrop, drawPanel, seriesLine } from './drawing/document.ts';
 import type { SeriesStyles } from './drawing/looks.ts';

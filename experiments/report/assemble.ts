@@ -1,15 +1,15 @@
 import { join } from 'node:path';
 import { columnsInFile } from '../../core/record/deprecated-columns.ts';
-import type { Study } from '../builtin/study.ts';
 import { presentFigure } from '../figures/deprecated.ts';
 import type { Names } from '../figures/drawing/looks.ts';
-import { PARAMETER_COLUMNS, parametersOf, type ResultRow } from '../run/result.ts';
+import { PARAMETER_COLUMNS, parametersOf, type ResultRow } from '../store/result.ts';
 import { writeCsv } from './csv.ts';
 import { withDeprecatedCells } from './deprecated-tables.ts';
 import { writePage } from './files.ts';
 import type { StudyFindings } from './findings.ts';
 import type { Page } from './page.ts';
 import { removeListed, writeReportIndex } from './report-index.ts';
+import type { Study } from './study.ts';
 
 /**
  * Writes results.csv (one row per run, in matrix order), the experiment's tables as CSV, the

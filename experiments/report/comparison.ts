@@ -1,8 +1,8 @@
 import { MEASURES, type Measure } from '../../sim/record/measures.ts';
 import type { Summary } from '../../sim/record/summary.ts';
 import { isSameWork, workRemarks } from '../../sim/record/work.ts';
-import type { ResultRow } from '../run/result.ts';
-import { bootstrapInterval, type Interval, tInterval } from './statistics.ts';
+import { bootstrapInterval, type Interval, tInterval } from '../statistics.ts';
+import type { ResultRow } from '../store/result.ts';
 
 /** The rows that differ in nothing but their seed. */
 export interface Group {

@@ -1,7 +1,8 @@
 import { unitOf } from '../../core/record/columns.ts';
 import { type Measure, measureNamed } from '../../sim/record/measures.ts';
 import { type BarMeasure, barsFigure, type Figure } from '../figures/index.ts';
-import type { ResultRow } from '../run/result.ts';
+import type { Interval } from '../statistics.ts';
+import type { ResultRow } from '../store/result.ts';
 import {
   type Comparison,
   comparisonsOf,
@@ -12,7 +13,6 @@ import {
 import type { Findings, Table } from './findings.ts';
 import { differingOptions, notesOf, overviewOf, traceNotesOf, workRemarksOf } from './overview.ts';
 import { firstSetting, policyFigures } from './run-figures.ts';
-import type { Interval } from './statistics.ts';
 import { settingOf, verdictsOf } from './verdict.ts';
 
 const BARS = ['paid_gpu_hours', 'delay_p50_ms', 'delay_p99_ms', 'immediate_share'] as const;

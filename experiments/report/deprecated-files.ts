@@ -3,10 +3,10 @@ import { basename, join } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
 import { columnsInFile } from '../../core/record/deprecated-columns.ts';
 import { makeFolder, writeWholeFile } from '../../traces/files/output.ts';
-import { removeRun, removeRunFigures } from '../../traces/files/run-folder.ts';
 import { readVersioned } from '../../traces/files/versioned.ts';
-import type { ResultRow } from '../run/result.ts';
-import { RESULT } from '../run/store.ts';
+import { removeRun, removeRunFigures } from '../../traces/runs/run-folder.ts';
+import type { ResultRow } from '../store/result.ts';
+import { RESULT } from '../store/store.ts';
 import { writeCsv } from './csv.ts';
 import { IN_DIFFERENCES, measuredAgainstReservation } from './deprecated-measures.ts';
 

@@ -6,8 +6,8 @@ import {
   workGpuHours,
 } from '../../sim/record/measures.ts';
 import type { Summary } from '../../sim/record/summary.ts';
+import { bootstrapInterval, tInterval } from '../statistics.ts';
 import type { ComparedMeasure } from './comparison.ts';
-import { bootstrapInterval, tInterval } from './statistics.ts';
 
 /** Measures that results still have under these names, because programs of users read them. */
 export const DEPRECATED_MEASURES = [

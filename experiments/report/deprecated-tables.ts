@@ -1,4 +1,4 @@
-import type { ResultRow } from '../run/result.ts';
+import type { ResultRow } from '../store/result.ts';
 import { comparisonsOf } from './comparison.ts';
 import { intervalTable } from './conclude.ts';
 import { COMPARED, DEPRECATED_MEASURES, RESERVATION } from './deprecated-measures.ts';

@@ -1,5 +1,5 @@
 import { hostBoundsOf } from '../../core/config/config.ts';
-import type { ResultRow } from '../run/result.ts';
+import type { ResultRow } from '../store/result.ts';
 
 /** The minimum decides a result if it accounts for this share of the host-hours. */
 const DECISIVE_SHARE = 0.9;

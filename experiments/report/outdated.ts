@@ -1,6 +1,6 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
-import { readReport } from '../../traces/files/run-folder.ts';
+import { readReport } from '../../traces/runs/run-folder.ts';
 
 const REMARK =
   'An earlier release stored some or all of these results. Its hours waited leave out suspension, ' +

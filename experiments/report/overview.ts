@@ -1,6 +1,7 @@
 import { OPTIONS, type OptionName } from '../../core/config/options.ts';
 import { MEASURES, shownValue } from '../../sim/record/measures.ts';
-import type { ResultRow } from '../run/result.ts';
+import type { Interval } from '../statistics.ts';
+import type { ResultRow } from '../store/result.ts';
 import {
   type ComparedMeasure,
   type ComparedPolicy,
@@ -8,7 +9,6 @@ import {
   measured,
 } from './comparison.ts';
 import type { Table } from './findings.ts';
-import type { Interval } from './statistics.ts';
 import { settingOf } from './verdict.ts';
 
 /** Tables of one comparison for people: on a terminal and in report.html. */

@@ -1,13 +1,13 @@
 import { existsSync, readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
-import { RUN_FILE, readRun, removeRunFigures } from '../../traces/files/run-folder.ts';
 import { byShare, noteText } from '../../traces/native/notes.ts';
 import type { ImportNote, Trace } from '../../traces/native/trace.ts';
+import { RUN_FILE, readRun, removeRunFigures } from '../../traces/runs/run-folder.ts';
 import type { Figure } from '../figures/index.ts';
 import { clusterLabel } from '../matrix/matrix.ts';
-import { firstRunIn } from '../run/mark.ts';
-import type { ResultRow } from '../run/result.ts';
+import { firstRunIn } from '../store/mark.ts';
+import type { ResultRow } from '../store/result.ts';
 import { comparePolicies } from './conclude.ts';
 import { type ComparisonIndex, readComparisonIndex } from './deprecated-files.ts';
 import { readPanels, writePage } from './files.ts';

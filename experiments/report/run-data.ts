@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { hostTypesOf } from '../../core/config/config.ts';
 import type { Config } from '../../core/config/options.ts';
 import { SUMMARY_COLUMNS, TIMELINE_COLUMNS } from '../../core/record/columns.ts';
-import { type RunRecord, readReport, readRun } from '../../traces/files/run-folder.ts';
+import { type RunRecord, readReport, readRun } from '../../traces/runs/run-folder.ts';
 import type { RunColumns, TimelineColumns } from '../figures/data.ts';
 
 /** A run folder, loaded in the form that figures need. */

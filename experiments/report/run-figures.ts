@@ -10,7 +10,7 @@ import {
   stepsFigure,
   subscriptionFigure,
 } from '../figures/index.ts';
-import type { ResultRow } from '../run/result.ts';
+import type { ResultRow } from '../store/result.ts';
 import { type Group, groupsOf } from './comparison.ts';
 import { loadRun } from './run-data.ts';
 

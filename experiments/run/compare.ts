@@ -19,7 +19,7 @@ import type { Findings, Table } from '../report/findings.ts';
 import { hostFloorWarning } from '../report/host-floor.ts';
 import { differingOptions } from '../report/overview.ts';
 import { REPORT_INDEX } from '../report/report-index.ts';
-import type { ResultRow } from './result.ts';
+import type { ResultRow } from '../store/result.ts';
 import { runExperiment } from './runner.ts';
 
 export interface CompareOptions {

@@ -1,6 +1,6 @@
 import { unitOf } from '../../core/record/columns.ts';
 import { summaryValue } from '../../sim/record/measures.ts';
-import { traceOfVersion1 } from '../../traces/files/run-version-1.ts';
+import { traceOfVersion1 } from '../../traces/runs/run-version-1.ts';
 import { type FileTrace, TraceInMemory } from '../matrix/trace-source.ts';
 import type * as report from '../report/comparison.ts';
 import {
@@ -8,7 +8,7 @@ import {
   type MeasureWithUnit,
   measuredAgainstReservation,
 } from '../report/deprecated-measures.ts';
-import { tInterval } from '../report/statistics.ts';
+import { tInterval } from '../statistics.ts';
 import * as run from './compare.ts';
 
 /** `compare()` as the package exports it: with its deprecated options and fields. */

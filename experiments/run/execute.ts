@@ -4,8 +4,8 @@ import { simulate } from '../../sim/simulate.ts';
 import { byShare, noteText } from '../../traces/native/notes.ts';
 import type { PlannedRun } from '../matrix/plan.ts';
 import { buildTrace, loadFile, type TraceSpec } from '../matrix/trace-source.ts';
+import type { RunOutcome } from '../store/result.ts';
 import type { PoolOptions } from './pool.ts';
-import type { RunOutcome } from './result.ts';
 import type { RunNews } from './worker-loop.ts';
 
 /** How to repeat a run: kept in its run.json. */

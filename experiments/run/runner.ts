@@ -1,18 +1,18 @@
 import { NbosError } from '../../core/errors.ts';
-import type { Study } from '../builtin/study.ts';
 import type { Names } from '../figures/drawing/looks.ts';
 import { type PlannedPoint, type PlannedRun, planMatrices, runsOf } from '../matrix/plan.ts';
 import { writeAssembled } from '../report/assemble.ts';
 import { comparePolicies } from '../report/conclude.ts';
 import { removeComparisonFiles } from '../report/deprecated-files.ts';
 import { readReportIndex } from '../report/report-index.ts';
+import type { Study } from '../report/study.ts';
+import { checkMark, writeMark } from '../store/mark.ts';
+import type { ResultRow, RunOutcome } from '../store/result.ts';
+import { FolderStore, MemoryStore, type ResultStore } from '../store/store.ts';
 import { runHere } from './execute.ts';
-import { checkMark, writeMark } from './mark.ts';
 import { longestFirst } from './order.ts';
 import { type PoolOptions, runPool } from './pool.ts';
-import type { ResultRow, RunOutcome } from './result.ts';
 import { type Shard, shareOf } from './shard.ts';
-import { FolderStore, MemoryStore, type ResultStore } from './store.ts';
 import type { PlainError } from './worker-loop.ts';
 
 export interface ExperimentOptions {

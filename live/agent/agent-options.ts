@@ -1,10 +1,10 @@
 import type { Logger } from 'pino';
+import type { KeyPair } from '../keys/keys.ts';
+import type { Gatekeeper } from '../keys/zap.ts';
 import type { KernelMeta } from '../log/entries.ts';
 import type { KernelStore } from '../stores/kernel-store.ts';
-import type { KeyPair } from '../wire/keys.ts';
 import type { HostAddress, MemberAddress } from '../wire/messages.ts';
 import type { Nearby } from '../wire/nearby.ts';
-import type { Gatekeeper } from '../wire/zap.ts';
 import type { GpuAccess } from './gpu/access.ts';
 import type { KernelDevices } from './gpu/device-guard.ts';
 import type { KernelEvents, KernelRuntime, RuntimeFactory } from './kernel/runtime.ts';

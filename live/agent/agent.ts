@@ -1,12 +1,12 @@
 import { mkdir, rmdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import pLimit from 'p-limit';
-import { inBackground } from '../background.ts';
+import { inBackground } from '../async/background.ts';
+import { Periodic } from '../async/periodic.ts';
+import { keyProof } from '../keys/key-proof.ts';
 import type { LogEntry } from '../log/entries.ts';
-import { Periodic } from '../periodic.ts';
 import { bracketed } from '../wire/addresses.ts';
 import type { Head } from '../wire/codec.ts';
-import { keyProof } from '../wire/key-proof.ts';
 import { iterationBegins } from '../wire/loop-turns.ts';
 import { type AgentHello, WIRE_FORMAT } from '../wire/messages.ts';
 import { type Agent, type AgentOptions, type HostsKnown, LOOPBACK } from './agent-options.ts';

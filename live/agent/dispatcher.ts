@@ -1,6 +1,6 @@
 import type { Logger } from 'pino';
 import { NbosError } from '../../core/errors.ts';
-import { inBackground } from '../background.ts';
+import { inBackground } from '../async/background.ts';
 import { type Head, jupyterOf } from '../wire/codec.ts';
 import type { AgentFault, GatewayNotice, GatewayRequest } from '../wire/messages.ts';
 import { type Answer, answerError, answerOk } from '../wire/requests.ts';

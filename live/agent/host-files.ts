@@ -1,8 +1,8 @@
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { parseStored } from '../format-version.ts';
+import { parseStored } from '../files/format-version.ts';
+import { writeWhole } from '../files/write-whole.ts';
 import type { HostAddress } from '../wire/messages.ts';
-import { writeWhole } from '../write-whole.ts';
 
 /** What an agent stores beside its logs, so that it can find its peers without a gateway. */
 export interface HostMemory {

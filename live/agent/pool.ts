@@ -1,10 +1,10 @@
 import { join } from 'node:path';
 import pLimit from 'p-limit';
 import type { Logger } from 'pino';
-import { inBackground } from '../background.ts';
+import { inBackground } from '../async/background.ts';
+import { Periodic } from '../async/periodic.ts';
 import type { HostEnvironment } from '../grants/grant.ts';
 import { POOLED_HASH_SEED } from '../log/entries.ts';
-import { Periodic } from '../periodic.ts';
 import type { AgentNotice } from '../wire/messages.ts';
 import type { AskedGrants } from './grants/asked-grants.ts';
 import { EnvironmentPools } from './grants/environment-pools.ts';

@@ -1,7 +1,7 @@
 import { randomUUID } from 'node:crypto';
 import { NbosError } from '../../core/errors.ts';
+import { within } from '../async/within.ts';
 import { FORWARD_STEP_MS, type PortAnswer, type PortStep } from '../wire/forward.ts';
-import { within } from '../within.ts';
 import type { PortBridge } from './kernel/runtime.ts';
 
 const PER_KERNEL = 32;

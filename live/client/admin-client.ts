@@ -18,7 +18,7 @@ import type {
   SystemStatus,
   TokenRecord,
   UserUsage,
-} from '../admin-types.ts';
+} from '../api/admin-types.ts';
 import { MOST_MOVE_MS } from '../limits.ts';
 import type { ForkAnswer, ForkRequest } from '../wire/fork.ts';
 import { STANDBY } from '../wire/leadership.ts';

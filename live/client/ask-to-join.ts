@@ -5,14 +5,14 @@ import { connect, isIP, type Socket } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { connect as connectTls, TLSSocket } from 'node:tls';
 import { NbosError } from '../../core/errors.ts';
-import { unbracketed } from '../wire/addresses.ts';
 import {
   certificateProof,
   type Invitation,
   JOIN_ANSWER,
   type JoinAnswer,
   pinOf,
-} from '../wire/invitation.ts';
+} from '../keys/invitation.ts';
+import { unbracketed } from '../wire/addresses.ts';
 import { refusal, unreachable } from './failures.ts';
 
 const PATH = '/nbos/join';

@@ -2,7 +2,7 @@ import { readdirSync, readFileSync, rmSync } from 'node:fs';
 import { homedir } from 'node:os';
 import { join } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
-import { HeldFile } from '../held-file.ts';
+import { HeldFile } from '../files/held-file.ts';
 
 /** The record that a running gateway writes, so that its user's commands can find it. */
 export interface RunningSystem {

@@ -9,7 +9,7 @@ import type { DockerSettings } from '../agent/container/docker-settings.ts';
 import type { Engine } from '../agent/container/engine.ts';
 import { own } from '../agent/container/state-share.ts';
 import { ownerOf, workspaceMountOf } from '../agent/container/workspace-mount.ts';
-import { succeeds } from '../succeeds.ts';
+import { succeeds } from '../async/succeeds.ts';
 import { PROBE, SOCKET } from './python-probe.ts';
 
 const RUN_MS = 40_000;

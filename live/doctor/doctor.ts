@@ -1,4 +1,4 @@
-import { within } from '../within.ts';
+import { within } from '../async/within.ts';
 import { CERTIFICATE } from './checks/certificate.ts';
 import { DISK, SHARED_MEMORY } from './checks/disk.ts';
 import { CGROUPS, ENGINE, ENGINE_LIMITS, SECCOMP, STORAGE } from './checks/engine.ts';

@@ -17,15 +17,15 @@ import type {
   SleepRequest,
   SystemStatus,
   UserUsage,
-} from '../admin-types.ts';
-import { JOB_SESSION } from '../job-types.ts';
+} from '../api/admin-types.ts';
+import { JOB_SESSION } from '../api/job-types.ts';
+import { isOverWithin } from '../async/within.ts';
+import { SHARED_KEYS } from '../keys/host-keys.ts';
 import { usualNeed } from '../log/entries.ts';
 import { pinsOf } from '../log/pins.ts';
 import type { ForkAnswer, ForkRequest } from '../wire/fork.ts';
 import { FORWARD_STEP_MS, type PortAnswer, type PortStep } from '../wire/forward.ts';
-import { SHARED_KEYS } from '../wire/host-keys.ts';
 import type { AgentFault, WorkspaceSight } from '../wire/messages.ts';
-import { isOverWithin } from '../within.ts';
 import type { ControlPlane } from './brain.ts';
 import { loadingOf } from './cells/wait-notices.ts';
 import type { LiveHost } from './hosts/hosts.ts';
@@ -33,14 +33,14 @@ import { hostStatus } from './hosts/status.ts';
 import { type Cell, isUnstarted } from './kernels/cell.ts';
 import type { LiveKernel } from './kernels/kernel.ts';
 import type { Member } from './kernels/life.ts';
+import { isWorthKeeping, whyAwake } from './kernels/lifecycle/status.ts';
 import { isFailure, sourceOf } from './kernels/request.ts';
 import type { User } from './kernels/service.ts';
+import { storeOf } from './kernels/store-standing.ts';
 import { totalsOf } from './kernels/totals.ts';
-import { isWorthKeeping, whyAwake } from './lifecycle/status.ts';
 import type { GatewayLimits } from './limits.ts';
 import type { Agents } from './links.ts';
 import type { Parts } from './record/parts.ts';
-import { storeOf } from './recovery/store-standing.ts';
 
 export interface AdminOptions {
   controlPlane: ControlPlane;

@@ -2,15 +2,15 @@ import type { Effect, Execute, StartContainer, StopContainer } from '../../core/
 import type { Event } from '../../core/events.ts';
 import type { Cells } from './cells/cells.ts';
 import type { Suspensions } from './cells/suspensions.ts';
-import type { LifecycleRunner } from './control/lifecycle-runner.ts';
 import type { Hosts } from './hosts/hosts.ts';
+import type { Pools } from './hosts/prewarm-pools.ts';
 import type { Provisioning } from './hosts/provisioning.ts';
 import { lossOf } from './hosts/unfit-gpus.ts';
+import type { LifecycleRunner } from './kernel-control/lifecycle-runner.ts';
 import { isUnstarted } from './kernels/cell.ts';
 import type { LiveKernel } from './kernels/kernel.ts';
 import type { Start } from './kernels/life.ts';
-import { isOnItsWay } from './lifecycle/status.ts';
-import type { Pools } from './replicas/pools.ts';
+import { isOnItsWay } from './kernels/lifecycle/status.ts';
 import type { Uses } from './shared.ts';
 
 export interface DriverOptions extends Uses<'loop' | 'table'> {

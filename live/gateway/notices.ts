@@ -4,15 +4,15 @@ import type { AgentNotice } from '../wire/messages.ts';
 import type { CellLimits } from './cells/cell-limits.ts';
 import type { Cells } from './cells/cells.ts';
 import type { Prompts } from './cells/prompts.ts';
-import type { LifecycleRunner } from './control/lifecycle-runner.ts';
-import type { Router } from './control/router.ts';
+import type { Reconciler } from './cells/reconcile.ts';
 import type { Delivery } from './delivery/delivery.ts';
 import type { Hosts } from './hosts/hosts.ts';
+import type { Pools } from './hosts/prewarm-pools.ts';
 import { excludeUnfit } from './hosts/unfit-gpus.ts';
+import type { LifecycleRunner } from './kernel-control/lifecycle-runner.ts';
+import type { Recovery } from './kernel-control/recovery.ts';
+import type { Router } from './kernel-control/router.ts';
 import type { LiveKernel } from './kernels/kernel.ts';
-import type { Recovery } from './recovery/recovery.ts';
-import type { Pools } from './replicas/pools.ts';
-import type { Reconciler } from './replicas/reconcile.ts';
 import type { Uses } from './shared.ts';
 
 export interface NoticesOptions extends Uses<'loop' | 'table' | 'log'> {

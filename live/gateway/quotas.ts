@@ -6,7 +6,7 @@ import { heldGpus } from '../../core/cards/keeping.ts';
 import type { Effect } from '../../core/effects.ts';
 import { NbosError } from '../../core/errors.ts';
 import type { Event } from '../../core/events.ts';
-import type { QuotaChange, Used, UserUsage } from '../admin-types.ts';
+import type { QuotaChange, Used, UserUsage } from '../api/admin-types.ts';
 import type { KernelMeta } from '../log/entries.ts';
 import { UsageHistory } from './record/usage.ts';
 import type { Uses } from './shared.ts';

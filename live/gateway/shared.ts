@@ -1,9 +1,9 @@
 import type { Logger } from 'pino';
 import type { CoreLoop } from './core-loop.ts';
 import type { LiveKernel } from './kernels/kernel.ts';
+import type { LifeEvent } from './kernels/lifecycle/events.ts';
 import type { KernelSpecs } from './kernels/service.ts';
 import type { KernelTable } from './kernels/table.ts';
-import type { LifeEvent } from './lifecycle/events.ts';
 import type { GatewayLimits } from './limits.ts';
 import type { Agents } from './links.ts';
 import type { Waiters } from './waiters.ts';

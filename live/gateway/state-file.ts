@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { NbosError } from '../../core/errors.ts';
 import { writeWholeFile } from '../../traces/files/output.ts';
-import { refuseNewer } from '../format-version.ts';
+import { refuseNewer } from '../files/format-version.ts';
 
 const FORMAT = 1;
 

@@ -1,6 +1,6 @@
 import { NbosError } from '../../core/errors.ts';
 import type { Payload } from '../../core/raft/index.ts';
-import { refuseNewer } from '../format-version.ts';
+import { refuseNewer } from '../files/format-version.ts';
 import { ENTRY_FORMAT, type LogEntry } from './entries.ts';
 import { firstMistake } from './entry-shapes.ts';
 import { parseInChunks, stringifyInChunks } from './json-in-turns.ts';

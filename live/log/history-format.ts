@@ -1,4 +1,4 @@
-import { refuseNewer } from '../format-version.ts';
+import { refuseNewer } from '../files/format-version.ts';
 import type { Delta, HistoryLimits, Unit } from './entries.ts';
 import { isDelta, isHistoryLimits } from './entry-shapes.ts';
 import { areAll, hasShape, isCount, isText, optional } from './value-checks.ts';

@@ -1,5 +1,5 @@
 import { NbosError } from '../../core/errors.ts';
-import { refuseNewer } from '../format-version.ts';
+import { refuseNewer } from '../files/format-version.ts';
 import type { KernelMeta, StartEntry, SubmitEntry, Unit, Unreplicated } from './entries.ts';
 import { isDelta, isEntry, isMeta } from './entry-shapes.ts';
 import { isHistory, type StoredHistory } from './history-format.ts';

@@ -1,4 +1,4 @@
-import { REASONS } from '../../core/record/reasons.ts';
+import { REASONS } from '../../core/reasons.ts';
 import { type Board, graph, logs, logTable, number, table } from './panels.ts';
 
 /** The Grafana dashboards for NotebookOS's metrics and logs. */

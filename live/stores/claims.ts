@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import { NbosError } from '../../core/errors.ts';
-import { refuseNewer } from '../format-version.ts';
+import { refuseNewer } from '../files/format-version.ts';
 import { contentOf } from './checked-content.ts';
 import type { CheckedStore } from './checked-store.ts';
 import type { Seal } from './seal.ts';

@@ -1,5 +1,5 @@
 import { NbosError } from '../../core/errors.ts';
-import { refuseNewer } from '../format-version.ts';
+import { refuseNewer } from '../files/format-version.ts';
 import type { Blob, Unit } from '../log/entries.ts';
 import { parseInChunks } from '../log/json-in-turns.ts';
 import { type KernelLogState, STATE_FORMAT } from '../log/log-state.ts';

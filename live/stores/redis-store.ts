@@ -3,7 +3,7 @@ import { isIP } from 'node:net';
 import type { Redis, RedisOptions } from 'ioredis';
 import pMap from 'p-map';
 import { NbosError } from '../../core/errors.ts';
-import { parseStored } from '../format-version.ts';
+import { parseStored } from '../files/format-version.ts';
 import type { Content, ObjectInfo, ObjectStore, PutMode, Reading, Risk } from './store.ts';
 import { corrupt, denied, reasonIn, storeFull, unreachable } from './store-errors.ts';
 

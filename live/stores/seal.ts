@@ -2,8 +2,8 @@ import { createCipheriv, createDecipheriv, randomBytes } from 'node:crypto';
 import { mkdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
-import { parseStored } from '../format-version.ts';
-import { writeFirst } from '../write-whole.ts';
+import { parseStored } from '../files/format-version.ts';
+import { writeFirst } from '../files/write-whole.ts';
 
 const FORMAT = 1;
 const MAGIC = Buffer.from('NBSEAL1\n');

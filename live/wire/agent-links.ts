@@ -1,7 +1,8 @@
 import type { Logger } from 'pino';
+import type { KeyPair } from '../keys/keys.ts';
+import type { Gatekeeper } from '../keys/zap.ts';
 import { HOST_ANSWER_MS } from '../limits.ts';
 import type { Head } from './codec.ts';
-import type { KeyPair } from './keys.ts';
 import { type LinkCounts, LinkServer } from './link-server.ts';
 import type {
   AgentHello,
@@ -13,7 +14,6 @@ import type {
 import type { Nearby } from './nearby.ts';
 import { type Answer, Requests } from './requests.ts';
 import { agentWords } from './vocabularies.ts';
-import type { Gatekeeper } from './zap.ts';
 
 export interface AgentLinksOptions {
   /** tcp endpoint to listen on */

@@ -1,6 +1,6 @@
-import { type HostKeys, SHARED_KEYS } from './host-keys.ts';
+import { type HostKeys, SHARED_KEYS } from '../keys/host-keys.ts';
+import type { Gatekeeper } from '../keys/zap.ts';
 import type { HostAddress } from './messages.ts';
-import type { Gatekeeper } from './zap.ts';
 
 /**
  * The peers that a host accepts: those in its key file, and those that the gateway announces. The

@@ -1,8 +1,8 @@
 import type { Logger } from 'pino';
 import { Dealer } from 'zeromq';
+import type { KeyPair } from '../keys/keys.ts';
 import { needsIpv6 } from './addresses.ts';
 import type { Head, Vocabulary } from './codec.ts';
-import type { KeyPair } from './keys.ts';
 import { iterationBegins } from './loop-turns.ts';
 import type { Nearby, NearLine } from './nearby.ts';
 import { Outbox } from './outbox.ts';

@@ -1,16 +1,16 @@
 import type { Logger } from 'pino';
 import { Router } from 'zeromq';
 import { type ErrorCode, NbosError } from '../../core/errors.ts';
+import type { KeyPair } from '../keys/keys.ts';
+import { type Domain, type Gatekeeper, guard } from '../keys/zap.ts';
 import { needsIpv6 } from './addresses.ts';
 import type { Head, Vocabulary } from './codec.ts';
-import type { KeyPair } from './keys.ts';
 import { iterationBegins } from './loop-turns.ts';
 import { WIRE_FORMAT } from './messages.ts';
 import type { Nearby, NearEnd, NearLine } from './nearby.ts';
 import { Outbox } from './outbox.ts';
 import { Arriving, inPieces, MAX_MESSAGE_BYTES, TAKES_PIECES } from './pieces.ts';
 import { LINK_SLICE_MS, receiveAll } from './receive.ts';
-import { type Domain, type Gatekeeper, guard } from './zap.ts';
 
 export interface LinkServerOptions {
   /** 'tcp://127.0.0.1:0' takes a free port */

@@ -1,4 +1,4 @@
-import type { Gatekeeper } from './zap.ts';
+import type { Gatekeeper } from '../keys/zap.ts';
 
 /** The receiving end of an in-process connection. */
 export interface NearEnd {

@@ -1,5 +1,5 @@
 import { ERROR_CODES, type ErrorCode, NbosError } from '../../core/errors.ts';
-import { OpenQuestions } from '../open-questions.ts';
+import { OpenQuestions } from '../async/open-questions.ts';
 import type { Head } from './codec.ts';
 
 /** The answer to request `rq`. The type of `value` depends on the kind of request. */

@@ -1,7 +1,7 @@
 import { delayOf, STEPS } from '../../core/books/execution-book.ts';
 import { type FinishedExecution, tctOf } from '../../core/record/cell-row.ts';
 import { floats } from '../../traces/files/growable.ts';
-import { quantileSorted } from '../../traces/inspect/quantiles.ts';
+import { quantileSorted } from '../../traces/native/quantiles.ts';
 
 /** Upper bounds, in GPU-millis, of the size classes by which delays are reported. */
 const SIZE_BOUNDS = [1000, 4000] as const;

@@ -4,7 +4,7 @@ import type { PartialConfig } from '../../core/config/options.ts';
 import { POLICIES } from '../../core/policies/index.ts';
 import { SETTINGS } from '../../experiments/builtin/frontier.ts';
 import { buildTrace } from '../../experiments/matrix/trace-source.ts';
-import { bootstrapBounds } from '../../experiments/report/statistics.ts';
+import { bootstrapBounds } from '../../experiments/statistics.ts';
 import { configFor } from '../../sim/policy-file.ts';
 import type { Summary } from '../../sim/record/summary.ts';
 import { simulate } from '../../sim/simulate.ts';

@@ -1,6 +1,6 @@
 import { mkdirSync } from 'node:fs';
 import { setImmediate as yieldToLoop } from 'node:timers/promises';
-import { PartWriter } from '../../cli/view/parts.ts';
+import { PartWriter } from '../../cli/simulate/view/parts.ts';
 import { vectorForGpus } from '../../core/books/resources.ts';
 import type { Event } from '../../core/events.ts';
 import { notebookos } from '../../core/policies/notebookos.ts';

@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import seedrandom from 'seedrandom';
 import type { PartialConfig } from '../../core/config/options.ts';
 import { buildTrace } from '../../experiments/matrix/trace-source.ts';
-import { bootstrapBounds } from '../../experiments/report/statistics.ts';
+import { bootstrapBounds } from '../../experiments/statistics.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
 import { cellOf } from '../../traces/native/copy.ts';
 import type { Trace } from '../../traces/native/trace.ts';

@@ -9,11 +9,11 @@ import { cpSync } from 'node:fs';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import type { ComparedHeadline } from '../../experiments/fidelity/fidelity.ts';
-import { bootstrapBounds } from '../../experiments/report/statistics.ts';
+import { bootstrapBounds } from '../../experiments/statistics.ts';
 import { shownInUnit, shownValue } from '../../sim/record/measures.ts';
-import { readReport } from '../../traces/files/run-folder.ts';
 import { textTable } from '../../traces/files/text-table.ts';
-import { quantileSorted, sortedCopy } from '../../traces/inspect/quantiles.ts';
+import { quantileSorted, sortedCopy } from '../../traces/native/quantiles.ts';
+import { readReport } from '../../traces/runs/run-folder.ts';
 import { missingEngines } from '../live/container/engines.ts';
 import {
   busyTrace,

@@ -6,11 +6,11 @@ import { delaysAfterWarmup, WARMUP_MS } from '../../experiments/builtin/warm-up.
 import { GPUS_PER_HOST, HOSTS } from '../../experiments/builtin/workloads.ts';
 import { fewest } from '../../experiments/capacity/plan.ts';
 import { buildTrace } from '../../experiments/matrix/trace-source.ts';
-import { bootstrapBounds, bootstrapInterval } from '../../experiments/report/statistics.ts';
 import { simulate } from '../../experiments/run/simulate.ts';
+import { bootstrapBounds, bootstrapInterval } from '../../experiments/statistics.ts';
 import { modelsOf, SCENARIOS } from '../../sim/scenarios.ts';
 import { oracleOf, oraclePeakGpuMillis } from '../../traces/inspect/oracle.ts';
-import { quantileSorted } from '../../traces/inspect/quantiles.ts';
+import { quantileSorted } from '../../traces/native/quantiles.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import { HOUR_MS, play } from '../sim/turns-kit.ts';
 import { PROJECT_ROOT } from '../skip.ts';

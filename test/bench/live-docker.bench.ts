@@ -1,8 +1,8 @@
 import { chmodSync, chownSync, mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { MigrateAnswer } from '../../live/admin-types.ts';
 import { DEFAULT_IMAGE, KERNEL_ARGV, LABELS } from '../../live/agent/container/names.ts';
+import type { MigrateAnswer } from '../../live/api/admin-types.ts';
 import {
   missingEngines,
   startEngines,

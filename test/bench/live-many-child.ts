@@ -3,7 +3,7 @@
  * argument is the data directory of their gateway, which runs already.
  */
 import { pino } from 'pino';
-import { knownCluster } from '../../cli/live/serve/cluster-file.ts';
+import { knownCluster } from '../../cli/live/options/cluster-file.ts';
 import { runAgent } from '../../cli/live/serve/run-agent.ts';
 import { Nearby } from '../../live/wire/nearby.ts';
 import { StubFactory } from '../live/stub-runtime.ts';

@@ -1,4 +1,4 @@
-import type { KernelStatus } from '../../live/admin-types.ts';
+import type { KernelStatus } from '../../live/api/admin-types.ts';
 import { NotebookClient } from '../live/e2e/notebook-client.ts';
 import { System } from '../live/e2e/system.ts';
 import type { BenchResult } from './bench.ts';

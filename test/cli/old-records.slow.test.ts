@@ -2,13 +2,13 @@ import { cpSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:f
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { recordedParts, simulatedParts } from '../../cli/view/parts.ts';
+import { recordedParts, simulatedParts } from '../../cli/simulate/view/parts.ts';
 import { delayOf, STEP } from '../../core/books/execution-book.ts';
 import { START_SLACK_MS } from '../../core/record/run-matcher.ts';
 import { readHistory } from '../../experiments/fidelity/run-history.ts';
 import { writeRecordedRun } from '../../experiments/fidelity/write-run.ts';
 import { partsIn } from '../../live/gateway/record/parts.ts';
-import { readReport } from '../../traces/files/run-folder.ts';
+import { readReport } from '../../traces/runs/run-folder.ts';
 import { dataFile } from '../traces/scratch.ts';
 import { followed } from '../web/followed.ts';
 import { nbosHere, works } from './here.ts';

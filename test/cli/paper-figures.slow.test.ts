@@ -2,7 +2,7 @@ import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { aboutRun } from '../../cli/view/about.ts';
+import { aboutRun } from '../../cli/simulate/view/about.ts';
 import { inFolder, refuses, TIRESIAS, works } from './nbos.ts';
 
 test('a comparison has chosen names in all figures, PDFs of a column, and one saving', () =>

@@ -5,8 +5,8 @@ import { RemoteJob } from '../../cli/live/jobs/remote-job.ts';
 import { CellWatch, explanationOf } from '../../cli/simulate/explanation.ts';
 import { shellWord } from '../../core/config/shell-word.ts';
 import { batchFcfs } from '../../core/policies/batch-fcfs.ts';
+import type { JobStatus } from '../../live/api/job-types.ts';
 import type { AdminClient } from '../../live/client/admin-client.ts';
-import type { JobStatus } from '../../live/job-types.ts';
 import { policyChecks, runPolicyCheck } from '../../sim/policy-suite.ts';
 import { HOUR_MS, play, traceOf } from '../sim/turns-kit.ts';
 

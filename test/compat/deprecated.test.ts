@@ -13,7 +13,7 @@ import {
   simulate,
   studyOf,
 } from '../../experiments/index.ts';
-import { readRun } from '../../traces/files/run-folder.ts';
+import { readRun } from '../../traces/runs/run-folder.ts';
 import { works } from '../cli/here.ts';
 import { dataFile, scratchFolder } from '../traces/scratch.ts';
 import { rowsIn } from './csv.ts';

@@ -3,7 +3,7 @@ import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { packagePlace } from '../../live/agent/kernel/packages.ts';
+import { packagePlace } from '../../live/agent/kernel/environment/packages.ts';
 import { placeOf } from '../../live/agent/kernel/user-place.ts';
 import { missingKernel } from '../live/e2e/parts.ts';
 import { testWithPart } from '../skip.ts';

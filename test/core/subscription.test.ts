@@ -5,6 +5,7 @@ import { type Host, newHost } from '../../core/books/host-book.ts';
 import { vector } from '../../core/books/resources.ts';
 import { newSession } from '../../core/books/session-book.ts';
 import { newState, type State } from '../../core/books/state.ts';
+import { advanceTotals, newTotals } from '../../core/books/totals.ts';
 import { hostTypesOf } from '../../core/config/config.ts';
 import {
   currentSample,
@@ -13,9 +14,8 @@ import {
   ratioWith,
   takeSample,
 } from '../../core/hosts/subscription.ts';
+import { PLACEMENTS } from '../../core/placements/index.ts';
 import { POLICIES } from '../../core/policies/index.ts';
-import { PLACEMENTS } from '../../core/policies/placements/index.ts';
-import { advanceTotals, newTotals } from '../../core/record/totals.ts';
 import { configFor } from '../../sim/policy-file.ts';
 
 const near = (a: number, b: number): boolean => Math.abs(a - b) <= 1e-12 * Math.max(1, a, b);

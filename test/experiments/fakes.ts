@@ -1,7 +1,7 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import type { Study } from '../../experiments/builtin/study.ts';
 import { type Matrix, parseExperiment } from '../../experiments/matrix/matrix.ts';
+import type { Study } from '../../experiments/report/study.ts';
 
 /** Values of `queueLimit` that make the fake worker misbehave. */
 export const FAILS = 666;

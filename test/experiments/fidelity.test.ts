@@ -6,7 +6,7 @@ import { NbosError } from '../../core/errors.ts';
 import { fidelityOf, fidelityText } from '../../experiments/fidelity/fidelity.ts';
 import { parseJournal, replayPart } from '../../experiments/fidelity/journal.ts';
 import { writeRecordedRun } from '../../experiments/fidelity/write-run.ts';
-import { readReport } from '../../traces/files/run-folder.ts';
+import { readReport } from '../../traces/runs/run-folder.ts';
 import { synthesize } from '../../traces/synthesize/index.ts';
 import { inFolder } from '../cli/nbos.ts';
 import { recordedJournal } from './recorded-journal.ts';

@@ -6,7 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import type { Study } from '../../experiments/builtin/study.ts';
+import type { Study } from '../../experiments/report/study.ts';
 import { type ExperimentOptions, runExperiment } from '../../experiments/run/runner.ts';
 import { refuses, scratchFolder } from '../traces/scratch.ts';
 import { CRASHES, FAILS, FAKE_WORKER, finalFiles, HANGS, matrix, study } from './fakes.ts';

@@ -5,7 +5,7 @@ import {
   studentQuantile,
   thinCdf,
   tInterval,
-} from '../../experiments/report/statistics.ts';
+} from '../../experiments/statistics.ts';
 
 function near(actual: number, expected: number, tolerance: number, what: string): void {
   assert.ok(Math.abs(actual - expected) <= tolerance, `${what}: ${actual} instead of ${expected}`);

@@ -7,7 +7,7 @@ import {
   configurationOf,
   isConfiguration,
   membersOf,
-} from '../../core/raft/configuration.ts';
+} from '../../core/raft/log/configuration.ts';
 import { majority, reachedByQuorum, tally } from '../../core/raft/quorum.ts';
 
 const SEED = 20_140_619;

@@ -1,6 +1,6 @@
+import { REASONS, REFUSALS } from '../../core/reasons.ts';
 import { REPORTS, type ReportName, unitOf } from '../../core/record/columns.ts';
 import { columnsInFile, DEPRECATED_COLUMNS } from '../../core/record/deprecated-columns.ts';
-import { REASONS, REFUSALS } from '../../core/record/reasons.ts';
 import { code, page, table } from './markdown.ts';
 
 export function columnsPage(): string {

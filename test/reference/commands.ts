@@ -1,7 +1,7 @@
 import type { Options } from 'yargs';
 import { addAllCommands, GLOBAL_FLAGS } from '../../cli/all-commands.ts';
 import type { OptionTable, Program } from '../../cli/arguments.ts';
-import { DOCKER_FLAGS, GATEWAY_FLAGS, SHARED_FLAGS } from '../../cli/live/site/flags.ts';
+import { DOCKER_FLAGS, GATEWAY_FLAGS, SHARED_FLAGS } from '../../cli/live/settings/flags.ts';
 import { RUN_FLAGS } from '../../cli/run-flags.ts';
 import { TRACE_FLAGS, WINDOW_FLAGS } from '../../cli/trace/flags.ts';
 import { code, page, table } from './markdown.ts';

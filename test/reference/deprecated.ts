@@ -4,7 +4,7 @@ import { DEPRECATED_COMPARISON_FILES } from '../../experiments/report/deprecated
 import { DEPRECATED_MEASURES } from '../../experiments/report/deprecated-measures.ts';
 import { DEPRECATED_INTERVAL_COLUMNS } from '../../experiments/report/deprecated-tables.ts';
 import { DEPRECATED_LIBRARY_FIELDS } from '../../experiments/run/deprecated.ts';
-import { DEPRECATED_RUN_FIELDS } from '../../traces/files/run-version-1.ts';
+import { DEPRECATED_RUN_FIELDS } from '../../traces/runs/run-version-1.ts';
 import { code, page, table } from './markdown.ts';
 
 const SECTIONS: Readonly<Record<string, readonly { name: string; use: string }[]>> = {

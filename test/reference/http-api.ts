@@ -9,9 +9,9 @@ export function httpPage(routes: readonly DescribedRoute[]): string {
       "*admin* need an administrator's. Errors are JSON: `{message, reason}`, often with " +
       '[`code`](errors.md) and `hint`. Success is 200 unless another status is shown.',
     '[openapi.json](openapi.json) has the schemas of request bodies. Response types are defined ' +
-      'in [admin-types.ts](../../live/admin-types.ts) and ' +
-      '[workload-types.ts](../../live/workload-types.ts), and those of jobs in ' +
-      '[job-types.ts](../../live/job-types.ts).',
+      'in [admin-types.ts](../../live/api/admin-types.ts) and ' +
+      '[workload-types.ts](../../live/api/workload-types.ts), and those of jobs in ' +
+      '[job-types.ts](../../live/api/job-types.ts).',
     ...sections.flatMap((name) => [
       `## ${name}`,
       table(['Route', 'Meaning'], routes.filter(({ section }) => section === name).map(rowOf)),

@@ -62,7 +62,7 @@ test('only the health check, the login and invited hosts need no token', () => {
 
 test('the response types that the reference names exist', () => {
   const types = sources()
-    .filter(({ path }) => /^live\/(admin|workload|job)-types\.ts$/.test(path))
+    .filter(({ path }) => /^live\/api\/(admin|workload|job)-types\.ts$/.test(path))
     .map(({ text }) => text)
     .join('');
   for (const { returns } of describedRoutes())

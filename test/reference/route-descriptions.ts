@@ -6,12 +6,12 @@ import * as sessions from '../../live/gateway/api/sessions.ts';
 import { RELEASE, tokenRequest } from '../../live/gateway/api/token-routes.ts';
 import * as usage from '../../live/gateway/api/usage-routes.ts';
 import * as contents from '../../live/gateway/contents/routes.ts';
-import { FORK } from '../../live/gateway/control/notebook-requests.ts';
 import { HTTP_LIMITS } from '../../live/gateway/http/limits.ts';
 import { JOB_REQUEST } from '../../live/gateway/jobs/record.ts';
 import { JOB_INPUT } from '../../live/gateway/jobs/routes.ts';
+import { FORK } from '../../live/gateway/kernel-control/notebook-requests.ts';
 import * as workloads from '../../live/gateway/workloads/routes.ts';
-import { JOIN_REQUEST } from '../../live/wire/invitation.ts';
+import { JOIN_REQUEST } from '../../live/keys/invitation.ts';
 
 export interface RouteDescription {
   readonly summary: string;

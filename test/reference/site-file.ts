@@ -1,6 +1,6 @@
 import { z } from 'zod';
-import { siteSchema } from '../../cli/live/site/schema.ts';
-import { ALL_OPTIONS, membersAt } from '../../cli/live/site/site-file.ts';
+import { siteSchema } from '../../cli/live/settings/schema.ts';
+import { ALL_OPTIONS, membersAt } from '../../cli/live/settings/site-file.ts';
 import { schemaOf } from '../../traces/files/config-schema.ts';
 import { code, page, table } from './markdown.ts';
 

@@ -6,7 +6,7 @@ import * as assert from 'uvu/assert';
 import { POLICIES } from '../../core/policies/index.ts';
 import { configFor } from '../../sim/policy-file.ts';
 import { simulate } from '../../sim/simulate.ts';
-import { readReport } from '../../traces/files/run-folder.ts';
+import { readReport } from '../../traces/runs/run-folder.ts';
 import { synthesize } from '../../traces/synthesize/index.ts';
 
 const sum = (values: Float64Array): number => values.reduce((total, value) => total + value, 0);

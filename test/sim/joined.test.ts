@@ -4,9 +4,9 @@ import * as assert from 'uvu/assert';
 import { batchFcfs } from '../../core/policies/batch-fcfs.ts';
 import { configFor } from '../../sim/policy-file.ts';
 import { simulate } from '../../sim/simulate.ts';
-import { readReport, readRun } from '../../traces/files/run-folder.ts';
 import { loadTrace } from '../../traces/formats/load.ts';
 import { copyWindow } from '../../traces/native/sample.ts';
+import { readReport, readRun } from '../../traces/runs/run-folder.ts';
 import { dataFile, scratchFolder } from '../traces/scratch.ts';
 
 const folder = scratchFolder();

@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert';
 import { resolveConfig } from '../../core/config/config.ts';
 import type { PartialConfig } from '../../core/config/options.ts';
 import { Latencies, POOL } from '../../sim/chance/latency.ts';
-import { quantileSorted } from '../../traces/inspect/quantiles.ts';
+import { quantileSorted } from '../../traces/native/quantiles.ts';
 
 const SAMPLES = 100_000;
 const GB = 1e9;

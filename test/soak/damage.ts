@@ -1,7 +1,7 @@
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { KernelStatus } from '../../live/admin-types.ts';
+import type { KernelStatus } from '../../live/api/admin-types.ts';
 import type { System } from '../live/e2e/system.ts';
 import { ASLEEP_AFTER_MS, pick } from './notebook.ts';
 

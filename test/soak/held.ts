@@ -1,6 +1,6 @@
 import { existsSync, readdirSync, readFileSync, readlinkSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { runtimePath } from '../../cli/live/serve/runtime-folder.ts';
+import { runtimePath } from '../../cli/live/options/runtime-folder.ts';
 import type { System } from '../live/e2e/system.ts';
 import type { Probe } from './probe.ts';
 

@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { CellRecord } from '../../live/admin-types.ts';
+import type { CellRecord } from '../../live/api/admin-types.ts';
 import { NotebookClient } from '../live/e2e/notebook-client.ts';
 import type { System } from '../live/e2e/system.ts';
 import { Witness } from '../live/e2e/witness.ts';

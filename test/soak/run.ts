@@ -7,7 +7,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { TokenRecord } from '../../live/admin-types.ts';
+import type { TokenRecord } from '../../live/api/admin-types.ts';
 import { percentile } from '../bench/live-peers.ts';
 import { System } from '../live/e2e/system.ts';
 import { AS_SERVICE, DAMAGES, HOSTS, recovered } from './damage.ts';

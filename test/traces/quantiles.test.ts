@@ -1,7 +1,7 @@
 import fc from 'fast-check';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { mean, quantileSorted, sortedCopy } from '../../traces/inspect/quantiles.ts';
+import { mean, quantileSorted, sortedCopy } from '../../traces/native/quantiles.ts';
 
 /** The definition, written for clarity: 1-based order statistics at h = (n - 1)p + 1. */
 function naive(values: readonly number[], p: number): number {

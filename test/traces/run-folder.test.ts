@@ -3,8 +3,8 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { columnsInFile } from '../../core/record/deprecated-columns.ts';
-import { RUN_VERSION, RunFolder, readReport, readRun } from '../../traces/files/run-folder.ts';
 import { loadTrace } from '../../traces/formats/load.ts';
+import { RUN_VERSION, RunFolder, readReport, readRun } from '../../traces/runs/run-folder.ts';
 import { put, refuses, scratchFolder } from './scratch.ts';
 
 const folder = scratchFolder();

@@ -3,8 +3,8 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { vectorForGpus } from '../../core/books/resources.ts';
 import { NbosError } from '../../core/errors.ts';
-import { gapsOf, gpuTimeOf } from '../../traces/inspect/measures.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
+import { gapsOf, gpuTimeOf } from '../../traces/native/measures.ts';
 import {
   padSessions,
   peakReservedGpus,

@@ -1,8 +1,8 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { NbosError } from '../../core/errors.ts';
-import { gapsOf, gpuTimeOf } from '../../traces/inspect/measures.ts';
-import { quantileSorted, sortedCopy } from '../../traces/inspect/quantiles.ts';
+import { gapsOf, gpuTimeOf } from '../../traces/native/measures.ts';
+import { quantileSorted, sortedCopy } from '../../traces/native/quantiles.ts';
 import { peakReservedGpus } from '../../traces/native/sample.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import { synthesize, synthesizeDemo } from '../../traces/synthesize/index.ts';

@@ -9,8 +9,8 @@ import {
   gpuTimeOf,
   meanGapBySize,
   topPercentShare,
-} from '../../traces/inspect/measures.ts';
-import { quantileSorted, sortedCopy } from '../../traces/inspect/quantiles.ts';
+} from '../../traces/native/measures.ts';
+import { quantileSorted, sortedCopy } from '../../traces/native/quantiles.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import {
   type ProfileName,

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import type { EffectiveSettings } from '../../live/admin-types.ts';
+import type { EffectiveSettings } from '../../live/api/admin-types.ts';
 import { missingKernel } from '../live/e2e/parts.ts';
 import { PATIENT, System } from '../live/e2e/system.ts';
 import { ownCache } from '../live/own-cache.ts';

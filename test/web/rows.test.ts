@@ -1,6 +1,6 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import type { HostStatus, KernelStatus, SystemStatus } from '../../live/admin-types.ts';
+import type { HostStatus, KernelStatus, SystemStatus } from '../../live/api/admin-types.ts';
 import { lettersOf } from '../../web/colours.ts';
 import { linesOf } from '../../web/happenings.ts';
 import type { CellView, Happening, HostView, NotebookView, View } from '../../web/model/view.ts';

@@ -2,10 +2,10 @@ import { createHash } from 'node:crypto';
 import { existsSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
-import { readColumnsFile } from '../files/columns.ts';
 import { type Unescape, unescapeFor } from '../files/csv.ts';
 import { joinProgress, type OnProgress, readBytes } from '../files/input.ts';
 import { TraceBuilder } from '../native/build.ts';
+import { readColumnsFile } from '../native/columns.ts';
 import {
   CELLS_FILE,
   COLUMNS_FILE,

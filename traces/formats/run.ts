@@ -2,7 +2,6 @@ import { existsSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import { type Unescape, unescapeFor } from '../files/csv.ts';
 import { joinProgress, kindOf } from '../files/input.ts';
-import { RUN_FILE, readRun } from '../files/run-folder.ts';
 import { TraceBuilder } from '../native/build.ts';
 import {
   CELLS_FILE,
@@ -11,6 +10,7 @@ import {
   SESSIONS_FILE,
   tablePath,
 } from '../native/header.ts';
+import { RUN_FILE, readRun } from '../runs/run-folder.ts';
 import { readTable } from '../tables/table.ts';
 import type { TableRow } from '../tables/table-row.ts';
 import type { ImportContext, Imported, Importer } from './importer.ts';

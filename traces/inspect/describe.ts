@@ -1,4 +1,3 @@
-import type { Trace } from '../native/trace.ts';
 import {
   busyShares,
   dispersionOf,
@@ -10,9 +9,10 @@ import {
   type Steps,
   timeQuantiles,
   topPercentShare,
-} from './measures.ts';
+} from '../native/measures.ts';
+import { mean, quantileSorted, sortedCopy } from '../native/quantiles.ts';
+import type { Trace } from '../native/trace.ts';
 import { oracleGpuMs, oracleHostGpuMs, oracleOf } from './oracle.ts';
-import { mean, quantileSorted, sortedCopy } from './quantiles.ts';
 import { type ClusterSize, type TraceWarning, warningsOf } from './suspicions.ts';
 
 export type { ClusterSize, TraceWarning } from './suspicions.ts';

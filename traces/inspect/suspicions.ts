@@ -1,5 +1,5 @@
+import { openSteps } from '../native/measures.ts';
 import { jobNames, type Trace } from '../native/trace.ts';
-import { openSteps } from './measures.ts';
 
 /** A cluster of equal hosts. */
 export interface ClusterSize {

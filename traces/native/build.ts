@@ -1,7 +1,7 @@
 import { maxOf, type ResourceVector, vectorForGpus } from '../../core/books/resources.ts';
 import { assert, NbosError } from '../../core/errors.ts';
-import { traceHash } from '../files/columns.ts';
 import { bytes, floats, RareColumn, shorts, words } from '../files/growable.ts';
+import { traceHash } from './columns.ts';
 import { NameList, Renumbering, SeenOnce, ShapeList } from './interning.ts';
 import type { Trace } from './trace.ts';
 import { validate } from './validate.ts';

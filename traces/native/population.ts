@@ -1,4 +1,4 @@
-import { streamOf } from '../synthesize/draws.ts';
+import { streamOf } from '../draws.ts';
 import { TraceBuilder } from './build.ts';
 import { TraceCopy } from './copy.ts';
 import type { Trace } from './trace.ts';

@@ -1,9 +1,9 @@
 import { formatDuration } from '../../core/config/duration.ts';
 import { NbosError } from '../../core/errors.ts';
-import { openSteps } from '../inspect/measures.ts';
-import { streamOf, type Uniform } from '../synthesize/draws.ts';
+import { streamOf, type Uniform } from '../draws.ts';
 import { TraceBuilder } from './build.ts';
 import { TraceCopy } from './copy.ts';
+import { openSteps } from './measures.ts';
 import type { Trace } from './trace.ts';
 
 const MINUTE_MS = 60_000;

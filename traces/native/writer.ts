@@ -2,7 +2,6 @@ import { createHash } from 'node:crypto';
 import { existsSync, readdirSync, renameSync, rmSync, type Stats, statSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
-import { columnsFileParts } from '../files/columns.ts';
 import { CsvWriter, ESCAPES_FORMULAS } from '../files/csv.ts';
 import {
   makeFolder,
@@ -11,6 +10,7 @@ import {
   unwritable,
   writeWholeFile,
 } from '../files/output.ts';
+import { columnsFileParts } from './columns.ts';
 import {
   CELLS_FILE,
   COLUMNS_FILE,

@@ -1,5 +1,5 @@
 import { NbosError } from '../../core/errors.ts';
-import type { Uniform } from './draws.ts';
+import type { Uniform } from '../draws.ts';
 import type { Profile } from './profiles.ts';
 import { valueAt } from './tables.ts';
 

@@ -1,6 +1,6 @@
 import { NbosError } from '../../core/errors.ts';
+import type { Uniform } from '../draws.ts';
 import type { SessionSizes } from './counts.ts';
-import type { Uniform } from './draws.ts';
 
 /** Whole minutes of each cell's run and of the think time after it (0 after a session's last). */
 export interface CellTimes {

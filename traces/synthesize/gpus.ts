@@ -1,5 +1,5 @@
+import type { Uniform } from '../draws.ts';
 import type { SessionSizes } from './counts.ts';
-import type { Uniform } from './draws.ts';
 import { GPU_CHANGE_BY_SIZE, GPU_CHOICES, type Profile } from './profiles.ts';
 import { columnAt, normalCdf, valueAt } from './tables.ts';
 

@@ -1,8 +1,8 @@
 import { vectorForGpus } from '../../core/books/resources.ts';
+import { normalsOf, stratifiedNormals, streamOf } from '../draws.ts';
 import { TraceBuilder } from '../native/build.ts';
 import type { Trace } from '../native/trace.ts';
 import { drawSizes, type SessionSizes } from './counts.ts';
-import { normalsOf, stratifiedNormals, streamOf } from './draws.ts';
 import { type CellTimes, fitLives } from './fit.ts';
 import { drawGpus, type GpuPlan } from './gpus.ts';
 import { GPU_CHOICES, type Profile } from './profiles.ts';

@@ -1,9 +1,9 @@
 import { NbosError } from '../../core/errors.ts';
-import { gapsOf, gpuTimeOf } from '../inspect/measures.ts';
-import { quantileSorted, sortedCopy } from '../inspect/quantiles.ts';
+import { shuffle, streamOf } from '../draws.ts';
+import { gapsOf, gpuTimeOf } from '../native/measures.ts';
+import { quantileSorted, sortedCopy } from '../native/quantiles.ts';
 import { copyWindow, padSessions, sample, splitSessions, windowOf } from '../native/sample.ts';
 import type { Trace } from '../native/trace.ts';
-import { shuffle, streamOf } from './draws.ts';
 import { FILE_HOURS, synthesizePopulation } from './population.ts';
 import type { Profile, StepTable } from './profiles.ts';
 import { valueAt } from './tables.ts';

@@ -1,5 +1,5 @@
+import type { Uniform } from '../draws.ts';
 import type { SessionSizes } from './counts.ts';
-import type { Uniform } from './draws.ts';
 import type { CellTimes } from './fit.ts';
 
 /** Both files begin on Tuesday, 1 June 2021; minute 0 of a synthetic trace is a Tuesday too. */

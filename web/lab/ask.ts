@@ -2,7 +2,7 @@ import {
   NOTEBOOK_REQUEST,
   type NotebookReply,
   type NotebookRequest,
-} from '../../live/notebook-status.ts';
+} from '../../live/api/notebook-status.ts';
 import type { Kernel } from './jupyterlab.ts';
 
 /** Timeout of a change request. It is long because hibernation saves the variables first. */

@@ -1,4 +1,8 @@
-import { CELL_OUTPUTS, type CellOutputs, type NotebookStatus } from '../../live/notebook-status.ts';
+import {
+  CELL_OUTPUTS,
+  type CellOutputs,
+  type NotebookStatus,
+} from '../../live/api/notebook-status.ts';
 import type { CodeCell, Kernel, Message } from './jupyterlab.ts';
 
 /**

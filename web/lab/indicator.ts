@@ -1,4 +1,8 @@
-import { FEATURE, type NotebookRequest, type NotebookStatus } from '../../live/notebook-status.ts';
+import {
+  FEATURE,
+  type NotebookRequest,
+  type NotebookStatus,
+} from '../../live/api/notebook-status.ts';
 import { ask, CHANGE_MS } from './ask.ts';
 import type { Application, Kernel, Lab, NotebookPanel, Widget } from './jupyterlab.ts';
 import { openMenu } from './menu.ts';

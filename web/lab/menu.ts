@@ -1,4 +1,4 @@
-import type { NotebookRequest, NotebookStatus } from '../../live/notebook-status.ts';
+import type { NotebookRequest, NotebookStatus } from '../../live/api/notebook-status.ts';
 import type { Command, Lab } from './jupyterlab.ts';
 import { detailsOf, gpusText } from './wording.ts';
 

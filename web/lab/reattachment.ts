@@ -1,4 +1,4 @@
-import type { NotebookStatus, RecentCell } from '../../live/notebook-status.ts';
+import type { NotebookStatus, RecentCell } from '../../live/api/notebook-status.ts';
 import { ask } from './ask.ts';
 import { FollowedCell } from './followed-cell.ts';
 import type { CodeCell, Kernel, Lab, NotebookPanel } from './jupyterlab.ts';

@@ -1,5 +1,5 @@
-import type { NotebookStatus } from '../../live/notebook-status.ts';
-import { SAVING_LABELS } from '../../live/saving-status.ts';
+import type { NotebookStatus } from '../../live/api/notebook-status.ts';
+import { SAVING_LABELS } from '../../live/api/saving-status.ts';
 
 /** The texts of the toolbar button, its tooltip and its menu. */
 

@@ -2,7 +2,7 @@ import { type Execution, enterStep, STEP, STEPS } from '../../core/books/executi
 import type { State } from '../../core/books/state.ts';
 import { stoodStillMs } from '../../core/cells/suspension.ts';
 import { refusalOf } from '../../core/hosts/admission.ts';
-import { REFUSALS, type Refusal } from '../../core/record/reasons.ts';
+import { REFUSALS, type Refusal } from '../../core/reasons.ts';
 import type { CellView } from './view.ts';
 
 /** The page's record of one cell. Times are on the scheduler's clock. */

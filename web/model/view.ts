@@ -1,5 +1,5 @@
 import type { DelayStep, RunStep } from '../../core/cell-steps.ts';
-import type { Refusal } from '../../core/record/reasons.ts';
+import type { Refusal } from '../../core/reasons.ts';
 
 /**
  * The whole cluster at one moment, as plain data for the page to render. It is built from the

@@ -3,7 +3,7 @@ import {
   LETTERS,
   type SessionRow,
   type Workload,
-} from '../../live/workload-types.ts';
+} from '../../live/api/workload-types.ts';
 import { runsOf } from './runs.ts';
 
 const HEIGHT = 40;

@@ -1,5 +1,5 @@
 import { signal } from '@preact/signals';
-import type { Oversize, TraceCheck } from '../../live/workload-types.ts';
+import type { Oversize, TraceCheck } from '../../live/api/workload-types.ts';
 import { workloadNameOf } from './names.ts';
 import {
   check,

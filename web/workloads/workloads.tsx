@@ -1,4 +1,4 @@
-import type { Workload } from '../../live/workload-types.ts';
+import type { Workload } from '../../live/api/workload-types.ts';
 import { status } from '../follow.ts';
 import { GpuChart, hours, Sessions } from './charts.tsx';
 import { change, details, followWorkloads, list, refusal, remove, shown } from './requests.ts';

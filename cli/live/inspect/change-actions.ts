@@ -6,7 +6,7 @@ import type {
   KernelStatus,
   MigrateRequest,
   TokenRecord,
-} from '../../../live/admin-types.ts';
+} from '../../../live/api/admin-types.ts';
 import { type AdminClient, kernelNamed } from '../../../live/client/admin-client.ts';
 import { textTable } from '../../../traces/files/text-table.ts';
 import {

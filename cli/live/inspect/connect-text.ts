@@ -1,5 +1,5 @@
 import { pathSecret } from '../../../live/gateway/users.ts';
-import type { ClusterFile } from '../serve/cluster-file.ts';
+import type { ClusterFile } from '../options/cluster-file.ts';
 
 export interface Connectable {
   url: string;

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
-import type { CellRecord, KernelStatus } from '../../../live/admin-types.ts';
+import type { CellRecord, KernelStatus } from '../../../live/api/admin-types.ts';
 import { AdminClient, kernelNamed } from '../../../live/client/admin-client.ts';
 import { findSystem } from '../../../live/client/running.ts';
 import {

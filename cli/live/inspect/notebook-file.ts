@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs';
 import { NbosError } from '../../../core/errors.ts';
-import type { CellRecord } from '../../../live/admin-types.ts';
+import type { CellRecord } from '../../../live/api/admin-types.ts';
 import { writeWholeFile } from '../../../traces/files/output.ts';
 
 export interface CellWithOutputs extends CellRecord {

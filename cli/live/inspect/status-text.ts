@@ -4,7 +4,7 @@ import type {
   KernelStatus,
   ReplicaStatus,
   SystemStatus,
-} from '../../../live/admin-types.ts';
+} from '../../../live/api/admin-types.ts';
 import { lagOf, pinsOf } from '../../../live/log/pins.ts';
 import { shortNumber, textTable } from '../../../traces/files/text-table.ts';
 

@@ -3,11 +3,11 @@ import { resolve } from 'node:path';
 import { formatDuration } from '../../../core/config/duration.ts';
 import { shellWord } from '../../../core/config/shell-word.ts';
 import { NbosError } from '../../../core/errors.ts';
+import { JOB_ID, type JobStatus } from '../../../live/api/job-types.ts';
 import { AdminClient } from '../../../live/client/admin-client.ts';
 import { findSystem } from '../../../live/client/running.ts';
 import type { JobRequest } from '../../../live/gateway/jobs/record.ts';
 import { readHints } from '../../../live/gateway/kernels/hints.ts';
-import { JOB_ID, type JobStatus } from '../../../live/job-types.ts';
 import { textTable } from '../../../traces/files/text-table.ts';
 import {
   type Arguments,

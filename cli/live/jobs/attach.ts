@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { PassThrough, type Readable } from 'node:stream';
 import pLimit from 'p-limit';
-import type { JobStatus, TerminalSize } from '../../../live/job-types.ts';
+import type { JobStatus, TerminalSize } from '../../../live/api/job-types.ts';
 import { type RemoteJob, write } from './remote-job.ts';
 
 /** Exit code for a job that has none of its own, as in `docker run`. */

@@ -1,13 +1,13 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
-import type { AdminClient } from '../../../live/client/admin-client.ts';
 import {
   INPUT_BYTES,
   type JobInput,
   type JobLogPage,
   type JobOutput,
   type JobStatus,
-} from '../../../live/job-types.ts';
+} from '../../../live/api/job-types.ts';
+import type { AdminClient } from '../../../live/client/admin-client.ts';
 import { type Arguments, isSet } from '../../arguments.ts';
 
 /** How long a command waits for a gateway that restarts. */

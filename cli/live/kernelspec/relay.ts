@@ -1,11 +1,11 @@
 import { readFileSync } from 'node:fs';
 import { Publisher, Router } from 'zeromq';
 import { NbosError } from '../../../core/errors.ts';
+import { KeyedQueue } from '../../../live/async/turns-by-key.ts';
 import { parseHeader, parseObject } from '../../../live/jupyter/fields.ts';
 import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
 import type { Channel, JupyterMessage, MessageHeader } from '../../../live/jupyter/message.ts';
 import { parseZmqFrames, zmqFrames } from '../../../live/jupyter/zmq-message.ts';
-import { KeyedQueue } from '../../../live/turns-by-key.ts';
 
 /** What a Jupyter client writes into the connection file that it hands to a kernel's program. */
 export interface ConnectionFile {

@@ -8,11 +8,11 @@ import { KERNEL_ARGV } from '../../../live/agent/container/names.ts';
 import { takePrecedence } from '../../../live/agent/container/precedence.ts';
 import { ownerOf } from '../../../live/agent/container/workspace-mount.ts';
 import type { GpuAccess } from '../../../live/agent/gpu/access.ts';
-import type { InstalledSpecs } from '../../../live/agent/kernel/kernelspecs.ts';
+import type { InstalledSpecs } from '../../../live/agent/kernel/environment/kernelspecs.ts';
 import type { RuntimeFactory } from '../../../live/agent/kernel/runtime.ts';
 import type { GivenLimits } from '../../../live/options.ts';
-import { DOCKER, type Name, type Settings } from '../site/settings.ts';
-import { mergedSection } from '../site/stored.ts';
+import { DOCKER, type Name, type Settings } from '../settings/settings.ts';
+import { mergedSection } from '../settings/stored.ts';
 import { workspaceFolder } from './workspace-folder.ts';
 
 export const DOCKER_SHAPE = z.object({

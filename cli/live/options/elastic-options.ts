@@ -1,7 +1,7 @@
 import { resolve } from 'node:path';
 import { z } from 'zod';
 import { NbosError } from '../../../core/errors.ts';
-import { NONE, type Settings } from '../site/settings.ts';
+import { NONE, type Settings } from '../settings/settings.ts';
 
 /** Autoscaling settings of a live system. */
 export interface Elastic {

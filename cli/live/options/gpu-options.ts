@@ -7,7 +7,7 @@ import type { GpuAccess } from '../../../live/agent/gpu/access.ts';
 import { cellMemoryMb, findGpus, type GpuWishes } from '../../../live/agent/gpu/discovery.ts';
 import { HostGpuAccess } from '../../../live/agent/gpu/host-access.ts';
 import { AGENT_LIMITS, type AgentLimits } from '../../../live/agent/limits.ts';
-import type { Settings } from '../site/settings.ts';
+import type { Settings } from '../settings/settings.ts';
 
 /** A host's GPUs, as passed to its agent. */
 export interface HostGpus {

@@ -2,13 +2,13 @@ import { dirname } from 'node:path';
 import type { Logger } from 'pino';
 import { z } from 'zod';
 import { NbosError } from '../../../core/errors.ts';
-import type { InstalledSpecs } from '../../../live/agent/kernel/kernelspecs.ts';
+import type { InstalledSpecs } from '../../../live/agent/kernel/environment/kernelspecs.ts';
 import { containerOf, specsOf } from '../../../live/gateway/grants/environments.ts';
 import type { KernelSpecs } from '../../../live/gateway/kernels/service.ts';
 import { isIn } from '../../../live/gateway/user-folders.ts';
 import { ACCOUNTS, GRANT_SECTIONS, type GrantSettings } from '../../../live/grants/settings.ts';
-import type { Settings } from '../site/settings.ts';
-import { readSite } from '../site/site-file.ts';
+import type { Settings } from '../settings/settings.ts';
+import { readSite } from '../settings/site-file.ts';
 
 export const GRANTS_SHAPE = z.object({ ...GRANT_SECTIONS, accounts: ACCOUNTS.optional() });
 

@@ -1,7 +1,10 @@
 import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
-import { isReserved, withheldVariables } from '../../../live/agent/kernel/environment.ts';
-import type { Settings } from '../site/settings.ts';
+import {
+  isReserved,
+  withheldVariables,
+} from '../../../live/agent/kernel/environment/environment.ts';
+import type { Settings } from '../settings/settings.ts';
 
 const NAME = /^[A-Za-z_]\w*$/;
 

@@ -5,8 +5,8 @@ import type { DockerSettings } from '../../../live/agent/container/docker-settin
 import { runningFolder } from '../../../live/client/running.ts';
 import { isIn } from '../../../live/gateway/user-folders.ts';
 import { absoluteStore } from '../../../live/stores/open-store.ts';
-import { dataFolder } from '../serve/cluster-file.ts';
-import { runtimePath } from '../serve/runtime-folder.ts';
+import { dataFolder } from './cluster-file.ts';
+import { runtimePath } from './runtime-folder.ts';
 
 interface Places {
   workspace: string;

@@ -1,7 +1,7 @@
 import { z } from 'zod';
 import { NbosError } from '../../../core/errors.ts';
 import { plainUrl } from '../../../live/client/running.ts';
-import { NONE, type Settings } from '../site/settings.ts';
+import { NONE, type Settings } from '../settings/settings.ts';
 
 /** Settings of a gateway in a failover pair. */
 export interface SecondGateway {

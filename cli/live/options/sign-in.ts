@@ -4,7 +4,7 @@ import { NbosError } from '../../../core/errors.ts';
 import { plainUrl } from '../../../live/client/running.ts';
 import type { GatewayOptions } from '../../../live/gateway/gateway.ts';
 import { OPENID_SETTINGS, type OpenIdSettings } from '../../../live/gateway/openid/provider.ts';
-import type { Settings } from '../site/settings.ts';
+import type { Settings } from '../settings/settings.ts';
 
 /**
  * Settings for logging in through JupyterHub or OpenID, in addition to our own tokens.

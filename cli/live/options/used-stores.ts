@@ -1,5 +1,5 @@
 import { join } from 'node:path';
-import type { ClusterFile } from '../serve/cluster-file.ts';
+import type { ClusterFile } from './cluster-file.ts';
 import { NO_STORE } from './system-options.ts';
 
 /**

@@ -2,7 +2,7 @@ import { unwatchFile, watchFile } from 'node:fs';
 import type { Logger } from 'pino';
 import type { Changeable } from '../../../live/gateway/gateway.ts';
 import { describedOptions, describedTls } from '../options/system-options.ts';
-import type { Settings } from '../site/settings.ts';
+import type { Settings } from '../settings/settings.ts';
 
 const POLL_MS = 5_000;
 

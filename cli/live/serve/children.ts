@@ -1,7 +1,7 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { createInterface } from 'node:readline';
 import { NbosError } from '../../../core/errors.ts';
-import { isOverWithin } from '../../../live/within.ts';
+import { isOverWithin } from '../../../live/async/within.ts';
 import { interruption } from '../../arguments.ts';
 
 /** Environment variable that tells a child process to exit when its parent is gone. */

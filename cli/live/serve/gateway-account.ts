@@ -4,8 +4,8 @@ import { gatewayAccount } from '../../../live/gateway/grants/accounts.ts';
 import type { GrantOptions } from '../../../live/gateway/grants/open-grants.ts';
 import { HTTP_LIMITS } from '../../../live/gateway/http/limits.ts';
 import { SYSTEM_DIRECTORY } from '../../../live/grants/directory.ts';
+import type { ClusterFile } from '../options/cluster-file.ts';
 import { ownFolders } from '../options/own-folders.ts';
-import type { ClusterFile } from './cluster-file.ts';
 import { leavesRoot } from './leave-root.ts';
 
 /**

@@ -12,6 +12,7 @@ import type { GpuAccess } from '../../../live/agent/gpu/access.ts';
 import { withoutFailed } from '../../../live/agent/gpu/switched-off.ts';
 import type { RuntimeFactory } from '../../../live/agent/kernel/runtime.ts';
 import { replicaOpener } from '../../../live/agent/replica/open.ts';
+import { type HostKeys, readHostKeys } from '../../../live/keys/host-keys.ts';
 import { consistentLimits } from '../../../live/options.ts';
 import { sharedUrl } from '../../../live/stores/open-store.ts';
 import { Seal } from '../../../live/stores/seal.ts';
@@ -22,27 +23,26 @@ import {
   needsIpv6,
   unbracketed,
 } from '../../../live/wire/addresses.ts';
-import { type HostKeys, readHostKeys } from '../../../live/wire/host-keys.ts';
 import { KnownHosts } from '../../../live/wire/known-hosts.ts';
 import { unwritable } from '../../../traces/files/output.ts';
 import { type Arguments, demandedText, interruption, printNote } from '../../arguments.ts';
+import { dataFolder } from '../options/cluster-file.ts';
 import { checkWorkspace, containersOf, describedDocker } from '../options/docker-options.ts';
 import { describedGpus, gpusOf, type HostGpus } from '../options/gpu-options.ts';
 import { describedGrants } from '../options/grant-options.ts';
 import { checkKernelEnv, describedKernelEnv } from '../options/kernel-env.ts';
 import { ownFolders, refuseOwnFolders } from '../options/own-folders.ts';
+import { runtimeFolder } from '../options/runtime-folder.ts';
 import {
   addressOf,
   describedOptions,
   describedStore,
   kernelStoreAt,
 } from '../options/system-options.ts';
-import type { Settings } from '../site/settings.ts';
-import { dataFolder } from './cluster-file.ts';
-import { hostId } from './host-id.ts';
+import type { Settings } from '../settings/settings.ts';
+import { hostId } from '../site/host-id.ts';
 import { openLog } from './log.ts';
 import { processesOf } from './run-agent.ts';
-import { runtimeFolder } from './runtime-folder.ts';
 import { untilInterrupted } from './until-interrupted.ts';
 
 /** How long the gateway may stay silent before a troubleshooting hint is printed, and repeated. */

@@ -3,9 +3,9 @@ import { type FileHandle, mkdir, open, readdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { DockerSettings } from '../../../live/agent/container/docker-settings.ts';
 import { ownerOf } from '../../../live/agent/container/workspace-mount.ts';
+import { holdsFolders } from '../../../live/files/open-folder.ts';
 import type { GrantSettings } from '../../../live/grants/settings.ts';
-import { holdsFolders } from '../../../live/open-folder.ts';
-import type { ClusterFile } from './cluster-file.ts';
+import type { ClusterFile } from '../options/cluster-file.ts';
 
 const { O_RDONLY, O_DIRECTORY, O_NOFOLLOW, O_NONBLOCK } = constants;
 /** The gateway's folders in the data directory. The rest belongs to the hosts. */

@@ -6,22 +6,22 @@ import type { GpuAccess } from '../../../live/agent/gpu/access.ts';
 import { withoutFailed } from '../../../live/agent/gpu/switched-off.ts';
 import { accountPlace } from '../../../live/agent/grants/account-place.ts';
 import { checkedPlace } from '../../../live/agent/grants/checked-place.ts';
-import { prepareLaunch } from '../../../live/agent/kernel/launch.ts';
-import { localPlace } from '../../../live/agent/kernel/local-place.ts';
+import { prepareLaunch } from '../../../live/agent/kernel/environment/launch.ts';
+import { findPython } from '../../../live/agent/kernel/environment/python.ts';
+import { localPlace } from '../../../live/agent/kernel/local/local-place.ts';
 import { KernelFactory } from '../../../live/agent/kernel/processes.ts';
-import { findPython } from '../../../live/agent/kernel/python.ts';
 import type { RuntimeFactory } from '../../../live/agent/kernel/runtime.ts';
 import { replicaOpener } from '../../../live/agent/replica/open.ts';
-import { AllowList, allow, keyPair, publicKeyOf } from '../../../live/wire/keys.ts';
+import { AllowList, allow, keyPair, publicKeyOf } from '../../../live/keys/keys.ts';
 import type { Nearby } from '../../../live/wire/nearby.ts';
+import type { ClusterFile } from '../options/cluster-file.ts';
 import { containersOf } from '../options/docker-options.ts';
 import { gpusOf } from '../options/gpu-options.ts';
 import { checkKernelEnv } from '../options/kernel-env.ts';
 import { ownFolders } from '../options/own-folders.ts';
+import { runtimeFolder } from '../options/runtime-folder.ts';
 import { kernelStoreOf } from '../options/system-options.ts';
 import { workspaceFolder } from '../options/workspace-folder.ts';
-import type { ClusterFile } from './cluster-file.ts';
-import { runtimeFolder } from './runtime-folder.ts';
 
 export interface AgentPlace {
   data: string;

@@ -3,10 +3,14 @@ import { access } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
-import type { EffectiveSettings } from '../../../live/admin-types.ts';
-import { findKernelSpecs, type InstalledSpecs } from '../../../live/agent/kernel/kernelspecs.ts';
-import { findPython, pythonsBeside } from '../../../live/agent/kernel/python.ts';
-import { inBackground } from '../../../live/background.ts';
+import {
+  findKernelSpecs,
+  type InstalledSpecs,
+} from '../../../live/agent/kernel/environment/kernelspecs.ts';
+import { findPython, pythonsBeside } from '../../../live/agent/kernel/environment/python.ts';
+import type { EffectiveSettings } from '../../../live/api/admin-types.ts';
+import { inBackground } from '../../../live/async/background.ts';
+import { succeeds } from '../../../live/async/succeeds.ts';
 import { holdRunning } from '../../../live/client/running.ts';
 import type { Changeable } from '../../../live/gateway/gateway.ts';
 import { type GatewayOptions, liveConfig as gatewayConfig } from '../../../live/gateway/gateway.ts';
@@ -16,14 +20,19 @@ import { Leadership } from '../../../live/gateway/leadership/leadership.ts';
 import { GATEWAY_LIMITS } from '../../../live/gateway/limits.ts';
 import { isIn, type WorkspaceSettings } from '../../../live/gateway/user-folders.ts';
 import type { WorkloadParts } from '../../../live/gateway/workloads/open-workloads.ts';
+import { installGatewayKeys } from '../../../live/keys/gateway-keys.ts';
 import type { GivenLimits } from '../../../live/options.ts';
-import { succeeds } from '../../../live/succeeds.ts';
 import { endpointOf } from '../../../live/wire/addresses.ts';
-import { installGatewayKeys } from '../../../live/wire/gateway-keys.ts';
 import type { Nearby } from '../../../live/wire/nearby.ts';
 import { type Arguments, printNote } from '../../arguments.ts';
 import { clusterOf } from '../cluster-api.ts';
 import { connectText } from '../inspect/connect-text.ts';
+import {
+  type ClusterFile,
+  dataFolder,
+  holdCluster,
+  writeCluster,
+} from '../options/cluster-file.ts';
 import { checkWorkspace, plainSpecs } from '../options/docker-options.ts';
 import { changedGrants, checkGrants, withEnvironments } from '../options/grant-options.ts';
 import { ownFolders, refuseOwnFolders } from '../options/own-folders.ts';
@@ -36,13 +45,12 @@ import {
   liveConfig,
   NO_STORE,
 } from '../options/system-options.ts';
+import type { Settings } from '../settings/settings.ts';
+import { readSite, type Site } from '../settings/site-file.ts';
 import { effectiveSettings } from '../site/effective.ts';
 import { gatewayStart, outsideFiles } from '../site/remembered.ts';
-import type { Settings } from '../site/settings.ts';
-import { readSite, type Site } from '../site/site-file.ts';
 import { followFiles } from './changed-files.ts';
 import { thisProgram } from './children.ts';
-import { type ClusterFile, dataFolder, holdCluster, writeCluster } from './cluster-file.ts';
 import { lockData } from './data-lock.ts';
 import { freshSpecs } from './fresh-specs.ts';
 import { unixOf } from './gateway-account.ts';

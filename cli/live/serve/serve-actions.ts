@@ -1,10 +1,10 @@
 import { NbosError } from '../../../core/errors.ts';
 import { type Arguments, demandedText, isSet } from '../../arguments.ts';
+import { dataFolder, knownCluster } from '../options/cluster-file.ts';
 import type { LoadPolicy } from '../options/system-options.ts';
+import { hostSettings } from '../settings/site-file.ts';
 import { joinedArguments } from '../site/joined.ts';
-import { hostSettings } from '../site/site-file.ts';
 import { endWithParent } from './children.ts';
-import { dataFolder, knownCluster } from './cluster-file.ts';
 import { openLog } from './log.ts';
 import { putSessionFirst } from './session-first.ts';
 import { untilInterrupted } from './until-interrupted.ts';

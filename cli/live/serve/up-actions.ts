@@ -6,19 +6,19 @@ import { findSystem } from '../../../live/client/running.ts';
 import { Nearby } from '../../../live/wire/nearby.ts';
 import { type Arguments, interruption, isSet, printNote, textOf } from '../../arguments.ts';
 import { connectText } from '../inspect/connect-text.ts';
-import { describedDocker } from '../options/docker-options.ts';
-import { describedGrants } from '../options/grant-options.ts';
-import { type LoadPolicy, liveConfig } from '../options/system-options.ts';
-import { commandLineOf, settingsOf } from '../site/flags.ts';
-import { gatewayStart } from '../site/remembered.ts';
-import { type Child, startChild } from './children.ts';
 import {
   type ClusterFile,
   clusterUndo,
   dataFolder,
   knownCluster,
   readCluster,
-} from './cluster-file.ts';
+} from '../options/cluster-file.ts';
+import { describedDocker } from '../options/docker-options.ts';
+import { describedGrants } from '../options/grant-options.ts';
+import { type LoadPolicy, liveConfig } from '../options/system-options.ts';
+import { commandLineOf, settingsOf } from '../settings/flags.ts';
+import { gatewayStart } from '../site/remembered.ts';
+import { type Child, startChild } from './children.ts';
 import { leavesRoot } from './leave-root.ts';
 import { openLog } from './log.ts';
 import { putSessionFirst } from './session-first.ts';

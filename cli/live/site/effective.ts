@@ -1,12 +1,11 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { Config } from '../../../core/config/options.ts';
 import { FAIR_SHARE_OPTIONS } from '../../../core/config/turn-options.ts';
-import type { EffectiveSetting, EffectiveSettings } from '../../../live/admin-types.ts';
+import type { EffectiveSetting, EffectiveSettings } from '../../../live/api/admin-types.ts';
 import type { GivenLimits } from '../../../live/options.ts';
 import { bracketed } from '../../../live/wire/addresses.ts';
 import { parseSettings } from '../../../traces/files/config.ts';
-import type { ClusterFile } from '../serve/cluster-file.ts';
-import type { GatewayStart } from './remembered.ts';
+import type { ClusterFile } from '../options/cluster-file.ts';
 import {
   AGENT,
   memberOf,
@@ -15,9 +14,10 @@ import {
   OF_GATEWAY,
   type Settings,
   siteNameOf,
-} from './settings.ts';
-import { ALL_OPTIONS, type Site } from './site-file.ts';
-import { storedSettings } from './stored.ts';
+} from '../settings/settings.ts';
+import { ALL_OPTIONS, type Site } from '../settings/site-file.ts';
+import { storedSettings } from '../settings/stored.ts';
+import type { GatewayStart } from './remembered.ts';
 
 /** The configuration of a running gateway. */
 export interface InForce {

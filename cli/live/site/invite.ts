@@ -5,9 +5,9 @@ import { NbosError } from '../../../core/errors.ts';
 import { plainUrl } from '../../../live/client/running.ts';
 import { HTTP_LIMITS } from '../../../live/gateway/http/limits.ts';
 import { isLoopback } from '../../../live/gateway/http/secret-path.ts';
-import { invitationSecret, invitationText, pinOf } from '../../../live/wire/invitation.ts';
-import { InvitationList } from '../../../live/wire/invitation-list.ts';
-import { keyPair } from '../../../live/wire/keys.ts';
+import { invitationSecret, invitationText, pinOf } from '../../../live/keys/invitation.ts';
+import { InvitationList } from '../../../live/keys/invitation-list.ts';
+import { keyPair } from '../../../live/keys/keys.ts';
 import { textTable } from '../../../traces/files/text-table.ts';
 import {
   type Arguments,
@@ -17,8 +17,8 @@ import {
   printResult,
   textOf,
 } from '../../arguments.ts';
-import { knownCluster, servedFolder } from '../serve/cluster-file.ts';
-import { gatewayData, readSite } from './site-file.ts';
+import { knownCluster, servedFolder } from '../options/cluster-file.ts';
+import { gatewayData, readSite } from '../settings/site-file.ts';
 
 /** `nbos invite`: the one command that makes a machine a host. @throws NbosError usage */
 export async function invite(given: Arguments): Promise<void> {

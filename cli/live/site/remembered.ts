@@ -8,11 +8,18 @@ import {
   dataFolder,
   readCluster,
   type SiteInUse,
-} from '../serve/cluster-file.ts';
-import { settingsOf } from './flags.ts';
-import { DOCKER, NONE, OF_GATEWAY, only, type Settings, withoutContainers } from './settings.ts';
-import { gatewayData, readSite, type Site } from './site-file.ts';
-import { namesStoredIn } from './stored.ts';
+} from '../options/cluster-file.ts';
+import { settingsOf } from '../settings/flags.ts';
+import {
+  DOCKER,
+  NONE,
+  OF_GATEWAY,
+  only,
+  type Settings,
+  withoutContainers,
+} from '../settings/settings.ts';
+import { gatewayData, readSite, type Site } from '../settings/site-file.ts';
+import { namesStoredIn } from '../settings/stored.ts';
 
 const ACCESS_NAMES = namesStoredIn('access');
 const ACCESS_FILES = ['tls-cert', 'tls-key', 'openid'] as const;

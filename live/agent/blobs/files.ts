@@ -12,8 +12,8 @@ import {
 import { join } from 'node:path';
 import pMap from 'p-map';
 import { NbosError } from '../../../core/errors.ts';
-import { diskQueue, inSteps } from '../../disk-turns.ts';
-import { syncFolder } from '../../write-whole.ts';
+import { diskQueue, inSteps } from '../../files/disk-turns.ts';
+import { syncFolder } from '../../files/write-whole.ts';
 import { noteChecked } from './checked.ts';
 
 /** In-memory metadata of a blob file. */

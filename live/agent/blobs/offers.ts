@@ -1,4 +1,4 @@
-import { OpenQuestions } from '../../open-questions.ts';
+import { OpenQuestions } from '../../async/open-questions.ts';
 import { type Carry, unreachable } from './sender.ts';
 
 /** What another host answers to an offer. */

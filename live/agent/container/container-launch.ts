@@ -4,8 +4,8 @@ import {
   datasetVariables,
   kernelEnvironment,
   userBase,
-} from '../kernel/environment.ts';
-import { historyOf } from '../kernel/launch.ts';
+} from '../kernel/environment/environment.ts';
+import { historyOf } from '../kernel/environment/launch.ts';
 import type { Launch, LaunchOptions } from '../kernel/place.ts';
 import { placeOf } from '../kernel/user-place.ts';
 import { HOME } from './container-request.ts';

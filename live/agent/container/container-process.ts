@@ -1,7 +1,7 @@
 import type Docker from 'dockerode';
+import { isOverWithin } from '../../async/within.ts';
 import { describeExit } from '../../exit-diagnosis.ts';
-import { isOverWithin } from '../../within.ts';
-import { startTime } from '../kernel/os-process.ts';
+import { startTime } from '../kernel/local/os-process.ts';
 import type { Log, ProcessOptions, StartedProcess, StateFolders } from '../kernel/place.ts';
 import type { PortBridge } from '../kernel/runtime.ts';
 import { descendantsOf } from '../kernel/tree/descendants.ts';

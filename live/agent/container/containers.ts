@@ -6,7 +6,7 @@ import type { HostEnvironment, Rights } from '../../grants/grant.ts';
 import type { GpuAccess } from '../gpu/access.ts';
 import { cdiDevices } from '../gpu/cdi.ts';
 import { died } from '../kernel/bare-kernel.ts';
-import { kernelsFolder } from '../kernel/connection-file.ts';
+import { kernelsFolder } from '../kernel/connection/connection-file.ts';
 import type { KernelLimits } from '../kernel/limits.ts';
 import type { KernelPlace, Launch, LaunchOptions, Log, ProcessOptions } from '../kernel/place.ts';
 import { KernelFactory } from '../kernel/processes.ts';

@@ -3,7 +3,7 @@ import { chmod, copyFile, lchown, link, lstat, mkdir, open, readdir, rm } from '
 import { join, relative } from 'node:path';
 import type { StartedProcess, StateFolders } from '../kernel/place.ts';
 import { removeTree } from '../kernel/remove-tree.ts';
-import { filesOf } from '../kernel/state-exchange.ts';
+import { filesOf } from '../kernel/state/state-exchange.ts';
 import type { ContainerRequest } from './container-request.ts';
 
 /** Shortest interval between searches for unused links. */

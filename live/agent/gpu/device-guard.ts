@@ -1,6 +1,6 @@
 import { totalmem } from 'node:os';
 import type { GpuWork, KeptGpus } from '../../../core/cards/kept.ts';
-import { inBackground } from '../../background.ts';
+import { inBackground } from '../../async/background.ts';
 import type { ShownDevices } from '../kernel/cuda.ts';
 import { AGENT_LIMITS, type AgentLimits } from '../limits.ts';
 import type { Logger } from '../raft/options.ts';

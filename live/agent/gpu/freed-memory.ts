@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
-import { isOverWithin } from '../../within.ts';
+import { isOverWithin } from '../../async/within.ts';
 import type { AgentLimits } from '../limits.ts';
 import type { GpuAccess } from './access.ts';
 

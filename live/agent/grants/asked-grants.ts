@@ -1,6 +1,6 @@
 import { NbosError } from '../../../core/errors.ts';
+import { Periodic } from '../../async/periodic.ts';
 import type { Grant, GrantWish } from '../../grants/grant.ts';
-import { Periodic } from '../../periodic.ts';
 import type { AgentNotice, GatewayNotice } from '../../wire/messages.ts';
 
 /** Retry interval, because a link may lose the request or its answer. */

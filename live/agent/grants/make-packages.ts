@@ -1,6 +1,6 @@
 import { become } from '../../grants/as-account.ts';
 import type { Account } from '../../grants/grant.ts';
-import { packagePlace } from '../kernel/packages.ts';
+import { packagePlace } from '../kernel/environment/packages.ts';
 
 /**
  * Input of this child program, which creates a package environment as the account's user, because

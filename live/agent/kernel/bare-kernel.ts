@@ -2,22 +2,22 @@ import { randomUUID } from 'node:crypto';
 import { rm } from 'node:fs/promises';
 import { backoffMs } from '../../../core/backoff.ts';
 import { type ErrorCode, NbosError } from '../../../core/errors.ts';
+import { OpenQuestions } from '../../async/open-questions.ts';
 import { type Rights, refuseRoot } from '../../grants/grant.ts';
 import { parseObject, readField } from '../../jupyter/fields.ts';
 import { bytesOf, messageOf, newHeader } from '../../jupyter/headers.ts';
 import { isFull } from '../../jupyter/inbox.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import { isLarge, stringifyInChunks } from '../../log/json-in-turns.ts';
-import { OpenQuestions } from '../../open-questions.ts';
-import { type KernelChannel, KernelClient } from './client.ts';
-import { holdSockets, writeConnection } from './connection-file.ts';
+import { type KernelChannel, KernelClient } from './connection/client.ts';
+import { holdSockets, writeConnection } from './connection/connection-file.ts';
+import { withinLimits } from './connection/oversized.ts';
+import { type Guarded, guardSockets } from './connection/socket-guard.ts';
 import { waitedForCoreMs } from './cpu-share.ts';
 import { helperProgram, injection } from './injection.ts';
 import type { KernelLimits } from './limits.ts';
-import { withinLimits } from './oversized.ts';
 import type { KernelPlace, Launch, Log, StartedProcess } from './place.ts';
 import { removeTree } from './remove-tree.ts';
-import { type Guarded, guardSockets } from './socket-guard.ts';
 import { StartedFrom } from './started-from.ts';
 
 /** `argv` contains the placeholder {connection_file}. */

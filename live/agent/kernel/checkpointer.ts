@@ -1,4 +1,4 @@
-import { within } from '../../within.ts';
+import { within } from '../../async/within.ts';
 import type { CheckpointOrder } from './cuda.ts';
 import { helperSource } from './injection.ts';
 import type { StartedProcess } from './place.ts';

@@ -1,6 +1,6 @@
 import { NbosError } from '../../../core/errors.ts';
+import { isOverWithin } from '../../async/within.ts';
 import { isCount } from '../../log/value-checks.ts';
-import { isOverWithin } from '../../within.ts';
 
 /** Result of parking. After `refused` the process is unchanged; after `failed` it is unusable. */
 export interface ParkAnswer {

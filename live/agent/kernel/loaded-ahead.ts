@@ -1,7 +1,7 @@
 import { backoffMs } from '../../../core/backoff.ts';
 import type { BareKernel } from './bare-kernel.ts';
 import type { KernelEvents } from './runtime.ts';
-import type { StateExchange } from './state-exchange.ts';
+import type { StateExchange } from './state/state-exchange.ts';
 
 const FIRST_MS = 150;
 const MOST_MS = 5_000;

@@ -5,25 +5,26 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import pLimit from 'p-limit';
 import { NbosError } from '../../../core/errors.ts';
+import { JOB_SESSION } from '../../api/job-types.ts';
+import { Periodic } from '../../async/periodic.ts';
 import type { Grant, Rights } from '../../grants/grant.ts';
-import { JOB_SESSION } from '../../job-types.ts';
 import { parseObject, readField } from '../../jupyter/fields.ts';
 import { bytesOf, streamNote } from '../../jupyter/headers.ts';
 import { refusalOf } from '../../jupyter/inbox.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import type { Delta, Unit } from '../../log/entries.ts';
-import { Periodic } from '../../periodic.ts';
 import { BareKernel, died, type KernelOwner, type Parent } from './bare-kernel.ts';
 import { BegunMark } from './begun-mark.ts';
-import { asksToExit, requestOf } from './cell-request.ts';
 import { runCheckpointer } from './checkpointer.ts';
-import type { KernelChannel } from './client.ts';
+import { asksToExit, requestOf } from './connection/cell-request.ts';
+import type { KernelChannel } from './connection/client.ts';
+import { forMainShell, Subshells } from './connection/subshells.ts';
+import { isWidgetQuery } from './connection/widget-queries.ts';
 import { HelperCuda, type KernelCuda } from './cuda.ts';
 import { helperSource } from './injection.ts';
 import { KERNEL_LIMITS, type KernelLimits } from './limits.ts';
 import { tellLoaded } from './loaded-ahead.ts';
 import type { KernelPlace, Log } from './place.ts';
-import { splitReply } from './records.ts';
 import { removeTree } from './remove-tree.ts';
 import type {
   ApplyResult,
@@ -37,10 +38,9 @@ import type {
   StateUpdate,
 } from './runtime.ts';
 import type { StartQueue } from './start-turns.ts';
-import { StateExchange } from './state-exchange.ts';
-import { forMainShell, Subshells } from './subshells.ts';
+import { splitReply } from './state/records.ts';
+import { StateExchange } from './state/state-exchange.ts';
 import { pauseExceptServers } from './tree/partial-pause.ts';
-import { isWidgetQuery } from './widget-queries.ts';
 
 /** What all kernel processes of a host share. */
 export interface RuntimeHost {

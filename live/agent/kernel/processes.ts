@@ -1,8 +1,8 @@
 import type { HostEnvironment } from '../../grants/grant.ts';
 import { BareKernel, type BareOptions, died } from './bare-kernel.ts';
-import { type LaunchHost, prepareLaunch } from './launch.ts';
+import { type LaunchHost, prepareLaunch } from './environment/launch.ts';
 import { KERNEL_LIMITS } from './limits.ts';
-import { localPlace } from './local-place.ts';
+import { localPlace } from './local/local-place.ts';
 import { ProcessRuntime, type RuntimeHost } from './process-runtime.ts';
 import type { PooledKernel, PooledOptions, RuntimeFactory, RuntimeOptions } from './runtime.ts';
 import { StartQueue } from './start-turns.ts';

@@ -1,6 +1,6 @@
 import { readdir, stat } from 'node:fs/promises';
 import { basename, join } from 'node:path';
-import { within } from '../../within.ts';
+import { within } from '../../async/within.ts';
 
 const PACKAGES = /^(site|dist)-packages$/;
 /** A folder that does not answer for this long counts as changed, so its process is replaced. */

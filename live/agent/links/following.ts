@@ -3,7 +3,8 @@ import { join } from 'node:path';
 import pLimit from 'p-limit';
 import { z } from 'zod';
 import { NbosError } from '../../../core/errors.ts';
-import { parseStored } from '../../format-version.ts';
+import { parseStored } from '../../files/format-version.ts';
+import { writeWhole } from '../../files/write-whole.ts';
 import {
   type FollowAnswer,
   isNewer,
@@ -11,7 +12,6 @@ import {
   type LeadershipRequest,
   NO_STATE,
 } from '../../wire/leadership.ts';
-import { writeWhole } from '../../write-whole.ts';
 
 type Ask = Extract<LeadershipRequest, { t: 'follow' }>;
 

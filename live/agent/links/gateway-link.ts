@@ -1,6 +1,6 @@
 import type { Logger } from 'pino';
+import type { KeyPair } from '../../keys/keys.ts';
 import type { Head } from '../../wire/codec.ts';
-import type { KeyPair } from '../../wire/keys.ts';
 import { LinkClient } from '../../wire/link-client.ts';
 import type { AgentHello, AgentNotice, ManyNotices, OutputMark } from '../../wire/messages.ts';
 import type { Nearby } from '../../wire/nearby.ts';

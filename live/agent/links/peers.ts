@@ -1,13 +1,14 @@
 import type { Logger } from 'pino';
 import type { Message } from '../../../core/raft/index.ts';
+import { OpenQuestions } from '../../async/open-questions.ts';
+import { Periodic } from '../../async/periodic.ts';
+import { type Claim, keyProof, refusalOf } from '../../keys/key-proof.ts';
+import type { KeyPair } from '../../keys/keys.ts';
+import type { Gatekeeper } from '../../keys/zap.ts';
 import type { LogEntry } from '../../log/entries.ts';
 import { encodeLargeEntries, parseLargeEntry } from '../../log/entry-codec.ts';
 import { isLarge } from '../../log/json-in-turns.ts';
-import { OpenQuestions } from '../../open-questions.ts';
-import { Periodic } from '../../periodic.ts';
 import type { Head } from '../../wire/codec.ts';
-import { type Claim, keyProof, refusalOf } from '../../wire/key-proof.ts';
-import type { KeyPair } from '../../wire/keys.ts';
 import { LinkClient } from '../../wire/link-client.ts';
 import { type LinkCounts, LinkServer } from '../../wire/link-server.ts';
 import {
@@ -19,7 +20,6 @@ import {
 import type { Nearby } from '../../wire/nearby.ts';
 import { packGroups, unpackGroups } from '../../wire/raft-frames.ts';
 import { peerWords } from '../../wire/vocabularies.ts';
-import type { Gatekeeper } from '../../wire/zap.ts';
 import type { BlobMessage } from '../blobs/blobs.ts';
 import { unreachable } from '../blobs/sender.ts';
 import type { ForwardAnswer, Peers } from '../ports.ts';

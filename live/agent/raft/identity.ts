@@ -6,7 +6,7 @@ import {
   type Payload,
   type Snapshot,
 } from '../../../core/raft/index.ts';
-import { refuseNewer } from '../../format-version.ts';
+import { refuseNewer } from '../../files/format-version.ts';
 import type { KernelMeta } from '../../log/entries.ts';
 import { isMeta } from '../../log/entry-shapes.ts';
 import { parseInChunks, stringifyInChunks } from '../../log/json-in-turns.ts';

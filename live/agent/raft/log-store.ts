@@ -1,8 +1,8 @@
 import { ClassicLevel } from 'classic-level';
 import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
-import { assertReadable } from '../../../core/raft/entry.ts';
 import type { Entry, HardState } from '../../../core/raft/index.ts';
+import { assertReadable } from '../../../core/raft/log/entry.ts';
 import type { LogStore, StoredGroup, StoredUpdate } from '../ports.ts';
 import {
   corrupt,

@@ -1,6 +1,6 @@
 import pLimit from 'p-limit';
 import { backoffMs } from '../../../core/backoff.ts';
-import { inBackground } from '../../background.ts';
+import { inBackground } from '../../async/background.ts';
 import { filesOf, mergeDeltas } from '../../log/delta.ts';
 import type { Delta, StateEntry } from '../../log/entries.ts';
 import type { Group } from '../raft/group.ts';

@@ -10,7 +10,7 @@ import type {
   LogEntry,
   StartEntry,
 } from '../../log/entries.ts';
-import { answerWithText } from '../kernel/cell-request.ts';
+import { answerWithText } from '../kernel/connection/cell-request.ts';
 import type { Peers } from '../ports.ts';
 import type { Group } from '../raft/group.ts';
 import type { Logger } from '../raft/options.ts';

@@ -1,4 +1,4 @@
-import { inBackground } from '../../background.ts';
+import { inBackground } from '../../async/background.ts';
 import { isUnnamed } from '../../log/delta.ts';
 import type { CellTimings } from '../../log/entries.ts';
 import { heldBy, lagOf, pinFields } from '../../log/pins.ts';

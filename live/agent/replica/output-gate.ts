@@ -1,4 +1,4 @@
-import { inBackground } from '../../background.ts';
+import { inBackground } from '../../async/background.ts';
 import { readField } from '../../jupyter/fields.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import type { StartEntry, SubmitEntry } from '../../log/entries.ts';

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
 import { type Message, NOBODY, type RoleStatus } from '../../../core/raft/index.ts';
-import { inBackground } from '../../background.ts';
+import { inBackground } from '../../async/background.ts';
 import { readField } from '../../jupyter/fields.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import { filesOf } from '../../log/delta.ts';

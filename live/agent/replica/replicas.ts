@@ -1,8 +1,8 @@
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
+import { KeyedQueue } from '../../async/turns-by-key.ts';
 import { filesOf } from '../../log/delta.ts';
-import { KeyedQueue } from '../../turns-by-key.ts';
 import type {
   AgentNotice,
   ForkedState,

@@ -1,5 +1,5 @@
 import { NbosError } from '../../../core/errors.ts';
-import { inBackground } from '../../background.ts';
+import { inBackground } from '../../async/background.ts';
 import { filesOf } from '../../log/delta.ts';
 import type { LogEntry, Unit } from '../../log/entries.ts';
 import type { KernelPosition, SaveAnswer } from '../../wire/messages.ts';

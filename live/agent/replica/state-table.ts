@@ -1,10 +1,10 @@
 import { join } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
+import { writeWhole } from '../../files/write-whole.ts';
 import { filesOf, inlineBytes, isUnnamed, withFewerInline } from '../../log/delta.ts';
 import type { Blob, Delta, HistoryLimits, StartEntry, Unit } from '../../log/entries.ts';
 import { KernelLog } from '../../log/kernel-log.ts';
 import { lagOf } from '../../log/pins.ts';
-import { writeWhole } from '../../write-whole.ts';
 import type { Blobs } from '../ports.ts';
 
 export interface StateTableDependencies {

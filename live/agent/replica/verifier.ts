@@ -1,7 +1,7 @@
 import pLimit from 'p-limit';
 import { backoffMs } from '../../../core/backoff.ts';
 import { NbosError } from '../../../core/errors.ts';
-import { inBackground } from '../../background.ts';
+import { inBackground } from '../../async/background.ts';
 import { SLOW_BYTES_PER_MS } from '../../limits.ts';
 import { isUnnamed } from '../../log/delta.ts';
 import type { Delta } from '../../log/entries.ts';

@@ -1,5 +1,5 @@
 import { NbosError } from '../../../core/errors.ts';
-import { inBackground } from '../../background.ts';
+import { inBackground } from '../../async/background.ts';
 import { DEATH_LOGGED } from '../../exit-diagnosis.ts';
 import type { StartEntry } from '../../log/entries.ts';
 import type { ResumeAnswer, SuspendAnswer } from '../../wire/messages.ts';

@@ -1,4 +1,9 @@
-import { type CellCounts, CHART_COLUMNS, LETTERS, type SessionRow } from '../../workload-types.ts';
+import {
+  type CellCounts,
+  CHART_COLUMNS,
+  LETTERS,
+  type SessionRow,
+} from '../../api/workload-types.ts';
 import type { WorkloadClock } from './clock.ts';
 import { merged, Usage } from './gpus-in-use.ts';
 import type { PlayedCell, PlayedSession, UserState } from './session-player.ts';

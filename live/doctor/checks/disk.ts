@@ -1,6 +1,6 @@
 import { access, statfs } from 'node:fs/promises';
 import { dirname } from 'node:path';
-import { succeeds } from '../../succeeds.ts';
+import { succeeds } from '../../async/succeeds.ts';
 import { type Check, ok, problem, type Told, warning } from '../finding.ts';
 import { isFolderHere, type Subject } from '../subject.ts';
 

@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto';
 import { rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { unwritable } from '../../../traces/files/output.ts';
-import type { HostSight } from '../../admin-types.ts';
+import type { HostSight } from '../../api/admin-types.ts';
 import { AdminClient } from '../../client/admin-client.ts';
 import { type Check, ok, problem, type Told, warning } from '../finding.ts';
 import { isFolderHere } from '../subject.ts';

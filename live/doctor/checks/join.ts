@@ -1,8 +1,8 @@
 import { connect } from 'node:net';
 import { Dealer } from 'zeromq';
+import { within } from '../../async/within.ts';
+import { type HostKeys, readHostKeys } from '../../keys/host-keys.ts';
 import { endpointOf, needsIpv6, parseAddress } from '../../wire/addresses.ts';
-import { type HostKeys, readHostKeys } from '../../wire/host-keys.ts';
-import { within } from '../../within.ts';
 import { type Check, ok, problem, type Told } from '../finding.ts';
 
 const REACH_MS = 5_000;

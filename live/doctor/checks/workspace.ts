@@ -1,6 +1,6 @@
 import { constants } from 'node:fs';
 import { access, stat, statfs } from 'node:fs/promises';
-import { succeeds } from '../../succeeds.ts';
+import { succeeds } from '../../async/succeeds.ts';
 import { type Check, ok, problem, warning } from '../finding.ts';
 import { isFolderHere } from '../subject.ts';
 

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { NbosError } from '../../../core/errors.ts';
 import { helperProgram } from '../../agent/kernel/injection.ts';
-import { within } from '../../within.ts';
+import { within } from '../../async/within.ts';
 
 /** Timeout of a step: a driver that hangs in a checkpoint never answers. */
 const STEP_MS = 60_000;

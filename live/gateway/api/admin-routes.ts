@@ -1,12 +1,12 @@
 import { z } from 'zod';
-import type { EffectiveSettings } from '../../admin-types.ts';
 import { WORKSPACE_MARK } from '../../agent/workspace-sight.ts';
-import { within } from '../../within.ts';
+import type { EffectiveSettings } from '../../api/admin-types.ts';
+import { within } from '../../async/within.ts';
 import type { AdminService } from '../admin.ts';
-import { FORK } from '../control/notebook-requests.ts';
 import { readJson } from '../http/bodies.ts';
 import type { HttpLimits } from '../http/limits.ts';
 import { type ApiContext, Refusal, type Route } from '../http/responses.ts';
+import { FORK } from '../kernel-control/notebook-requests.ts';
 import type { KernelService } from '../kernels/service.ts';
 import type { Users } from '../users.ts';
 import { tooLate } from './client-gone.ts';

@@ -1,7 +1,7 @@
 import { Hono } from 'hono';
 import type { Logger } from 'pino';
 import type { Registry } from 'prom-client';
-import type { EffectiveSettings } from '../../admin-types.ts';
+import type { EffectiveSettings } from '../../api/admin-types.ts';
 import type { AdminService } from '../admin.ts';
 import { type ContentsParts, contentsRoutes } from '../contents/routes.ts';
 import type { Accounts } from '../grants/accounts.ts';

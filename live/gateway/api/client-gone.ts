@@ -1,4 +1,4 @@
-import { within } from '../../within.ts';
+import { within } from '../../async/within.ts';
 import { type ApiContext, Refusal } from '../http/responses.ts';
 import type { KernelModel } from '../kernels/service.ts';
 

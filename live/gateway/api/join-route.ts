@@ -1,7 +1,7 @@
 import { TLSSocket } from 'node:tls';
 import type { Hono } from 'hono';
 import { bodyLimit } from 'hono/body-limit';
-import { JOIN_REQUEST, pinOf } from '../../wire/invitation.ts';
+import { JOIN_REQUEST, pinOf } from '../../keys/invitation.ts';
 import type { Enrolment } from '../hosts/enrolment.ts';
 import { type ApiEnvironment, Refusal } from '../http/responses.ts';
 

@@ -1,6 +1,6 @@
 import { isAbsolute, relative } from 'node:path';
 import { z } from 'zod';
-import { within } from '../../within.ts';
+import { within } from '../../async/within.ts';
 import { readJson } from '../http/bodies.ts';
 import type { HttpLimits } from '../http/limits.ts';
 import { type ApiContext, noSuchKernel, Refusal, type Route } from '../http/responses.ts';

@@ -6,7 +6,7 @@ import { getRequestListener } from '@hono/node-server';
 import type { Logger } from 'pino';
 import type { Registry } from 'prom-client';
 import { NbosError } from '../../../core/errors.ts';
-import { inBackground } from '../../background.ts';
+import { inBackground } from '../../async/background.ts';
 import { bracketed } from '../../wire/addresses.ts';
 import type { AdminService } from '../admin.ts';
 import { UserFiles } from '../contents/user-files.ts';

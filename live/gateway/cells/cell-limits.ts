@@ -1,7 +1,7 @@
 import { stoodStillMs } from '../../../core/cells/suspension.ts';
 import { formatDuration } from '../../../core/config/duration.ts';
+import { Periodic } from '../../async/periodic.ts';
 import { streamNote } from '../../jupyter/headers.ts';
-import { Periodic } from '../../periodic.ts';
 import type { Delivery } from '../delivery/delivery.ts';
 import { type Cell, headerOf } from '../kernels/cell.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';

@@ -1,7 +1,7 @@
 import { devicesIn } from '../../../core/books/keeper-book.ts';
 import type { Abort, Execute, Reply } from '../../../core/effects.ts';
-import { REASONS } from '../../../core/record/reasons.ts';
-import { inBackground } from '../../background.ts';
+import { REASONS } from '../../../core/reasons.ts';
+import { inBackground } from '../../async/background.ts';
 import { usualNeed } from '../../log/entries.ts';
 import type { AgentNotice, AppliedEntry } from '../../wire/messages.ts';
 import type { Delivery } from '../delivery/delivery.ts';

@@ -1,6 +1,6 @@
 import { chmod, lstat, mkdir } from 'node:fs/promises';
 import { extname } from 'node:path';
-import { succeeds } from '../../succeeds.ts';
+import { succeeds } from '../../async/succeeds.ts';
 import { inFolder, type Named } from './held-files.ts';
 
 /** Each file has one checkpoint, stored where Jupyter Server stores it. */

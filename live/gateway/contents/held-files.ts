@@ -15,9 +15,9 @@ import {
   symlink,
   unlink,
 } from 'node:fs/promises';
-import type { OpenFolder } from '../../open-folder.ts';
-import { succeeds } from '../../succeeds.ts';
-import { syncFolder } from '../../write-whole.ts';
+import { succeeds } from '../../async/succeeds.ts';
+import type { OpenFolder } from '../../files/open-folder.ts';
+import { syncFolder } from '../../files/write-whole.ts';
 import { Refusal } from '../http/responses.ts';
 
 /** File operations relative to open folder handles. A kernel may change the files at any time. */

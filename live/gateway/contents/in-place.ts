@@ -1,9 +1,9 @@
 import { constants, type Stats } from 'node:fs';
 import { type FileHandle, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
-import { OpenFolder } from '../../open-folder.ts';
-import { succeeds } from '../../succeeds.ts';
-import { syncFolder } from '../../write-whole.ts';
+import { succeeds } from '../../async/succeeds.ts';
+import { OpenFolder } from '../../files/open-folder.ts';
+import { syncFolder } from '../../files/write-whole.ts';
 import {
   type Content,
   create,

@@ -1,6 +1,6 @@
 import { mkdir, rename } from 'node:fs/promises';
-import type { OpenFolder } from '../../open-folder.ts';
-import { succeeds } from '../../succeeds.ts';
+import { succeeds } from '../../async/succeeds.ts';
+import type { OpenFolder } from '../../files/open-folder.ts';
 import { Refusal } from '../http/responses.ts';
 import { inFolder, type Named, namesIn } from './held-files.ts';
 

@@ -1,7 +1,7 @@
 import { basename } from 'node:path';
+import { KeyedQueue } from '../../async/turns-by-key.ts';
+import { holdsFolders } from '../../files/open-folder.ts';
 import type { Account } from '../../grants/grant.ts';
-import { holdsFolders } from '../../open-folder.ts';
-import { KeyedQueue } from '../../turns-by-key.ts';
 import { Refusal } from '../http/responses.ts';
 import { type Locate, locateIn } from '../kernels/notebook.ts';
 import type { User } from '../kernels/service.ts';

@@ -1,7 +1,7 @@
 import type { Stats } from 'node:fs';
 import { lstat, readlink, stat } from 'node:fs/promises';
 import { basename, dirname, relative, resolve, sep } from 'node:path';
-import { OpenFolder } from '../../open-folder.ts';
+import { OpenFolder } from '../../files/open-folder.ts';
 import { Refusal } from '../http/responses.ts';
 import { isIn } from '../user-folders.ts';
 

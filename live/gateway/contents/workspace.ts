@@ -1,8 +1,8 @@
 import { createHash } from 'node:crypto';
 import { constants, type Stats } from 'node:fs';
 import { type FileHandle, lstat, mkdir, rename, rm, rmdir, unlink } from 'node:fs/promises';
-import type { OpenFolder } from '../../open-folder.ts';
-import { succeeds } from '../../succeeds.ts';
+import { succeeds } from '../../async/succeeds.ts';
+import type { OpenFolder } from '../../files/open-folder.ts';
 import { Refusal } from '../http/responses.ts';
 import { atCheckpoint, checkpointTime, makeCheckpointFolder } from './checkpoints.ts';
 import {

@@ -1,5 +1,5 @@
 import { shellWord } from '../../../core/config/shell-word.ts';
-import type { CellOutputs, RecentCell } from '../../notebook-status.ts';
+import type { CellOutputs, RecentCell } from '../../api/notebook-status.ts';
 import { type Cell, isUnstarted } from '../kernels/cell.ts';
 import { cellTitle } from '../kernels/detached.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';

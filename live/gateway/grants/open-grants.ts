@@ -4,7 +4,7 @@ import type { Logger } from 'pino';
 import { cached, SYSTEM_DIRECTORY, type SystemUser, withExpiry } from '../../grants/directory.ts';
 import type { Account } from '../../grants/grant.ts';
 import type { GrantSettings } from '../../grants/settings.ts';
-import type { KeyPair } from '../../wire/keys.ts';
+import type { KeyPair } from '../../keys/keys.ts';
 import type { AccountProcesses } from '../contents/accounts/processes.ts';
 import { UserFiles } from '../contents/user-files.ts';
 import { HTTP_LIMITS, type HttpLimits } from '../http/limits.ts';

@@ -4,12 +4,12 @@ import { dirname, join } from 'node:path';
 import pLimit from 'p-limit';
 import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
-import type { SecretRecord } from '../../admin-types.ts';
-import { parseStored } from '../../format-version.ts';
+import type { SecretRecord } from '../../api/admin-types.ts';
+import { parseStored } from '../../files/format-version.ts';
+import { writeWhole } from '../../files/write-whole.ts';
 import { RESERVED_VARIABLES, VARIABLE_NAME } from '../../grants/grant.ts';
+import type { KeyPair } from '../../keys/keys.ts';
 import { Seal } from '../../stores/seal.ts';
-import type { KeyPair } from '../../wire/keys.ts';
-import { writeWhole } from '../../write-whole.ts';
 import type { HttpLimits } from '../http/limits.ts';
 import { SecretNames } from './secret-names.ts';
 

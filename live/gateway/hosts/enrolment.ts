@@ -1,8 +1,7 @@
 import pLimit from 'p-limit';
 import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
-import { sealKeyOf } from '../../stores/seal.ts';
-import { SHARED_KEYS } from '../../wire/host-keys.ts';
+import { SHARED_KEYS } from '../../keys/host-keys.ts';
 import {
   certificateProof,
   endOfInvitation,
@@ -10,9 +9,10 @@ import {
   type JoinAnswer,
   type JoinRequest,
   ticketOf,
-} from '../../wire/invitation.ts';
-import { InvitationList } from '../../wire/invitation-list.ts';
-import { type AllowList, allow, type KeyPair, revokedKeys } from '../../wire/keys.ts';
+} from '../../keys/invitation.ts';
+import { InvitationList } from '../../keys/invitation-list.ts';
+import { type AllowList, allow, type KeyPair, revokedKeys } from '../../keys/keys.ts';
+import { sealKeyOf } from '../../stores/seal.ts';
 
 export interface EnrolmentOptions {
   keysFolder: string;

@@ -4,7 +4,7 @@ import { createInterface } from 'node:readline';
 import type { Readable } from 'node:stream';
 import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
-import { isOverWithin } from '../../within.ts';
+import { isOverWithin } from '../../async/within.ts';
 import type { KnownHosts, Provisioner } from './provisioner.ts';
 
 export interface HostCommandOptions {

@@ -1,6 +1,6 @@
 import type { Logger } from 'pino';
 import { backoffMs } from '../../../core/backoff.ts';
-import { Periodic } from '../../periodic.ts';
+import { Periodic } from '../../async/periodic.ts';
 import type { AgentHello, HostVitals, KernelPosition, KernelReport } from '../../wire/messages.ts';
 import type { UnfitGpu } from '../../wire/unfit-gpu.ts';
 import type { CoreLoop } from '../core-loop.ts';

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { backoffMs } from '../../../core/backoff.ts';
-import { scalesToZero } from '../lifecycle/scale-to-zero.ts';
+import { scalesToZero } from '../kernels/lifecycle/scale-to-zero.ts';
 import type { Uses } from '../shared.ts';
 import type { Drains } from './drains.ts';
 import { HostPool } from './host-pool.ts';

@@ -1,6 +1,6 @@
 import type { Host } from '../../../core/books/host-book.ts';
 import { devicesIn } from '../../../core/books/keeper-book.ts';
-import type { HostState, HostStatus } from '../../admin-types.ts';
+import type { HostState, HostStatus } from '../../api/admin-types.ts';
 import type { ControlPlane } from '../brain.ts';
 import type { LiveHost } from './hosts.ts';
 import { unfitNote } from './unfit-gpus.ts';

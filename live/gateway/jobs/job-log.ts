@@ -9,8 +9,8 @@ import {
 } from 'node:fs';
 import { open } from 'node:fs/promises';
 import { join } from 'node:path';
-import { refuseNewer } from '../../format-version.ts';
-import type { JobLogPage, JobOutput } from '../../job-types.ts';
+import type { JobLogPage, JobOutput } from '../../api/job-types.ts';
+import { refuseNewer } from '../../files/format-version.ts';
 
 const FORMAT = 1;
 /** A full log has this many files, and drops the oldest one. */

@@ -1,7 +1,7 @@
 import { join } from 'node:path';
 import type { Logger } from 'pino';
 import { z } from 'zod';
-import { JOB_ID } from '../../job-types.ts';
+import { JOB_ID } from '../../api/job-types.ts';
 import { type StateFile, stateFile } from '../state-file.ts';
 
 const COMMAND_CHARS = 16_384;

@@ -1,5 +1,5 @@
 import { z } from 'zod';
-import { INPUT_BYTES, type JobLogPage } from '../../job-types.ts';
+import { INPUT_BYTES, type JobLogPage } from '../../api/job-types.ts';
 import { readJson } from '../http/bodies.ts';
 import type { HttpLimits } from '../http/limits.ts';
 import { type ApiContext, Refusal, type Route } from '../http/responses.ts';

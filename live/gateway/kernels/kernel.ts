@@ -1,8 +1,8 @@
+import { type SavingStatus, savingStatus } from '../../api/saving-status.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import type { KernelMeta, Unreplicated } from '../../log/entries.ts';
 import { heldBy } from '../../log/pins.ts';
 import type { HistoryReport } from '../../log/summaries.ts';
-import { type SavingStatus, savingStatus } from '../../saving-status.ts';
 import type { KernelReport, Verification } from '../../wire/messages.ts';
 import { type Cell, isUnstarted, type Line } from './cell.ts';
 import { Life, type Member } from './life.ts';

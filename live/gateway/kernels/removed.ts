@@ -2,7 +2,7 @@ import { appendFileSync, existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Logger } from 'pino';
 import { writeWholeFile } from '../../../traces/files/output.ts';
-import { parseStored } from '../../format-version.ts';
+import { parseStored } from '../../files/format-version.ts';
 import type { KernelTable } from './table.ts';
 
 /** Most ids loaded from the file at startup. */

@@ -1,4 +1,4 @@
-import type { SystemStatus } from '../../admin-types.ts';
+import type { SystemStatus } from '../../api/admin-types.ts';
 import type { LiveKernel } from './kernel.ts';
 
 /** Counts the kernels of all users by state. Every user may see these totals. */

@@ -2,9 +2,9 @@ import { randomInt, randomUUID } from 'node:crypto';
 import { join } from 'node:path';
 import pLimit from 'p-limit';
 import { NbosError } from '../../../core/errors.ts';
-import { inBackground } from '../../background.ts';
+import { inBackground } from '../../async/background.ts';
+import { keyPair } from '../../keys/keys.ts';
 import type { AgentLinks } from '../../wire/agent-links.ts';
-import { keyPair } from '../../wire/keys.ts';
 import {
   type FollowAnswer,
   isNewer,

@@ -3,11 +3,11 @@ import { mkdir, rm } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { z } from 'zod';
 import { NbosError } from '../../../core/errors.ts';
-import { backedUpFiles, USAGE_FOLDER } from '../../backup.ts';
+import { writeWhole } from '../../files/write-whole.ts';
+import type { KeyPair } from '../../keys/keys.ts';
+import { backedUpFiles, USAGE_FOLDER } from '../../maintenance/backup.ts';
 import { Seal } from '../../stores/seal.ts';
-import type { KeyPair } from '../../wire/keys.ts';
 import type { KeptState, StateVersion } from '../../wire/leadership.ts';
-import { writeWhole } from '../../write-whole.ts';
 
 /** The files of a backup, except one gateway's own addresses, options and key pairs. */
 const SHARED =

@@ -2,9 +2,9 @@ import { createServer, type RequestListener, type Server } from 'node:http';
 import { createServer as createTlsServer } from 'node:https';
 import { join } from 'node:path';
 import type { Logger } from 'pino';
+import { refusalOf } from '../../keys/key-proof.ts';
+import { AllowList, type KeyPair } from '../../keys/keys.ts';
 import { AgentLinks } from '../../wire/agent-links.ts';
-import { refusalOf } from '../../wire/key-proof.ts';
-import { AllowList, type KeyPair } from '../../wire/keys.ts';
 import { listen } from '../http/listen.ts';
 import type { Refusal } from '../http/responses.ts';
 

@@ -11,7 +11,7 @@ import { hostRow } from '../../../core/record/host-row.ts';
 import { JOURNAL_FILE } from '../../../core/record/journal.ts';
 import type { CsvWriter } from '../../../traces/files/csv.ts';
 import type { OutputFile } from '../../../traces/files/output.ts';
-import { RunFolder } from '../../../traces/files/run-folder.ts';
+import { RunFolder } from '../../../traces/runs/run-folder.ts';
 import type { CoreLoop } from '../core-loop.ts';
 import type { Journal } from './journal.ts';
 

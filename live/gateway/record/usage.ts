@@ -2,7 +2,7 @@ import { existsSync, mkdirSync, readdirSync, renameSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Logger } from 'pino';
 import { z } from 'zod';
-import type { MonthlyUsage } from '../../admin-types.ts';
+import type { MonthlyUsage } from '../../api/admin-types.ts';
 import { type StateFile, stateFile } from '../state-file.ts';
 
 const DAY_MS = 86_400_000;

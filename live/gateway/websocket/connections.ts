@@ -1,4 +1,4 @@
-import { Periodic } from '../../periodic.ts';
+import { Periodic } from '../../async/periodic.ts';
 import type { HttpLimits } from '../http/limits.ts';
 import type { HttpMetrics } from '../http/metrics.ts';
 import { Waiters } from '../waiters.ts';

@@ -1,5 +1,5 @@
 import { z } from 'zod';
-import { CHART_COLUMNS, type PlayerReport } from '../../workload-types.ts';
+import { CHART_COLUMNS, type PlayerReport } from '../../api/workload-types.ts';
 import { readJson, shaped } from '../http/bodies.ts';
 import type { HttpLimits } from '../http/limits.ts';
 import { type ApiContext, Refusal, type Route } from '../http/responses.ts';
@@ -58,7 +58,7 @@ export const REPORT: z.ZodType<PlayerReport> = z.object({
     .optional(),
 });
 
-/** /nbos/workloads and /nbos/traces: see live/workload-types.ts. */
+/** /nbos/workloads and /nbos/traces: see live/api/workload-types.ts. */
 export function workloadRoutes(workloads: Workloads | undefined, limits: HttpLimits): Route[] {
   if (workloads === undefined) return [];
   const named = (context: ApiContext): string => context.req.param('name') ?? '';

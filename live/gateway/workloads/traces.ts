@@ -5,7 +5,7 @@ import { Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import type { ReadableStream } from 'node:stream/web';
 import { NbosError } from '../../../core/errors.ts';
-import type { SyntheticTrace, TraceCheck, TraceFile } from '../../workload-types.ts';
+import type { SyntheticTrace, TraceCheck, TraceFile } from '../../api/workload-types.ts';
 import type { WorkloadLimits } from './limits.ts';
 import type { Program } from './program.ts';
 

@@ -2,8 +2,8 @@ import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync } from 'node:f
 import { join } from 'node:path';
 import type { Logger } from 'pino';
 import { writeWholeFile } from '../../../traces/files/output.ts';
-import { refuseNewer } from '../../format-version.ts';
-import type { SessionRow, Workload } from '../../workload-types.ts';
+import type { SessionRow, Workload } from '../../api/workload-types.ts';
+import { refuseNewer } from '../../files/format-version.ts';
 
 /** A workload as the gateway keeps it. */
 export interface Entry {

@@ -3,8 +3,6 @@ import { hostname } from 'node:os';
 import { join } from 'node:path';
 import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
-import { inBackground } from '../../background.ts';
-import { Periodic } from '../../periodic.ts';
 import type {
   ChangeWorkload,
   Outcome,
@@ -12,7 +10,9 @@ import type {
   PlayerReport,
   StartWorkload,
   Workload,
-} from '../../workload-types.ts';
+} from '../../api/workload-types.ts';
+import { inBackground } from '../../async/background.ts';
+import { Periodic } from '../../async/periodic.ts';
 import type { KernelService } from '../kernels/service.ts';
 import { Waiters } from '../waiters.ts';
 import type { WorkloadLimits } from './limits.ts';

@@ -7,7 +7,7 @@ import sys
 import time
 
 PACKAGE_FOLDERS = ('site-packages', 'dist-packages')
-# Held by a pip to its end; see agent/kernel/packages.ts.
+# Held by a pip to its end; see kernel/environment/packages.ts.
 PIP_LOCK = os.path.join(sys.prefix, '.lock')
 PIP_PATIENCE_S = 20
 

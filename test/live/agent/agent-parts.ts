@@ -14,9 +14,9 @@ import type {
 import type { KernelRuntime, RuntimeFactory } from '../../../live/agent/kernel/runtime.ts';
 import type { AgentLimits } from '../../../live/agent/limits.ts';
 import type { Replica } from '../../../live/agent/ports.ts';
+import { AllowList, allow, keyPair } from '../../../live/keys/keys.ts';
 import type { KernelMeta, LogEntry } from '../../../live/log/entries.ts';
 import { AgentLinks } from '../../../live/wire/agent-links.ts';
-import { AllowList, allow, keyPair } from '../../../live/wire/keys.ts';
 import type {
   AgentFault,
   AgentHello,

@@ -4,8 +4,8 @@ import { mkdir, readdir, readFile, stat, unlink, utimes, writeFile } from 'node:
 import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import { takeBlobs } from '../../../live/agent/kernel/spooled-blobs.ts';
-import { withChecks } from '../../../live/agent/kernel/state-files.ts';
+import { takeBlobs } from '../../../live/agent/kernel/state/spooled-blobs.ts';
+import { withChecks } from '../../../live/agent/kernel/state/state-files.ts';
 import type { Blob } from '../../../live/log/entries.ts';
 import { eventually } from '../wire/eventually.ts';
 import { type LinkedHost, type LinkedHosts, linkedHosts } from './linked-hosts.ts';

@@ -7,8 +7,8 @@ import { type BlobLimits, PeerBlobs } from '../../../live/agent/blobs/blobs.ts';
 import { LinkFaults } from '../../../live/agent/links/faults.ts';
 import { PeerLinks } from '../../../live/agent/links/peers.ts';
 import type { ForwardAnswer } from '../../../live/agent/ports.ts';
+import { AllowList, allow, keyPair } from '../../../live/keys/keys.ts';
 import type { LogEntry } from '../../../live/log/entries.ts';
-import { AllowList, allow, keyPair } from '../../../live/wire/keys.ts';
 import type { HostAddress } from '../../../live/wire/messages.ts';
 import { eventually } from '../wire/eventually.ts';
 

@@ -5,15 +5,15 @@ import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { OutputLimits } from '../../../live/agent/kernel/limits.ts';
-import { KernelOutputs } from '../../../live/agent/kernel/numbered-outputs.ts';
+import { KernelOutputs } from '../../../live/agent/kernel/outputs/numbered-outputs.ts';
 import { LinkFaults } from '../../../live/agent/links/faults.ts';
 import { GatewayLink } from '../../../live/agent/links/gateway-link.ts';
 import { OutputWindow } from '../../../live/agent/links/output-window.ts';
 import { OutputGate } from '../../../live/agent/replica/output-gate.ts';
 import { bytesOf, streamNote, textOf } from '../../../live/jupyter/headers.ts';
+import { newKeyPair } from '../../../live/keys/keys.ts';
 import { AgentLinks } from '../../../live/wire/agent-links.ts';
 import { jupyterOf } from '../../../live/wire/codec.ts';
-import { newKeyPair } from '../../../live/wire/keys.ts';
 import { eventually } from '../wire/eventually.ts';
 
 const log = pino({ level: 'silent' });

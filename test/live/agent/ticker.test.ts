@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import * as assert from 'uvu/assert';
 import { Ticker } from '../../../live/agent/ticker.ts';
-import { Periodic } from '../../../live/periodic.ts';
+import { Periodic } from '../../../live/async/periodic.ts';
 import { virtualSuite } from '../../virtual-time.ts';
 
 const test = virtualSuite();

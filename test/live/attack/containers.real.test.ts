@@ -14,7 +14,7 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { KERNEL_ARGV } from '../../../live/agent/container/names.ts';
-import { kernelsFolder } from '../../../live/agent/kernel/connection-file.ts';
+import { kernelsFolder } from '../../../live/agent/kernel/connection/connection-file.ts';
 import type { KernelFactory } from '../../../live/agent/kernel/processes.ts';
 import { testWithPart } from '../../skip.ts';
 import {

@@ -13,7 +13,7 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { removeTree } from '../../../live/agent/kernel/remove-tree.ts';
-import { holdsFolders } from '../../../live/open-folder.ts';
+import { holdsFolders } from '../../../live/files/open-folder.ts';
 import { testWithPart } from '../../skip.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'nba-'));

@@ -5,8 +5,11 @@ import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { Publisher } from 'zeromq';
-import { KernelClient } from '../../../live/agent/kernel/client.ts';
-import { kernelsFolder, writeConnection } from '../../../live/agent/kernel/connection-file.ts';
+import { KernelClient } from '../../../live/agent/kernel/connection/client.ts';
+import {
+  kernelsFolder,
+  writeConnection,
+} from '../../../live/agent/kernel/connection/connection-file.ts';
 import { KERNEL_LIMITS } from '../../../live/agent/kernel/limits.ts';
 import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
 import { zmqFrames } from '../../../live/jupyter/zmq-message.ts';

@@ -1,7 +1,7 @@
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { type WebSocket, WebSocketServer } from 'ws';
-import type { CellRecord, KernelStatus, SystemStatus } from '../../../live/admin-types.ts';
+import type { CellRecord, KernelStatus, SystemStatus } from '../../../live/api/admin-types.ts';
 import { parseHeader, parseObject } from '../../../live/jupyter/fields.ts';
 import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
 import type { Channel, JupyterMessage } from '../../../live/jupyter/message.ts';

@@ -5,7 +5,7 @@ import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { freshSpecs } from '../../../cli/live/serve/fresh-specs.ts';
-import { findKernelSpecs } from '../../../live/agent/kernel/kernelspecs.ts';
+import { findKernelSpecs } from '../../../live/agent/kernel/environment/kernelspecs.ts';
 
 test('a kernelspec that is installed while the system runs is offered', async () => {
   const folder = mkdtempSync(join(tmpdir(), 'nbos-specs-'));

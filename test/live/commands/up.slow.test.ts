@@ -15,7 +15,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import { runtimeFolder } from '../../../cli/live/serve/runtime-folder.ts';
+import { runtimeFolder } from '../../../cli/live/options/runtime-folder.ts';
 import { ended } from '../../cli/nbos.ts';
 import { testWithPart } from '../../skip.ts';
 import { refuses, runNbos, works } from './run-nbos.ts';

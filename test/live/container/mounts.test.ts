@@ -18,7 +18,7 @@ import * as assert from 'uvu/assert';
 import { datasetMountsOf, withDatasetName } from '../../../live/agent/container/dataset-mounts.ts';
 import { workspaceMountOf, writerOf } from '../../../live/agent/container/workspace-mount.ts';
 import { checkedPlace } from '../../../live/agent/grants/checked-place.ts';
-import { localPlace } from '../../../live/agent/kernel/local-place.ts';
+import { localPlace } from '../../../live/agent/kernel/local/local-place.ts';
 import { testWithPart } from '../../skip.ts';
 import { eventually } from '../wire/eventually.ts';
 

@@ -15,8 +15,8 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { StateShare } from '../../../live/agent/container/state-share.ts';
-import { pickRecord } from '../../../live/agent/kernel/records.ts';
 import type { StateUpdate } from '../../../live/agent/kernel/runtime.ts';
+import { pickRecord } from '../../../live/agent/kernel/state/records.ts';
 import type { Blob, Unit } from '../../../live/log/entries.ts';
 import { testWithPart } from '../../skip.ts';
 

@@ -16,9 +16,9 @@ import { examine } from '../../../live/doctor/doctor.ts';
 import { type Check, ok, problem } from '../../../live/doctor/finding.ts';
 import { lackIn, type Probed, probeTold } from '../../../live/doctor/python-probe.ts';
 import { DEATH_LOGGED } from '../../../live/exit-diagnosis.ts';
+import { HOST_KEYS_FORMAT } from '../../../live/keys/host-keys.ts';
+import { AllowList, allow, type KeyPair, keyPair, newKeyPair } from '../../../live/keys/keys.ts';
 import { AgentLinks } from '../../../live/wire/agent-links.ts';
-import { HOST_KEYS_FORMAT } from '../../../live/wire/host-keys.ts';
-import { AllowList, allow, type KeyPair, keyPair, newKeyPair } from '../../../live/wire/keys.ts';
 import { FakeGateway, TOKEN } from '../commands/fake-gateway.ts';
 import { findingsOf, subjectWith } from './subject-kit.ts';
 

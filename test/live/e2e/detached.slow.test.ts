@@ -1,6 +1,6 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { startTime } from '../../../live/agent/kernel/os-process.ts';
+import { startTime } from '../../../live/agent/kernel/local/os-process.ts';
 import { testWithPart } from '../../skip.ts';
 import { NotebookClient } from './notebook-client.ts';
 import { missingKernel } from './parts.ts';

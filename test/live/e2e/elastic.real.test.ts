@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import type { HostStatus } from '../../../live/admin-types.ts';
+import type { HostStatus } from '../../../live/api/admin-types.ts';
 import { PROJECT_ROOT, testWithPart } from '../../skip.ts';
 import { gateIn } from './gate.ts';
 import { missingKernel } from './parts.ts';

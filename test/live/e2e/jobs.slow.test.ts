@@ -14,7 +14,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import type { JobStatus } from '../../../live/job-types.ts';
+import type { JobStatus } from '../../../live/api/job-types.ts';
 import { PATIENT, System } from './system.ts';
 
 const folder = realpathSync(mkdtempSync(join(tmpdir(), 'nbos-jobs-')));

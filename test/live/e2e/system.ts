@@ -4,7 +4,7 @@ import { existsSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { CHILD_END_MS } from '../../../cli/live/serve/children.ts';
-import type { FaultRequest, KernelStatus, SystemStatus } from '../../../live/admin-types.ts';
+import type { FaultRequest, KernelStatus, SystemStatus } from '../../../live/api/admin-types.ts';
 import { PROGRAM } from '../../program.ts';
 import { NotebookClient, WAIT_MS } from './notebook-client.ts';
 

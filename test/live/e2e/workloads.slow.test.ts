@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import type { StartWorkload, Workload } from '../../../live/workload-types.ts';
+import type { StartWorkload, Workload } from '../../../live/api/workload-types.ts';
 import { TraceBuilder } from '../../../traces/native/build.ts';
 import { writeNativeTrace } from '../../../traces/native/writer.ts';
 import { testWithPart } from '../../skip.ts';

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { writeFirst, writeWhole } from '../../../live/write-whole.ts';
+import { writeFirst, writeWhole } from '../../../live/files/write-whole.ts';
 
 let folder: string;
 test.before.each(async () => {

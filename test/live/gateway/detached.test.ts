@@ -1,13 +1,13 @@
 import * as assert from 'uvu/assert';
-import { statusMessage } from '../../../live/gateway/delivery/answers.ts';
-import type { GatewayLimits } from '../../../live/gateway/limits.ts';
-import { bytesOf, messageOf, newHeader } from '../../../live/jupyter/headers.ts';
 import {
   CELL_OUTPUTS,
   NOTEBOOK_REPLY,
   NOTEBOOK_REQUEST,
   type NotebookRequest,
-} from '../../../live/notebook-status.ts';
+} from '../../../live/api/notebook-status.ts';
+import { statusMessage } from '../../../live/gateway/delivery/answers.ts';
+import type { GatewayLimits } from '../../../live/gateway/limits.ts';
+import { bytesOf, messageOf, newHeader } from '../../../live/jupyter/headers.ts';
 import { virtualSuite } from '../../virtual-time.ts';
 import {
   Client,

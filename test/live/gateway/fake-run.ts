@@ -1,6 +1,6 @@
 import { planUndo } from '../../../live/agent/undo/plan.ts';
 import { findTarget } from '../../../live/agent/undo/target.ts';
-import { JOB_SESSION } from '../../../live/job-types.ts';
+import { JOB_SESSION } from '../../../live/api/job-types.ts';
 import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
 import type { JupyterMessage } from '../../../live/jupyter/message.ts';
 import type { Delta, EndEntry, StartEntry } from '../../../live/log/entries.ts';

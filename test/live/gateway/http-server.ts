@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { pino } from 'pino';
 import { Registry } from 'prom-client';
 import { NbosError } from '../../../core/errors.ts';
-import type { HostStatus, QuotaChange, UserUsage } from '../../../live/admin-types.ts';
+import type { HostStatus, QuotaChange, UserUsage } from '../../../live/api/admin-types.ts';
 import type { AdminService, Health } from '../../../live/gateway/admin.ts';
 import { type HttpOptions, type HttpServer, serveHttp } from '../../../live/gateway/api/serve.ts';
 import type {

@@ -3,8 +3,8 @@ import { batchFcfs } from '../../../core/policies/batch-fcfs.ts';
 import { fair } from '../../../core/policies/fair.ts';
 import { notebookos } from '../../../core/policies/notebookos.ts';
 import { reservation } from '../../../core/policies/reservation.ts';
-import type { NotebookStatus } from '../../../live/notebook-status.ts';
-import { NOTEBOOK_REPLY, NOTEBOOK_REQUEST } from '../../../live/notebook-status.ts';
+import type { NotebookStatus } from '../../../live/api/notebook-status.ts';
+import { NOTEBOOK_REPLY, NOTEBOOK_REQUEST } from '../../../live/api/notebook-status.ts';
 import { virtualSuite } from '../../virtual-time.ts';
 import {
   Client,

@@ -8,8 +8,8 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { Event } from '../../../core/events.ts';
 import { notebookos } from '../../../core/policies/notebookos.ts';
+import { REASONS } from '../../../core/reasons.ts';
 import type { JournalLine } from '../../../core/record/journal.ts';
-import { REASONS } from '../../../core/record/reasons.ts';
 import { Core } from '../../../core/scheduler.ts';
 import { workOfHistories } from '../../../experiments/capacity/recorded-weeks.ts';
 import { historyOf, parseJournal, replayPart } from '../../../experiments/fidelity/journal.ts';
@@ -17,7 +17,7 @@ import type { ControlPlane, Witness } from '../../../live/gateway/brain.ts';
 import { Journal, type JournalLimits } from '../../../live/gateway/record/journal.ts';
 import { gatewayMetrics } from '../../../live/gateway/record/metrics.ts';
 import { RunRecord } from '../../../live/gateway/record/run-record.ts';
-import { readReport, readRun } from '../../../traces/files/run-folder.ts';
+import { readReport, readRun } from '../../../traces/runs/run-folder.ts';
 import { Client, create, type Kit, pause, startKit, stopKit, until } from './brain-kit.ts';
 
 const log = pino({ level: 'silent' });

@@ -1,7 +1,7 @@
 import * as assert from 'uvu/assert';
 import { NbosError } from '../../../core/errors.ts';
 import type { LiveKernel } from '../../../live/gateway/kernels/kernel.ts';
-import { kernelOf } from '../../../live/gateway/replicas/reports.ts';
+import { kernelOf } from '../../../live/gateway/kernels/reports.ts';
 import { virtualSuite } from '../../virtual-time.ts';
 import { Client, create, type Kit, startKit, stopKit, until } from './brain-kit.ts';
 

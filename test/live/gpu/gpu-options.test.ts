@@ -2,7 +2,7 @@ import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { describedGpus, gpusOf, sharedDevices } from '../../../cli/live/options/gpu-options.ts';
-import { settingsOf as given } from '../../../cli/live/site/flags.ts';
+import { settingsOf as given } from '../../../cli/live/settings/flags.ts';
 import { STANDARD_DOCKER } from '../../../live/agent/container/docker-settings.ts';
 import { refusal } from './refusal.ts';
 

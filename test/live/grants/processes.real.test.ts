@@ -3,7 +3,7 @@ import { linkSync, readFileSync, statSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import type { JobLogPage } from '../../../live/job-types.ts';
+import type { JobLogPage } from '../../../live/api/job-types.ts';
 import { PROGRAM } from '../../program.ts';
 import { testWithPart } from '../../skip.ts';
 import { DEBIAN_PYTHON, missingDebianJupyter } from '../stacks/python.ts';

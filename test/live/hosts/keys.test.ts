@@ -3,12 +3,12 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import { installGatewayKeys } from '../../../live/wire/gateway-keys.ts';
-import { type HostKeys, readHostKeys, SHARED_KEYS } from '../../../live/wire/host-keys.ts';
-import { keyProof, refusalOf } from '../../../live/wire/key-proof.ts';
-import { AllowList, keyPair, newKeyPair, revoke, revokedKeys } from '../../../live/wire/keys.ts';
+import { installGatewayKeys } from '../../../live/keys/gateway-keys.ts';
+import { type HostKeys, readHostKeys, SHARED_KEYS } from '../../../live/keys/host-keys.ts';
+import { keyProof, refusalOf } from '../../../live/keys/key-proof.ts';
+import { AllowList, keyPair, newKeyPair, revoke, revokedKeys } from '../../../live/keys/keys.ts';
+import { decodeZ85, encodeZ85 } from '../../../live/keys/z85.ts';
 import { KnownHosts } from '../../../live/wire/known-hosts.ts';
-import { decodeZ85, encodeZ85 } from '../../../live/wire/z85.ts';
 import { refuses, works } from '../commands/run-here.ts';
 
 /** Keys of hosts on other machines: what nbos keys makes, and what they prove. */

@@ -3,13 +3,13 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
+import { readCluster, writeCluster } from '../../../cli/live/options/cluster-file.ts';
 import { describedDocker } from '../../../cli/live/options/docker-options.ts';
 import {
   addressOf,
   describedCluster,
   liveConfig,
 } from '../../../cli/live/options/system-options.ts';
-import { readCluster, writeCluster } from '../../../cli/live/serve/cluster-file.ts';
 import { resolveConfig } from '../../../core/config/config.ts';
 import { notebookos } from '../../../core/policies/notebookos.ts';
 import { DEFAULT_IMAGE } from '../../../live/agent/container/names.ts';

@@ -1,7 +1,7 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { describedSecond } from '../../../cli/live/options/second-gateway.ts';
-import { settingsOf } from '../../../cli/live/site/flags.ts';
+import { settingsOf } from '../../../cli/live/settings/flags.ts';
 
 const said = (words: Record<string, string>, isOpen = true): unknown =>
   describedSecond(settingsOf(words), undefined, isOpen);

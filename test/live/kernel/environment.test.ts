@@ -4,10 +4,13 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { describedKernelEnv } from '../../../cli/live/options/kernel-env.ts';
-import { writeConnection } from '../../../live/agent/kernel/connection-file.ts';
-import { kernelEnvironment, withheldVariables } from '../../../live/agent/kernel/environment.ts';
-import { findKernelSpecs } from '../../../live/agent/kernel/kernelspecs.ts';
-import { findPython, pythonsBeside } from '../../../live/agent/kernel/python.ts';
+import { writeConnection } from '../../../live/agent/kernel/connection/connection-file.ts';
+import {
+  kernelEnvironment,
+  withheldVariables,
+} from '../../../live/agent/kernel/environment/environment.ts';
+import { findKernelSpecs } from '../../../live/agent/kernel/environment/kernelspecs.ts';
+import { findPython, pythonsBeside } from '../../../live/agent/kernel/environment/python.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'nbe-'));
 

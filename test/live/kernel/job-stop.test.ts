@@ -2,7 +2,7 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { JOB_SESSION } from '../../../live/job-types.ts';
+import { JOB_SESSION } from '../../../live/api/job-types.ts';
 import { testWithPart } from '../../skip.ts';
 import { ownCache } from '../own-cache.ts';
 import { MISSING_PYTHON, TestKernel } from './kernel-kit.ts';

@@ -2,10 +2,10 @@ import { randomUUID } from 'node:crypto';
 import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { localPlace } from '../../../live/agent/kernel/local-place.ts';
+import { findPython, type Interpreter } from '../../../live/agent/kernel/environment/python.ts';
+import { localPlace } from '../../../live/agent/kernel/local/local-place.ts';
 import type { ProcessRuntime, RuntimeHost } from '../../../live/agent/kernel/process-runtime.ts';
 import { KernelFactory } from '../../../live/agent/kernel/processes.ts';
-import { findPython, type Interpreter } from '../../../live/agent/kernel/python.ts';
 import type {
   CellResult,
   CellRun,

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { KernelProcess } from '../../../live/agent/kernel/os-process.ts';
+import { KernelProcess } from '../../../live/agent/kernel/local/os-process.ts';
 
 test('a process whose pid file cannot be written is not left running', async () => {
   const directory = mkdtempSync(join(tmpdir(), 'nbos-process-'));

@@ -4,8 +4,11 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { OutputLimits } from '../../../live/agent/kernel/limits.ts';
-import { KernelOutputs, type SentOutput } from '../../../live/agent/kernel/numbered-outputs.ts';
-import { decodeOutputs, encodeOutputs } from '../../../live/agent/kernel/output-file.ts';
+import {
+  KernelOutputs,
+  type SentOutput,
+} from '../../../live/agent/kernel/outputs/numbered-outputs.ts';
+import { decodeOutputs, encodeOutputs } from '../../../live/agent/kernel/outputs/output-file.ts';
 import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
 import { seeded } from '../jupyter/seeded.ts';
 

@@ -1,7 +1,7 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
+import { withinLimits } from '../../../live/agent/kernel/connection/oversized.ts';
 import { KERNEL_LIMITS } from '../../../live/agent/kernel/limits.ts';
-import { withinLimits } from '../../../live/agent/kernel/oversized.ts';
 import { KernelFactory } from '../../../live/agent/kernel/processes.ts';
 import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
 import { testWithPart } from '../../skip.ts';

@@ -13,11 +13,11 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { NbosError } from '../../../core/errors.ts';
-import { endLeftovers } from '../../../live/agent/kernel/leftovers.ts';
-import { startTime, startTimeByPs } from '../../../live/agent/kernel/os-process.ts';
+import { endLeftovers } from '../../../live/agent/kernel/local/leftovers.ts';
+import { startTime, startTimeByPs } from '../../../live/agent/kernel/local/os-process.ts';
 import { KernelFactory } from '../../../live/agent/kernel/processes.ts';
-import { pickRecord } from '../../../live/agent/kernel/records.ts';
 import type { KernelEvents, PooledOptions } from '../../../live/agent/kernel/runtime.ts';
+import { pickRecord } from '../../../live/agent/kernel/state/records.ts';
 import { testWithPart } from '../../skip.ts';
 import { NO_EVENTS } from '../stub-runtime.ts';
 import {

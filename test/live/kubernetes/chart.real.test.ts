@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import { idOfNode } from '../../../cli/live/serve/host-id.ts';
+import { idOfNode } from '../../../cli/live/site/host-id.ts';
 import { PROJECT_ROOT, testWithPart } from '../../skip.ts';
 import { works } from '../commands/run-nbos.ts';
 import {

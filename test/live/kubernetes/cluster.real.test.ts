@@ -4,7 +4,7 @@ import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import type { KernelStatus, SystemStatus } from '../../../live/admin-types.ts';
+import type { KernelStatus, SystemStatus } from '../../../live/api/admin-types.ts';
 import { freePort } from '../../../live/wire/free-port.ts';
 import { skipAloud } from '../../skip.ts';
 import { NotebookClient } from '../e2e/notebook-client.ts';

@@ -1,7 +1,7 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
+import { savingStatus } from '../../../live/api/saving-status.ts';
 import { heldBy, holdsOnlyGraphs, lagOf, pinsOf } from '../../../live/log/pins.ts';
-import { savingStatus } from '../../../live/saving-status.ts';
 import type { StateReport } from '../../../live/wire/messages.ts';
 
 const GRAPH = 'graph of a tensor: backward() works only in the process that computed it';

@@ -2,7 +2,7 @@
 
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { readReport } from '../../../traces/files/run-folder.ts';
+import { readReport } from '../../../traces/runs/run-folder.ts';
 import { testWithPart } from '../../skip.ts';
 import { missingEngines } from '../container/engines.ts';
 import { busyTrace, GPUS_PER_HOST, withLiveRun } from './live-run.ts';

@@ -5,7 +5,7 @@ import { chownSync, mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import type { SystemStatus } from '../../../live/admin-types.ts';
+import type { SystemStatus } from '../../../live/api/admin-types.ts';
 import { ended } from '../../cli/nbos.ts';
 import { PROGRAM } from '../../program.ts';
 import { testWithPart } from '../../skip.ts';

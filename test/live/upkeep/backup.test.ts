@@ -11,7 +11,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import { backupOf, writeBackup } from '../../../live/backup.ts';
+import { backupOf, writeBackup } from '../../../live/maintenance/backup.ts';
 import { refuses, works } from '../commands/run-here.ts';
 
 const test = suite<{ folder: string }>('backup');

@@ -1,9 +1,9 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
+import { encodeZ85 } from '../../../live/keys/z85.ts';
 import { type Head, jupyterOf } from '../../../live/wire/codec.ts';
 import { packGroups, unpackGroups } from '../../../live/wire/raft-frames.ts';
 import { agentWords, gatewayWords, peerWords } from '../../../live/wire/vocabularies.ts';
-import { encodeZ85 } from '../../../live/wire/z85.ts';
 import { Dice } from '../../random-run.ts';
 
 const SEED = Number(process.env['NBOS_SEED'] ?? 11);

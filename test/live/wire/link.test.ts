@@ -8,8 +8,6 @@ import * as assert from 'uvu/assert';
 import { Dealer } from 'zeromq';
 import { LinkFaults } from '../../../live/agent/links/faults.ts';
 import { GatewayLink } from '../../../live/agent/links/gateway-link.ts';
-import { AgentLinks } from '../../../live/wire/agent-links.ts';
-import type { Head } from '../../../live/wire/codec.ts';
 import {
   AllowList,
   allow,
@@ -18,7 +16,9 @@ import {
   newKeyPair,
   publicKeyOf,
   revoke,
-} from '../../../live/wire/keys.ts';
+} from '../../../live/keys/keys.ts';
+import { AgentLinks } from '../../../live/wire/agent-links.ts';
+import type { Head } from '../../../live/wire/codec.ts';
 import { LinkClient } from '../../../live/wire/link-client.ts';
 import type { AgentHello, AgentNotice } from '../../../live/wire/messages.ts';
 import { Nearby } from '../../../live/wire/nearby.ts';

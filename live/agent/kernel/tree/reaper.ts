@@ -3,7 +3,7 @@ import { constants } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { NbosError } from '../../../../core/errors.ts';
-import { isOverWithin } from '../../../within.ts';
+import { isOverWithin } from '../../../async/within.ts';
 import { helperFolder } from '../injection.ts';
 import { descendantsOf } from './descendants.ts';
 import {

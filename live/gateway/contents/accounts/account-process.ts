@@ -1,10 +1,10 @@
 import { chmod, chown, lstat, mkdir, readdir, stat } from 'node:fs/promises';
 import { Socket } from 'node:net';
 import { basename, join } from 'node:path';
+import { succeeds } from '../../../async/succeeds.ts';
+import { OpenFolder } from '../../../files/open-folder.ts';
 import { become } from '../../../grants/as-account.ts';
 import type { Account } from '../../../grants/grant.ts';
-import { OpenFolder } from '../../../open-folder.ts';
-import { succeeds } from '../../../succeeds.ts';
 import { Refusal } from '../../http/responses.ts';
 import { locateIn } from '../../kernels/notebook.ts';
 import type { CreateKernel } from '../../kernels/service.ts';

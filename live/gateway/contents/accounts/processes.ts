@@ -1,9 +1,9 @@
 import type { ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import type { Socket } from 'node:net';
+import { within } from '../../../async/within.ts';
 import { forkBeside } from '../../../grants/as-account.ts';
 import type { Account } from '../../../grants/grant.ts';
-import { within } from '../../../within.ts';
 import type { HttpLimits } from '../../http/limits.ts';
 import { Refusal, unavailable } from '../../http/responses.ts';
 import { type BrokerSettings, type Call, type Outcome, receive, send } from './channel.ts';

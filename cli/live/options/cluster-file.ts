@@ -1,0 +1,176 @@
+import { existsSync, readFileSync, rmSync, statSync } from 'node:fs';
+import { homedir } from 'node:os';
+import { join, resolve } from 'node:path';
+import { z } from 'zod';
+import type { PartialConfig } from '../../../core/config/options.ts';
+import { NbosError } from '../../../core/errors.ts';
+import { runningData } from '../../../live/client/running.ts';
+import { refuseNewer } from '../../../live/files/format-version.ts';
+import { HeldFile } from '../../../live/files/held-file.ts';
+import { readJson } from '../../../traces/files/config.ts';
+import { makeFolder, writeWholeFile } from '../../../traces/files/output.ts';
+import { DOCKER_SHAPE } from './docker-options.ts';
+import { ELASTIC_SHAPE } from './elastic-options.ts';
+import { GRANTS_SHAPE } from './grant-options.ts';
+import { SECOND_SHAPE } from './second-gateway.ts';
+
+const CLUSTER_FORMAT = 1;
+
+const WORDS = z.array(z.string());
+const HOST = z.strictObject({
+  id: z.string().regex(/^[A-Za-z0-9_-]{1,32}$/),
+  gpus: z.int().min(0),
+  /** character devices or NVIDIA uuids; left out for simulated GPUs */
+  devices: z.array(z.string().min(1)).exactOptional(),
+});
+export type HostOfCluster = z.infer<typeof HOST>;
+
+/** How users reach the gateway and authenticate. Files are stored by path, never copied. */
+const ACCESS = z
+  .object({
+    url: z.string(),
+    'tls-cert': z.string(),
+    'tls-key': z.string(),
+    'behind-proxy': z.boolean(),
+    openid: z.string(),
+    jupyterhub: z.string(),
+    'jupyterhub-admins': z.boolean(),
+  })
+  .partial();
+export type Access = z.infer<typeof ACCESS>;
+
+/** The site file of the last start. */
+const SITE_IN_USE = z.object({
+  path: z.string(),
+  /** names of the settings in the file, and of those that flags overrode */
+  said: WORDS,
+  overruled: WORDS,
+  /** names of settings since deleted from the file; absent in files of earlier versions */
+  deleted: WORDS.optional(),
+  /** the --set arguments, which overrode the file's options */
+  set: WORDS,
+});
+export type SiteInUse = z.infer<typeof SITE_IN_USE>;
+
+/** What the processes of one system must agree on: DATA/cluster.json. It holds no secrets. */
+const CLUSTER = z.object({
+  v: z.int(),
+  http: z.object({ host: z.string(), port: z.int().min(0).max(65_535) }),
+  /** left out by earlier versions */
+  access: ACCESS.exactOptional(),
+  site: SITE_IN_USE.exactOptional(),
+  /** TCP port on which the gateway listens for agents */
+  linkPort: z.int().min(1).max(65_535),
+  /** listen address, host limit and most GPUs per host for remote hosts; absent if none may join */
+  joins: z
+    .object({ host: z.string().min(1), most: z.int().min(1), gpusPerHost: z.int().min(0) })
+    .exactOptional(),
+  hosts: z.array(HOST),
+  /** name, or absolute path of a file */
+  policy: z.string().min(1),
+  /** options over the policy's defaults and those of a live system */
+  config: z.record(z.string(), z.unknown()).transform((options) => options as PartialConfig),
+  /** explicitly set limits of the gateway and hosts */
+  limits: z.record(z.string(), z.number()).default({}),
+  /** path of the interpreter; '' to look for one */
+  python: z.string(),
+  kernelEnv: WORDS.default([]),
+  /** '' for the gateway's choice */
+  kernelSpec: z.string(),
+  workspace: z.string(),
+  /** URL; '' for a folder of the data directory, 'none' for none */
+  store: z.string().default(''),
+  /** the store that each joined host last reported, without credentials */
+  hostStores: z.record(z.string(), z.string()).exactOptional(),
+  enableFaults: z.boolean(),
+  moveEveryCell: z.boolean().default(false),
+  // Versions without this field shared the whole workspace, so users' files are spread over it.
+  sharedWorkspace: z.boolean().default(true),
+  traces: WORDS.default([]),
+  trustUsers: z.boolean().default(false),
+  /** left out: kernels are processes */
+  docker: DOCKER_SHAPE.exactOptional(),
+  grants: GRANTS_SHAPE.exactOptional(),
+  /** left out: all hosts are always in use */
+  elastic: ELASTIC_SHAPE.exactOptional(),
+  /** left out: this is the only gateway */
+  second: SECOND_SHAPE.exactOptional(),
+});
+export type ClusterFile = z.infer<typeof CLUSTER>;
+
+/** --data, else ${XDG_DATA_HOME:-~/.local/share}/nbos; absolute. */
+export function dataFolder(given: string | undefined, env = process.env): string {
+  if (given !== undefined) return resolve(given);
+  return join(env['XDG_DATA_HOME'] || join(homedir(), '.local', 'share'), 'nbos');
+}
+
+/** For commands run next to a gateway: --data, else the running system's, else the default. */
+export function servedFolder(given: string | undefined): string {
+  return dataFolder(given ?? runningData());
+}
+
+function fileOf(data: string): string {
+  return join(data, 'cluster.json');
+}
+
+/**
+ * Reads cluster.json; undefined for a new data directory.
+ * @throws NbosError file-corrupt, format-version
+ */
+export function readCluster(data: string): ClusterFile | undefined {
+  const path = fileOf(data);
+  // A failed gateway start may leave an empty file.
+  if ((statSync(path, { throwIfNoEntry: false })?.size ?? 0) === 0) return undefined;
+  const value = readJson(path);
+  refuseNewer(path, value, CLUSTER_FORMAT);
+  const parsed = CLUSTER.safeParse(value);
+  if (parsed.success) return parsed.data;
+  const { path: member, message } = parsed.error.issues[0]!;
+  throw new NbosError(
+    'file-corrupt',
+    `${path}: ${member.join('.')}: ${message}`,
+    'Delete this one file and start again with the options wanted; kernels stay.',
+  );
+}
+
+/** @throws NbosError file-unwritable */
+export function writeCluster(data: string, cluster: ClusterFile): void {
+  makeFolder(data, 0o700);
+  writeWholeFile(fileOf(data), textOf(cluster));
+}
+
+/** Opens cluster.json now and returns a writer that still works after dropping root. */
+export function holdCluster(data: string): (cluster: ClusterFile) => void {
+  const file = new HeldFile(fileOf(data));
+  return (cluster) => file.write(textOf(cluster));
+}
+
+function textOf(cluster: ClusterFile): string {
+  return `${JSON.stringify(cluster, null, 2)}\n`;
+}
+
+/** Returns a function that restores cluster.json to its current content. */
+export function clusterUndo(data: string): () => void {
+  const path = fileOf(data);
+  const textNow = (): string => (existsSync(path) ? readFileSync(path, 'utf8') : '');
+  const before = textNow();
+  return () => {
+    if (textNow() === before) return;
+    if (before === '') rmSync(path, { force: true });
+    else writeWholeFile(path, before);
+  };
+}
+
+/**
+ * Reads cluster.json of a data directory in which a gateway has run before.
+ * @throws NbosError system-not-found
+ */
+export function knownCluster(data: string): ClusterFile {
+  const cluster = readCluster(data);
+  if (cluster !== undefined) return cluster;
+  throw new NbosError(
+    'system-not-found',
+    `${data} holds no system yet`,
+    'Start its gateway first: nbos gateway --data DIR, or nbos up.',
+  );
+}

@@ -1,0 +1,48 @@
+import { existsSync, mkdtempSync, readdirSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { NbosError } from '../../../core/errors.ts';
+import { JOURNAL_FILE } from '../../../core/record/journal.ts';
+import { RUN_FILE } from '../../../traces/runs/run-folder.ts';
+import { type Arguments, demandedText, numberOf, printNote, printResult } from '../../arguments.ts';
+import { untilInterrupted } from '../../live/serve/until-interrupted.ts';
+import { aboutRun } from './about.ts';
+import { recordedParts, simulatedParts } from './parts.ts';
+import { serveView } from './serve.ts';
+
+/** Shows a run in a browser until the user ends it. */
+export async function viewRun(given: Arguments): Promise<void> {
+  const run = runIn(demandedText(given, 'run'));
+  const folder = mkdtempSync(join(tmpdir(), 'nbos-view-'));
+  try {
+    const note = existsSync(join(run, JOURNAL_FILE))
+      ? await recordedParts(folder, run)
+      : await simulatedParts(given, folder, run);
+    if (note !== '') printNote(given, note);
+    const { url, close } = await serveView(folder, numberOf(given, 'port') ?? 0, aboutRun(run));
+    printResult(given, `Open ${url}\nCtrl-C ends it.`, { url, note });
+    await untilInterrupted();
+    close();
+  } finally {
+    rmSync(folder, { recursive: true, force: true });
+  }
+  process.exit(0);
+}
+
+/** The folder itself, or the only run in it. */
+function runIn(folder: string): string {
+  if (existsSync(join(folder, RUN_FILE)) || !existsSync(folder)) return folder;
+  // A comparison has its runs in runs/, and some of them again under the names of their policies.
+  const place = existsSync(join(folder, 'runs')) ? join(folder, 'runs') : folder;
+  const runs = readdirSync(place)
+    .map((name) => join(place, name))
+    .filter((path) => existsSync(join(path, RUN_FILE)));
+  if (runs.length === 1) return runs[0]!;
+  throw new NbosError(
+    'run-incomplete',
+    `${folder} is no finished run`,
+    runs.length === 0
+      ? 'Name a folder that simulate, compare or replay wrote.'
+      : `Name one of its runs: ${runs.join(', ')}.`,
+  );
+}

@@ -1,0 +1,60 @@
+import { randomBytes } from 'node:crypto';
+import type { AddressInfo } from 'node:net';
+import { type HttpBindings, serve } from '@hono/node-server';
+import { Hono } from 'hono';
+import { getCookie, setCookie } from 'hono/cookie';
+import type { ViewedRun } from '../../../core/record/history.ts';
+import { pageRoutes } from '../../../live/gateway/api/page.ts';
+import { Streams } from '../../../live/gateway/api/stream.ts';
+import { HTTP_LIMITS } from '../../../live/gateway/http/limits.ts';
+import type { ApiContext, ApiEnvironment } from '../../../live/gateway/http/responses.ts';
+import { hostAllowed } from '../../../live/gateway/http/secret-path.ts';
+import { Parts } from '../../../live/gateway/record/parts.ts';
+
+export interface ViewServer {
+  /** includes the access token */
+  readonly url: string;
+  close(): void;
+}
+
+/**
+ * Serves the dashboard for the journal in a folder. Listens on loopback only and requires the
+ * token, which the browser exchanges for a cookie.
+ */
+export async function serveView(folder: string, port: number, run: ViewedRun): Promise<ViewServer> {
+  const token = randomBytes(24).toString('hex');
+  const app = new Hono<ApiEnvironment & { Bindings: HttpBindings }>();
+  const cookie = `nbos-view-${token.slice(0, 8)}`;
+  app.use(async (context, next) => {
+    if (!hostAllowed(context.req.header('host') ?? '')) return context.text('wrong host', 403);
+    if (context.req.query('token') === token) {
+      setCookie(context, cookie, token, { httpOnly: true, sameSite: 'Lax', path: '/' });
+      return context.redirect('./', 303);
+    }
+    if (getCookie(context, cookie) !== token)
+      return context.text('Open the address that "nbos view" has printed.', 403);
+    context.set('user', { id: 'viewer', admin: true });
+    return next();
+  });
+  // A finished run has no live status.
+  app.get('/nbos/status', (context) => context.body(null, 204));
+  app.get('/nbos/run', (context) => context.json(run));
+  const parts = new Parts(folder);
+  const streams = new Streams(() => parts, HTTP_LIMITS, { isOver: true });
+  for (const { method, path, handle } of [...pageRoutes(), ...streams.routes()])
+    app.on(method, path, (context) => handle(context as ApiContext));
+  const server = await new Promise<ReturnType<typeof serve>>((resolve, reject) => {
+    const starting = serve({ fetch: app.fetch, hostname: '127.0.0.1', port }, () =>
+      resolve(starting),
+    );
+    starting.once('error', reject);
+  });
+  const { port: given } = server.address() as AddressInfo;
+  return {
+    url: `http://127.0.0.1:${given}/?token=${token}`,
+    close: () => {
+      streams.drop();
+      server.close();
+    },
+  };
+}

@@ -1,0 +1,163 @@
+import { existsSync, mkdirSync, readdirSync, renameSync, rmSync } from 'node:fs';
+import { hostname } from 'node:os';
+import { join } from 'node:path';
+import { NbosError } from '../../core/errors.ts';
+import { makeFolder, unwritable, writeWholeFile } from '../../traces/files/output.ts';
+import { readVersioned } from '../../traces/files/versioned.ts';
+import { removeRun } from '../../traces/runs/run-folder.ts';
+import type { RunOutcome } from './result.ts';
+
+export interface StoredResult extends RunOutcome {
+  readonly key: string;
+  readonly title: string;
+}
+
+/** Results of runs by key. */
+export interface ResultStore {
+  /** run folder of the result with this key; '' where nothing is written */
+  folder(key: string): string;
+  has(key: string): boolean;
+  /** where the run may write until `keep`, which does not exist yet; '' for nowhere */
+  temporary(key: string): string;
+  keep(result: StoredResult): void;
+  read(key: string): StoredResult;
+  /** Removes what was not kept. */
+  dispose(): void;
+}
+
+/** Keeps results in memory, for experiments without an output folder. */
+export class MemoryStore implements ResultStore {
+  readonly #results = new Map<string, StoredResult>();
+
+  folder(): string {
+    return '';
+  }
+
+  has(key: string): boolean {
+    return this.#results.has(key);
+  }
+
+  temporary(): string {
+    return '';
+  }
+
+  keep(result: StoredResult): void {
+    this.#results.set(result.key, result);
+  }
+
+  read(key: string): StoredResult {
+    return this.#results.get(key)!;
+  }
+
+  dispose(): void {
+    this.#results.clear();
+  }
+}
+
+export const RESULT = 'result.json';
+/** Version 1 has no `format` and no `warnings`. */
+export const RESULT_FORMAT = { format: 'nbos-result', version: 2 } as const;
+let stores = 0;
+
+/**
+ * The results of runs in a folder, by key. A run's folder appears whole, by one rename, and is not
+ * changed again, so that any number of processes on any number of machines may share the store.
+ */
+export class FolderStore implements ResultStore {
+  readonly #runs: string;
+  readonly #temporary: string;
+
+  /** @throws NbosError file-unwritable */
+  constructor(out: string) {
+    this.#runs = join(out, 'runs');
+    const temporaries = join(out, '.tmp');
+    makeFolder(this.#runs);
+    makeFolder(temporaries);
+    removeOrphans(temporaries);
+    this.#temporary = join(temporaries, `${hostname()}+${process.pid}+${stores++}`);
+  }
+
+  folder(key: string): string {
+    return join(this.#runs, key);
+  }
+
+  has(key: string): boolean {
+    return existsSync(join(this.#runs, key, RESULT));
+  }
+
+  temporary(key: string): string {
+    makeFolder(this.#temporary);
+    const folder = join(this.#temporary, key);
+    rmSync(folder, { recursive: true, force: true });
+    return folder;
+  }
+
+  /**
+   * Moves a run's temporary folder into the store. If the key is already there, that result stays.
+   */
+  keep(result: StoredResult): void {
+    const from = join(this.#temporary, result.key);
+    const to = this.folder(result.key);
+    try {
+      mkdirSync(from, { recursive: true });
+      writeWholeFile(join(from, RESULT), `${JSON.stringify({ ...RESULT_FORMAT, ...result })}\n`);
+      if (existsSync(to) && !this.has(result.key)) moveFiles(from, to);
+      else renameSync(from, to);
+    } catch (error) {
+      if (!this.has(result.key)) throw unwritable(to, error);
+      rmSync(from, { recursive: true, force: true });
+    }
+  }
+
+  /** @throws NbosError run-incomplete, file-corrupt, format-version */
+  read(key: string): StoredResult {
+    const path = join(this.#runs, key, RESULT);
+    if (!existsSync(path))
+      throw new NbosError('run-incomplete', `${path}: there is no such result`, 'Run it first.');
+    const stored = readVersioned(path, RESULT_FORMAT, {
+      hint: `Remove the folder ${this.folder(key)} and run the experiment again.`,
+      hasShape: ({ summary }) => typeof summary === 'object',
+    });
+    return { notes: [], warnings: [], ...stored } as unknown as StoredResult;
+  }
+
+  /** Removes the results of all other runs. Files of the user stay. */
+  keepOnly(keys: ReadonlySet<string>): void {
+    for (const key of readdirSync(this.#runs)) {
+      if (keys.has(key) || !this.has(key)) continue;
+      rmSync(join(this.folder(key), RESULT));
+      removeRun(this.folder(key));
+    }
+  }
+
+  dispose(): void {
+    rmSync(this.#temporary, { recursive: true, force: true });
+  }
+}
+
+/**
+ * Fills an existing folder in which `keepOnly` left user files. result.json, which marks the run as
+ * complete, moves last.
+ */
+function moveFiles(from: string, to: string): void {
+  for (const name of [...readdirSync(from).filter((each) => each !== RESULT), RESULT])
+    renameSync(join(from, name), join(to, name));
+}
+
+/** Removes what processes of this machine left behind when they were killed. */
+function removeOrphans(folder: string): void {
+  for (const name of readdirSync(folder)) {
+    const [machine, pid] = name.split('+');
+    if (machine !== hostname() || pid === undefined || isAlive(Number(pid))) continue;
+    rmSync(join(folder, name), { recursive: true, force: true });
+  }
+}
+
+function isAlive(pid: number): boolean {
+  try {
+    process.kill(pid, 0);
+    return true;
+  } catch (error) {
+    return (error as NodeJS.ErrnoException).code === 'EPERM';
+  }
+}

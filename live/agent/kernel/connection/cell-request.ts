@@ -1,0 +1,87 @@
+import { parseObject } from '../../../jupyter/fields.ts';
+import { bytesOf, messageOf, newHeader } from '../../../jupyter/headers.ts';
+import type { JupyterMessage } from '../../../jupyter/message.ts';
+import type { CellRun } from '../runtime.ts';
+
+export interface CellRequest {
+  /** The client's request, with the helper's parameters added to its metadata. */
+  readonly message: JupyterMessage;
+  /** `busy` and `execute_input` for the clients; empty when the kernel sends them itself */
+  announcement(session: string): JupyterMessage[];
+}
+
+/**
+ * With `mayAnnounce`, the agent tells clients that the cell begins. The kernel would pass these
+ * messages to another Python thread, which delays the reply of a short cell.
+ */
+export function requestOf(
+  { request, count }: CellRun,
+  header: Uint8Array,
+  nbos: object | undefined,
+  mayAnnounce: boolean,
+): CellRequest {
+  const metadata = parseObject(bytesOf(request.metadata)) ?? {};
+  const content = parseObject(bytesOf(request.content)) ?? {};
+  const { code, silent } = content;
+  const announced = mayAnnounce && typeof code === 'string' && !silent;
+  if (nbos !== undefined) metadata['nbos'] = { announced, ...nbos };
+  // The gateway queues cells and handles stop_on_error itself. The kernel would abort any request
+  // that arrives just after an error, whoever sent it.
+  content['stop_on_error'] = false;
+  const message = {
+    header,
+    parent: bytesOf('{}'),
+    metadata: bytesOf(JSON.stringify(metadata)),
+    content: bytesOf(JSON.stringify(content)),
+    buffers: request.buffers.map((text) => Buffer.from(text, 'base64')),
+  };
+  const said = {
+    status: { execution_state: 'busy' },
+    execute_input: { code, execution_count: count },
+  };
+  return {
+    message,
+    announcement: (session) => messagesOf(announced ? said : {}, session, header),
+  };
+}
+
+/** The iopub messages and the reply of a cell that only prints `text`, or fails with it. */
+export function answerWithText(
+  request: CellRun['request'],
+  execution_count: number,
+  session: string,
+  { text, isRefused }: { text: string; isRefused?: true },
+): { messages: JupyterMessage[]; reply: object } {
+  const error = { ename: 'UsageError', evalue: text, traceback: text.split('\n') };
+  const said = {
+    status: { execution_state: 'busy' },
+    execute_input: { code: parseObject(bytesOf(request.content))?.['code'], execution_count },
+    ...(isRefused ? { error } : { stream: { name: 'stdout', text: `${text}\n` } }),
+  };
+  const outcome = isRefused ? { status: 'error', ...error } : { status: 'ok' };
+  return {
+    messages: messagesOf(said, session, bytesOf(request.header)),
+    reply: { ...outcome, execution_count, payload: [], user_expressions: {} },
+  };
+}
+
+function messagesOf(byType: object, session: string, parent: Uint8Array): JupyterMessage[] {
+  return Object.entries(byType).map(([type, content]) =>
+    messageOf({ header: newHeader(type, session), parent, content }),
+  );
+}
+
+const ASK_EXIT = Buffer.from('"ask_exit"');
+/** Only small replies are parsed for `exit()`, because parsing blocks the event loop. */
+const MOST_EXIT_REPLY_BYTES = 2 ** 20;
+
+/** Whether an execute_reply says that the cell has called `exit()` or `quit()` on the kernel. */
+export function asksToExit({ content }: JupyterMessage): boolean {
+  const bytes = Buffer.from(content.buffer, content.byteOffset, content.byteLength);
+  if (bytes.length > MOST_EXIT_REPLY_BYTES || !bytes.includes(ASK_EXIT)) return false;
+  const payload = parseObject(content)?.['payload'];
+  return (
+    Array.isArray(payload) &&
+    payload.some((each) => each?.source === 'ask_exit' && !each.keepkernel)
+  );
+}

@@ -1,0 +1,40 @@
+import { readField } from '../../../jupyter/fields.ts';
+import { bytesOf, streamNote } from '../../../jupyter/headers.ts';
+import { type Channel, type JupyterMessage, sizeOf } from '../../../jupyter/message.ts';
+import type { KernelLimits } from '../limits.ts';
+
+/** Headers are scanned on the agent's event loop, so they must be small. */
+const MOST_HEADER_BYTES = 2 ** 20;
+
+/**
+ * Replaces an oversized kernel message by a small one that explains why. All kernels of a host
+ * share its event loop and its link to the gateway. Undefined if even the headers are too large.
+ */
+export function withinLimits(
+  channel: Channel,
+  message: JupyterMessage,
+  { outputBytes, outputBuffers, recordBytes }: KernelLimits,
+): JupyterMessage | undefined {
+  const { header, parent, buffers } = message;
+  if (header.length + parent.length > MOST_HEADER_BYTES) return undefined;
+  const bytes = sizeOf(message);
+  // The helper's answers must pass, however little output is allowed.
+  const isLong = bytes > (channel === 'iopub' ? outputBytes : Math.max(outputBytes, recordBytes));
+  const hasMany = buffers.length > outputBuffers;
+  if (!isLong && !hasMany) return message;
+  const size = hasMany ? `${buffers.length} buffers` : `${(bytes / 1e6).toFixed(1)} MB`;
+  const why = `of ${size} was left out: it is too large to be sent.`;
+  if (channel === 'iopub') return streamNote(`[nbos] An output ${why}\n`, parent, 'nbos');
+  // The reply of a cell says how the cell ended. The replica shortens it for the log.
+  if (channel === 'shell' && readField(header, 'msg_type') === 'execute_reply') {
+    const content = message.content.subarray(0, recordBytes + 1);
+    return { header, parent, metadata: bytesOf('{}'), content, buffers: [] };
+  }
+  // The prompt may have asked for a password.
+  const said =
+    channel === 'stdin'
+      ? { prompt: `[nbos] A prompt ${why} `, password: true }
+      : { status: 'error', ename: 'ReplyTooLarge', evalue: `A reply ${why}`, traceback: [] };
+  const content = bytesOf(JSON.stringify(said));
+  return { header, parent, metadata: bytesOf('{}'), content, buffers: [] };
+}

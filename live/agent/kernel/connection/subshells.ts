@@ -1,0 +1,37 @@
+import { parseObject, readField } from '../../../jupyter/fields.ts';
+import { bytesOf } from '../../../jupyter/headers.ts';
+import type { JupyterMessage } from '../../../jupyter/message.ts';
+
+const MOST_IDS = 1_000;
+const MOST_ID_CHARS = 100;
+
+/**
+ * Tracks the subshells that one process has created. JupyterLab sends widget messages to a
+ * subshell, and keeps its id even after hibernation or migration has replaced the process. The new
+ * process would drop those messages, so they are redirected to its main shell.
+ */
+export class Subshells {
+  readonly #ids = new Set<string>();
+
+  /** Records the subshell id from a create_subshell_reply. */
+  learn({ header, content }: JupyterMessage): void {
+    if (readField(header, 'msg_type') !== 'create_subshell_reply') return;
+    const id = readField(content, 'subshell_id');
+    if (id === undefined || id.length > MOST_ID_CHARS) return;
+    this.#ids.add(id);
+    if (this.#ids.size > MOST_IDS) this.#ids.delete(this.#ids.keys().next().value!);
+  }
+
+  /** Redirects a message for an unknown subshell to the main shell. */
+  addressed(message: JupyterMessage): JupyterMessage {
+    const id = readField(message.header, 'subshell_id');
+    if (id === undefined || this.#ids.has(id)) return message;
+    return { ...message, header: forMainShell(message.header) };
+  }
+}
+
+/** The same header without a subshell. */
+export function forMainShell(header: Uint8Array): Uint8Array {
+  if (readField(header, 'subshell_id') === undefined) return header;
+  return bytesOf(JSON.stringify({ ...parseObject(header), subshell_id: undefined }));
+}

@@ -1,0 +1,18 @@
+import { parseObject, readField } from '../../../jupyter/fields.ts';
+import type { JupyterMessage } from '../../../jupyter/message.ts';
+
+const MOST_QUERY_BYTES = 1_000;
+
+/**
+ * Whether a shell message only asks for the state of widgets, as a reloaded page does. On the shell
+ * it would wait for the running cell, whose progress bar would say "Loading widget" until the end.
+ */
+export function isWidgetQuery({ header, content }: JupyterMessage): boolean {
+  const type = readField(header, 'msg_type');
+  if (!type?.startsWith('comm_') || content.length > MOST_QUERY_BYTES) return false;
+  const { target_name: target, data } = parseObject(content) ?? {};
+  if (type === 'comm_open') return target === 'jupyter.widget.control';
+  if (type === 'comm_info_request') return target === 'jupyter.widget';
+  const method = (data as { method?: unknown } | null | undefined)?.method;
+  return type === 'comm_msg' && (method === 'request_states' || method === 'request_state');
+}

@@ -1,0 +1,224 @@
+import { delimiter, join, resolve, sep } from 'node:path';
+import { type Dataset, RESERVED_VARIABLES } from '../../../grants/grant.ts';
+
+type Variables = Readonly<Record<string, string | undefined>>;
+
+/**
+ * Environment variables that a kernel inherits. This is an allowlist, so that tokens, keys and
+ * settings of NotebookOS or a cloud stay out of notebooks.
+ */
+const INHERITED = new Set([
+  'PATH',
+  'HOME',
+  'USER',
+  'LOGNAME',
+  'SHELL',
+  'LANG',
+  'LANGUAGE',
+  'TZ',
+  'TERM',
+  'TMPDIR',
+  'DISPLAY',
+  'PYTHONPATH',
+  'PYTHONWARNINGS',
+  'VIRTUAL_ENV',
+  'PIP_CERT',
+  'PIP_CONFIG_FILE',
+  'PIP_EXTRA_INDEX_URL',
+  'PIP_FIND_LINKS',
+  'PIP_INDEX_URL',
+  'PIP_NO_INDEX',
+  'PIP_TRUSTED_HOST',
+  'UV_DEFAULT_INDEX',
+  'UV_INDEX_URL',
+  'JUPYTER_PATH',
+  'JUPYTER_DATA_DIR',
+  'IPYTHONDIR',
+  'MPLBACKEND',
+  'MPLCONFIGDIR',
+  'OMP_NUM_THREADS',
+  'MKL_NUM_THREADS',
+  'OPENBLAS_NUM_THREADS',
+  'NUMEXPR_NUM_THREADS',
+  'LD_LIBRARY_PATH',
+  'DYLD_LIBRARY_PATH',
+  'CUDA_HOME',
+  'CUDA_PATH',
+  'JAVA_HOME',
+  'R_HOME',
+  'JULIA_DEPOT_PATH',
+]);
+const INHERITED_PREFIXES = ['LC_', 'CONDA_', 'SSL_', 'XDG_', 'REQUESTS_CA_', 'CURL_CA_'];
+/** Settings of machine learning libraries. They mean the same inside a container. */
+const SETTINGS = new Set([
+  'HF_ENDPOINT',
+  'HF_HUB_OFFLINE',
+  'HF_HUB_DISABLE_PROGRESS_BARS',
+  'HF_HUB_DISABLE_TELEMETRY',
+  'HF_HUB_DISABLE_XET',
+  'HF_HUB_DOWNLOAD_TIMEOUT',
+  'HF_HUB_ENABLE_HF_TRANSFER',
+  'HF_HUB_ETAG_TIMEOUT',
+  'HF_DATASETS_OFFLINE',
+  'TRANSFORMERS_OFFLINE',
+  'TRANSFORMERS_VERBOSITY',
+  'TOKENIZERS_PARALLELISM',
+  'JAX_PLATFORMS',
+  'JAX_PLATFORM_NAME',
+  'JAX_ENABLE_X64',
+  'XLA_FLAGS',
+  'XLA_PYTHON_CLIENT_ALLOCATOR',
+  'XLA_PYTHON_CLIENT_MEM_FRACTION',
+  'XLA_PYTHON_CLIENT_PREALLOCATE',
+  'PYTORCH_ALLOC_CONF',
+  'PYTORCH_CUDA_ALLOC_CONF',
+  'CUBLAS_WORKSPACE_CONFIG',
+  'KERAS_BACKEND',
+  'TF_CPP_MIN_LOG_LEVEL',
+  'TF_FORCE_GPU_ALLOW_GROWTH',
+  'WANDB_MODE',
+  'DO_NOT_TRACK',
+]);
+/** Directories where these libraries keep models and data sets. */
+const CACHES = new Set([
+  'HF_HOME',
+  'HF_HUB_CACHE',
+  'HF_DATASETS_CACHE',
+  'TRANSFORMERS_CACHE',
+  'TORCH_HOME',
+  'KERAS_HOME',
+  'TFDS_DATA_DIR',
+  'JAX_COMPILATION_CACHE_DIR',
+]);
+const PROXIES = /^(https?|ftp|no|all)_proxy$/i;
+/** Variables whose value is an address, which may begin with `USER:PASSWORD@`. */
+const ADDRESSES = /_proxy$|^(PIP|UV)_.*(_URL|_INDEX|_LINKS)$|^HF_ENDPOINT$/i;
+const LOOPBACK = /^(\w+:\/\/)?(localhost|127\.[\d.]+|\[::1\])(:|\/|$)/i;
+const SECRETS = /TOKEN|SECRET|PASSWORD|CREDENTIAL/i;
+
+/** The interpreter of a Python kernel, and where the packages that it installs go. */
+export interface PackagePlace {
+  /** the interpreter to start */
+  python: string;
+  /** its prefix: packages go below it, and it is the VIRTUAL_ENV of the kernel */
+  prefix: string;
+  /** folders with the programs of its packages, for the PATH */
+  bins: readonly string[];
+}
+
+export interface EnvironmentOptions {
+  /** The agent's environment. */
+  outer: Variables;
+  /** Variables of `outer` that the operator passes to kernels, even if they hold secrets. */
+  named?: readonly string[] | undefined;
+  /** KERNEL_* and the kernelspec's own variables, validated */
+  kernel: Readonly<Record<string, string>>;
+  /** Directory for the packages that the user installs, or ''; see user-place.ts. */
+  packages: string;
+  hashSeed: number;
+  /** the interpreter's user site, which PYTHONUSERBASE would hide; '' for none */
+  userSite: string;
+  /** where a Python kernel's packages go; left out for other kernels */
+  place?: PackagePlace;
+}
+
+/** The whole environment of a kernel process. */
+export function kernelEnvironment(options: EnvironmentOptions): Record<string, string> {
+  const { outer, named = [], kernel, packages, hashSeed, userSite, place } = options;
+  const environment = inheritedEnvironment(outer);
+  const given = named.map((name) => [name, outer[name]] as const);
+  for (const [name, value] of [...given, ...Object.entries(kernel)])
+    if (value !== undefined && !isReserved(name)) environment[name] = value;
+  environment['PYTHONHASHSEED'] = String(hashSeed);
+  // Output that bypasses Jupyter, such as a child's print, must not wait in a buffer.
+  environment['PYTHONUNBUFFERED'] = '1';
+  // Without it the debugger warns of frozen modules in every kernel.
+  environment['PYDEVD_DISABLE_FILE_VALIDATION'] ??= '1';
+  // Else torch.cuda.is_available() starts CUDA, and the process never sees the GPUs of later cells.
+  environment['PYTORCH_NVML_BASED_CUDA_CHECK'] ??= '1';
+  // The helper makes GPUs visible once a cell has leased them.
+  if (place !== undefined) environment['CUDA_VISIBLE_DEVICES'] = '';
+  // JAX and TensorFlow would take nearly all of a GPU, which parking must then copy.
+  environment['XLA_PYTHON_CLIENT_PREALLOCATE'] ??= 'false';
+  environment['TF_FORCE_GPU_ALLOW_GROWTH'] ??= 'true';
+  if (packages !== '') environment['PYTHONUSERBASE'] = userBase(packages);
+  if (place !== undefined) {
+    environment['VIRTUAL_ENV'] = place.prefix;
+    const programs = [...place.bins, join(userBase(packages), 'bin'), environment['PATH'] ?? ''];
+    environment['PATH'] = programs.join(delimiter);
+  }
+  if (userSite !== '' && packages !== '') {
+    const path = environment['PYTHONPATH'];
+    environment['PYTHONPATH'] = path ? `${path}${delimiter}${userSite}` : userSite;
+  }
+  return environment;
+}
+
+/** Variables with the path of each data set: DATASET_<NAME>, and the name the operator chose. */
+export function datasetVariables(
+  datasets: readonly Dataset[] | undefined,
+  pathOf: (dataset: Dataset) => string,
+): Record<string, string> {
+  const pairs = (datasets ?? []).flatMap((dataset) => {
+    const own = `DATASET_${dataset.name.toUpperCase().replace(/\W/g, '_')}`;
+    return [own, dataset.variable ?? own].map((name) => [name, pathOf(dataset)]);
+  });
+  return Object.fromEntries(pairs);
+}
+
+/** The variables of `outer` that are safe for any program started for a user. */
+export function inheritedEnvironment(outer: Variables): Record<string, string> {
+  const environment: Record<string, string> = {};
+  for (const [name, value] of Object.entries(outer))
+    if (value !== undefined && isInherited(name, value)) environment[name] = value;
+  return environment;
+}
+
+/** Where `pip install --user` puts packages, the same for all replicas. */
+export function userBase(packages: string): string {
+  return join(packages, 'python');
+}
+
+/** Whether NotebookOS alone decides this variable of a kernel. */
+export function isReserved(name: string): boolean {
+  return RESERVED_VARIABLES.test(name);
+}
+
+/**
+ * The part of `outer` that applies in a container, which sees the directories `reached` and no
+ * others, and has a loopback of its own. What the operator has `named` always applies.
+ */
+export function containerVariables(
+  outer: Variables,
+  named: readonly string[],
+  reached: readonly string[],
+): Variables {
+  const isReached = (path: string): boolean =>
+    reached.some((folder) => folder !== '' && (resolve(path) + sep).startsWith(folder + sep));
+  const applies = ([name, value = '']: [string, string | undefined]): boolean => {
+    if (named.includes(name)) return true;
+    if (CACHES.has(name)) return isReached(value);
+    if (/^no_proxy$/i.test(name)) return true;
+    return (SETTINGS.has(name) || PROXIES.test(name)) && !LOOPBACK.test(value);
+  };
+  return Object.fromEntries(Object.entries(outer).filter(applies));
+}
+
+/** Names of variables that kernels would inherit if they held no password. */
+export function withheldVariables(outer: Variables): string[] {
+  return Object.keys(outer).filter((name) => isListed(name) && hasPassword(name, outer[name]));
+}
+
+function isInherited(name: string, value: string): boolean {
+  return isListed(name) && !hasPassword(name, value);
+}
+
+function hasPassword(name: string, value = ''): boolean {
+  return ADDRESSES.test(name) && /(^|:\/\/)[^/\s]*@/.test(value);
+}
+
+function isListed(name: string): boolean {
+  if (INHERITED.has(name) || SETTINGS.has(name) || CACHES.has(name) || PROXIES.test(name))
+    return true;
+  return INHERITED_PREFIXES.some((prefix) => name.startsWith(prefix)) && !SECRETS.test(name);
+}

@@ -1,0 +1,104 @@
+import { stat } from 'node:fs/promises';
+import { NbosError } from '../../../../core/errors.ts';
+import type { Launch, LaunchOptions, Log } from '../place.ts';
+import { OPERATOR, placeOf, type UserPlace } from '../user-place.ts';
+import { datasetVariables, kernelEnvironment, type PackagePlace } from './environment.ts';
+import { packagePlace } from './packages.ts';
+
+/** Launch settings shared by all kernel processes of a host. */
+export interface LaunchHost {
+  readonly outer: Readonly<Record<string, string | undefined>>;
+  /** Variables of `outer` that the operator passes to kernels. */
+  readonly named?: readonly string[];
+  /** directory that all replicas share, '' for none */
+  readonly workspace: string;
+  /** The interpreter's user site directory, or ''; see python.ts. */
+  readonly userSite: string;
+  /** The default interpreter. Its package environment is created in advance. */
+  readonly python?: string;
+  readonly log: Log;
+}
+
+/** Creates the default package environment in the background, to speed up the first kernel. */
+export function prepareLaunch(host: LaunchHost): void {
+  const { python } = host;
+  const user = placeOf(host.workspace, OPERATOR);
+  if (python !== undefined) void packagesOf(host, user, { argv: [python], language: 'python' });
+}
+
+/** Builds the command, environment and working directory of a kernel process. */
+export async function launchOf(
+  host: LaunchHost,
+  options: LaunchOptions,
+  makePlace = packagePlace,
+): Promise<Launch> {
+  const { outer, named, workspace, userSite } = host;
+  const { hashSeed, cwd, rights = {} } = options;
+  if (rights.container !== undefined)
+    throw new NbosError(
+      'kernel-failed',
+      `its environment sets ${Object.keys(rights.container).join(' and ')}, and kernels of this host are plain processes`,
+      "Start this host's agent with --docker.",
+    );
+  const kernel = { ...datasetVariables(rights.datasets, ({ path }) => path), ...options.env };
+  const argv = [programOf(host, options.argv), ...options.argv.slice(1)];
+  const user = placeOf(workspace, options, rights.account);
+  const place = await packagesOf(host, user, { ...options, argv }, makePlace);
+  const env: Record<string, string> = kernelEnvironment({
+    outer,
+    named,
+    packages: user.packages,
+    kernel,
+    hashSeed,
+    // Our own package environment already includes the user site.
+    userSite: place === undefined ? userSite : '',
+    ...(place === undefined ? {} : { place }),
+  });
+  // Makes ipykernel exit when the agent dies, even before the helper is injected.
+  if (argv.includes('ipykernel_launcher')) env['JPY_PARENT_PID'] = String(process.pid);
+  return {
+    argv: [place?.python ?? argv[0]!, ...argv.slice(1), ...historyOf(argv)],
+    env,
+    // Root may be unable to see a folder that the account can enter.
+    cwd: rights.account === undefined ? await existing(cwd, user.reached[0]!) : cwd,
+    reached: user.reached,
+    hostPython: host.python,
+    rights,
+  };
+}
+
+/** Replaces `python3` by this host's interpreter, whose path the gateway may not know. */
+function programOf({ python }: LaunchHost, [program = '']: readonly string[]): string {
+  return program === 'python3' && python !== undefined ? python : program;
+}
+
+async function packagesOf(
+  { outer, workspace, log }: LaunchHost,
+  user: UserPlace,
+  { argv, language }: Pick<LaunchOptions, 'argv' | 'language'>,
+  makePlace = packagePlace,
+): Promise<PackagePlace | undefined> {
+  const [program] = argv;
+  if (user.packages === '' || language !== 'python' || program === undefined) return undefined;
+  try {
+    return await makePlace(program, user, outer);
+  } catch (error) {
+    log.warn({ err: error, workspace }, 'packages that kernels install stay on their host');
+    return undefined;
+  }
+}
+
+/** Falls back to `instead` if `cwd` is gone, so that a replica can still start. */
+export async function existing(cwd: string, instead: string): Promise<string> {
+  const found = cwd === '' ? undefined : await stat(cwd).catch(() => undefined);
+  if (found?.isDirectory() === true) return cwd;
+  return instead === '' ? cwd || '/' : instead;
+}
+
+/**
+ * Keeps IPython's history in memory. The log is its source; a file would hold only the cells run on
+ * this host, mixed with those of other kernels.
+ */
+export function historyOf(argv: readonly string[]): readonly string[] {
+  return argv.includes('ipykernel_launcher') ? ['--HistoryManager.hist_file=:memory:'] : [];
+}

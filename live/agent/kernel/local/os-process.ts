@@ -1,0 +1,301 @@
+import { execFile, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { closeSync, existsSync, openSync } from 'node:fs';
+import { open, readFile, stat, truncate, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { NbosError } from '../../../../core/errors.ts';
+import { isOverWithin } from '../../../async/within.ts';
+import { describeExit, LAST_WORDS } from '../../../exit-diagnosis.ts';
+import { writeWhole } from '../../../files/write-whole.ts';
+import { CpuShare, SHARES } from '../cpu-share.ts';
+import { compiledCache } from '../injection.ts';
+import {
+  BESIDE_BYTES,
+  BESIDE_GRACE_MS,
+  type ProcessOptions,
+  type StartedProcess,
+  type StateFolders,
+} from '../place.ts';
+import type { PortBridge } from '../runtime.ts';
+import { ownFolders } from '../state/state-folders.ts';
+import { type ProcessTree, signalProcess, type TreeAnchor } from '../tree/tree.ts';
+import { endTree, startTree } from '../tree/trees.ts';
+
+const TAIL_BYTES = 4096;
+const TAIL_LINES = 5;
+
+/** The files that a process shares with its agent. */
+export interface ProcessFiles
+  extends Pick<StartedProcess, 'answers' | 'give' | 'cache' | 'folders'> {
+  /** Directories that the process inherits as file descriptors 3, 4, … */
+  inherited: readonly string[];
+  /** The command that runs `argv` as the user of the process. */
+  asItsUser(argv: readonly string[]): readonly string[];
+  /** Deletes the files after the process has ended. */
+  remove(): Promise<void>;
+}
+
+/** For a process of the agent's own user. */
+function ownFiles(directory: string): ProcessFiles {
+  return {
+    inherited: [],
+    asItsUser: (argv) => argv,
+    answers: async () => {},
+    give: async (name, text) => {
+      const path = join(directory, name);
+      await writeFile(path, text, { mode: 0o600 });
+      return { path, inside: path };
+    },
+    cache: () => compiledCache(directory),
+    folders: ownFolders,
+    remove: async () => {},
+  };
+}
+
+/** A kernel as a plain process of this host, with all processes that it starts. */
+export class KernelProcess implements StartedProcess {
+  readonly pid: number;
+  readonly #tree: ProcessTree;
+  readonly #options: ProcessOptions;
+  readonly #files: ProcessFiles;
+  readonly #share: CpuShare;
+  readonly #gone: Promise<string>;
+  /** How the agent ended the process, or '' if it has not. */
+  #killedBy = '';
+  #exit: string | undefined;
+  #running = true;
+
+  private constructor(tree: ProcessTree, options: ProcessOptions, files: ProcessFiles) {
+    this.#tree = tree;
+    this.#files = files;
+    this.#options = options;
+    this.pid = tree.pid;
+    this.#share = new CpuShare(this.pid, () => this.running);
+    this.#gone = tree.exited.then(async (how) => {
+      this.#running = false;
+      const [exit] = await Promise.all([this.#describe(...how), endTree(tree)]);
+      this.#exit = exit;
+      options.onExit(exit);
+      return exit;
+    });
+  }
+
+  /** Starts it. Rejects with `kernel-failed` when the program cannot be run. */
+  static async start(
+    options: ProcessOptions,
+    files = ownFiles(options.directory),
+  ): Promise<KernelProcess> {
+    const { argv, env, cwd, directory } = options;
+    const folder = await stat(cwd).catch(() => undefined);
+    if (!folder?.isDirectory())
+      throw new NbosError(
+        'kernel-failed',
+        `kernel process: its working directory ${cwd} does not exist`,
+        'Create it, or start the kernel elsewhere.',
+      );
+    const log = openSync(join(directory, 'kernel.log'), 'a', 0o600);
+    const opened = [log];
+    let tree: ProcessTree;
+    try {
+      for (const path of files.inherited) opened.push(openSync(path, 'r'));
+      const command = { argv, env, cwd, log, inherited: opened.slice(1) };
+      tree = await startTree(command, options.hostPython).catch((error: Error) => {
+        throw new NbosError(
+          'kernel-failed',
+          `kernel process: ${argv[0]} cannot be run: ${error.message}`,
+          'Check the kernelspec, or name an interpreter with --python.',
+        );
+      });
+    } finally {
+      for (const each of opened) closeSync(each);
+    }
+    const process = new KernelProcess(tree, options, files);
+    if (options.niced) process.#share.set(options.pooled ? SHARES.later : SHARES.next);
+    // A stop during the start removes the directory. Kill the process: no one else knows it.
+    await writePidFile(directory, tree).catch(async (error: unknown) => {
+      await process.kill();
+      throw error;
+    });
+    return process;
+  }
+
+  get running(): boolean {
+    return this.#running;
+  }
+
+  get anchor(): TreeAnchor {
+    return this.#tree.anchor;
+  }
+
+  signal(name: NodeJS.Signals): void {
+    if (this.running) signalProcess(this.pid, name);
+  }
+
+  members(): number[] {
+    return this.running ? this.#tree.members() : [];
+  }
+
+  pause(): void {
+    if (this.running) this.#tree.pause();
+  }
+
+  resume(): void {
+    if (this.running) this.#tree.resume();
+  }
+
+  async runBeside(argv: readonly string[], limitMs: number): Promise<string> {
+    const [program, ...words] = this.#files.asItsUser(argv);
+    // In a session of its own, it cannot reach the agent's terminal.
+    const child = spawn(program!, words, {
+      env: this.#options.env,
+      cwd: '/',
+      detached: true,
+      stdio: ['ignore', 'pipe', 'ignore'],
+    });
+    let output = '';
+    child.stdout?.setEncoding('utf8').on('data', (text: string) => {
+      output += text;
+      if (output.length > BESIDE_BYTES) child.stdout.destroy();
+    });
+    const closed = once(child, 'close').catch((error: Error) => (output = error.message));
+    await isOverWithin(closed, limitMs + BESIDE_GRACE_MS);
+    child.kill('SIGKILL');
+    child.stdout?.destroy();
+    return output;
+  }
+
+  async startBridge(words: readonly string[]): Promise<PortBridge> {
+    const { env, hostPython } = this.#options;
+    const pids = [this.pid, ...this.#tree.members()].map(String);
+    const [program, ...rest] = this.#files.asItsUser([hostPython ?? 'python3', ...words, ...pids]);
+    const child = spawn(program!, rest, {
+      env,
+      cwd: '/',
+      detached: true,
+      stdio: ['pipe', 'pipe', 'ignore'],
+    });
+    await once(child, 'spawn');
+    // An unhandled `error` event would crash the agent. The callback of `write` reports it.
+    const input = child.stdin.on('error', () => undefined);
+    const close = (): void => {
+      child.kill('SIGKILL');
+      child.stdout.destroy();
+    };
+    return { input, output: child.stdout[Symbol.asyncIterator](), close };
+  }
+
+  prioritize(): void {
+    this.#share.set(SHARES.cells);
+  }
+
+  headStart(ms: number): void {
+    this.#share.headStart(ms);
+  }
+
+  standBy(isNext: boolean): void {
+    this.#share.set(isNext ? SHARES.next : SHARES.later);
+  }
+
+  async kill(): Promise<void> {
+    if (this.running) {
+      this.#killedBy ||= 'ended by NotebookOS';
+      this.signal('SIGKILL');
+    }
+    await this.#gone;
+    await this.#files.remove();
+  }
+
+  async end(gracePeriodMs: number): Promise<void> {
+    this.#killedBy ||= 'shut down';
+    if (await this.goneWithin(gracePeriodMs)) return;
+    if (this.running) for (const pid of this.#tree.members()) signalProcess(pid, 'SIGTERM');
+    if (await this.goneWithin(1000)) return;
+    await this.kill();
+  }
+
+  async goneWithin(ms: number): Promise<boolean> {
+    if (this.#exit !== undefined) return true;
+    return isOverWithin(this.#gone, ms);
+  }
+
+  answers(): Promise<void> {
+    return this.#files.answers();
+  }
+
+  /** Keeps the log of a kernel that writes without end from filling the disk. */
+  async attend(): Promise<void> {
+    const file = join(this.#options.directory, 'kernel.log');
+    const size = (await stat(file).catch(() => undefined))?.size ?? 0;
+    if (size > this.#options.logBytes) await truncate(file, 0);
+  }
+
+  give(name: string, text: string): ReturnType<ProcessFiles['give']> {
+    return this.#files.give(name, text);
+  }
+
+  cache(): Promise<string> {
+    return this.#files.cache();
+  }
+
+  folders(blobs: string): Promise<StateFolders> {
+    return this.#files.folders(blobs);
+  }
+
+  async #describe(code: number | null, signal: NodeJS.Signals | null): Promise<string> {
+    const tail = await logTail(join(this.#options.directory, 'kernel.log'));
+    const how = describeExit(code, signal);
+    if (this.#killedBy !== '') return `${this.#killedBy} (${how})`;
+    return tail === '' ? how : how + LAST_WORDS + tail;
+  }
+}
+
+async function logTail(file: string): Promise<string> {
+  const handle = await open(file, 'r').catch(() => undefined);
+  if (handle === undefined) return '';
+  try {
+    const { size } = await handle.stat();
+    const from = Math.max(0, size - TAIL_BYTES);
+    const { buffer, bytesRead } = await handle.read(
+      Buffer.alloc(size - from),
+      0,
+      size - from,
+      from,
+    );
+    const lines = buffer.toString('utf8', 0, bytesRead).split('\n');
+    const words = lines.map((line) => line.trim()).filter((line) => line !== '');
+    return words.slice(-TAIL_LINES).join(' | ').slice(-1000);
+  } catch {
+    return '';
+  } finally {
+    await handle.close();
+  }
+}
+
+/** The file also holds the start time, so that a process that reuses the pid is not killed. */
+async function writePidFile(directory: string, { pid, anchor }: ProcessTree): Promise<void> {
+  const file = join(directory, 'pid');
+  const startedAt = await startTime(pid);
+  const text = `${JSON.stringify({ v: 1, pid, startedAt, cgroup: anchor.cgroup })}\n`;
+  await writeWhole(file, text, { durable: false });
+}
+
+/** A process's start time in the OS's own format, or '' if unknown or the process has ended. */
+export async function startTime(pid: number): Promise<string> {
+  if (!existsSync('/proc/self/stat')) return startTimeByPs(pid);
+  const line = await readFile(`/proc/${pid}/stat`, 'utf8').catch(() => '');
+  // The program name, in parentheses, may itself contain spaces and parentheses.
+  const fields = line.slice(line.lastIndexOf(')') + 2).split(' ');
+  // A zombie stays listed until its parent reaps it.
+  return fields[0] === 'Z' || fields[0] === 'X' ? '' : (fields[19] ?? '');
+}
+
+/** For systems without /proc, such as macOS. */
+export function startTimeByPs(pid: number): Promise<string> {
+  const words = ['-o', 'state=', '-o', 'lstart=', '-p', String(pid)];
+  const options = { env: { LC_ALL: 'C', TZ: 'UTC' }, timeout: 10_000 };
+  return new Promise((resolve) =>
+    execFile('/bin/ps', words, options, (_, text) =>
+      resolve(/^[^Z]\S*\s+(.+)/.exec(text.trim())?.[1] ?? ''),
+    ),
+  );
+}

@@ -1,0 +1,169 @@
+import { closeSync, constants, fstatSync, openSync, read, readSync, rmSync } from 'node:fs';
+import { join } from 'node:path';
+import { promisify } from 'node:util';
+import { NbosError } from '../../../../core/errors.ts';
+import { hasTooManyValues, parseObject } from '../../../jupyter/fields.ts';
+import { bytesOf } from '../../../jupyter/headers.ts';
+import type { JupyterMessage } from '../../../jupyter/message.ts';
+import type { Blob, Delta } from '../../../log/entries.ts';
+import { isDelta } from '../../../log/entry-shapes.ts';
+import { parseInChunks } from '../../../log/json-in-turns.ts';
+import { pinFields } from '../../../log/pins.ts';
+import { areAll, isDuration, isText } from '../../../log/value-checks.ts';
+import { KERNEL_LIMITS } from '../limits.ts';
+import { type BlobFolders, takeBlobs } from './spooled-blobs.ts';
+
+/** Files up to this size are read synchronously, which is faster than using a thread. */
+const AT_ONCE_BYTES = 128 * 1024;
+const { O_NOFOLLOW, O_NONBLOCK, O_RDONLY } = constants;
+const RECORD_FORMAT = 1;
+
+/** A record: the helper's report of what a cell has changed. */
+export interface PickedRecord {
+  /** Null if the helper could not determine the changes. */
+  delta: Delta | null;
+  error: string;
+  /** unchecked CudaFacts; undefined until the process has loaded CUDA */
+  gpu?: unknown;
+  /** The process has imported libraries whose replication is untested. */
+  hasUntested?: true;
+  /** ids of units to verify again: their pickle is unchanged, but their objects may not be */
+  rechecks?: readonly string[];
+  captureMs: number;
+}
+
+/**
+ * Reads a record from the spool, moves its blobs to the blob directory, and deletes it. Records
+ * come from a process that runs user code, so their shape and file names are validated. Throws
+ * `kernel-failed` for a damaged record.
+ */
+export async function pickRecord(
+  folders: BlobFolders,
+  name: string,
+  mostBytes = KERNEL_LIMITS.recordBytes,
+): Promise<PickedRecord | undefined> {
+  const file = join(folders.spool, `${name}.json`);
+  const text = await contentOf(file, mostBytes);
+  if (text === undefined) return undefined;
+  const record = await takeRecord(folders, text, file);
+  rmSync(file, { force: true });
+  return record;
+}
+
+/** Parses a record and moves its blobs from the spool to the blob directory. */
+export async function takeRecord(
+  folders: BlobFolders,
+  text: string,
+  place: string,
+): Promise<PickedRecord> {
+  const record = await parseRecord(text, place);
+  if (record.delta !== null) {
+    const outside = record.delta.units
+      .flatMap((unit) => [unit.skeleton, ...unit.buffers])
+      .filter((blob) => blob.inline === undefined);
+    await takeBlobs(folders, outside);
+  }
+  return record;
+}
+
+const IN_REPLY = Buffer.from('"nbos_record":');
+
+/** Separates the helper's record, if any, from the execute_reply that carries it. */
+export function splitReply(
+  reply: JupyterMessage,
+  mostBytes: number,
+): { reply: JupyterMessage; text?: string } {
+  const { content } = reply;
+  const bytes = Buffer.from(content.buffer, content.byteOffset, content.byteLength);
+  // Parsing an oversized reply would block the event loop, so its record is ignored.
+  if (bytes.length > mostBytes || !bytes.includes(IN_REPLY)) return { reply };
+  const fields = parseObject(content);
+  const text = fields?.['nbos_record'];
+  if (fields === undefined || typeof text !== 'string') return { reply };
+  delete fields['nbos_record'];
+  return { reply: { ...reply, content: bytesOf(JSON.stringify(fields)) }, text };
+}
+
+const readLater = promisify(read);
+
+/** Reads only regular files, because user code can put anything in the spool. */
+async function contentOf(file: string, mostBytes: number): Promise<string | undefined> {
+  let handle: number;
+  try {
+    handle = openSync(file, O_RDONLY | O_NOFOLLOW | O_NONBLOCK);
+  } catch {
+    return undefined;
+  }
+  try {
+    const found = fstatSync(handle);
+    if (!found.isFile()) throw damaged(file, 'it is no file');
+    if (found.size > mostBytes)
+      throw damaged(file, `it has ${found.size} bytes, at most ${mostBytes} are taken`);
+    // The file may grow meanwhile, so read only the size that was checked.
+    const bytes = Buffer.allocUnsafe(found.size);
+    const isSmall = found.size <= AT_ONCE_BYTES;
+    const count = isSmall
+      ? readSync(handle, bytes, 0, found.size, 0)
+      : (await readLater(handle, bytes, 0, found.size, 0)).bytesRead;
+    return bytes.toString('utf8', 0, count);
+  } finally {
+    closeSync(handle);
+  }
+}
+
+async function parseRecord(text: string, file: string): Promise<PickedRecord> {
+  if (hasTooManyValues(Buffer.from(text))) throw damaged(file, 'it has too many values');
+  let record: Partial<PickedRecord> & { v?: number };
+  try {
+    record = (await parseInChunks(text)) as typeof record;
+  } catch {
+    throw damaged(file, 'it is not JSON');
+  }
+  if (record.v !== RECORD_FORMAT) throw damaged(file, `its format is ${String(record.v)}`);
+  const { delta = null, error = '', gpu, rechecks, captureMs = 0 } = record;
+  if (delta !== null && !isDelta(delta)) throw damaged(file, 'its delta is not one');
+  const took = isDuration(captureMs) ? captureMs : 0;
+  return {
+    delta: delta && knownFields(delta),
+    error: String(error),
+    ...(gpu === undefined ? {} : { gpu }),
+    ...(record.hasUntested === true && { hasUntested: true }),
+    ...(areAll(rechecks, isText) && { rechecks: rechecks as string[] }),
+    captureMs: took,
+  };
+}
+
+/** Drops unknown fields. User code could forge huge ones, which all replicas would then store. */
+function knownFields(delta: Delta): Delta {
+  const { units, dropped, unreplicated, stateBytes } = delta;
+  const blobOf = ({ hash, bytes, mac, inline }: Blob): Blob =>
+    inline === undefined ? { hash, bytes, mac } : { hash, bytes, mac, inline };
+  return {
+    units: units.map(({ id, version, kind, names, skeleton, buffers, writes }) => {
+      return {
+        id,
+        version,
+        kind,
+        names,
+        skeleton: blobOf(skeleton),
+        buffers: buffers.map(blobOf),
+        ...(writes && { writes }),
+      };
+    }),
+    dropped,
+    unreplicated: unreplicated.map(({ name, reason, isGone }) =>
+      typeof isGone === 'boolean' ? { name, reason, isGone } : { name, reason },
+    ),
+    ...pinFields(delta),
+    stateBytes,
+  };
+}
+
+function damaged(file: string, reason: string): NbosError {
+  return new NbosError('kernel-failed', `${file}: a record of the helper: ${reason}`);
+}
+
+/** Whether a record name from the helper is safe to use in a path. */
+export function isRecordName(name: string): boolean {
+  return /^[\w-]{1,100}$/.test(name);
+}

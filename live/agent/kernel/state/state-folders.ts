@@ -1,0 +1,21 @@
+import { randomUUID } from 'node:crypto';
+import { mkdir } from 'node:fs/promises';
+import { dirname, join } from 'node:path';
+import type { StateFolders } from '../place.ts';
+import { removeTree } from '../remove-tree.ts';
+
+/**
+ * StateFolders for a process of the agent's user, which reads the host's blobs directly. The spool
+ * is beside them: renames need one file system, and a /tmp cleaner may delete the socket directory.
+ */
+export async function ownFolders(blobs: string): Promise<StateFolders> {
+  const home = join(dirname(blobs), '..', 'spool', randomUUID());
+  const spool = join(home, 'spool');
+  await mkdir(spool, { recursive: true, mode: 0o700 });
+  return {
+    ...{ home, spool, shown: blobs },
+    show: async () => {},
+    refresh: async () => {},
+    remove: () => removeTree(home),
+  };
+}

@@ -1,0 +1,50 @@
+import { heldBy, lagOf, pinReason } from '../log/pins.ts';
+import type { StateReport } from '../wire/messages.ts';
+
+/**
+ * Whether a kernel's variables are safe. The toolbar, the dashboard, `nbos kernels`,
+ * `nbos.status()`, the metrics and the alerts all show this one answer.
+ */
+export interface SavingStatus {
+  readonly state: SavingState;
+  /** what is wrong or missing, for people; '' for `saved` */
+  readonly reason: string;
+}
+
+/** Each state with its label. docs/guarantees.md explains them. */
+export const SAVING_LABELS = {
+  saved: 'State saved',
+  verifying: 'Not verified yet',
+  unverified: 'Not verified',
+  lagging: 'Partly saved',
+  pinned: 'Pinned',
+  incomplete: 'Not fully restored',
+  failed: 'Verification failed',
+  'not-saved': 'State not saved',
+  unsupported: 'State not saved',
+} as const;
+
+export type SavingState = keyof typeof SAVING_LABELS;
+
+/** The most serious state that applies. */
+export function savingStatus(language: string, report: StateReport): SavingStatus {
+  const { verification } = report;
+  const lag = lagOf(report);
+  const problems: [SavingState, string | false][] = [
+    ['unsupported', language !== 'python' && 'only the variables of Python kernels are saved'],
+    ['not-saved', pinReason(report, 'unrecorded')],
+    ['failed', pinReason(report, 'unverified')],
+    ['incomplete', report.unloaded ?? ''],
+    ['pinned', heldBy(report)],
+    ['lagging', lag !== '' && `the changes of ${lag} are not saved yet`],
+    ['verifying', verification === 'pending' && 'no other process has loaded the last changes yet'],
+    [
+      'unverified',
+      verification !== 'passed' &&
+        report.stateBytes > 0 &&
+        'some variables were written, but not compared with a loaded copy',
+    ],
+  ];
+  const [state, reason] = problems.find(([, reason]) => reason) ?? ['saved', ''];
+  return { state, reason: reason || '' };
+}

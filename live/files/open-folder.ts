@@ -1,0 +1,67 @@
+import { constants, existsSync, type Stats } from 'node:fs';
+import { type FileHandle, open, readlink } from 'node:fs/promises';
+import { join } from 'node:path';
+import { NbosError } from '../../core/errors.ts';
+
+const { O_RDONLY, O_DIRECTORY, O_NOFOLLOW } = constants;
+/** On Linux, this directory has a link to each file that the process has open. */
+const OWN_FILES = '/proc/self/fd';
+
+/**
+ * Whether paths can be resolved relative to an open folder. If not (macOS), each call resolves the
+ * whole path, which is safe only while no other user can change the folders.
+ */
+export const holdsFolders = existsSync(OWN_FILES);
+
+/** Linux's O_PATH, for which Node has no constant. It needs no read permission on the folder. */
+const TO_PASS = holdsFolders ? 0o10000000 | O_DIRECTORY : O_RDONLY | O_DIRECTORY;
+
+/**
+ * An open folder handle, which emulates `openat` (Node has none). Entries are reached through the
+ * handle, so swapping a folder on its path for a symbolic link has no effect.
+ */
+export class OpenFolder {
+  readonly #handle: FileHandle;
+  readonly #path: string;
+
+  private constructor(handle: FileHandle, path: string) {
+    this.#handle = handle;
+    this.#path = path;
+  }
+
+  /** Opens a folder by a path that nobody else can change. Rejects as node:fs does. */
+  static async open(path: string): Promise<OpenFolder> {
+    return new OpenFolder(await open(path, TO_PASS), path);
+  }
+
+  /** Opens a subfolder. Rejects with ENOTDIR for a symbolic link, whatever its target. */
+  async enter(name: string): Promise<OpenFolder> {
+    const path = this.at(name);
+    return new OpenFolder(await open(path, TO_PASS | O_NOFOLLOW), path);
+  }
+
+  /** The path to pass to node:fs for `name` in this folder. The call must not follow links. */
+  at(name: string): string {
+    if (name === '' || name === '.' || name === '..' || /[/\0]/.test(name))
+      throw new NbosError('request-invalid', `${JSON.stringify(name)} is no name of a file`);
+    return join(this.here, name);
+  }
+
+  /** The path to pass to node:fs for the folder itself. */
+  get here(): string {
+    return holdsFolders ? `${OWN_FILES}/${this.#handle.fd}` : this.#path;
+  }
+
+  /** The folder's path, with symbolic links resolved. */
+  async realPath(): Promise<string> {
+    return holdsFolders ? readlink(this.here) : this.#path;
+  }
+
+  stat(): Promise<Stats> {
+    return this.#handle.stat();
+  }
+
+  close(): Promise<void> {
+    return this.#handle.close();
+  }
+}

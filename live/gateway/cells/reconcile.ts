@@ -1,0 +1,214 @@
+import type { DecidedCell, KernelReport, OpenCell, RestoreAnswer } from '../../wire/messages.ts';
+import type { Delivery } from '../delivery/delivery.ts';
+import { type Cell, isUnstarted, newCell } from '../kernels/cell.ts';
+import { cellKey, type LiveKernel } from '../kernels/kernel.ts';
+import type { Uses } from '../shared.ts';
+import type { Cells } from './cells.ts';
+import { startedAtOf } from './core-terms.ts';
+import type { Proposals } from './proposals.ts';
+import { answerAgain, rememberAs, sendReply } from './replies.ts';
+import { abortOf } from './step.ts';
+
+export interface ReconcilerOptions extends Uses<'loop' | 'links' | 'log' | 'isHeard'> {
+  cells: Cells;
+  proposals: Proposals;
+  delivery: Delivery;
+}
+
+const ASK_AGAIN_MS = 50;
+const MOST_ASKED = 100;
+
+/**
+ * Reconciles the gateway's view of a kernel's cells with its log. They can differ because an
+ * earlier gateway's entries may commit after the hosts have reported, and because agents' notices
+ * can be lost with a link.
+ */
+export class Reconciler {
+  readonly #options: ReconcilerOptions;
+  readonly #asking = new Set<LiveKernel>();
+
+  constructor(options: ReconcilerOptions) {
+    this.#options = options;
+  }
+
+  /** Fetches a report from a member, because the log has entries that the gateway does not know. */
+  requestReport(kernel: LiveKernel): void {
+    if (this.#asking.has(kernel)) return;
+    kernel.needsReport = false;
+    this.#asking.add(kernel);
+    this.#fetchReport(kernel)
+      .catch((error) => this.#options.log.error({ err: error, kernel: kernel.id }, 'not compared'))
+      .finally(() => {
+        this.#asking.delete(kernel);
+        if (kernel.needsReport) this.requestReport(kernel);
+      });
+  }
+
+  async #fetchReport(kernel: LiveKernel): Promise<void> {
+    for (let asked = 0; asked < MOST_ASKED && !kernel.isOver; asked++) {
+      const report = await this.#reportOf(kernel, asked);
+      if (report !== undefined) {
+        this.take(kernel, report);
+        break;
+      }
+      await new Promise((resolve) => setTimeout(resolve, ASK_AGAIN_MS));
+    }
+    for (const cell of kernel.dropped.splice(0)) this.#answer(kernel, cell);
+  }
+
+  /** Answers a duplicate request with the original's reply, or with an error if that is gone. */
+  #answer(kernel: LiveKernel, cell: Cell): void {
+    const { delivery } = this.#options;
+    if (answerAgain(delivery, kernel, cell.submit, cell.link)) return;
+    cell.attempt = 0;
+    const message = 'this request ran before, and its answer is not kept any more';
+    const entry = abortOf(cell, { reason: 'rejected', message }, 0, cell.epoch);
+    rememberAs(kernel, cell, { type: 'abort', won: true, entry });
+    sendReply(delivery, kernel, cell);
+  }
+
+  /** Asks one member for a report. Undefined unless it has applied the log up to `heardIndex`. */
+  async #reportOf(kernel: LiveKernel, asked: number): Promise<KernelReport | undefined> {
+    const { links, isHeard, log } = this.#options;
+    const members = [...kernel.members.values()].filter(({ host }) => isHeard(host));
+    const member = members[asked % Math.max(1, members.length)];
+    if (member === undefined) return undefined;
+    try {
+      const reports = (await links.request(member.host, { t: 'report' })) as KernelReport[];
+      return reports.find((each) => each.kernel === kernel.id && each.applied >= kernel.heardIndex);
+    } catch (error) {
+      log.debug({ err: error, kernel: kernel.id }, 'no report');
+      return undefined;
+    }
+  }
+
+  /** Decides cells whose notices were lost, and adds cells that the gateway does not know. */
+  take(kernel: LiveKernel, report: KernelReport): void {
+    if (kernel.isOver) return;
+    const { cells } = this.#options;
+    kernel.epoch = Math.max(kernel.epoch, report.epoch);
+    kernel.nextAttempt = Math.max(kernel.nextAttempt, report.nextAttempt);
+    for (const decided of report.decided) this.#decide(kernel, decided);
+    // Ignore the open cells of a lagging member: they may be decided by now.
+    const isLate = report.applied < kernel.appliedIndex;
+    for (const open of isLate ? [] : report.open) {
+      const cell = kernel.cells.get(open.submit.cell);
+      const isAnswered = cell === undefined && kernel.decided.has(open.submit.cell);
+      // The gateway has already ended it, and the log will follow.
+      if (isAnswered) continue;
+      if (cell === undefined) this.#open(kernel, open, report);
+      else if (open.attempt > 0 && isUnstarted(cell)) this.#started(kernel, cell, open, report);
+      else cells.step(kernel, cell, { kind: 'submitted', isRepeated: false });
+    }
+    if (!isLate) kernel.unknown.clear();
+    if (kernel.deferred !== undefined) cells.step(kernel, kernel.deferred, { kind: 'free' });
+  }
+
+  /** Reconciles the cells after the kernel's log was restored from the store. */
+  restored(kernel: LiveKernel, { index, store, report }: RestoreAnswer): void {
+    const { cells, proposals, log } = this.#options;
+    log.info({ kernel: kernel.id, index, store }, 'a kernel began anew');
+    const isOpen = ({ submit }: OpenCell): boolean => !kernel.decided.has(submit.cell);
+    this.take(kernel, { ...report, open: report.open.filter(isOpen) });
+    for (const { submit } of report.open) {
+      // Withdrawn while the store was being read.
+      const over = kernel.decided.get(submit.cell);
+      const why = { reason: 'interrupted', message: 'it was taken back' } as const;
+      if (over !== undefined) proposals.propose(kernel, abortOf(over, why, 0, kernel.epoch));
+    }
+    cells.logBegun(kernel);
+    // The restored log already has these cells, so mark them accepted: a pending restart ends them.
+    for (const { submit } of report.open) {
+      const cell = kernel.cells.get(submit.cell);
+      if (cell !== undefined) cells.step(kernel, cell, { kind: 'submitted', isRepeated: false });
+    }
+    const message = 'its host was lost while it ran, and so were its changes to variables';
+    for (const cell of [...kernel.cells.values()])
+      if (cell.state === 'running')
+        cells.step(kernel, cell, { kind: 'given-up', reason: 'host-lost', message });
+    proposals.wake(kernel);
+  }
+
+  #started(kernel: LiveKernel, cell: Cell, open: OpenCell, { epoch }: KernelReport): void {
+    const { attempt, executor } = open;
+    const isAway = !kernel.members.has(executor) && kernel.minority === undefined;
+    const { cells, loop } = this.#options;
+    const at = startedAtOf(loop, open);
+    cells.step(kernel, cell, { kind: 'started', attempt, epoch, executor, at, isAway });
+  }
+
+  #decide(kernel: LiveKernel, decided: DecidedCell): void {
+    const { cell: number, session, msgId, at = 0, entry } = decided;
+    const event = { kind: 'decided', entry, at, hasOutputs: true } as const;
+    const cell = kernel.cells.get(number);
+    if (cell !== undefined) {
+      this.#options.cells.step(kernel, cell, event);
+      return;
+    }
+    if (kernel.decided.has(number)) return;
+    const key = cellKey(session, msgId);
+    const dropped = kernel.dropped.findLast(
+      ({ submit }) => cellKey(submit.session, submit.msgId) === key,
+    );
+    if (!kernel.unknown.delete(number) && dropped === undefined) return;
+    const late = decidedCell(kernel, decided, dropped?.link);
+    if (dropped === undefined) {
+      kernel.addCell(late);
+      this.#options.cells.step(kernel, late, event);
+    } else {
+      rememberAs(kernel, late, entry);
+      sendReply(this.#options.delivery, kernel, late);
+      kernel.dropped.splice(kernel.dropped.indexOf(dropped), 1);
+    }
+  }
+
+  /** Adds a cell that an earlier gateway proposed and that committed after adoption. */
+  #open(kernel: LiveKernel, open: OpenCell, report: KernelReport): void {
+    const { submit, attempt, devices, count } = open;
+    const key = cellKey(submit.session, submit.msgId);
+    const dropped = kernel.dropped.findIndex(
+      (each) => cellKey(each.submit.session, each.submit.msgId) === key,
+    );
+    const link = dropped === -1 ? undefined : kernel.dropped.splice(dropped, 1)[0]!.link;
+    const cell = newCell(submit, link);
+    Object.assign(cell, { count, devices });
+    kernel.unknown.delete(cell.cell);
+    kernel.addCell(cell);
+    if (submit.session !== '' && !kernel.positions.has(submit.session))
+      kernel.positions.set(submit.session, -1);
+    // Core is not told of a running cell: its state has another active cell, or none.
+    if (attempt > 0) this.#started(kernel, cell, open, report);
+    else this.#options.cells.step(kernel, cell, { kind: 'taken-over' });
+  }
+}
+
+/** A decided cell as far as a report tells of it. */
+export function decidedCell(
+  kernel: LiveKernel,
+  { cell: number, session, msgId, header, count, at, entry }: DecidedCell,
+  link: Cell['link'],
+): Cell {
+  const cell = newCell(
+    {
+      v: 1,
+      type: 'submit',
+      cell: number,
+      session,
+      msgId,
+      userId: kernel.meta.userId,
+      submittedAt: 0,
+      need: kernel.meta.need,
+      header,
+      metadata: '{}',
+      content: '{}',
+      buffers: [],
+    },
+    link,
+  );
+  const attempt = entry.type === 'end' ? entry.attempt : entry.entry.attempt;
+  return Object.assign(cell, {
+    ...{ state: 'accepted', attempt, count },
+    executor: kernel.executor,
+    decidedAt: at ?? 0,
+  });
+}

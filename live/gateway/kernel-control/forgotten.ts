@@ -1,0 +1,142 @@
+import { join } from 'node:path';
+import type { Logger } from 'pino';
+import { z } from 'zod';
+import { NbosError } from '../../../core/errors.ts';
+import type { KernelReport, StoredKernel } from '../../wire/messages.ts';
+import type { LiveKernel } from '../kernels/kernel.ts';
+import { Life } from '../kernels/life.ts';
+import { scalesToZero } from '../kernels/lifecycle/scale-to-zero.ts';
+import { kernelOf } from '../kernels/reports.ts';
+import type { Uses } from '../shared.ts';
+import { type StateFile, stateFile } from '../state-file.ts';
+
+export interface ForgottenOptions extends Uses<'loop' | 'table' | 'log' | 'onNamed'> {
+  /** undefined: the list is not persisted */
+  file: ForgottenFile | undefined;
+}
+
+/** The file that lists the archived kernels. */
+export type ForgottenFile = StateFile<{ v: 1; kernels: readonly StoredKernel[] }>;
+
+/**
+ * The list of archived kernels: idle for so long that their logs and variables are only in the
+ * store. A kernel leaves the list only once a host has its log again, so the next gateway always
+ * finds it in one place or the other.
+ */
+export class Forgotten {
+  readonly #options: ForgottenOptions;
+  #kernels = new Map<string, StoredKernel>();
+
+  constructor(options: ForgottenOptions) {
+    this.#options = options;
+  }
+
+  /** Loads the archived kernels at startup, before any host has reported. */
+  recall(): void {
+    const { table, loop, file, onNamed } = this.#options;
+    for (const stored of file?.read()?.kernels ?? []) {
+      if (table.wasRemoved(stored.meta.kernel)) continue;
+      const life = new Life('archived', stored.beginsEmpty);
+      const kernel = kernelOf(stored, table.newSession(), life);
+      this.#kernels.set(kernel.id, stored);
+      kernel.everReady = true;
+      if (stored.wasAwake)
+        kernel.notice =
+          'NotebookOS: the gateway and its hosts ended while this kernel was awake. Its variables ' +
+          (stored.meta.language === 'python'
+            ? 'are as they were last saved; changes of the last cells may be missing.\n'
+            : 'are lost, because only those of Python are saved: run its cells again.\n');
+      table.add(kernel);
+      onNamed(kernel);
+      const { need, gpuType, replicas } = kernel.meta;
+      const { session } = kernel;
+      loop.post({ kind: 'session-opened', session, need, gpuType, replicas, isStored: true });
+    }
+  }
+
+  /** @throws NbosError file-unwritable */
+  add(kernel: LiveKernel, wasAwake = false): void {
+    const { id, meta, epoch, executor, nextCell, nextAttempt, count, resetAt, stateBytes } = kernel;
+    const applied = Math.max(kernel.appliedIndex, kernel.heardIndex);
+    const numbers = { epoch, executor, nextCell, nextAttempt, count, resetAt };
+    const { beginsEmpty } = kernel.life;
+    const flags = { ...(wasAwake && { wasAwake }), ...(beginsEmpty && { beginsEmpty }) };
+    const stored = { meta, applied, ...numbers, stateBytes, activeAt: kernel.lastActivityMs };
+    this.#write(new Map(this.#kernels).set(id, { ...stored, ...flags, ...kernel.history }));
+  }
+
+  /** Lists an awake kernel too, where hosts may end with the gateway and never report it again. */
+  track(kernel: LiveKernel): void {
+    const { loop, log } = this.#options;
+    if (!scalesToZero(loop.core.state) || kernel.restoring || kernel.isPerCell || kernel.isOver)
+      return;
+    const { meta, count, resetAt, wasAwake } = this.#kernels.get(kernel.id) ?? {};
+    if (wasAwake && meta === kernel.meta && count === kernel.count && resetAt === kernel.resetAt)
+      return;
+    try {
+      this.add(kernel, true);
+    } catch (error) {
+      log.warn({ err: error, kernel: kernel.id }, 'an awake kernel was not listed');
+    }
+  }
+
+  /** The kernel was renamed, restarted, shut down or reopened. @throws NbosError file-unwritable */
+  update({ id, meta, count, stateBytes, history, life: { beginsEmpty } }: LiveKernel): void {
+    const changed = { ...this.#kernels.get(id)!, meta, count, stateBytes, beginsEmpty };
+    this.#write(new Map(this.#kernels).set(id, { ...changed, historyBytes: history.historyBytes }));
+  }
+
+  /** Like `strike`, but logs a failure. For a kernel that is deleted or back on hosts anyway. */
+  remove(kernel: LiveKernel): void {
+    const { log } = this.#options;
+    try {
+      this.strike(kernel);
+    } catch (error) {
+      log.warn({ err: error, kernel: kernel.id }, 'a kernel is still on the list of archived ones');
+    }
+  }
+
+  /**
+   * Whether a host's copy of an archived kernel is stale. If it is newer, as when the list came
+   * from a backup, this drops the archived kernel so that it can be adopted from its hosts.
+   */
+  isLeftOver(kernel: LiveKernel, { nextCell }: KernelReport): boolean {
+    const stored = this.#kernels.get(kernel.id);
+    if (stored === undefined || (!stored.wasAwake && nextCell <= stored.nextCell)) return true;
+    const { loop, table } = this.#options;
+    this.remove(kernel);
+    loop.post({ kind: 'session-closed', session: kernel.session });
+    table.drop(kernel);
+    return false;
+  }
+
+  /** Takes the kernel off the list. @throws NbosError file-unwritable */
+  strike(kernel: LiveKernel): void {
+    if (!this.#kernels.has(kernel.id)) return;
+    const others = new Map(this.#kernels);
+    others.delete(kernel.id);
+    this.#write(others);
+  }
+
+  #write(kernels: Map<string, StoredKernel>): void {
+    try {
+      this.#options.file?.write({ v: 1, kernels: [...kernels.values()] });
+    } catch (error) {
+      const { message } = error as Error;
+      throw new NbosError('file-unwritable', `the list of stored kernels: ${message}`);
+    }
+    this.#kernels = kernels;
+  }
+}
+
+const STORED = z.object({
+  v: z.literal(1),
+  kernels: z.array(z.looseObject({ meta: z.looseObject({ kernel: z.string() }) })),
+});
+
+export function forgottenFile(folder: string, log: Logger): ForgottenFile {
+  const file = stateFile(join(folder, 'stored-kernels.json'), STORED, (fields) =>
+    log.error(fields, 'kernels in the store are not known'),
+  );
+  return file as unknown as ForgottenFile;
+}

@@ -1,0 +1,467 @@
+import { randomBytes, randomUUID } from 'node:crypto';
+import { basename } from 'node:path';
+import { NbosError } from '../../../core/errors.ts';
+import { couldEverFit } from '../../../core/hosts/admission.ts';
+import type { Annotation, KernelMeta } from '../../log/entries.ts';
+import { POOLED_HASH_SEED } from '../../log/entries.ts';
+import type { Cells } from '../cells/cells.ts';
+import { statusMessage } from '../delivery/answers.ts';
+import type { Delivery } from '../delivery/delivery.ts';
+import { outputsOfCell } from '../delivery/shown-again.ts';
+import { specForImage } from '../grants/environments.ts';
+import { lossAtShutdown, outlives } from '../kernels/detached.ts';
+import { formerKernels, keptBeyond, kernelToReopen, reopeningNotice } from '../kernels/kept.ts';
+import { LiveKernel } from '../kernels/kernel.ts';
+import { Life } from '../kernels/life.ts';
+import type { LifeEvent } from '../kernels/lifecycle/events.ts';
+import { scalesToZero } from '../kernels/lifecycle/scale-to-zero.ts';
+import type { Locate } from '../kernels/notebook.ts';
+import { needOfGpus } from '../kernels/request.ts';
+import type {
+  Attachment,
+  CreateKernel,
+  Departure,
+  KernelClient,
+  KernelModel,
+  KernelService,
+  KernelSpec,
+  KernelSpecs,
+  SessionFields,
+  User,
+} from '../kernels/service.ts';
+import { KERNEL_ID } from '../kernels/service.ts';
+import type { Quotas } from '../quotas.ts';
+import type { Uses } from '../shared.ts';
+import type { Forgotten } from './forgotten.ts';
+import type { LifecycleRunner } from './lifecycle-runner.ts';
+import {
+  failed,
+  gatewayEnded,
+  lacksHosts,
+  late,
+  shutDown,
+  tooFewHosts,
+  tooLarge,
+  unwanted,
+} from './not-started.ts';
+import type { Router } from './router.ts';
+
+export interface KernelsOptions
+  extends Uses<
+    'loop' | 'table' | 'log' | 'limits' | 'specs' | 'isPerCell' | 'isUp' | 'isDraining' | 'onNamed'
+  > {
+  cells: Cells;
+  delivery: Delivery;
+  router: Router;
+  /** resolves once the kernels of the previous gateway are known */
+  recovered: Promise<void>;
+  locate: Locate;
+  /** GPUs that a kernel subscribes to by default */
+  defaultGpus: number;
+  replicas: number;
+  /** whether processes of the default kernelspec are prewarmed */
+  isPooled: boolean;
+  quotas: Quotas;
+  forgotten: Forgotten;
+  lifecycle: LifecycleRunner;
+}
+
+/** Notice for a per-cell kernel in a language whose state cannot be saved. */
+const FORGETS =
+  'NotebookOS: state of this language is not carried between cells, and this policy ends the ' +
+  'process after each.\n';
+/** How long an interrupt of a detachable cell waits for a shutdown that cancels it. */
+const SHUTDOWN_FOLLOWS_MS = 1_500;
+const MOST_INHERITANCES = 1_000;
+/** How long a kernel is reserved for the client that requested it to connect. */
+const CLAIM_MS = 60_000;
+/** How long a shutdown or reopening waits for the kernel's log. */
+const NOTE_MS = 2_000;
+
+/** Implements KernelService: creates, lists, restarts and shuts down kernels for the API. */
+export class Kernels implements KernelService {
+  readonly #options: KernelsOptions;
+  /** the choices of kernels that a relay is restarting, by user and successor */
+  readonly #inheritances = new Map<string, Annotation>();
+
+  constructor(options: KernelsOptions) {
+    this.#options = options;
+  }
+
+  specs(): Promise<KernelSpecs> {
+    return this.#options.specs();
+  }
+
+  async create(request: CreateKernel): Promise<KernelModel> {
+    await this.#options.recovered;
+    const { table } = this.#options;
+    this.#refuseIfDraining();
+    const { locate } = this.#options;
+    const { folder, notebook } = await locate(request.isJob ? { ...request, path: '' } : request);
+    const { notice, ...place } = folder;
+    const file = notebook === undefined ? {} : { file: notebook.file };
+    const heir = `${request.user.id}\0${request.successor}`;
+    const meta = {
+      ...(await this.#metaOf(request, place)),
+      ...file,
+      ...this.#inheritances.get(heir),
+    };
+    this.#inheritances.delete(heir);
+    if (table.get(meta.kernel) !== undefined || table.wasRemoved(meta.kernel))
+      throw new NbosError('kernel-exists', `Kernel already exists: ${meta.kernel}`);
+    const known = notebook && !request.kernel ? kernelToReopen(table, meta, notebook) : undefined;
+    if (known !== undefined) return this.#reopen(known, meta);
+    return this.#model(await this.#start(meta, notice, request));
+  }
+
+  #refuseIfDraining(): void {
+    if (this.#options.isDraining())
+      throw new NbosError('request-refused', 'the gateway is shutting down and takes no kernels');
+  }
+
+  /**
+   * Starts an empty kernel for a fork, which no notebook can claim yet. It shares the original's
+   * key and hash seed, because it must accept the same blobs.
+   */
+  startCopy({ meta: original }: LiveKernel, path: string): Promise<LiveKernel> {
+    this.#refuseIfDraining();
+    const { file: _file, loss: _loss, detachedAt: _detachedAt, ...shared } = original;
+    const { KERNEL_ID: _id, ...env } = original.env;
+    const meta: KernelMeta = {
+      ...shared,
+      kernel: randomUUID(),
+      env,
+      path,
+      name: basename(path),
+      jupyterSession: '',
+      createdAt: Date.now(),
+      session: this.#options.table.newSession(),
+    };
+    return this.#start(meta, '', { isFork: true });
+  }
+
+  /** Makes a fork the kernel that its notebook gets when it is opened. */
+  async giveToNotebook(kernel: LiveKernel, user: User, path: string): Promise<void> {
+    const { spec, env, name } = kernel.meta;
+    const { notebook } = await this.#options.locate({
+      spec,
+      env,
+      user,
+      path,
+      name,
+      type: 'notebook',
+      id: '',
+    });
+    // An earlier fork to this path that nobody has used would otherwise stay for ever.
+    const former = kernelToReopen(this.#options.table, kernel.meta, { file: '', isBlank: false });
+    if (former?.executor === 0) await this.remove(former.id);
+    kernel.lastActivityMs = Date.now();
+    kernel.claimedUntil = 0;
+    await this.#note(kernel, { kind: 'annotated', fields: { file: notebook?.file ?? '' } });
+  }
+
+  async #start(
+    meta: KernelMeta,
+    notice: string,
+    request: Pick<CreateKernel, 'isJob' | 'signal'> & { isFork?: true },
+  ): Promise<LiveKernel> {
+    const { table, loop, log, quotas } = this.#options;
+    quotas.admit(meta);
+    this.#delete(keptBeyond(table, meta.userId, quotas.usageOf(meta.userId).kernels.most));
+    const { state } = loop.core;
+    const isDeferred =
+      scalesToZero(state) &&
+      !request.isFork &&
+      !meta.visits &&
+      couldEverFit(state, meta.need, meta.gpuType);
+    const kernel = new LiveKernel(
+      meta,
+      meta.session,
+      isDeferred ? new Life('archived', true) : undefined,
+    );
+    kernel.claimedUntil = Number.POSITIVE_INFINITY;
+    const isCarried = !kernel.isPerCell || meta.language === 'python';
+    kernel.notice = isCarried ? notice : `${notice}${FORGETS}`;
+    table.add(kernel);
+    this.#options.onNamed(kernel);
+    const { session } = kernel;
+    const { need, gpuType, replicas } = meta;
+    if (isDeferred) {
+      // A host may take hours, and clients wait for a new kernel only for seconds. The kernel
+      // therefore begins as an empty archived one, and its first cell asks for a host.
+      kernel.created = true;
+      kernel.everReady = true;
+      kernel.claimedUntil = performance.now() + CLAIM_MS;
+      loop.post({ kind: 'session-opened', session, need, gpuType, replicas, isStored: true });
+      this.#options.forgotten.add(kernel);
+      return kernel;
+    }
+    loop.post({ kind: 'session-opened', session, need, gpuType, replicas });
+    try {
+      const isPlaced = state.sessions[session]?.kernel === 'placed';
+      if (!(kernel.isPerCell ? couldEverFit(state, need, gpuType) : isPlaced))
+        throw tooLarge(loop, meta);
+      if (!request.isJob) await this.#started(kernel, request.signal);
+    } catch (error) {
+      log.warn({ err: error, kernel: kernel.id }, 'a kernel did not start');
+      await this.remove(kernel.id);
+      throw error;
+    }
+    kernel.claimedUntil = performance.now() + CLAIM_MS;
+    return kernel;
+  }
+
+  /** Claims the kernel before the first await, so that only one of two clients gets it. */
+  async #reopen(kernel: LiveKernel, wanted: KernelMeta): Promise<KernelModel> {
+    if (kernel.isKept) this.#options.quotas.admit(kernel.meta);
+    kernel.claimedUntil = performance.now() + CLAIM_MS;
+    kernel.lastActivityMs = Date.now();
+    kernel.notice = reopeningNotice(kernel);
+    const { path, name, sessionType, jupyterSession, file = '' } = wanted;
+    const fields = { path, name, sessionType, jupyterSession, file, removedAt: 0, detachedAt: 0 };
+    await this.#note(kernel, { kind: 'annotated', fields });
+    return this.#model(kernel);
+  }
+
+  /** Waits for a usable process. Gives up after as many failed starts as there are replicas. */
+  async #started(kernel: LiveKernel, signal: AbortSignal | undefined): Promise<void> {
+    const { loop, lifecycle, limits } = this.#options;
+    const { hostsMs, startMs } = limits;
+    const isSettled = (): boolean =>
+      kernel.everReady || kernel.failedStarts >= kernel.meta.replicas;
+    // If there are too few hosts, fail after `hostsMs` instead of waiting for `startMs`.
+    const isEarly = await lifecycle.until(kernel, isSettled, Math.min(hostsMs, startMs), signal);
+    if (!isEarly && !signal?.aborted && lacksHosts(loop, kernel)) throw tooFewHosts(loop, kernel);
+    await lifecycle.until(kernel, isSettled, Math.max(0, startMs - hostsMs), signal);
+    if (signal?.aborted) throw unwanted(kernel);
+    if (kernel.isOver) throw kernel.isDeleted ? shutDown(kernel) : gatewayEnded();
+    if (kernel.everReady) return;
+    throw isSettled() ? failed(kernel) : late(kernel, startMs);
+  }
+
+  async #metaOf(
+    request: CreateKernel,
+    place: Pick<KernelMeta, 'cwd' | 'folders'>,
+  ): Promise<KernelMeta> {
+    const { table, replicas, defaultGpus, isPerCell } = this.#options;
+    const { user, env } = request;
+    const offered = await this.#options.specs();
+    const { specs, default: usual } = offered;
+    const name = specForImage(offered, request.spec || usual, env['KERNEL_IMAGE']);
+    const found = Object.hasOwn(specs, name) ? specs[name] : undefined;
+    if (found === undefined) {
+      throw new NbosError(
+        'spec-unknown',
+        `no kernelspec is called "${name}"`,
+        `Installed are: ${Object.keys(specs).join(', ')}.`,
+      );
+    }
+    const { argv, env: ownEnv, language, metadata } = found.spec;
+    const nbos = (metadata as { nbos?: { gpus?: unknown; gpuType?: unknown } } | undefined)?.nbos;
+    const gpus = gpusOf(env['KERNEL_GPUS'] ?? nbos?.gpus, defaultGpus);
+    const wished = env['KERNEL_ID'] ?? '';
+    const isKnown = table.get(wished) !== undefined || table.wasRemoved(wished);
+    const isFree = KERNEL_ID.test(wished) && !isKnown;
+    const isPooled = (this.#options.isPooled && name === usual) || found.environment?.prewarm;
+    return {
+      kernel: request.kernel ?? (isFree ? wished : randomUUID()),
+      spec: name,
+      ...(found.environment && { isEnvironment: true as const }),
+      language: typeof language === 'string' ? language : '',
+      argv: Array.isArray(argv) ? (argv as string[]) : [],
+      userId: user.id,
+      path: request.path,
+      name: request.name,
+      sessionType: request.type,
+      jupyterSession: request.id,
+      env: { ...(ownEnv as Record<string, string> | undefined), ...env },
+      ...place,
+      need: needOfGpus(gpus),
+      gpuType: typeof nbos?.gpuType === 'string' ? nbos.gpuType : '',
+      // Only Python state can be replicated.
+      replicas: language === 'python' && !isPerCell && !request.isJob ? replicas : 1,
+      hashSeed: isPooled ? POOLED_HASH_SEED : randomBytes(4).readUInt32LE(),
+      stateKey: randomBytes(32).toString('hex'),
+      createdAt: Date.now(),
+      session: table.newSession(),
+      ...(isPerCell ? { visits: true as const } : {}),
+    };
+  }
+
+  /** The GPUs of a kernel whose client asks for no number. */
+  usualGpus({ spec }: KernelSpec): number {
+    const metadata = spec['metadata'] as { nbos?: { gpus?: unknown } } | undefined;
+    return gpusOf(metadata?.nbos?.gpus, this.#options.defaultGpus);
+  }
+
+  list(user: User): KernelModel[] {
+    return [...this.#options.table]
+      .filter((kernel) => isSeen(kernel, user))
+      .map((kernel) => this.#model(kernel));
+  }
+
+  get(id: string, user: User): KernelModel | undefined {
+    const kernel = this.#options.table.get(id);
+    return kernel !== undefined && isSeen(kernel, user) ? this.#model(kernel) : undefined;
+  }
+
+  #model(kernel: LiveKernel): KernelModel {
+    const { id, meta, state, links, lastActivityMs } = kernel;
+    const busy = state === 'busy' ? Date.now() : lastActivityMs;
+    return {
+      id,
+      name: meta.spec,
+      last_activity: `${new Date(busy).toISOString().slice(0, -1)}000Z`,
+      execution_state: state,
+      connections: links.size,
+    };
+  }
+
+  #known(id: string): LiveKernel {
+    const kernel = this.#options.table.get(id);
+    if (kernel !== undefined && !kernel.isOver && !kernel.isKept) return kernel;
+    throw new NbosError('kernel-unknown', `kernel does not exist: ${id}`);
+  }
+
+  async remove(id: string, isFinal = false, successor = ''): Promise<void> {
+    const kernel = this.#options.table.get(id);
+    if (kernel === undefined || kernel.isOver || kernel.isKept) return;
+    if (successor !== '' && kernel.history.hasNamedStates && kernel.meta.file !== undefined)
+      return this.#restartForRelay(kernel);
+    if (successor !== '') this.#bequeath(kernel.meta, successor);
+    if (isFinal) this.#delete(formerKernels(this.#options.table, kernel));
+    await this.#note(kernel, { kind: 'shut-down', isFinal, loss: lossAtShutdown(kernel) });
+  }
+
+  /**
+   * A relay restarts a kernel by replacing it, which would delete its named states. Such a kernel
+   * is restarted in place instead, and released so that the next relay reopens it.
+   */
+  async #restartForRelay(kernel: LiveKernel): Promise<void> {
+    const { table, lifecycle, delivery } = this.#options;
+    this.#delete(formerKernels(table, kernel));
+    for (const link of [...kernel.links]) delivery.detach(kernel, link);
+    lifecycle.step(kernel, { kind: 'restart-asked' });
+    await this.#note(kernel, { kind: 'annotated', fields: { jupyterSession: '' } });
+  }
+
+  #bequeath({ userId, cellNeed, keepsRunning }: KernelMeta, successor: string): void {
+    const all = this.#inheritances;
+    all.set(`${userId}\0${successor}`, {
+      ...(cellNeed && { cellNeed }),
+      ...(keepsRunning && { keepsRunning }),
+    });
+    if (all.size > MOST_INHERITANCES) all.delete(all.keys().next().value!);
+  }
+
+  async leave(id: string, how: Departure, user: User): Promise<void> {
+    const { table, delivery } = this.#options;
+    const kernel = table.get(id);
+    if (kernel?.meta.userId !== user.id || kernel.isKept || !outlives(kernel, how))
+      return this.remove(id);
+    for (const link of [...kernel.links]) {
+      link.client.send('iopub', statusMessage(id, 'dead'));
+      delivery.detach(kernel, link);
+    }
+    const fields = { detachedAt: Date.now(), jupyterSession: '' };
+    await this.#note(kernel, { kind: 'annotated', fields });
+  }
+
+  #delete(kernels: readonly LiveKernel[]): void {
+    for (const kernel of kernels)
+      this.#options.lifecycle.step(kernel, { kind: 'shut-down', isFinal: true });
+  }
+
+  /** Applies a shutdown or reopening. It takes effect even if it cannot be persisted. */
+  async #note(kernel: LiveKernel, event: LifeEvent): Promise<void> {
+    try {
+      await this.#annotated(kernel, event, NOTE_MS);
+    } catch (error) {
+      this.#options.log.error({ err: error, kernel: kernel.id }, 'a kernel was not annotated');
+    }
+  }
+
+  /** Applies a metadata change, and waits up to `ms` until it is in the kernel's log. */
+  #annotated(kernel: LiveKernel, event: LifeEvent, ms: number): Promise<unknown> {
+    const { lifecycle, onNamed, isUp } = this.#options;
+    lifecycle.step(kernel, event);
+    if (!kernel.isDeleted) onNamed(kernel);
+    // Without a log there is nothing to wait for: the next log gets the metadata.
+    const hasNoLog = kernel.restoring || (kernel.isPerCell && !kernel.hasLog(isUp));
+    return lifecycle.until(kernel, () => hasNoLog || kernel.life.annotation === 'logged', ms);
+  }
+
+  async interrupt(id: string, mayShutDown = false): Promise<void> {
+    const { cells } = this.#options;
+    const kernel = this.#known(id);
+    if (!mayShutDown || !outlives(kernel, 'shutdown')) return cells.interrupt(kernel);
+    const [first] = kernel.cells.keys();
+    const links = [...kernel.links];
+    setTimeout(() => {
+      const hasLeft = !links.some(({ open }) => open);
+      if (!hasLeft && kernel.cells.has(first!)) cells.interrupt(kernel);
+    }, SHUTDOWN_FOLLOWS_MS).unref();
+  }
+
+  /** Returns the state `restarting` if the log has not applied the restart in time. */
+  async restart(id: string): Promise<KernelModel> {
+    const kernel = this.#known(id);
+    const { table, lifecycle, limits } = this.#options;
+    const { startMs } = limits;
+    this.#delete(formerKernels(table, kernel));
+    lifecycle.step(kernel, { kind: 'restart-asked' });
+    await lifecycle.until(kernel, () => !kernel.restarting, startMs);
+    if (kernel.isHandedOver) throw gatewayEnded();
+    if (kernel.state === 'dead') throw shutDown(kernel);
+    if (kernel.life.restart?.isApplied) throw late(kernel, startMs);
+    return this.#model(kernel);
+  }
+
+  async annotate(id: string, { path, name, type, id: session }: SessionFields): Promise<void> {
+    const fields = { path, name, sessionType: type, jupyterSession: session };
+    const { proposeMs } = this.#options.limits;
+    await this.#annotated(this.#known(id), { kind: 'annotated', fields }, proposeMs);
+  }
+
+  sessionOf(id: string): SessionFields {
+    const { path, name, sessionType: type, jupyterSession } = this.#known(id).meta;
+    return { path, name, type, id: jupyterSession };
+  }
+
+  attach(id: string, client: KernelClient): Attachment {
+    const kernel = this.#known(id);
+    const { delivery, router } = this.#options;
+    const link = delivery.attach(kernel, client);
+    kernel.claimedUntil = 0;
+    kernel.lastOpenMs = Date.now();
+    return {
+      receive: (channel, message) => {
+        if (link.open && !kernel.isOver) router.receive(kernel, link, channel, message);
+      },
+      position: () => link.position,
+      detach: (received) => delivery.detach(kernel, link, received),
+    };
+  }
+
+  outputsOf(id: string, msgId: string): readonly unknown[] | undefined {
+    const kernel = this.#known(id);
+    const cell = [...kernel.known.values()].find(({ submit }) => submit.msgId === msgId);
+    if (cell === undefined) return undefined;
+    return outputsOfCell(kernel, cell);
+  }
+}
+
+function isSeen({ isOver, isKept, meta }: LiveKernel, user: User): boolean {
+  return !isOver && !isKept && (user.admin || meta.userId === user.id);
+}
+
+function gpusOf(asked: unknown, usual: number): number {
+  if (asked === undefined || asked === '') return usual;
+  const gpus = Number(asked);
+  if (Number.isFinite(gpus) && gpus >= 0 && gpus <= 1024) return gpus;
+  throw new NbosError(
+    'request-invalid',
+    `KERNEL_GPUS or the kernelspec's nbos.gpus is "${String(asked).slice(0, 40)}"`,
+    'Give a number of GPUs, such as 0, 0.5 or 2.',
+  );
+}

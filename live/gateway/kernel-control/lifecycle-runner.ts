@@ -1,0 +1,312 @@
+import { setTimeout as sleep } from 'node:timers/promises';
+import { NbosError } from '../../../core/errors.ts';
+import { Periodic } from '../../async/periodic.ts';
+import type { Cells } from '../cells/cells.ts';
+import type { Proposals } from '../cells/proposals.ts';
+import type { Reconciler } from '../cells/reconcile.ts';
+import type { SavedFirst } from '../cells/saved-first.ts';
+import type { Delivery } from '../delivery/delivery.ts';
+import type { Hosts } from '../hosts/hosts.ts';
+import type { Pools } from '../hosts/prewarm-pools.ts';
+import type { LiveKernel } from '../kernels/kernel.ts';
+import type { Member } from '../kernels/life.ts';
+import type { LifeEffect, LifeEvent, Outcome } from '../kernels/lifecycle/events.ts';
+import { whyAwake } from '../kernels/lifecycle/status.ts';
+import { step } from '../kernels/lifecycle/step.ts';
+import type { View } from '../kernels/lifecycle/turn.ts';
+import type { Uses } from '../shared.ts';
+import type { Forgotten } from './forgotten.ts';
+import type { Router } from './router.ts';
+
+export interface LifecycleRunnerOptions
+  extends Uses<'loop' | 'table' | 'links' | 'log' | 'limits' | 'waiters'> {
+  hosts: Hosts;
+  pools: Pools;
+  cells: Cells;
+  router: Router;
+  delivery: Delivery;
+  proposals: Proposals;
+  savedFirst: SavedFirst;
+  reconciler: Reconciler;
+  forgotten: Forgotten;
+}
+
+const TICK_MS = 1_000;
+const RESTARTED = 'kernel-restarted';
+
+/** Feeds events to the state machine in `kernels/lifecycle/`, and performs its effects. */
+export class LifecycleRunner {
+  readonly #options: LifecycleRunnerOptions;
+  readonly #view: View;
+  /** replicas whose hosts are being asked to end their processes */
+  readonly #ending = new Set<Member>();
+  /** ids of deleted kernels that the store may still have */
+  readonly #unpurged = new Set<string>();
+  /** pending requests to remove a replica */
+  readonly #discards = new Set<{ host: string }>();
+  readonly #timer = new Periodic(TICK_MS, () => this.tick()).unref();
+
+  constructor(options: LifecycleRunnerOptions) {
+    this.#options = options;
+    const { hosts, loop, table, pools, limits } = options;
+    const core = loop.core.state;
+    this.#view = {
+      startedMs: Date.now(),
+      limits,
+      core,
+      isUp: (host) => hosts.isUp(host),
+      isHeard: (host) => hosts.isHeard(host),
+      numberOf: (host) => hosts.get(host)?.number ?? -1,
+      holds: (kernel, container) =>
+        table.owners.get(container) === kernel && core.containers.has(container),
+      prewarmedOn: (host) => pools.freeOn(host),
+      endingOn: (host, since) =>
+        [...this.#ending].filter(
+          (each) => each.host === host && (each.rest.endingSince ?? since) > since,
+        ).length,
+    };
+  }
+
+  close(): void {
+    this.#timer.stop();
+  }
+
+  tick(): void {
+    for (const kernel of this.#options.table) this.step(kernel, { kind: 'tick' });
+  }
+
+  /** @throws NbosError file-unwritable when the list of archived kernels cannot be updated */
+  step(kernel: LiveKernel, event: LifeEvent): void {
+    const { loop, waiters } = this.#options;
+    const times = { dateMs: Date.now(), now: performance.now(), coreMs: loop.now() };
+    waiters.changed();
+    for (const effect of step({ kernel, view: this.#view, effects: [], ...times }, event))
+      if (effect.outcome === undefined) this.#perform(kernel, effect);
+      else this.#follow(kernel, effect, effect.outcome);
+    if (event.kind === 'tick' || event.kind === 'restore-ended')
+      this.#options.forgotten.track(kernel);
+  }
+
+  /** Resolves once `holds()` is true or the kernel is over, and at the latest after `ms`. */
+  until(kernel: LiveKernel, holds: () => boolean, ms?: number, signal?: AbortSignal) {
+    return this.#options.waiters.until(() => kernel.isOver || holds(), ms, signal);
+  }
+
+  /**
+   * Hibernates a kernel at the user's request; with `force`, even if that loses values. Resolves
+   * once the executor's process has ended and no other is starting. Rejects if it stays awake.
+   * @throws NbosError change-refused
+   */
+  hibernate(kernel: LiveKernel, force: boolean): Promise<void> {
+    const isDue = !force && kernel.isUnverified && !kernel.isNeeded;
+    const verified = isDue ? this.#options.savedFirst.flush(kernel, kernel.executor) : undefined;
+    return verified?.then(() => this.#hibernate(kernel, false)) ?? this.#hibernate(kernel, force);
+  }
+
+  #hibernate(kernel: LiveKernel, force: boolean): Promise<void> {
+    const why = whyAwake(kernel);
+    if (why !== '') throw new NbosError('change-refused', why);
+    if ((kernel.holds !== '' || kernel.isUnverified) && !force)
+      throw new NbosError(
+        'change-refused',
+        `the kernel holds what sleep would end: ${kernel.holds || kernel.saving.reason}`,
+        'Ask for it with force (nbos sleep --force) if that may be lost.',
+      );
+    this.step(kernel, { kind: 'sleep-asked', force });
+    const rest = kernel.members.get(kernel.executor)?.rest;
+    if (rest?.endingSince === undefined) return this.#untilAsleep(kernel, force);
+    return this.until(kernel, () => rest.endingSince === undefined).then(() => {
+      if (rest.refusal !== undefined) throw rest.refusal;
+      return this.#untilAsleep(kernel, force, true);
+    });
+  }
+
+  /** Processes that are starting or migrating are stopped later, so waits for them. */
+  async #untilAsleep(kernel: LiveKernel, force: boolean, hasEnded = false): Promise<void> {
+    const { isHeard, limits } = this.#view;
+    // A silent host cannot be told to stop its standby, and must not delay the answer.
+    const isCold = (): boolean =>
+      kernel.reachable(isHeard).every(({ rest, leaving }) => rest.isCold || leaving) &&
+      (kernel.isAsleep || kernel.members.get(kernel.executor)?.rest.isCold === true);
+    const isDone = (): boolean => isCold() && !kernel.isFallingAsleep;
+    const isCancelled = (): boolean => kernel.life.sleep === 'when-idle';
+    await this.until(kernel, () => isDone() || isCancelled(), limits.moveMs);
+    // Once the executor's process has ended, a cell wakes the kernel. That is no refusal.
+    if (isDone() || kernel.isOver || (hasEnded && isCancelled())) return;
+    if (!isCancelled())
+      throw new NbosError(
+        'change-refused',
+        'a process of the kernel is still starting, or moving to another host',
+        'The kernel hibernates after that, unless a cell runs first.',
+      );
+    const held = force ? '' : kernel.holds;
+    throw (
+      kernel.members.get(kernel.executor)?.rest.refusal ??
+      new NbosError('change-refused', `the kernel stays awake: ${held || 'it was used meanwhile'}`)
+    );
+  }
+
+  /** Performs an effect, and gives its outcome back to the state machine. */
+  #follow(kernel: LiveKernel, effect: LifeEffect, outcome: Outcome): void {
+    const { log } = this.#options;
+    const ended = (result: Pick<Outcome, 'error' | 'answer'>): void => {
+      if (outcome.kind === 'rest-ended') this.#ending.delete(outcome.replica);
+      this.step(kernel, { ...outcome, ...result });
+    };
+    const failed = (error: NbosError): void => {
+      const what = effect.kind === 'ask' ? `${effect.request.t} on ${effect.host}` : effect.kind;
+      // Only debug: a membership change is retried until some host makes it.
+      const level = outcome.kind === 'changed' || kernel.isOver ? 'debug' : 'warn';
+      log[level]({ err: error, kernel: kernel.id }, `${what} failed`);
+      ended({ error });
+    };
+    if (outcome.kind === 'rest-ended') this.#ending.add(outcome.replica);
+    let work: Promise<unknown> | undefined;
+    try {
+      work = this.#perform(kernel, effect);
+    } catch (error) {
+      failed(error as NbosError);
+      return;
+    }
+    // Synchronous, so that no event comes between a change of the archive list and its outcome.
+    if (work === undefined) ended({});
+    else
+      work
+        .then((answer) => ended({ answer }), failed)
+        .catch((error) => log.error({ err: error, kernel: kernel.id }, `${outcome.kind} failed`));
+  }
+
+  #perform(kernel: LiveKernel, effect: LifeEffect): Promise<unknown> | undefined {
+    const { loop, cells, router, delivery, proposals, forgotten, log } = this.#options;
+    switch (effect.kind) {
+      case 'ask':
+        return this.#ask(kernel, effect);
+      case 'wait':
+        return sleep(effect.ms, undefined, { ref: false });
+      case 'propose':
+        return proposals.commit(kernel, effect.entry);
+      case 'save':
+        return this.#options.savedFirst.save(kernel, effect.replica);
+      case 'tell-core':
+        loop.post(effect.event);
+        break;
+      case 'discard':
+        this.discard(effect.host, kernel.id, effect.member, kernel.isDeleted);
+        proposals.wake(kernel);
+        break;
+      case 'list':
+        forgotten.add(kernel);
+        break;
+      case 'update-list':
+        forgotten.update(kernel);
+        break;
+      case 'unlist':
+        forgotten.strike(kernel);
+        break;
+      case 'use':
+        router.ready(kernel, effect.replica);
+        proposals.wake(kernel);
+        break;
+      case 'place':
+        cells.place(effect.run);
+        break;
+      case 'yield':
+        cells.yielded(kernel, effect.cell, effect.attempt);
+        break;
+      case 'executor-lost':
+        cells.lost(kernel, effect.member, false);
+        break;
+      case 'log-gone':
+        cells.logGone(kernel);
+        break;
+      case 'log-begun':
+        cells.logBegun(kernel);
+        break;
+      case 'restored':
+        this.#options.reconciler.restored(kernel, effect.answer);
+        break;
+      case 'withdraw-cells': {
+        const message = 'the kernel was restarted';
+        cells.withdraw(kernel, { first: RESTARTED, behind: RESTARTED, message });
+        break;
+      }
+      case 'tell-state':
+        delivery.status(kernel, effect.state ?? kernel.state);
+        break;
+      case 'log':
+        log[effect.level]({ kernel: kernel.id }, effect.text);
+        break;
+      case 'dismiss':
+        this.#dismiss(kernel);
+        break;
+      case 'delete':
+        this.#delete(kernel);
+    }
+    return undefined;
+  }
+
+  async #ask(kernel: LiveKernel, { host, request, withinMs }: LifeEffect & { kind: 'ask' }) {
+    const { links, pools, delivery, savedFirst } = this.#options;
+    const isStart = request.t === 'start-replica' || request.t === 'restore-replica';
+    if (isStart) pools.taken(request.pooled);
+    const flushed = request.t === 'change-members' && savedFirst.flush(kernel, request.remove);
+    if (flushed) await flushed;
+    const answer = await links.request(host, request, withinMs);
+    if (isStart) delivery.tellReplied(kernel, host);
+    return answer;
+  }
+
+  /** Removes a replica from its host. With `closed`, also the kernel's copy in the store. */
+  discard(host: string, kernel: string, member: number, closed = false): void {
+    const { links, log, limits, waiters } = this.#options;
+    const pending = { host };
+    this.#discards.add(pending);
+    const request = { t: 'stop-replica' as const, kernel, member, ...(closed ? { closed } : {}) };
+    const ask = () => links.request(host, request, limits.startMs);
+    ask()
+      // Retry: after a brief link outage, the host sends no report that would show the leftover.
+      .catch((error: NbosError) => (error.code === 'link-timeout' ? ask() : Promise.reject(error)))
+      .catch((error) => {
+        log.warn({ err: error, kernel, host }, 'not removed');
+        if (closed) this.#unpurged.add(kernel);
+      })
+      .finally(() => {
+        this.#discards.delete(pending);
+        waiters.changed();
+      });
+  }
+
+  isDiscardingOn(host: string): boolean {
+    return [...this.#discards].some((each) => each.host === host);
+  }
+
+  /** Has a live host purge the deleted kernels that the store may still have. */
+  purgeThrough(host: string): void {
+    for (const kernel of this.#unpurged) this.discard(host, kernel, 0, true);
+    this.#unpurged.clear();
+  }
+
+  #dismiss(kernel: LiveKernel): void {
+    const { cells, delivery } = this.#options;
+    cells.close(kernel, !kernel.restoring);
+    delivery.status(kernel, 'dead');
+    for (const link of [...kernel.links]) delivery.detach(kernel, link);
+    kernel.positions.clear();
+    kernel.asked.clear();
+    kernel.held.length = 0;
+    kernel.pendingInput = undefined;
+  }
+
+  #delete(kernel: LiveKernel): void {
+    const { table, cells, delivery, loop, hosts, forgotten } = this.#options;
+    cells.close(kernel);
+    const isTold = [...kernel.members.values()].some(({ host }) => hosts.isUp(host));
+    if (kernel.created && !isTold) this.#unpurged.add(kernel.id);
+    this.step(kernel, { kind: 'deleted' });
+    delivery.status(kernel, 'dead');
+    forgotten.remove(kernel);
+    loop.post({ kind: 'session-closed', session: kernel.session });
+    delivery.forget(kernel);
+    table.delete(kernel);
+  }
+}

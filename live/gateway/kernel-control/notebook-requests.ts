@@ -1,0 +1,255 @@
+import { z } from 'zod';
+import { heldGpus } from '../../../core/cards/keeping.ts';
+import { NbosError } from '../../../core/errors.ts';
+import {
+  CELL_OUTPUTS,
+  NOTEBOOK_REPLY,
+  type NotebookReply,
+  type NotebookStatus,
+} from '../../api/notebook-status.ts';
+import { inBackground } from '../../async/background.ts';
+import { parseObject, readField } from '../../jupyter/fields.ts';
+import type { JupyterMessage } from '../../jupyter/message.ts';
+import { usualNeed } from '../../log/entries.ts';
+import { lagOf } from '../../log/pins.ts';
+import { framesOf } from '../../wire/codec.ts';
+import type { ForkAnswer, ForkRequest } from '../../wire/fork.ts';
+import type { Allowance } from '../cells/allowance.ts';
+import { isSuspended } from '../cells/core-terms.ts';
+import type { SuspensionNotices } from '../cells/suspension-notices.ts';
+import type { WaitNotices } from '../cells/wait-notices.ts';
+import { answerOf } from '../delivery/answers.ts';
+import { cellOutputs, recentCells } from '../delivery/reattach.ts';
+import type { LiveKernel } from '../kernels/kernel.ts';
+import { whyAwake } from '../kernels/lifecycle/status.ts';
+import { needOfGpus } from '../kernels/request.ts';
+import type { ClientLink, User } from '../kernels/service.ts';
+import type { Quotas } from '../quotas.ts';
+import type { Uses } from '../shared.ts';
+
+export interface NotebookRequestsOptions extends Uses<'loop' | 'links' | 'log' | 'tellLife'> {
+  allowance: Allowance;
+  quotas: Quotas;
+  notices: WaitNotices;
+  suspensionNotices: SuspensionNotices;
+  hibernate: (kernel: LiveKernel, force: boolean) => Promise<void>;
+  fork: (kernel: LiveKernel, user: User, request: ForkRequest) => Promise<ForkAnswer>;
+}
+
+export const FORK = z.strictObject({
+  name: z.string().regex(/^[^/\0]{1,249}\.ipynb$/, 'expected a file name that ends in .ipynb'),
+  at: z.string().min(1).max(64).exactOptional(),
+  force: z.boolean().exactOptional(),
+});
+
+const REQUEST = z.object({
+  gpus: z.number().min(0).max(1024).optional(),
+  hibernate: z.literal([true, 'force']).optional(),
+  keepsRunning: z.boolean().optional(),
+  cells: z.literal(true).optional(),
+  outputs: z.string().optional(),
+  saved: z.number().optional(),
+  fork: FORK.optional(),
+});
+type Request = z.infer<typeof REQUEST>;
+/** Least interval between answers to a process, which may be asking in a loop. */
+const ANSWER_MS = 10;
+const UNSAVED_NAMED = 20;
+
+/**
+ * Answers the status requests of the toolbar and of `nbos.status()`. The gateway answers from its
+ * own state, so a busy kernel causes no delay and a hibernated one is not woken.
+ */
+export class NotebookRequests {
+  readonly #options: NotebookRequestsOptions;
+  /** by kernel: header of its process's latest unanswered request */
+  readonly #asked = new Map<LiveKernel, Uint8Array>();
+  readonly #hibernating = new Set<LiveKernel>();
+
+  constructor(options: NotebookRequestsOptions) {
+    this.#options = options;
+  }
+
+  /** Sends no status on iopub, because Jupyter servers would count that as kernel activity. */
+  fromClient(
+    kernel: LiveKernel,
+    link: ClientLink,
+    channel: 'shell' | 'control',
+    { header, content }: JupyterMessage,
+  ): void {
+    const { client } = link;
+    const answered = this.#perform(kernel, content)
+      .then(
+        async (request): Promise<NotebookReply> => ({
+          status: 'ok',
+          ...(request.fork && {
+            fork: await this.#options.fork(kernel, client.user, request.fork),
+          }),
+          ...this.#status(kernel, client.page ?? ''),
+          ...reattach(kernel, link, header, request),
+        }),
+      )
+      .catch(
+        ({ code, message }: NbosError): NotebookReply => ({
+          status: 'error',
+          ename: code,
+          evalue: message,
+          traceback: [],
+        }),
+      )
+      .then((reply) =>
+        client.send(channel, answerOf(NOTEBOOK_REPLY, kernel.id, header, JSON.stringify(reply))),
+      );
+    inBackground(this.#options.log, 'a notebook got no status', answered, { kernel: kernel.id });
+  }
+
+  /** The running cell waits for the answer on stdin, as it does for `input()`. */
+  fromProcess(kernel: LiveKernel, { header }: JupyterMessage): void {
+    if (!this.#asked.has(kernel)) setTimeout(() => this.#answerProcess(kernel), ANSWER_MS).unref();
+    this.#asked.set(kernel, header);
+  }
+
+  #answerProcess(kernel: LiveKernel): void {
+    const header = this.#asked.get(kernel)!;
+    this.#asked.delete(kernel);
+    const executor = kernel.members.get(kernel.executor);
+    // The answer to a stale, resent request must not be mistaken for the user's input.
+    if (kernel.isOver || executor === undefined || kernel.pendingInput !== undefined) return;
+    const reply = JSON.stringify({ status: 'ok', ...this.#status(kernel, '') });
+    const { host, member } = executor;
+    this.#options.links.tell(
+      host,
+      { t: 'to-kernel', kernel: kernel.id, member, channel: 'stdin' },
+      framesOf(answerOf(NOTEBOOK_REPLY, kernel.id, header, reply)),
+    );
+  }
+
+  async #perform(kernel: LiveKernel, content: Uint8Array): Promise<Request> {
+    const { allowance, tellLife, hibernate } = this.#options;
+    const request = REQUEST.safeParse(parseObject(content)).data;
+    if (request === undefined)
+      throw new NbosError(
+        'request-invalid',
+        'expected {}, {"gpus": NUMBER}, {"keepsRunning": BOOLEAN} or {"hibernate": true or "force"}',
+      );
+    const { keepsRunning } = request;
+    if (keepsRunning !== undefined)
+      tellLife(kernel, { kind: 'annotated', fields: { keepsRunning } });
+    if (request.gpus !== undefined) {
+      const cellNeed = needOfGpus(request.gpus);
+      const why = allowance.isPerCell
+        ? allowance.whyNot(kernel, cellNeed.gpuMillis)
+        : 'this kernel keeps the GPUs that it was started with';
+      if (why !== '') throw new NbosError('request-refused', why);
+      tellLife(kernel, { kind: 'annotated', fields: { cellNeed } });
+    }
+    if (request.hibernate === undefined || this.#hibernating.has(kernel)) return request;
+    this.#hibernating.add(kernel);
+    try {
+      await hibernate(kernel, request.hibernate === 'force');
+    } finally {
+      this.#hibernating.delete(kernel);
+    }
+    return request;
+  }
+
+  #status(kernel: LiveKernel, page: string): NotebookStatus {
+    const { quotas, notices, suspensionNotices } = this.#options;
+    const suspended = kernel.running ? suspensionNotices.linesOf(kernel.running).join(' ') : '';
+    const state = suspended === '' ? stateOf(kernel) : 'suspended';
+    const reason = state === 'waiting' ? notices.reasonOf(kernel) : suspended;
+    const { used, most } = quotas.usageOf(kernel.meta.userId).gpuHours;
+    return {
+      state,
+      reason: reason.replace('NotebookOS: ', ''),
+      host: kernel.front()?.host ?? '',
+      gpus: this.#gpus(kernel),
+      gpuMemory: gpuMemoryOf(kernel),
+      variables: variablesOf(kernel),
+      hours: { used, left: most === 0 ? null : Math.max(0, most - used) },
+      noHibernation: whyAwake(kernel),
+      page,
+      keepsRunning: kernel.meta.keepsRunning === true,
+      ...(kernel.meta.loss && { loss: kernel.meta.loss }),
+      finished: Math.min(kernel.nextCell, ...kernel.cells.keys()),
+      ...pendingInput(kernel),
+    };
+  }
+
+  #gpus(kernel: LiveKernel): NotebookStatus['gpus'] {
+    const { allowance, loop } = this.#options;
+    const { state } = loop.core;
+    const { meta, running } = kernel;
+    const canChange = allowance.isPerCell;
+    const each = (canChange ? usualNeed(meta) : meta.need).gpuMillis / 1000;
+    const first = running ?? kernel.waiting()[0];
+    const asked = first === undefined ? 0 : canChange ? first.submit.need.gpuMillis / 1000 : each;
+    const session = state.sessions[kernel.session];
+    const stuck = session === undefined ? 0 : heldGpus(state, session);
+    const reserved = state.reserves && kernel.front() !== undefined ? each : 0;
+    const held = Math.max(
+      running === undefined || isSuspended(loop, running) ? 0 : asked,
+      stuck,
+      reserved,
+    );
+    return { each, asked, held, most: allowance.most(kernel), canChange };
+  }
+}
+
+/** Handles the parts of a request by which a reloaded page gets its cells back. */
+function reattach(
+  kernel: LiveKernel,
+  { client }: ClientLink,
+  header: Uint8Array,
+  request: Request,
+) {
+  for (const cell of kernel.decided.values())
+    if (cell.cell < (request.saved ?? 0)) cell.outputs = 'saved';
+  if (request.outputs !== undefined) {
+    const outputs = cellOutputs(kernel, request.outputs);
+    if (outputs === undefined)
+      throw new NbosError('request-refused', 'the outputs of this cell are no longer kept');
+    const content = JSON.stringify({ msgId: request.outputs, ...outputs });
+    client.send('iopub', answerOf(CELL_OUTPUTS, kernel.id, header, content));
+  }
+  if (!request.cells) return {};
+  kernel.reattached = readField(header, 'session');
+  return { cells: recentCells(kernel) };
+}
+
+function pendingInput({ pendingInput: asked, running }: LiveKernel): Pick<NotebookStatus, 'input'> {
+  if (asked === undefined || running === undefined) return {};
+  const { msgId } = running.submit;
+  return {
+    input: { msgId, header: parseObject(asked.header), content: parseObject(asked.content) },
+  };
+}
+
+function stateOf(kernel: LiveKernel): NotebookStatus['state'] {
+  if (kernel.running !== undefined) return 'running';
+  if (kernel.waiting().length > 0) return 'waiting';
+  if (kernel.isAsleep) return 'hibernated';
+  return kernel.state === 'idle' ? 'idle' : 'starting';
+}
+
+function gpuMemoryOf(kernel: LiveKernel): NotebookStatus['gpuMemory'] {
+  const { gpuMemory: live, kept } = kernel.front()?.position ?? {};
+  if (live !== undefined) return { mb: live.usedMb, ofMb: live.totalMb, parked: false };
+  return kept === undefined
+    ? null
+    : { mb: kept.keptMb, ofMb: null, parked: kept.state === 'parked' };
+}
+
+function variablesOf(kernel: LiveKernel): NotebookStatus['variables'] {
+  const names = kernel.unreplicated.filter(({ isGone }) => !isGone);
+  const unsaved = names.slice(0, UNSAVED_NAMED).map(({ name, reason }) => `${name}: ${reason}`);
+  if (names.length > UNSAVED_NAMED) unsaved.push(`and ${names.length - UNSAVED_NAMED} more`);
+  const lag = lagOf(kernel);
+  return {
+    replicated: kernel.meta.language === 'python',
+    bytes: kernel.stateBytes,
+    unsaved: lag === '' ? unsaved : [`the changes of ${lag}`, ...unsaved],
+    pin: kernel.holds,
+    saving: kernel.saving,
+  };
+}

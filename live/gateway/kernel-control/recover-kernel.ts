@@ -1,0 +1,155 @@
+import { NbosError } from '../../../core/errors.ts';
+import type { KernelReport, StoredKernel } from '../../wire/messages.ts';
+import type { Reconciler } from '../cells/reconcile.ts';
+import type { Hosts } from '../hosts/hosts.ts';
+import type { LiveKernel } from '../kernels/kernel.ts';
+import { Life, type Member } from '../kernels/life.ts';
+import { kernelOf } from '../kernels/reports.ts';
+import type { Uses } from '../shared.ts';
+import type { LifecycleRunner } from './lifecycle-runner.ts';
+import type { Recovery } from './recovery.ts';
+
+export interface RecoverKernelOptions
+  extends Uses<'loop' | 'table' | 'links' | 'limits' | 'isPerCell' | 'onNamed'> {
+  hosts: Hosts;
+  lifecycle: LifecycleRunner;
+  reconciler: Reconciler;
+  recovery: Recovery;
+}
+
+/**
+ * Recovers a kernel that has lost its Raft majority, from one replica or from the store. Entries
+ * that only the other replicas had are lost, so only an operator can ask for this.
+ */
+export class RecoverKernel {
+  readonly #options: RecoverKernelOptions;
+
+  constructor(options: RecoverKernelOptions) {
+    this.#options = options;
+  }
+
+  /**
+   * Recovers from `replica`, and resolves with the new member that replaces it. Rejects with
+   * `change-refused`, or with the host's error.
+   */
+  async from(kernel: LiveKernel, replica: Member): Promise<Member> {
+    const { links, hosts, lifecycle, reconciler, limits } = this.#options;
+    const { host, member } = replica;
+    if (!hosts.isUp(host))
+      throw new NbosError(
+        'change-refused',
+        `host ${host} is not up: ${hosts.get(host)?.note ?? 'it is not known'}`,
+        'Name a replica on a host that is up.',
+      );
+    refuseWhole(kernel, (each) => hosts.isUp(each.host));
+    const as = kernel.nextMember;
+    let report: KernelReport | undefined;
+    lifecycle.step(kernel, { kind: 'recovery-began', replica });
+    try {
+      const request = { t: 'recover-replica' as const, kernel: kernel.id, member, as };
+      await links.request(host, request, limits.startMs);
+      report = (await this.#reportsOf(kernel, host)).find((each) => each.member === as);
+    } finally {
+      lifecycle.step(kernel, { kind: 'recovery-ended', replica, report });
+    }
+    if (report === undefined)
+      throw new NbosError('kernel-failed', `host ${host} has lost kernel ${kernel.id} again`);
+    reconciler.take(kernel, report);
+    return kernel.members.get(as)!;
+  }
+
+  /**
+   * Restores the kernel from the store, on a host already assigned to it or else where core places
+   * it. The other replicas are discarded afterwards. Resolves with the new member, or undefined if
+   * the restore waits for the kernel's next cell.
+   */
+  async fromStore(kernel: LiveKernel): Promise<Member | undefined> {
+    const { loop, lifecycle, hosts, limits } = this.#options;
+    const up = (): Member[] => [...kernel.members.values()].filter(({ host }) => hosts.isUp(host));
+    // A host may have come back without its disk.
+    const reports = await Promise.all(up().map(({ host }) => this.#reportsOf(kernel, host)));
+    refuseWhole(kernel, ({ member }) => reports.flat().some((each) => each.member === member));
+    const placed = up().find(({ container }) => container !== -1);
+    const host = (placed ?? kernel.life.starts[0])?.host;
+    if (host === undefined) await this.#storedOf(kernel.id);
+    lifecycle.step(kernel, { kind: 'restore-asked', host });
+    if (host !== undefined) return this.#restored(kernel, limits.restoreMs);
+    const isPlaced = loop.core.state.sessions[kernel.session]?.kernel === 'placed';
+    return isPlaced && !kernel.isPerCell ? this.#restored(kernel, limits.startMs) : undefined;
+  }
+
+  /** Like `fromStore`, for a kernel that no host has reported to this gateway. */
+  async unknown(id: string): Promise<{ kernel: LiveKernel; member: Member | undefined }> {
+    const { table, loop, recovery, onNamed, limits } = this.#options;
+    await recovery.done;
+    if (recovery.isAwaited(id))
+      throw new NbosError(
+        'change-refused',
+        `a host has a log of kernel ${id}, and others are waited for`,
+        'Try again in a few seconds.',
+      );
+    const stored = await this.#storedOf(id);
+    if (table.wasRemoved(id) || table.get(id) !== undefined)
+      throw new NbosError('change-refused', `kernel ${id} was shut down, or is known by now`);
+    // No host has any of its data, so it can be converted to the current policy's kind.
+    const { visits: _, ...meta } = stored.meta;
+    const own = this.#options.isPerCell ? { replicas: 1, visits: true as const } : {};
+    const session = table.newSession();
+    const kernel = kernelOf({ ...stored, meta: { ...meta, ...own } }, session, new Life('lost'));
+    table.add(kernel);
+    onNamed(kernel);
+    const { need, gpuType, replicas } = kernel.meta;
+    loop.post({ kind: 'session-opened', session, need, gpuType, replicas });
+    const member = kernel.isPerCell ? undefined : await this.#restored(kernel, limits.startMs);
+    return { kernel, member };
+  }
+
+  /**
+   * Looks a kernel up in the store. Rejects with `change-refused` if absent, or the store's error.
+   */
+  async #storedOf(id: string): Promise<StoredKernel> {
+    const { hosts, links, limits } = this.#options;
+    const host = hosts.all().find((each) => hosts.isUp(each.id));
+    if (host === undefined)
+      throw new NbosError('change-refused', 'no host is up that could ask the store', 'Start one.');
+    const asked = links.request(host.id, { t: 'stored-kernel', kernel: id }, limits.startMs);
+    const stored = (await asked) as StoredKernel | undefined;
+    if (stored !== undefined) return stored;
+    throw new NbosError(
+      'change-refused',
+      `there is nothing of kernel ${id} in a store`,
+      'See that agents run with the --store that they had before.',
+    );
+  }
+
+  /** Waits for the next attempt to restore the kernel. */
+  async #restored(kernel: LiveKernel, ms: number): Promise<Member> {
+    const { life, members } = kernel;
+    await this.#options.lifecycle.until(kernel, () => !kernel.restoring || !!life.restoreError, ms);
+    if (life.restoreError !== undefined) throw life.restoreError;
+    const [member] = members.values();
+    if (!kernel.restoring && member !== undefined) return member;
+    throw new NbosError(
+      'kernel-failed',
+      `kernel ${kernel.id} did not begin anew: ${kernel.lastFailure || 'no host has room for it'}`,
+      'It does so as soon as a host has room, or with its next cell.',
+    );
+  }
+
+  async #reportsOf({ id }: LiveKernel, host: string): Promise<KernelReport[]> {
+    const { links, limits } = this.#options;
+    const reports = (await links.request(host, { t: 'report' }, limits.startMs)) as KernelReport[];
+    return reports.filter(({ kernel }) => kernel === id);
+  }
+}
+
+function refuseWhole(kernel: LiveKernel, isThere: (member: Member) => boolean): void {
+  const voters = [...kernel.members.values()].filter(({ joined }) => joined);
+  const there = voters.filter(isThere);
+  if (there.length * 2 <= voters.length) return;
+  throw new NbosError(
+    'change-refused',
+    `kernel ${kernel.id} has ${there.length} of its ${voters.length} replicas: nothing is lost`,
+    'Recover a kernel only when most of its hosts are gone for good.',
+  );
+}

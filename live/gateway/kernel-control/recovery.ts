@@ -1,0 +1,291 @@
+import type { AgentHello, AgentNotice, KernelReport, OpenCell } from '../../wire/messages.ts';
+import type { Cells } from '../cells/cells.ts';
+import { startedAtOf, submittedAtOf } from '../cells/core-terms.ts';
+import { decidedCell, type Reconciler } from '../cells/reconcile.ts';
+import { rememberAs } from '../cells/replies.ts';
+import type { Delivery } from '../delivery/delivery.ts';
+import type { LiveHost } from '../hosts/hosts.ts';
+import type { Pools } from '../hosts/prewarm-pools.ts';
+import { newCell } from '../kernels/cell.ts';
+import type { LiveKernel } from '../kernels/kernel.ts';
+import { hasMajority, latestOf, type Reports } from '../kernels/lifecycle/adopt.ts';
+import { scalesToZero } from '../kernels/lifecycle/scale-to-zero.ts';
+import { failedCell, isMissed, kernelOf, repliedIn } from '../kernels/reports.ts';
+import type { Uses } from '../shared.ts';
+import { Waiters } from '../waiters.ts';
+import type { Forgotten } from './forgotten.ts';
+import type { LifecycleRunner } from './lifecycle-runner.ts';
+
+export interface RecoveryOptions
+  extends Uses<'loop' | 'table' | 'log' | 'limits' | 'expected' | 'isPerCell' | 'onNamed'> {
+  cells: Cells;
+  pools: Pools;
+  reconciler: Reconciler;
+  delivery: Delivery;
+  forgotten: Forgotten;
+  lifecycle: LifecycleRunner;
+  /** handles a notice that was buffered */
+  onNotice: (host: string, notice: AgentNotice) => void;
+}
+
+/** Most notices buffered for a kernel that is not adopted yet. */
+const MOST_KEPT = 10_000;
+
+interface Kept {
+  host: string;
+  notice: AgentNotice;
+}
+
+/**
+ * Rebuilds the kernel table after every start from the agents' reports, which are authoritative. It
+ * waits up to `recoveryMs` after the first host. Later reports are merged as they arrive.
+ */
+export class Recovery {
+  readonly #options: RecoveryOptions;
+  readonly #early = new Map<string, AgentHello>();
+  /** reports of kernels that lack a majority so far, by kernel and host */
+  readonly #awaited = new Map<string, Map<string, KernelReport>>();
+  /** buffered notices of kernels that are not adopted yet */
+  readonly #kept = new Map<string, Kept[]>();
+  #done = false;
+  #timer: NodeJS.Timeout | undefined;
+  readonly #timers = new Set<NodeJS.Timeout>();
+  readonly #waiters = new Waiters();
+  readonly done = this.#waiters.until(() => this.#done).then(() => undefined);
+
+  constructor(options: RecoveryOptions) {
+    this.#options = options;
+    // There may be no first host to wait for.
+    if (scalesToZero(options.loop.core.state))
+      this.#timer = setTimeout(() => this.#finish(), options.limits.recoveryMs);
+  }
+
+  get isDone(): boolean {
+    return this.#done;
+  }
+
+  /** Whether the kernel has been reported, but not yet by a majority of its hosts. */
+  isAwaited(kernel: string): boolean {
+    return this.#awaited.has(kernel);
+  }
+
+  close(): void {
+    clearTimeout(this.#timer);
+    for (const timer of this.#timers) clearTimeout(timer);
+  }
+
+  /** Buffers a notice about an unknown kernel that may be adopted soon. */
+  keep(host: string, notice: AgentNotice & { kernel: string }): void {
+    if (notice.t !== 'applied' && notice.t !== 'yielded') return;
+    const { kernel } = notice;
+    if (this.#done && !this.#awaited.has(kernel)) return;
+    const kept = this.#kept.get(kernel) ?? [];
+    this.#kept.set(kernel, kept);
+    if (kept.length < MOST_KEPT) kept.push({ host, notice });
+  }
+
+  /** Handles a host's report. After recovery, ignores a host until core uses it. */
+  reported(host: LiveHost, hello: AgentHello): void {
+    this.#options.pools.reported(host.id, hello.pooled);
+    if (!this.#done) this.#take(host, hello);
+    else if (host.number !== -1) this.#late(host.id, hello);
+  }
+
+  #take(host: LiveHost, hello: AgentHello): void {
+    this.#early.set(host.id, hello);
+    // Drop outdated archive entries now, or a heartbeat would get their replicas discarded.
+    for (const report of hello.kernels) {
+      const kernel = this.#options.table.get(report.kernel);
+      if (kernel?.isForgotten) this.#options.forgotten.isLeftOver(kernel, report);
+    }
+    if (this.#options.expected.every((id) => this.#early.has(id))) this.#finish();
+    else this.#timer ??= setTimeout(() => this.#finish(), this.#options.limits.recoveryMs);
+  }
+
+  #finish(): void {
+    clearTimeout(this.#timer);
+    if (this.#done) return;
+    this.#done = true;
+    for (const [host, { kernels }] of this.#early)
+      for (const report of kernels) if (!this.#isDiscarded(host, report)) this.#await(host, report);
+    // Oldest first, so that queues are as they were. Kernels whose cells only wait come last, or
+    // those cells would take GPUs and quota from running cells that are not adopted yet.
+    const onlyWaits = (reports: Reports): number => {
+      const { open } = latestOf(reports);
+      return Number(open.length > 0 && open.every(({ attempt }) => attempt === 0));
+    };
+    const kernels = [...this.#awaited.values()];
+    kernels.sort(
+      (a, b) =>
+        onlyWaits(a) - onlyWaits(b) || latestOf(a).meta.createdAt - latestOf(b).meta.createdAt,
+    );
+    for (const reports of kernels) this.#adoptWhole(reports);
+    for (const kernel of this.#kept.keys())
+      if (!this.#awaited.has(kernel)) this.#kept.delete(kernel);
+    this.#options.log.info({ kernels: kernels.length, hosts: this.#early.size }, 'recovered');
+    this.#early.clear();
+    this.#waiters.changed();
+  }
+
+  /**
+   * Discards a replica whose kernel was deleted or archived while its host was offline. Any other
+   * replica stays: it may be the last copy.
+   */
+  #isDiscarded(host: string, report: KernelReport): boolean {
+    const { table, forgotten, lifecycle } = this.#options;
+    const kernel = table.get(report.kernel);
+    const isDeleted = kernel === undefined && table.wasRemoved(report.kernel);
+    if (!isDeleted && !(kernel?.isForgotten && forgotten.isLeftOver(kernel, report))) return false;
+    lifecycle.discard(host, report.kernel, report.member, isDeleted);
+    return true;
+  }
+
+  #await(host: string, report: KernelReport): Reports {
+    const reports = this.#awaited.get(report.kernel) ?? new Map<string, KernelReport>();
+    this.#awaited.set(report.kernel, reports);
+    return reports.set(host, report);
+  }
+
+  /**
+   * Adopts a kernel once a majority of its members has reported, or else after `majorityMs`. A
+   * minority may not know all committed entries, or the current membership.
+   */
+  #adoptWhole(reports: Reports): void {
+    const { kernel } = latestOf(reports);
+    if (hasMajority(reports)) {
+      this.#adoptSafely(reports);
+      return;
+    }
+    this.#options.log.warn({ kernel, reports: reports.size }, 'too few hosts know a kernel yet');
+    const timer = setTimeout(() => {
+      this.#timers.delete(timer);
+      if (this.#awaited.get(kernel) === reports) this.#adoptSafely(reports);
+    }, this.#options.limits.majorityMs);
+    timer.unref();
+    this.#timers.add(timer);
+  }
+
+  #adoptSafely(reports: Reports): void {
+    const { kernel } = latestOf(reports);
+    this.#awaited.delete(kernel);
+    try {
+      this.#adopt(reports);
+    } catch (error) {
+      this.#options.log.error({ err: error, kernel }, 'a kernel could not be taken over');
+    }
+    const kept = this.#kept.get(kernel) ?? [];
+    this.#kept.delete(kernel);
+    for (const { host, notice } of kept) this.#options.onNotice(host, notice);
+  }
+
+  /** Handles the report of a host that connects, or reconnects, after recovery. */
+  #late(host: string, { kernels }: AgentHello): void {
+    const { table, lifecycle, reconciler, delivery } = this.#options;
+    for (const report of kernels) {
+      if (this.#isDiscarded(host, report)) continue;
+      const kernel = table.get(report.kernel);
+      if (kernel === undefined) {
+        const isFirst = !this.#awaited.has(report.kernel);
+        const reports = this.#await(host, report);
+        if (isFirst || hasMajority(reports)) this.#adoptWhole(reports);
+        continue;
+      }
+      lifecycle.step(kernel, { kind: 'reported', host, report });
+      if (kernel.minority !== undefined && !kernel.members.has(report.member)) continue;
+      reconciler.take(kernel, report);
+      delivery.catchUp(kernel, host, report);
+    }
+    const named = new Set(kernels.map(({ kernel }) => kernel));
+    for (const kernel of table)
+      for (const replica of [...kernel.members.values()])
+        if (replica.host === host && !named.has(kernel.id))
+          lifecycle.step(kernel, { kind: 'missing', replica });
+  }
+
+  #adopt(reports: Reports): void {
+    const { table, lifecycle } = this.#options;
+    const best = latestOf(reports);
+    if (this.#isForeign(best)) return;
+    const kernel = kernelOf(best, table.newSession());
+    table.add(kernel);
+    this.#options.onNamed(kernel);
+    lifecycle.step(kernel, { kind: 'adoption-began', reports });
+    try {
+      const replied = repliedIn(reports.values());
+      this.#takeOutputs(kernel, [...reports.values()]);
+      kernel.toldReplied = replied ?? 0;
+      this.#takeDecided(kernel, best, replied);
+      const failed = failedCell(best, kernel, replied);
+      for (const open of best.open.toSorted((a, b) => a.submit.cell - b.submit.cell))
+        this.#takeOpen(kernel, open, open.submit.cell > failed);
+    } finally {
+      lifecycle.step(kernel, { kind: 'adoption-ended', reports });
+    }
+  }
+
+  /**
+   * Whether the kernel was created under the other kind of policy, per-cell or not. Such a kernel
+   * cannot be adopted, and stays untouched on its hosts.
+   */
+  #isForeign({ kernel, meta }: KernelReport): boolean {
+    const { log } = this.#options;
+    const isPerCell = meta.visits === true;
+    if (isPerCell === this.#options.isPerCell) return false;
+    const policies = isPerCell ? 'batch-fcfs or lcp' : 'notebookos or reservation';
+    log.warn({ kernel }, `a kernel is left out: it comes back with --policy ${policies}`);
+    return true;
+  }
+
+  /** Requests the outputs that the previous gateway's clients may have missed. */
+  #takeOutputs(kernel: LiveKernel, reports: readonly KernelReport[]): void {
+    for (const report of reports) {
+      const { first, seen } = report.outputs;
+      kernel.seenBefore.set(report.member, seen);
+      kernel.streams.expect(report.member, Math.max(first, seen + 1));
+    }
+    const executor = kernel.members.get(kernel.executor);
+    const own = reports.find(({ member }) => member === kernel.executor);
+    if (own === undefined || executor === undefined) return;
+    const { first, next, seen } = own.outputs;
+    kernel.streams.last = next - 1;
+    // A reloaded page needs all output of the running cell, not only the undelivered part.
+    const runs = own.open.some(({ attempt }) => attempt > 0);
+    const from = runs ? first : Math.max(first, seen + 1);
+    kernel.streams.expect(executor.member, from);
+    if (next > from) this.#options.delivery.resend(kernel, executor.member, from);
+  }
+
+  #takeDecided(kernel: LiveKernel, best: KernelReport, replied: number | undefined): void {
+    for (const decided of best.decided) {
+      const { session, at = 0, entry } = decided;
+      const cell = decidedCell(kernel, decided, undefined);
+      if (session !== '') kernel.positions.set(session, -1);
+      if (!isMissed(kernel, decided, replied)) {
+        rememberAs(kernel, cell, entry);
+        continue;
+      }
+      // Decided while no gateway was running, so its reply must still be sent.
+      kernel.addCell(cell);
+      this.#options.cells.step(kernel, cell, { kind: 'decided', entry, at, hasOutputs: true });
+    }
+  }
+
+  #takeOpen(kernel: LiveKernel, open: OpenCell, isStopped: boolean): void {
+    const { cells, loop, lifecycle } = this.#options;
+    const { submit, attempt, executor, devices, count } = open;
+    const cell = newCell(submit, undefined);
+    Object.assign(cell, { state: 'accepted', count, devices });
+    kernel.addCell(cell);
+    if (submit.session !== '') kernel.positions.set(submit.session, -1);
+    if (attempt === 0) {
+      const why = { reason: 'stop-on-error', message: 'a cell before it failed' } as const;
+      if (isStopped) cells.step(kernel, cell, { kind: 'withdrawn', hasLog: true, ...why });
+      else cells.step(kernel, cell, { kind: 'taken-over' });
+      return;
+    }
+    const { epoch } = kernel;
+    const at = startedAtOf(loop, open);
+    cells.step(kernel, cell, { kind: 'started', attempt, epoch, executor, at, isAway: false });
+    lifecycle.step(kernel, { kind: 'run-adopted', cell, submittedAt: submittedAtOf(loop, cell) });
+  }
+}

@@ -1,0 +1,221 @@
+import { NbosError } from '../../../core/errors.ts';
+import { FEATURE, NOTEBOOK_REQUEST } from '../../api/notebook-status.ts';
+import { inBackground } from '../../async/background.ts';
+import { parseObject, readField } from '../../jupyter/fields.ts';
+import { messageOf, newHeader } from '../../jupyter/headers.ts';
+import { isFull, refusalOf } from '../../jupyter/inbox.ts';
+import { type Channel, type JupyterMessage, sizeOf } from '../../jupyter/message.ts';
+import { framesOf } from '../../wire/codec.ts';
+import type { Cells } from '../cells/cells.ts';
+import type { Intake } from '../cells/intake.ts';
+import type { Prompts } from '../cells/prompts.ts';
+import { answerOf, statusMessage } from '../delivery/answers.ts';
+import type { Delivery } from '../delivery/delivery.ts';
+import { notePage } from '../delivery/reattach.ts';
+import type { LiveKernel } from '../kernels/kernel.ts';
+import type { Member } from '../kernels/life.ts';
+import type { ClientLink, User } from '../kernels/service.ts';
+import type { Uses } from '../shared.ts';
+import type { NotebookRequests } from './notebook-requests.ts';
+import { Undelivered } from './undelivered.ts';
+import type { WithoutProcess } from './without-process.ts';
+
+type ToKernel = 'shell' | 'control' | 'stdin';
+
+export interface RouterOptions extends Uses<'table' | 'links' | 'log' | 'limits' | 'tellLife'> {
+  intake: Intake;
+  cells: Cells;
+  prompts: Prompts;
+  delivery: Delivery;
+  withoutProcess: WithoutProcess;
+  notebookRequests: NotebookRequests;
+  /** called when a client sends a shutdown_request */
+  onShutdown: (kernel: LiveKernel, restart: boolean, user: User) => Promise<void>;
+}
+
+const ASKED_MOST = 4096;
+/** A longer kernel_info_reply is passed on unread. */
+const INFO_BYTES = 65_536;
+/** Requests that clients send on their own. They do not count as kernel activity. */
+const PASSIVE: ReadonlySet<string> = new Set([
+  'kernel_info_request',
+  'comm_info_request',
+  'interrupt_request',
+]);
+
+/** Routes messages between clients and a kernel's front replica; see `LiveKernel.front`. */
+export class Router {
+  readonly #options: RouterOptions;
+  readonly #undelivered: Undelivered;
+
+  constructor(options: RouterOptions) {
+    this.#options = options;
+    this.#undelivered = new Undelivered(options.links);
+  }
+
+  /**
+   * Handles a client's message.
+   * @throws NbosError message-invalid
+   */
+  receive(kernel: LiveKernel, link: ClientLink, channel: Channel, message: JupyterMessage): void {
+    const type = readField(message.header, 'msg_type');
+    const id = readField(message.header, 'msg_id');
+    if (type === undefined || id === undefined || channel === 'iopub') {
+      throw new NbosError(
+        'message-invalid',
+        `a message on ${channel} without msg_type and msg_id, or on a channel that takes none`,
+      );
+    }
+    if (type === NOTEBOOK_REQUEST && channel !== 'stdin') {
+      this.#options.notebookRequests.fromClient(kernel, link, channel, message);
+      return;
+    }
+    if (type === 'kernel_info_request')
+      notePage(kernel, readField(message.header, 'session') ?? '');
+    if (!PASSIVE.has(type)) kernel.lastActivityMs = Date.now();
+    const isAlone =
+      kernel.front() === undefined && (kernel.isPerCell || (kernel.isAsleep && PASSIVE.has(type)));
+    if (channel === 'stdin') {
+      kernel.pendingInput = undefined;
+      if (!isAlone) this.#forward(kernel, link, channel, message);
+    } else if (channel === 'shell' && type === 'execute_request') {
+      this.#options.intake.submit(kernel, link, message);
+      this.#options.tellLife(kernel, { kind: 'needed' });
+    } else if (
+      type === 'kernel_info_request' &&
+      this.#answersInfo(kernel, link, channel, message)
+    ) {
+      return;
+    } else if (type === 'shutdown_request') {
+      this.#shutdown(kernel, link, channel, message);
+    } else if (type === 'interrupt_request' && this.#options.cells.standsStill(kernel)) {
+      // The cell is waiting or suspended, so the gateway handles the interrupt itself.
+      this.#options.cells.interrupt(kernel);
+      const reply = answerOf('interrupt_reply', kernel.id, message.header, '{"status":"ok"}');
+      this.#options.delivery.answer(kernel, { link, session: link.session }, channel, reply);
+    } else if (isAlone) {
+      this.#options.withoutProcess.take(kernel, link, channel, type, message);
+    } else {
+      this.#ask(kernel, link, channel, id, message);
+    }
+  }
+
+  /**
+   * Answers kernel_info from the cache if the kernel is busy or has no process. It never changes.
+   */
+  #answersInfo(
+    kernel: LiveKernel,
+    link: ClientLink,
+    channel: 'shell' | 'control',
+    { header }: JupyterMessage,
+  ): boolean {
+    const isFree = kernel.running === undefined && kernel.front() !== undefined;
+    if (kernel.info === undefined || isFree) return false;
+    const { content, metadata } = kernel.info;
+    const reply = answerOf('kernel_info_reply', kernel.id, header, '{}');
+    const { delivery } = this.#options;
+    link.client.send('iopub', statusMessage(kernel.id, 'busy', header));
+    const asker = { link, session: link.session };
+    delivery.answer(kernel, asker, channel, { ...reply, content, metadata });
+    delivery.idle(kernel, link, header);
+    return true;
+  }
+
+  #shutdown(
+    kernel: LiveKernel,
+    link: ClientLink,
+    channel: Channel,
+    { header, content }: JupyterMessage,
+  ): void {
+    const restart = parseObject(content)?.['restart'] === true;
+    const said = JSON.stringify({ status: 'ok', restart });
+    const reply = answerOf('shutdown_reply', kernel.id, header, said);
+    this.#options.delivery.answer(kernel, { link, session: link.session }, channel, reply);
+    const ended = this.#options.onShutdown(kernel, restart, link.client.user);
+    inBackground(this.#options.log, 'shutdown by a client failed', ended, { kernel: kernel.id });
+  }
+
+  #ask(
+    kernel: LiveKernel,
+    link: ClientLink,
+    channel: 'shell' | 'control',
+    id: string,
+    message: JupyterMessage,
+  ): void {
+    // Bound the size: the id is kept until the reply arrives, and comm messages never get one.
+    const most = this.#options.limits.cellHeaderBytes;
+    if (message.header.length > most)
+      throw new NbosError('message-invalid', `a message whose header has more than ${most} bytes`);
+    kernel.asked.set(id, { link, channel });
+    if (kernel.asked.size > ASKED_MOST) kernel.asked.delete(kernel.asked.keys().next().value!);
+    this.#forward(kernel, link, channel, message);
+  }
+
+  #forward(kernel: LiveKernel, link: ClientLink, channel: ToKernel, message: JupyterMessage): void {
+    const member = kernel.front();
+    const { table, limits } = this.#options;
+    const { userId } = kernel.meta;
+    let waiting = this.#undelivered.of(userId);
+    for (const { meta, held } of member === undefined ? table : [])
+      if (meta.userId === userId) for (const each of held) waiting += sizeOf(each.message);
+    if (waiting >= limits.userMessageBytes || (member === undefined && isFull(kernel.held, limits)))
+      link.client.send(...refusalOf(channel, message, kernel.id));
+    else if (member === undefined) kernel.held.push({ channel, message });
+    else this.#send(kernel, member, channel, message);
+    if (member === undefined) this.#options.tellLife(kernel, { kind: 'needed' });
+  }
+
+  #send(kernel: LiveKernel, member: Member, channel: ToKernel, message: JupyterMessage): void {
+    kernel.addressed = member.member;
+    const head = { t: 'to-kernel' as const, kernel: kernel.id, member: member.member, channel };
+    this.#options.links.tell(member.host, head, framesOf(message));
+    this.#undelivered.sent(member.host, kernel.meta.userId, sizeOf(message));
+    this.#options.prompts.observe(kernel, message);
+  }
+
+  /** Sends the held messages to a replica that has become ready. */
+  ready(kernel: LiveKernel, member: Member): void {
+    for (const { channel, message } of kernel.held.splice(0))
+      this.#send(kernel, member, channel, message);
+    if (kernel.info !== undefined || member !== kernel.front()) return;
+    const header = newHeader('kernel_info_request', kernel.id);
+    this.#send(kernel, member, 'shell', messageOf({ header }));
+  }
+
+  /** Handles a process's reply, or its input request on stdin. */
+  fromKernel(kernel: LiveKernel, member: number, channel: ToKernel, said: JupyterMessage): void {
+    if (channel === 'stdin') {
+      this.#question(kernel, member, said);
+      return;
+    }
+    const isInfo = readField(said.header, 'msg_type') === 'kernel_info_reply';
+    const message = isInfo ? withFeature(said) : said;
+    if (isInfo) {
+      kernel.info = message;
+      this.#options.withoutProcess.learn(kernel, message);
+    }
+    const id = readField(message.parent, 'msg_id') ?? '';
+    const asked = kernel.asked.get(id);
+    if (asked === undefined) return;
+    kernel.asked.delete(id);
+    const { link } = asked;
+    // Not `channel`: the agent moves queries about widgets to the control channel.
+    this.#options.delivery.answer(kernel, { link, session: link.session }, asked.channel, message);
+  }
+
+  #question(kernel: LiveKernel, member: number, message: JupyterMessage): void {
+    const cell = kernel.running;
+    if (cell === undefined || member !== kernel.executor) return;
+    kernel.pendingInput = message;
+    const asker = { link: cell.link, session: cell.submit.session };
+    this.#options.delivery.answer(kernel, asker, 'stdin', message, cell.cell);
+  }
+}
+
+/** Adds the feature flag by which the toolbar recognizes NotebookOS kernels. */
+function withFeature(info: JupyterMessage): JupyterMessage {
+  const fields = info.content.length > INFO_BYTES ? undefined : parseObject(info.content);
+  if (fields === undefined) return info;
+  fields['supported_features'] = [fields['supported_features'] ?? [], FEATURE].flat();
+  return { ...info, content: Buffer.from(JSON.stringify(fields)) };
+}

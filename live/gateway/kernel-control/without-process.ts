@@ -1,0 +1,100 @@
+import { FEATURE } from '../../api/notebook-status.ts';
+import { parseObject } from '../../jupyter/fields.ts';
+import type { JupyterMessage } from '../../jupyter/message.ts';
+import { answerOf, statusMessage } from '../delivery/answers.ts';
+import type { Delivery } from '../delivery/delivery.ts';
+import type { LiveKernel } from '../kernels/kernel.ts';
+import type { ClientLink } from '../kernels/service.ts';
+
+type Contents = Record<string, (request: Record<string, unknown>, kernel: LiveKernel) => object>;
+
+/** Empty replies, by request type. */
+const ANSWERS: Contents = {
+  kernel_info_request: (_, { meta }) => infoOf(meta.language),
+  complete_request: ({ cursor_pos: at }) => ({
+    ...{ status: 'ok', matches: [], metadata: {} },
+    ...{ cursor_start: numberOf(at), cursor_end: numberOf(at) },
+  }),
+  inspect_request: () => ({ status: 'ok', found: false, data: {}, metadata: {} }),
+  is_complete_request: () => ({ status: 'unknown' }),
+  history_request: () => ({ status: 'ok', history: [] }),
+  comm_info_request: () => ({ status: 'ok', comms: {} }),
+  interrupt_request: () => ({ status: 'ok' }),
+};
+
+const REQUEST = '_request';
+const EVALUE = 'the kernel has a process while a cell runs only';
+const REFUSAL = { status: 'error', ename: 'NoProcess', evalue: EVALUE, traceback: [] };
+
+/**
+ * Answers requests for a per-cell kernel while it has no process, instead of making clients wait
+ * for a cell. Messages that are not requests, such as comm messages, are dropped.
+ */
+export class WithoutProcess {
+  readonly #delivery: Delivery;
+  /** cached kernel_info replies, by user and kernelspec: a user's code can forge them */
+  readonly #infos = new Map<string, JupyterMessage>();
+
+  constructor(delivery: Delivery) {
+    this.#delivery = delivery;
+  }
+
+  /** Caches a process's kernel_info_reply. */
+  learn(kernel: LiveKernel, info: JupyterMessage): void {
+    this.#infos.set(keyOf(kernel), info);
+  }
+
+  take(
+    kernel: LiveKernel,
+    link: ClientLink,
+    channel: 'shell' | 'control',
+    type: string,
+    { header, content: asked }: JupyterMessage,
+  ): void {
+    if (!type.endsWith(REQUEST)) return;
+    const { id } = kernel;
+    const known = type === 'kernel_info_request' ? this.#infos.get(keyOf(kernel)) : undefined;
+    const content = ANSWERS[type]?.(parseObject(asked) ?? {}, kernel) ?? REFUSAL;
+    const name = `${type.slice(0, -REQUEST.length)}_reply`;
+    const reply = answerOf(name, id, header, JSON.stringify(content));
+    link.client.send('iopub', statusMessage(id, 'busy', header));
+    const asker = { link, session: link.session };
+    this.#delivery.answer(kernel, asker, channel, {
+      ...reply,
+      ...(known === undefined ? {} : { content: known.content }),
+    });
+    this.#delivery.idle(kernel, link, header);
+  }
+}
+
+function keyOf({ meta }: LiveKernel): string {
+  return `${meta.userId} ${meta.spec}`;
+}
+
+function numberOf(value: unknown): number {
+  return typeof value === 'number' ? value : 0;
+}
+
+/** Content of a kernel_info_reply, as far as the kernelspec tells. */
+function infoOf(language: string): object {
+  const isPython = language === 'python';
+  const python = {
+    mimetype: 'text/x-python',
+    file_extension: '.py',
+    pygments_lexer: 'ipython3',
+    codemirror_mode: { name: 'ipython', version: 3 },
+    nbconvert_exporter: 'python',
+  };
+  const other = { mimetype: 'text/plain', file_extension: '.txt' };
+  return {
+    status: 'ok',
+    protocol_version: '5.3',
+    implementation: isPython ? 'ipython' : language,
+    implementation_version: '',
+    language_info: { name: language, version: isPython ? '3' : '', ...(isPython ? python : other) },
+    banner: 'NotebookOS: a process is started for each cell.',
+    help_links: [],
+    debugger: false,
+    supported_features: [FEATURE],
+  };
+}

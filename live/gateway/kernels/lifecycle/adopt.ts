@@ -1,0 +1,207 @@
+import { gracePeriodMs } from '../../../log/patience.ts';
+import type { KernelReport } from '../../../wire/messages.ts';
+import { gracePeriodOf } from '../../limits.ts';
+import type { LiveKernel } from '../kernel.ts';
+import type { Member } from '../life.ts';
+import { fairShareFieldsOf } from '../request.ts';
+import { missing, resetApplied, returned } from './agents.ts';
+import { dismissSurplus } from './changes.ts';
+import type { Of } from './events.ts';
+import { announce, evict, knownReplica, othersOf, takeNumbers } from './replica.ts';
+import { isBoundToProcess } from './status.ts';
+import { type Context, tellCore } from './turn.ts';
+import { pinEventOf, takeStateReport } from './verification.ts';
+
+/** Adoption: rebuilds a kernel's replicas from the hosts' reports. */
+
+/** by host */
+export type Reports = ReadonlyMap<string, KernelReport>;
+
+export function latestOf(reports: Reports): KernelReport {
+  return [...reports.values()].reduce((a, b) => (b.applied > a.applied ? b : a));
+}
+
+export function hasMajority(reports: Reports): boolean {
+  const { members } = latestOf(reports);
+  const told = members.filter(({ member, host }) => reports.get(host)?.member === member);
+  return told.length * 2 > members.length;
+}
+
+/** Adopts a kernel that predates this gateway, and registers it with core. */
+export function beginAdoption(context: Context, reports: Reports): void {
+  const { kernel, view } = context;
+  const { session, meta, executed } = kernel;
+  const { need, gpuType, replicas: replicaCount } = meta;
+  kernel.life.isFrozen = true;
+  if (!hasMajority(reports)) kernel.minority = new Map(reports);
+  addReplicas(context, reports);
+  if (kernel.isPerCell)
+    tellCore(context, { kind: 'session-opened', session, need, gpuType, replicas: replicaCount });
+  else {
+    // Only `replicaCount` get a container: the executor first, then those that have reported.
+    const rank = ({ member, position }: Member): number =>
+      member === kernel.executor ? 0 : position === undefined ? 2 : 1;
+    const chosen = kernel.reachable(view.isUp).sort((a, b) => rank(a) - rank(b));
+    chosen.splice(replicaCount);
+    chosen.sort((a, b) => a.member - b.member);
+    for (const [at, replica] of chosen.entries()) replica.container = view.core.nextContainer + at;
+    const replicas = chosen.map(({ container, host, ready }) => ({
+      container,
+      host: view.numberOf(host),
+      state: ready ? ('ready' as const) : ('recovering' as const),
+    }));
+    const lastReplica = chosen.findIndex(({ member }) => member === kernel.executor);
+    const about = { session, need, gpuType, replicas, replicaCount, lastReplica, executed };
+    tellCore(context, { kind: 'session-adopted', ...about });
+  }
+  if (kernel.pinned.length > 0 || isBoundToProcess(kernel)) tellCore(context, pinEventOf(kernel));
+  const own = [...reports.values()].find(({ member }) => member === kernel.executor);
+  if (own?.verification !== undefined) takeStateReport(context, own);
+}
+
+function addReplicas(context: Context, reports: Reports): void {
+  const { kernel, effects } = context;
+  for (const { member, host } of latestOf(reports).members) {
+    const replica = knownReplica(context, member, host);
+    const own = reports.get(host);
+    if (own?.member !== member) continue;
+    replica.position = { ...own };
+    replica.ready = !kernel.isPerCell && own.process === 'ready';
+    replica.rest.isCold = !kernel.isPerCell && own.process === 'resting';
+    kernel.everReady ||= replica.ready || replica.rest.isCold;
+  }
+  for (const [host, { member }] of reports)
+    if (kernel.minority === undefined && !kernel.members.has(member))
+      effects.push({ kind: 'discard', host, member });
+}
+
+/** Tells core of a running cell. If its host has not reported, it gets the usual grace period. */
+export function adoptRun(context: Context, { cell, submittedAt }: Of<'run-adopted'>): void {
+  const { kernel, view, effects } = context;
+  const { session, isPerCell } = kernel;
+  const executor = kernel.members.get(cell.executor);
+  const host = view.numberOf(executor?.host ?? '');
+  if (executor === undefined || host === -1) {
+    // Core's clock is 0 at the start of this gateway.
+    const isAwaited = executor !== undefined && !isPerCell;
+    const ms = isAwaited
+      ? gracePeriodMs(gracePeriodOf(view.limits), -cell.startedAt) - context.coreMs
+      : 0;
+    kernel.life.absent = { cell: cell.cell, until: context.now + ms };
+    if (ms > 0) effects.push({ kind: 'wait', ms, outcome: { kind: 'tick' } });
+    return;
+  }
+  if (isPerCell) executor.container = view.core.nextContainer;
+  const { container } = executor;
+  const { replicas } = view.core.sessions[session]!;
+  const place = isPerCell
+    ? { replica: 0, container, host }
+    : { replica: replicas.findIndex((each) => each.container === container) };
+  const devices = cell.devices.reduce((bits, device) => bits | (1 << device), 0);
+  const run = { session, cell: cell.cell, need: cell.submit.need, devices, submittedAt };
+  const isSuspended = executor.position?.isSuspended && { isSuspended: true };
+  const { suspendedMs = 0, suspensionMs = 0 } = executor.position ?? {};
+  if (suspendedMs + suspensionMs > 0) cell.beforeAdoption = { suspendedMs, suspensionMs };
+  tellCore(context, {
+    kind: 'execution-adopted',
+    ...run,
+    ...place,
+    ...isSuspended,
+    ...fairShareFieldsOf(cell.submit),
+    attempt: 1,
+  });
+}
+
+/** Gives up a cell whose host has not reported in time, or has lost the replica. */
+export function awaitExecutor({ kernel, view, now, effects }: Context): void {
+  const { life } = kernel;
+  if (life.absent === undefined) return;
+  const cell = kernel.cells.get(life.absent.cell);
+  if (cell?.state === 'running') {
+    const executor = kernel.members.get(cell.executor);
+    if (executor?.joined && (view.isUp(executor.host) || now < life.absent.until)) return;
+    effects.push({ kind: 'executor-lost', member: cell.executor });
+  }
+  life.absent = undefined;
+}
+
+export function endAdoption(context: Context, reports: Reports): void {
+  const { kernel } = context;
+  kernel.life.isFrozen = false;
+  // Core could not adopt the per-cell run: its process is stopped once its cell has ended.
+  if (kernel.isPerCell && kernel.running?.ticket === 0)
+    for (const replica of kernel.members.values())
+      if (replica.member === kernel.running.executor) replica.container = -1;
+  // Clean up after a migration that the previous gateway left unfinished. Not for a single-replica
+  // kernel, where it is unknown which of the two copies is complete.
+  if (kernel.minority !== undefined || kernel.meta.replicas === 1) return;
+  dropUnreported(context, reports);
+  dismissSurplus(context);
+}
+
+function dropUnreported(context: Context, reports: Reports): void {
+  for (const replica of [...context.kernel.members.values()])
+    if (reports.get(replica.host)?.member !== replica.member && context.view.isUp(replica.host))
+      missing(context, replica);
+}
+
+/** Handles a host's report that arrives after the kernel was adopted. */
+export function reported(context: Context, { host, report }: Of<'reported'>): void {
+  const { kernel } = context;
+  if (isSuccessor(kernel, report)) {
+    evict(context, kernel.members.values());
+    takeNumbers(kernel, report);
+    kernel.count = Math.max(kernel.count, report.count);
+    addReplicas(context, new Map([[host, report]]));
+  }
+  const reports = kernel.minority?.set(host, report);
+  if (reports !== undefined && hasMajority(reports)) majorityReported(context, reports, host);
+  if (kernel.minority !== undefined && !kernel.members.has(report.member)) return;
+  // The notice of an applied RESET was lost with a link.
+  if ((report.resetAt ?? 0) > kernel.resetAt) {
+    kernel.count = report.count;
+    resetApplied(context, report.resetAt!, report.epoch);
+  }
+  returned(context, host, report);
+}
+
+/**
+ * Whether the report is from a later per-cell run than the known one, whose host was never told to
+ * discard it and happened to report first. A new log continues at higher indexes.
+ */
+function isSuccessor(kernel: LiveKernel, { member, applied }: KernelReport): boolean {
+  const { isPerCell, moving, members, appliedIndex, heardIndex } = kernel;
+  const isAway = [...members.values()].some(({ container }) => container !== -1);
+  if (!isPerCell || moving || isAway || members.has(member)) return false;
+  return applied > Math.max(appliedIndex, heardIndex);
+}
+
+/** A majority has now reported a kernel adopted from a minority. Its members may have changed. */
+function majorityReported(context: Context, reports: Reports, last: string): void {
+  const { kernel } = context;
+  const best = latestOf(reports);
+  if (best.applied > kernel.appliedIndex) kernel.count = best.count;
+  takeNumbers(kernel, best);
+  const isNamed = ({ member }: Member) => best.members.some((each) => each.member === member);
+  const replaced = [...kernel.members.values()].filter((each) => !isNamed(each));
+  evict(context, replaced);
+  for (const { member, host } of best.members)
+    if (!kernel.members.has(member)) knownReplica(context, member, host);
+  for (const [host, report] of reports) if (host !== last) returned(context, host, report);
+  dropUnreported(context, reports);
+}
+
+/** Ends an operator's recovery. With a report, that replica is the group's only member. */
+export function recovered(context: Context, { replica, report }: Of<'recovery-ended'>): void {
+  const { kernel } = context;
+  kernel.life.isFrozen = false;
+  if (report === undefined) return;
+  const fresh = knownReplica(context, report.member, replica.host);
+  [fresh.container, replica.container] = [replica.container, -1];
+  fresh.position = { ...report };
+  takeNumbers(kernel, report);
+  kernel.executor = report.executor;
+  kernel.count = report.count;
+  announce(context, fresh);
+  evict(context, othersOf(context, fresh));
+}

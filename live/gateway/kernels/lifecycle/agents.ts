@@ -1,0 +1,168 @@
+import { NbosError } from '../../../../core/errors.ts';
+import { LAST_WORDS } from '../../../exit-diagnosis.ts';
+import type { KernelPosition, KernelReport } from '../../../wire/messages.ts';
+import type { Member } from '../life.ts';
+import { dismiss, dismissSurplus } from './changes.ts';
+import type { Of, ReplicaNotice } from './events.ts';
+import { announce, died, failed, leave, loseContainer, rest } from './replica.ts';
+import { restarted } from './restart.ts';
+import { found } from './starts.ts';
+import { isBoundToProcess, isOnItsWay } from './status.ts';
+import { type Context, tellCore } from './turn.ts';
+import { takeStateReport } from './verification.ts';
+
+/** Handles an agent's notice about a known replica. */
+
+export function noticed(context: Context, notice: ReplicaNotice): void {
+  const { kernel } = context;
+  if (notice.t === 'kernel-state') {
+    kernel.savedMs = notice.savedMs;
+    takeStateReport(context, notice);
+    return;
+  }
+  const replica = kernel.members.get(notice.member);
+  if (replica === undefined) return;
+  switch (notice.t) {
+    case 'replica-ready':
+      if (replica.position !== undefined) replica.position.pid = notice.pid;
+      ready(context, replica);
+      break;
+    case 'replica-failed':
+      failed(context, replica, notice.message);
+      break;
+    case 'process-died':
+      died(context, replica);
+      if (isBoundToProcess(kernel)) stateDied(context, notice.exit);
+      break;
+    case 'lost-quorum':
+      kernel.stall = { index: kernel.appliedIndex, hasLeader: false };
+  }
+}
+
+function ready(context: Context, replica: Member): void {
+  if (replica.ready || (context.kernel.isPerCell && replica.container === -1)) return;
+  replica.ready = true;
+  replica.founders = undefined;
+  replica.rest.isCold = false;
+  if (!replica.joined) return;
+  announce(context, replica);
+  // The replica that this one replaced may have come back meanwhile.
+  dismissSurplus(context);
+}
+
+/** A non-Python kernel loses its state with its process. Clients are told as in plain Jupyter. */
+function stateDied({ kernel, effects }: Context, exit: string): void {
+  if (!kernel.everReady || kernel.restarting) return;
+  // With a running cell, that cell's error explains the loss instead.
+  const [how] = exit.split(LAST_WORDS);
+  if (kernel.running === undefined && kernel.count > 0)
+    kernel.notice =
+      `NotebookOS: the process of this kernel had died (${how}) and was started anew. Its ` +
+      'variables are lost, since only those of Python can be brought back: run its cells again.\n';
+  kernel.life.restart = { epoch: kernel.epoch, isApplied: true, until: Number.POSITIVE_INFINITY };
+  effects.push({ kind: 'tell-state', state: 'died' });
+}
+
+/** Handles a RESET at log index `index`: each replica must report ready again. */
+export function resetApplied(context: Context, index: number, epoch: number): void {
+  const { kernel } = context;
+  const { restart } = kernel.life;
+  kernel.resetAt = index;
+  for (const replica of kernel.members.values()) {
+    replica.readyFrom = index;
+    died(context, replica);
+  }
+  if (restart === undefined || epoch < restart.epoch) return;
+  restart.isApplied = true;
+  // A per-cell kernel has no process to wait for.
+  if (kernel.isPerCell) restarted(context);
+}
+
+export function heartbeat(context: Context, { host, position }: Of<'position'>): void {
+  const { kernel, view, effects } = context;
+  const { member } = position;
+  const { strangers } = kernel.life;
+  const replica = kernel.members.get(member);
+  if (replica?.host === host) positioned(context, replica, position);
+  const isKnown = kernel.hasLog(view.isUp) || kernel.isForgotten;
+  if (replica !== undefined || !isKnown || kernel.minority !== undefined) return;
+  // An unknown replica, from a start or restore that an earlier gateway had requested.
+  if (strangers.get(host) !== member) effects.push({ kind: 'discard', host, member });
+  strangers.set(host, member);
+  // A host has only one replica per kernel, so the newer one has replaced the older.
+  for (const each of kernel.reachable(view.isUp))
+    if (each.host === host && each.member < member) missing(context, each);
+}
+
+function positioned(context: Context, replica: Member, position: KernelPosition): void {
+  const { kernel } = context;
+  const { process, applied, role } = position;
+  replica.position = { ...position };
+  replica.founders = undefined;
+  if (role === 'leader' && kernel.stall !== undefined) kernel.stall.hasLeader = true;
+  if (kernel.isPerCell && replica.container === -1) {
+    const isIdle = replica.joined && kernel.running?.executor !== replica.member;
+    if (isIdle && process !== 'resting' && process !== 'dead') rest(context, replica);
+  } else if (kernel.isPerCell && process === 'resting' && !isOnItsWay(kernel)) {
+    // The process has ended, and the notice of that was lost with a link or an agent.
+    loseContainer(context, replica);
+  }
+  const isEnding = replica.rest.isCold || replica.rest.endingSince !== undefined;
+  if (process === 'ready' && !isEnding && applied >= replica.readyFrom) ready(context, replica);
+  else if (replica.ready && ['dead', 'starting', 'resting'].includes(process))
+    died(context, replica);
+}
+
+/** Handles a replica in the report of a host that has reconnected. */
+export function returned(context: Context, host: string, report: KernelReport): void {
+  const { kernel, effects } = context;
+  const replica = kernel.members.get(report.member);
+  if (replica?.host !== host) effects.push({ kind: 'discard', host, member: report.member });
+  else if (kernel.isPerCell && kernel.life.beginsEmpty && replica.joined) leave(context, replica);
+  else {
+    replica.givenUp = false;
+    if (report.process !== 'ready') replica.ready = false;
+    // It hibernated before this gateway started, and is woken like the others.
+    if (report.process === 'resting' && !kernel.isPerCell) replica.rest.isCold = true;
+    positioned(context, replica, report);
+    const isExecutor = report.member === kernel.executor && report.executor === kernel.executor;
+    if (isExecutor && report.verification !== undefined) takeStateReport(context, report);
+    if (!replica.ready) announce(context, replica);
+    dismissSurplus(context);
+  }
+}
+
+/** Handles a replica that its host does not report: it is lost with its log, or not started yet. */
+export function missing(context: Context, replica: Member): void {
+  const { kernel, view } = context;
+  // Start a founding member again: without it the group may have no majority to replace it.
+  if (replica.founders !== undefined && replica.joined && replica.container === -1) {
+    found(context, replica, '', true);
+    return;
+  }
+  const isNew = replica.position === undefined && !replica.ready;
+  if (isRestoredBy(context, replica)) return;
+  if (isNew && context.now - replica.startedAt < view.limits.startMs) return;
+  replica.joined = false;
+  loseContainer(context, replica);
+  if (kernel.isPerCell) kernel.members.delete(replica.member);
+}
+
+export function hostLost(context: Context, { kind, replica }: Of<'host-lost' | 'given-up'>): void {
+  const { container } = replica;
+  replica.container = -1;
+  replica.givenUp ||= kind === 'given-up';
+  died(context, replica);
+  if (isRestoredBy(context, replica)) {
+    context.kernel.life.restoreError = new NbosError('link-lost', `host ${replica.host} was lost`);
+    failed(context, replica, context.kernel.life.restoreError);
+  }
+  // It never became a voter, so remove it from the group.
+  else if (!replica.joined) dismiss(context, replica);
+  if (kind === 'given-up' && container !== -1)
+    tellCore(context, { kind: 'container-lost', container });
+}
+
+function isRestoredBy({ kernel: { life } }: Context, replica: Member): boolean {
+  return life.log.is === 'restoring' && life.log.replica === replica;
+}

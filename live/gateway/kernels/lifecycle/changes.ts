@@ -1,0 +1,162 @@
+import type { LiveKernel } from '../kernel.ts';
+import type { Change, Member } from '../life.ts';
+import type { Of } from './events.ts';
+import { announce, leave, loseContainer, othersOf, use } from './replica.ts';
+import { newProcessNotice } from './status.ts';
+import { ask, type Context, tellCore } from './turn.ts';
+import { askToVerify } from './verification.ts';
+
+/**
+ * Raft membership changes, one at a time per kernel. A replica that core has dropped stays in the
+ * group until another replaces it, so that a host that comes back can resume.
+ */
+
+const RETRY_MS = 500;
+
+export function admit({ kernel }: Context, add: Member): void {
+  kernel.life.changes.push({ add, remove: undefined, attempts: 0, isBusy: false });
+}
+
+export function dismiss({ kernel: { life } }: Context, remove: Member): void {
+  if (life.changes.some((each) => each.add === undefined && each.remove === remove)) return;
+  life.changes.push({ remove, attempts: 0, isBusy: false });
+}
+
+/**
+ * Removes surplus replicas, which a host loss or gateway restart during a migration leaves behind.
+ * Those without a log go first, because the group may need the others' votes.
+ */
+export function dismissSurplus(context: Context): void {
+  const { members, meta, isPerCell } = context.kernel;
+  if (isPerCell) return;
+  const forgotten = [...members.values()].filter(({ container }) => container === -1);
+  const used = [...members.values()].filter(({ joined, container }) => joined && container !== -1);
+  const surplus = Math.max(0, used.length + forgotten.length - meta.replicas);
+  forgotten.sort((a, b) => Number(a.joined) - Number(b.joined));
+  for (const replica of forgotten.slice(0, surplus)) dismiss(context, replica);
+}
+
+/** Whether this replica is the target of a migration in core. */
+export function isMove({ kernel, view }: Context, { container }: Member): boolean {
+  const { migrations = [] } = view.core.sessions[kernel.session] ?? {};
+  return migrations.some((migration) => migration.container === container);
+}
+
+/** Sends the oldest membership change that is still needed to a host. */
+export function changeMembers(context: Context): void {
+  const { kernel, view, effects } = context;
+  const { changes, isFrozen } = kernel.life;
+  while (changes[0]?.isBusy === false && !isWanted(context, changes[0])) {
+    const { remove } = changes.shift()!;
+    if (remove !== undefined) remove.leaving = false;
+  }
+  const [change] = changes;
+  if (change === undefined || change.isBusy || isFrozen || kernel.restoring) return;
+  const { add } = change;
+  if (add !== undefined && change.remove?.leaving !== true && !isMove(context, add))
+    change.remove = othersOf(context, add).find(({ container }) => container === -1);
+  const { remove } = change;
+  const voters = votersToAsk(context, remove);
+  const asked = voters[change.attempts++ % voters.length];
+  change.isBusy = true;
+  if (asked === undefined) {
+    effects.push({ kind: 'wait', ms: RETRY_MS, outcome: { kind: 'change-due', change } });
+    return;
+  }
+  if (remove !== undefined) remove.leaving = true;
+  const request = {
+    t: 'change-members' as const,
+    kernel: kernel.id,
+    ...(add && { add: { member: add.member, host: add.host } }),
+    ...(remove && { remove: remove.member }),
+  };
+  ask(context, asked.host, request, { kind: 'changed', change }, view.limits.changeMs);
+}
+
+function isWanted(context: Context, { add, remove }: Change): boolean {
+  const { members } = context.kernel;
+  if (add !== undefined) return members.has(add.member) && add.container !== -1 && !add.joined;
+  const isLast = remove!.joined && !othersOf(context, remove!).some(({ joined }) => joined);
+  return members.has(remove!.member) && remove!.container === -1 && !isLast;
+}
+
+/**
+ * The replicas that can be asked for a change, leader first: a new replica may lead before the
+ * gateway hears that it was added. The one to be removed is asked only if it leads, since no other
+ * can make the change then.
+ */
+function votersToAsk({ kernel, view }: Context, remove: Member | undefined): Member[] {
+  const leads = ({ position }: Member): boolean => position?.role === 'leader';
+  const rank = (each: Member): number => (view.isHeard(each.host) ? Number(!leads(each)) : 2);
+  return [...kernel.members.values()]
+    .filter((each) => !each.givenUp && view.isUp(each.host))
+    .filter((each) => leads(each) || (each.joined && each !== remove))
+    .sort((a, b) => rank(a) - rank(b) || a.member - b.member);
+}
+
+export function changed(context: Context, { change, error }: Of<'changed'>): void {
+  const { kernel, effects } = context;
+  if (error !== undefined) {
+    effects.push({ kind: 'wait', ms: RETRY_MS, outcome: { kind: 'change-due', change } });
+    return;
+  }
+  kernel.life.changes.shift();
+  const { add, remove } = change;
+  if (remove !== undefined) leave(context, remove);
+  if (add === undefined || !kernel.members.has(add.member)) return;
+  add.joined = true;
+  if (add.catchUp === undefined) announce(context, add);
+  else {
+    if (add.ready) use(context, add);
+    awaitFiles(kernel, add);
+  }
+  if (add.ready) dismissSurplus(context);
+}
+
+/** Adds a migration's target to the group. Core waits until it has caught up. */
+export function join(context: Context, replica: Member): void {
+  replica.catchUp = { container: replica.container, at: context.coreMs };
+  if (replica.joined) awaitFiles(context.kernel, replica);
+  else admit(context, replica);
+}
+
+/** With one replica, the source has the only copy of the files: the target must catch up first. */
+function awaitFiles({ meta, heardIndex }: LiveKernel, replica: Member): void {
+  if (meta.replicas === 1) Object.assign(replica, { readyFrom: heardIndex, ready: false });
+}
+
+/** The executor, if core would end its process as soon as it hears that `replica` has joined. */
+function replacedOriginal({ kernel, view }: Context, replica: Member): Member | undefined {
+  const { original } = kernel;
+  const { migrations = [], replicas = [] } = view.core.sessions[kernel.session] ?? {};
+  const move = migrations.find(({ container }) => container === replica.container);
+  const isReplaced = move && replicas[move.replica]?.container === original?.container;
+  return isReplaced ? original : undefined;
+}
+
+/** Tells core that a migration's target has joined, once it votes, is ready and is verified. */
+export function reportJoined(context: Context): void {
+  for (const replica of context.kernel.members.values()) {
+    const { catchUp, container, joined, ready } = replica;
+    if (catchUp === undefined || (catchUp.container === container && !(joined && ready))) continue;
+    const original =
+      catchUp.container === container ? replacedOriginal(context, replica) : undefined;
+    if (original !== undefined && catchUp.verification !== 'answered') {
+      if (catchUp.verification === undefined) askToVerify(context, original, replica);
+      catchUp.verification = 'asked';
+      continue;
+    }
+    replica.catchUp = undefined;
+    if (catchUp.container !== container) continue;
+    if (original !== undefined && context.kernel.isUnverified) {
+      context.kernel.lastFailure = `the kernel must keep its process: ${context.kernel.saving.reason}`;
+      loseContainer(context, replica);
+      dismiss(context, replica);
+      continue;
+    }
+    context.kernel.notice = newProcessNotice(context.kernel, replica.host) || context.kernel.notice;
+    const migrationMs = context.coreMs - catchUp.at;
+    tellCore(context, { kind: 'replica-joined', container, migrationMs, stateReadMs: 0 });
+    dismissSurplus(context);
+  }
+}

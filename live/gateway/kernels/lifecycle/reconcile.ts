@@ -1,0 +1,184 @@
+import type { SaveAnswer } from '../../../wire/messages.ts';
+import type { Member } from '../life.ts';
+import { startRequest } from '../wake-request.ts';
+import { isMove } from './changes.ts';
+import type { Of } from './events.ts';
+import { leave, rest } from './replica.ts';
+import { ask, type Context, tellCore } from './turn.ts';
+import { askToVerify } from './verification.ts';
+import { wanted } from './wanted.ts';
+
+/** How long a process that is starting or ending may hold up others, in case it hangs. */
+const GRACE_MS = 5_000;
+
+/** Starts or stops processes to move a kernel towards the state that `wanted` returns. */
+export function reconcile(context: Context): void {
+  const { kernel } = context;
+  for (const replica of kernel.members.values())
+    replica.rest.isCold ||= !kernel.isPerCell && hasEndedLate(replica, context);
+  // A migration to a hibernated replica finishes only once that replica has a process.
+  for (const replica of wakeable(context)) if (isMove(context, replica)) wake(context, replica);
+  const goal = wanted(context);
+  if (goal === 'all') wakeOthers(context);
+  else if (goal === 'front') restAll(context, kernel.front());
+  else if (goal === 'no-process') hibernate(context);
+  else if (goal === 'archived') archive(context);
+  else if (goal === 'deleted') context.effects.push({ kind: 'delete' });
+}
+
+/**
+ * Verifies variables first, while the standbys still run. An idle kernel that fails verification
+ * hibernates only after `hibernatePinnedAfterMin`.
+ */
+function hibernate(context: Context): void {
+  const { kernel, view, now } = context;
+  const { life, isUnverified, verification } = kernel;
+  if (!isUnverified || kernel.isKept || life.sleep === 'forced') restAll(context);
+  else if (verification === 'pending') {
+    if (now < life.sleepAgainAt) return;
+    life.sleepAgainAt = now + view.limits.restoreMs;
+    askToVerify(context, kernel.original!);
+  } else if (life.sleep === 'asked') life.sleep = 'when-idle';
+  else restAll(context);
+}
+
+/** Whether a process has stopped after the gateway had given up waiting for it. */
+function hasEndedLate({ position, ready, rest }: Member, { now }: Context): boolean {
+  return position?.process === 'resting' && !ready && rest.wokenAt < now - GRACE_MS;
+}
+
+/**
+ * Starts one process of a kernel that has none, unless one is starting already. Prefers a host with
+ * free GPUs, and the last executor among those. Starts all when no host has GPUs free.
+ */
+export function wakeFirst(context: Context): void {
+  const { kernel, view } = context;
+  if (!kernel.reachable(view.isHeard).every(({ rest }) => rest.isCold)) return;
+  const cold = wakeable(context);
+  // A message needs no GPU, and only the executor logs its effects.
+  const hasRoom = ({ host }: Member): boolean =>
+    kernel.cells.size === 0 ||
+    (view.core.hosts[view.numberOf(host)]?.idle.gpuMillis ?? -1) >= kernel.meta.need.gpuMillis;
+  const found = [...cold.filter(({ member }) => member === kernel.executor), ...cold].find(hasRoom);
+  for (const replica of found === undefined ? cold : [found]) wake(context, replica);
+  kernel.hasSlept ||= cold.length > 0;
+}
+
+/**
+ * Starts the other processes once the first is up, since a cell may need their GPUs or lose its
+ * executor. Also starts them when the first takes long: its host may be in trouble.
+ */
+function wakeOthers(context: Context): void {
+  const isComing = ({ ready, rest }: Member): boolean =>
+    !rest.isCold && !ready && rest.wokenAt > context.now - GRACE_MS;
+  if (context.kernel.reachable(context.view.isHeard).some(isComing)) return;
+  for (const replica of wakeable(context)) wake(context, replica);
+}
+
+/**
+ * The replicas to wake. While the executor is stopping, only the executor: a cell on a standby
+ * would discard the executor's last changes.
+ */
+function wakeable({ kernel, view }: Context): Member[] {
+  const all = kernel.reachable(view.isHeard);
+  const ending = all.filter(({ member }) => kernel.isFallingAsleep && member === kernel.executor);
+  return (ending.length > 0 ? ending : all).filter(({ rest }) => rest.isCold);
+}
+
+function wake(context: Context, replica: Member): void {
+  const { container, pooled = '' } = context.view.prewarmedOn(replica.host) ?? {};
+  replica.rest.isCold = false;
+  replica.rest.wokenAt = context.now;
+  const request = startRequest(context.kernel, replica, { pooled });
+  ask(context, replica.host, request, { kind: 'woken', replica, container: replica.container });
+  if (container !== undefined) tellCore(context, { kind: 'prewarmed-taken', container });
+}
+
+/**
+ * Stops all of a kernel's processes now, or leaves them for a later tick. Python uses much CPU on
+ * exit: a hundred exits at once starve the agent until its host is declared lost.
+ */
+function restAll(context: Context, except?: Member): void {
+  const { kernel, view, now } = context;
+  const { life, isKept } = kernel;
+  const isMigrating = (view.core.sessions[kernel.session]?.migrations.length ?? 0) > 0;
+  if ((!isKept && now < life.sleepAgainAt) || isMigrating) return;
+  const warm = kernel
+    .reachable(view.isHeard)
+    .filter((each) => each !== except && each.ready && !each.rest.isCold && !each.leaving);
+  // The limit ignores processes that hang, and does not apply to explicit requests.
+  const isAsked = isKept || life.sleep !== 'when-idle';
+  const hasRoom = ({ host }: Member): boolean =>
+    view.endingOn(host, now - GRACE_MS) < view.limits.sleepsAtOnce;
+  if (!isAsked && !warm.every(hasRoom)) return;
+  const force = isKept || kernel.holds !== '' || life.sleep === 'forced';
+  for (const replica of warm) {
+    if (replica.rest.endingSince !== undefined) continue;
+    replica.rest.isCold = true;
+    rest(context, replica, force);
+  }
+}
+
+export function restEnded(
+  { kernel, view, now }: Context,
+  { replica, error }: Of<'rest-ended'>,
+): void {
+  const { life } = kernel;
+  replica.rest.endingSince = undefined;
+  replica.rest.refusal = error;
+  if (error !== undefined) replica.rest.isCold = false;
+  // After a lost link, the host may or may not have ended the process.
+  if (error === undefined || error.code === 'link-lost') return;
+  if (life.sleep === 'asked') life.sleep = 'when-idle';
+  life.sleepAgainAt = now + view.limits.sleepAgainMs;
+}
+
+/**
+ * Has the leader save the kernel to the store and read it back. The logs stay until it succeeds.
+ */
+function archive({ kernel, view, now, effects }: Context): void {
+  const { life } = kernel;
+  const replicas = [...kernel.members.values()];
+  if (life.log.is !== 'on-hosts' || now < life.archiveAgainAt) return;
+  if (kernel.isFallingAsleep || life.annotation !== 'logged') return;
+  // An offline host would come back with a stale log.
+  if (!replicas.every(({ host, joined }) => joined && view.isHeard(host))) return;
+  const op = ++life.lastOp;
+  life.log = { is: 'archiving', op };
+  const replica = replicas.find(({ position }) => position?.role === 'leader') ?? replicas[0]!;
+  effects.push({ kind: 'save', replica, outcome: { kind: 'read-back', op } });
+}
+
+/**
+ * Deletes the logs only after the store's copy was read back and the kernel is listed as archived.
+ */
+export function archiving(
+  context: Context,
+  { kind, op, error, answer }: Of<'read-back' | 'listed'>,
+) {
+  const { kernel, view, effects } = context;
+  const { life, session } = kernel;
+  if (life.log.is !== 'archiving' || life.log.op !== op) return;
+  const isRead = kind === 'listed' || (answer as SaveAnswer | undefined)?.checked === 'read-back';
+  if (error !== undefined || !isRead) {
+    life.log = { is: 'on-hosts' };
+    life.archiveAgainAt = context.now + view.limits.archiveAgainMs;
+    const why = 'its agent does not read the copy in the store back. Upgrade the agent';
+    effects.push({
+      kind: 'log',
+      level: 'warn',
+      text: `a kernel stays on its hosts: ${error?.message ?? why}`,
+    });
+  } else if (kind === 'listed') {
+    life.log = { is: 'archived' };
+    tellCore(context, { kind: 'kernel-stored', session, on: true });
+    for (const replica of [...kernel.members.values()]) leave(context, replica);
+    effects.push({
+      kind: 'log',
+      level: 'info',
+      text: 'a kernel that nobody used is in the store only',
+    });
+  } else if (kernel.isAsleep && life.annotation === 'logged')
+    effects.push({ kind: 'list', outcome: { kind: 'listed', op } });
+  else life.log = { is: 'on-hosts' };
+}

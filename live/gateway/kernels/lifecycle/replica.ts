@@ -1,0 +1,154 @@
+import type { NbosError } from '../../../../core/errors.ts';
+import type { KernelReport } from '../../../wire/messages.ts';
+import type { LiveKernel } from '../kernel.ts';
+import type { Member } from '../life.ts';
+import { restarted } from './restart.ts';
+import { isBoundToProcess } from './status.ts';
+import { ask, type Context, tellCore } from './turn.ts';
+import { pinEventOf } from './verification.ts';
+
+/** State transitions of one replica, shared by all event handlers. */
+
+const NO_PROCESS = { process: 'starting', pid: 0 } as const;
+
+/** Adds a replica as a voter that core does not know yet, as when an earlier gateway started it. */
+export function knownReplica({ kernel }: Context, member: number, host: string): Member {
+  const replica: Member = {
+    member,
+    host,
+    container: -1,
+    ready: false,
+    joined: true,
+    leaving: false,
+    givenUp: false,
+    readyFrom: 0,
+    rest: { isCold: false, wokenAt: Number.NEGATIVE_INFINITY },
+    position: undefined,
+    startedAt: Number.NEGATIVE_INFINITY,
+  };
+  kernel.members.set(member, replica);
+  return replica;
+}
+
+/** Adds a replica with a fresh member number. It has not joined the group yet. */
+export function newReplica(context: Context, host: string, container: number): Member {
+  const replica = knownReplica(context, context.kernel.nextMember++, host);
+  return Object.assign(replica, { container, joined: false, startedAt: context.now });
+}
+
+/** Tells core and clients whether a voter has a usable process. */
+export function announce(context: Context, replica: Member): void {
+  const { kernel } = context;
+  const { container, ready } = replica;
+  if (ready) use(context, replica);
+  if (container === -1 || (!ready && kernel.isPerCell)) return;
+  tellCore(context, { kind: ready ? 'container-started' : 'replica-recovering', container });
+}
+
+/** A voter's process is ready: resumes everything that was waiting for one. */
+export function use(context: Context, replica: Member): void {
+  const { kernel, effects } = context;
+  const { life } = kernel;
+  if (isBoundToProcess(kernel)) tellCore(context, pinEventOf(kernel));
+  effects.push({ kind: 'use', replica });
+  const run = life.runs.get(replica.container);
+  if (run !== undefined && kernel.cells.get(run.cell)?.ticket === run.ticket)
+    effects.push({ kind: 'place', run });
+  life.runs.delete(replica.container);
+  if (!kernel.everReady && !kernel.isFounded) return;
+  if (!kernel.everReady && !kernel.restarting) effects.push({ kind: 'tell-state' });
+  kernel.everReady = true;
+  if (life.restart?.isApplied === true) restarted(context);
+}
+
+/** The replica's process has died. Its agent starts another. */
+export function died(context: Context, replica: Member): void {
+  replica.ready = false;
+  if (replica.position !== undefined) Object.assign(replica.position, NO_PROCESS);
+  announce(context, replica);
+}
+
+/** Ends the process and keeps the log. Core goes on counting the log, but runs no cell there. */
+export function rest(context: Context, replica: Member, force = false): void {
+  const { member, host, givenUp } = replica;
+  replica.ready = false;
+  if (replica.rest.endingSince !== undefined || givenUp || !context.view.isUp(host)) return;
+  replica.rest.endingSince = context.now;
+  announce(context, replica);
+  const request = { t: 'rest-replica' as const, kernel: context.kernel.id, member, force };
+  ask(context, host, request, { kind: 'rest-ended', replica });
+}
+
+/** Takes the container from the replica, and tells core unless core already knows. */
+export function loseContainer(context: Context, replica: Member): void {
+  const { kernel, view, effects } = context;
+  const { life } = kernel;
+  const { container } = replica;
+  replica.ready = false;
+  replica.container = -1;
+  const run = life.runs.get(container);
+  life.runs.delete(container);
+  if (!view.holds(kernel, container)) return;
+  const cell = kernel.cells.get(run?.cell ?? -1);
+  if (cell !== undefined && cell.ticket === run?.ticket) {
+    effects.push({ kind: 'yield', cell: cell.cell, attempt: cell.attempt });
+    return;
+  }
+  life.starts = life.starts.filter((start) => start.container !== container);
+  tellCore(context, { kind: 'container-lost', container });
+}
+
+/** The replica's process failed to start. */
+export function failed(context: Context, replica: Member, why: NbosError | string): void {
+  const { kernel } = context;
+  kernel.lastFailure = typeof why === 'string' ? why : `${why.code}: ${why.message}`;
+  kernel.failedStarts++;
+  const neverWas =
+    kernel.meta.replicas === 1 && !kernel.isPerCell && replica.position === undefined;
+  if (replica.position !== undefined) replica.position.process = 'dead';
+  if (!replica.joined || neverWas) leave(context, replica);
+  loseContainer(context, replica);
+}
+
+/**
+ * Discards a replica's process, log and files without a Raft membership change. Cancels a restore
+ * on that replica.
+ */
+export function leave({ kernel, view, effects }: Context, replica: Member): void {
+  const { life, members, isPerCell } = kernel;
+  const { member, host } = replica;
+  if (!members.delete(member)) return;
+  kernel.streams.forget(member);
+  if (life.log.is === 'restoring' && life.log.replica === replica) {
+    // With several replicas, wait for the others. With one, `settle` checks whether it is there.
+    const hasLog = kernel.meta.replicas > 1 && [...members.values()].some(({ joined }) => joined);
+    life.log = { is: life.log.wasArchived ? 'archived' : hasLog ? 'on-hosts' : 'lost' };
+  }
+  if (!isPerCell) effects.push({ kind: 'executor-lost', member });
+  else if (members.size === 0) effects.push({ kind: 'log-gone' });
+  if (view.isUp(host)) effects.push({ kind: 'discard', host, member });
+}
+
+/** Removes these replicas from the kernel. A per-cell run's container outlives its replica. */
+export function evict(context: Context, replicas: Iterable<Member>): void {
+  for (const replica of [...replicas]) {
+    leave(context, replica);
+    if (!context.kernel.isPerCell) loseContainer(context, replica);
+  }
+}
+
+export function othersOf({ kernel }: Context, replica: Member): Member[] {
+  return [...kernel.members.values()].filter((each) => each !== replica);
+}
+
+/** Takes counters and executor from the report of a log that is able to commit. */
+export function takeNumbers(kernel: LiveKernel, report: KernelReport): void {
+  const highest = Math.max(report.member, ...report.members.map(({ member }) => member));
+  kernel.nextMember = Math.max(kernel.nextMember, highest + 1);
+  kernel.nextCell = Math.max(kernel.nextCell, report.nextCell);
+  kernel.heardIndex = Math.max(kernel.heardIndex, report.applied);
+  if (report.applied > kernel.appliedIndex) kernel.executor = report.executor;
+  kernel.appliedIndex = Math.max(kernel.appliedIndex, report.applied);
+  kernel.minority = undefined;
+  kernel.stall = undefined;
+}

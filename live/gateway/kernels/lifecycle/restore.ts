@@ -1,0 +1,156 @@
+import { NbosError } from '../../../../core/errors.ts';
+import { historyOf } from '../../../log/summaries.ts';
+import type { RestoreAnswer } from '../../../wire/messages.ts';
+import type { LiveKernel } from '../kernel.ts';
+import type { Member, Restore, Start } from '../life.ts';
+import { isCounted } from '../request.ts';
+import type { Of } from './events.ts';
+import { announce, evict, failed, newReplica, othersOf, rest, takeNumbers } from './replica.ts';
+import { newProcessNotice } from './status.ts';
+import { ask, type Context } from './turn.ts';
+import { takeStateReport } from './verification.ts';
+
+/**
+ * Restore: a kernel begins a new log on one host, from its copy in the store. The old replicas stay
+ * until that has succeeded, and further replicas start only then.
+ */
+
+/** Delay before reporting a transient store error: core retries at once, and only a few times. */
+const REST_MS = 1_000;
+const PASSING: ReadonlySet<string> = new Set(['store-unreachable', 'store-denied']);
+/** Errors from saving the old log which mean that there is nothing left to save. */
+const NOTHING_THERE: ReadonlySet<string> = new Set(['kernel-unknown', 'link-lost', 'link-timeout']);
+
+export function beginRestore(context: Context, start: Omit<Start, 'isOccupied'>): void {
+  const { kernel, view, effects } = context;
+  const { life } = kernel;
+  const [old] = kernel.isPerCell && !life.beginsEmpty ? kernel.reachable(view.isUp) : [];
+  const replica = newReplica(context, start.host, start.container);
+  const wasArchived = life.log.is === 'archived';
+  const phase = old === undefined ? 'due' : 'saving';
+  const { pooled } = start;
+  life.log = { is: 'restoring', replica, pooled, wasArchived, phase, isStored: wasArchived };
+  if (old !== undefined)
+    effects.push({ kind: 'save', replica: old, outcome: { kind: 'old-log-saved', replica } });
+}
+
+/** Handles an operator's request to abandon the kernel's logs and restore it from the store. */
+export function restoreAsked(context: Context, { host }: Of<'restore-asked'>): void {
+  const { life, members } = context.kernel;
+  life.restoreError = undefined;
+  if (life.log.is === 'restoring') return;
+  if (host !== undefined) beginRestore(context, { host, container: -1, pooled: '' });
+  else {
+    if (life.log.is !== 'archived') life.log = { is: 'lost' };
+    context.kernel.minority = undefined;
+    evict(context, members.values());
+  }
+}
+
+/** Requests the restore, once clients have all outputs from the previous per-cell run's host. */
+export function askStore(context: Context): void {
+  const { kernel, view } = context;
+  const { log, beginsEmpty: empty } = kernel.life;
+  if (log.is !== 'restoring' || log.phase !== 'due') return;
+  const old = kernel.isPerCell ? kernel.reachable(view.isUp) : [];
+  if (old.some(({ member }) => kernel.waitsFor(member))) return;
+  const { replica, pooled, isStored } = log;
+  log.phase = empty ? 'asked-empty' : 'asked';
+  const request = {
+    t: 'restore-replica' as const,
+    meta: kernel.meta,
+    member: replica.member,
+    beyond: Math.max(kernel.appliedIndex, kernel.heardIndex),
+    after: kernel.resetAt,
+    waiting: kernel.waiting().map(({ cell }) => cell),
+    empty,
+    hasNamedStates: kernel.history.hasNamedStates,
+    pooled,
+    isStored,
+  };
+  ask(context, replica.host, request, { kind: 'store-read', replica }, view.limits.restoreMs);
+}
+
+export function restoring(
+  context: Context,
+  { kind, replica, error, answer }: Of<'old-log-saved' | 'store-read' | 'restore-ended'>,
+): void {
+  const { kernel, effects } = context;
+  const { life } = kernel;
+  const { log } = life;
+  const ended = { kind: 'restore-ended', replica } as const;
+  if (log.is !== 'restoring' || log.replica !== replica) {
+    // This restore was abandoned meanwhile, so discard the log that it created.
+    if (answer !== undefined && kind === 'store-read')
+      effects.push({ kind: 'discard', host: replica.host, member: replica.member });
+  } else if (kind === 'old-log-saved' && (error === undefined || NOTHING_THERE.has(error.code))) {
+    log.isStored = error === undefined;
+    log.phase = 'due';
+  } else if (error !== undefined) {
+    life.restoreError = error;
+    kernel.lastFailure = `${error.code}: ${error.message}`;
+    if (kind === 'restore-ended' || !PASSING.has(error.code)) failed(context, replica, error);
+    else effects.push({ kind: 'wait', ms: REST_MS, outcome: { ...ended, error } });
+  } else if (life.beginsEmpty && log.phase !== 'asked-empty') {
+    const why = 'the kernel was restarted while the store was read';
+    restoring(context, { ...ended, error: new NbosError('change-refused', why) });
+  } else if (kind === 'store-read') effects.push({ kind: 'unlist', outcome: { ...ended, answer } });
+  else restored(context, log, answer as RestoreAnswer);
+}
+
+function restored(context: Context, { replica }: Restore, answer: RestoreAnswer): void {
+  const { kernel, effects } = context;
+  const { life } = kernel;
+  const { report } = answer;
+  const old = othersOf(context, replica);
+  if (replica.container === -1 && !kernel.isPerCell) {
+    // An operator's restore takes the container that core has on its host.
+    const isHere = ({ host, container }: Start | Member) =>
+      host === replica.host && container !== -1;
+    const before = old.find(isHere);
+    replica.container = (before ?? life.starts.find(isHere))?.container ?? -1;
+    life.starts = life.starts.filter(({ container }) => container !== replica.container);
+    if (before !== undefined) before.container = -1;
+  }
+  life.log = { is: 'on-hosts' };
+  replica.joined = true;
+  replica.position = { ...report };
+  if (!life.beginsEmpty)
+    kernel.notice =
+      newProcessNotice(kernel, replica.host) || lossNotice(kernel, answer) || kernel.notice;
+  life.beginsEmpty = false;
+  const { unreplicated, stateBytes } = kernel;
+  takeStateReport(context, { unreplicated, stateBytes, pinned: [], ...historyOf(report) });
+  kernel.count = Math.max(kernel.count, report.count);
+  takeNumbers(kernel, report);
+  effects.push({ kind: 'restored', answer });
+  evict(context, old);
+  if (kernel.isPerCell && replica.container === -1) rest(context, replica);
+  else announce(context, replica);
+}
+
+const NAMES_TOLD = 8;
+
+/** Tells the user which cells ended after the store's copy was made; '' if nothing was lost. */
+function lossNotice(kernel: LiveKernel, { index, store }: RestoreAnswer): string {
+  const { executed, resetAt, isPerCell } = kernel;
+  const saved = Math.max(index, kernel.savedIndex);
+  const lost = [...kernel.decided.values(), ...kernel.cells.values()]
+    .filter(({ decision }) => decision?.type === 'end')
+    .filter(({ decidedAt, submit }) => decidedAt > saved && isCounted(submit))
+    .sort((a, b) => a.count - b.count);
+  const hosts = isPerCell
+    ? 'the host that had this kernel is'
+    : 'all hosts that had this kernel are';
+  const gone = `NotebookOS: ${hosts} lost.`;
+  if (index === -1) {
+    if (executed === 0 || (resetAt > 0 && lost.length === 0)) return '';
+    const why = store === '' ? 'there is no store' : `${store} had nothing of it yet`;
+    return `${gone} Its variables are lost too, since ${why}: run its cells again.`;
+  }
+  if (lost.length === 0) return '';
+  const some = lost.slice(-NAMES_TOLD).map(({ count }) => `[${count}]`);
+  const more = lost.length > NAMES_TOLD ? ` and ${lost.length - NAMES_TOLD} before` : '';
+  const what = `what ${some.join(', ')}${more} did to them had not come there: run that again`;
+  return `${gone} Its variables are as ${store} had them; ${what}.`;
+}

@@ -1,0 +1,6 @@
+import type { State } from '../../../../core/books/state.ts';
+
+/** Whether the system gives back its last host when no kernel is awake: `--min-hosts 0`. */
+export function scalesToZero({ config }: Readonly<State>): boolean {
+  return !config.fixed && config.minHosts === 0;
+}

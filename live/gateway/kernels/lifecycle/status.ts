@@ -1,0 +1,58 @@
+import type { LiveKernel } from '../kernel.ts';
+import type { View } from './turn.ts';
+
+/** Whether ending the kernel's processes could lose state, because no complete log has it. */
+export function cannotSleep(kernel: LiveKernel): boolean {
+  const { isPerCell, meta, restoring, minority, everReady, created } = kernel;
+  // Only the variables of Python kernels are in the log too.
+  if (isPerCell || meta.language !== 'python' || !everReady || !created) return true;
+  return restoring || minority !== undefined;
+}
+
+/** Whether the kernel's process has the only copy of its variables, since it is not Python. */
+export function isBoundToProcess({ meta, isPerCell }: LiveKernel): boolean {
+  return meta.language !== 'python' && !isPerCell;
+}
+
+/** Tells the user of such a kernel that a new process has no variables; '' if nothing was lost. */
+export function newProcessNotice(kernel: LiveKernel, host: string): string {
+  if (!isBoundToProcess(kernel) || kernel.executed === 0 || kernel.count === 0) return '';
+  return (
+    `NotebookOS: this kernel had to leave its host, and has a new process on ${host}. Its ` +
+    'variables are lost, because only those of Python are saved: run its cells again.\n'
+  );
+}
+
+/** Why the kernel cannot hibernate now, as text for the user; '' if it can. */
+export function whyAwake(kernel: LiveKernel): string {
+  if (kernel.isAsleep) return 'It sleeps already.';
+  if (kernel.isNeeded) return 'A cell runs or waits.';
+  if (kernel.isPerCell) return 'It has a process only while a cell runs.';
+  if (kernel.meta.language !== 'python') return 'Only variables of Python can be brought back.';
+  return cannotSleep(kernel) ? 'It is still starting, or coming back.' : '';
+}
+
+/** Whether the kernel may have variables, and has a notebook that may be opened again. */
+export function isWorthKeeping({ meta, count, isPerCell, minority }: LiveKernel): boolean {
+  // A minority of the replicas may not know of the cells that have run.
+  const mayHaveState = count > 0 || minority !== undefined;
+  return mayHaveState && meta.language === 'python' && !isPerCell && meta.file !== undefined;
+}
+
+/** An archived kernel stays on the list of such kernels until a host has its log again. */
+export function isListed({ life: { log } }: LiveKernel): boolean {
+  return log.is === 'archived' || (log.is === 'restoring' && log.wasArchived);
+}
+
+/** Whether a host that is up has the log, and has not given up on starting its process. */
+export function hasLivingLog(kernel: LiveKernel, { isUp }: View): boolean {
+  // A failed start, as from a missing image, is no reason to restore the store's older copy.
+  return kernel
+    .reachable(isUp)
+    .some(({ position }) => position?.process !== 'dead' || position.startFailure !== undefined);
+}
+
+/** Whether a per-cell kernel is being started in a container, or is about to be. */
+export function isOnItsWay({ life, moving }: LiveKernel): boolean {
+  return moving || life.isWaking || life.starts.length > 0;
+}

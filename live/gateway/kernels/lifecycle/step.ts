@@ -1,0 +1,224 @@
+import { type Annotation, annotationOf, type KernelMeta } from '../../../log/entries.ts';
+import {
+  adoptRun,
+  awaitExecutor,
+  beginAdoption,
+  endAdoption,
+  recovered,
+  reported,
+} from './adopt.ts';
+import { heartbeat, hostLost, missing, noticed, resetApplied } from './agents.ts';
+import { changed, changeMembers, join, reportJoined } from './changes.ts';
+import type { LifeEffect, LifeEvent, Of } from './events.ts';
+import { archiving, reconcile, restEnded, wakeFirst } from './reconcile.ts';
+import { evict, leave, newReplica } from './replica.ts';
+import { beginEmpty, restart, restarted } from './restart.ts';
+import { askStore, restoreAsked, restoring } from './restore.ts';
+import { founded, started, startReplicas, stop, woken } from './starts.ts';
+import { hasLivingLog, isListed, isWorthKeeping } from './status.ts';
+import { type Context, tellCore } from './turn.ts';
+import { verified } from './verification.ts';
+
+const HANDLERS: { [Kind in LifeEvent['kind']]: (context: Context, event: Of<Kind>) => void } = {
+  tick,
+  needed,
+  'sleep-asked': (context, { force }) => {
+    context.kernel.life.sleep = force ? 'forced' : 'asked';
+    context.kernel.life.sleepAgainAt = 0;
+    reconcile(context);
+  },
+  'rest-ended': restEnded,
+  verified: (context, event) => {
+    verified(context, event);
+    reconcile(context);
+  },
+  woken,
+  'read-back': archiving,
+  listed: archiving,
+  'shut-down': shutDown,
+  deleted: (context) => {
+    context.kernel.isDeleted = true;
+    for (const replica of [...context.kernel.members.values()]) leave(context, replica);
+  },
+  annotated: (context, { fields }) => annotated(context, fields),
+  'annotation-ended': ({ kernel: { life } }) => {
+    life.annotation = life.annotation === 'proposed' ? 'logged' : 'due';
+  },
+  'restart-asked': (context) => {
+    const { kernel } = context;
+    restart(context);
+    if (kernel.restarting) needed(context);
+    // Evict the replicas, so that no host can bring the old variables back.
+    else if (!kernel.isPerCell)
+      evict(
+        context,
+        [...kernel.members.values()].filter(({ joined }) => joined),
+      );
+  },
+  'reset-committed': ({ kernel: { life }, view, now }, { epoch }) => {
+    if (life.restart?.epoch === epoch) life.restart.until = now + view.limits.startMs;
+  },
+
+  start: ({ kernel: { life } }, { starts, run }) => {
+    life.starts.push(...starts);
+    if (run !== undefined) life.runs.set(run.container, run);
+  },
+  vacated: (_, { start }) => {
+    start.isOccupied = false;
+  },
+  founded,
+  started,
+  stop: (context, { container }) => stop(context, container),
+  join: (context, { container }) => {
+    const replica = context.kernel.memberOfContainer(container);
+    if (replica !== undefined) join(context, replica);
+  },
+  changed,
+  'change-due': (_, { change }) => {
+    change.isBusy = false;
+  },
+  'restore-asked': restoreAsked,
+  'old-log-saved': restoring,
+  'store-read': restoring,
+  'restore-ended': restoring,
+
+  notice: (context, { notice }) => noticed(context, notice),
+  applied: (context, { notice: { entry, index } }) => {
+    const { kernel } = context;
+    const { life } = kernel;
+    if (entry.type === 'reset') resetApplied(context, index, entry.epoch);
+    if (entry.type !== 'create' || life.annotation !== 'logged') return;
+    // An earlier gateway's metadata may commit late, and must not overwrite newer metadata.
+    const isOlder = (entry.meta.annotatedAt ?? 0) < (kernel.meta.annotatedAt ?? 0);
+    if (!life.isAnnotatedHere && !isOlder)
+      kernel.meta = { ...entry.meta, userId: kernel.meta.userId };
+    else if (namesOf(entry.meta) !== namesOf(kernel.meta)) life.annotation = 'due';
+  },
+  position: heartbeat,
+  reported,
+  missing: (context, { replica }) => missing(context, replica),
+  'host-lost': hostLost,
+  'given-up': hostLost,
+  'executor-gone': ({ kernel }, { member }) => kernel.members.delete(member),
+  'cell-answered': () => undefined,
+
+  'adoption-began': (context, { reports }) => beginAdoption(context, reports),
+  'run-adopted': adoptRun,
+  'adoption-ended': (context, { reports }) => endAdoption(context, reports),
+  'recovery-began': (context, { replica }) => {
+    context.kernel.life.isFrozen = true;
+    // Register the new member now, or an early heartbeat would get it discarded as unknown.
+    newReplica(context, replica.host, -1);
+  },
+  'recovery-ended': recovered,
+};
+
+/**
+ * The kernel's state machine, for everything except its cells. A handler records the event, and
+ * `settle` then acts on the new state. Changes the kernel and returns effects; does no I/O and
+ * reads no clock.
+ */
+export function step(context: Context, event: LifeEvent): LifeEffect[] {
+  const { kernel, effects } = context;
+  if (!kernel.isOver)
+    (HANDLERS[event.kind] as (context: Context, event: LifeEvent) => void)(context, event);
+  else if (kernel.isDeleted && (event.kind === 'started' || event.kind === 'store-read'))
+    // The host created a replica while the kernel was being deleted.
+    effects.push({ kind: 'discard', host: event.replica.host, member: event.replica.member });
+  if (!kernel.isOver && effects.at(-1)?.kind !== 'delete') settle(context);
+  return effects;
+}
+
+function settle(context: Context): void {
+  const { kernel, view } = context;
+  const { life } = kernel;
+  // A per-cell kernel's log is on one host, so it is available exactly while that host is up.
+  if (kernel.isPerCell && kernel.created && !kernel.moving)
+    life.log = { is: kernel.hasLog(view.isUp) ? 'on-hosts' : 'lost' };
+  else if (life.log.is === 'lost' && hasLivingLog(kernel, view)) life.log = { is: 'on-hosts' };
+  awaitExecutor(context);
+  reportJoined(context);
+  changeMembers(context);
+  startReplicas(context);
+  askStore(context);
+  annotate(context);
+}
+
+function tick(context: Context): void {
+  const { kernel, effects } = context;
+  const { life, isKept, links } = kernel;
+  if (links.size > 0 && !isKept) kernel.lastOpenMs = context.dateMs;
+  if (life.restart !== undefined && context.now > life.restart.until) restarted(context);
+  // With its log lost, no host would commit a per-cell kernel's RESET before the next cell.
+  if (life.restart !== undefined && kernel.isPerCell && life.log.is === 'lost') beginEmpty(context);
+  // The previous gateway shut the kernel down, but exited before it had ended the cells.
+  if (isKept && (kernel.running !== undefined || kernel.waiting().length > 0))
+    effects.push({ kind: 'dismiss' });
+  if (isAbandoned(context)) shutDown(context, { kind: 'shut-down', isFinal: false });
+  else reconcile(context);
+}
+
+/** Whether a detached kernel has waited long enough for its user. Reserved GPUs do not wait. */
+function isAbandoned({ kernel, view, dateMs }: Context): boolean {
+  if (!kernel.isDetached || kernel.isNeeded || kernel.links.size > 0) return false;
+  if (kernel.meta.jupyterSession !== '' || kernel.minority !== undefined) return false;
+  const usedMs = Math.max(kernel.lastActivityMs, kernel.lastOpenMs, view.startedMs);
+  return view.core.reserves || dateMs - usedMs > view.limits.keepDetachedMs;
+}
+
+function needed(context: Context): void {
+  const { kernel } = context;
+  const { life, session } = kernel;
+  life.sleep = 'when-idle';
+  kernel.lastActivityMs = context.dateMs;
+  // Cancel archiving: the saved copy would miss what the kernel does next.
+  if (life.log.is === 'archiving') life.log = { is: 'on-hosts' };
+  if (life.log.is === 'archived') {
+    kernel.hasSlept = kernel.count > 0 || !life.beginsEmpty;
+    tellCore(context, { kind: 'kernel-stored', session, on: false });
+  } else if (!kernel.isPerCell && kernel.front() === undefined) wakeFirst(context);
+}
+
+/**
+ * Retains the kernel instead of deleting it, where possible. A Jupyter server shuts its kernels
+ * down when it exits, and users expect their variables back afterwards.
+ */
+function shutDown(context: Context, { isFinal, loss }: Of<'shut-down'>): void {
+  const { kernel, view, effects } = context;
+  if (isFinal || view.limits.keepDeletedDays === 0 || !isWorthKeeping(kernel)) {
+    effects.push({ kind: 'delete' });
+    return;
+  }
+  kernel.life.restart = undefined;
+  effects.push({ kind: 'dismiss' });
+  annotated(context, {
+    removedAt: context.dateMs,
+    detachedAt: 0,
+    jupyterSession: '',
+    ...(loss && { loss }),
+  });
+  reconcile(context);
+}
+
+function annotated({ kernel, effects, dateMs }: Context, fields: Annotation): void {
+  const { life } = kernel;
+  const annotatedAt = Math.max(dateMs, (kernel.meta.annotatedAt ?? 0) + 1);
+  kernel.meta = { ...kernel.meta, ...fields, annotatedAt };
+  life.isAnnotatedHere = true;
+  life.annotation = life.annotation.startsWith('proposed') ? 'proposed-and-due' : 'due';
+  if (isListed(kernel)) effects.push({ kind: 'update-list' });
+}
+
+function namesOf(meta: KernelMeta): string {
+  return JSON.stringify(annotationOf(meta));
+}
+
+/**
+ * Proposes the latest metadata, one entry at a time, so that renames do not pile up in an outage.
+ */
+function annotate({ kernel, effects }: Context): void {
+  if (kernel.life.annotation !== 'due' || kernel.restoring) return;
+  kernel.life.annotation = 'proposed';
+  const entry = annotationOf(kernel.meta);
+  effects.push({ kind: 'propose', entry, outcome: { kind: 'annotation-ended' } });
+}

@@ -1,0 +1,50 @@
+import type { State } from '../../../../core/books/state.ts';
+import type { GatewayRequest } from '../../../wire/messages.ts';
+import type { Occurrence } from '../../core-loop.ts';
+import type { GatewayLimits } from '../../limits.ts';
+import type { LiveKernel } from '../kernel.ts';
+import type { LifeEffect, Outcome } from './events.ts';
+
+/** The state machine's read-only view of hosts, core and limits. */
+export interface View {
+  /** when this gateway started, ms since the epoch */
+  readonly startedMs: number;
+  readonly limits: GatewayLimits;
+  readonly core: Readonly<State>;
+  isUp(host: string): boolean;
+  isHeard(host: string): boolean;
+  /** core's number of the host; -1 when it is not up */
+  numberOf(host: string): number;
+  /** whether the container exists in core, and is assigned to this kernel */
+  holds(kernel: LiveKernel, container: number): boolean;
+  /** a prewarmed process that is free on the host */
+  prewarmedOn(host: string): { container: number; pooled: string } | undefined;
+  /** how many processes the host was asked to end after `since`, and has not ended yet */
+  endingOn(host: string, since: number): number;
+}
+
+/** The context of one step of one kernel: the current time, and the effects so far. */
+export interface Context {
+  readonly kernel: LiveKernel;
+  readonly view: View;
+  /** ms since the epoch, for times that outlive the gateway */
+  readonly dateMs: number;
+  /** ms on the monotonic clock, and on core's clock */
+  readonly now: number;
+  readonly coreMs: number;
+  readonly effects: LifeEffect[];
+}
+
+export function tellCore({ effects }: Context, event: Occurrence): void {
+  effects.push({ kind: 'tell-core', event });
+}
+
+export function ask(
+  { effects, view }: Context,
+  host: string,
+  request: GatewayRequest,
+  outcome: Outcome,
+  withinMs = view.limits.startMs,
+): void {
+  effects.push({ kind: 'ask', host, request, withinMs, outcome });
+}

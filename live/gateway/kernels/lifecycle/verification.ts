@@ -1,0 +1,43 @@
+import { historyOf } from '../../../log/summaries.ts';
+import type { StateReport } from '../../../wire/messages.ts';
+import type { Occurrence } from '../../core-loop.ts';
+import type { LiveKernel } from '../kernel.ts';
+import type { Member } from '../life.ts';
+import type { Of } from './events.ts';
+import { isBoundToProcess } from './status.ts';
+import { ask, type Context, tellCore } from './turn.ts';
+
+/** Verification: the process with the original variables stays until another has loaded them. */
+
+/** Stores the executor's state report, and tells core if the kernel's pinning has changed. */
+export function takeStateReport(context: Context, report: StateReport): void {
+  const { kernel } = context;
+  const before = JSON.stringify(pinEventOf(kernel));
+  const { unreplicated, pinned, pinKinds, stateBytes, verification, hasUntested } = report;
+  Object.assign(kernel, { unreplicated, pinned, pinKinds, stateBytes, verification, hasUntested });
+  kernel.history = historyOf(report);
+  kernel.unloaded = report.unloaded;
+  if (JSON.stringify(pinEventOf(kernel)) !== before) tellCore(context, pinEventOf(kernel));
+}
+
+export function pinEventOf(kernel: LiveKernel): Occurrence {
+  const { session, verification, hasUntested } = kernel;
+  const pinned = kernel.pinned.length > 0 || isBoundToProcess(kernel);
+  const stays = verification === 'failed' ? 'required' : hasUntested ? 'preferred' : undefined;
+  return { kind: 'session-pinned', session, pinned, ...(stays && { stays }) };
+}
+
+/** Asks the executor to verify now. `joining` is the replica whose move waits for the answer. */
+export function askToVerify(context: Context, { host, member }: Member, joining?: Member): void {
+  const request = { t: 'flush-replica' as const, kernel: context.kernel.id, member };
+  ask(context, host, request, { kind: 'verified', member, joining }, context.view.limits.restoreMs);
+}
+
+export function verified(context: Context, { member, joining, answer }: Of<'verified'>): void {
+  const { kernel, view, now } = context;
+  if (answer !== undefined && member === kernel.executor)
+    takeStateReport(context, answer as StateReport);
+  if (joining === undefined)
+    kernel.life.sleepAgainAt = kernel.isUnverified ? now + view.limits.sleepAgainMs : 0;
+  else if (joining.catchUp !== undefined) joining.catchUp.verification = 'answered';
+}

@@ -1,0 +1,53 @@
+import { access, mkdir } from 'node:fs/promises';
+import { join } from 'node:path';
+import { z } from 'zod';
+import { NbosError } from '../../core/errors.ts';
+import { succeeds } from '../async/succeeds.ts';
+import { sealKeyOf, storeSealKey } from '../stores/seal.ts';
+import { HOST_KEYS_FORMAT, KEY, readKeysFile, SEAL_KEY } from './host-keys.ts';
+import { AllowList, allow, keyPair, revokedKeys, storePair } from './keys.ts';
+
+/** The gateway's keys from DATA/keys, bundled in one file that can be deployed as a secret. */
+const GATEWAY_KEYS = z.object({
+  v: z.literal(HOST_KEYS_FORMAT),
+  pair: z.object({ publicKey: KEY, secretKey: KEY }),
+  /** Public keys that may connect, by name. */
+  allowed: z.record(z.string().regex(/^[A-Za-z0-9_-]{1,64}$/), KEY),
+  seal: SEAL_KEY,
+});
+
+export type GatewayKeys = z.infer<typeof GATEWAY_KEYS>;
+
+/** Reads the gateway's keys from `folder`, creating any that are missing. */
+export async function gatewayKeysOf(folder: string): Promise<GatewayKeys> {
+  return {
+    v: HOST_KEYS_FORMAT,
+    pair: await keyPair(folder, 'gateway'),
+    allowed: Object.fromEntries(new AllowList(folder).names()),
+    seal: await sealKeyOf(folder),
+  };
+}
+
+/**
+ * Installs the keys from a file in a gateway's key directory. Keys that are already allowed stay
+ * allowed, and revoked keys stay revoked.
+ * @throws NbosError file-not-found, key-invalid, format-version
+ */
+export async function installGatewayKeys(folder: string, path: string): Promise<void> {
+  const keys = await readKeysFile(path, GATEWAY_KEYS, 'a gateway');
+  await mkdir(folder, { recursive: true, mode: 0o700 });
+  const isThere = await succeeds(access(join(folder, 'gateway.key')));
+  if (!isThere) {
+    await storeSealKey(folder, keys.seal);
+    await storePair(folder, 'gateway', keys.pair);
+  }
+  if ((await keyPair(folder, 'gateway')).publicKey !== keys.pair.publicKey)
+    throw new NbosError(
+      'key-invalid',
+      `--keys: ${path} has the keys of another gateway than ${folder}`,
+      'Name the file that nbos keys wrote for this data directory, or a --data of its own.',
+    );
+  const revoked = revokedKeys(folder);
+  for (const [name, key] of Object.entries(keys.allowed))
+    if (!revoked.includes(key)) await allow(folder, name, key);
+}

@@ -1,0 +1,95 @@
+import { createHash } from 'node:crypto';
+import { existsSync, mkdirSync } from 'node:fs';
+import { readdir, readFile, rm } from 'node:fs/promises';
+import { join } from 'node:path';
+import { z } from 'zod';
+import { NbosError } from '../../core/errors.ts';
+import { parseStored } from '../files/format-version.ts';
+import { writeWhole } from '../files/write-whole.ts';
+
+const FORMAT = 1;
+const ID = /^[0-9a-f]{12}$/;
+const STORED = z.object({ createdAt: z.iso.datetime(), endsAt: z.iso.datetime() });
+
+export interface ListedInvitation extends z.infer<typeof STORED> {
+  id: string;
+}
+
+/**
+ * The invitations that have not been withdrawn: one file each, because `nbos invite` writes them
+ * while the gateway runs. No file holds a secret.
+ */
+export class InvitationList {
+  readonly #folder: string;
+
+  /** `keys`: the gateway's directory of keys */
+  constructor(keys: string) {
+    this.#folder = join(keys, 'invitations');
+  }
+
+  /** The gateway calls this on startup: it could not delete files in a directory made by root. */
+  makeFolder(): void {
+    mkdirSync(this.#folder, { recursive: true, mode: 0o755 });
+  }
+
+  /** Records an invitation and returns its id. Also deletes expired invitations. */
+  async add(secret: string, endsAt: number): Promise<string> {
+    this.makeFolder();
+    for (const each of await this.#all()) if (hasEnded(each)) await this.withdraw(each.id);
+    const times = { createdAt: new Date().toISOString(), endsAt: new Date(endsAt).toISOString() };
+    const id = idOf(secret);
+    // World-readable, because the gateway may run as a different user than `nbos invite`.
+    await writeWhole(join(this.#folder, id), JSON.stringify({ v: FORMAT, ...times }), {
+      mode: 0o644,
+    });
+    return id;
+  }
+
+  has(secret: string): boolean {
+    return existsSync(join(this.#folder, idOf(secret)));
+  }
+
+  /** The invitations that are still valid, the oldest first. */
+  async valid(): Promise<ListedInvitation[]> {
+    const valid = (await this.#all()).filter((each) => !hasEnded(each));
+    return valid.sort((a, b) => a.createdAt.localeCompare(b.createdAt));
+  }
+
+  /** @throws NbosError usage */
+  async withdraw(id: string): Promise<void> {
+    if (ID.test(id) && existsSync(join(this.#folder, id)))
+      return rm(join(this.#folder, id), { force: true });
+    throw new NbosError(
+      'usage',
+      `no invitation has the id ${id}`,
+      'nbos invite --list shows them.',
+    );
+  }
+
+  async withdrawAll(): Promise<void> {
+    for (const id of await this.#ids()) await rm(join(this.#folder, id), { force: true });
+  }
+
+  async #ids(): Promise<string[]> {
+    const names = existsSync(this.#folder) ? await readdir(this.#folder) : [];
+    return names.filter((name) => ID.test(name));
+  }
+
+  async #all(): Promise<ListedInvitation[]> {
+    const all = (await this.#ids()).map(async (id) => {
+      const path = join(this.#folder, id);
+      const stored = STORED.safeParse(parseStored(path, await readFile(path, 'utf8'), FORMAT));
+      if (stored.success) return { id, ...stored.data };
+      throw new NbosError('file-corrupt', `${path} is no invitation`, 'Delete the file.');
+    });
+    return Promise.all(all);
+  }
+}
+
+function hasEnded({ endsAt }: ListedInvitation): boolean {
+  return Date.parse(endsAt) <= Date.now();
+}
+
+function idOf(secret: string): string {
+  return createHash('sha256').update(secret).digest('hex').slice(0, 12);
+}

@@ -1,0 +1,207 @@
+import { createHash, randomBytes } from 'node:crypto';
+import { lstat, mkdir, readdir, readFile, rename, rm, stat } from 'node:fs/promises';
+import { dirname, join, resolve } from 'node:path';
+import { z } from 'zod';
+import { NbosError } from '../../core/errors.ts';
+import { succeeds } from '../async/succeeds.ts';
+import { refuseNewer } from '../files/format-version.ts';
+import { writeFirst, writeWhole } from '../files/write-whole.ts';
+
+const FORMAT = 1;
+const KIND = 'nbos-backup';
+/** The files in DATA/gateway that cannot be rebuilt from hosts' reports. */
+const GATEWAY_FILES = [
+  'removed-kernels',
+  'drained-hosts.json',
+  'stored-kernels.json',
+  'quotas.json',
+  'accounts.json',
+  'secret-names.json',
+  'jobs.json',
+];
+export const USAGE_FOLDER = 'gateway/usage';
+/** Not backed up, because a backup contains its key. It is replicated to a standby gateway. */
+export const SECRETS_FILE = 'gateway/secrets.json';
+/** The top-level entries of a data directory that a restore replaces. */
+const TOP = ['cluster.json', 'keys', 'gateway'];
+const FILE_NAME = /^(cluster\.json|(keys|gateway)(\/[A-Za-z0-9_-][A-Za-z0-9._-]*)+)$/;
+
+const HEAD = z.object({ kind: z.literal(KIND), v: z.int(), bytes: z.int(), sha256: z.string() });
+const BODY = z.object({
+  createdAt: z.string(),
+  /** where notebooks' variables are stored; the backup does not contain them */
+  state: z.object({
+    hosts: z.array(z.string()),
+    store: z.string(),
+    stores: z.array(z.string()).optional(),
+  }),
+  files: z.record(z.string().regex(FILE_NAME), z.string()),
+  /** site file, certificate and the like, by absolute path */
+  outside: z
+    .record(z.string().startsWith('/'), z.object({ text: z.string(), mode: z.int() }))
+    .optional(),
+});
+
+/**
+ * The state that would be lost with the gateway's machine: options, keys, tokens, and the lists of
+ * drained hosts and archived kernels. The file's first line holds the length and checksum of the
+ * rest.
+ */
+export type Backup = z.infer<typeof BODY>;
+type Outside = NonNullable<Backup['outside']>;
+
+/** Creates a backup of a data directory. Its gateway may keep running. */
+export async function backupOf(data: string, state: Backup['state']): Promise<Backup> {
+  const files = await backedUpFiles(data, (name) => name !== SECRETS_FILE);
+  return { state, createdAt: new Date().toISOString(), files };
+}
+
+/** Reads the files of a data directory that no host has, filtered by `isWanted`. */
+export async function backedUpFiles(
+  data: string,
+  isWanted: (name: string) => boolean,
+): Promise<Backup['files']> {
+  const names = ['cluster.json', SECRETS_FILE, ...GATEWAY_FILES.map((name) => `gateway/${name}`)];
+  names.push(...(await filesIn(data, 'keys')), ...(await filesIn(data, USAGE_FOLDER)));
+  const files: Record<string, string> = {};
+  for (const name of names.filter(isWanted)) {
+    const text = await readFile(join(data, name), 'utf8').catch((error) => {
+      if (error.code === 'ENOENT') return undefined;
+      throw new NbosError('file-not-found', `${join(data, name)}: ${error.message}`);
+    });
+    if (text !== undefined) files[name] = text;
+  }
+  return files;
+}
+
+/** Lists files recursively, without symbolic links and the temporary files of pending writes. */
+async function filesIn(data: string, folder: string): Promise<string[]> {
+  const found = await readdir(join(data, folder), { withFileTypes: true }).catch(() => []);
+  const names = await Promise.all(
+    found.map(async (entry) => {
+      const name = `${folder}/${entry.name}`;
+      if (entry.isDirectory()) return filesIn(data, name);
+      return entry.isFile() && FILE_NAME.test(name) ? [name] : [];
+    }),
+  );
+  return names.flat();
+}
+
+/**
+ * Writes a backup atomically, readable only by its owner.
+ * @throws NbosError file-unwritable
+ */
+export async function writeBackup(path: string, backup: Backup): Promise<void> {
+  const body = `${JSON.stringify(backup, null, 1)}\n`;
+  const head = { kind: KIND, v: FORMAT, bytes: Buffer.byteLength(body), sha256: sumOf(body) };
+  await writeWhole(path, `${JSON.stringify(head)}\n${body}`).catch((error: Error) => {
+    throw new NbosError('file-unwritable', `${path}: ${error.message}`);
+  });
+}
+
+/** @throws NbosError file-not-found, format-version, file-corrupt */
+export async function readBackup(path: string): Promise<Backup> {
+  const text = await readFile(path, 'utf8').catch((error: Error) => {
+    throw new NbosError('file-not-found', `${path} cannot be read: ${error.message}`);
+  });
+  const end = text.indexOf('\n') + 1;
+  const head = HEAD.safeParse(parsed(text.slice(0, end)));
+  if (!head.success)
+    throw new NbosError('file-corrupt', `${path} is no backup`, 'nbos backup FILE writes one.');
+  refuseNewer(path, head.data, FORMAT);
+  const { bytes, sha256 } = head.data;
+  const body = text.slice(end);
+  const length = Buffer.byteLength(body);
+  const another = 'Take another copy; nothing was changed.';
+  if (length !== bytes)
+    throw new NbosError('file-corrupt', `${path} has ${length} of ${bytes} bytes`, another);
+  if (sumOf(body) !== sha256)
+    throw new NbosError('file-corrupt', `${path} is not as it was written`, another);
+  const backup = BODY.safeParse(parsed(body));
+  if (backup.success) return backup.data;
+  const { path: member, message } = backup.error.issues[0]!;
+  throw new NbosError('file-corrupt', `${path}: ${member.join('.')}: ${message}`, another);
+}
+
+/**
+ * Restores a backup into a data directory that no gateway is using. Returns the folder that the
+ * replaced entries were moved to, or undefined if there were none.
+ */
+export async function restoreBackup(data: string, { files }: Backup): Promise<string | undefined> {
+  const mark = randomBytes(4).toString('hex');
+  const [coming, before] = [join(data, `restoring-${mark}`), join(data, `before-restore-${mark}`)];
+  try {
+    for (const [name, text] of Object.entries(files)) {
+      await mkdir(dirname(join(coming, name)), { recursive: true, mode: 0o700 });
+      await writeWhole(join(coming, name), text);
+    }
+    let isReplaced = false;
+    for (const name of TOP) {
+      if (await isThere(join(data, name))) {
+        await mkdir(before, { recursive: true, mode: 0o700 });
+        await rename(join(data, name), join(before, name));
+        isReplaced = true;
+      }
+      if (await isThere(join(coming, name))) await rename(join(coming, name), join(data, name));
+    }
+    return isReplaced ? before : undefined;
+  } catch (error) {
+    throw new NbosError('file-unwritable', `${data}: ${(error as Error).message}`);
+  } finally {
+    await rm(coming, { recursive: true, force: true });
+  }
+}
+
+/** Reads files outside the data directory. Calls `onUnread` for each one that is skipped. */
+export async function readOutside(
+  paths: readonly string[],
+  onUnread: (path: string, error: Error) => void,
+): Promise<Outside> {
+  const outside: Outside = {};
+  for (const path of paths)
+    try {
+      outside[path] = { text: await readFile(path, 'utf8'), mode: (await stat(path)).mode & 0o644 };
+    } catch (error) {
+      onUnread(path, error as Error);
+    }
+  return outside;
+}
+
+/** Restores missing outside files, but overwrites none. Returns messages for the operator. */
+export async function restoreOutside(data: string, { outside = {} }: Backup): Promise<string[]> {
+  const told: string[] = [];
+  for (const [path, { text, mode }] of Object.entries(outside)) {
+    if ((await readFile(path, 'utf8').catch(() => undefined)) === text) continue;
+    const wasThere = await isThere(path);
+    const putBack = async (): Promise<void> => {
+      await mkdir(dirname(path), { recursive: true });
+      await writeFirst(path, text, { mode: mode & 0o644 });
+    };
+    if (!wasThere && (await succeeds(putBack()))) {
+      told.push(`${path} is back.`);
+      continue;
+    }
+    const copy = join(data, 'from-backup', resolve(path));
+    await mkdir(dirname(copy), { recursive: true, mode: 0o700 });
+    await writeWhole(copy, text);
+    const why = wasThere ? 'differs from the backup and stays' : 'is needed and cannot be written';
+    told.push(`${path} ${why}; the backup's is in ${copy}.`);
+  }
+  return told;
+}
+
+function isThere(path: string): Promise<boolean> {
+  return succeeds(lstat(path));
+}
+
+function parsed(text: string): unknown {
+  try {
+    return JSON.parse(text);
+  } catch {
+    return undefined;
+  }
+}
+
+function sumOf(text: string): string {
+  return createHash('sha256').update(text).digest('hex');
+}

@@ -1,0 +1,279 @@
+import { existsSync, readdirSync, rmdirSync, rmSync } from 'node:fs';
+import { join } from 'node:path';
+import { NbosError } from '../../core/errors.ts';
+import { REPORTS, type ReportName } from '../../core/record/columns.ts';
+import { columnsInFile } from '../../core/record/deprecated-columns.ts';
+import { CsvWriter, ESCAPES_FORMULAS, unescapeFor } from '../files/csv.ts';
+import { floats } from '../files/growable.ts';
+import { kindOf, type OnProgress } from '../files/input.ts';
+import { makeFolder, OutputFile, unwritable, writeWholeFile } from '../files/output.ts';
+import { readVersioned } from '../files/versioned.ts';
+import { tablePath } from '../native/header.ts';
+import { headersIn, readHead } from '../tables/header.ts';
+import { readTable, type TableRow } from '../tables/table.ts';
+import { COLUMNS_FROM_VERSION_1, runFromVersion1, withDeprecatedSource } from './run-version-1.ts';
+
+/** Written last: a folder without it is a run that did not finish. */
+export const RUN_FILE = 'run.json';
+export const RUN_FORMAT = 'nbos-run';
+/** Since version 2, GPU-hours and money count until all work is done, not until the trace ends. */
+export const RUN_VERSION = 2;
+
+/** The content of run.json: the format's own fields, plus whatever the run recorded. */
+export interface RunRecord {
+  readonly format: typeof RUN_FORMAT;
+  readonly version: number;
+  readonly [ESCAPES_FORMULAS]?: boolean;
+  readonly [member: string]: unknown;
+}
+
+export interface CreateOptions {
+  /** overwrite a finished run in the folder */
+  readonly replace?: boolean;
+}
+
+/**
+ * A run folder being written. Each report appears under its name when its writer is closed,
+ * run.json when `finish` is called; until then the folder is not a run, and creating it again
+ * starts afresh.
+ */
+export class RunFolder {
+  readonly path: string;
+  readonly #open: { abort(): void }[] = [];
+  readonly #isNew: boolean;
+
+  private constructor(path: string, isNew: boolean) {
+    this.path = path;
+    this.#isNew = isNew;
+  }
+
+  /**
+   * Creates the folder, or clears what an unfinished run left in it.
+   * @throws NbosError file-exists for a finished run without `replace`, and for a folder that holds
+   * anything else; file-unwritable
+   */
+  static create(path: string, options: CreateOptions = {}): RunFolder {
+    const isNew = !existsSync(path);
+    makeFolder(path);
+    const names = readdirSync(path);
+    const foreign = names.find((name) => !isOfRun(name));
+    if (foreign !== undefined)
+      throw new NbosError(
+        'file-exists',
+        `${path} holds "${foreign}", which is no part of a run`,
+        'Name a folder of its own for the run.',
+      );
+    if (names.includes(RUN_FILE) && options.replace !== true)
+      throw new NbosError(
+        'file-exists',
+        `${path} holds a finished run`,
+        'Name another folder, or remove this one first.',
+      );
+    try {
+      removeFilesOfRun(path);
+    } catch (error) {
+      throw unwritable(path, error);
+    }
+    return new RunFolder(path, isNew);
+  }
+
+  /** A writer with the columns of that report. @throws NbosError file-unwritable */
+  csv(name: ReportName): CsvWriter {
+    const writer = CsvWriter.open(join(this.path, name), columnsInFile(name));
+    this.#open.push(writer);
+    return writer;
+  }
+
+  /**
+   * Writes another file of the run atomically.
+   * @throws NbosError file-unwritable
+   */
+  write(name: string, content: string | Uint8Array): void {
+    writeWholeFile(join(this.path, name), content);
+  }
+
+  /** Another file of the run, written piece by piece. @throws NbosError file-unwritable */
+  file(name: string): OutputFile {
+    const file = new OutputFile(join(this.path, name));
+    this.#open.push(file);
+    return file;
+  }
+
+  /** Writes run.json: the run is complete. Close all writers before. */
+  finish(run: Readonly<Record<string, unknown>>): void {
+    const escapes = this.#open.some((each) => each instanceof CsvWriter && each.hasEscapedFormula);
+    const record = {
+      format: RUN_FORMAT,
+      version: RUN_VERSION,
+      ...withDeprecatedSource(run),
+      ...(escapes ? { [ESCAPES_FORMULAS]: true } : {}),
+    };
+    writeWholeFile(join(this.path, RUN_FILE), `${JSON.stringify(record, null, 2)}\n`);
+  }
+
+  /** Discards unclosed writers' temporary files, and the folder if it is new and empty. */
+  abort(): void {
+    for (const writer of this.#open) writer.abort();
+    if (!this.#isNew) return;
+    try {
+      rmdirSync(this.path);
+    } catch {
+      // The folder has completed reports. Keep them: without run.json they do not count as a run.
+    }
+  }
+}
+
+const OTHER_FILES = new Set([RUN_FILE, 'report.html', 'journal.ndjson', 'figures']);
+
+function isOfRun(name: string): boolean {
+  const base = name.replace(/\.tmp-\d+-\d+$/, '');
+  return base in REPORTS || OTHER_FILES.has(base);
+}
+
+/** The files in figures/ that the report of a run, or of a folder of runs, may have written. */
+const RUN_FIGURE =
+  /^(overview|gpus|gpu-hours|delay-cdf|tct-cdf|steps|subscription(-ratio)?|cost)(-\d)?\.svg$/;
+
+/** Removes the figures of a run's report, and no other file in figures/. */
+export function removeRunFigures(path: string): void {
+  const figures = join(path, 'figures');
+  if (!existsSync(figures)) return;
+  for (const name of readdirSync(figures)) if (RUN_FIGURE.test(name)) rmSync(join(figures, name));
+  removeIfEmpty(figures);
+}
+
+function removeFilesOfRun(path: string): void {
+  // Remove run.json first, so that a partly deleted folder never looks like a finished run.
+  rmSync(join(path, RUN_FILE), { force: true });
+  removeRunFigures(path);
+  for (const name of readdirSync(path))
+    if (isOfRun(name) && name !== 'figures') rmSync(join(path, name), { force: true });
+}
+
+/** Removes a run. Files that the user put into its folder stay, and the folder with them. */
+export function removeRun(path: string): void {
+  if (!existsSync(path)) return;
+  removeFilesOfRun(path);
+  removeIfEmpty(path);
+}
+
+function removeIfEmpty(folder: string): void {
+  if (readdirSync(folder).length === 0) rmdirSync(folder);
+}
+
+/**
+ * Reads run.json of a run folder of any version, with its members in their present form. `version`
+ * and `config` stay as stored, so `config` lacks the options that were added after the run.
+ * @throws NbosError file-not-found, run-incomplete, file-corrupt, format-version
+ */
+export function readRun(path: string): RunRecord {
+  if (kindOf(path) !== 'folder')
+    throw new NbosError('file-not-found', `${path} is not a folder`, 'Name a run folder.');
+  const file = join(path, RUN_FILE);
+  if (!existsSync(file))
+    throw new NbosError(
+      'run-incomplete',
+      `${path} has no ${RUN_FILE}: the run did not finish`,
+      'Run it again.',
+    );
+  const expected = { format: RUN_FORMAT, version: RUN_VERSION };
+  const run = readVersioned(file, expected, { hint: 'Check the path, or run it again.' });
+  return (run.version === 1 ? runFromVersion1(run) : run) as RunRecord;
+}
+
+/** A report read back, as columns of equal length. */
+export class ReportTable {
+  readonly rows: number;
+  readonly #numbers: ReadonlyMap<string, Float64Array>;
+  readonly #texts: ReadonlyMap<string, readonly string[]>;
+
+  constructor(
+    rows: number,
+    numbers: ReadonlyMap<string, Float64Array>,
+    texts: ReadonlyMap<string, readonly string[]>,
+  ) {
+    this.rows = rows;
+    this.#numbers = numbers;
+    this.#texts = texts;
+  }
+
+  /** A column of numbers; NaN where the field is empty. */
+  numbers(column: string): Float64Array {
+    const values = this.#numbers.get(column);
+    if (values === undefined) throw new RangeError(`column ${column} was not read as numbers`);
+    return values;
+  }
+
+  texts(column: string): readonly string[] {
+    const values = this.#texts.get(column);
+    if (values === undefined) throw new RangeError(`column ${column} was not read as text`);
+    return values;
+  }
+}
+
+/**
+ * Reads a report of any version, compressed or not, as columns. `only` limits the columns. All
+ * current columns can be read, and the deprecated ones that the file has.
+ * @throws NbosError file-not-found, file-corrupt, format-version, trace-bad-header, trace-bad-value
+ */
+export async function readReport(
+  folder: string,
+  name: ReportName,
+  only?: readonly string[],
+  onProgress?: OnProgress,
+): Promise<ReportTable> {
+  const path = tablePath(folder, name);
+  const run = existsSync(join(folder, RUN_FILE)) ? readRun(folder) : undefined;
+  const plain = unescapeFor(run);
+  const migrated = run?.version === 1 ? COLUMNS_FROM_VERSION_1[name] : {};
+  const inFile = headersIn(await readHead(path))[0]?.names ?? [];
+  const columns = columnsInFile(name)
+    .filter((column) => only?.includes(column.name) ?? true)
+    .filter((column) => REPORTS[name].includes(column) || inFile.includes(column.name));
+  const sources = columns.map((column) =>
+    column.isNew && !inFile.includes(column.name) ? [] : (migrated[column.name] ?? [column.name]),
+  );
+  const required = [...new Set(sources.flat())];
+  const fields = sources.map((names) => names.map((source) => required.indexOf(source)));
+  const numbers = columns.map((column) => (column.kind === 'text' ? undefined : floats()));
+  const texts = columns.map((column) => (column.kind === 'text' ? ([] as string[]) : undefined));
+  // Equal texts share one string: a report repeats few of them many times.
+  const interned = new Map<string, string>();
+  const { rows } = await readTable(
+    path,
+    { required },
+    (row) => {
+      for (let c = 0; c < columns.length; c++) {
+        const list = texts[c];
+        if (list === undefined) {
+          numbers[c]!.push(largestIn(row, fields[c]!));
+          continue;
+        }
+        const field = fields[c]![0];
+        const text = field === undefined ? '' : plain(row.text(field));
+        const known = interned.get(text);
+        if (known === undefined) interned.set(text, text);
+        list.push(known ?? text);
+      }
+    },
+    { onProgress },
+  );
+  const numberColumns = new Map<string, Float64Array>();
+  const textColumns = new Map<string, readonly string[]>();
+  columns.forEach((column, c) => {
+    if (texts[c] === undefined) numberColumns.set(column.name, numbers[c]!.take());
+    else textColumns.set(column.name, texts[c]!);
+  });
+  return new ReportTable(rows, numberColumns, textColumns);
+}
+
+/** The largest number in these fields of a row; NaN when all are empty. */
+function largestIn(row: TableRow, fields: readonly number[]): number {
+  let largest = Number.NaN;
+  for (const field of fields) {
+    if (row.isEmpty(field)) continue;
+    const value = row.number(field);
+    if (Number.isNaN(largest) || value > largest) largest = value;
+  }
+  return largest;
+}
