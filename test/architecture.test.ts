@@ -1,12 +1,13 @@
 import { readFileSync } from 'node:fs';
 import { builtinModules } from 'node:module';
-import { join } from 'node:path';
+import { join, posix } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { PROJECT_ROOT } from './skip.ts';
 import { bareCode, importsOf, type Source, sources } from './source-files.ts';
 
 const ALL = sources();
+const PRODUCT = ALL.filter(({ path }) => folderOf(path) !== 'test');
 
 /** Which folders a folder may import from; dependencies run one way. */
 const BELOW: Record<string, readonly string[]> = {
@@ -55,7 +56,7 @@ test('traces take only data types from core', () => {
 
 test('no file imports itself by way of others, types included', () => {
   const graph = new Map(
-    ALL.filter((source) => !isIn('test')(source)).map((source) => [
+    PRODUCT.map((source) => [
       source.path,
       importsOf(source).flatMap((each) => (each.ours ? [each.target] : [])),
     ]),
@@ -72,20 +73,39 @@ test('no file imports itself by way of others, types included', () => {
   assert.equal(cycles, []);
 });
 
-test('no two folders of live/ import each other, unless one lies in the other', () => {
-  const folder = (path: string): string => path.split('/').slice(1, -1).join('/');
-  const edges = new Set(
-    ALL.filter(isIn('live')).flatMap((source) =>
-      importsOf(source)
-        .filter(({ ours, target }) => ours && folderOf(target) === 'live')
-        .map(({ target }) => `${folder(source.path)} ${folder(target)}`),
-    ),
+/** The sibling folders that contain two files, or undefined if one file lies above the other. */
+function siblingFolders(from: string, to: string): [string, string] | undefined {
+  const [a, b] = [posix.dirname(from).split('/'), posix.dirname(to).split('/')];
+  const depth = a.findIndex((name, at) => name !== b[at]) + 1;
+  if (depth === 0 || depth > b.length) return undefined;
+  return [a.slice(0, depth).join('/'), b.slice(0, depth).join('/')];
+}
+
+test('no two folders import each other, subfolders included, unless one lies in the other', () => {
+  const crossings = PRODUCT.flatMap((source) =>
+    importsOf(source).flatMap(({ ours, target }) => {
+      const folders = ours ? siblingFolders(source.path, target) : undefined;
+      return folders === undefined ? [] : [{ folders, text: `${source.path} imports ${target}` }];
+    }),
   );
-  const mutual = [...edges].filter((edge) => {
-    const [from, to] = edge.split(' ') as [string, string];
-    return from < to && from !== '' && !to.startsWith(`${from}/`) && edges.has(`${to} ${from}`);
-  });
+  const edges = new Set(crossings.map(({ folders }) => folders.join(' ')));
+  assert.ok(edges.has('live/agent live/wire'));
+  const mutual = crossings
+    .filter(({ folders: [from, to] }) => edges.has(`${to} ${from}`))
+    .map(({ text }) => text);
   assert.equal(mutual, []);
+});
+
+const MAX_FOLDER_FILES = 25;
+
+test(`a folder has at most ${MAX_FOLDER_FILES} source files`, () => {
+  const counts = new Map<string, number>();
+  for (const { path } of PRODUCT) {
+    const folder = posix.dirname(path);
+    counts.set(folder, (counts.get(folder) ?? 0) + 1);
+  }
+  const crowded = [...counts].filter(([, count]) => count > MAX_FOLDER_FILES);
+  assert.equal(crowded, [], 'Move the files of one concept into a folder of their own.');
 });
 
 /** Where `words` stand in code, outside comments and quotes. */
