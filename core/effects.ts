@@ -1,6 +1,6 @@
-import type { Execution } from './books/execution-book.ts';
 import type { TimerKind } from './events.ts';
 import type { Reason } from './reasons.ts';
+import type { Execution } from './state/execution.ts';
 
 /**
  * An action that the scheduler asks its driver (simulator or gateway) to perform. `step` returns

@@ -1,6 +1,6 @@
-import type { ResourceVector } from './books/resources.ts';
-import type { GpuWork, KeptGpus, ProcessFacts } from './cards/kept.ts';
+import type { GpuWork, KeptGpus, ProcessFacts } from './gpus/kept.ts';
 import type { JobFacts } from './job-facts.ts';
+import type { ResourceVector } from './state/resources.ts';
 
 /**
  * Input to the scheduler: client requests, outcomes of effects, timers and host changes. Every

@@ -1,17 +1,17 @@
-import { Contenders } from './books/contenders.ts';
-import { type Execution, isUnderWay, partsOf } from './books/execution-book.ts';
-import { countBits, excludedGpuMillis, type Host } from './books/host-book.ts';
+import { assert } from './errors.ts';
+import { isFailing } from './kernels/kernel.ts';
+import { Contenders } from './state/contenders.ts';
+import { type Execution, isUnderWay, partsOf } from './state/execution.ts';
+import { countBits, excludedGpuMillis, type Host } from './state/host.ts';
 import {
   addInto,
   equalVectors,
   isNonNegative,
   type ResourceVector,
   vector,
-} from './books/resources.ts';
-import { isBeingMoved } from './books/session-book.ts';
-import type { State } from './books/state.ts';
-import { assert } from './errors.ts';
-import { isFailing } from './kernels/kernel.ts';
+} from './state/resources.ts';
+import { isBeingMoved } from './state/session.ts';
+import type { State } from './state/state.ts';
 
 /** Asserts the invariants that must hold after every step. Costs a pass over the whole state. */
 export function checkInvariants(state: State): void {

@@ -1,11 +1,11 @@
-import { timerView } from './asking/looks.ts';
-import { markClaims } from './books/marks.ts';
-import type { Session } from './books/session-book.ts';
-import type { State } from './books/state.ts';
+import { timerView } from './asking/view-builders.ts';
 import { NbosError } from './errors.ts';
 import { drainForPolicy, goOnDraining } from './kernels/drains.ts';
 import { prefersToStay, requestMove } from './kernels/moves.ts';
 import type { PolicyAction } from './policies/policy.ts';
+import { markClaims } from './state/marks.ts';
+import type { Session } from './state/session.ts';
+import type { State } from './state/state.ts';
 
 /** The policy's own timer, which fires on multiples of its period, and the actions that it returns. */
 

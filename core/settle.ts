@@ -1,13 +1,13 @@
-import type { State } from './books/state.ts';
 import { applyQuotas } from './cells/quota.ts';
 import { startCells } from './cells/start.ts';
 import { assert } from './errors.ts';
+import { makeWay } from './fair-share/claims.ts';
+import { rankCells } from './fair-share/ranks.ts';
 import { fillPools } from './hosts/pool.ts';
 import { emptyHosts } from './kernels/drains.ts';
 import { placeReplicas } from './kernels/placing.ts';
 import { scale } from './kernels/scaling.ts';
-import { makeWay } from './turns/claims.ts';
-import { rankCells } from './turns/ranks.ts';
+import type { State } from './state/state.ts';
 
 /** Guards against an endless loop. Every round makes progress, so no real step comes near this. */
 const MOST_ROUNDS = 1_000_000;

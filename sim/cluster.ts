@@ -10,11 +10,11 @@ import type {
 } from '../core/effects.ts';
 import { TIMER_KINDS } from '../core/events.ts';
 import type { Trace } from '../traces/native/trace.ts';
-import { GpuCosts, workOf } from './cards.ts';
 import type { FaultPlan } from './chance/faults.ts';
 import { type Latencies, POOL } from './chance/latency.ts';
 import { SessionTraits } from './chance/session-traits.ts';
 import { KIND, PRIORITY } from './event-kinds.ts';
+import { GpuCosts, workOf } from './gpu-costs.ts';
 import type { EventHeap } from './heap.ts';
 import { newRun, type Run } from './run.ts';
 

@@ -1,10 +1,10 @@
-import { type CoreOptions, knowsUsers } from '../core/books/state.ts';
 import type { Config } from '../core/config/options.ts';
 import type { Effect } from '../core/effects.ts';
 import { type Event, TIMER_KINDS } from '../core/events.ts';
 import type { JobFacts } from '../core/job-facts.ts';
 import type { Policy } from '../core/policies/policy.ts';
 import { Core } from '../core/scheduler.ts';
+import { type CoreOptions, knowsUsers } from '../core/state/state.ts';
 import type { Trace } from '../traces/native/trace.ts';
 import { DEVICE_EXCLUDED_MS, FaultPlan } from './chance/faults.ts';
 import { Latencies } from './chance/latency.ts';

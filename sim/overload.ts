@@ -1,7 +1,7 @@
-import type { State } from '../core/books/state.ts';
 import { hostTypesOf } from '../core/config/config.ts';
 import type { Config, HostType } from '../core/config/options.ts';
 import type { Policy } from '../core/policies/policy.ts';
+import type { State } from '../core/state/state.ts';
 import { gpuTimeOf } from '../traces/native/measures.ts';
 import { peakReservedGpus } from '../traces/native/sample.ts';
 import type { ImportNote, Trace } from '../traces/native/trace.ts';

@@ -1,9 +1,9 @@
-import { vector } from '../core/books/resources.ts';
-import { optionsOf } from '../core/books/state.ts';
 import type { PartialConfig } from '../core/config/options.ts';
 import { NbosError } from '../core/errors.ts';
 import { NO_JOB_FACTS } from '../core/job-facts.ts';
 import type { ExecutionView, Policy } from '../core/policies/policy.ts';
+import { vector } from '../core/state/resources.ts';
+import { optionsOf } from '../core/state/state.ts';
 import { TraceBuilder } from '../traces/native/build.ts';
 import type { Trace } from '../traces/native/trace.ts';
 import { configFor } from './policy-file.ts';

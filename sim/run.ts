@@ -1,5 +1,5 @@
-import type { GpuWork, ProcessFacts } from '../core/cards/kept.ts';
 import type { ExecutionParked, ExecutionResumed, SuspensionRefused } from '../core/events.ts';
+import type { GpuWork, ProcessFacts } from '../core/gpus/kept.ts';
 
 type Outcome<E> = E extends unknown ? Omit<E, 'at' | 'execution' | 'ticket'> : never;
 

@@ -1,9 +1,9 @@
-import type { State } from '../core/books/state.ts';
 import { stoodStillMs } from '../core/cells/suspension.ts';
 import { hostTypesOf } from '../core/config/config.ts';
 import type { Config, HostType } from '../core/config/options.ts';
 import { NbosError } from '../core/errors.ts';
 import type { Policy } from '../core/policies/policy.ts';
+import type { State } from '../core/state/state.ts';
 import { checkConfig } from '../traces/files/config.ts';
 import { type Oracle, oracleOf } from '../traces/inspect/oracle.ts';
 import { NoteList } from '../traces/native/notes.ts';

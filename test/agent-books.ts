@@ -1,9 +1,9 @@
 import * as assert from 'uvu/assert';
-import { devicesIn } from '../core/books/keeper-book.ts';
-import type { State } from '../core/books/state.ts';
 import type { Config } from '../core/config/options.ts';
 import type { Effect, Execute } from '../core/effects.ts';
 import type { Event, ExecutionReleased } from '../core/events.ts';
+import { devicesIn } from '../core/state/keeper.ts';
+import type { State } from '../core/state/state.ts';
 import { HostGpus } from '../live/agent/gpu/host-gpus.ts';
 import type { Observer } from '../sim/engine.ts';
 

@@ -22,7 +22,7 @@ const BELOW: Record<string, readonly string[]> = {
 };
 
 /** What files of data need of core: words, sizes, options and columns, but no decisions. */
-const CORE_FOR_TRACES = /^core\/(errors|books\/resources|hash|config\/.*|record\/.*)\.ts$/;
+const CORE_FOR_TRACES = /^core\/(errors|state\/resources|hash|config\/.*|record\/.*)\.ts$/;
 
 function folderOf(path: string): string {
   return path.split('/')[0]!;
@@ -140,7 +140,7 @@ const LIFECYCLE = 'live/gateway/kernels/lifecycle/';
 
 /** Files outside the state machine whose pure functions and constants it uses. */
 const PURE_HELPERS =
-  /^(core\/errors|live\/(exit-diagnosis|log\/(entries|patience|pins|summaries)|gateway\/(limits|kernels\/(request|wake-request))))\.ts$/;
+  /^(core\/errors|live\/(exit-diagnosis|log\/(entries|grace-period|pins|summaries)|gateway\/(limits|kernels\/(request|wake-request))))\.ts$/;
 
 test('the state machine of a kernel does no I/O, and calls no other part of the gateway', () => {
   const isInside = (path: string): boolean => path.startsWith(LIFECYCLE);

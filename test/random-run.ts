@@ -1,10 +1,10 @@
-import { type ResourceVector, vector, vectorForGpus } from '../core/books/resources.ts';
 import type { Config, HostType, PartialConfig, ScheduledFault } from '../core/config/options.ts';
 import { hash4 } from '../core/hash.ts';
 import { PLACEMENTS } from '../core/placements/index.ts';
 import { fair } from '../core/policies/fair.ts';
 import { POLICIES } from '../core/policies/index.ts';
 import type { Policy, PolicyAction } from '../core/policies/policy.ts';
+import { type ResourceVector, vector, vectorForGpus } from '../core/state/resources.ts';
 import { configFor } from '../sim/policy-file.ts';
 import { TraceBuilder } from '../traces/native/build.ts';
 import { NoteList } from '../traces/native/notes.ts';

@@ -1,10 +1,10 @@
-import { type Execution, STEPS } from '../core/books/execution-book.ts';
-import { vector, vectorForGpus } from '../core/books/resources.ts';
 import type { Config } from '../core/config/options.ts';
 import type { Effect } from '../core/effects.ts';
 import type { Event } from '../core/events.ts';
 import { POLICIES } from '../core/policies/index.ts';
 import { Core } from '../core/scheduler.ts';
+import { type Execution, STEPS } from '../core/state/execution.ts';
+import { vector, vectorForGpus } from '../core/state/resources.ts';
 import { configFor } from '../sim/policy-file.ts';
 import { parseSettings } from './scenario-settings.ts';
 

@@ -2,11 +2,11 @@
 
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { isUnderWay, STEP } from '../core/books/execution-book.ts';
-import type { State } from '../core/books/state.ts';
 import type { Effect } from '../core/effects.ts';
 import type { Event } from '../core/events.ts';
 import { tctOf } from '../core/record/cell-row.ts';
+import { isUnderWay, STEP } from '../core/state/execution.ts';
+import type { State } from '../core/state/state.ts';
 import { Engine, type Observer } from '../sim/engine.ts';
 import { AgentLedgers } from './agent-books.ts';
 import {

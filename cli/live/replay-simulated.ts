@@ -1,6 +1,6 @@
 import { setImmediate as yieldToLoop } from 'node:timers/promises';
-import { vector } from '../../core/books/resources.ts';
 import type { PartialConfig } from '../../core/config/options.ts';
+import { vector } from '../../core/state/resources.ts';
 import {
   FIDELITY_HEADS,
   fidelityOf,

@@ -1,4 +1,3 @@
-import { STEP } from '../../core/books/execution-book.ts';
 import {
   fromRecordText,
   type History,
@@ -6,6 +5,7 @@ import {
   type PastCell,
   runSpan,
 } from '../../core/record/history.ts';
+import { STEP } from '../../core/state/execution.ts';
 import { keptReport } from '../../experiments/fidelity/run-history.ts';
 import { type About, type Explanation, explanationOf, type Hop } from './explanation.ts';
 

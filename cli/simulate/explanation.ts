@@ -1,4 +1,3 @@
-import { delayOf, STEP } from '../../core/books/execution-book.ts';
 import { DELAY_STEPS } from '../../core/cell-steps.ts';
 import { formatDuration } from '../../core/config/duration.ts';
 import type { Effect } from '../../core/effects.ts';
@@ -6,6 +5,7 @@ import type { Event } from '../../core/events.ts';
 import { reasonText, refusalText } from '../../core/reasons.ts';
 import { tctOf } from '../../core/record/cell-row.ts';
 import type { PastCell } from '../../core/record/history.ts';
+import { delayOf, STEP } from '../../core/state/execution.ts';
 import { shortNumber } from '../../traces/files/text-table.ts';
 
 export interface Explanation {

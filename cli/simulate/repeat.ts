@@ -1,5 +1,3 @@
-import { delayOf } from '../../core/books/execution-book.ts';
-import type { State } from '../../core/books/state.ts';
 import { BEFORE_THESE_OPTIONS } from '../../core/config/config.ts';
 import type { Config, PartialConfig } from '../../core/config/options.ts';
 import type { Effect, Reply } from '../../core/effects.ts';
@@ -9,6 +7,8 @@ import type { Policy } from '../../core/policies/policy.ts';
 import { tctOf } from '../../core/record/cell-row.ts';
 import type { PastCell } from '../../core/record/history.ts';
 import { DECIDES_OTHERWISE } from '../../core/record/repetition.ts';
+import { delayOf } from '../../core/state/execution.ts';
+import type { State } from '../../core/state/state.ts';
 import type { RunHistory } from '../../experiments/fidelity/run-history.ts';
 import type { RunSource } from '../../experiments/run/execute.ts';
 import { Engine } from '../../sim/engine.ts';

@@ -1,12 +1,12 @@
-import { delayOf, type Execution } from '../books/execution-book.ts';
-import { freeShares, type Host } from '../books/host-book.ts';
-import type { Session } from '../books/session-book.ts';
-import { type State, viewOf } from '../books/state.ts';
-import { startEstimateMs } from '../cards/own-card.ts';
 import { NbosError } from '../errors.ts';
+import { startEstimateMs } from '../gpus/own-gpu.ts';
 import { admitsExecution } from '../hosts/admission.ts';
 import type { TargetRequest } from '../policies/views.ts';
-import { Cluster, hostViews, notebookView } from './looks.ts';
+import { delayOf, type Execution } from '../state/execution.ts';
+import { freeShares, type Host } from '../state/host.ts';
+import type { Session } from '../state/session.ts';
+import { type State, viewOf } from '../state/state.ts';
+import { Cluster, hostViews, notebookView } from './view-builders.ts';
 
 /** Calls the policy's optional hooks. An undefined result leaves the choice to the scheduler. */
 

@@ -1,12 +1,12 @@
-import { freeShares, type Host } from '../books/host-book.ts';
-import { keeperOf, type TrackedKeeper } from '../books/keeper-book.ts';
-import { ZERO } from '../books/resources.ts';
-import type { Session } from '../books/session-book.ts';
-import type { State } from '../books/state.ts';
-import { usedMbOf } from '../cards/keeping.ts';
 import type { HostType } from '../config/options.ts';
+import { usedMbOf } from '../gpus/keeping.ts';
 import { ratioWith } from '../hosts/subscription.ts';
 import type { ExecutorView, NotebookView } from '../policies/views.ts';
+import { freeShares, type Host } from '../state/host.ts';
+import { keeperOf, type TrackedKeeper } from '../state/keeper.ts';
+import { ZERO } from '../state/resources.ts';
+import type { Session } from '../state/session.ts';
+import type { State } from '../state/state.ts';
 
 /**
  * A window is a view whose members read the scheduler's current state. It is made once and never

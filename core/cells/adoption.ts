@@ -1,17 +1,17 @@
-import { newContainer } from '../books/container-book.ts';
-import { allocateExecution, type Execution, STEP } from '../books/execution-book.ts';
-import { devicesAreFree, type Host } from '../books/host-book.ts';
-import { allocate, canAllocate, holdDevices } from '../books/ledger.ts';
-import { markHost, markKernel } from '../books/marks.ts';
-import { ZERO } from '../books/resources.ts';
-import { newSession, type Session } from '../books/session-book.ts';
-import { newTurn } from '../books/share-book.ts';
-import { addSession, type State } from '../books/state.ts';
 import { NbosError } from '../errors.ts';
 import type { ExecutionAdopted, SessionAdopted } from '../events.ts';
 import { placeContainer } from '../hosts/containers.ts';
 import { claim, missingReplicas } from '../kernels/kernel.ts';
 import { armReclamation } from '../kernels/reclamation.ts';
+import { newContainer } from '../state/container.ts';
+import { allocateExecution, type Execution, STEP } from '../state/execution.ts';
+import { devicesAreFree, type Host } from '../state/host.ts';
+import { allocate, canAllocate, holdDevices } from '../state/ledger.ts';
+import { markHost, markKernel } from '../state/marks.ts';
+import { ZERO } from '../state/resources.ts';
+import { newSession, type Session } from '../state/session.ts';
+import { newTurn } from '../state/share.ts';
+import { addSession, type State } from '../state/state.ts';
 import { beginRun } from './run.ts';
 import { awaitTurn, giveBack } from './suspension.ts';
 

@@ -1,10 +1,10 @@
-import { type Execution, enterStep, freeExecution, STEP } from '../books/execution-book.ts';
-import { markCell } from '../books/marks.ts';
-import type { Session } from '../books/session-book.ts';
-import { fact, type State } from '../books/state.ts';
 import { closeSession } from '../kernels/kernel.ts';
 import { armReclamation } from '../kernels/reclamation.ts';
 import type { Reason } from '../reasons.ts';
+import { type Execution, enterStep, freeExecution, STEP } from '../state/execution.ts';
+import { markCell } from '../state/marks.ts';
+import type { Session } from '../state/session.ts';
+import { fact, type State } from '../state/state.ts';
 
 /** Reasons in ascending order of weight. An execution reports the heaviest that applied to it. */
 const REASON_WEIGHT: readonly Reason[] = [

@@ -1,11 +1,11 @@
 import { askExecutor } from '../asking/choices.ts';
-import type { Execution } from '../books/execution-book.ts';
-import { keeperOf } from '../books/keeper-book.ts';
-import { fitsIn, ZERO } from '../books/resources.ts';
-import { isBeingMoved, type Replica, type Session } from '../books/session-book.ts';
-import type { State } from '../books/state.ts';
-import { hasRoomFor, shutOut } from '../cards/own-card.ts';
+import { hasRoomFor, shutOut } from '../gpus/own-gpu.ts';
 import { ratioWith } from '../hosts/subscription.ts';
+import type { Execution } from '../state/execution.ts';
+import { keeperOf } from '../state/keeper.ts';
+import { fitsIn, ZERO } from '../state/resources.ts';
+import { isBeingMoved, type Replica, type Session } from '../state/session.ts';
+import type { State } from '../state/state.ts';
 
 /**
  * Executor election. The scheduler picks a replica, and one commit in the kernel's log confirms the

@@ -1,10 +1,10 @@
-import type { Execution } from '../books/execution-book.ts';
-import type { Replica } from '../books/session-book.ts';
-import { fact, type State } from '../books/state.ts';
-import { shutOut } from '../cards/own-card.ts';
+import { shutOut } from '../gpus/own-gpu.ts';
 import { refusalOf } from '../hosts/admission.ts';
 import { shareOf } from '../hosts/spread.ts';
 import type { Refusal } from '../reasons.ts';
+import type { Execution } from '../state/execution.ts';
+import type { Replica } from '../state/session.ts';
+import { fact, type State } from '../state/state.ts';
 
 /** For the cell named by the option `explain`, records why each host cannot serve it. */
 export function explainRefusals(state: State, execution: Execution): void {

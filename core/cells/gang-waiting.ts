@@ -1,5 +1,3 @@
-import { type Execution, enterStep, STEP } from '../books/execution-book.ts';
-import { fact, type State } from '../books/state.ts';
 import { provisionType } from '../hosts/demand.ts';
 import {
   endExecutionReservations,
@@ -14,6 +12,8 @@ import {
   type Room,
   wholeRoom,
 } from '../hosts/spread.ts';
+import { type Execution, enterStep, STEP } from '../state/execution.ts';
+import { fact, type State } from '../state/state.ts';
 import { noteReason } from './answer.ts';
 
 /** Provisions hosts for waiting gangs, and reserves hosts for a gang that has waited long. */

@@ -1,11 +1,11 @@
-import { type Execution, enterStep, STEP } from '../books/execution-book.ts';
-import { allocateParts } from '../books/ledger.ts';
-import type { Session } from '../books/session-book.ts';
-import type { State } from '../books/state.ts';
-import type { Served } from '../books/wait-queue.ts';
 import { placeContainer, startContainer } from '../hosts/containers.ts';
 import { obtainContainer } from '../hosts/pool.ts';
 import { idleRoom, pack, shareOf } from '../hosts/spread.ts';
+import { type Execution, enterStep, STEP } from '../state/execution.ts';
+import { allocateParts } from '../state/ledger.ts';
+import type { Session } from '../state/session.ts';
+import type { State } from '../state/state.ts';
+import type { Served } from '../state/wait-queue.ts';
 import { noteReason } from './answer.ts';
 import { beginRun } from './run.ts';
 

@@ -1,8 +1,4 @@
 import { tellOutcome } from '../asking/choices.ts';
-import { type Execution, STEP } from '../books/execution-book.ts';
-import { markCell } from '../books/marks.ts';
-import { fact, type State } from '../books/state.ts';
-import { noteProcess, restartLastExecutor } from '../cards/keeping.ts';
 import type {
   ExecutionFailed,
   ExecutionReleased,
@@ -10,7 +6,11 @@ import type {
   ExecutionSuspended,
   ExecutionYielded,
 } from '../events.ts';
+import { noteProcess, restartLastExecutor } from '../gpus/keeping.ts';
 import { stopContainer, stopOtherParts } from '../hosts/containers.ts';
+import { type Execution, STEP } from '../state/execution.ts';
+import { markCell } from '../state/marks.ts';
+import { fact, type State } from '../state/state.ts';
 import { answer, noteReason, retry } from './answer.ts';
 import { chooseExecutor } from './election.ts';
 import { endRun, loseRun, returnContainers } from './run.ts';

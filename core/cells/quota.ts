@@ -1,9 +1,9 @@
-import { type Execution, enterStep, STEP } from '../books/execution-book.ts';
-import { markCell, markHost } from '../books/marks.ts';
-import { isUsable } from '../books/session-book.ts';
-import type { State } from '../books/state.ts';
-import { bySubmission } from '../books/wait-queue.ts';
 import type { SessionLimited } from '../events.ts';
+import { type Execution, enterStep, STEP } from '../state/execution.ts';
+import { markCell, markHost } from '../state/marks.ts';
+import { isUsable } from '../state/session.ts';
+import type { State } from '../state/state.ts';
+import { bySubmission } from '../state/wait-queue.ts';
 import { noteReason } from './answer.ts';
 import { stopWaiting } from './waiting.ts';
 

@@ -1,7 +1,7 @@
-import { type Execution, usesContainer } from '../books/execution-book.ts';
-import type { State } from '../books/state.ts';
 import { NbosError } from '../errors.ts';
 import { NO_JOB_FACTS } from '../job-facts.ts';
+import { type Execution, usesContainer } from '../state/execution.ts';
+import type { State } from '../state/state.ts';
 
 /** Work per wall time: the speed of its slowest host times the policy's own rate. */
 export function rateOf(state: State, execution: Execution): number {

@@ -1,19 +1,19 @@
+import { NbosError } from '../errors.ts';
+import type { CellSubmitted } from '../events.ts';
+import { stopContainer, stopOtherParts } from '../hosts/containers.ts';
+import { noteArrival } from '../hosts/pool.ts';
 import {
   allocateExecution,
   type Execution,
   enterStep,
   isUnderWay,
   STEP,
-} from '../books/execution-book.ts';
-import { release } from '../books/ledger.ts';
-import { markCell } from '../books/marks.ts';
-import type { Session } from '../books/session-book.ts';
-import { newTurn } from '../books/share-book.ts';
-import { removeFrom, type State } from '../books/state.ts';
-import { NbosError } from '../errors.ts';
-import type { CellSubmitted } from '../events.ts';
-import { stopContainer, stopOtherParts } from '../hosts/containers.ts';
-import { noteArrival } from '../hosts/pool.ts';
+} from '../state/execution.ts';
+import { release } from '../state/ledger.ts';
+import { markCell } from '../state/marks.ts';
+import type { Session } from '../state/session.ts';
+import { newTurn } from '../state/share.ts';
+import { removeFrom, type State } from '../state/state.ts';
 import { answer, noteReason, reject } from './answer.ts';
 import { stopWaiting } from './waiting.ts';
 

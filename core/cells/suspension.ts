@@ -1,14 +1,14 @@
-import type { Execution } from '../books/execution-book.ts';
-import { devicesAreFree, devicesOf, type Host } from '../books/host-book.ts';
-import { keeperOf } from '../books/keeper-book.ts';
-import { allocate, holdDevices, release } from '../books/ledger.ts';
-import { markHost } from '../books/marks.ts';
-import { fitsIn } from '../books/resources.ts';
-import { earlyOf, shareToChange, URGENCY, userOf } from '../books/share-book.ts';
-import { fact, type State } from '../books/state.ts';
-import type { Served } from '../books/wait-queue.ts';
-import { parkSuspended, takeGpus } from '../cards/keeping.ts';
 import type { ExecutionParked, ExecutionResumed, SuspensionRefused } from '../events.ts';
+import { parkSuspended, takeGpus } from '../gpus/keeping.ts';
+import type { Execution } from '../state/execution.ts';
+import { devicesAreFree, devicesOf, type Host } from '../state/host.ts';
+import { keeperOf } from '../state/keeper.ts';
+import { allocate, holdDevices, release } from '../state/ledger.ts';
+import { markHost } from '../state/marks.ts';
+import { fitsIn } from '../state/resources.ts';
+import { earlyOf, shareToChange, URGENCY, userOf } from '../state/share.ts';
+import { fact, type State } from '../state/state.ts';
+import type { Served } from '../state/wait-queue.ts';
 import { noteReason } from './answer.ts';
 import { rateOf, updateRates } from './rates.ts';
 

@@ -1,10 +1,5 @@
-import { type Execution, enterStep, STEP } from '../books/execution-book.ts';
-import type { Host } from '../books/host-book.ts';
-import { markFleet } from '../books/marks.ts';
-import { fitsIn } from '../books/resources.ts';
-import { fact, type State } from '../books/state.ts';
-import { stuckGpus } from '../cards/keeping.ts';
-import { awaitsOwnGpu, ownGpuWaitMs } from '../cards/own-card.ts';
+import { stuckGpus } from '../gpus/keeping.ts';
+import { awaitsOwnGpu, ownGpuWaitMs } from '../gpus/own-gpu.ts';
 import { couldHold, holdsReplica } from '../hosts/admission.ts';
 import { endNomination, mayProvision, nominate } from '../hosts/demand.ts';
 import {
@@ -12,6 +7,11 @@ import {
   mostReserved,
   reserveForExecution,
 } from '../hosts/reservations.ts';
+import { type Execution, enterStep, STEP } from '../state/execution.ts';
+import type { Host } from '../state/host.ts';
+import { markFleet } from '../state/marks.ts';
+import { fitsIn } from '../state/resources.ts';
+import { fact, type State } from '../state/state.ts';
 import { noteReason, reject } from './answer.ts';
 import { reserveForGang, withdrawRivalReservations } from './gang-waiting.ts';
 

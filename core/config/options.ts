@@ -1,6 +1,6 @@
-import { GPU_OPTIONS } from './card-options.ts';
+import { FAIR_SHARE_OPTIONS } from './fair-share-options.ts';
+import { GPU_OPTIONS } from './gpu-options.ts';
 import { inGroup, type ValueOf } from './option.ts';
-import { FAIR_SHARE_OPTIONS } from './turn-options.ts';
 
 const DAY_MS = 86_400_000;
 

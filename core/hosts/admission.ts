@@ -1,12 +1,12 @@
-import type { Execution } from '../books/execution-book.ts';
-import { devicesServe, type Host } from '../books/host-book.ts';
-import { canAllocate } from '../books/ledger.ts';
-import type { PlacementRequest } from '../books/placement.ts';
-import { fitsIn, type ResourceVector } from '../books/resources.ts';
-import { isAvoided, type Session } from '../books/session-book.ts';
-import type { State } from '../books/state.ts';
 import type { HostType } from '../config/options.ts';
 import type { Refusal } from '../reasons.ts';
+import type { Execution } from '../state/execution.ts';
+import { devicesServe, type Host } from '../state/host.ts';
+import { canAllocate } from '../state/ledger.ts';
+import type { PlacementRequest } from '../state/placement.ts';
+import { fitsIn, type ResourceVector } from '../state/resources.ts';
+import { isAvoided, type Session } from '../state/session.ts';
+import type { State } from '../state/state.ts';
 import { exceedsLimit } from './subscription.ts';
 
 /** Whether a replica of the session, or one on its way, is on the host. */

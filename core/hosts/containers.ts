@@ -1,9 +1,9 @@
-import { type Container, newContainer } from '../books/container-book.ts';
-import type { Execution } from '../books/execution-book.ts';
-import type { Host } from '../books/host-book.ts';
-import { markPool } from '../books/marks.ts';
-import { removeFrom, type State } from '../books/state.ts';
-import { forgetKeeper } from '../cards/keeping.ts';
+import { forgetKeeper } from '../gpus/keeping.ts';
+import { type Container, newContainer } from '../state/container.ts';
+import type { Execution } from '../state/execution.ts';
+import type { Host } from '../state/host.ts';
+import { markPool } from '../state/marks.ts';
+import { removeFrom, type State } from '../state/state.ts';
 
 /** Creates, places and stops containers: updates the state and emits the effects. */
 

@@ -1,6 +1,6 @@
-import { type Host, newHost } from '../books/host-book.ts';
-import { addInto, type ResourceVector, subtractFrom } from '../books/resources.ts';
-import type { State } from '../books/state.ts';
+import { type Host, newHost } from '../state/host.ts';
+import { addInto, type ResourceVector, subtractFrom } from '../state/resources.ts';
+import type { State } from '../state/state.ts';
 import { typeHolds } from './admission.ts';
 
 /**

@@ -1,8 +1,8 @@
-import { enterStep, STEP } from '../books/execution-book.ts';
-import { type Host, installedGpuMillis } from '../books/host-book.ts';
-import { markClaims, markFleet, markHost, markPool } from '../books/marks.ts';
-import { equalVectors, ZERO } from '../books/resources.ts';
-import { fact, removeFrom, type State } from '../books/state.ts';
+import { enterStep, STEP } from '../state/execution.ts';
+import { type Host, installedGpuMillis } from '../state/host.ts';
+import { markClaims, markFleet, markHost, markPool } from '../state/marks.ts';
+import { equalVectors, ZERO } from '../state/resources.ts';
+import { fact, removeFrom, type State } from '../state/state.ts';
 import { noteEmpty } from './containers.ts';
 import { backOff, endNomination } from './demand.ts';
 import { emptyPool, forgetPool } from './pool.ts';

@@ -1,7 +1,7 @@
-import type { Container } from '../books/container-book.ts';
-import type { Host } from '../books/host-book.ts';
-import { markPool, takeMarks } from '../books/marks.ts';
-import { removeFrom, type State } from '../books/state.ts';
+import type { Container } from '../state/container.ts';
+import type { Host } from '../state/host.ts';
+import { markPool, takeMarks } from '../state/marks.ts';
+import { removeFrom, type State } from '../state/state.ts';
 import { createContainer, forgetContainer, startContainer, stopContainer } from './containers.ts';
 
 /**

@@ -1,8 +1,8 @@
-import type { Execution } from '../books/execution-book.ts';
-import type { Host } from '../books/host-book.ts';
-import { markClaims, markHost } from '../books/marks.ts';
-import type { Session } from '../books/session-book.ts';
-import { removeFrom, type State } from '../books/state.ts';
+import type { Execution } from '../state/execution.ts';
+import type { Host } from '../state/host.ts';
+import { markClaims, markHost } from '../state/marks.ts';
+import type { Session } from '../state/session.ts';
+import { removeFrom, type State } from '../state/state.ts';
 
 /**
  * A second host may be reserved after this many periods of `starvationMs`. Each further host takes

@@ -1,10 +1,10 @@
-import type { Execution } from '../books/execution-book.ts';
-import { excludedGpuMillis, type Host, wholeIdleGpus } from '../books/host-book.ts';
-import { copyVector, type ResourceVector, subtractFrom, vector } from '../books/resources.ts';
-import { isAvoided } from '../books/session-book.ts';
-import type { State } from '../books/state.ts';
 import { hostTypesOf } from '../config/config.ts';
 import type { Config } from '../config/options.ts';
+import type { Execution } from '../state/execution.ts';
+import { excludedGpuMillis, type Host, wholeIdleGpus } from '../state/host.ts';
+import { copyVector, type ResourceVector, subtractFrom, vector } from '../state/resources.ts';
+import { isAvoided } from '../state/session.ts';
+import type { State } from '../state/state.ts';
 
 /**
  * Where the GPUs of a gang go. A gang is a job with more GPUs than any host has. Each of its parts

@@ -1,7 +1,7 @@
-import type { Host } from '../books/host-book.ts';
-import type { ResourceVector } from '../books/resources.ts';
-import type { Session } from '../books/session-book.ts';
-import type { State } from '../books/state.ts';
+import type { Host } from '../state/host.ts';
+import type { ResourceVector } from '../state/resources.ts';
+import type { Session } from '../state/session.ts';
+import type { State } from '../state/state.ts';
 
 /**
  * The subscription ratio that the host would have with `need` more: the largest over the dimensions

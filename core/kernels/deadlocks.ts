@@ -1,8 +1,8 @@
-import type { Execution } from '../books/execution-book.ts';
-import { keeperOf } from '../books/keeper-book.ts';
-import { markCell, markClaims, markHost } from '../books/marks.ts';
-import type { State } from '../books/state.ts';
-import { endProcess } from '../cards/keeping.ts';
+import { endProcess } from '../gpus/keeping.ts';
+import type { Execution } from '../state/execution.ts';
+import { keeperOf } from '../state/keeper.ts';
+import { markCell, markClaims, markHost } from '../state/marks.ts';
+import type { State } from '../state/state.ts';
 import { activeCell } from './kernel.ts';
 
 /** Breaks deadlocks in which cells wait while GPUs are idle. Runs once in each scaling round. */

@@ -1,10 +1,10 @@
-import type { Host } from '../books/host-book.ts';
-import { subscribe, unsubscribe } from '../books/ledger.ts';
-import type { Session } from '../books/session-book.ts';
-import type { State } from '../books/state.ts';
 import type { DrainRequested } from '../events.ts';
 import { askForHosts, mayProvision } from '../hosts/demand.ts';
 import { cancelDrain, releaseHost, startDrain } from '../hosts/lifecycle.ts';
+import type { Host } from '../state/host.ts';
+import { subscribe, unsubscribe } from '../state/ledger.ts';
+import type { Session } from '../state/session.ts';
+import type { State } from '../state/state.ts';
 import { drainTarget, prefersToStay, startMove, whyStuck } from './moves.ts';
 
 /** Drains hosts: migrates their replicas to other hosts, then releases them. */

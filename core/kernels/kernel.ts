@@ -1,13 +1,13 @@
-import { type Execution, isUnderWay, STEP } from '../books/execution-book.ts';
-import type { Host } from '../books/host-book.ts';
-import { reserve, subscribe, unreserve, unsubscribe } from '../books/ledger.ts';
-import { markCell, markClaims, markHost, markKernel } from '../books/marks.ts';
-import { type Replica, type Session, votingReplicas } from '../books/session-book.ts';
-import { userOf } from '../books/share-book.ts';
-import { removeFrom, type State } from '../books/state.ts';
 import { stopContainer } from '../hosts/containers.ts';
 import { endNomination } from '../hosts/demand.ts';
 import { endSessionReservations } from '../hosts/reservations.ts';
+import { type Execution, isUnderWay, STEP } from '../state/execution.ts';
+import type { Host } from '../state/host.ts';
+import { reserve, subscribe, unreserve, unsubscribe } from '../state/ledger.ts';
+import { markCell, markClaims, markHost, markKernel } from '../state/marks.ts';
+import { type Replica, type Session, votingReplicas } from '../state/session.ts';
+import { userOf } from '../state/share.ts';
+import { removeFrom, type State } from '../state/state.ts';
 
 /** Opens and stops kernels, and records their replicas' subscriptions on hosts. */
 

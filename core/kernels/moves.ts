@@ -1,20 +1,15 @@
 import { askTarget } from '../asking/choices.ts';
-import { type Execution, enterStep, STEP } from '../books/execution-book.ts';
-import type { Host } from '../books/host-book.ts';
-import { subscribe, unsubscribe } from '../books/ledger.ts';
-import { markClaims, markHost, markKernel } from '../books/marks.ts';
-import {
-  isBeingMoved,
-  type Migration,
-  type Session,
-  votingReplicas,
-} from '../books/session-book.ts';
-import type { State } from '../books/state.ts';
 import type { MoveRequested } from '../events.ts';
 import { admitsReplica } from '../hosts/admission.ts';
 import { stopContainer } from '../hosts/containers.ts';
 import { cancelDrain } from '../hosts/lifecycle.ts';
 import { mostClaimed } from '../hosts/subscription.ts';
+import { type Execution, enterStep, STEP } from '../state/execution.ts';
+import type { Host } from '../state/host.ts';
+import { subscribe, unsubscribe } from '../state/ledger.ts';
+import { markClaims, markHost, markKernel } from '../state/marks.ts';
+import { isBeingMoved, type Migration, type Session, votingReplicas } from '../state/session.ts';
+import type { State } from '../state/state.ts';
 import { activeCell, markActive } from './kernel.ts';
 import { startReplica } from './placing.ts';
 

@@ -1,9 +1,4 @@
 import { askTarget } from '../asking/choices.ts';
-import type { Host } from '../books/host-book.ts';
-import { takeMarks } from '../books/marks.ts';
-import { fitsIn } from '../books/resources.ts';
-import { isBeingMoved, isUsable, type Session, votingReplicas } from '../books/session-book.ts';
-import type { State } from '../books/state.ts';
 import { admitsReplica, chooseHost, couldHold } from '../hosts/admission.ts';
 import { placeContainer, startContainer } from '../hosts/containers.ts';
 import { askForHosts, nominate } from '../hosts/demand.ts';
@@ -11,6 +6,11 @@ import { obtainContainer } from '../hosts/pool.ts';
 import { mostReserved, reserveForSession } from '../hosts/reservations.ts';
 import { isOverLimit, mostClaimed } from '../hosts/subscription.ts';
 import type { Reason } from '../reasons.ts';
+import type { Host } from '../state/host.ts';
+import { takeMarks } from '../state/marks.ts';
+import { fitsIn } from '../state/resources.ts';
+import { isBeingMoved, isUsable, type Session, votingReplicas } from '../state/session.ts';
+import type { State } from '../state/state.ts';
 import {
   awaitHosts,
   claim,

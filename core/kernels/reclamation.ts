@@ -1,5 +1,5 @@
-import type { Session } from '../books/session-book.ts';
-import type { State } from '../books/state.ts';
+import type { Session } from '../state/session.ts';
+import type { State } from '../state/state.ts';
 import { stopKernel } from './kernel.ts';
 
 /** Idle reclamation: stops the containers of sessions that nobody uses. */

@@ -1,9 +1,9 @@
 import { backoffMs } from '../backoff.ts';
-import type { Container } from '../books/container-book.ts';
-import { markClaims, markKernel } from '../books/marks.ts';
-import { isUsable, type Replica, readyReplicas, type Session } from '../books/session-book.ts';
-import { fact, type State } from '../books/state.ts';
-import { forgetKeeper } from '../cards/keeping.ts';
+import { forgetKeeper } from '../gpus/keeping.ts';
+import type { Container } from '../state/container.ts';
+import { markClaims, markKernel } from '../state/marks.ts';
+import { isUsable, type Replica, readyReplicas, type Session } from '../state/session.ts';
+import { fact, type State } from '../state/state.ts';
 import { leaveHost, markActive } from './kernel.ts';
 
 /** What happens to the replicas of a kernel once they are placed. */

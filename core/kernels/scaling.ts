@@ -1,12 +1,12 @@
 import { askHosts } from '../asking/choices.ts';
-import type { Host } from '../books/host-book.ts';
-import { markClaims, markFleet, markRound } from '../books/marks.ts';
-import { ZERO } from '../books/resources.ts';
-import type { State } from '../books/state.ts';
 import { provision, unmatchedGpuMillis } from '../hosts/demand.ts';
 import { releaseHost } from '../hosts/lifecycle.ts';
 import { hostInGangsWay } from '../hosts/spread.ts';
 import { takeSample } from '../hosts/subscription.ts';
+import type { Host } from '../state/host.ts';
+import { markClaims, markFleet, markRound } from '../state/marks.ts';
+import { ZERO } from '../state/resources.ts';
+import type { State } from '../state/state.ts';
 import { freeStuckGpus, waiveLimit } from './deadlocks.ts';
 import { drainWhole } from './drains.ts';
 

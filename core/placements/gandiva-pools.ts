@@ -1,5 +1,5 @@
 // Gandiva (Xiao et al., OSDI 2018): hosts are pooled by GPU count, so that jobs of one size share.
-import type { Placement } from '../books/placement.ts';
+import type { Placement } from '../state/placement.ts';
 
 /** Pools for executions of at most 1, 2, 4 and 8 GPUs; larger ones share the last. */
 const CLASSES = [1000, 2000, 4000, 8000] as const;

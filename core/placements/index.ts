@@ -1,4 +1,4 @@
-import type { Placement } from '../books/placement.ts';
+import type { Placement } from '../state/placement.ts';
 import { gandivaPools } from './gandiva-pools.ts';
 import { leastLoaded } from './least-loaded.ts';
 import { mostLoaded } from './most-loaded.ts';

@@ -1,6 +1,6 @@
 // Spreads: the host with the lowest subscribed / spec GPUs; where GPUs are committed with the
 // placement, the host with most idle GPUs.
-import type { Placement } from '../books/placement.ts';
+import type { Placement } from '../state/placement.ts';
 
 export const leastLoaded = {
   name: 'least-loaded',

@@ -1,5 +1,5 @@
 // Packs: the fullest host that still takes it, so that others stay empty and can be released.
-import type { Placement } from '../books/placement.ts';
+import type { Placement } from '../state/placement.ts';
 
 export const mostLoaded = {
   name: 'most-loaded',

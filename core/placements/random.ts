@@ -1,7 +1,7 @@
 // Uniform over the hosts that fit, by a hash of (seed, session, replica, attempt).
 
-import type { Hosts, Placement, PlacementRequest } from '../books/placement.ts';
 import { hash4 } from '../hash.ts';
+import type { Hosts, Placement, PlacementRequest } from '../state/placement.ts';
 
 /** Number of random probes before falling back to a linear scan from a random start. */
 const PROBES = 24;

@@ -1,5 +1,5 @@
 // For pools of containers: best fit among hosts with an idle pool container, else best fit, cold.
-import type { Placement } from '../books/placement.ts';
+import type { Placement } from '../state/placement.ts';
 
 export const warmFirst = {
   name: 'warm-first',

@@ -1,4 +1,4 @@
-import { delayOf, type Execution, STEPS } from '../books/execution-book.ts';
+import { delayOf, type Execution, STEPS } from '../state/execution.ts';
 
 /** What a row of cells.csv needs besides the execution's own record. */
 export interface CellFacts {

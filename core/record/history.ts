@@ -1,6 +1,6 @@
-import { STEP, STEPS } from '../books/execution-book.ts';
-import type { ResourceVector } from '../books/resources.ts';
 import type { Config } from '../config/options.ts';
+import { STEP, STEPS } from '../state/execution.ts';
+import type { ResourceVector } from '../state/resources.ts';
 import type { FinishedExecution } from './cell-row.ts';
 
 /**

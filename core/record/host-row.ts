@@ -1,5 +1,5 @@
-import { type Host, installedGpuMillis } from '../books/host-book.ts';
-import type { State } from '../books/state.ts';
+import { type Host, installedGpuMillis } from '../state/host.ts';
+import type { State } from '../state/state.ts';
 import type { Field } from './cell-row.ts';
 
 const GPU_MS_PER_HOUR = 1000 * 3_600_000;

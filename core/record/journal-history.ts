@@ -1,9 +1,9 @@
-import { STEP, STEPS } from '../books/execution-book.ts';
-import { countBits } from '../books/host-book.ts';
-import { copyVector, type ResourceVector } from '../books/resources.ts';
 import { hostTypesOf, recordedConfig } from '../config/config.ts';
 import type { Config, HostType } from '../config/options.ts';
 import type { Event } from '../events.ts';
+import { STEP, STEPS } from '../state/execution.ts';
+import { countBits } from '../state/host.ts';
+import { copyVector, type ResourceVector } from '../state/resources.ts';
 import {
   type History,
   type PastCell,

@@ -1,8 +1,8 @@
-import { STEPS } from '../books/execution-book.ts';
-import type { Snapshot } from '../books/snapshot.ts';
 import type { Config } from '../config/options.ts';
 import type { Effect, Reply } from '../effects.ts';
 import type { Event } from '../events.ts';
+import { STEPS } from '../state/execution.ts';
+import type { Snapshot } from '../state/snapshot.ts';
 
 /** Name of an exported journal in a run folder. */
 export const JOURNAL_FILE = 'journal.ndjson';

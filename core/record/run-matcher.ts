@@ -1,5 +1,5 @@
-import { STEP } from '../books/execution-book.ts';
 import type { Event, ExecutionReleased } from '../events.ts';
+import { STEP } from '../state/execution.ts';
 import type { PastCell } from './history.ts';
 
 /**

@@ -1,5 +1,5 @@
-import { STEP } from '../../core/books/execution-book.ts';
 import { type History, type PastCell, runSpan } from '../../core/record/history.ts';
+import { STEP } from '../../core/state/execution.ts';
 import { CellStatistics } from '../../sim/record/cell-statistics.ts';
 import type { Summary } from '../../sim/record/summary.ts';
 import { noSamples, type StepSamples } from './step-samples.ts';

@@ -1,7 +1,6 @@
 import { createHash } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import type { CoreOptions } from '../../core/books/state.ts';
 import { recordedConfig } from '../../core/config/config.ts';
 import type { Config } from '../../core/config/options.ts';
 import type { Effect } from '../../core/effects.ts';
@@ -20,6 +19,7 @@ import {
 import { historyOfPart, type JournalHistory } from '../../core/record/journal-history.ts';
 import { compareRepetition, DECIDES_OTHERWISE } from '../../core/record/repetition.ts';
 import { Core } from '../../core/scheduler.ts';
+import type { CoreOptions } from '../../core/state/state.ts';
 import { resolvePolicy } from '../../sim/policy-file.ts';
 
 /** One part of a journal: a `start` line and the lines up to the next one. */

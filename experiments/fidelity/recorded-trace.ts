@@ -1,6 +1,6 @@
-import { STEP } from '../../core/books/execution-book.ts';
-import { copyVector, type ResourceVector } from '../../core/books/resources.ts';
 import type { History, PastCell } from '../../core/record/history.ts';
+import { STEP } from '../../core/state/execution.ts';
+import { copyVector, type ResourceVector } from '../../core/state/resources.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 

@@ -1,11 +1,11 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
-import { STEPS } from '../../core/books/execution-book.ts';
-import type { ResourceVector } from '../../core/books/resources.ts';
 import { hostTypesOf, recordedConfig } from '../../core/config/config.ts';
 import type { Config, PartialConfig } from '../../core/config/options.ts';
 import { type ReportName, SUMMARY_COLUMNS } from '../../core/record/columns.ts';
 import type { History, Level, PastCell, PastHost, PastSession } from '../../core/record/history.ts';
+import { STEPS } from '../../core/state/execution.ts';
+import type { ResourceVector } from '../../core/state/resources.ts';
 import type { Summary } from '../../sim/record/summary.ts';
 import {
   type ReportTable,

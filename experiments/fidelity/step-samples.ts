@@ -1,4 +1,3 @@
-import type { GpuWork } from '../../core/cards/kept.ts';
 import type { Effect, Execute, JoinReplica, StartContainer } from '../../core/effects.ts';
 import type {
   Event,
@@ -6,6 +5,7 @@ import type {
   ExecutionReplied,
   ReplicaJoined,
 } from '../../core/events.ts';
+import type { GpuWork } from '../../core/gpus/kept.ts';
 import { quantileSorted, sortedCopy } from '../../traces/native/quantiles.ts';
 import { type JournalPart, replayPart } from './journal.ts';
 import { renewalSamples } from './renewal.ts';

@@ -1,8 +1,8 @@
-import { type Execution, STEP } from '../../core/books/execution-book.ts';
 import { NbosError } from '../../core/errors.ts';
 import { cellRow } from '../../core/record/cell-row.ts';
 import { fromRecordText } from '../../core/record/history.ts';
 import { JOURNAL_FILE } from '../../core/record/journal.ts';
+import { type Execution, STEP } from '../../core/state/execution.ts';
 import { Recorder } from '../../sim/record/recorder.ts';
 import { writeHosts, writeSessions, writeSummary } from '../../sim/record/reports.ts';
 import { type Summary, summarize } from '../../sim/record/summary.ts';

@@ -2,8 +2,8 @@ import * as Plot from '@observablehq/plot';
 import type { Interval } from '../statistics.ts';
 import { backdrop, drawPanel } from './drawing/document.ts';
 import { textWidth } from './drawing/labels.ts';
-import type { SeriesStyles } from './drawing/looks.ts';
 import { shortNumber } from './drawing/numbers.ts';
+import type { SeriesStyles } from './drawing/series-styles.ts';
 import { INK } from './drawing/theme.ts';
 import type { Figure } from './figure.ts';
 

@@ -1,7 +1,7 @@
 import type { Interval } from '../statistics.ts';
 import { linesPanel, type Series } from './drawing/lines.ts';
-import type { SeriesStyles } from './drawing/looks.ts';
 import { shortNumber, spacedTicks } from './drawing/numbers.ts';
+import type { SeriesStyles } from './drawing/series-styles.ts';
 import type { Figure } from './figure.ts';
 
 export interface CurveMeasure {

@@ -3,8 +3,8 @@ import { quantileSorted } from '../../traces/native/quantiles.ts';
 import { thinCdf } from '../statistics.ts';
 import type { RunColumns } from './data.ts';
 import { backdrop, drawPanel, seriesLine } from './drawing/document.ts';
-import type { SeriesStyles } from './drawing/looks.ts';
 import { durationLabel, durationTicks } from './drawing/numbers.ts';
+import type { SeriesStyles } from './drawing/series-styles.ts';
 import type { Figure } from './figure.ts';
 
 /** Distribution of the interactivity delay of completed cells, one curve a run. */

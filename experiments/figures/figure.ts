@@ -1,4 +1,9 @@
-import { type Names, type SeriesStyles, seriesStylesOf, withNames } from './drawing/looks.ts';
+import {
+  type Names,
+  type SeriesStyles,
+  seriesStylesOf,
+  withNames,
+} from './drawing/series-styles.ts';
 
 /** One figure of a report: a title, a caption, and one or more panels side by side. */
 export interface Figure {

@@ -1,7 +1,7 @@
 import * as Plot from '@observablehq/plot';
 import { backdrop, drawPanel, type Point, seriesLine } from './drawing/document.ts';
-import { ORACLE, type SeriesStyles } from './drawing/looks.ts';
 import { durationLabel, durationTicks, roughly, shortNumber } from './drawing/numbers.ts';
+import { ORACLE, type SeriesStyles } from './drawing/series-styles.ts';
 import { GRID, INK, PAPER } from './drawing/theme.ts';
 import type { Figure } from './figure.ts';
 

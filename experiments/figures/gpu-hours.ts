@@ -2,8 +2,8 @@ import * as Plot from '@observablehq/plot';
 import { integrateHours, type RunColumns, thinIndexes, thinMeans, timeAxis } from './data.ts';
 import { backdrop, drawPanel } from './drawing/document.ts';
 import { linesPanel, type Series } from './drawing/lines.ts';
-import { ORACLE, renamed, type SeriesStyles } from './drawing/looks.ts';
 import { shortNumber } from './drawing/numbers.ts';
+import { ORACLE, renamed, type SeriesStyles } from './drawing/series-styles.ts';
 import type { Figure } from './figure.ts';
 
 /** GPUs provisioned and bound over time, one row per run. */

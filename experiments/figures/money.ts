@@ -3,8 +3,8 @@ import { integrateHours, numberOf, type RunColumns, thinIndexes, timeAxis } from
 import { type Axes, drawPanel, PANEL_WIDTH } from './drawing/document.ts';
 import { linesOf, roomOf, textWidth } from './drawing/labels.ts';
 import { linesPanel } from './drawing/lines.ts';
-import { renamed, type SeriesStyles } from './drawing/looks.ts';
 import { shortNumber } from './drawing/numbers.ts';
+import { renamed, type SeriesStyles } from './drawing/series-styles.ts';
 import type { Figure } from './figure.ts';
 
 const TITLE = "Provider's cost, revenue and margin";

@@ -3,8 +3,8 @@ import { paidGpuHours } from '../../sim/record/measures.ts';
 import { numberOf, type RunColumns } from './data.ts';
 import { type Axes, backdrop, drawPanel, PANEL_WIDTH } from './drawing/document.ts';
 import { linesOf, roomOf, textWidth } from './drawing/labels.ts';
-import { renamed, type SeriesStyles } from './drawing/looks.ts';
 import { durationLabel, durationTicks, roughly, shortNumber } from './drawing/numbers.ts';
+import { renamed, type SeriesStyles } from './drawing/series-styles.ts';
 import { INK, PAPER } from './drawing/theme.ts';
 import type { Figure } from './figure.ts';
 

@@ -3,8 +3,8 @@ import { DELAY_STEPS, RUN_STEPS } from '../../core/cell-steps.ts';
 import { numberOf, type RunColumns } from './data.ts';
 import { drawPanel } from './drawing/document.ts';
 import { linesOf, roomOf, textWidth } from './drawing/labels.ts';
-import { renamed, type SeriesStyles } from './drawing/looks.ts';
 import { durationLabel } from './drawing/numbers.ts';
+import { renamed, type SeriesStyles } from './drawing/series-styles.ts';
 import type { Figure } from './figure.ts';
 
 const STEPS: readonly string[] = [...DELAY_STEPS, ...RUN_STEPS].filter((step) => step !== 'run');

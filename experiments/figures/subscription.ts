@@ -1,6 +1,6 @@
 import { type RunColumns, thinMeans, timeAxis } from './data.ts';
 import { linesPanel } from './drawing/lines.ts';
-import type { SeriesStyles } from './drawing/looks.ts';
+import type { SeriesStyles } from './drawing/series-styles.ts';
 import type { Figure } from './figure.ts';
 
 /** Subscription ratio of each run over time, with the limit that placements obey. */

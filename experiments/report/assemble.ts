@@ -1,7 +1,7 @@
 import { join } from 'node:path';
 import { columnsInFile } from '../../core/record/deprecated-columns.ts';
 import { presentFigure } from '../figures/deprecated.ts';
-import type { Names } from '../figures/drawing/looks.ts';
+import type { Names } from '../figures/drawing/series-styles.ts';
 import { PARAMETER_COLUMNS, parametersOf, type ResultRow } from '../store/result.ts';
 import { writeCsv } from './csv.ts';
 import { withDeprecatedCells } from './deprecated-tables.ts';

@@ -8,7 +8,7 @@ import { DEFAULT_REPORTS } from '../../sim/record/output.ts';
 import type { Summary } from '../../sim/record/summary.ts';
 import { scriptConfig, warnOfUnknownKeys } from '../../traces/files/script-input.ts';
 import type { Trace } from '../../traces/native/trace.ts';
-import type { Names } from '../figures/drawing/looks.ts';
+import type { Names } from '../figures/drawing/series-styles.ts';
 import { MOST_SEEDS } from '../matrix/limits.ts';
 import { clusterLabel, type Matrix, NO_OPTIONS, policyLabel } from '../matrix/matrix.ts';
 import { TraceInMemory, type TraceSpec } from '../matrix/trace-source.ts';

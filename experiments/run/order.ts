@@ -1,5 +1,5 @@
-import { seesCluster } from '../../core/books/state.ts';
 import { POLICIES } from '../../core/policies/index.ts';
+import { seesCluster } from '../../core/state/state.ts';
 import type { PlannedRun } from '../matrix/plan.ts';
 
 type Estimated = Pick<PlannedRun, 'policy'>;

@@ -1,5 +1,5 @@
 import { NbosError } from '../../core/errors.ts';
-import type { Names } from '../figures/drawing/looks.ts';
+import type { Names } from '../figures/drawing/series-styles.ts';
 import { type PlannedPoint, type PlannedRun, planMatrices, runsOf } from '../matrix/plan.ts';
 import { writeAssembled } from '../report/assemble.ts';
 import { comparePolicies } from '../report/conclude.ts';

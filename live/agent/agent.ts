@@ -7,7 +7,7 @@ import { keyProof } from '../keys/key-proof.ts';
 import type { LogEntry } from '../log/entries.ts';
 import { bracketed } from '../wire/addresses.ts';
 import type { Head } from '../wire/codec.ts';
-import { iterationBegins } from '../wire/loop-turns.ts';
+import { iterationBegins } from '../wire/loop-iterations.ts';
 import { type AgentHello, WIRE_FORMAT } from '../wire/messages.ts';
 import { type Agent, type AgentOptions, type HostsKnown, LOOPBACK } from './agent-options.ts';
 import { PeerBlobs } from './blobs/blobs.ts';

@@ -1,4 +1,4 @@
-import { GPU_OPTIONS } from '../../core/config/card-options.ts';
+import { GPU_OPTIONS } from '../../core/config/gpu-options.ts';
 import { defaultsOf, HEARTBEAT_BOUNDS, NO_TIMER, OR_ZERO, optionsOf } from '../limits.ts';
 import { STORE_LIMITS } from '../stores/checked-store.ts';
 

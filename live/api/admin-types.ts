@@ -1,4 +1,4 @@
-import type { KeptGpus } from '../../core/cards/kept.ts';
+import type { KeptGpus } from '../../core/gpus/kept.ts';
 import type { PinKind } from '../log/pins.ts';
 import type { ProcessState } from '../wire/messages.ts';
 import type { SavingStatus } from './saving-status.ts';

@@ -1,9 +1,9 @@
 import type { Logger } from 'pino';
-import { knowsUsers } from '../../core/books/state.ts';
 import type { Effect } from '../../core/effects.ts';
 import { NbosError } from '../../core/errors.ts';
 import type { Event, TimerKind } from '../../core/events.ts';
 import type { Core } from '../../core/scheduler.ts';
+import { knowsUsers } from '../../core/state/state.ts';
 
 type WithoutTime<E> = E extends Event ? Omit<E, 'at'> : never;
 /** An event without its timestamp, which the loop adds. */

@@ -16,7 +16,7 @@ import type { AgentHello } from '../wire/messages.ts';
 import type { Nearby } from '../wire/nearby.ts';
 import { Admin, type AdminService } from './admin.ts';
 import { type HttpOptions, type HttpServer, serveHttp } from './api/serve.ts';
-import { ControlPlane, type ControlPlaneOptions, type Witness } from './brain.ts';
+import { ControlPlane, type ControlPlaneOptions, type Witness } from './control-plane.ts';
 import { exposed } from './exposed.ts';
 import { twinOf } from './grants/accounts.ts';
 import { type GrantOptions, openGrants } from './grants/open-grants.ts';

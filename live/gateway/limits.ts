@@ -8,7 +8,7 @@ import {
   OR_ZERO,
   optionsOf,
 } from '../limits.ts';
-import { GRACE_PERIOD, type GracePeriod } from '../log/patience.ts';
+import { GRACE_PERIOD, type GracePeriod } from '../log/grace-period.ts';
 
 const MIB = 1024 * 1024;
 

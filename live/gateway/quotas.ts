@@ -1,11 +1,11 @@
 import { join } from 'node:path';
 import type { Logger } from 'pino';
 import { z } from 'zod';
-import { keptAfter } from '../../core/books/share-book.ts';
-import { heldGpus } from '../../core/cards/keeping.ts';
 import type { Effect } from '../../core/effects.ts';
 import { NbosError } from '../../core/errors.ts';
 import type { Event } from '../../core/events.ts';
+import { heldGpus } from '../../core/gpus/keeping.ts';
+import { keptAfter } from '../../core/state/share.ts';
 import type { QuotaChange, Used, UserUsage } from '../api/admin-types.ts';
 import type { KernelMeta } from '../log/entries.ts';
 import { UsageHistory } from './record/usage.ts';

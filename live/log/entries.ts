@@ -1,6 +1,6 @@
-import type { ResourceVector } from '../../core/books/resources.ts';
-import type { GpuWork } from '../../core/cards/kept.ts';
-import type { GracePeriod } from './patience.ts';
+import type { GpuWork } from '../../core/gpus/kept.ts';
+import type { ResourceVector } from '../../core/state/resources.ts';
+import type { GracePeriod } from './grace-period.ts';
 
 /** Format version of the entries of a kernel's Raft log. Each entry is one JSON payload. */
 

@@ -1,9 +1,9 @@
 import { NbosError } from '../../core/errors.ts';
 import type { Payload } from '../../core/raft/index.ts';
 import { refuseNewer } from '../files/format-version.ts';
+import { parseInChunks, stringifyInChunks } from './chunked-json.ts';
 import { ENTRY_FORMAT, type LogEntry } from './entries.ts';
 import { firstMistake } from './entry-shapes.ts';
-import { parseInChunks, stringifyInChunks } from './json-in-turns.ts';
 
 export function encodeEntry(entry: LogEntry): string {
   return JSON.stringify(entry);

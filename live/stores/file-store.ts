@@ -3,7 +3,7 @@ import { access, link, mkdir, open, readdir, rename, rm, rmdir, stat } from 'nod
 import { dirname, join, relative, resolve, sep } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
 import { succeeds } from '../async/succeeds.ts';
-import { inSteps } from '../files/disk-turns.ts';
+import { inSteps } from '../files/disk-queue.ts';
 import { syncFolder } from '../files/write-whole.ts';
 import { PIECE_BYTES } from './checked-content.ts';
 import type { Content, ObjectInfo, ObjectStore, PutMode, Reading } from './store.ts';

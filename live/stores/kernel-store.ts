@@ -1,7 +1,7 @@
 import { NbosError } from '../../core/errors.ts';
 import { refuseNewer } from '../files/format-version.ts';
+import { parseInChunks } from '../log/chunked-json.ts';
 import type { Blob, Unit } from '../log/entries.ts';
-import { parseInChunks } from '../log/json-in-turns.ts';
 import { type KernelLogState, STATE_FORMAT } from '../log/log-state.ts';
 import { contentOfFile, PIECE_BYTES, Sum } from './checked-content.ts';
 import type { CheckedStore } from './checked-store.ts';

@@ -3,7 +3,7 @@ import { Dealer } from 'zeromq';
 import type { KeyPair } from '../keys/keys.ts';
 import { needsIpv6 } from './addresses.ts';
 import type { Head, Vocabulary } from './codec.ts';
-import { iterationBegins } from './loop-turns.ts';
+import { iterationBegins } from './loop-iterations.ts';
 import type { Nearby, NearLine } from './nearby.ts';
 import { Outbox } from './outbox.ts';
 import {

@@ -5,7 +5,7 @@ import type { KeyPair } from '../keys/keys.ts';
 import { type Domain, type Gatekeeper, guard } from '../keys/zap.ts';
 import { needsIpv6 } from './addresses.ts';
 import type { Head, Vocabulary } from './codec.ts';
-import { iterationBegins } from './loop-turns.ts';
+import { iterationBegins } from './loop-iterations.ts';
 import { WIRE_FORMAT } from './messages.ts';
 import type { Nearby, NearEnd, NearLine } from './nearby.ts';
 import { Outbox } from './outbox.ts';

@@ -1,4 +1,4 @@
-import type { GpuWork, KeptGpus } from '../../core/cards/kept.ts';
+import type { GpuWork, KeptGpus } from '../../core/gpus/kept.ts';
 import type { Message } from '../../core/raft/index.ts';
 import type { Grant, GrantWish, HostEnvironment } from '../grants/grant.ts';
 import type { Delta, KernelMeta, LogEntry, Unreplicated } from '../log/entries.ts';

@@ -1,5 +1,5 @@
-import { delayOf, STEPS } from '../../core/books/execution-book.ts';
 import { type FinishedExecution, tctOf } from '../../core/record/cell-row.ts';
+import { delayOf, STEPS } from '../../core/state/execution.ts';
 import { floats } from '../../traces/files/growable.ts';
 import { quantileSorted } from '../../traces/native/quantiles.ts';
 

@@ -1,7 +1,7 @@
-import type { Totals } from '../../core/books/totals.ts';
 import type { Policy } from '../../core/policies/policy.ts';
 import { REPORTS, type ReportName } from '../../core/record/columns.ts';
 import { DEPRECATED_COLUMNS } from '../../core/record/deprecated-columns.ts';
+import type { Totals } from '../../core/state/totals.ts';
 import type { CsvValue } from '../../traces/files/csv.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 

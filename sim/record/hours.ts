@@ -1,6 +1,6 @@
-import { installedGpuMillis } from '../../core/books/host-book.ts';
-import type { State } from '../../core/books/state.ts';
-import type { Totals } from '../../core/books/totals.ts';
+import { installedGpuMillis } from '../../core/state/host.ts';
+import type { State } from '../../core/state/state.ts';
+import type { Totals } from '../../core/state/totals.ts';
 
 const MS_PER_HOUR = 3_600_000;
 const GPU_MS_PER_HOUR = 1000 * MS_PER_HOUR;

@@ -1,11 +1,11 @@
-import { delayOf, type Execution, isUnderWay, STEP } from '../../core/books/execution-book.ts';
-import type { State } from '../../core/books/state.ts';
-import { advanceTotals, type Totals } from '../../core/books/totals.ts';
 import { stoodStillMs } from '../../core/cells/suspension.ts';
 import type { Config } from '../../core/config/options.ts';
 import type { Effect, Fact } from '../../core/effects.ts';
 import type { Event } from '../../core/events.ts';
 import { type CellFacts, cellRow, type Field, tctOf } from '../../core/record/cell-row.ts';
+import { delayOf, type Execution, isUnderWay, STEP } from '../../core/state/execution.ts';
+import type { State } from '../../core/state/state.ts';
+import { advanceTotals, type Totals } from '../../core/state/totals.ts';
 import type { CsvWriter } from '../../traces/files/csv.ts';
 import { jobNames, type Trace } from '../../traces/native/trace.ts';
 import type { Observer } from '../engine.ts';

@@ -1,6 +1,6 @@
-import type { State } from '../../core/books/state.ts';
 import { columnsInFile } from '../../core/record/deprecated-columns.ts';
 import { hostRow } from '../../core/record/host-row.ts';
+import type { State } from '../../core/state/state.ts';
 import type { CsvWriter } from '../../traces/files/csv.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import { withDeprecated } from './deprecated.ts';

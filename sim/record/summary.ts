@@ -1,8 +1,8 @@
-import type { State } from '../../core/books/state.ts';
-import type { Totals } from '../../core/books/totals.ts';
 import type { Config } from '../../core/config/options.ts';
 import type { Policy } from '../../core/policies/policy.ts';
 import { SUMMARY_COLUMNS } from '../../core/record/columns.ts';
+import type { State } from '../../core/state/state.ts';
+import type { Totals } from '../../core/state/totals.ts';
 import type { Oracle } from '../../traces/inspect/oracle.ts';
 import { oracleGpuMs, oracleHostGpuMs } from '../../traces/inspect/oracle.ts';
 import type { Trace } from '../../traces/native/trace.ts';

@@ -1,6 +1,6 @@
-import type { State } from '../../core/books/state.ts';
-import { existingGpuMillis, subscriptionRatio } from '../../core/books/totals.ts';
 import { formatDuration } from '../../core/config/duration.ts';
+import type { State } from '../../core/state/state.ts';
+import { existingGpuMillis, subscriptionRatio } from '../../core/state/totals.ts';
 import type { CsvWriter } from '../../traces/files/csv.ts';
 import { type Oracle, wholeHostGpus } from '../../traces/inspect/oracle.ts';
 import { withDeprecated } from './deprecated.ts';

@@ -1,9 +1,9 @@
 import { mkdirSync } from 'node:fs';
 import { setImmediate as yieldToLoop } from 'node:timers/promises';
 import { PartWriter } from '../../cli/simulate/view/parts.ts';
-import { vectorForGpus } from '../../core/books/resources.ts';
 import type { Event } from '../../core/events.ts';
 import { notebookos } from '../../core/policies/notebookos.ts';
+import { vectorForGpus } from '../../core/state/resources.ts';
 import { Engine } from '../../sim/engine.ts';
 import { configFor } from '../../sim/policy-file.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';

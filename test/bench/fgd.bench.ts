@@ -1,8 +1,8 @@
 import { readFileSync } from 'node:fs';
 import { gunzipSync } from 'node:zlib';
 import seedrandom from 'seedrandom';
-import { type ResourceVector, vector } from '../../core/books/resources.ts';
 import { batchFcfs } from '../../core/policies/batch-fcfs.ts';
+import { type ResourceVector, vector } from '../../core/state/resources.ts';
 import bestFit from '../../experiments/examples/policies/best-fit.ts';
 import fgd from '../../experiments/examples/policies/fgd.ts';
 import { simulate } from '../../experiments/run/simulate.ts';

@@ -1,11 +1,11 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { vectorForGpus } from '../../core/books/resources.ts';
 import type { Effect } from '../../core/effects.ts';
 import { notebookos } from '../../core/policies/notebookos.ts';
 import type { Policy } from '../../core/policies/policy.ts';
 import { reservation } from '../../core/policies/reservation.ts';
 import { Core } from '../../core/scheduler.ts';
+import { vectorForGpus } from '../../core/state/resources.ts';
 import { configFor } from '../../sim/policy-file.ts';
 
 /** One host of two GPUs, on which kernels have one replica each. */

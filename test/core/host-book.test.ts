@@ -10,7 +10,7 @@ import {
   newHost,
   releaseOn,
   restoreDevice,
-} from '../../core/books/host-book.ts';
+} from '../../core/state/host.ts';
 import {
   addInto,
   equalVectors,
@@ -19,7 +19,7 @@ import {
   type ResourceVector,
   vector,
   vectorForGpus,
-} from '../../core/books/resources.ts';
+} from '../../core/state/resources.ts';
 
 const GPUS = 6;
 const TYPE = {

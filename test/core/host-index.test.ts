@@ -1,11 +1,11 @@
 import fc from 'fast-check';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { type Host, newHost } from '../../core/books/host-book.ts';
-import { HostIndex, type HostQuery } from '../../core/books/host-index.ts';
-import { HOST_ORDERS } from '../../core/books/host-orders.ts';
-import { fitsIn, vectorForGpus } from '../../core/books/resources.ts';
 import type { HostType } from '../../core/config/options.ts';
+import { type Host, newHost } from '../../core/state/host.ts';
+import { HostIndex, type HostQuery } from '../../core/state/host-index.ts';
+import { HOST_ORDERS } from '../../core/state/host-orders.ts';
+import { fitsIn, vectorForGpus } from '../../core/state/resources.ts';
 
 const ORDERS = Object.values(HOST_ORDERS);
 

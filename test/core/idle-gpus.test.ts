@@ -1,8 +1,8 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { vector, vectorForGpus } from '../../core/books/resources.ts';
 import { batchFcfs } from '../../core/policies/batch-fcfs.ts';
 import { notebookos } from '../../core/policies/notebookos.ts';
+import { vector, vectorForGpus } from '../../core/state/resources.ts';
 import { IDEAL } from '../../sim/chance/ideal.ts';
 import { Engine } from '../../sim/engine.ts';
 import { configFor } from '../../sim/policy-file.ts';

@@ -1,11 +1,6 @@
 import fc from 'fast-check';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { type Host, newHost } from '../../core/books/host-book.ts';
-import { vector } from '../../core/books/resources.ts';
-import { newSession } from '../../core/books/session-book.ts';
-import { newState, type State } from '../../core/books/state.ts';
-import { advanceTotals, newTotals } from '../../core/books/totals.ts';
 import { hostTypesOf } from '../../core/config/config.ts';
 import {
   currentSample,
@@ -16,6 +11,11 @@ import {
 } from '../../core/hosts/subscription.ts';
 import { PLACEMENTS } from '../../core/placements/index.ts';
 import { POLICIES } from '../../core/policies/index.ts';
+import { type Host, newHost } from '../../core/state/host.ts';
+import { vector } from '../../core/state/resources.ts';
+import { newSession } from '../../core/state/session.ts';
+import { newState, type State } from '../../core/state/state.ts';
+import { advanceTotals, newTotals } from '../../core/state/totals.ts';
 import { configFor } from '../../sim/policy-file.ts';
 
 const near = (a: number, b: number): boolean => Math.abs(a - b) <= 1e-12 * Math.max(1, a, b);

@@ -5,14 +5,14 @@ import {
   allocateExecution,
   type Execution,
   newExecutionTable,
-} from '../../core/books/execution-book.ts';
-import { vectorForGpus } from '../../core/books/resources.ts';
+} from '../../core/state/execution.ts';
+import { vectorForGpus } from '../../core/state/resources.ts';
 import {
   byExpectedTime,
   bySubmission,
   type Served,
   WaitQueue,
-} from '../../core/books/wait-queue.ts';
+} from '../../core/state/wait-queue.ts';
 
 const ACTION = fc.record({
   what: fc.constantFrom('add', 'add', 'add', 'remove', 'pass', 'before', 'change'),

@@ -2,10 +2,10 @@ import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { vectorForGpus } from '../../core/books/resources.ts';
 import { POLICIES } from '../../core/policies/index.ts';
 import { REPORTS, unitOf } from '../../core/record/columns.ts';
 import { DEPRECATED_COLUMNS } from '../../core/record/deprecated-columns.ts';
+import { vectorForGpus } from '../../core/state/resources.ts';
 import { measured } from '../../experiments/report/comparison.ts';
 import { DEPRECATED_MEASURES } from '../../experiments/report/deprecated-measures.ts';
 import { DEPRECATED_INTERVAL_COLUMNS } from '../../experiments/report/deprecated-tables.ts';

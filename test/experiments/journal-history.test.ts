@@ -1,10 +1,10 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { delayOf, STEP } from '../../core/books/execution-book.ts';
 import type { PartialConfig } from '../../core/config/options.ts';
 import type { PastCell } from '../../core/record/history.ts';
 import { DECIDES_OTHERWISE } from '../../core/record/repetition.ts';
 import { START_SLACK_MS } from '../../core/record/run-matcher.ts';
+import { delayOf, STEP } from '../../core/state/execution.ts';
 import {
   historyOf,
   parseJournal,

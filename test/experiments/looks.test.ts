@@ -1,6 +1,9 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { type SeriesStyle, seriesStylesOf } from '../../experiments/figures/drawing/looks.ts';
+import {
+  type SeriesStyle,
+  seriesStylesOf,
+} from '../../experiments/figures/drawing/series-styles.ts';
 import { onDark, PAPER } from '../../experiments/figures/drawing/theme.ts';
 
 const SHIPPED = ['reservation', 'batch-fcfs', 'notebookos', 'lcp', 'gandiva'];

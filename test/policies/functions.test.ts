@@ -1,11 +1,11 @@
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import type { State } from '../../core/books/state.ts';
 import type { PartialConfig } from '../../core/config/options.ts';
 import { ahead } from '../../core/policies/ahead.ts';
 import { notebookos } from '../../core/policies/notebookos.ts';
 import type { ClusterView, Policy } from '../../core/policies/policy.ts';
+import type { State } from '../../core/state/state.ts';
 import { IDEAL } from '../../sim/chance/ideal.ts';
 import { Engine } from '../../sim/engine.ts';
 import { checkPolicy, configFor, resolvePolicy } from '../../sim/policy-file.ts';

@@ -1,12 +1,12 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { shareOf, shareToChange } from '../../core/books/share-book.ts';
 import { resolveConfig } from '../../core/config/config.ts';
 import { ahead } from '../../core/policies/ahead.ts';
 import { fair } from '../../core/policies/fair.ts';
 import { lcp } from '../../core/policies/lcp.ts';
 import type { Policy } from '../../core/policies/policy.ts';
 import { Core } from '../../core/scheduler.ts';
+import { shareOf, shareToChange } from '../../core/state/share.ts';
 import { guardPolicy } from '../../sim/policy-guard.ts';
 import type { Summary } from '../../sim/record/summary.ts';
 import { simulate } from '../../sim/simulate.ts';

@@ -24,7 +24,7 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
       '(deprecated) index of a comparison',
     ],
     'core/record/journal.ts': ['journal', "the scheduler's events and decisions, as NDJSON"],
-    'core/books/snapshot.ts': ['snapshot', "the scheduler's state at the start of a journal part"],
+    'core/state/snapshot.ts': ['snapshot', "the scheduler's state at the start of a journal part"],
   },
   Gateway: {
     'cli/live/options/cluster-file.ts': ['`cluster.json`', 'hosts, ports and options'],

@@ -1,7 +1,6 @@
 import { once } from 'node:events';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { vectorForGpus } from '../../core/books/resources.ts';
 import { hostTypesOf } from '../../core/config/config.ts';
 import type { PartialConfig } from '../../core/config/options.ts';
 import { culling } from '../../core/policies/culling.ts';
@@ -9,6 +8,7 @@ import { cullingSaved } from '../../core/policies/culling-saved.ts';
 import { fair } from '../../core/policies/fair.ts';
 import type { Policy } from '../../core/policies/policy.ts';
 import { reservation } from '../../core/policies/reservation.ts';
+import { vectorForGpus } from '../../core/state/resources.ts';
 import { IDEAL } from '../../sim/chance/ideal.ts';
 import { adoptPolicy, checkPolicy, configFor } from '../../sim/policy-file.ts';
 import { guardPolicy } from '../../sim/policy-guard.ts';

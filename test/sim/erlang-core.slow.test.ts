@@ -1,8 +1,8 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { STEP } from '../../core/books/execution-book.ts';
 import type { Effect } from '../../core/effects.ts';
 import { batchFcfs } from '../../core/policies/batch-fcfs.ts';
+import { STEP } from '../../core/state/execution.ts';
 import { exponential, STREAMS, uniform } from '../../sim/chance/draws.ts';
 import { IDEAL } from '../../sim/chance/ideal.ts';
 import { Engine } from '../../sim/engine.ts';

@@ -1,10 +1,10 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { vectorForGpus } from '../../core/books/resources.ts';
 import type { PartialConfig } from '../../core/config/options.ts';
 import { batchFcfs } from '../../core/policies/batch-fcfs.ts';
 import { notebookos } from '../../core/policies/notebookos.ts';
 import type { Policy, RateView } from '../../core/policies/policy.ts';
+import { vectorForGpus } from '../../core/state/resources.ts';
 import { IDEAL } from '../../sim/chance/ideal.ts';
 import { configFor } from '../../sim/policy-file.ts';
 import { simulate } from '../../sim/simulate.ts';

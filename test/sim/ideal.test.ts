@@ -1,8 +1,8 @@
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { vectorForGpus } from '../../core/books/resources.ts';
 import { POLICIES } from '../../core/policies/index.ts';
+import { vectorForGpus } from '../../core/state/resources.ts';
 import { IDEAL } from '../../sim/chance/ideal.ts';
 import { configFor } from '../../sim/policy-file.ts';
 import { simulate } from '../../sim/simulate.ts';

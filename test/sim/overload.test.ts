@@ -1,8 +1,8 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { vectorForGpus } from '../../core/books/resources.ts';
 import type { HostType } from '../../core/config/options.ts';
 import { POLICIES } from '../../core/policies/index.ts';
+import { vectorForGpus } from '../../core/state/resources.ts';
 import { configFor } from '../../sim/policy-file.ts';
 import { simulate } from '../../sim/simulate.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';

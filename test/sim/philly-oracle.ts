@@ -1,5 +1,5 @@
-import { vector } from '../../core/books/resources.ts';
 import type { HostType, PartialConfig } from '../../core/config/options.ts';
+import { vector } from '../../core/state/resources.ts';
 import { IDEAL } from '../../sim/chance/ideal.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
 import type { Trace } from '../../traces/native/trace.ts';

@@ -1,10 +1,10 @@
-import { delayOf, type Execution, STEPS } from '../../core/books/execution-book.ts';
-import { type ResourceVector, vectorForGpus } from '../../core/books/resources.ts';
 import type { Config } from '../../core/config/options.ts';
 import type { Effect } from '../../core/effects.ts';
 import type { Event } from '../../core/events.ts';
 import type { Policy } from '../../core/policies/policy.ts';
 import { tctOf } from '../../core/record/cell-row.ts';
+import { delayOf, type Execution, STEPS } from '../../core/state/execution.ts';
+import { type ResourceVector, vectorForGpus } from '../../core/state/resources.ts';
 import { Engine } from '../../sim/engine.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
 import type { Trace } from '../../traces/native/trace.ts';

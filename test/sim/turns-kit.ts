@@ -1,9 +1,9 @@
-import { delayOf, STEP } from '../../core/books/execution-book.ts';
-import { vectorForGpus } from '../../core/books/resources.ts';
 import type { PartialConfig } from '../../core/config/options.ts';
 import type { Effect } from '../../core/effects.ts';
 import type { Event } from '../../core/events.ts';
 import { POLICIES } from '../../core/policies/index.ts';
+import { delayOf, STEP } from '../../core/state/execution.ts';
+import { vectorForGpus } from '../../core/state/resources.ts';
 import { Engine } from '../../sim/engine.ts';
 import { configFor } from '../../sim/policy-file.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';

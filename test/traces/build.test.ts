@@ -1,7 +1,7 @@
 import fc from 'fast-check';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { vector, vectorForGpus } from '../../core/books/resources.ts';
+import { vector, vectorForGpus } from '../../core/state/resources.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
 import { refuses } from './scratch.ts';
 

@@ -1,7 +1,7 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { descriptionText } from '../../cli/text/describe.ts';
-import { vectorForGpus } from '../../core/books/resources.ts';
+import { vectorForGpus } from '../../core/state/resources.ts';
 import { DESCRIBED_QUANTILES, type Description, describe } from '../../traces/inspect/describe.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
 import { resample } from '../../traces/native/sample.ts';

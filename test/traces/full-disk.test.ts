@@ -3,7 +3,7 @@ import { mkdirSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { vectorForGpus } from '../../core/books/resources.ts';
+import { vectorForGpus } from '../../core/state/resources.ts';
 import { CsvWriter } from '../../traces/files/csv.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
 import { writeNativeTrace } from '../../traces/native/writer.ts';

@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { vectorForGpus } from '../../core/books/resources.ts';
+import { vectorForGpus } from '../../core/state/resources.ts';
 import { ownerFinder } from '../../traces/formats/dcgm.ts';
 import { type LoadOptions, loadTrace } from '../../traces/formats/load.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';

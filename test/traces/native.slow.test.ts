@@ -14,7 +14,7 @@ import { gzipSync } from 'node:zlib';
 import fc from 'fast-check';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { vector } from '../../core/books/resources.ts';
+import { vector } from '../../core/state/resources.ts';
 import { loadTrace } from '../../traces/formats/load.ts';
 import { checkTrace } from '../../traces/inspect/check.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';

@@ -1,7 +1,7 @@
 import fc from 'fast-check';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { vectorForGpus } from '../../core/books/resources.ts';
+import { vectorForGpus } from '../../core/state/resources.ts';
 import {
   oracleAt,
   oracleGpuMs,

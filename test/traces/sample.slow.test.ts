@@ -1,8 +1,8 @@
 import fc from 'fast-check';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { vectorForGpus } from '../../core/books/resources.ts';
 import { NbosError } from '../../core/errors.ts';
+import { vectorForGpus } from '../../core/state/resources.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
 import { gapsOf, gpuTimeOf } from '../../traces/native/measures.ts';
 import {

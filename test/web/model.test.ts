@@ -1,8 +1,8 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { STEPS } from '../../core/books/execution-book.ts';
 import type { NbosError } from '../../core/errors.ts';
 import type { JournalLine } from '../../core/record/journal.ts';
+import { STEPS } from '../../core/state/execution.ts';
 import { synthesize } from '../../traces/synthesize/index.ts';
 import type { CellRow } from '../../web/model/cell-rows.ts';
 import { Follower } from '../../web/model/follower.ts';

@@ -1,4 +1,4 @@
-import { type ResourceVector, vector, vectorForGpus } from '../../core/books/resources.ts';
+import { type ResourceVector, vector, vectorForGpus } from '../../core/state/resources.ts';
 import type { NoteList } from '../native/notes.ts';
 import { RowFault } from '../tables/faults.ts';
 import type { Table } from '../tables/table.ts';

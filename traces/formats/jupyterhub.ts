@@ -1,6 +1,6 @@
-import { vectorForGpus } from '../../core/books/resources.ts';
 import { NbosError } from '../../core/errors.ts';
 import { hash4 } from '../../core/hash.ts';
+import { vectorForGpus } from '../../core/state/resources.ts';
 import { TraceBuilder } from '../native/build.ts';
 import { percentText } from '../native/notes.ts';
 import { PROFILES } from '../synthesize/profiles.ts';

@@ -1,4 +1,4 @@
-import { vectorForGpus } from '../../core/books/resources.ts';
+import { vectorForGpus } from '../../core/state/resources.ts';
 import { TraceBuilder } from '../native/build.ts';
 import { RowFault } from '../tables/faults.ts';
 import { streamJsonArray } from '../tables/json-stream.ts';

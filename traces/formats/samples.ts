@@ -1,5 +1,5 @@
-import { type ResourceVector, vectorForGpus } from '../../core/books/resources.ts';
 import { NbosError } from '../../core/errors.ts';
+import { type ResourceVector, vectorForGpus } from '../../core/state/resources.ts';
 import { floats, shorts, words } from '../files/growable.ts';
 import type { SessionInput, TraceBuilder } from '../native/build.ts';
 import { MS_PER_S } from './fields.ts';

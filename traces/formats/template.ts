@@ -1,5 +1,5 @@
-import { type ResourceVector, vector, vectorForGpus } from '../../core/books/resources.ts';
 import { hash4 } from '../../core/hash.ts';
+import { type ResourceVector, vector, vectorForGpus } from '../../core/state/resources.ts';
 import { type CellInput, TraceBuilder } from '../native/build.ts';
 import { RowFault } from '../tables/faults.ts';
 import { streamJsonArray } from '../tables/json-stream.ts';

@@ -1,5 +1,5 @@
-import { maxOf, type ResourceVector, vectorForGpus } from '../../core/books/resources.ts';
 import { assert, NbosError } from '../../core/errors.ts';
+import { maxOf, type ResourceVector, vectorForGpus } from '../../core/state/resources.ts';
 import { bytes, floats, RareColumn, shorts, words } from '../files/growable.ts';
 import { traceHash } from './columns.ts';
 import { NameList, Renumbering, SeenOnce, ShapeList } from './interning.ts';

@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
 import { closeSync, fstatSync, openSync, readSync } from 'node:fs';
-import { vector } from '../../core/books/resources.ts';
 import { NbosError } from '../../core/errors.ts';
+import { vector } from '../../core/state/resources.ts';
 import type { Trace } from './trace.ts';
 
 const MAGIC = 'NBOSCOLS';

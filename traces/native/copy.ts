@@ -1,4 +1,4 @@
-import { equalVectors, maxOf, type ResourceVector } from '../../core/books/resources.ts';
+import { equalVectors, maxOf, type ResourceVector } from '../../core/state/resources.ts';
 import type { CellInput, TraceBuilder } from './build.ts';
 import type { Trace } from './trace.ts';
 

@@ -1,6 +1,6 @@
-import type { ResourceVector } from '../../core/books/resources.ts';
 import { NbosError } from '../../core/errors.ts';
 import { hash4 } from '../../core/hash.ts';
+import type { ResourceVector } from '../../core/state/resources.ts';
 
 /** a power of 2 */
 const RECENT_NAMES = 1 << 14;

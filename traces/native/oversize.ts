@@ -1,6 +1,6 @@
-import { fitsIn, type ResourceVector, vector } from '../../core/books/resources.ts';
 import type { HostType } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
+import { fitsIn, type ResourceVector, vector } from '../../core/state/resources.ts';
 import { TraceBuilder } from './build.ts';
 import { cellOf } from './copy.ts';
 import { type NoteList, percentText, workOf } from './notes.ts';

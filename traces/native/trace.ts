@@ -1,4 +1,4 @@
-import type { ResourceVector } from '../../core/books/resources.ts';
+import type { ResourceVector } from '../../core/state/resources.ts';
 
 /**
  * A workload in memory, as columns. Cells are grouped by session and in time order inside one, so

@@ -1,4 +1,4 @@
-import { vectorForGpus } from '../../core/books/resources.ts';
+import { vectorForGpus } from '../../core/state/resources.ts';
 import { normalsOf, stratifiedNormals, streamOf } from '../draws.ts';
 import { TraceBuilder } from '../native/build.ts';
 import type { Trace } from '../native/trace.ts';

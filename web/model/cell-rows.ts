@@ -1,8 +1,8 @@
-import { type Execution, enterStep, STEP, STEPS } from '../../core/books/execution-book.ts';
-import type { State } from '../../core/books/state.ts';
 import { stoodStillMs } from '../../core/cells/suspension.ts';
 import { refusalOf } from '../../core/hosts/admission.ts';
 import { REFUSALS, type Refusal } from '../../core/reasons.ts';
+import { type Execution, enterStep, STEP, STEPS } from '../../core/state/execution.ts';
+import type { State } from '../../core/state/state.ts';
 import type { CellView } from './view.ts';
 
 /** The page's record of one cell. Times are on the scheduler's clock. */

@@ -1,4 +1,4 @@
-import { delayOf, STEP } from '../../core/books/execution-book.ts';
+import { delayOf, STEP } from '../../core/state/execution.ts';
 import type { CellRow } from './cell-rows.ts';
 import type { Chart } from './chart.ts';
 import type { Sample } from './samples.ts';

@@ -5,11 +5,11 @@ import { historyOfPart } from '../../core/record/journal-history.ts';
 import { compareRepetition, DECIDES_OTHERWISE } from '../../core/record/repetition.ts';
 import { rowOf } from './cell-rows.ts';
 import type { Stretch } from './lines.ts';
-import { replayView, type Wanted } from './look.ts';
-import { recordView } from './look-recorded.ts';
 import { policies } from './policies.ts';
+import { recordView } from './record-view.ts';
 import { stretchOfRecord } from './recorded.ts';
 import { Replay } from './replay.ts';
+import { replayView, type Wanted } from './replay-view.ts';
 import type { View } from './view.ts';
 
 /** A line of a part, as served by a gateway or by `nbos view`. */

@@ -1,5 +1,5 @@
-import { STEP } from '../../core/books/execution-book.ts';
 import { type History, isThere, type PastCell, runSpan } from '../../core/record/history.ts';
+import { STEP } from '../../core/state/execution.ts';
 import type { CellRow } from './cell-rows.ts';
 import type { Stretch } from './lines.ts';
 import type { Sample } from './samples.ts';

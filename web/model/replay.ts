@@ -1,4 +1,3 @@
-import type { Execution } from '../../core/books/execution-book.ts';
 import { recordedConfig } from '../../core/config/config.ts';
 import type { Effect, Fact } from '../../core/effects.ts';
 import { NbosError } from '../../core/errors.ts';
@@ -11,6 +10,7 @@ import {
   type JournalStart,
 } from '../../core/record/journal.ts';
 import { Core } from '../../core/scheduler.ts';
+import type { Execution } from '../../core/state/execution.ts';
 import { type CellRow, type Refused, refusedBy, rowOf } from './cell-rows.ts';
 import { policies } from './policies.ts';
 import { Samples } from './samples.ts';

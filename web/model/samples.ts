@@ -1,5 +1,5 @@
-import type { State } from '../../core/books/state.ts';
-import { advanceTotals, type Totals } from '../../core/books/totals.ts';
+import type { State } from '../../core/state/state.ts';
+import { advanceTotals, type Totals } from '../../core/state/totals.ts';
 
 const FIRST_INTERVAL_MS = 1_000;
 /** Above this many samples, every second one is dropped and the interval doubles. */

@@ -1,5 +1,5 @@
-import { STEP } from '../../core/books/execution-book.ts';
-import type { ResourceVector } from '../../core/books/resources.ts';
+import { STEP } from '../../core/state/execution.ts';
+import type { ResourceVector } from '../../core/state/resources.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import type { CellRow } from './cell-rows.ts';
 

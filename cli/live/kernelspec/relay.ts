@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { Publisher, Router } from 'zeromq';
 import { NbosError } from '../../../core/errors.ts';
-import { KeyedQueue } from '../../../live/async/turns-by-key.ts';
+import { KeyedQueue } from '../../../live/async/keyed-queue.ts';
 import { parseHeader, parseObject } from '../../../live/jupyter/fields.ts';
 import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
 import type { Channel, JupyterMessage, MessageHeader } from '../../../live/jupyter/message.ts';

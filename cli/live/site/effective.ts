@@ -1,6 +1,6 @@
 import { isDeepStrictEqual } from 'node:util';
+import { FAIR_SHARE_OPTIONS } from '../../../core/config/fair-share-options.ts';
 import type { Config } from '../../../core/config/options.ts';
-import { FAIR_SHARE_OPTIONS } from '../../../core/config/turn-options.ts';
 import type { EffectiveSetting, EffectiveSettings } from '../../../live/api/admin-types.ts';
 import type { GivenLimits } from '../../../live/options.ts';
 import { bracketed } from '../../../live/wire/addresses.ts';

@@ -1,7 +1,7 @@
 import * as Plot from '@observablehq/plot';
 import { parseHTML } from 'linkedom';
 import { LINE_HEIGHT, linesOf, roomOf, textWidth } from './labels.ts';
-import type { SeriesStyle } from './looks.ts';
+import type { SeriesStyle } from './series-styles.ts';
 import { darkRules, FONT, GRID, INK, MUTED, PAPER } from './theme.ts';
 
 /** One set of axes. `options` are those of Plot; its size is set here. */

@@ -1,7 +1,7 @@
 import * as Plot from '@observablehq/plot';
 import { backdrop, drawPanel, endMargin, type Point, seriesLine } from './document.ts';
-import type { SeriesStyle } from './looks.ts';
 import { shortNumber } from './numbers.ts';
+import type { SeriesStyle } from './series-styles.ts';
 
 export interface Series {
   readonly label: string;

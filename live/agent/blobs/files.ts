@@ -12,7 +12,7 @@ import {
 import { join } from 'node:path';
 import pMap from 'p-map';
 import { NbosError } from '../../../core/errors.ts';
-import { diskQueue, inSteps } from '../../files/disk-turns.ts';
+import { diskQueue, inSteps } from '../../files/disk-queue.ts';
 import { syncFolder } from '../../files/write-whole.ts';
 import { noteChecked } from './checked.ts';
 

@@ -1,5 +1,5 @@
 import { totalmem } from 'node:os';
-import type { GpuWork, KeptGpus } from '../../../core/cards/kept.ts';
+import type { GpuWork, KeptGpus } from '../../../core/gpus/kept.ts';
 import { inBackground } from '../../async/background.ts';
 import type { ShownDevices } from '../kernel/cuda.ts';
 import { AGENT_LIMITS, type AgentLimits } from '../limits.ts';

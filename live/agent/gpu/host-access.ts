@@ -2,7 +2,7 @@ import { existsSync, readlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
-import { KeyedQueue } from '../../async/turns-by-key.ts';
+import { KeyedQueue } from '../../async/keyed-queue.ts';
 import { treeMembers } from '../kernel/tree/trees.ts';
 import type { GpuAccess, GpuCreation, GpuFinding, GpuUser } from './access.ts';
 import { cdiNames } from './cdi.ts';

@@ -1,12 +1,6 @@
-import type { Keeper } from '../../../core/books/keeper-book.ts';
-import {
-  displacedBy,
-  EFFORT,
-  survey,
-  type WayOut,
-  wayOut,
-} from '../../../core/cards/giving-way.ts';
-import type { GpuWork, KeptGpus, ProcessFacts } from '../../../core/cards/kept.ts';
+import { displacedBy, EFFORT, survey, type WayOut, wayOut } from '../../../core/gpus/giving-way.ts';
+import type { GpuWork, KeptGpus, ProcessFacts } from '../../../core/gpus/kept.ts';
+import type { Keeper } from '../../../core/state/keeper.ts';
 
 /** A cell's lease on GPUs of this host. */
 interface Lease {

@@ -8,7 +8,7 @@ import { parseObject, readField } from '../../jupyter/fields.ts';
 import { bytesOf, messageOf, newHeader } from '../../jupyter/headers.ts';
 import { isFull } from '../../jupyter/inbox.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
-import { isLarge, stringifyInChunks } from '../../log/json-in-turns.ts';
+import { isLarge, stringifyInChunks } from '../../log/chunked-json.ts';
 import { type KernelChannel, KernelClient } from './connection/client.ts';
 import { holdSockets, writeConnection } from './connection/connection-file.ts';
 import { withinLimits } from './connection/oversized.ts';

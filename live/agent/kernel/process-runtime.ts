@@ -37,7 +37,7 @@ import type {
   RuntimeOptions,
   StateUpdate,
 } from './runtime.ts';
-import type { StartQueue } from './start-turns.ts';
+import type { StartQueue } from './start-queue.ts';
 import { splitReply } from './state/records.ts';
 import { StateExchange } from './state/state-exchange.ts';
 import { pauseExceptServers } from './tree/partial-pause.ts';

@@ -5,7 +5,7 @@ import { KERNEL_LIMITS } from './limits.ts';
 import { localPlace } from './local/local-place.ts';
 import { ProcessRuntime, type RuntimeHost } from './process-runtime.ts';
 import type { PooledKernel, PooledOptions, RuntimeFactory, RuntimeOptions } from './runtime.ts';
-import { StartQueue } from './start-turns.ts';
+import { StartQueue } from './start-queue.ts';
 import { userOf } from './user-place.ts';
 
 /** A package installation counts as finished after this long without a change. */

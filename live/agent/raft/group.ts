@@ -9,9 +9,9 @@ import {
   type Ready,
   type Snapshot,
 } from '../../../core/raft/index.ts';
+import { PIECE_CHARS } from '../../log/chunked-json.ts';
 import type { LogEntry } from '../../log/entries.ts';
 import { parseEntry, parseLargeEntry } from '../../log/entry-codec.ts';
-import { PIECE_CHARS } from '../../log/json-in-turns.ts';
 import type { MemberAddress } from '../../wire/messages.ts';
 import type { ForwardAnswer, StoredUpdate } from '../ports.ts';
 import {

@@ -7,9 +7,9 @@ import {
   type Snapshot,
 } from '../../../core/raft/index.ts';
 import { refuseNewer } from '../../files/format-version.ts';
+import { parseInChunks, stringifyInChunks } from '../../log/chunked-json.ts';
 import type { KernelMeta } from '../../log/entries.ts';
 import { isMeta } from '../../log/entry-shapes.ts';
-import { parseInChunks, stringifyInChunks } from '../../log/json-in-turns.ts';
 import { areAll, isCount, isObject, isText } from '../../log/value-checks.ts';
 import type { MemberAddress } from '../../wire/messages.ts';
 import type { LogStore, StoredGroup } from '../ports.ts';

@@ -1,9 +1,9 @@
 import { NbosError } from '../../../core/errors.ts';
 import { NOBODY, type RaftNode, REFUSALS, type Refusal } from '../../../core/raft/index.ts';
+import { isLarge } from '../../log/chunked-json.ts';
 import type { LogEntry } from '../../log/entries.ts';
 import { checkEntry, encodeEntry, encodeLargeEntries } from '../../log/entry-codec.ts';
 import { isEntry } from '../../log/entry-shapes.ts';
-import { isLarge } from '../../log/json-in-turns.ts';
 import type { ForwardAnswer, Peers } from '../ports.ts';
 import type { GroupLimits } from './options.ts';
 

@@ -1,7 +1,7 @@
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
-import { KeyedQueue } from '../../async/turns-by-key.ts';
+import { KeyedQueue } from '../../async/keyed-queue.ts';
 import { filesOf } from '../../log/delta.ts';
 import type {
   AgentNotice,

@@ -1,4 +1,4 @@
-import { GRACE_PERIOD } from '../../log/patience.ts';
+import { GRACE_PERIOD } from '../../log/grace-period.ts';
 import type { Context } from './context.ts';
 import type { Outcome } from './events.ts';
 import { Fence } from './fence.ts';

@@ -1,4 +1,4 @@
-import type { GpuWork } from '../../../core/cards/kept.ts';
+import type { GpuWork } from '../../../core/gpus/kept.ts';
 import type { AbortReason, Delta, HistoryChange } from '../../log/entries.ts';
 import type { ResumeAnswer, SuspendAnswer } from '../../wire/messages.ts';
 import type { DeviceClaim } from '../gpu/device-guard.ts';

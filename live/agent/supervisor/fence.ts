@@ -1,4 +1,4 @@
-import { type GracePeriod, gracePeriodMs } from '../../log/patience.ts';
+import { type GracePeriod, gracePeriodMs } from '../../log/grace-period.ts';
 import type { Peers } from '../ports.ts';
 
 export interface FenceLimits {

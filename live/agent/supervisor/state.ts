@@ -1,4 +1,4 @@
-import type { GpuWork } from '../../../core/cards/kept.ts';
+import type { GpuWork } from '../../../core/gpus/kept.ts';
 import type { StartEntry, SubmitEntry } from '../../log/entries.ts';
 import type { HistoryCommand } from '../../log/history-command.ts';
 import type { SuspendAnswer } from '../../wire/messages.ts';

@@ -1,6 +1,6 @@
-import { devicesIn } from '../../../core/books/keeper-book.ts';
 import type { Abort, Execute, Reply } from '../../../core/effects.ts';
 import { REASONS } from '../../../core/reasons.ts';
+import { devicesIn } from '../../../core/state/keeper.ts';
 import { inBackground } from '../../async/background.ts';
 import { usualNeed } from '../../log/entries.ts';
 import type { AgentNotice, AppliedEntry } from '../../wire/messages.ts';

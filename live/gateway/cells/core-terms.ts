@@ -1,4 +1,4 @@
-import type { Execution } from '../../../core/books/execution-book.ts';
+import type { Execution } from '../../../core/state/execution.ts';
 import type { CellTimings } from '../../log/entries.ts';
 import type { OpenCell } from '../../wire/messages.ts';
 import type { CoreLoop } from '../core-loop.ts';

@@ -1,6 +1,6 @@
-import type { Execution } from '../../../core/books/execution-book.ts';
 import type { Event } from '../../../core/events.ts';
 import { Core } from '../../../core/scheduler.ts';
+import type { Execution } from '../../../core/state/execution.ts';
 import type { Uses } from '../shared.ts';
 
 /** How far a forecast looks ahead. */

@@ -1,11 +1,11 @@
-import type { Execution } from '../../../core/books/execution-book.ts';
-import { devicesOf } from '../../../core/books/host-book.ts';
-import { userOf } from '../../../core/books/share-book.ts';
-import type { State } from '../../../core/books/state.ts';
-import { stuckGpus } from '../../../core/cards/keeping.ts';
 import { gpusToResume, isUnparkable } from '../../../core/cells/suspension.ts';
-import { priorityOf, shareOfCell, standingOf } from '../../../core/turns/ranks.ts';
-import { outranks, verdictOn } from '../../../core/turns/victims.ts';
+import { priorityOf, shareOfCell, standingOf } from '../../../core/fair-share/ranks.ts';
+import { outranks, verdictOn } from '../../../core/fair-share/victims.ts';
+import { stuckGpus } from '../../../core/gpus/keeping.ts';
+import type { Execution } from '../../../core/state/execution.ts';
+import { devicesOf } from '../../../core/state/host.ts';
+import { userOf } from '../../../core/state/share.ts';
+import type { State } from '../../../core/state/state.ts';
 import { type Forecast, HORIZON_MS } from './forecast.ts';
 
 export const NO_ESTIMATE = 'No estimate is possible';

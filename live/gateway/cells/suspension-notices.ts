@@ -1,6 +1,6 @@
-import type { Execution } from '../../../core/books/execution-book.ts';
 import { stoodStillMs } from '../../../core/cells/suspension.ts';
 import { formatDuration } from '../../../core/config/duration.ts';
+import type { Execution } from '../../../core/state/execution.ts';
 import { readField } from '../../jupyter/fields.ts';
 import { notice } from '../delivery/answers.ts';
 import type { Delivery } from '../delivery/delivery.ts';

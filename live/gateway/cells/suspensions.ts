@@ -1,5 +1,5 @@
-import { bitsOf } from '../../../core/books/keeper-book.ts';
 import type { ParkExecution, ResumeExecution } from '../../../core/effects.ts';
+import { bitsOf } from '../../../core/state/keeper.ts';
 import type { GatewayRequest, ResumeAnswer, SuspendAnswer } from '../../wire/messages.ts';
 import { notice } from '../delivery/answers.ts';
 import type { Delivery } from '../delivery/delivery.ts';

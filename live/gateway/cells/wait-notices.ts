@@ -1,4 +1,4 @@
-import { awaitsOwnGpu, shutOut } from '../../../core/cards/own-card.ts';
+import { awaitsOwnGpu, shutOut } from '../../../core/gpus/own-gpu.ts';
 import type { Core } from '../../../core/scheduler.ts';
 import { streamNote } from '../../jupyter/headers.ts';
 import { notice } from '../delivery/answers.ts';

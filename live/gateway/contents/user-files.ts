@@ -1,5 +1,5 @@
 import { basename } from 'node:path';
-import { KeyedQueue } from '../../async/turns-by-key.ts';
+import { KeyedQueue } from '../../async/keyed-queue.ts';
 import { holdsFolders } from '../../files/open-folder.ts';
 import type { Account } from '../../grants/grant.ts';
 import { Refusal } from '../http/responses.ts';

@@ -1,5 +1,5 @@
-import type { Container } from '../../../core/books/container-book.ts';
 import type { StartContainer, StopContainer } from '../../../core/effects.ts';
+import type { Container } from '../../../core/state/container.ts';
 import { inBackground } from '../../async/background.ts';
 import type { Uses } from '../shared.ts';
 import type { Hosts } from './hosts.ts';

@@ -1,4 +1,4 @@
-import { gracePeriodMs } from '../../log/patience.ts';
+import { gracePeriodMs } from '../../log/grace-period.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { Member } from '../kernels/life.ts';
 import { gracePeriodOf } from '../limits.ts';

@@ -1,7 +1,7 @@
-import type { Host } from '../../../core/books/host-book.ts';
-import { devicesIn } from '../../../core/books/keeper-book.ts';
+import type { Host } from '../../../core/state/host.ts';
+import { devicesIn } from '../../../core/state/keeper.ts';
 import type { HostState, HostStatus } from '../../api/admin-types.ts';
-import type { ControlPlane } from '../brain.ts';
+import type { ControlPlane } from '../control-plane.ts';
 import type { LiveHost } from './hosts.ts';
 import { unfitNote } from './unfit-gpus.ts';
 

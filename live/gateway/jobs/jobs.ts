@@ -6,7 +6,7 @@ import { NbosError } from '../../../core/errors.ts';
 import { JOB_SESSION } from '../../api/job-types.ts';
 import { inBackground } from '../../async/background.ts';
 import { Periodic } from '../../async/periodic.ts';
-import type { ControlPlane } from '../brain.ts';
+import type { ControlPlane } from '../control-plane.ts';
 import type { Locate } from '../kernels/notebook.ts';
 import { needOfGpus } from '../kernels/request.ts';
 import type { User } from '../kernels/service.ts';

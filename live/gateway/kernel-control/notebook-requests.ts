@@ -1,6 +1,6 @@
 import { z } from 'zod';
-import { heldGpus } from '../../../core/cards/keeping.ts';
 import { NbosError } from '../../../core/errors.ts';
+import { heldGpus } from '../../../core/gpus/keeping.ts';
 import {
   CELL_OUTPUTS,
   NOTEBOOK_REPLY,

@@ -3,7 +3,7 @@ import {
   type ResourceVector,
   vectorForGpus,
   ZERO,
-} from '../../../core/books/resources.ts';
+} from '../../../core/state/resources.ts';
 import { BUFFER_BYTES, type JupyterMessage } from '../../jupyter/message.ts';
 import type { SubmitEntry } from '../../log/entries.ts';
 import { type Hints, readHints } from './hints.ts';

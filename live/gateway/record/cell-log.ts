@@ -1,7 +1,7 @@
 import type { Logger } from 'pino';
-import { delayOf, STEPS } from '../../../core/books/execution-book.ts';
 import type { Effect } from '../../../core/effects.ts';
 import type { Event } from '../../../core/events.ts';
+import { delayOf, STEPS } from '../../../core/state/execution.ts';
 import type { Hosts } from '../hosts/hosts.ts';
 import type { KernelTable } from '../kernels/table.ts';
 

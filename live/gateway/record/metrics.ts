@@ -1,13 +1,13 @@
 import { createHistogram, type Histogram as NodeHistogram } from 'node:perf_hooks';
 import { Counter, Histogram, type Registry } from 'prom-client';
-import { delayOf } from '../../../core/books/execution-book.ts';
-import { existingGpuMillis } from '../../../core/books/totals.ts';
 import type { Effect } from '../../../core/effects.ts';
 import type { Event } from '../../../core/events.ts';
 import { tctOf } from '../../../core/record/cell-row.ts';
+import { delayOf } from '../../../core/state/execution.ts';
+import { existingGpuMillis } from '../../../core/state/totals.ts';
 import { SAVING_LABELS } from '../../api/saving-status.ts';
 import { Periodic } from '../../async/periodic.ts';
-import { loopIterations } from '../../wire/loop-turns.ts';
+import { loopIterations } from '../../wire/loop-iterations.ts';
 import type { HostVitals } from '../../wire/messages.ts';
 import type { CoreLoop } from '../core-loop.ts';
 import type { Hosts, LiveHost } from '../hosts/hosts.ts';

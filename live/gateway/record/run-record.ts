@@ -1,7 +1,6 @@
 import { renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Logger } from 'pino';
-import { delayOf, type Execution, STEP } from '../../../core/books/execution-book.ts';
 import type { Effect } from '../../../core/effects.ts';
 import type { Event } from '../../../core/events.ts';
 import { type CellFacts, cellRow, type Field, tctOf } from '../../../core/record/cell-row.ts';
@@ -9,6 +8,7 @@ import { REPORTS } from '../../../core/record/columns.ts';
 import { DEPRECATED_COLUMNS } from '../../../core/record/deprecated-columns.ts';
 import { hostRow } from '../../../core/record/host-row.ts';
 import { JOURNAL_FILE } from '../../../core/record/journal.ts';
+import { delayOf, type Execution, STEP } from '../../../core/state/execution.ts';
 import type { CsvWriter } from '../../../traces/files/csv.ts';
 import type { OutputFile } from '../../../traces/files/output.ts';
 import { RunFolder } from '../../../traces/runs/run-folder.ts';

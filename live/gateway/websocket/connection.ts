@@ -3,7 +3,7 @@ import type { Logger } from 'pino';
 import type { WebSocket } from 'ws';
 import { NbosError } from '../../../core/errors.ts';
 import type { Channel, JupyterMessage } from '../../jupyter/message.ts';
-import { iterationBegins } from '../../wire/loop-turns.ts';
+import { iterationBegins } from '../../wire/loop-iterations.ts';
 import type { HttpLimits } from '../http/limits.ts';
 import type { HttpMetrics } from '../http/metrics.ts';
 import type { Share } from '../http/receiving.ts';

@@ -1,6 +1,6 @@
 import { join } from 'node:path';
 import type { Logger } from 'pino';
-import type { ControlPlane } from '../brain.ts';
+import type { ControlPlane } from '../control-plane.ts';
 import { WORKLOAD_LIMITS, type WorkloadLimits } from './limits.ts';
 import { Program } from './program.ts';
 import { Traces } from './traces.ts';

@@ -1,8 +1,8 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { configurationOf, type Entry, type Message } from '../../../core/raft/index.ts';
+import { PIECE_CHARS } from '../../../live/log/chunked-json.ts';
 import type { LogEntry } from '../../../live/log/entries.ts';
-import { PIECE_CHARS } from '../../../live/log/json-in-turns.ts';
 import { packGroups, unpackGroups } from '../../../live/wire/raft-frames.ts';
 import { longestJsonDuring } from '../log/longest-json.ts';
 import { eventually } from '../wire/eventually.ts';

@@ -3,7 +3,7 @@ import { resolveConfig } from '../../../core/config/config.ts';
 import type { PartialConfig } from '../../../core/config/options.ts';
 import { notebookos } from '../../../core/policies/notebookos.ts';
 import type { Policy } from '../../../core/policies/policy.ts';
-import { ControlPlane, type ControlPlaneOptions } from '../../../live/gateway/brain.ts';
+import { ControlPlane, type ControlPlaneOptions } from '../../../live/gateway/control-plane.ts';
 import { liveConfig } from '../../../live/gateway/gateway.ts';
 import type { LiveKernel } from '../../../live/gateway/kernels/kernel.ts';
 import { locateIn } from '../../../live/gateway/kernels/notebook.ts';

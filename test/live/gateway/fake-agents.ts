@@ -1,7 +1,7 @@
-import type { KeptGpus } from '../../../core/cards/kept.ts';
 import { NbosError } from '../../../core/errors.ts';
+import type { KeptGpus } from '../../../core/gpus/kept.ts';
 import { forkedState } from '../../../live/agent/undo/fork.ts';
-import type { ControlPlane } from '../../../live/gateway/brain.ts';
+import type { ControlPlane } from '../../../live/gateway/control-plane.ts';
 import type { Agents } from '../../../live/gateway/links.ts';
 import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
 import type { JupyterMessage } from '../../../live/jupyter/message.ts';

@@ -7,7 +7,7 @@ import * as assert from 'uvu/assert';
 import { resolveConfig } from '../../../core/config/config.ts';
 import { notebookos } from '../../../core/policies/notebookos.ts';
 import { AdminClient } from '../../../live/client/admin-client.ts';
-import { ControlPlane } from '../../../live/gateway/brain.ts';
+import { ControlPlane } from '../../../live/gateway/control-plane.ts';
 import { KeptGateway, type KeptOptions } from '../../../live/gateway/kept-gateway.ts';
 import { keyProof } from '../../../live/keys/key-proof.ts';
 import { allow, newKeyPair, publicKeyOf } from '../../../live/keys/keys.ts';

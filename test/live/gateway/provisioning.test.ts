@@ -1,5 +1,5 @@
 import * as assert from 'uvu/assert';
-import type { ControlPlane, Witness } from '../../../live/gateway/brain.ts';
+import type { ControlPlane, Witness } from '../../../live/gateway/control-plane.ts';
 import { HostPool } from '../../../live/gateway/hosts/host-pool.ts';
 import type { KnownHosts } from '../../../live/gateway/hosts/provisioner.ts';
 import { hostStatus } from '../../../live/gateway/hosts/status.ts';

@@ -5,7 +5,7 @@ import { pino } from 'pino';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { NbosError } from '../../../core/errors.ts';
-import type { ControlPlane } from '../../../live/gateway/brain.ts';
+import type { ControlPlane } from '../../../live/gateway/control-plane.ts';
 import type { GatewayLimits } from '../../../live/gateway/limits.ts';
 import { quotasFile } from '../../../live/gateway/quotas.ts';
 import {

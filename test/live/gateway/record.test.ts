@@ -13,7 +13,7 @@ import type { JournalLine } from '../../../core/record/journal.ts';
 import { Core } from '../../../core/scheduler.ts';
 import { workOfHistories } from '../../../experiments/capacity/recorded-weeks.ts';
 import { historyOf, parseJournal, replayPart } from '../../../experiments/fidelity/journal.ts';
-import type { ControlPlane, Witness } from '../../../live/gateway/brain.ts';
+import type { ControlPlane, Witness } from '../../../live/gateway/control-plane.ts';
 import { Journal, type JournalLimits } from '../../../live/gateway/record/journal.ts';
 import { gatewayMetrics } from '../../../live/gateway/record/metrics.ts';
 import { RunRecord } from '../../../live/gateway/record/run-record.ts';

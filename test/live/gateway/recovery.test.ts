@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { pino } from 'pino';
 import * as assert from 'uvu/assert';
-import type { ControlPlane } from '../../../live/gateway/brain.ts';
+import type { ControlPlane } from '../../../live/gateway/control-plane.ts';
 import { rememberRemoved } from '../../../live/gateway/kernels/removed.ts';
 import { virtualSuite } from '../../virtual-time.ts';
 import {

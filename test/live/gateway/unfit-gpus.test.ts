@@ -1,5 +1,5 @@
 import * as assert from 'uvu/assert';
-import type { Host } from '../../../core/books/host-book.ts';
+import type { Host } from '../../../core/state/host.ts';
 import { hostStatus } from '../../../live/gateway/hosts/status.ts';
 import type { UnfitGpu } from '../../../live/wire/unfit-gpu.ts';
 import { virtualSuite } from '../../virtual-time.ts';

@@ -5,7 +5,7 @@ import { pino } from 'pino';
 import { Registry } from 'prom-client';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import type { ControlPlane } from '../../../live/gateway/brain.ts';
+import type { ControlPlane } from '../../../live/gateway/control-plane.ts';
 import { sharedFiles, takeFiles } from '../../../live/gateway/leadership/shared-state.ts';
 import { quotasFile } from '../../../live/gateway/quotas.ts';
 import { UsageHistory } from '../../../live/gateway/record/usage.ts';

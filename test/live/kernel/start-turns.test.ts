@@ -1,7 +1,7 @@
 import { setImmediate as settled } from 'node:timers/promises';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { StartQueue } from '../../../live/agent/kernel/start-turns.ts';
+import { StartQueue } from '../../../live/agent/kernel/start-queue.ts';
 
 function queued(startQueue: StartQueue) {
   const start = { hurry: new AbortController(), hasBegun: false, fail: () => {} };

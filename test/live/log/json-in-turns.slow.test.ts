@@ -3,7 +3,7 @@ import { isDeepStrictEqual } from 'node:util';
 import seedrandom from 'seedrandom';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { PIECE_CHARS, parseInChunks, stringifyInChunks } from '../../../live/log/json-in-turns.ts';
+import { PIECE_CHARS, parseInChunks, stringifyInChunks } from '../../../live/log/chunked-json.ts';
 
 const WORDS = ['', 'a', '"', '\\', '\\"', '],[', '},{"', ':', '__proto__', '7', 'ü😀', '\n'];
 const LONG = JSON.stringify('x'.repeat(PIECE_CHARS));

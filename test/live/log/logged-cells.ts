@@ -1,4 +1,4 @@
-import { ZERO } from '../../../core/books/resources.ts';
+import { ZERO } from '../../../core/state/resources.ts';
 import type { Delta, EndEntry, LogEntry } from '../../../live/log/entries.ts';
 import type { KernelLog } from '../../../live/log/kernel-log.ts';
 

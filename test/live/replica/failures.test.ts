@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert';
 import { GROUP_LIMITS } from '../../../live/agent/raft/options.ts';
 import { REPLICA_LIMITS } from '../../../live/agent/replica/options.ts';
 import { GATEWAY_LIMITS } from '../../../live/gateway/limits.ts';
-import { PIECE_CHARS } from '../../../live/log/json-in-turns.ts';
+import { PIECE_CHARS } from '../../../live/log/chunked-json.ts';
 import type { MemberAddress } from '../../../live/wire/messages.ts';
 import { longestJsonDuring } from '../log/longest-json.ts';
 import { decisionOf, nextEpoch, notices, runCell, sound, started } from './driver.ts';

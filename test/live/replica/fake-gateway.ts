@@ -1,5 +1,5 @@
 import type { LogEntry } from '../../../live/log/entries.ts';
-import { GRACE_PERIOD } from '../../../live/log/patience.ts';
+import { GRACE_PERIOD } from '../../../live/log/grace-period.ts';
 import type { AgentNotice } from '../../../live/wire/messages.ts';
 import { type Host, startOf, submitOf, type World } from './world.ts';
 

@@ -1,7 +1,7 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { HostGpus } from '../../../live/agent/gpu/host-gpus.ts';
-import { GRACE_PERIOD } from '../../../live/log/patience.ts';
+import { GRACE_PERIOD } from '../../../live/log/grace-period.ts';
 import { decisionOf, nextEpoch, started } from './driver.ts';
 import { startOf, submitOf } from './world.ts';
 

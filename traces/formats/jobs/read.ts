@@ -1,4 +1,4 @@
-import { vectorForGpus } from '../../../core/books/resources.ts';
+import { vectorForGpus } from '../../../core/state/resources.ts';
 import { SeenOnce } from '../../native/interning.ts';
 import { NoteList } from '../../native/notes.ts';
 import { FaultList } from '../../tables/faults.ts';

@@ -3,7 +3,7 @@ import { Context, Dealer, Request, Subscriber } from 'zeromq';
 import { compact } from '../../../jupyter/compact.ts';
 import type { JupyterMessage } from '../../../jupyter/message.ts';
 import { parseZmqFrames, zmqFrames } from '../../../jupyter/zmq-message.ts';
-import { iterationBegins } from '../../../wire/loop-turns.ts';
+import { iterationBegins } from '../../../wire/loop-iterations.ts';
 import { receiveAll } from '../../../wire/receive.ts';
 import type { KernelLimits } from '../limits.ts';
 import type { Log } from '../place.ts';

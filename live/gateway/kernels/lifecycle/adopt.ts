@@ -1,4 +1,4 @@
-import { gracePeriodMs } from '../../../log/patience.ts';
+import { gracePeriodMs } from '../../../log/grace-period.ts';
 import type { KernelReport } from '../../../wire/messages.ts';
 import { gracePeriodOf } from '../../limits.ts';
 import type { LiveKernel } from '../kernel.ts';
@@ -6,10 +6,10 @@ import type { Member } from '../life.ts';
 import { fairShareFieldsOf } from '../request.ts';
 import { missing, resetApplied, returned } from './agents.ts';
 import { dismissSurplus } from './changes.ts';
+import { type Context, tellCore } from './context.ts';
 import type { Of } from './events.ts';
 import { announce, evict, knownReplica, othersOf, takeNumbers } from './replica.ts';
 import { isBoundToProcess } from './status.ts';
-import { type Context, tellCore } from './turn.ts';
 import { pinEventOf, takeStateReport } from './verification.ts';
 
 /** Adoption: rebuilds a kernel's replicas from the hosts' reports. */

@@ -3,12 +3,12 @@ import { LAST_WORDS } from '../../../exit-diagnosis.ts';
 import type { KernelPosition, KernelReport } from '../../../wire/messages.ts';
 import type { Member } from '../life.ts';
 import { dismiss, dismissSurplus } from './changes.ts';
+import { type Context, tellCore } from './context.ts';
 import type { Of, ReplicaNotice } from './events.ts';
 import { announce, died, failed, leave, loseContainer, rest } from './replica.ts';
 import { restarted } from './restart.ts';
 import { found } from './starts.ts';
 import { isBoundToProcess, isOnItsWay } from './status.ts';
-import { type Context, tellCore } from './turn.ts';
 import { takeStateReport } from './verification.ts';
 
 /** Handles an agent's notice about a known replica. */

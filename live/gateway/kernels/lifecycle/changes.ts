@@ -1,9 +1,9 @@
 import type { LiveKernel } from '../kernel.ts';
 import type { Change, Member } from '../life.ts';
+import { ask, type Context, tellCore } from './context.ts';
 import type { Of } from './events.ts';
 import { announce, leave, loseContainer, othersOf, use } from './replica.ts';
 import { newProcessNotice } from './status.ts';
-import { ask, type Context, tellCore } from './turn.ts';
 import { askToVerify } from './verification.ts';
 
 /**

@@ -2,9 +2,9 @@ import type { SaveAnswer } from '../../../wire/messages.ts';
 import type { Member } from '../life.ts';
 import { startRequest } from '../wake-request.ts';
 import { isMove } from './changes.ts';
+import { ask, type Context, tellCore } from './context.ts';
 import type { Of } from './events.ts';
 import { leave, rest } from './replica.ts';
-import { ask, type Context, tellCore } from './turn.ts';
 import { askToVerify } from './verification.ts';
 import { wanted } from './wanted.ts';
 

@@ -2,9 +2,9 @@ import type { NbosError } from '../../../../core/errors.ts';
 import type { KernelReport } from '../../../wire/messages.ts';
 import type { LiveKernel } from '../kernel.ts';
 import type { Member } from '../life.ts';
+import { ask, type Context, tellCore } from './context.ts';
 import { restarted } from './restart.ts';
 import { isBoundToProcess } from './status.ts';
-import { ask, type Context, tellCore } from './turn.ts';
 import { pinEventOf } from './verification.ts';
 
 /** State transitions of one replica, shared by all event handlers. */

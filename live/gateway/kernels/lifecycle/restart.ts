@@ -1,5 +1,5 @@
+import type { Context } from './context.ts';
 import { isListed } from './status.ts';
-import type { Context } from './turn.ts';
 
 /** A RESET entry cannot be taken back, so a restart stays pending until its log has a majority. */
 export function restart(context: Context): void {

@@ -4,10 +4,10 @@ import type { RestoreAnswer } from '../../../wire/messages.ts';
 import type { LiveKernel } from '../kernel.ts';
 import type { Member, Restore, Start } from '../life.ts';
 import { isCounted } from '../request.ts';
+import { ask, type Context } from './context.ts';
 import type { Of } from './events.ts';
 import { announce, evict, failed, newReplica, othersOf, rest, takeNumbers } from './replica.ts';
 import { newProcessNotice } from './status.ts';
-import { ask, type Context } from './turn.ts';
 import { takeStateReport } from './verification.ts';
 
 /**

@@ -1,4 +1,4 @@
-import type { State } from '../../../../core/books/state.ts';
+import type { State } from '../../../../core/state/state.ts';
 
 /** Whether the system gives back its last host when no kernel is awake: `--min-hosts 0`. */
 export function scalesToZero({ config }: Readonly<State>): boolean {

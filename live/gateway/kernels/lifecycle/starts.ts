@@ -1,11 +1,11 @@
 import type { Member, Start } from '../life.ts';
 import { addresses, startRequest } from '../wake-request.ts';
 import { admit, dismiss, isMove } from './changes.ts';
+import { ask, type Context, tellCore } from './context.ts';
 import type { Of } from './events.ts';
 import { announce, evict, failed, newReplica, rest, use } from './replica.ts';
 import { beginRestore } from './restore.ts';
 import { hasLivingLog } from './status.ts';
-import { ask, type Context, tellCore } from './turn.ts';
 
 /** Puts replicas into the containers that core has started, as soon as the log allows. */
 export function startReplicas(context: Context): void {

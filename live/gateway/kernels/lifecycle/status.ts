@@ -1,5 +1,5 @@
 import type { LiveKernel } from '../kernel.ts';
-import type { View } from './turn.ts';
+import type { View } from './context.ts';
 
 /** Whether ending the kernel's processes could lose state, because no complete log has it. */
 export function cannotSleep(kernel: LiveKernel): boolean {

@@ -9,6 +9,7 @@ import {
 } from './adopt.ts';
 import { heartbeat, hostLost, missing, noticed, resetApplied } from './agents.ts';
 import { changed, changeMembers, join, reportJoined } from './changes.ts';
+import { type Context, tellCore } from './context.ts';
 import type { LifeEffect, LifeEvent, Of } from './events.ts';
 import { archiving, reconcile, restEnded, wakeFirst } from './reconcile.ts';
 import { evict, leave, newReplica } from './replica.ts';
@@ -16,7 +17,6 @@ import { beginEmpty, restart, restarted } from './restart.ts';
 import { askStore, restoreAsked, restoring } from './restore.ts';
 import { founded, started, startReplicas, stop, woken } from './starts.ts';
 import { hasLivingLog, isListed, isWorthKeeping } from './status.ts';
-import { type Context, tellCore } from './turn.ts';
 import { verified } from './verification.ts';
 
 const HANDLERS: { [Kind in LifeEvent['kind']]: (context: Context, event: Of<Kind>) => void } = {

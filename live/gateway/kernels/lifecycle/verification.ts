@@ -3,9 +3,9 @@ import type { StateReport } from '../../../wire/messages.ts';
 import type { Occurrence } from '../../core-loop.ts';
 import type { LiveKernel } from '../kernel.ts';
 import type { Member } from '../life.ts';
+import { ask, type Context, tellCore } from './context.ts';
 import type { Of } from './events.ts';
 import { isBoundToProcess } from './status.ts';
-import { ask, type Context, tellCore } from './turn.ts';
 
 /** Verification: the process with the original variables stays until another has loaded them. */
 

@@ -1,7 +1,7 @@
 import { holdsOnlyGraphs } from '../../../log/pins.ts';
+import type { Context } from './context.ts';
 import { scalesToZero } from './scale-to-zero.ts';
 import { cannotSleep } from './status.ts';
-import type { Context } from './turn.ts';
 
 const MINUTE_MS = 60_000;
 const DAY_MINUTES = 24 * 60;

@@ -1,4 +1,4 @@
-import { vector } from '../../../../core/books/resources.ts';
+import { vector } from '../../../../core/state/resources.ts';
 import { type Cell, isUnstarted, type Line } from '../../../../live/gateway/kernels/cell.ts';
 import type { SubmitEntry } from '../../../../live/log/entries.ts';
 

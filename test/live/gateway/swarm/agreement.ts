@@ -1,4 +1,4 @@
-import type { ControlPlane } from '../../../../live/gateway/brain.ts';
+import type { ControlPlane } from '../../../../live/gateway/control-plane.ts';
 import type { LiveKernel } from '../../../../live/gateway/kernels/kernel.ts';
 
 /** Where the gateway's kernels and core's state contradict each other. */

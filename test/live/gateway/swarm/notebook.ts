@@ -1,5 +1,5 @@
 import * as assert from 'uvu/assert';
-import type { ControlPlane } from '../../../../live/gateway/brain.ts';
+import type { ControlPlane } from '../../../../live/gateway/control-plane.ts';
 import { Client } from '../brain-kit.ts';
 
 interface SentCell {

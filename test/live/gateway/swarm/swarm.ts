@@ -3,7 +3,7 @@ import { NbosError } from '../../../../core/errors.ts';
 import { batchFcfs } from '../../../../core/policies/batch-fcfs.ts';
 import { lcp } from '../../../../core/policies/lcp.ts';
 import { reservation } from '../../../../core/policies/reservation.ts';
-import type { ControlPlane } from '../../../../live/gateway/brain.ts';
+import type { ControlPlane } from '../../../../live/gateway/control-plane.ts';
 import { HostPool } from '../../../../live/gateway/hosts/host-pool.ts';
 import type { LiveKernel } from '../../../../live/gateway/kernels/kernel.ts';
 import {

@@ -1,7 +1,7 @@
 import { assert } from '../errors.ts';
-import type { Execution } from './execution-book.ts';
+import type { Execution } from './execution.ts';
 import type { ResourceVector } from './resources.ts';
-import { URGENCY } from './share-book.ts';
+import { URGENCY } from './share.ts';
 
 export type ExecutionComparator = (a: Execution, b: Execution) => number;
 

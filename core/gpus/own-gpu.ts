@@ -1,10 +1,10 @@
-import type { Execution } from '../books/execution-book.ts';
-import { countBits, devicesOf, type Host } from '../books/host-book.ts';
-import { keeperOf, type TrackedKeeper } from '../books/keeper-book.ts';
-import { canAllocate } from '../books/ledger.ts';
-import { fitsIn } from '../books/resources.ts';
-import type { Replica, Session } from '../books/session-book.ts';
-import type { State } from '../books/state.ts';
+import type { Execution } from '../state/execution.ts';
+import { countBits, devicesOf, type Host } from '../state/host.ts';
+import { keeperOf, type TrackedKeeper } from '../state/keeper.ts';
+import { canAllocate } from '../state/ledger.ts';
+import { fitsIn } from '../state/resources.ts';
+import type { Replica, Session } from '../state/session.ts';
+import type { State } from '../state/state.ts';
 import { gpusFor, isMovable, suits, takenGpus, usedMbOf } from './keeping.ts';
 
 /**

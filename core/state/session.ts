@@ -1,5 +1,5 @@
 import type { Reason } from '../reasons.ts';
-import type { Lease } from './host-book.ts';
+import type { Lease } from './host.ts';
 import type { ResourceVector } from './resources.ts';
 
 export type ReplicaState = 'missing' | 'starting' | 'joining' | 'recovering' | 'ready';

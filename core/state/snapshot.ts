@@ -1,11 +1,11 @@
 import { NbosError } from '../errors.ts';
 import type { PolicyState } from '../policies/policy.ts';
-import type { Container } from './container-book.ts';
-import { type Execution, isUnderWay } from './execution-book.ts';
-import type { Host } from './host-book.ts';
+import type { Container } from './container.ts';
+import { type Execution, isUnderWay } from './execution.ts';
+import type { Host } from './host.ts';
 import type { Marks } from './marks.ts';
-import type { Session } from './session-book.ts';
-import type { Share } from './share-book.ts';
+import type { Session } from './session.ts';
+import type { Share } from './share.ts';
 import { type PoolEstimate, type Scaling, type State, seesCluster } from './state.ts';
 import type { Totals } from './totals.ts';
 

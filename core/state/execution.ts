@@ -2,9 +2,9 @@ import { DELAY_STEPS, RUN_STEPS } from '../cell-steps.ts';
 import { assert } from '../errors.ts';
 import type { JobFacts } from '../job-facts.ts';
 import type { Reason } from '../reasons.ts';
-import type { Lease } from './host-book.ts';
+import type { Lease } from './host.ts';
 import { type ResourceVector, ZERO } from './resources.ts';
-import type { Turn } from './share-book.ts';
+import type { Turn } from './share.ts';
 
 /** Indexes into `Execution.steps`, in the order of the columns of cells.csv. */
 export const STEPS = [...DELAY_STEPS, ...RUN_STEPS] as const;

@@ -1,5 +1,5 @@
-import type { State } from '../books/state.ts';
 import type { CellPrompted } from '../events.ts';
+import type { State } from '../state/state.ts';
 
 /** Records whether a cell waits for its user. See `Turn.prompt` for the consequences. */
 export function setPrompt(state: State, { session, on }: CellPrompted): void {

@@ -1,4 +1,4 @@
-import type { State } from '../../../../core/books/state.ts';
+import type { State } from '../../../../core/state/state.ts';
 import type { GatewayRequest } from '../../../wire/messages.ts';
 import type { Occurrence } from '../../core-loop.ts';
 import type { GatewayLimits } from '../../limits.ts';

@@ -1,9 +1,9 @@
-import type { Execution } from '../books/execution-book.ts';
-import { keeperOf } from '../books/keeper-book.ts';
-import { URGENCY } from '../books/share-book.ts';
-import type { State } from '../books/state.ts';
-import { gpusFor, roomToSuspendMb } from '../cards/keeping.ts';
 import { stoodStillMs } from '../cells/suspension.ts';
+import { gpusFor, roomToSuspendMb } from '../gpus/keeping.ts';
+import type { Execution } from '../state/execution.ts';
+import { keeperOf } from '../state/keeper.ts';
+import { URGENCY } from '../state/share.ts';
+import type { State } from '../state/state.ts';
 import { haveSameUser, isJobInLine } from './jobs.ts';
 import { priorityOf, shareOfCell, standingOf } from './ranks.ts';
 

@@ -1,6 +1,6 @@
-import type { Execution } from './execution-book.ts';
-import type { Session } from './session-book.ts';
-import { type Share, userOf } from './share-book.ts';
+import type { Execution } from './execution.ts';
+import type { Session } from './session.ts';
+import { type Share, userOf } from './share.ts';
 
 /**
  * Running sums over each kernel's current cell, so that ranking need not visit the cells that run.

@@ -1,6 +1,6 @@
 import type { HostType } from '../config/options.ts';
 import { assert } from '../errors.ts';
-import type { TrackedKeeper } from './keeper-book.ts';
+import type { TrackedKeeper } from './keeper.ts';
 import { addInto, copyVector, type ResourceVector, subtractFrom, vector } from './resources.ts';
 
 /** Most devices that a bit set of leases can name. */

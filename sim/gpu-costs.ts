@@ -1,6 +1,6 @@
-import type { GpuWork, ProcessFacts } from '../core/cards/kept.ts';
 import type { Config } from '../core/config/options.ts';
 import type { Execute, GpuPlan } from '../core/effects.ts';
+import type { GpuWork, ProcessFacts } from '../core/gpus/kept.ts';
 import type { Latencies } from './chance/latency.ts';
 import type { SessionTraits } from './chance/session-traits.ts';
 import type { Run } from './run.ts';

@@ -1,4 +1,4 @@
-import type { Host } from './host-book.ts';
+import type { Host } from './host.ts';
 import type { HostIndex, HostQuery } from './host-index.ts';
 import type { HostOrder } from './host-orders.ts';
 

@@ -1,4 +1,4 @@
-import type { Execution, Part } from './execution-book.ts';
+import type { Execution, Part } from './execution.ts';
 import {
   allocateOn,
   countBits,
@@ -7,10 +7,10 @@ import {
   type Host,
   installedGpuMillis,
   releaseOn,
-} from './host-book.ts';
+} from './host.ts';
 import { markHost } from './marks.ts';
 import { addInto, fitsIn, type ResourceVector, subtractFrom } from './resources.ts';
-import type { Replica, Session } from './session-book.ts';
+import type { Replica, Session } from './session.ts';
 import { fact, type State } from './state.ts';
 
 /**

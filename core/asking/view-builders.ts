@@ -1,5 +1,3 @@
-import type { Session } from '../books/session-book.ts';
-import { type State, viewOf } from '../books/state.ts';
 import type { Config, HostType } from '../config/options.ts';
 import { POLICIES } from '../policies/index.ts';
 import type {
@@ -9,6 +7,8 @@ import type {
   NotebookView,
   PolicyOptions,
 } from '../policies/views.ts';
+import type { Session } from '../state/session.ts';
+import { type State, viewOf } from '../state/state.ts';
 import { hostWindows, NotebookWindow, notebookWindows } from './windows.ts';
 
 /** Builds the views that a policy sees. */

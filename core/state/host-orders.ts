@@ -1,4 +1,4 @@
-import type { Host } from './host-book.ts';
+import type { Host } from './host.ts';
 import type { HostComparator } from './host-index.ts';
 
 function subscribedRatioDifference(a: Host, b: Host): number {

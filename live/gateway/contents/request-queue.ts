@@ -1,4 +1,4 @@
-import { KeyedQueue } from '../../async/turns-by-key.ts';
+import { KeyedQueue } from '../../async/keyed-queue.ts';
 import type { HttpLimits } from '../http/limits.ts';
 import { type ApiContext, Refusal } from '../http/responses.ts';
 

@@ -1,7 +1,7 @@
-import { type Execution, partsOf } from '../../core/books/execution-book.ts';
-import { type Host, installedGpuMillis } from '../../core/books/host-book.ts';
-import { devicesIn } from '../../core/books/keeper-book.ts';
-import { isUsable, type Session } from '../../core/books/session-book.ts';
+import { type Execution, partsOf } from '../../core/state/execution.ts';
+import { type Host, installedGpuMillis } from '../../core/state/host.ts';
+import { devicesIn } from '../../core/state/keeper.ts';
+import { isUsable, type Session } from '../../core/state/session.ts';
 import { type CellRow, refusalsIn, rowOf, stepsIn } from './cell-rows.ts';
 import type { RawHappening, Replay } from './replay.ts';
 import type { CellView, GpuView, Happening, HostView, NotebookView, View } from './view.ts';

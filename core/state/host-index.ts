@@ -1,4 +1,4 @@
-import type { Host } from './host-book.ts';
+import type { Host } from './host.ts';
 import type { ResourceVector } from './resources.ts';
 
 /** Less than 0 when `a` comes before `b`; total, with the id as the last tie-break. */

@@ -1,5 +1,5 @@
 import { assert } from '../errors.ts';
-import type { Execution } from './execution-book.ts';
+import type { Execution } from './execution.ts';
 
 const NONE: readonly Execution[] = [];
 

@@ -3,17 +3,17 @@ import type { Config, HostType } from '../config/options.ts';
 import type { Effect, FactKind } from '../effects.ts';
 import { NO_JOB_FACTS } from '../job-facts.ts';
 import type { ExecutionView, Policy, PolicyOptions, PolicyState } from '../policies/policy.ts';
-import type { Container } from './container-book.ts';
+import type { Container } from './container.ts';
 import { Contenders } from './contenders.ts';
-import { type Execution, type ExecutionTable, newExecutionTable } from './execution-book.ts';
-import type { Host } from './host-book.ts';
+import { type Execution, type ExecutionTable, newExecutionTable } from './execution.ts';
+import type { Host } from './host.ts';
 import { HostIndex } from './host-index.ts';
 import { HOST_ORDERS, type HostOrder } from './host-orders.ts';
 import { type Marks, newMarks } from './marks.ts';
 import type { Placement } from './placement.ts';
 import { RunIndex } from './run-index.ts';
-import type { Session } from './session-book.ts';
-import type { Share } from './share-book.ts';
+import type { Session } from './session.ts';
+import type { Share } from './share.ts';
 import { newTotals, type Totals } from './totals.ts';
 import {
   byExpectedTime,

@@ -1,4 +1,3 @@
-import { STEP } from '../../core/books/execution-book.ts';
 import {
   isThere,
   type PastCell,
@@ -7,9 +6,10 @@ import {
   type RecordLine,
   runSpan,
 } from '../../core/record/history.ts';
+import { STEP } from '../../core/state/execution.ts';
 import { stepsIn } from './cell-rows.ts';
-import { SHOWN_CELLS, SHOWN_HAPPENINGS, type Wanted } from './look.ts';
 import { rowOfRecord } from './recorded.ts';
+import { SHOWN_CELLS, SHOWN_HAPPENINGS, type Wanted } from './replay-view.ts';
 import type { CellView, GpuView, Happening, HostView, NotebookView, View } from './view.ts';
 
 /** Builds the view of one moment from a record, without running the scheduler. */

@@ -1,8 +1,8 @@
-import type { Execution } from '../books/execution-book.ts';
-import { type Share, shareOf, shareToChange, URGENCY, userOf } from '../books/share-book.ts';
-import type { State } from '../books/state.ts';
 import { NbosError } from '../errors.ts';
 import type { UserShared } from '../events.ts';
+import type { Execution } from '../state/execution.ts';
+import { type Share, shareOf, shareToChange, URGENCY, userOf } from '../state/share.ts';
+import type { State } from '../state/state.ts';
 import { rankJobs } from './jobs.ts';
 
 /** Ranks the waiting cells by their users' fair shares. */

@@ -23,7 +23,7 @@ import { Delivery } from './delivery/delivery.ts';
 import { Driver } from './driver.ts';
 import { Drains } from './hosts/drains.ts';
 import { type HostEvents, Hosts } from './hosts/hosts.ts';
-import { reportKept } from './hosts/kept-cards.ts';
+import { reportKept } from './hosts/kept-gpus.ts';
 import { Pools } from './hosts/prewarm-pools.ts';
 import type { KnownHosts, Provisioner } from './hosts/provisioner.ts';
 import { Provisioning } from './hosts/provisioning.ts';

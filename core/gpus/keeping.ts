@@ -1,11 +1,11 @@
-import { type Execution, isUnderWay } from '../books/execution-book.ts';
-import { countBits, devicesOf, type Host } from '../books/host-book.ts';
-import { bitsOf, devicesIn, keeperOf, type TrackedKeeper } from '../books/keeper-book.ts';
-import { holdDevices } from '../books/ledger.ts';
-import { markCell, markHost } from '../books/marks.ts';
-import type { Session } from '../books/session-book.ts';
-import type { State } from '../books/state.ts';
 import type { GpuPlan } from '../effects.ts';
+import { type Execution, isUnderWay } from '../state/execution.ts';
+import { countBits, devicesOf, type Host } from '../state/host.ts';
+import { bitsOf, devicesIn, keeperOf, type TrackedKeeper } from '../state/keeper.ts';
+import { holdDevices } from '../state/ledger.ts';
+import { markCell, markHost } from '../state/marks.ts';
+import type { Session } from '../state/session.ts';
+import type { State } from '../state/state.ts';
 import { displacedBy, survey, wayOut } from './giving-way.ts';
 import type { KeptGpus, ProcessFacts } from './kept.ts';
 

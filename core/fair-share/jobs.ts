@@ -1,7 +1,7 @@
-import type { Execution } from '../books/execution-book.ts';
-import { URGENCY, userOf } from '../books/share-book.ts';
-import type { State } from '../books/state.ts';
-import { bySubmission } from '../books/wait-queue.ts';
+import type { Execution } from '../state/execution.ts';
+import { URGENCY, userOf } from '../state/share.ts';
+import type { State } from '../state/state.ts';
+import { bySubmission } from '../state/wait-queue.ts';
 
 /** The order within one user's work: notebook cells first, then jobs by submission. */
 

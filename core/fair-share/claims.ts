@@ -1,23 +1,17 @@
-import type { Execution } from '../books/execution-book.ts';
-import {
-  countBits,
-  devicesAreFree,
-  devicesServe,
-  type Host,
-  releaseOn,
-} from '../books/host-book.ts';
-import { keeperOf } from '../books/keeper-book.ts';
-import { markHost } from '../books/marks.ts';
-import { copyVector, fitsIn } from '../books/resources.ts';
-import { isBeingMoved, isUsable } from '../books/session-book.ts';
-import { URGENCY } from '../books/share-book.ts';
-import { fact, type State } from '../books/state.ts';
-import { awaitedGpus, isMovable, suits } from '../cards/keeping.ts';
-import { awaitsOwnGpu } from '../cards/own-card.ts';
 import { gpusToResume, suspend } from '../cells/suspension.ts';
+import { awaitedGpus, isMovable, suits } from '../gpus/keeping.ts';
+import { awaitsOwnGpu } from '../gpus/own-gpu.ts';
 import { couldHold } from '../hosts/admission.ts';
 import { endExecutionReservations, reserveForExecution } from '../hosts/reservations.ts';
 import { exceedsLimit } from '../hosts/subscription.ts';
+import type { Execution } from '../state/execution.ts';
+import { countBits, devicesAreFree, devicesServe, type Host, releaseOn } from '../state/host.ts';
+import { keeperOf } from '../state/keeper.ts';
+import { markHost } from '../state/marks.ts';
+import { copyVector, fitsIn } from '../state/resources.ts';
+import { isBeingMoved, isUsable } from '../state/session.ts';
+import { URGENCY } from '../state/share.ts';
+import { fact, type State } from '../state/state.ts';
 import { haveSameUser, isJobInLine } from './jobs.ts';
 import { priorityOf, standingOf } from './ranks.ts';
 import { givesWayAtOnce, mostMbOf, servedMs, type Verdict, verdictOn } from './victims.ts';

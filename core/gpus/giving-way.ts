@@ -1,4 +1,4 @@
-import type { Keeper } from '../books/keeper-book.ts';
+import type { Keeper } from '../state/keeper.ts';
 
 /**
  * Decides which idle process gives up its GPUs to a cell, and how. The scheduler and the host's
