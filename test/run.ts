@@ -1,10 +1,9 @@
 import { type ChildProcess, fork } from 'node:child_process';
-import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { dirname, join, relative, resolve, sep } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { whyNoGpu } from './gpu/card.ts';
-import { bundleProgram } from './program.ts';
 import type { FileResult } from './run-file.ts';
 import type { Skip } from './skip.ts';
 import { spareCpu } from './spare-cpu.ts';
@@ -21,7 +20,6 @@ Without a kind it runs the quick files; with part of a name, the slow files of t
   --dir DIR   run the built files below DIR instead of this project's
   --scale N   N times the seeds in random tests, and N times every time limit
   --record    write the seconds of each file that passed to test/times.json
-  --shipped   slow and real files start dist/cli/main.js, not a bundle of it that loads faster
 A file raises its time limit with a comment of its own line: // time-limit: 600 s
 One that overloads the machine, or whose parts leave ports to chance, runs after the others, with
 at most one such file beside it: // runs-last
@@ -46,7 +44,6 @@ interface Options {
   dir: string;
   scale: number;
   record: boolean;
-  bundle: boolean;
   filters: string[];
 }
 
@@ -69,7 +66,6 @@ function readOptions(words: readonly string[]): Options {
     dir: HERE,
     scale: 1,
     record: false,
-    bundle: true,
     filters: [],
   };
   const queue = [...words];
@@ -78,7 +74,6 @@ function readOptions(words: readonly string[]): Options {
     else if (word === '--jobs') options.jobs = Number(queue.shift());
     else if (word === '--scale') options.scale = Number(queue.shift());
     else if (word === '--record') options.record = true;
-    else if (word === '--shipped') options.bundle = false;
     else if (word === '--dir') options.dir = resolve(queue.shift() ?? '');
     else if (word.startsWith('-')) throw new Error(`unknown option ${word}\n\n${USAGE}`);
     else options.filters.push(word);
@@ -130,24 +125,11 @@ function recordTimes(outcomes: readonly Outcome[], names: readonly string[]): vo
   writeFileSync(TIMES_FILE, `${JSON.stringify(kept, null, 2)}\n`);
 }
 
-function environmentOf(file: string, scale: number, program: string): NodeJS.ProcessEnv {
+function environmentOf(file: string, scale: number): NodeJS.ProcessEnv {
   const env: NodeJS.ProcessEnv = { ...process.env, NBOS_SCALE: String(scale) };
-  env['NBOS_TEST_PROGRAM'] = startsBundle(file) ? program : '';
   // Each Node process parses these certificates for 0.1 s, and few tests reach a registry.
   if (!isMarked(file, 'needs-registry')) delete env['NODE_EXTRA_CA_CERTS'];
   return env;
-}
-
-function startsBundle(file: string): boolean {
-  return ['slow', 'real'].includes(kindOf(file));
-}
-
-/** The bundle of `nbos` for this run, in a folder that goes when the runner ends. */
-function temporaryBundle(): Promise<string> {
-  // Not mkdtemp, whose folders are closed to the other users that some gateways become.
-  const folder = join(HERE, `bundle-${process.pid}`);
-  process.on('exit', () => rmSync(folder, { recursive: true, force: true }));
-  return bundleProgram(folder);
 }
 
 const running = new Set<ChildProcess>();
@@ -155,14 +137,14 @@ const running = new Set<ChildProcess>();
 const ENDING_MS = 20_000;
 
 /** Runs one file to its end, its crash or its time limit. */
-function runFile(file: string, name: string, scale: number, program: string): Promise<Outcome> {
+function runFile(file: string, name: string, scale: number): Promise<Outcome> {
   const limit = limitSeconds(file) * scale;
   const started = performance.now();
   // Its own process group, so that what a test started ends with it.
   const child = fork(join(HERE, 'run-file.js'), [file], {
     silent: true,
     detached: true,
-    env: environmentOf(file, scale, program),
+    env: environmentOf(file, scale),
   });
   running.add(child);
   const pieces: Buffer[] = [];
@@ -261,8 +243,6 @@ async function runAll(options: Options): Promise<boolean> {
   const times = recordedTimes();
   const length = (file: string): number => times[nameOf(file)] ?? DEFAULT_LIMIT_S;
   const longestFirst = files.toSorted((a, b) => length(b) - length(a));
-  const wantsBundle = options.bundle && options.dir === HERE && files.some(startsBundle);
-  const program = wantsBundle ? await temporaryBundle() : '';
   const outcomes: Outcome[] = [];
   const runQueue = async (queue: string[], jobs: number): Promise<void> => {
     const active = new Set<Promise<void>>();
@@ -271,7 +251,7 @@ async function runAll(options: Options): Promise<boolean> {
     for (const file of queue) {
       if (active.size >= jobs) await Promise.race(active);
       while (active.size >= always) if (await Promise.race([spareCpu(), ...active])) break;
-      const run = runFile(file, nameOf(file), options.scale, program).then((outcome) => {
+      const run = runFile(file, nameOf(file), options.scale).then((outcome) => {
         active.delete(run);
         outcomes.push(outcome);
         report(outcome, kindOf(file));

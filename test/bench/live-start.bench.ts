@@ -2,13 +2,13 @@ import { mkdtempSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { System } from '../live/e2e/system.ts';
-import { SHIPPED_PROGRAM } from '../program.ts';
+import { PROGRAM } from '../program.ts';
 import { type BenchResult, costRatio, median } from './bench.ts';
 import { hasModule, PYTHON } from './live-peers.ts';
 import { cpuMs, ownCpuMs, untilQuiet } from './process-tree.ts';
 
 const ROUNDS = 5;
-const UNBUNDLED = join(dirname(SHIPPED_PROGRAM), 'program.js');
+const UNBUNDLED = join(dirname(PROGRAM), 'program.js');
 
 interface StartMs {
   readonly up: number;
@@ -21,7 +21,7 @@ export async function run(): Promise<BenchResult[] | string> {
   const ours: StartMs[] = [];
   const peer: StartMs[] = [];
   for (let round = 0; round < ROUNDS; round++) {
-    ours.push(await measure(SHIPPED_PROGRAM));
+    ours.push(await measure(PROGRAM));
     peer.push(await measure(UNBUNDLED));
   }
   const row = (command: keyof StartMs, target: number): BenchResult => {

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import { SHIPPED_PROGRAM } from '../../program.ts';
+import { PROGRAM } from '../../program.ts';
 import { PROJECT_ROOT, testWithPart } from '../../skip.ts';
 import type { NotebookClient } from '../e2e/notebook-client.ts';
 import { missingKernel } from '../e2e/parts.ts';
@@ -67,7 +67,7 @@ testWithPart(
   async () => {
     const services = new Services();
     const { system } = services;
-    const present = SHIPPED_PROGRAM;
+    const present = PROGRAM;
     const version = async () => (await system.nbos(['--version'])).stdout;
     let isOver = false;
     try {
