@@ -8,7 +8,7 @@ export const DOCTOR_FLAGS: OptionTable = {
   workspace: word('folder that kernels shall work in (default: the current one)'),
   store: word('store to try out: file:DIR, s3://, redis:// or webhdfs://'),
   python: word('Python of kernels that are processes (default: the one that is found first)'),
-  gpu: flag('try leases, parking and moves on idle cards, and measure them for the simulator'),
+  gpu: flag('try leases, parking and moves on idle GPUs, and measure them for the simulator'),
   port: tcpPort(1, 'TCP port that shall be free here'),
   join: word('tcp://HOST:PORT of the gateway that this host shall join'),
   keys: word('file of keys to join with, as nbos keys made it'),

@@ -10,7 +10,7 @@ export const GPU_OPTIONS = inGroup('cards', {
     choices: ['kept', 'reloaded'],
     source: 'code',
     meaning:
-      "kept: a kernel's model stays on its cards until a neighbour needs them, as in the live system; reloaded: every cell loads and unloads it, as in the paper",
+      "kept: a kernel's model stays on its GPUs until a neighbour needs them, as in the live system; reloaded: every cell loads and unloads it, as in the paper",
   },
   parking: {
     default: true,
@@ -27,7 +27,7 @@ export const GPU_OPTIONS = inGroup('cards', {
   parkedMoves: {
     default: false,
     source: 'code',
-    meaning: 'a parked process can be restored on other cards of its host (from driver 580)',
+    meaning: 'a parked process can be restored on other GPUs of its host (from driver 580)',
   },
   ownCardWaitMs: {
     default: -1,
@@ -35,7 +35,7 @@ export const GPU_OPTIONS = inGroup('cards', {
     unit: 'ms',
     source: 'code',
     meaning:
-      "how long a cell waits for the cards of its process, unless the neighbour's cell there has already run longer; -1: about as long as a rebuild takes, or loading into a standby that has room",
+      "how long a cell waits for the GPUs of its process, unless the neighbour's cell there has already run longer; -1: about as long as a rebuild takes, or loading into a standby that has room",
   },
   pinnedCardWaitMs: {
     default: 60_000,
@@ -84,7 +84,7 @@ export const GPU_OPTIONS = inGroup('cards', {
     fraction: true,
     unit: 'ms',
     source: 'guess',
-    meaning: 'from ending an idle process until its cards are free',
+    meaning: 'from ending an idle process until its GPUs are free',
   },
   rebuildMs: {
     default: 3_000,

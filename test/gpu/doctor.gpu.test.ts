@@ -11,7 +11,7 @@ import { findingsOf, subjectWith, withEngine } from '../live/doctor/subject-kit.
 import { testWithPart } from '../skip.ts';
 import { GPUS, IS_CONTAINED, IS_PRETEND } from './one-host.ts';
 
-const missing = GPUS.length > 0 ? '' : 'this machine has no NVIDIA card';
+const missing = GPUS.length > 0 ? '' : 'this machine has no NVIDIA GPU';
 
 /** A line for each finding of `nbos doctor --gpu`. */
 async function tried(more: Partial<Subject> = {}): Promise<string> {
@@ -34,7 +34,7 @@ async function tried(more: Partial<Subject> = {}): Promise<string> {
 testWithPart(
   test,
   missing,
-  'the doctor tries a card, and prints options of the simulator',
+  'the doctor tries a GPU, and prints options of the simulator',
   async () => {
     const text = await tried();
     assert.not.match(text, 'problem:');
@@ -48,11 +48,11 @@ testWithPart(
     );
     assert.is.not(config.deviceToHostGbPerS, resolveConfig({}).deviceToHostGbPerS);
     if (!IS_PRETEND) return void console.log(text);
-    assert.match(text, IS_CONTAINED ? /uid 1000 .* was parked/ : /moved from card 1 to card 0/);
+    assert.match(text, IS_CONTAINED ? /uid 1000 .* was parked/ : /moved from GPU 1 to GPU 0/);
   },
 );
 
-testWithPart(test, missing, 'the doctor notices that CUDA finds another card', async () => {
+testWithPart(test, missing, 'the doctor notices that CUDA finds another GPU', async () => {
   const folder = mkdtempSync(join(tmpdir(), 'nbos-renamed-'));
   const program = join(folder, 'nvidia-smi');
   writeFileSync(program, '#!/bin/sh\nnvidia-smi "$@" | sed s/GPU-/GPU-0/\n', { mode: 0o755 });

@@ -13,7 +13,7 @@ const SAID = [
   [570, /needs driver 575.*\n.*with parking=false.*\n.*--set parking=false$/m, { parking: 0 }],
   [
     575,
-    /cannot move to another card: .*error 801\)\n.*parkedMoves off.*\n.*parking=true.*parkedMoves=false$/m,
+    /cannot move to another GPU: .*error 801\)\n.*parkedMoves off.*\n.*parking=true.*parkedMoves=false$/m,
     { parkedMoves: 0 },
   ],
 ] as const;

@@ -125,7 +125,7 @@ export const DOCKER = {
 };
 
 const GPU_DEVICE =
-  'GPUs to use: uuids of NVIDIA cards, nvidia for all, or /dev/PATH for pretend ones';
+  'GPUs to use: uuids of NVIDIA GPUs, nvidia for all, or /dev/PATH for pretend ones';
 
 /** For `nbos up` and `nbos gateway`; the section `gateway`. */
 export const GATEWAY = {

@@ -30,7 +30,7 @@ import { descendants, openDevices } from './open-devices.ts';
 /** Device files that CUDA opens beside those of its GPUs. */
 const COMMON_NODES = ['/dev/nvidiactl', '/dev/nvidia-uvm', '/dev/nvidia-uvm-tools'];
 
-const NO_NODES = 'its cards have no device files of their own, as on WSL2';
+const NO_NODES = 'its GPUs have no device files of their own, as on WSL2';
 
 const UNSEEN = "processes of containers are not seen: the agent needs the host's pid namespace";
 

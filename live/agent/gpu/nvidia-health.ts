@@ -60,7 +60,7 @@ export class NvidiaHealth {
     for (const { bus, number } of await this.#log.next()) {
       const [what, uuid] = [DEADLY_XIDS.get(number), this.#uuidAt(bus)];
       if (what === undefined || uuid === undefined) continue;
-      const finding = dead(`Xid ${number}, ${what}; reset the card and restart the agent`);
+      const finding = dead(`Xid ${number}, ${what}; reset the GPU and restart the agent`);
       this.#halted.set(uuid, { finding, isConfirmed: false });
     }
     // A GPU that is lost can keep the driver from answering at all.

@@ -24,12 +24,12 @@ export const GPU_TRIALS: Check = {
     const { nvidia, docker } = subject;
     const inventory = await findGpus({ devices: [], count: undefined }, nvidia);
     const { gpus } = inventory;
-    if (gpus.length === 0) return [problem('there is no card to try', 'Leave --gpu out.')];
+    if (gpus.length === 0) return [problem('there is no GPU to try', 'Leave --gpu out.')];
     const inUse = await gpusInUse(nvidia);
     // Try the last GPU first: a numbering bug would go unnoticed on GPU 0.
     const idle = [...gpus.keys()].filter((gpu) => !inUse.has(gpus[gpu]!.uuid)).reverse();
     if (idle.length === 0)
-      return [problem('every card is in use', 'Drain this host, or end what runs on one card.')];
+      return [problem('every GPU is in use', 'Drain this host, or end what runs on one GPU.')];
     const setting = { contained: docker !== undefined, ...(nvidia && { nvidia }) };
     const access = new HostGpuAccess(inventory, pino({ level: 'silent' }), setting);
     const host = { gpus, access, nvidia, start: await starterOf(subject, access) };
@@ -47,7 +47,7 @@ async function tryAll(host: TrialHost, idle: readonly number[]): Promise<Outcome
   const { gpus, access } = host;
   const gpu = idle[0]!;
   const lease = await tryLease(host, gpu).catch(({ message }: Error) => ({
-    told: [problem(`a process cannot use card ${gpu}: ${message}`, CANNOT_USE)],
+    told: [problem(`a process cannot use GPU ${gpu}: ${message}`, CANNOT_USE)],
     options: {},
   }));
   if (lease.told.some(({ level }) => level === 'problem')) return [lease];
@@ -57,14 +57,8 @@ async function tryAll(host: TrialHost, idle: readonly number[]): Promise<Outcome
   if (access.enforced === 'none' && other !== undefined)
     return [lease, parking, await tryMove(host, gpu, other)];
   const why =
-    other === undefined
-      ? 'no second idle card is of the same model'
-      : 'enforced leases rule it out';
-  return [
-    lease,
-    parking,
-    { told: [ok(`a move between cards was not tried: ${why}`)], options: {} },
-  ];
+    other === undefined ? 'no second idle GPU is of the same model' : 'enforced leases rule it out';
+  return [lease, parking, { told: [ok(`a move between GPUs was not tried: ${why}`)], options: {} }];
 }
 
 const CANNOT_USE = 'Until that is mended, run this host without GPUs: --gpus-per-host 0.';

@@ -28,7 +28,7 @@ export const GPUS: Check = {
     if (gpus[0]!.node === undefined)
       told.push(
         warning(
-          'the cards have no device files of their own, as on WSL2: leases are not enforced',
+          'the GPUs have no device files of their own, as on WSL2: leases are not enforced',
           'Give this host only to users who trust each other.',
         ),
       );

@@ -37,7 +37,7 @@ export async function tryLease(host: TrialHost, gpu: number): Promise<Outcome> {
     const where = `card ${gpu} is number ${number} ${placeOf(access)}`;
     if (uuids.join() !== uuid) {
       const found = `${where}, but CUDA found ${uuids.join(', ')} there instead of ${uuid}`;
-      const cure = `Cells would run on the wrong card. Give each agent one card: --gpu-device ${uuid}`;
+      const cure = `Cells would run on the wrong GPU. Give each agent one GPU: --gpu-device ${uuid}`;
       return { told: [problem(found, cure)], options: {} };
     }
     await process.ask('open');
@@ -53,7 +53,7 @@ export async function tryLease(host: TrialHost, gpu: number): Promise<Outcome> {
       ...{ rebuildMs, processEndMs: Math.round(performance.now() - killedAt) },
     };
     const imports = lacks === '' ? 'with PyTorch' : `without PyTorch (${lacks})`;
-    told.push(ok(`a new process is on the card after ${rebuildMs} ms, ${imports}`));
+    told.push(ok(`a new process is on the GPU after ${rebuildMs} ms, ${imports}`));
     return { told, options };
   });
 }
@@ -64,10 +64,10 @@ async function afterLease(host: TrialHost, process: TrialProcess, gpu: number): 
   try {
     await process.ask('fill', LEAST_MB);
     await process.ask('verify');
-    return ok('after its lease a process can still use the memory that it has on the card');
+    return ok('after its lease a process can still use the memory that it has on the GPU');
   } catch (error) {
     return warning(
-      `after its lease a process cannot use the card: ${(error as Error).message}`,
+      `after its lease a process cannot use the GPU: ${(error as Error).message}`,
       'Threads that use the GPU between cells will fail.',
     );
   }
@@ -134,12 +134,12 @@ export async function tryMove(host: TrialHost, from: number, to: number): Promis
     );
     await process.ask('verify');
     await untilFree(host, source);
-    const found = `a parked process moved from card ${from} to card ${to}: you may use --set parkedMoves=true`;
+    const found = `a parked process moved from GPU ${from} to GPU ${to}: you may use --set parkedMoves=true`;
     return { told: [ok(found)], options: { parkedMoves: true } };
   });
   const cure = 'Agents with this --data keep parkedMoves off: a parked kernel waits, or restarts.';
   return trial.catch(({ message }: Error) => ({
-    told: [warning(`a parked process cannot move to another card: ${message}`, cure)],
+    told: [warning(`a parked process cannot move to another GPU: ${message}`, cure)],
     options: { parkedMoves: false },
   }));
 }

@@ -1,4 +1,4 @@
-import { hasTooManyValues, MOST_VALUES, readField } from '../../jupyter/fields.ts';
+import { hasTooManyValues, MOST_VALUES, parseObject, readField } from '../../jupyter/fields.ts';
 import { streamNote, textOf } from '../../jupyter/headers.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import { type SubmitEntry, usualNeed } from '../../log/entries.ts';
@@ -6,13 +6,14 @@ import type { Delivery } from '../delivery/delivery.ts';
 import { missedNote } from '../delivery/reattach.ts';
 import { type Cell, headerOf, newCell } from '../kernels/cell.ts';
 import type { Hints } from '../kernels/hints.ts';
-import type { LiveKernel } from '../kernels/kernel.ts';
+import { cellKey, type LiveKernel } from '../kernels/kernel.ts';
 import {
   hintsOf,
   isCounted,
   needOf,
   needOfGpus,
   requestBytes,
+  sourceOf,
   stopsOnError,
 } from '../kernels/request.ts';
 import type { ClientLink } from '../kernels/service.ts';
@@ -32,6 +33,8 @@ export interface IntakeOptions extends Uses<'table' | 'limits' | 'isDraining' | 
 /** An idle kernel accepts a request up to this size even if its user's queue limit is reached. */
 const SMALL_BYTES = 8_192;
 const NEEDS_FAIR_SHARE = 'this cell runs like any other: background cells need the policy fair.';
+const REUSED_ID =
+  'an earlier cell of this session had the same msg_id. Give each client a session id of its own';
 const FIXED = '%gpus has no effect here: a kernel keeps the GPUs that it was started with.';
 
 /** Admits execute_requests: deduplicates them, checks limits and works out their GPU need. */
@@ -51,6 +54,10 @@ export class Intake {
     }
     const session = readField(message.header, 'session') ?? '';
     const msgId = readField(message.header, 'msg_id') ?? '';
+    if (hasOtherCode(kernel.known.get(cellKey(session, msgId)), message)) {
+      refusals.refuse(kernel, link, message, REUSED_ID, true);
+      return;
+    }
     // A repeated request gets the original's reply, and does not run again.
     if (answerAgain(delivery, kernel, { session, msgId }, link)) return;
     const unfit = this.#whyNot(kernel, message);
@@ -121,6 +128,13 @@ export class Intake {
     const { userQueueBytes, kernelQueueBytes } = this.#options.limits;
     return all > Math.max(userQueueBytes, kernelQueueBytes);
   }
+}
+
+/** Clients of one jupyter_client KernelManager share a session, and number their messages alike. */
+function hasOtherCode(earlier: Cell | undefined, { content }: JupyterMessage): boolean {
+  // The gateway has no code for a cell that ended before the gateway started.
+  const code = earlier === undefined ? '' : sourceOf(earlier.submit).code;
+  return code !== '' && code !== parseObject(content)?.['code'];
 }
 
 function openBytes({ cells }: LiveKernel): number {

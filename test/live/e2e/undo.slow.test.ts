@@ -140,6 +140,8 @@ check('the history is bounded, and survives archiving; named states outlast rest
 
   // This is how the kernelspec restarts a kernel.
   await system.json(`/api/kernels/${id}?final&successor=relay`, { method: 'DELETE' });
+  await system.until('it has restarted', async () => (await system.kernel(id)).state === 'idle');
+  await system.json(`/api/kernels/${id}`, { method: 'DELETE' });
   ({ run } = await open('long.ipynb'));
   assert.match(await run('data'), /NameError/);
   assert.match(await run('%states'), /first/);

@@ -72,6 +72,9 @@ test('the same request again is answered again and not run again', async () => {
   const content = { code: 'print 1', silent: false };
   client.again({ ...header, username: '', date: '', version: '' }, content, {}, 'shell');
   await until(() => client.of(id, 'execute_reply').length === 2, 'a second reply');
+  client.again({ ...header, username: '', date: '', version: '' }, { code: 'fail' }, {}, 'shell');
+  await until(() => client.of(id, 'execute_reply').length === 3, 'a refusal of other code');
+  assert.match(String(client.of(id, 'execute_reply')[2]!['evalue']), 'same msg_id');
   assert.equal([...kit.agents.runs.values()], [1]);
 });
 

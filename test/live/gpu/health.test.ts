@@ -21,7 +21,7 @@ const folder = mkdtempSync(join(tmpdir(), 'nbh-'));
 const log = pino({ level: 'silent' });
 test.after(() => rmSync(folder, { recursive: true, force: true }));
 
-const CURE = '; reset the card and restart the agent';
+const CURE = '; reset the GPU and restart the agent';
 const WELL = [
   'GPU-aa, 00000000:3B:00.0, 41, P0, None',
   'GPU-bb, 00000000:5E:00.0, [N/A], P8, None',
@@ -39,7 +39,7 @@ case "$1" in
    if grep -q "$(echo "$1" | sed 's/.*,//')" refused; then
      echo 'Field "x" is not a valid field to query.'; exit 2
    fi
-   cat cards; exit $(cat status) ;;
+   cat GPUs; exit $(cat status) ;;
 esac`;
   writeFileSync(file('nvidia-smi'), script);
   chmodSync(file('nvidia-smi'), 0o755);

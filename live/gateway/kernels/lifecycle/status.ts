@@ -33,9 +33,9 @@ export function whyAwake(kernel: LiveKernel): string {
 }
 
 /** Whether the kernel may have variables, and has a notebook that may be opened again. */
-export function isWorthKeeping({ meta, count, isPerCell, minority }: LiveKernel): boolean {
+export function isWorthKeeping({ meta, count, isPerCell, minority, history }: LiveKernel): boolean {
   // A minority of the replicas may not know of the cells that have run.
-  const mayHaveState = count > 0 || minority !== undefined;
+  const mayHaveState = count > 0 || history.hasNamedStates === true || minority !== undefined;
   return mayHaveState && meta.language === 'python' && !isPerCell && meta.file !== undefined;
 }
 
