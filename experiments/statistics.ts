@@ -18,7 +18,7 @@ export interface IntervalOptions {
 export interface BootstrapOptions extends IntervalOptions {
   /** resamples drawn; default 2,000 */
   readonly resamples?: number;
-  /** seed of the draws; default 1 */
+  /** seed of the random resampling; default 1 */
   readonly seed?: number;
 }
 
@@ -33,7 +33,7 @@ export function deviationOf(values: ArrayLike<number>): number {
   return Math.sqrt(squares / (values.length - 1));
 }
 
-/** Student's t interval of a mean: right for values that are roughly normal, and for few of them. */
+/** Student's t confidence interval of a mean. Suits roughly normal values, even a few. */
 export function tInterval(values: ArrayLike<number>, options: IntervalOptions = {}): Interval {
   const count = values.length;
   const mean = meanOf(values);

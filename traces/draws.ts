@@ -4,7 +4,7 @@ import seedrandom from 'seedrandom';
 /** Uniform numbers in [0, 1). */
 export type Uniform = () => number;
 
-/** The named stream of a seed: the same name and seed give the same numbers everywhere. */
+/** A random number generator. The same `seed` and stream `name` always give the same numbers. */
 export function streamOf(seed: number, name: string): Uniform {
   return seedrandom.alea(`${seed}/${name}`);
 }
@@ -28,8 +28,9 @@ export function shuffle<T extends { length: number; [i: number]: number }>(
 }
 
 /**
- * Standard normal draws for `count` sessions in size order, stratified among neighbours: each block
- * of 50 takes one draw from each fiftieth of the distribution, in random order.
+ * One standard normal random number for each of `count` sessions, which are sorted by cell count.
+ * The sampling is stratified: each block of 50 sessions gets one number from each fiftieth of the
+ * distribution, in random order.
  */
 export function stratifiedNormals(count: number, uniform: Uniform): Float64Array {
   const draws = new Float64Array(count);

@@ -19,7 +19,10 @@ import {
 
 const SEEDS = 5;
 
-/** Rates far above those of a healthy cluster, so that 17.5 hours show their effect. */
+/**
+ * One configuration for each kind of fault. The rates are far above those of a healthy cluster, so
+ * that their effect shows in a trace of only 17.5 hours.
+ */
 const KINDS: readonly OptionSet[] = [
   { label: 'none', config: {} },
   { label: 'host loss', config: { hostLossPerDay: 0.5 } },

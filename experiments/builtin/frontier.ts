@@ -29,7 +29,10 @@ const CULLING = product(
   BUFFERS,
 );
 
-/** The options by which each policy trades GPU-hours for delay. Its defaults are run as well. */
+/**
+ * For each policy, the configurations to try, which trade GPU-hours against delay. The study also
+ * runs each policy with its defaults.
+ */
 export const SETTINGS: Readonly<Record<string, readonly PartialConfig[]>> = {
   reservation: [],
   culling: CULLING,
@@ -67,7 +70,10 @@ export function frontierStudy(options: StudyOptions = {}): Study {
   };
 }
 
-/** Sums are means over seeds; delays are those of the cells of all seeds together. */
+/**
+ * Measures one configuration of a policy, without the warm-up period. GPU-hours and state losses
+ * are means over seeds; delay percentiles are over the cells of all seeds together.
+ */
 async function measure({ rows }: Group, warmups: Group) {
   const after = (column: string): number =>
     rows.reduce(
@@ -131,7 +137,7 @@ function cheapestWithin(ms: number, settings: readonly Setting[]): string {
   return `${start}, the fewest GPU-hours as a multiple of the lower bound: ${cheapest}.`;
 }
 
-/** frontier.csv: one row for each setting. */
+/** Builds frontier.csv, with one row for each configuration of each policy. */
 function tableOf(settings: readonly Setting[]): Table {
   const best = new Set(
     Object.keys(SETTINGS).flatMap((name) =>

@@ -51,7 +51,10 @@ const SHOWN = {
   own_card_waits: 'waited for own card',
 };
 
-/** The terminal has room for these intervals. models.csv has all. */
+/**
+ * The measures printed with a confidence interval. The terminal has no room for more; models.csv
+ * has the intervals of all measures.
+ */
 const WITH_INTERVAL = ['saved_share', 'delay_p99_ms', 'waited_hours'];
 
 function textOf({ mean, low, high, count }: Interval, name: string): string {

@@ -30,19 +30,25 @@ import {
 
 const EXCERPT = 'excerpt';
 const SEASON = 'season';
-/** Enough for reservation at its peak: with fewer it would queue, and cost less. */
+/**
+ * Hosts for the long (season) trace: enough for the `reservation` policy's peak demand. With fewer
+ * hosts that baseline would queue sessions, which would understate its cost.
+ */
 const SEASON_HOSTS = 240;
 const SEEDS = 20;
 const CUT_SEEDS = 3;
-/** In the paper, every cell loads and unloads its model, and any idle GPU counts as buffer. */
+/**
+ * Options that match the paper's assumptions: every cell loads and unloads its model, and any idle
+ * GPU counts toward the autoscaler's spare capacity.
+ */
 const AS_IN_THE_PAPER: readonly OptionSet[] = [
   { label: '', config: { gpuMemory: 'reloaded', idleBufferHosts: 0 } },
 ];
 
 /**
- * The figures of the paper (Carver et al., ASPLOS 2026) beside ours: 17.5 hours on 30 hosts of 8
- * GPUs over resampled seeds, a season for cost and margin, and savings for every way to cut
- * sessions.
+ * The `paper` study, which compares our results with those of Carver et al. (ASPLOS 2026). It runs
+ * resampled 17.5-hour traces on 30 hosts of 8 GPUs, a long (season) trace for cost and margin, and
+ * measures the savings for each way of splitting sessions.
  */
 export function paperStudy(options: StudyOptions = {}): Study {
   const seeds = options.seeds ?? SEEDS;
@@ -120,7 +126,7 @@ interface Claim {
   readonly part: string;
   readonly policy: string;
   readonly measure: Measure;
-  /** in the measure's unit; undefined where the paper has no number */
+  /** the value that the paper reports, in the unit of `measure`; undefined if it reports none */
   readonly paper: number | undefined;
   /** the qualifier with which the paper states the number */
   readonly about: '' | 'up to' | 'close to' | 'more than';
@@ -186,7 +192,7 @@ function measuredClaims(rows: readonly ResultRow[]): MeasuredClaim[] {
   });
 }
 
-/** paper.csv: one row for each figure of the paper. */
+/** Builds paper.csv, in which each row compares a number from the paper with our result. */
 function claimTable(claims: readonly MeasuredClaim[]): Table {
   return {
     name: 'paper',

@@ -17,7 +17,9 @@ import {
   seedsUpTo,
 } from './workloads.ts';
 
-/** Name of the part of a study that varies where sessions are cut. */
+/**
+ * Name of the experiment matrix that varies how a trace's sessions are split and when they close.
+ */
 export const CUTS = 'cuts';
 
 /** The matrix that measures savings for each way of splitting a trace's sessions. */
@@ -36,7 +38,10 @@ export function cutMatrix(options: StudyOptions, seeds: number): Matrix {
 
 const SAVINGS = ['saved_gpu_hours', 'saved_share', 'saved_cost_share'];
 
-/** Savings per cut: savings.csv. */
+/**
+ * Builds savings.csv: each policy's savings against reservation, for each way of splitting
+ * sessions.
+ */
 export function savingsTable(rows: readonly ResultRow[]): Table {
   const { groups, partner } = cutGroups(rows);
   const lines = groups.flatMap((group) =>
@@ -66,7 +71,7 @@ export function savingsTable(rows: readonly ResultRow[]): Table {
   };
 }
 
-/** Lowest and highest mean over the cuts. */
+/** The lowest and highest mean of `measure` for `policy`, over all ways of splitting sessions. */
 export function savingsRange(
   rows: readonly ResultRow[],
   policy: string,

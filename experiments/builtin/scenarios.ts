@@ -21,7 +21,9 @@ import {
 } from './workloads.ts';
 
 const SEEDS = 10;
-/** The seeds above this one are kept for results. Never tune a policy on them. */
+/**
+ * Seeds above this number are held out for reported results. Never tune a policy on those seeds.
+ */
 const HELD_OUT_SEEDS = 7_000;
 const LAB_HOSTS = [12, 16];
 const BASELINE = 'culling-saved';
@@ -39,7 +41,10 @@ function cluster(name: ScenarioName, hosts = HOSTS): OptionSet {
   return { label, config: { ...CLUSTER.config, ...SCENARIOS[name], hosts } };
 }
 
-/** The `scenarios` study: the policies against culling that keeps variables, in each scenario. */
+/**
+ * The `scenarios` study: in each scenario (lab, cloud, paper), compares policies with
+ * `culling-saved`, which saves the variables of idle kernels and then stops them.
+ */
 export function scenarioStudy(options: StudyOptions = {}): Study {
   const matrices = withWarmup({
     name: 'scenarios',
@@ -61,7 +66,7 @@ export function scenarioStudy(options: StudyOptions = {}): Study {
   return { name: 'scenarios', title: 'Policies by scenario', matrices, command, conclude };
 }
 
-/** The measures of one policy on one cluster, for each workload that has cells after its warm-up. */
+/** One policy's results on one cluster, for each workload that has cells after its warm-up. */
 async function measure(rows: readonly ResultRow[], policy: string): Promise<Measured[]> {
   const runsOf = (label: string, isWarmup: boolean): ResultRow[] =>
     rows.filter((row) => row.policy.label === label && (row.matrix === WARMUP) === isWarmup);

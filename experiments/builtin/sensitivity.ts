@@ -34,7 +34,10 @@ const MEASURES: readonly Measure[] = [
   'margin',
 ].map(measureNamed);
 
-/** The `sensitivity` study: session cuts, the main parameters, and every uncertain default. */
+/**
+ * The `sensitivity` study: measures how results change with the way sessions are split, with the
+ * main parameters, and with every option whose default is uncertain.
+ */
 export function sensitivityStudy(options: StudyOptions = {}): Study {
   const seeds = options.seeds ?? SEEDS;
   const doubtful: Matrix = {
@@ -83,7 +86,10 @@ async function conclude(rows: readonly ResultRow[]): Promise<Findings> {
   };
 }
 
-/** Changes against the defaults, seed by seed, so that the workload's own variation cancels. */
+/**
+ * How much each varied option changes each measure. Every run is compared with the default run of
+ * the same seed, so that differences between workloads cancel.
+ */
 function measureEffects(rows: readonly ResultRow[]): MeasuredEffect[] {
   const partner = partnerFinder(rows);
   const groups = groupsOf(rows).filter((group) => group.policy === POLICY);
@@ -106,7 +112,7 @@ function measureEffects(rows: readonly ResultRow[]): MeasuredEffect[] {
   });
 }
 
-/** effects.csv: each measure's options, largest effect first. */
+/** Builds effects.csv: for each measure, the varied options ranked by how much they change it. */
 function effectTable(effects: readonly MeasuredEffect[]): Table {
   const rows = MEASURES.flatMap((measure) => {
     const mine = effects.filter((effect) => effect.measure === measure);

@@ -29,7 +29,9 @@ export interface Sweep {
   readonly axis: string;
   readonly values: readonly number[];
   readonly policies: readonly string[];
-  /** maps a value to options; absent for a sweep that varies the workload */
+  /**
+   * Returns the simulator options for one value of the sweep; absent if the sweep varies the trace.
+   */
   readonly config?: (value: number) => PartialConfig;
 }
 
@@ -76,7 +78,11 @@ export const SWEEPS: readonly Sweep[] = [
   },
 ];
 
-/** A sweep of an option needs two matrices: reservation ignores most options and rejects some. */
+/**
+ * The experiment matrices of all parameter sweeps. When an option is swept, the `reservation`
+ * baseline gets its own matrix with default options, because it ignores most options and rejects
+ * some.
+ */
 export function sweepMatrices(options: StudyOptions, seeds: number): Matrix[] {
   const shared = { clusters: [CLUSTER], seeds: seedsUpTo(seeds), resample: true } as const;
   return SWEEPS.flatMap((sweep): Matrix[] => {

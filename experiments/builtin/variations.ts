@@ -1,7 +1,9 @@
 import type { NumberOption, Option } from '../../core/config/option.ts';
 import { OPTIONS, type OptionName, type PartialConfig } from '../../core/config/options.ts';
 
-/** One option away from its default, all others at theirs. */
+/**
+ * A configuration in which one option is set lower or higher, and all others keep their defaults.
+ */
 export interface Variation {
   readonly option: OptionName;
   readonly side: 'low' | 'high';
@@ -12,8 +14,8 @@ export interface Variation {
 }
 
 /**
- * Varies every option whose default is a guess or comes from a summary: numbers are halved and
- * doubled, booleans inverted. Defaults that are zero or empty are skipped.
+ * Varies every option whose default is uncertain (its `source` is 'guess' or 'summary'): numbers
+ * are halved and doubled, booleans inverted. Defaults that are zero or empty are skipped.
  */
 export function doubtfulVariations(): Variation[] {
   return (Object.keys(OPTIONS) as OptionName[]).flatMap((option) => {
@@ -68,7 +70,10 @@ function variation(
   return [{ option, side, setting, config, label: `${option} ${plain}` }];
 }
 
-/** Points (percent, ms) or sizes by name, with every value multiplied. */
+/**
+ * Multiplies an option's value by `factor`: the ms of each [percent, ms] quantile, or each size in
+ * a map.
+ */
 function scaled(value: unknown, factor: number): unknown {
   if (Array.isArray(value)) {
     return value.map(([percent, ms]: [number, number]) => [percent, ms * factor]);

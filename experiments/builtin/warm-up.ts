@@ -5,11 +5,11 @@ import type { ResultRow } from '../store/result.ts';
 
 /**
  * Warm-up period, excluded from all measures. A workload opens all its notebooks at once on a cold
- * cluster, so the first cells wait for hosts, and culling holds GPUs for notebooks that it would
- * have stopped long ago.
+ * cluster, which is unrealistic: the first cells wait for hosts, and the culling policies hold GPUs
+ * for idle notebooks that a running system would have stopped long ago.
  */
 export const WARMUP_MS = 3 * 3_600_000;
-/** The name of the matrix whose runs end with the warm-up. */
+/** Name of the experiment matrix whose runs stop at the end of the warm-up period. */
 export const WARMUP = 'warm-up';
 
 /** A matrix of whole runs, and a second one with the same runs cut at the end of the warm-up. */
@@ -25,7 +25,9 @@ export function withWarmup(matrix: Omit<Matrix, 'options' | 'cells'>): Matrix[] 
   ];
 }
 
-/** A sum of summary.csv without the warm-up's part. */
+/**
+ * A total from summary.csv for the time after the warm-up: the whole run's minus the warm-up run's.
+ */
 export function sumAfterWarmup(whole: ResultRow, warmup: ResultRow, column: string): number {
   return summaryValue(whole.summary, column) - summaryValue(warmup.summary, column);
 }

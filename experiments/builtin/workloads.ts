@@ -4,11 +4,11 @@ import type { OptionSet, PolicyEntry, TraceEntry } from '../matrix/matrix.ts';
 import type { TraceChanges, TraceSpec } from '../matrix/trace-source.ts';
 
 export interface StudyOptions {
-  /** trace to cut windows from; without it a synthetic workload stands in */
+  /** path of the trace from which workloads are sampled; by default a synthetic trace is used */
   readonly trace?: string | undefined;
-  /** seeds of the parts that draw workloads; each study has its own default */
+  /** number of seeds, each of which samples its own workload; each study has its own default */
   readonly seeds?: number | undefined;
-  /** only for the study `frontier` */
+  /** the preset of options to simulate (see SCENARIOS); only the `frontier` study accepts it */
   readonly scenario?: ScenarioName | undefined;
 }
 
@@ -18,7 +18,10 @@ export const GPUS_PER_HOST = 8;
 const CAPACITY = HOSTS * GPUS_PER_HOST;
 const PEAK_GPUS = 0.95 * CAPACITY;
 const WINDOW_HOURS = 17.5;
-/** A month as in the published file, and the season (June to August) that the paper simulates. */
+/**
+ * Length of the published trace: 30 days. SEASON_HOURS is June to August, which the paper
+ * simulates.
+ */
 const MONTH_HOURS = 720;
 const SEASON_HOURS = 2208;
 const SESSIONS_PER_MONTH = 345;
@@ -36,7 +39,10 @@ export function seedsUpTo(count: number): number[] {
   return Array.from({ length: count }, (_, i) => i + 1);
 }
 
-/** 17.5 hours that fit the cluster: windows of the trace, else the workload of the demonstration. */
+/**
+ * A 17.5-hour workload that fits the paper's cluster: a window of the user's trace if one is given,
+ * else the synthetic demo workload.
+ */
 export function excerpt({ trace }: StudyOptions, changes: TraceChanges = {}): TraceEntry {
   if (trace === undefined) return { label: 'demo', spec: { demo: {}, ...changes } };
   const spec: TraceSpec = { path: trace, ...windowed(changes) };
@@ -44,8 +50,8 @@ export function excerpt({ trace }: StudyOptions, changes: TraceChanges = {}): Tr
 }
 
 /**
- * Like `excerpt`, but from a whole month with sessions at their full length, so that cutting
- * sessions means the same for a file and for a synthetic trace.
+ * A 17.5-hour window of the user's trace, or else of a synthetic month. Unlike the demo workload,
+ * that month has full-length sessions, so splitting sessions affects it as it affects a real trace.
  */
 export function excerptOfMonth(options: StudyOptions, changes: TraceChanges): TraceSpec {
   if (options.trace !== undefined) return { path: options.trace, ...windowed(changes) };

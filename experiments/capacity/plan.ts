@@ -10,12 +10,15 @@ import { isMet, type Target } from './target.ts';
 
 export interface PlanOptions {
   readonly trace: Trace;
-  /** names, or paths of policy files */
+  /** names of built-in policies, or paths of policy files */
   readonly policies: readonly string[];
   readonly target: Target;
-  /** options over the policies' defaults */
+  /** options that override each policy's defaults */
   readonly config: PartialConfig;
-  /** workloads to try each cluster with: the recorded one, and others drawn from its sessions */
+  /**
+   * Number of workloads to simulate per cluster size: the trace itself, then resamples of its
+   * sessions.
+   */
   readonly seeds: number;
   /** most hosts to try */
   readonly most: number;
@@ -28,7 +31,10 @@ export interface Plan {
   readonly policy: string;
   /** the fewest hosts with which all workloads meet the target; undefined if `most` is too few */
   readonly hosts: number | undefined;
-  /** the target's measure, by workload, with `hosts` hosts, or with the most that were tried */
+  /**
+   * For each workload, the value of the measure that the target limits, on `hosts` hosts. If no
+   * cluster size was enough, the value on the largest size tried.
+   */
   readonly values: readonly number[];
   /** how many workloads still meet the target with one host less; undefined if not tried */
   readonly withOneLess: number | undefined;
@@ -69,7 +75,8 @@ async function planOf(name: string, traces: readonly Trace[], options: PlanOptio
     const seed = usual.seed + at;
     const config = configFor(policy, options.config, { hosts, fixed: true, seed });
     const { summary, warnings } = await simulate({ trace: traces[at]!, policy, config, signal });
-    // A warning means that work never ended, or that notebooks had to wait for others to close.
+    // A simulator warning counts as missing the target: it means that work never ended, or that
+    // notebooks had to wait for others to close.
     const result = { summary, isMet: warnings.length === 0 && isMet(target, summary) };
     results.set(key, result);
     return result;

@@ -6,8 +6,8 @@ import {
 } from '../fidelity/recorded-trace.ts';
 
 /**
- * Merges the work of all journal parts. A kernel or cell counts once even if it spans several
- * parts, as after a gateway restart or a file rotation.
+ * Merges the kernels and cells recorded in all parts of a journal into one workload. A kernel or
+ * cell counts once even if it spans several parts, as after a gateway restart or a file rotation.
  */
 export function workOfHistories(histories: readonly History[]): RecordedWork {
   const kernels = new Map<string, RecordedSession>();
@@ -17,7 +17,8 @@ export function workOfHistories(histories: readonly History[]): RecordedWork {
     endMs = Math.max(endMs, history.untilMs + shiftMs);
     const here = new Map<number, RecordedSession>();
     for (const past of history.sessions) {
-      // Session numbers restart with each gateway.
+      // Session numbers restart with each gateway, so identify a kernel by its id, or else by the
+      // journal part's start time plus the session number.
       const id = past.isKnown ? past.id : `${history.epochMs}-${past.session}`;
       const session = kernels.get(id) ?? {
         session: kernels.size,

@@ -9,9 +9,9 @@ import type { Target } from './target.ts';
 
 /** Everything that `nbos plan --trace` reports. */
 export interface SiteReport extends SitePlan {
-  /** the site's servers, without those of `otherWork` */
+  /** number of servers that the site has, minus those set aside for `otherWork` */
   readonly hosts: number;
-  /** GPU use outside the log: its peak, and the servers that are set aside for it */
+  /** GPU use by work that is not in the imported log: peak GPUs, GPU-hours and servers set aside */
   readonly otherWork:
     | { gpus: number; gpuHours: number; servers: number; isCovered: boolean }
     | undefined;
@@ -45,7 +45,7 @@ function labelOf({ name }: Sizing): string {
   return LABELS.get(name) ?? name;
 }
 
-/** Rounds up to seconds, so that "within" stays true. */
+/** Formats a delay, rounded up to whole seconds so that "cells start within …" stays true. */
 function within(ms: number): string {
   return formatDuration(1000 * Math.ceil(ms / 1000)).replace('.0 s', ' s');
 }
@@ -76,7 +76,10 @@ function otherWorkText({ otherWork, hosts }: SiteReport): string {
     : `${fact}, and needs all your servers at its peak, so none can go. The rest of this page supposes that it leaves one free. `;
 }
 
-/** The answer in sentences, the main one first. */
+/**
+ * Sentences that say how many servers the site needs, starting with the result for the first
+ * policy.
+ */
 function answerOf(report: SiteReport): string[] {
   const { policies, variations, hosts, users } = report;
   const main = policies[0]!;

@@ -10,16 +10,19 @@ import { fewest } from './plan.ts';
 import { isMet, parseTarget, type Target } from './target.ts';
 import { mostThatFit } from './users.ts';
 
-/** The searches end at this multiple of the site's servers and users. */
+/** The capacity searches try at most this multiple of the site's current servers and users. */
 const MOST_GROWTH = 5;
-/** What further users may add to the worst-off user's wait: two hours a week. */
+/**
+ * Added users may lengthen the worst-off user's total wait by two hours a week. This is that
+ * allowance in hours per ms of trace.
+ */
 const EXTRA_HOURS_PER_MS = 2 / (7 * 86_400_000);
 
 export interface SiteQuestion {
   readonly trace: Trace;
-  /** the first is the subject of the plan, and the others are its alternatives */
+  /** the first policy is the one to plan for; the others are shown as alternatives */
   readonly policies: readonly Policy[];
-  /** the servers that the site has */
+  /** number of servers that the site has today */
   readonly hosts: number;
   readonly config: PartialConfig;
   readonly target: Target;
@@ -28,14 +31,19 @@ export interface SiteQuestion {
   readonly onProgress?: ((done: number, total: number) => void) | undefined;
 }
 
-/** The smallest cluster that meets the target, with the worst measures of all seeds. */
+/**
+ * The smallest cluster that meets the service-level target. Each measure is the worst over all
+ * seeds.
+ */
 export interface Sizing {
-  /** the policy, or the assumption that was changed */
+  /** the policy's name, or a description of the changed assumption, such as '50 % more users' */
   readonly name: string;
   readonly isMet: boolean;
-  /** the most that were tried, if the target is not met */
+  /** the fewest servers that meet the target; if none do, the largest number tried */
   readonly hosts: number;
-  /** if it is missed: the fewest servers whose p99 is within a tenth of that on `hosts` */
+  /**
+   * If the target is missed: the fewest servers whose p99 delay is within 10 % of that on `hosts`.
+   */
   readonly usefulHosts?: number;
   readonly replicas: number;
   readonly delayP99Ms: number;
@@ -45,7 +53,9 @@ export interface Sizing {
 }
 
 export interface PolicySizing extends Sizing {
-  /** further users who fit on all of the site's servers; null if the recorded ones do not */
+  /**
+   * How many more users fit on the site's current servers; null if today's users miss the target.
+   */
   readonly moreUsers: number | null;
   /** the search reached its limit, so more users may fit */
   readonly isAtLimit: boolean;
@@ -54,7 +64,10 @@ export interface PolicySizing extends Sizing {
 export interface SitePlan {
   readonly users: number;
   readonly policies: readonly PolicySizing[];
-  /** the first policy, with one assumption changed at a time */
+  /**
+   * Servers that the first policy needs when one assumption, such as model size, is changed at a
+   * time.
+   */
   readonly variations: readonly Sizing[];
 }
 
@@ -63,7 +76,10 @@ interface Trial extends SiteQuestion {
   readonly moreUsers: number;
 }
 
-/** Options for servers with these GPUs. Further hosts are like the last server. */
+/**
+ * Simulator options for a site whose servers have these GPU counts. Any hosts simulated beyond the
+ * listed ones have the size of the last server.
+ */
 export function serverOptions(servers: readonly number[], prices: PartialConfig): PartialConfig {
   const sizes = [...new Set(servers)];
   const hostTypes = sizes.map((gpus) => ({
@@ -74,7 +90,10 @@ export function serverOptions(servers: readonly number[], prices: PartialConfig)
   return { gpusPerHost: sizes[0]!, ...(sizes.length > 1 && { hostTypes }) };
 }
 
-/** Finds the servers that a site needs, the users that it can add, and what both depend on. */
+/**
+ * Finds how many servers a site needs and how many users it can add, under each policy, and how the
+ * number of servers changes with the assumptions.
+ */
 export async function planSite(question: SiteQuestion): Promise<SitePlan> {
   const users = sessionsByUser(question.trace).length;
   const limit = (MOST_GROWTH - 1) * users;
@@ -89,7 +108,8 @@ export async function planSite(question: SiteQuestion): Promise<SitePlan> {
     let worstHours = 0;
     for await (const summary of runs(trial, question.hosts))
       worstHours = Math.max(worstHours, Number(summary['worst_user_waited_hours']));
-    // A percentile of cells hides a user who is locked out, and so sends only one.
+    // Also limit the worst-off user's total wait. A user who is locked out submits only one cell,
+    // which a delay percentile over all cells would not show.
     const mostHours = worstHours + EXTRA_HOURS_PER_MS * question.trace.endMs;
     const fits = (moreUsers: number): Promise<boolean> =>
       meetsTarget({ ...trial, moreUsers }, question.hosts, mostHours);
@@ -133,7 +153,10 @@ function variationsOf(trial: Trial, users: number): [name: string, trial: Trial]
   return variations;
 }
 
-/** A site with fewer servers than the policy has replicas runs kernels without standbys. */
+/**
+ * The simulator configuration for a policy on a fixed cluster. If the site has fewer servers than
+ * the policy wants replicas, each kernel gets a single replica.
+ */
 export function configOf(trial: Pick<Trial, 'policy' | 'config' | 'hosts'>): Config {
   const { policy, config, hosts } = trial;
   const { replicas } = resolveConfig(policy.defaults, config);
@@ -176,7 +199,8 @@ async function size(name: string, trial: Trial): Promise<Sizing> {
     hosts === undefined ? await fewest(replicas, trial.hosts, { most }, isAsGood) : undefined;
   return {
     name,
-    // Near the limit of the search, a lack of servers may still be the cause.
+    // Report that more servers do not help only if the delay levels off well below the largest size
+    // tried. Otherwise the target may still be missed for lack of servers.
     ...(useful !== undefined && useful <= most / 2 && { usefulHosts: useful }),
     isMet: hosts !== undefined,
     hosts: hosts ?? most,

@@ -7,12 +7,12 @@ import type { Summary } from '../../sim/record/summary.ts';
 /** A service-level target for capacity planning, such as `delay.p95<30s`. */
 export interface Target {
   readonly text: string;
-  /** as people write it: `delay.p95` */
+  /** name of the limited measure as the user writes it, such as `delay.p95` */
   readonly measure: string;
-  /** column of summary.csv */
+  /** the column of summary.csv that holds the measure */
   readonly column: string;
   readonly isMost: boolean;
-  /** ms for times */
+  /** the limit on the measure; in ms if the measure is a time */
   readonly value: number;
 }
 

@@ -1,14 +1,18 @@
 import { formatDuration } from '../../core/config/duration.ts';
 import type { Target } from './target.ts';
 
-/** A record must span a week, because load has a weekly cycle. */
+/**
+ * Shortest recorded workload for a reliable capacity plan: a week, because load has a weekly cycle.
+ */
 const LEAST_MS = 7 * 86_400_000;
-/** Resampling draws whole notebooks, so it needs enough of them. */
+/**
+ * Fewest notebooks for a reliable capacity plan, which resamples the workload notebook by notebook.
+ */
 const LEAST_NOTEBOOKS = 30;
-/** Cells needed beyond a percentile for it to be more than noise. */
+/** Fewest cells that must lie above the target's percentile for that percentile to be reliable. */
 const LEAST_IN_TAIL = 10;
 
-/** A warning if the record is too small for a reliable plan; otherwise ''. */
+/** A warning if the recorded workload is too small for a reliable capacity plan; otherwise ''. */
 export function tooLittle(
   { notebooks, cells, ms }: { notebooks: number; cells: number; ms: number },
   { measure }: Pick<Target, 'measure'>,

@@ -12,7 +12,7 @@ export interface UsersOptions {
   readonly hosts: number;
   /** the most hours that a user may wait in a week, on average */
   readonly mostWaitHours: number;
-  /** an additional target that must be met */
+  /** a service-level target, such as `delay.p95<30s`, to meet in addition to `mostWaitHours` */
   readonly target?: Target | undefined;
   readonly config: PartialConfig;
   readonly seeds: number;
@@ -27,7 +27,7 @@ export interface Crowd {
   /** hours per user and week spent waiting for cells to start or resume */
   readonly waitHoursAWeek: number;
   readonly delayP99Ms: number;
-  /** bound / provisioned GPU-hours */
+  /** GPU-hours assigned to running cells, as a share of the GPU-hours of all hosts */
   readonly utilization: number;
 }
 
@@ -37,7 +37,7 @@ export interface UsersPlan {
   readonly users: number;
   /** the search reached its limit, so more users may fit */
   readonly isAtLimit: boolean;
-  /** all numbers that were tried, ascending */
+  /** the results for each number of users that the search simulated, fewest users first */
   readonly tried: readonly Crowd[];
 }
 

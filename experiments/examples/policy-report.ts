@@ -19,7 +19,8 @@ const { trace } = await loadTrace(path);
 const free = await simulate({ trace, policy: policies[0]!, config: { hosts: 1_000 } });
 const hosts = Number(free.summary['hosts_peak']);
 
-// The same trace and draws for every policy on a cluster of that size, over five resamples.
+// Compare all policies on that many hosts, over five resamples of the trace. Every policy gets the
+// same workloads and random numbers.
 const comparison = await compare({ trace, policies, config: { hosts }, seeds: 5, resample: true });
 
 const rows = comparison.policies.map(({ policy, measures }) => {

@@ -27,11 +27,11 @@ import { measure } from './write-run.ts';
 export interface ComparedHeadline {
   readonly name: string;
   readonly label: string;
-  /** NaN where there is nothing to measure */
+  /** the measure's value in the live run; NaN if the run has no data for it */
   readonly live: number;
-  /** median over the seeds */
+  /** the measure's median over the simulations, one per seed */
   readonly simulated: number;
-  /** least and most over the seeds */
+  /** the measure's lowest simulated value over the seeds; `high` is the highest */
   readonly low: number;
   readonly high: number;
   /** simulated - live, in the measure's unit */
@@ -42,11 +42,11 @@ export interface ComparedHeadline {
 
 /** How closely simulations match a recorded live run: the result of `nbos fidelity`. */
 export interface Fidelity {
-  /** whether replaying the journal reproduced the live effects; `compared` events were checked */
+  /** whether replaying the journal through the scheduler reproduced the live run's decisions */
   readonly isSame: boolean;
   readonly compared: number;
   readonly events: number;
-  /** why the live figures come from the record alone, in one line; '' when `isSame` */
+  /** one line on why the journal could not be replayed to measure the live run; '' if `isSame` */
   readonly note: string;
   readonly fitted: PartialConfig;
   readonly seeds: number;
@@ -57,7 +57,7 @@ export interface Fidelity {
    */
   readonly heldOut: readonly ComparedHeadline[];
   readonly live: Summary;
-  /** of the first seed */
+  /** summary of the simulation with the first seed */
   readonly simulated: Summary;
 }
 
@@ -110,7 +110,10 @@ interface Measured {
   samples(counts?: (session: number) => boolean): StepSamples;
 }
 
-/** Measures by replay, which also sees steps that no cell waited for, such as pool starts. */
+/**
+ * Measures a live run by replaying its journal through the scheduler. A replay also times the steps
+ * that no cell waited for, such as starting containers for the prewarm pool.
+ */
 function repeated(part: JournalPart, name: string): Measured {
   const work = recordedWork(historyOf(part));
   return {
@@ -138,7 +141,7 @@ interface RecordedRun extends FidelityOptions {
   readonly loop: 'closed' | 'open';
 }
 
-/** The workload under fitted latencies, once for each seed. */
+/** Simulates the live run's workload once per seed, with the latencies fitted from that run. */
 async function simulations(
   { part, trace, loop, seeds, signal }: RecordedRun,
   fitted: PartialConfig,
@@ -152,7 +155,8 @@ async function simulations(
       untilMs: 0,
       oversize: 'drop',
       releaseAfter: 'commit',
-      // Without `cards-kept` events CUDA never started, so no process kept a GPU.
+      // A `cards-kept` event says that an idle kernel process still occupies a GPU. If the live run
+      // has none, CUDA never started, so simulate kernels that free their GPUs after each cell.
       ...(part.events.some(({ kind }) => kind === 'cards-kept') ? {} : { gpuMemory: 'reloaded' }),
       // Vary only the latency seed: the scheduler's own random choices stay as in the live run.
       latencySeed: draw,
@@ -191,7 +195,10 @@ async function heldOutOf(run: RecordedRun): Promise<ComparedHeadline[]> {
   );
 }
 
-/** These follow from the trace, so they say nothing about how well it is simulated. */
+/**
+ * Measures based on the lower bound of GPU-hours. They are not compared, because that bound is
+ * computed from the trace and says nothing about the simulator's accuracy.
+ */
 const OF_THE_BOUND = ['oracle_host_gpu_hours', 'lower_bound_multiple'];
 
 /** Compares the measures that describe a single run and need no baseline. */
@@ -222,7 +229,10 @@ function headlineOf(
   return { name, label, live: was, simulated: is, ...range, error, relative };
 }
 
-/** The comparison as tables, and what the replay of the journal showed. */
+/**
+ * Formats live against simulated measures as text tables, and says whether replaying the journal
+ * reproduced the live run.
+ */
 export function fidelityText(fidelity: Fidelity): string {
   const { isSame, compared, events, note, seeds, headlines, heldOut } = fidelity;
   const others =
@@ -251,7 +261,9 @@ function shownTable(headlines: readonly ComparedHeadline[]): string {
   return textTable(FIDELITY_HEADS, fidelityRows(headlines), { right: [1, 2, 3, 4] });
 }
 
-/** An error below this share is treated as normal variation between live runs. */
+/**
+ * A simulated measure within this share of the live value counts as close: live runs vary as much.
+ */
 const CLOSE = 0.1;
 const MOST_NAMED = 3;
 

@@ -13,7 +13,8 @@ export function fittedLatencies(samples: StepSamples): PartialConfig {
   return {
     ...table('requestHopMs', samples.requestHop),
     ...table('replyHopMs', samples.replyHop),
-    // If no replica ran two cells in a row, use the times of executor changes instead.
+    // Raft commit times come from re-elections of the replica that ran the previous cell. If there
+    // were none, use the elections of a different replica instead.
     ...table('raftCommitMs', election.length > 0 ? election : executorChange),
     ...table('executorChangeMs', executorChange),
     ...table('stateCommitMs', samples.stateCommit),
@@ -35,7 +36,10 @@ export function fittedLatencies(samples: StepSamples): PartialConfig {
 
 const PERCENTS = [0, 5, 10, 20, 30, 40, 50, 60, 70, 80, 85, 90, 95, 97.5, 99, 100] as const;
 
-/** Points of the empirical quantile function; the simulator draws between them. */
+/**
+ * Sets the option `name` to the quantiles of the measured durations. The simulator samples random
+ * durations by interpolating between these quantiles.
+ */
 function table<Name extends keyof PartialConfig>(
   name: Name,
   samples: readonly number[],
@@ -60,7 +64,7 @@ function starts({
   renewal,
 }: StepSamples): PartialConfig {
   return {
-    // If no cell waited for a cold start, use the pool's start times.
+    // If no cell waited for a cold start, use the start times of the prewarm pool's containers.
     ...table('coldStartMs', coldStart.length > 0 ? coldStart : poolStart),
     ...table('poolStartMs', poolStart),
     ...table('prewarmedStartMs', prewarmedStart),
@@ -77,8 +81,9 @@ function hostStarts(samples: readonly number[]): PartialConfig {
 }
 
 /**
- * Median times to park, restore, end and rebuild a process. The simulated models have no size, so
- * no transfer time is added.
+ * Simulator options for the median times to park a kernel process (move its GPU memory to host
+ * memory), and to restore, end and rebuild one. Simulated models have no size, so add no transfer
+ * time.
  */
 function gpuTimes(samples: StepSamples): PartialConfig {
   const median = (list: readonly number[]): number | undefined =>
@@ -86,7 +91,8 @@ function gpuTimes(samples: StepSamples): PartialConfig {
   const both = median(samples.parkAndRestore);
   const restored = median(samples.restore);
   const parked = median(samples.park) ?? (both && Math.max(0, both - (restored ?? both / 2)));
-  // Most restores follow a parking, so the sum of the two must be right.
+  // Restoring a process to a GPU usually follows parking another process. So choose `parkMs` and
+  // `unparkMs` to add up to the measured median of both steps together.
   const parkMs = both === undefined ? parked : Math.min(parked!, both);
   const times = {
     parkMs,

@@ -4,7 +4,10 @@ import { CellStatistics } from '../../sim/record/cell-statistics.ts';
 import type { Summary } from '../../sim/record/summary.ts';
 import { noSamples, type StepSamples } from './step-samples.ts';
 
-/** Measures and step times of a live run that this scheduler version cannot reproduce. */
+/**
+ * Computes a live run's summary and step durations directly from its recorded cells and hosts. Used
+ * when this version of the scheduler cannot replay the run's journal.
+ */
 
 const GPU_MS_PER_HOUR = 1000 * 3_600_000;
 
@@ -23,7 +26,8 @@ export function summaryOfRecord(history: History, counts: Counts = () => true): 
   }
   const measures = statistics.measures();
   if (cells.some(({ status, reason }) => status === 'completed' && reason === '')) {
-    // A record without reasons also lacks the data for these two shares.
+    // If the recording does not say why cells waited, it also lacks the data for the shares of
+    // cells that got GPUs immediately and that reused the previous cell's replica.
     measures['immediate_share'] = null;
     measures['reuse_share'] = null;
   }
@@ -46,8 +50,8 @@ export function summaryOfRecord(history: History, counts: Counts = () => true): 
 }
 
 /**
- * How long steps took, from the steps of the recorded cells. Unlike `stepSamples`, this sees only
- * what a cell waited for: starts for the prewarm pool keep their defaults.
+ * Collects step durations from the recorded cells. Unlike `stepSamples`, this sees only the steps
+ * that a cell waited for, so it has no samples of container starts for the prewarm pool.
  */
 export function samplesOfRecord(history: History, counts: Counts = () => true): StepSamples {
   const samples = noSamples();
@@ -55,7 +59,8 @@ export function samplesOfRecord(history: History, counts: Counts = () => true): 
   for (const cell of history.cells) {
     if (cell.status !== 'completed' || !counts(cell.session)) continue;
     addCell(samples, cell, history.config.replicas > 1);
-    // The kernel was ready no later than this cell's start.
+    // The time from opening the kernel to this cell's start is an upper bound on the kernel's
+    // startup.
     const startedAt = runSpan(cell)?.[0];
     if (startedAt !== undefined) samples.openingStart.push(startedAt - openedAt.get(cell.session)!);
   }
@@ -73,14 +78,16 @@ function addCell(samples: StepSamples, cell: PastCell, isReplicated: boolean): v
   samples.replyHop.push(ms('reply'));
   if (need.gpuMillis > 0) samples.deviceLoad.push(ms('device_load'));
   if (migrations > 0) {
-    // The record does not say whether a moved replica got a prewarmed container.
+    // The recording does not say whether a migrated replica got a cold or a prewarmed container, so
+    // count the start time as a sample of both.
     samples.coldStart.push(ms('container_start') / migrations);
     samples.prewarmedStart.push(ms('container_start') / migrations);
     samples.migration.push(ms('migration') / migrations);
   } else if (reason === 'cold-start') samples.coldStart.push(ms('container_start'));
   else if (reason === 'prewarmed') samples.prewarmedStart.push(ms('container_start'));
   if (isReplicated) {
-    // A standby reads the state as part of its election; a moved replica, as part of its move.
+    // Time spent reading the kernel's state is a sample of its own if the replica migrated.
+    // Otherwise it counts as part of the election of the replica that runs the cell.
     if (migrations > 0) samples.stateRead.push(ms('state_read'));
     const electionMs = ms('election') + (migrations > 0 ? 0 : ms('state_read'));
     (reused ? samples.election : samples.executorChange).push(electionMs);
@@ -88,7 +95,8 @@ function addCell(samples: StepSamples, cell: PastCell, isReplicated: boolean): v
   } else {
     samples.stateRead.push(ms('state_read'));
     samples.soloStart.push(ms('election'));
-    // The policy decides which of these two the simulator draws.
+    // Count the time as both a state commit and a state write: which of the two the simulator uses
+    // depends on the policy.
     samples.soloCommit.push(ms('state_commit'));
     samples.stateWrite.push(ms('state_commit'));
   }

@@ -25,16 +25,18 @@ import { resolvePolicy } from '../../sim/policy-file.ts';
 /** One part of a journal: a `start` line and the lines up to the next one. */
 export interface JournalPart {
   readonly start: JournalStart;
-  /** an error if the policy's file is missing or broken: the part can be read, but not replayed */
+  /**
+   * The scheduling policy, or the error from loading its file, in which case no replay is possible.
+   */
   readonly policy: Policy | NbosError;
-  /** options that were added since have their defaults */
+  /** the recorded configuration, with defaults for options added after the journal was written */
   readonly config: Config;
   /** all lines after `start` */
   readonly lines: readonly JournalLine[];
   readonly events: readonly Event[];
-  /** by session number */
+  /** the journal's `session` lines, by session number */
   readonly sessions: ReadonlyMap<number, JournalSession>;
-  /** ids by host number */
+  /** each host's id, by the host number that events use */
   readonly hosts: ReadonlyMap<number, string>;
   readonly hashes: readonly JournalEffects[];
 }
@@ -125,20 +127,23 @@ function invalid(place: string, what: string): NbosError {
   return new NbosError('journal-invalid', `${place}: ${what}`, 'Download the journal again.');
 }
 
-/** The policy of a part, to simulate with. @throws NbosError when its file is gone or broken */
+/**
+ * The policy that a journal part was recorded with.
+ * @throws NbosError if its file cannot be loaded
+ */
 export function policyOf({ policy }: JournalPart): Policy {
   if (policy instanceof NbosError) throw policy;
   return policy;
 }
 
-/** Extracts the history from a part's lines, without running the scheduler. */
+/** Reads the hosts, sessions and cells from a journal part, without running the scheduler. */
 export function historyOf({ start, lines }: JournalPart): JournalHistory {
   return historyOfPart(start, lines);
 }
 
 /**
- * Returns '' if this scheduler version reproduces the part's recorded effects, else the reason why
- * not. Only with '' may the result of `replayPart` be treated as the record.
+ * Returns '' if this version of the scheduler makes the same decisions as the journal part records,
+ * else the reason why not. `replayPart` describes the live run only if this returns ''.
  */
 export function whyNotRepeated(part: JournalPart): string {
   if (part.policy instanceof NbosError)
@@ -183,11 +188,14 @@ export interface ReplayObserver {
 
 export interface Replayed {
   readonly core: Core;
-  /** whether every recorded hash of effects was reproduced; true if none was recorded */
+  /**
+   * Whether the replayed scheduler output matches every hash in the journal; true if it has no
+   * hashes.
+   */
   readonly isSame: boolean;
   /** number of events that the compared hashes cover */
   readonly compared: number;
-  /** hash of the effects of all events */
+  /** SHA-256 of all effects (the scheduler's output) that the replay produced */
   readonly hash: string;
 }
 

@@ -7,13 +7,13 @@ import type { Trace } from '../../traces/native/trace.ts';
 /** A cell as it was in the live run. */
 export interface RecordedCell {
   readonly session: number;
-  /** number in its kernel, as in the events */
+  /** the cell's sequence number within its kernel, as the journal's events give it */
   readonly cell: number;
   readonly submittedAt: number;
   readonly need: Readonly<ResourceVector>;
-  /** ms of user code; 0 until it ended */
+  /** how long the cell's code ran; 0 if the cell has not ended */
   runMs: number;
-  /** -1 until it was answered */
+  /** time of the cell's reply, ms; -1 if the cell has not been answered */
   repliedAt: number;
 }
 
@@ -28,7 +28,7 @@ export interface RecordedSession {
   readonly cells: RecordedCell[];
 }
 
-/** What users did in a recorded part, by session number, and when it ended. */
+/** The workload of a live run: its sessions and their cells by session number, and its end time. */
 export interface RecordedWork {
   readonly sessions: ReadonlyMap<number, RecordedSession>;
   /** time of the last event */
@@ -63,8 +63,8 @@ export function notebookName(path: string): string {
 }
 
 /**
- * Converts the work into a trace whose session and cell indexes match the journal's events, so that
- * a replay can produce reports. Unused indexes are filled with empty sessions and cells.
+ * Converts a recorded workload into a trace whose session and cell indexes match the journal's
+ * events, so that a replay can produce reports. Unused indexes get empty sessions and cells.
  */
 export function indexedTrace(work: RecordedWork, name: string): Trace {
   const count = Math.max(-1, ...work.sessions.keys()) + 1;
@@ -153,8 +153,9 @@ export function loopOf({ sessions }: RecordedWork): 'closed' | 'open' {
 }
 
 /**
- * Converts the work into an ordinary trace for the simulator; undefined if there are no sessions.
- * For a closed loop, users' think times are kept and the live system's delays are removed.
+ * Converts a recorded workload into a trace for the simulator; undefined if it has no sessions.
+ * With `loop` 'closed' (users wait for each reply), the live system's delays are subtracted from
+ * later submit times, which leaves only the users' think times between cells.
  */
 export function workloadTrace(
   work: RecordedWork,

@@ -1,7 +1,7 @@
 /** One reuse of a pool container, `idleMs` after another session left it. */
 export interface Taken {
   readonly idleMs: number;
-  /** whether the container had a fresh process by then */
+  /** whether the container already had a fresh kernel process when it was reused */
   readonly isReady: boolean;
 }
 
@@ -24,7 +24,8 @@ export function renewalSamples(taken: readonly Taken[]): number[] {
     }
     blocks.push(block);
   }
-  // Containers that were ready at the earliest observation may have been ready from the start.
+  // Containers found ready after the shortest observed idle time may have been ready at once, so
+  // give them a renewal time of 0.
   blocks[0]!.sinceMs = 0;
   const longest = sorted.at(-1)!.idleMs;
   return sorted.map((_, index) => {

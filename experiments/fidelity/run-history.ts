@@ -86,7 +86,7 @@ async function readSummary(folder: string): Promise<Summary | undefined> {
   return Object.fromEntries(values);
 }
 
-/** When a trace began, where its origin is a date; else 0. */
+/** A trace's start in ms since 1970, if `originMs` is large enough to be a date; otherwise 0. */
 export function epochOfOrigin(originMs: number): number {
   return originMs > FIRST_DATE_MS ? Math.round(originMs) : 0;
 }

@@ -12,22 +12,24 @@ import { renewalSamples } from './renewal.ts';
 
 /** Durations in ms, one per occurrence in a live run, of each step that the simulator models. */
 export interface StepSamples {
-  /** from the client to the scheduler */
+  /** time for a cell's request to travel from the client to the scheduler */
   readonly requestHop: number[];
   readonly replyHop: number[];
-  /** re-election of the last executor, until it is up to date */
+  /** time to elect the replica that also ran the previous cell, until its state is up to date */
   readonly election: number[];
-  /** election of another replica, until it has loaded the state of earlier cells */
+  /**
+   * Time to elect a different replica than for the previous cell, including its loading of state.
+   */
   readonly executorChange: number[];
-  /** the equivalent of an election for a running kernel with a single replica */
+  /** time for a running single-replica kernel to begin a cell; takes the place of an election */
   readonly soloStart: number[];
   readonly stateCommit: number[];
   readonly soloCommit: number[];
   readonly deviceLoad: number[];
-  /** wait for other processes to be parked (or ended), if the cell's own process was ready */
+  /** a cell's wait for other processes to be parked (moved off its GPUs) when its own is ready */
   readonly park: number[];
   readonly processEnd: number[];
-  /** wait for the cell's own process to be restored, alone or after another was parked */
+  /** a cell's wait for its own parked process to be restored to GPUs that are already free */
   readonly restore: number[];
   readonly parkAndRestore: number[];
   readonly rebuild: number[];
@@ -41,14 +43,14 @@ export interface StepSamples {
   readonly poolStart: number[];
   /** start of a prewarmed container that a cell waits for */
   readonly prewarmedStart: number[];
-  /** from a container's return to the pool until it had a fresh process */
+  /** time from a container's return to the prewarm pool until it has a fresh kernel process */
   readonly renewal: number[];
   readonly hostStart: number[];
-  /** Raft commits that moved a replica, after its process had started */
+  /** time for the Raft commits that add a migrated replica, after its new process has started */
   readonly migration: number[];
-  /** loading large state into a moved replica, or before a cell */
+  /** time to load a kernel's large variables into a migrated replica, or before a cell */
   readonly stateRead: number[];
-  /** writing large state after a cell, if the reply waits for it */
+  /** time to store a kernel's large variables after a cell, if the cell's reply waits for that */
   readonly stateWrite: number[];
 }
 
@@ -127,12 +129,15 @@ interface SeenJoin {
   readMs: number;
 }
 
-/** An execution in progress: its `execute` effect, and the outcomes so far. */
+/**
+ * A cell execution in progress: the scheduler's `execute` command, and the events seen for it so
+ * far.
+ */
 interface SeenRun {
   readonly effect: Execute;
   readonly changes: boolean;
   released?: ExecutionReleased;
-  /** when its suspension or resumption was asked for */
+  /** when the scheduler last asked to suspend or resume this execution */
   askedAt?: number;
 }
 
@@ -141,15 +146,15 @@ class Collector {
   readonly samples = noSamples();
   readonly #isCounted: (session: number) => boolean;
   readonly #starts: SeenStart[] = [];
-  /** the latest start, by container */
+  /** the most recent start request of each container, by container number */
   readonly #latest = new Map<number, SeenStart>();
   /** when each host was asked for */
   readonly #hosts = new Map<number, number>();
-  /** by container */
+  /** replicas that joined or are joining a kernel after a migration, by container number */
   readonly #joins = new Map<number, SeenJoin>();
-  /** by execution */
+  /** cell executions in progress, by execution number */
   readonly #runs = new Map<number, SeenRun>();
-  /** container of the last executor, by session */
+  /** the container that ran each session's latest cell, by session number */
   readonly #executors = new Map<number, number>();
   /** when a cell last left each container */
   readonly #leftAt = new Map<number, number>();
@@ -179,7 +184,7 @@ class Collector {
       case 'resume-execution':
         Object.assign(this.#runs.get(effect.execution) ?? {}, { askedAt: at });
         break;
-      default: // takes no time that is drawn
+      default: // other effects start no step whose duration the simulator models
     }
   }
 
@@ -221,7 +226,7 @@ class Collector {
       case 'execution-replied':
         this.#replied(event);
         break;
-      default: // says nothing about steps
+      default: // other events carry no step durations
     }
   }
 
@@ -271,7 +276,8 @@ class Collector {
     const start = this.#latest.get(container);
     const isFor = start?.effect.session === session && start.effect.cell === effect.cell;
     if (voters <= 1 && isFor && start !== undefined) start.untilCellMs = electionMs;
-    // A pool container that the session has left for another has lost its process.
+    // A single-replica session that runs in a different pool container than last time has no
+    // process there and must read its state. Count that time as a change of executor.
     else if (voters <= 1 && changes && effect.readState)
       this.#add('executorChange', session, electionMs);
     else if (voters <= 1) this.#add('soloStart', session, electionMs);
@@ -304,8 +310,9 @@ class Collector {
   }
 
   /**
-   * Samples the pool's container starts. The simulator models no contention, so starts that overlap
-   * the initial opening of kernels are excluded, unless there are no others.
+   * Collects the durations of container starts for the prewarm pool. Starts that overlap the
+   * opening of kernels are slowed by contention, which the simulator does not model, so they are
+   * excluded unless there are no others.
    */
   #pooled(starts: readonly SeenStart[]): void {
     const opening = starts.filter(({ effect: { session, cell } }) => session !== -1 && cell === -1);
@@ -319,8 +326,8 @@ class Collector {
   }
 
   /**
-   * Classifies each start of a reused pool container as prewarmed or cold, by whether it took less
-   * or more than the geometric mean of the two medians.
+   * Classifies each start of a reused pool container as prewarmed or cold. The threshold is the
+   * geometric mean of the median prewarmed start time and the median cold start time.
    */
   #retaken(starts: readonly SeenStart[]): void {
     const { coldStart, poolStart, prewarmedStart } = this.samples;
@@ -338,7 +345,7 @@ function medianOf(values: readonly number[]): number {
   return quantileSorted(sortedCopy(Float64Array.from(values)), 0.5);
 }
 
-/** Total duration of a start in ms, including the wait until its cell began. */
+/** Duration of a container start in ms, from the request until the waiting cell, if any, began. */
 function lasted({ at, startedAt, untilCellMs }: SeenStart): number {
   return startedAt - at + untilCellMs;
 }

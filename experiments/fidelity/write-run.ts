@@ -23,7 +23,7 @@ import { indexedTrace, type RecordedWork, recordedWork } from './recorded-trace.
 export interface RecordedRun {
   readonly folder: string;
   readonly replace: boolean;
-  /** NDJSON */
+  /** the text of the run's journal, as newline-delimited JSON */
   readonly journal: string;
   readonly name: string;
   readonly provenance: Readonly<Record<string, unknown>>;
@@ -98,7 +98,10 @@ function writeReports(part: JournalPart, name: string, folder: RunFolder): Summa
   return summary;
 }
 
-/** Summarizes a live run by replaying a part. `whyNotRepeated` must have returned '' for it. */
+/**
+ * Summarizes a live run by replaying a journal part through the scheduler. First check with
+ * `whyNotRepeated` that the replay reproduces the run.
+ */
 export function measure(
   part: JournalPart,
   work: RecordedWork,

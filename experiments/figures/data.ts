@@ -1,6 +1,6 @@
 import type { Point } from './drawing/document.ts';
 
-/** What the figures draw, as plain columns; `report.ts` reads them from run folders. */
+/** The columns of a run's timeline.csv that figures plot; `report/run-data.ts` loads them. */
 
 export interface TimelineColumns {
   readonly timeMs: Float64Array;
@@ -17,12 +17,14 @@ export interface TimelineColumns {
 }
 
 export interface RunColumns {
-  /** shown in legends; the policy, or the policy and what else varies */
+  /**
+   * The run's name in legends: its policy, plus any setting that distinguishes it from other runs.
+   */
   readonly label: string;
   readonly policy: string;
   readonly replicas: number;
   readonly timeline: TimelineColumns;
-  /** of completed cells, ms, ascending */
+  /** each completed cell's delay from submission until its code ran, in ascending order */
   readonly delaysMs: Float64Array;
   readonly tctsMs: Float64Array;
   /** the row of summary.csv; numbers where the column is numeric */

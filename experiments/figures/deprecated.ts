@@ -1,6 +1,6 @@
 import type { Figure } from './figure.ts';
 
-/** Figures that are also written under an earlier file name, because programs of users copy them. */
+/** Figures that are also written under an old file name, because users' programs copy them. */
 export const DEPRECATED_FIGURES = [
   { name: 'subscription-ratio', use: 'subscription' },
   { name: 'season-subscription-ratio', use: 'season-subscription' },
@@ -12,7 +12,10 @@ export function deprecatedNamesOf(figure: string): string[] {
   return DEPRECATED_FIGURES.filter(({ use }) => use === figure).map(({ name }) => name);
 }
 
-/** @deprecated Give a `Figure`, with `draw`. A figure of a user's study as one finished drawing. */
+/**
+ * A figure of a user's study, given as one finished SVG document.
+ * @deprecated Return a `Figure`, which has a `draw` function, instead.
+ */
 export interface SvgFigure extends Pick<Figure, 'name' | 'title'> {
   readonly svg: string;
 }

@@ -59,8 +59,8 @@ function curvesPanel(
   values: Values,
   styles: SeriesStyles,
 ): string {
-  // A logarithmic axis has no zero: times below 1 ms are drawn at 1 ms.
-  // The axis is linear in the exponent, because Plot drops some labels of a logarithmic scale.
+  // Plot log10 of the time on a linear axis, because Observable Plot drops some labels of a
+  // logarithmic scale. Zero has no logarithm, so times below 1 ms are drawn at 1 ms.
   const curves = runs.map((run) => ({
     style: styles.get(run.label)!,
     points: thinCdf(values(run), 160).map((p) => ({

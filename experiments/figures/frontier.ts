@@ -14,7 +14,7 @@ export interface Setting {
 }
 
 export interface FrontierPanel {
-  /** which delay it is, such as 'p99' */
+  /** name of the delay percentile that this panel plots, such as 'p99' */
   readonly delay: string;
   readonly settings: readonly Setting[];
 }
@@ -41,7 +41,10 @@ export function frontierFigure(panels: readonly FrontierPanel[], boundHours: num
 }
 
 const MULTIPLES = [1, 1.25, 1.5, 2, 3, 4, 6, 8, 12, 16, 32, 64];
-/** A setting that costs this many times as much as any other would squeeze the rest together. */
+/**
+ * The costliest setting is left off the chart if its GPU-hours exceed the next one's by this
+ * factor, because it would squeeze the other points together.
+ */
 const OUTLIER_FACTOR = 1.3;
 
 function drawFrontier(
@@ -50,7 +53,7 @@ function drawFrontier(
   boundHours: number,
   styles: SeriesStyles,
 ): string {
-  // Both axes are linear in the exponent. Delays below 1 ms are drawn at 1 ms.
+  // Both coordinates are log10 values, plotted on linear axes. Delays below 1 ms are drawn at 1 ms.
   const pointOf = ({ delayMs, gpuHours }: Setting): Point => ({
     x: Math.log10(Math.max(1, delayMs) / 1000),
     y: Math.log10(gpuHours / boundHours),
@@ -67,7 +70,8 @@ function drawFrontier(
     Math.max(...values) + pad,
   ];
   const delays = points.map(({ x }) => x);
-  // An axis of less than a power of ten might have no tick.
+  // Pad the logarithmic delay axis to span at least a factor of ten; a shorter one may have no
+  // tick.
   const across = range(delays, Math.max(0.15, (1 - Math.max(...delays) + Math.min(...delays)) / 2));
   const up = range([0, ...points.map(({ y }) => y)], 0.04);
   const ticks = durationTicks(across[0]!, across[1]!, 330);

@@ -6,7 +6,7 @@ import { shortNumber } from './drawing/numbers.ts';
 import { ORACLE, renamed, type SeriesStyles } from './drawing/series-styles.ts';
 import type { Figure } from './figure.ts';
 
-/** GPUs provisioned and bound over time, one row per run. */
+/** Plots the GPUs of all running hosts and the GPUs that run cells over time, one row per run. */
 export function gpusFigure(runs: readonly RunColumns[]): Figure {
   const title = 'GPUs over time';
   return {
@@ -83,7 +83,10 @@ function meansOf({ label, timeline }: RunColumns): string {
   return `${label}: ${mean(timeline.provisionedGpus)} GPUs provisioned and ${mean(timeline.boundGpus)} bound on average.`;
 }
 
-/** GPU-hours that each run has used so far, beside the oracle's and those that sessions reserve. */
+/**
+ * Plots each run's cumulative GPU-hours. For comparison it shows the GPU-hours that sessions
+ * reserve, and those of the oracle, which holds GPUs only while cells run.
+ */
 export function gpuHoursFigure(runs: readonly RunColumns[]): Figure {
   const title = 'GPU-hours so far';
   return {

@@ -117,8 +117,9 @@ interface MoneyPoint {
 }
 
 /**
- * Cost and revenue up to each sample, from the GPUs on the timeline; scaled so that both end at the
- * summary's exact sums (several host types, work between two samples).
+ * Cumulative cost and margin over time, estimated from the GPU counts in timeline.csv. Cost and
+ * revenue are scaled to end at the exact totals of summary.csv, because the timeline shows neither
+ * host types nor work between two samples.
  */
 function moneyOverTime(run: RunColumns, perMs: number): MoneyPoint[] {
   const { timeline, money } = run;

@@ -9,9 +9,14 @@ import type { Figure } from './figure.ts';
 
 const STEPS: readonly string[] = [...DELAY_STEPS, ...RUN_STEPS].filter((step) => step !== 'run');
 const ROW = 24;
-/** Room for the names of runs side by side, px of a 12 px font; more runs take another panel. */
+/**
+ * Width in px that a panel has for its columns, one per run. Runs whose names do not fit go into
+ * another panel.
+ */
 const WIDTH_OF_RUNS = 304;
-/** A step below this share of every run's time has no row of its own. */
+/**
+ * A step gets a row only if, in some run, it takes this share of a cell's time outside user code.
+ */
 const LEAST_SHARE = 0.01;
 
 interface Cell {
@@ -102,7 +107,10 @@ function stepsPanel(
   });
 }
 
-/** The steps that reach LEAST_SHARE in at least one run, then the sum. */
+/**
+ * The figure's row names: each step that takes at least LEAST_SHARE of some run's overhead, then
+ * 'sum'.
+ */
 function rowsOf(runs: readonly RunColumns[]): string[] {
   const cells = runs.flatMap(cellsOf).filter(({ share }) => share >= LEAST_SHARE);
   return [...STEPS.filter((step) => cells.some((cell) => cell.step === step)), 'sum'];

@@ -3,7 +3,10 @@ import { linesPanel } from './drawing/lines.ts';
 import type { SeriesStyles } from './drawing/series-styles.ts';
 import type { Figure } from './figure.ts';
 
-/** Subscription ratio of each run over time, with the limit that placements obey. */
+/**
+ * Plots each run's subscription ratio (GPUs promised to kernels over GPUs provisioned) over time,
+ * and the limit above which the scheduler refuses a placement.
+ */
 export function subscriptionFigure(all: readonly RunColumns[]): Figure {
   const subscribed = all.filter((run) => run.timeline.subscriptionRatio.some((ratio) => ratio > 0));
   const runs = subscribed.length > 0 ? subscribed : all;

@@ -8,10 +8,15 @@ import type { Figure } from './figure.ts';
 export interface Effect {
   /** the option, with its default and its unit */
   readonly label: string;
-  /** what it was set to on either side, in words: 'halved', '× 2', 'off' */
+  /**
+   * The option's lowered value for display, such as '÷ 2' or 'off'; `highSetting` is the raised
+   * one.
+   */
   readonly lowSetting: string;
   readonly highSetting: string;
-  /** change of the measure in `unit`; NaN when there is no such side */
+  /**
+   * Change of the measure when the option is lowered (`high`: raised); NaN if that was not tried.
+   */
   readonly low: number;
   readonly high: number;
 }

@@ -7,8 +7,9 @@ const FOLDERS = ['core', 'traces', 'sim'] as const;
 let known: string | undefined;
 
 /**
- * SHA-256 over every source file that a run's result can depend on, as this process runs them:
- * TypeScript in a checkout, JavaScript in a build. Any change makes results count as new.
+ * SHA-256 over every source file that a run's result can depend on: TypeScript in a checkout,
+ * JavaScript in a build. The hash is part of each run's key, so no stored result is reused after a
+ * code change.
  */
 export function codeVersion(): string {
   if (known !== undefined) return known;

@@ -9,7 +9,7 @@ import { MOST_RUNS } from './limits.ts';
 import { parseExperimentShape } from './schema.ts';
 import type { TraceSpec } from './trace-source.ts';
 
-/** A policy by name or path, with options of its own: `{ "policy": "notebookos", "replicas": 5 }`. */
+/** A policy by name or path, with its own options: `{ "policy": "notebookos", "replicas": 5 }`. */
 export interface PolicyEntry {
   readonly label: string;
   /** a name, a path, or a policy object, which works only for runs in this process */
@@ -17,13 +17,15 @@ export interface PolicyEntry {
   readonly config: PartialConfig;
 }
 
-/** One value of the dimension `clusters` or `options`: a set of options and its label. */
+/**
+ * A labelled set of simulator options: one entry of an experiment's `clusters` or `options` list.
+ */
 export interface OptionSet {
   readonly label: string;
   readonly config: PartialConfig;
 }
 
-/** The dimension `options` of a matrix that does not vary them. */
+/** The `options` list of an experiment that varies no options: a single empty set. */
 export const NO_OPTIONS: readonly OptionSet[] = [{ label: '', config: {} }];
 
 export interface TraceEntry {
@@ -42,16 +44,22 @@ export interface Matrix {
   readonly clusters: readonly OptionSet[];
   readonly options: readonly OptionSet[];
   readonly seeds: readonly number[];
-  /** each seed draws the sessions anew, so that intervals span workloads and not only latencies */
+  /**
+   * If true, each seed samples its own sessions, so that confidence intervals cover variation in
+   * the workload as well as in latencies.
+   */
   readonly resample: boolean;
   readonly cells: KeepCells;
-  /** reports that runs of the first seed keep; default as `cells` says */
+  /**
+   * Report files to keep for the first seed; default: summary, timeline and, if `cells` says so,
+   * cells.
+   */
   readonly reports?: readonly ReportName[] | undefined;
   /** check the invariants after every step of every run (slow) */
   readonly check?: boolean | undefined;
 }
 
-/** One point of the product, before its policy is loaded. */
+/** One combination of trace, policy, cluster, options and seed. Its policy is not loaded yet. */
 export interface MatrixPoint {
   readonly matrix: string;
   readonly trace: TraceEntry;
@@ -71,7 +79,10 @@ export function readExperiment(path: string): Matrix {
   return parseExperiment(readJson(path), path, dirname(path));
 }
 
-/** As `readExperiment`, from a value; `where` names it in errors, `base` is the folder of its paths. */
+/**
+ * Validates the parsed JSON of an experiment. `where` names its source in errors, and relative
+ * paths are resolved against the folder `base`.
+ */
 export function parseExperiment(value: unknown, where: string, base: string): Matrix {
   const shape = parseExperimentShape(value, where, base);
   const seeds =
@@ -104,7 +115,7 @@ export function parseExperiment(value: unknown, where: string, base: string): Ma
   return matrix;
 }
 
-/** Counts the points. Throws `experiment-invalid` above MOST_RUNS. */
+/** Counts the runs of these experiment matrices. Throws `experiment-invalid` above MOST_RUNS. */
 export function pointCount(matrices: readonly Matrix[]): number {
   let total = 0;
   for (const m of matrices) {
@@ -120,7 +131,9 @@ export function pointCount(matrices: readonly Matrix[]): number {
   return total;
 }
 
-/** The points in matrix order: seeds vary fastest, then options, clusters, policies, traces. */
+/**
+ * Lists all combinations of a matrix: seeds vary fastest, then options, clusters, policies, traces.
+ */
 export function pointsOf(matrix: Matrix): MatrixPoint[] {
   const points: MatrixPoint[] = [];
   for (const trace of matrix.traces)
@@ -159,7 +172,9 @@ function policyEntry(entry: string | Record<string, unknown>, where: string): Po
   return { label: own, policy: name, config };
 }
 
-/** Options by name; `"ideal": true` stands for all that switch latencies off. */
+/**
+ * Validates a set of options. `"ideal": true` is short for the options that turn all latencies off.
+ */
 function optionsOf({ ideal, ...rest }: Record<string, unknown>, where: string): PartialConfig {
   if (ideal !== undefined && typeof ideal !== 'boolean')
     throw new NbosError('config-bad-value', `${where}: ideal: expected true or false`);
@@ -185,7 +200,10 @@ export function clusterLabel(set: Readonly<Record<string, unknown>>): string {
   return [size, fixed === true ? 'fixed' : '', describe(rest)].filter(Boolean).join(' ');
 }
 
-/** `key=value key=value`, structures as JSON: the label of a set that has none. */
+/**
+ * Formats options as `key=value key=value`, with objects as JSON: the default label of an option
+ * set.
+ */
 export function describe(set: Readonly<Record<string, unknown>>): string {
   return Object.entries(set)
     .map(([key, value]) => `${key}=${typeof value === 'object' ? JSON.stringify(value) : value}`)

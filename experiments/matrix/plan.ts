@@ -20,7 +20,9 @@ export interface PlannedRun {
   /** the run's name in progress and error messages */
   readonly title: string;
   readonly trace: TraceSpec;
-  /** name, absolute path, or the policy itself */
+  /**
+   * The policy: a built-in policy's name, the absolute path of a policy file, or a policy object.
+   */
   readonly policy: string | Policy;
   readonly policyName: string;
   readonly policyHash: string;
@@ -32,7 +34,7 @@ export interface PlannedRun {
   readonly check: boolean;
 }
 
-/** A point of a matrix and the run that gives its result. */
+/** One combination of an experiment's parameters, with the simulation that produces its result. */
 export interface PlannedPoint extends MatrixPoint {
   readonly run: PlannedRun;
 }
@@ -42,8 +44,8 @@ const FORMAT = 4;
 const HASH_LENGTH = 16;
 
 /**
- * Loads and checks the policies, completes every configuration and keys every run. Throws what
- * `resolvePolicy` and `configFor` throw, with the entry named.
+ * Loads and checks the policies, fills in each run's configuration, and computes the key under
+ * which its result is stored. Throws what `resolvePolicy` and `configFor` throw.
  */
 export async function planMatrices(matrices: readonly Matrix[]): Promise<PlannedPoint[]> {
   pointCount(matrices);
@@ -63,7 +65,8 @@ export async function planMatrices(matrices: readonly Matrix[]): Promise<Planned
 let atHand = 0;
 
 /**
- * An in-memory policy gets a unique hash: nothing shows whether it changed since an earlier run.
+ * Loads a policy with its hash. A policy object gets a unique hash, so that stored results are
+ * never reused for it: there is no file to show whether its code has changed.
  */
 async function resolved(policy: string | Policy): Promise<ResolvedPolicy> {
   if (typeof policy === 'string') return resolvePolicy(policy);
@@ -97,7 +100,8 @@ async function planRun(
     seed,
     resample,
     reports,
-    // A stored result that was not checked must not stand in for a checked one.
+    // Part of the key, so that a run with invariant checks never reuses a result computed without
+    // them.
     check,
   });
   const hash = createHash('sha256').update(identity).digest('hex').slice(0, HASH_LENGTH);
@@ -117,7 +121,9 @@ async function planRun(
   };
 }
 
-/** What a worker process can load, or the policy itself. */
+/**
+ * The policy's name or file path, which a worker process can load. A policy object stays an object.
+ */
 function policyToRun(named: string | Policy, { file, policy }: ResolvedPolicy): string | Policy {
   if (typeof named !== 'string') return policy;
   return file === '' ? named : file;
@@ -137,8 +143,8 @@ function titleOf(point: MatrixPoint): string {
 }
 
 /**
- * The distinct runs, those of one trace and seed together, so that a worker keeps what it loaded.
- * The order is the same in every process.
+ * The distinct runs, grouped by trace and seed, so that a worker can reuse the trace that it has
+ * loaded. The order is the same in every process.
  */
 export function runsOf(points: readonly PlannedPoint[]): PlannedRun[] {
   const groups = new Map<string, Map<string, PlannedRun>>();

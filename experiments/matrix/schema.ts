@@ -20,7 +20,7 @@ const whole = (from: number) =>
     .min(from, `expected a whole number from ${from}`);
 const seed = whole(0).max(0x7fffffff, 'expected a seed up to 2147483647');
 const yesNo = z.boolean('expected true or false');
-/** Hours of a duration such as "17.5h"; anything else as it is. */
+/** Converts a duration string such as "17.5h" to hours. Returns any other value unchanged. */
 function hoursOf(value: unknown): unknown {
   const ms = typeof value === 'string' ? parseDuration(value) : undefined;
   return ms === undefined ? value : ms / 3_600_000;
@@ -49,19 +49,19 @@ const changes = {
   splitGapHours: hours.optional(),
   /** cut sessions where the number of GPUs changes */
   splitOnGpuChange: yesNo.optional(),
-  /** close every session so much later */
+  /** minutes to add to the end of every session */
   endPadMin: z.number('expected minutes').min(0, 'expected minutes from 0').optional(),
-  /** cut to a window of so many hours */
+  /** use only a window of the trace, this many hours long */
   windowHours: hours.optional(),
-  /** start of the window; default drawn */
+  /** hours into the trace at which the window starts; random by default */
   fromHours: z
     .preprocess(hoursOf, z.number('expected hours').min(0, 'expected hours from 0'))
     .optional(),
-  /** draw sessions of the window until reserved GPUs would exceed this */
+  /** keep randomly chosen sessions until their peak of reserved GPUs would exceed this number */
   peakGpus: positive.optional(),
-  /** seed by which window and sessions are drawn, unless each run draws its own */
+  /** seed for choosing the window and its sessions; with `resample`, each run's own seed is used */
   windowSeed: seed.optional(),
-  /** multiply the think times */
+  /** factor by which to multiply the pauses between a session's cells */
   gapScale: positive.optional(),
 };
 
@@ -111,7 +111,10 @@ export type ExperimentShape = Omit<z.infer<typeof EXPERIMENT>, 'traces'> & {
   readonly traces: readonly (TraceSpec & { readonly label?: string })[];
 };
 
-/** Checks an experiment without its options, which `parseConfig` does; makes paths absolute. */
+/**
+ * Validates an experiment's structure, and resolves its paths against `base`. Simulator options are
+ * validated later, by `parseConfig`.
+ */
 export function parseExperimentShape(value: unknown, where: string, base: string): ExperimentShape {
   const shape = check(EXPERIMENT, value, where);
   const traces = shape.traces.map((trace, i) => traceSpec(trace, `${where}: traces[${i}]`, base));

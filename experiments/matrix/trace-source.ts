@@ -22,11 +22,14 @@ export interface TraceChanges {
   readonly endPadMin?: number | undefined;
   readonly gapScale?: number | undefined;
   readonly windowHours?: number | undefined;
-  /** start of the window; default drawn */
+  /** hours into the trace at which the window starts; random by default */
   readonly fromHours?: number | undefined;
-  /** most GPUs that the sessions drawn may reserve at one moment */
+  /** keep randomly chosen sessions until their peak of reserved GPUs would exceed this number */
   readonly peakGpus?: number | undefined;
-  /** seed by which window and sessions are drawn, unless each run draws its own; default 1 */
+  /**
+   * Seed for choosing the window and its sessions, default 1; with `resample`, the run's seed is
+   * used.
+   */
   readonly windowSeed?: number | undefined;
 }
 
@@ -45,7 +48,7 @@ export interface SyntheticTrace extends TraceChanges {
   };
 }
 
-/** The workload of the demonstration: 17.5 hours at the size of a cluster. */
+/** The synthetic demo workload: 17.5 hours, scaled to a cluster of `capacityGpus` GPUs. */
 export interface DemoTrace extends TraceChanges {
   readonly demo: { readonly seed?: number | undefined; readonly capacityGpus?: number | undefined };
 }
@@ -76,9 +79,9 @@ export class TraceInMemory {
 export type TraceSpec = FileTrace | SyntheticTrace | DemoTrace | TraceAtHand;
 
 /**
- * The trace of a run. With `resample` each seed gets sessions of its own: another window where the
- * trace is cut to one, else another synthesis, else a bootstrap of the file's sessions. Without it
- * every seed gets the same trace.
+ * Builds the trace for one run. If `again` is false, every seed gets the same trace. Otherwise each
+ * seed gets its own sessions: a different window if `spec` asks for a window, a new synthesis for a
+ * synthetic trace, or else a bootstrap resample of the sessions.
  */
 export async function buildTrace(spec: TraceSpec, seed: number, again: boolean): Promise<Trace> {
   const { windowHours, fromHours, peakGpus, windowSeed = 1 } = spec;
@@ -172,7 +175,9 @@ function withoutLabel(spec: TraceSpec): TraceSpec {
   return rest;
 }
 
-/** SHA-256 of a file, or of the tables and descriptions of a folder, by name. */
+/**
+ * SHA-256 of a file, or of the names and contents of a folder's CSV and JSON files in name order.
+ */
 async function contentHash(path: string): Promise<string> {
   if (!existsSync(path))
     throw new NbosError('file-not-found', `${path}: no such trace`, 'Check the path.');

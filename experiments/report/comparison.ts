@@ -4,7 +4,7 @@ import { isSameWork, workRemarks } from '../../sim/record/work.ts';
 import { bootstrapInterval, type Interval, tInterval } from '../statistics.ts';
 import type { ResultRow } from '../store/result.ts';
 
-/** The rows that differ in nothing but their seed. */
+/** The results of runs that differ only in their seed. */
 export interface Group {
   readonly part: string;
   readonly trace: string;
@@ -47,8 +47,8 @@ function grouped<T>(members: readonly T[], keyOf: (member: T) => string): T[][] 
 export type Partner = (row: ResultRow) => Summary | undefined;
 
 /**
- * Finds the run of the baseline on the same trace, cluster and seed, with the same options unless
- * `sameOptions` is false. The baseline is the first policy of each part of an experiment.
+ * Returns a function that finds a run's baseline: the run of its matrix's first policy with the
+ * same trace, cluster and seed and, unless `sameOptions` is false, the same options.
  */
 export function partnerFinder(rows: readonly ResultRow[], sameOptions = true): Partner {
   const key = ({ matrix, trace, cluster, options, seed }: ResultRow) =>
@@ -63,7 +63,9 @@ export function partnerFinder(rows: readonly ResultRow[], sameOptions = true): P
 }
 
 export interface Intervals {
-  /** Student's t interval; `value` is the bootstrap interval */
+  /**
+   * The mean over seeds with Student's t confidence interval; `value` has the bootstrap interval.
+   */
   readonly t: Interval;
   readonly value: Interval;
   readonly min: number;
@@ -106,7 +108,9 @@ export interface ComparedPolicy {
   readonly shortfall: string;
   /** remarks on work that finished late or not at all */
   readonly remarks: readonly string[];
-  /** whether it did the work that the baseline did, with every seed */
+  /**
+   * Whether this policy completed the same amount of work as the baseline policy, with every seed.
+   */
   readonly isSameWork: boolean;
 }
 
@@ -161,7 +165,10 @@ function comparedPolicy(
   };
 }
 
-/** Paired differences by seed, which vary less than the runs because they share random draws. */
+/**
+ * Mean and confidence interval of a measure's difference from the baseline. Runs are paired by
+ * seed: a pair shares its random numbers, so the differences vary less than the runs do.
+ */
 function differenceOf(group: Group, measure: Measure, partner: Partner): Interval {
   const values = group.rows.map((row) => {
     const baseline = partner(row);
@@ -183,12 +190,17 @@ function remarksOf({ policy, rows }: Group): Pick<ComparedPolicy, 'shortfall' | 
   return { shortfall: found[0]?.short ?? '', remarks };
 }
 
-/** A measure of a compared policy by its name, which must be among those compared. */
+/**
+ * Looks up a policy's result for the measure `name`, which must be one of the compared measures.
+ */
 export function measured({ measures }: ComparedPolicy, name: string): ComparedMeasure {
   return measures.find(({ measure }) => measure.name === name)!;
 }
 
-/** The notes of one run of each policy; one that does not hold for all names its policies. */
+/**
+ * Merges the trace notes of `runs`, one run per policy. A note that only some runs have is prefixed
+ * with their policies.
+ */
 function notesOfPolicies(runs: readonly ResultRow[]): string[] {
   return [...new Set(runs.flatMap(({ notes }) => notes))].map((note) => {
     const own = runs.filter(({ notes }) => notes.includes(note));

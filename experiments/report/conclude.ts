@@ -17,7 +17,10 @@ import { settingOf, verdictsOf } from './verdict.ts';
 
 const BARS = ['paid_gpu_hours', 'delay_p50_ms', 'delay_p99_ms', 'immediate_share'] as const;
 const MOST_GROUPS_IN_BARS = 8;
-/** More comparisons than this are read in intervals.csv, not one table after the other. */
+/**
+ * With more comparisons than this, the report omits their overview tables; intervals.csv has the
+ * data.
+ */
 const MOST_OVERVIEWS = 8;
 
 /** The default analysis of an experiment: compares its policies side by side. */

@@ -1,6 +1,6 @@
 import { type CsvValue, CsvWriter } from '../../traces/files/csv.ts';
 
-/** Writes a table of results and returns its path. NaN, such as a percentile of no cells, is empty. */
+/** Writes a CSV file and returns its path. NaN and infinite numbers become empty fields. */
 export function writeCsv(
   path: string,
   columns: readonly string[],

@@ -67,7 +67,7 @@ export function readComparisonIndex(out: string): ComparisonIndex | undefined {
   }
 }
 
-/** Removes compare.json and the results that belong to it. */
+/** Removes compare.json, the runs that it lists, their figures, compare.csv and differences.csv. */
 export function removeComparisonFiles(out: string): void {
   const index = readComparisonIndex(out);
   if (index === undefined) return;

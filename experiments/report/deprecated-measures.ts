@@ -9,7 +9,10 @@ import type { Summary } from '../../sim/record/summary.ts';
 import { bootstrapInterval, tInterval } from '../statistics.ts';
 import type { ComparedMeasure } from './comparison.ts';
 
-/** Measures that results still have under these names, because programs of users read them. */
+/**
+ * Old names of measures, with their replacements. Results keep them because users' programs read
+ * them.
+ */
 export const DEPRECATED_MEASURES = [
   { name: 'committed_gpu_hours', use: 'bound_gpu_hours' },
   { name: 'saved_pct', use: 'saved_share' },
@@ -17,7 +20,10 @@ export const DEPRECATED_MEASURES = [
   { name: 'not_completed_pct', use: 'not_completed_share' },
 ] as const;
 
-/** The baseline of the deprecated savings, whatever its position. Without it they are unknown. */
+/**
+ * Deprecated savings measures always compare with this policy, even if it is not listed first. They
+ * have no value if the policy was not run.
+ */
 export const RESERVATION = 'reservation';
 
 /** A measure in seconds and percent, the units of the deprecated results. */
@@ -25,7 +31,10 @@ export interface MeasureWithUnit extends Measure {
   readonly unit: string;
 }
 
-/** The measure `name`, which is `present` in seconds instead of ms, or percent instead of a share. */
+/**
+ * Copies the measure `present` under the name `name`, converting ms to seconds and shares to
+ * percent.
+ */
 function converted(name: string, present: Measure): MeasureWithUnit {
   const own = unitOf(present.name);
   const [unit, factor] = own === 'ms' ? ['s', 1e-3] : own === 'share' ? ['%', 100] : [own, 1];
@@ -80,7 +89,10 @@ export interface Measured extends Omit<ComparedMeasure, 'measure'> {
 
 const SAME_WORK = 0.01;
 
-/** A measure of one policy over its seeds. `runs` are in order of policies, then seeds. */
+/**
+ * Statistics of a measure over one policy's seeds, with savings taken against `reservation`. `runs`
+ * must be ordered by policy, then by seed.
+ */
 export function measuredAgainstReservation(
   measure: Measure,
   policy: string,

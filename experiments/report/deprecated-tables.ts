@@ -20,7 +20,8 @@ export function withDeprecatedCells(table: Table, results: readonly ResultRow[])
   if (!table.columns.includes('measure')) return table;
   const rows = [...table.rows, ...inPercent(table)];
   if (!isIntervals(table)) return { ...table, rows };
-  // The savings of this table are against the first policy, which need not be reservation.
+  // Recompute the rows of deprecated measures instead of converting them: their savings are against
+  // `reservation`, while this table's are against whichever policy is first.
   const isCompared = (row: Row) => COMPARED.some(({ name }) => row[measureIn(table)] === name);
   const all = [...rows.filter((row) => !isCompared(row)), ...comparedRows(table, results)];
   const sources = DEPRECATED_INTERVAL_COLUMNS.map(({ use }) => table.columns.indexOf(use));
@@ -31,7 +32,10 @@ export function withDeprecatedCells(table: Table, results: readonly ResultRow[])
   };
 }
 
-/** Checks the columns, because a user's study may name its own table "intervals". */
+/**
+ * Whether a table is the built-in intervals.csv. Compares columns rather than the name, because a
+ * user's study may call its own table "intervals".
+ */
 function isIntervals({ columns }: Table): boolean {
   return columns.join() === intervalTable([]).columns.join();
 }
@@ -40,7 +44,9 @@ function measureIn(table: Table): number {
   return table.columns.indexOf('measure');
 }
 
-/** The rows of shares that have a deprecated name, under that name and in percent. */
+/**
+ * Copies each row whose measure has a deprecated `_pct` name, with that name and values in percent.
+ */
 function inPercent(table: Table): Row[] {
   return table.rows.flatMap((row) => {
     const earlier = DEPRECATED_MEASURES.find(({ use }) => use === row[measureIn(table)]);

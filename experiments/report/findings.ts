@@ -25,6 +25,6 @@ export interface Findings {
   readonly verdicts?: readonly Verdict[];
   /** sentences for the top of the report and for the terminal */
   readonly remarks: readonly string[];
-  /** lines for the terminal alone, where the report has a table */
+  /** text printed only in the terminal, for results that report.html shows as a table */
   readonly lines?: readonly string[];
 }

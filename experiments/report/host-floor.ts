@@ -1,7 +1,10 @@
 import { hostBoundsOf } from '../../core/config/config.ts';
 import type { ResultRow } from '../store/result.ts';
 
-/** The minimum decides a result if it accounts for this share of the host-hours. */
+/**
+ * Warn if a cluster's minimum number of hosts accounts for at least this share of a run's
+ * host-hours.
+ */
 const DECISIVE_SHARE = 0.9;
 
 /** A warning if elastic clusters hardly ever grew beyond their smallest size; otherwise ''. */

@@ -13,13 +13,19 @@ import { settingOf } from './verdict.ts';
 
 /** Tables of one comparison for people: on a terminal and in report.html. */
 export interface Overview {
-  /** measures by policy */
+  /** the table of results, with a row for each measure and a column for each policy */
   readonly values: Table;
-  /** each policy against the baseline, seed by seed; undefined for one seed or policy */
+  /**
+   * Each policy's difference from the baseline, paired by seed; undefined with only one seed or
+   * policy.
+   */
   readonly differences: Table | undefined;
 }
 
-/** @param setting describes the setting in the tables' titles; '' to omit it */
+/**
+ * Builds the tables that show one comparison of policies.
+ * @param setting the trace, cluster and options to name in the tables' titles; '' to omit them
+ */
 export function overviewOf(comparison: Comparison, setting = ''): Overview {
   const { policies, baseline, seeds } = comparison;
   const about = setting === '' ? '' : `: ${setting}`;
@@ -49,7 +55,9 @@ export function overviewOf(comparison: Comparison, setting = ''): Overview {
   return { values, differences: hasDifferences ? differences : undefined };
 }
 
-/** The measures that the demo prints, and that a report shows without unfolding. */
+/**
+ * The main measures: the demo prints them, and report.html shows them while collapsing the others.
+ */
 export const HEADLINE: ReadonlySet<string> = new Set([
   'paid_gpu_hours',
   'saved_share',
@@ -75,7 +83,8 @@ export function splitRows({
   if (!isForPeople || !['overview', 'differences'].includes(name))
     return { major: rows, minor: [] };
   const labels = MEASURES.filter((each) => HEADLINE.has(each.name)).map(({ label }) => label);
-  // Tables stored by 0.1.0 lack the paid GPU-hours, so their other rows must stay visible.
+  // Tables stored by release 0.1.0 lack the headline row for paid GPU-hours. Collapse none of their
+  // rows, or they would show no GPU-hours.
   if (!rows.some(([label]) => label === labels[0])) return { major: rows, minor: [] };
   const major = rows.filter(([label]) => [KEPT_UP, ...labels].includes(String(label)));
   return { major, minor: rows.filter((row) => !major.includes(row)) };
@@ -97,7 +106,9 @@ function rowsOf(
     );
 }
 
-/** Says beside the first measure, GPU-hours, which policies did not keep up with the trace. */
+/**
+ * If any policy fell behind the trace, inserts a "kept up with the trace" row after the first row.
+ */
 function withShortfalls(rows: string[][], policies: readonly ComparedPolicy[]): string[][] {
   if (policies.every(({ shortfall }) => shortfall === '')) return rows;
   const words = policies.map(({ shortfall }) => shortfall || 'yes');
@@ -111,7 +122,10 @@ function shownCell({ measure, value }: ComparedMeasure, { isSameWork }: Compared
   return measure.needsSameWork && !isSameWork && text !== NONE ? `${text} *` : text;
 }
 
-/** A mean with its interval, for people, in the unit of `name`. */
+/**
+ * Formats a mean and its confidence interval as "mean [low, high]", in the unit of the measure
+ * `name`.
+ */
 export function shownInterval({ mean, low, high }: Interval, name: string): string {
   if (!Number.isFinite(mean)) return NONE;
   const [value, least, most] = [mean, low, high].map((each) => shownValue(each, name));
@@ -122,7 +136,10 @@ export function shownInterval({ mean, low, high }: Interval, name: string): stri
 /** Maximum number of remarks shown. The rest are in intervals.csv. */
 const MOST_REMARKS = 8;
 
-/** Which policies did not do all of the work, or not in time; with the setting where there are several. */
+/**
+ * Sentences about the policies that finished work late or not at all. With several comparisons,
+ * each sentence names its trace, cluster or options.
+ */
 export function workRemarksOf(comparisons: readonly Comparison[]): string[] {
   const remarks = comparisons.flatMap((comparison) => {
     const setting = settingOf(comparison, comparisons);
@@ -134,7 +151,10 @@ export function workRemarksOf(comparisons: readonly Comparison[]): string[] {
   return [...remarks.slice(0, MOST_REMARKS), `${left} more remarks like these: intervals.csv.`];
 }
 
-/** How traces were read and what was left out of them; with the trace where there are several. */
+/**
+ * Notes on how the traces were read and what was dropped. With several traces, each note names its
+ * own.
+ */
 export function traceNotesOf(comparisons: readonly Comparison[]): string[] {
   const isOne = comparisons.every(({ trace }) => trace === comparisons[0]!.trace);
   const notes = comparisons.flatMap(({ trace, notes: own }) =>
@@ -171,7 +191,7 @@ export function notesOf({ policies, baseline, seeds, varies }: Comparison): stri
   return notes;
 }
 
-/** Options by policy, where they are not the same for all; undefined when none differs. */
+/** A table of the options whose values differ between the policies; undefined if none do. */
 export function differingOptions(rows: readonly ResultRow[]): Table | undefined {
   const byPolicy = new Map(rows.map(({ policy, config }) => [policy.label, config]));
   const configs = [...byPolicy.values()];

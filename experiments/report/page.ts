@@ -17,7 +17,9 @@ import type { Verdict } from './verdict.ts';
 /** The content of a report.html. */
 export interface Page {
   readonly title: string;
-  /** the source of the opening sentences; empty if the report does not compare policies */
+  /**
+   * Each policy's headline results, for the opening sentences; empty if no policies are compared.
+   */
   readonly verdicts: readonly Verdict[];
   readonly remarks: readonly string[];
   readonly tables: readonly Table[];
@@ -77,7 +79,7 @@ code { font-size: .8rem; overflow-wrap: anywhere; white-space: pre-wrap; }
 @media print { body { padding: 0; font-size: 10pt; } figure, tr { break-inside: avoid; }
   .scroll { overflow: visible; } }`;
 
-/** After the main table, those with more rows than this are collapsed. */
+/** Tables with more rows than this are shown collapsed, except for the report's main table. */
 const SHORT_ROWS = 12;
 const MAIN_ROWS = 40;
 
@@ -142,7 +144,7 @@ function isCaveat(remark: string): boolean {
 }
 
 function figureHtml({ title, caption, panels }: DrawnFigure): string {
-  // The page includes the dark-mode rules once, for all drawings.
+  // Strip each SVG's dark-mode style sheet: the page includes those rules once for all figures.
   const drawn = panels.map((svg) => svg.trim().replace(/<style>.*?<\/style>\n/s, ''));
   const size = ['one', 'two', 'three', 'four'][drawn.length - 1] ?? 'whole';
   return `<figure class="${size}">
@@ -193,7 +195,9 @@ function isWord(value: string | number | null | undefined): boolean {
   return typeof value === 'string' && !/^([-−+–]?\$?[\d.,]|[-–]?$)/.test(value);
 }
 
-/** NaN becomes null when it is stored as JSON. */
+/**
+ * Formats a table cell as HTML. NaN shows as a dash, and so does null, which is NaN stored as JSON.
+ */
 function cellHtml(value: string | number | null): string {
   if (value === null || Number.isNaN(value)) return '–';
   return typeof value === 'number' ? shortNumber(value) : escapeText(value);

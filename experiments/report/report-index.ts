@@ -9,10 +9,13 @@ import type { Page } from './page.ts';
 
 /** The file that holds the content of an experiment's or comparison's report page. */
 export const REPORT_INDEX = 'report.json';
-/** Version 1 has no `format`, and may lack verdicts and the captions and policies of figures. */
+/**
+ * Format of report.json. Files of version 1 have no `format` field, and may lack `verdicts` and
+ * each figure's `caption` and `policies`.
+ */
 export const REPORT_FORMAT = { format: 'nbos-report', version: 2 } as const;
 
-/** A page whose figures are files in figures/. */
+/** The content of report.json: a report page without its drawings, which are files in figures/. */
 export interface ReportIndex extends Omit<Page, 'figures'> {
   readonly figures: readonly Omit<Figure, 'draw'>[];
 }
@@ -35,7 +38,8 @@ export function readReportIndex(folder: string): ReportIndex | undefined {
     hasShape: ({ title, remarks, tables, figures, settings }) =>
       typeof title === 'string' && [remarks, tables, figures, settings].every(Array.isArray),
   }) as unknown as ReportIndex;
-  // These names become paths of files that are written and removed.
+  // Reject table and figure names that contain a path: files of these names are written and
+  // removed.
   for (const { name } of [...stored.tables, ...stored.figures])
     if (typeof name !== 'string' || basename(name) !== name)
       throw new NbosError('file-corrupt', `${path}: "${name}" is no file name`, 'Correct it.');

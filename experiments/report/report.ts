@@ -109,7 +109,10 @@ async function writeRunsReport(
   });
 }
 
-/** The remarks of a report, corrected for runs of version 1, whose sums end with the trace. */
+/**
+ * Adds a caveat to a report's remarks if any run is in format version 1, whose GPU-hours and costs
+ * count only until the trace ends.
+ */
 function withVersionRemark(
   remarks: readonly string[],
   rows: readonly ResultRow[],
@@ -131,7 +134,7 @@ async function rewriteIndexed(folder: string, report: ReportIndex): Promise<stri
     const panels = readPanels(folder, figure.name);
     return { ...figure, draw: () => panels };
   });
-  // One build performs all runs of an experiment, so the first run stands for the others.
+  // Check only the first run for outdated results: all runs of an experiment come from one release.
   const remarks = [...(await outdatedRemarks(firstRunIn(folder))), ...report.remarks];
   return writePage(folder, { ...report, figures, remarks });
 }

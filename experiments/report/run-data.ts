@@ -60,7 +60,7 @@ async function readDelays(
   };
 }
 
-/** The samples up to `untilMs`, the moment up to which GPU-hours and money are summed. */
+/** Reads timeline.csv up to `untilMs`, the time at which the run's GPU-hour and cost totals end. */
 async function readTimeline(folder: string, untilMs: number): Promise<TimelineColumns> {
   const names = TIMELINE_COLUMNS.map((column) => column.name);
   const table = await readReport(folder, 'timeline.csv', names);

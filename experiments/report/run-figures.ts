@@ -58,7 +58,7 @@ function courseFigures(runs: readonly RunColumns[]): Figure[] {
   ];
 }
 
-/** The rows on the first trace and cluster, with the first options. */
+/** The results that share the first result's matrix, trace, cluster and options. */
 export function firstSetting(rows: readonly ResultRow[]): ResultRow[] {
   const [first] = rows;
   return rows.filter(
@@ -70,7 +70,9 @@ export function firstSetting(rows: readonly ResultRow[]): ResultRow[] {
   );
 }
 
-/** Numbers as means over the seeds that have them, texts of the first seed. */
+/**
+ * Averages each numeric summary column over a group's seeds. Text columns come from the first seed.
+ */
 function meanSummary({ rows }: Group): ResultRow['summary'] {
   const [{ summary }] = rows as [ResultRow];
   return Object.fromEntries(

@@ -1,7 +1,9 @@
 import { distinctForm, durationLabel, shortNumber } from '../figures/index.ts';
 import type { Verdict } from './verdict.ts';
 
-/** Above this many policies, the summary names only the extremes. */
+/**
+ * With more policies than this, the report's opening sentences name only the best or worst ones.
+ */
 const MOST_NAMED = 5;
 
 export interface Sentences {
@@ -49,13 +51,18 @@ const TIMES = [
   ['meanTctMs', 'a cell was answered on average after'],
 ] as const;
 
-/** Added to both times of a ratio, so that an imperceptible gap (0.2 s to 3 ms) ranks low. */
+/**
+ * Added to both policies' times before taking their ratio, so that a difference which users would
+ * not notice, such as 0.2 s against 3 ms, ranks low.
+ */
 const NOTICED_MS = 10_000;
 
 interface Gap {
-  /** logarithm of the ratio: below 0 where the policy is better */
+  /**
+   * Logarithm of the policy's time over the other policy's time; negative if the policy is faster.
+   */
   readonly size: number;
-  /** '95 % of the cells started within 26 s, against 2 h' */
+  /** the difference in words, such as '95 % of the cells started within 26 s, against 2 h' */
   readonly text: string;
 }
 
@@ -75,8 +82,9 @@ function timeGap(own: Verdict, other: Verdict): Gap | undefined {
 }
 
 /**
- * A sentence on the largest time difference, if it exceeds every saving. Being slower is reported
- * only for the first policy after the baseline, which is the comparison's subject.
+ * A sentence on the largest difference from the baseline in delay or completion time, if that ratio
+ * exceeds every ratio of GPU-hours. Only the first policy after the baseline, which is the
+ * comparison's subject, can be reported as slower.
  */
 function largestDifference(verdicts: readonly Verdict[]): string[] {
   const others = verdicts.filter(({ policy, baseline }) => policy !== baseline);
@@ -96,8 +104,9 @@ function largestDifference(verdicts: readonly Verdict[]): string[] {
 }
 
 /**
- * Most platforms cull idle kernels, so if a policy does that, the summary starts by comparing it
- * with the first other policy that is not the baseline.
+ * The opening sentences if some policy stops idle kernels and loses their variables; else
+ * undefined. Most platforms cull like that, so the first other non-baseline policy is compared with
+ * that policy.
  */
 function againstCulling(verdicts: readonly Verdict[]): string[] | undefined {
   const culling = verdicts.find(({ stateLosses = 0 }) => stateLosses > 0);
@@ -163,7 +172,10 @@ function savedSentence(saved: readonly Range[], baseline: string): string {
   return `${joined([start, ...rest.map((each) => `${each.policy} ${fewer(each, percent)}`)])}.`;
 }
 
-/** '58 % fewer', '40 to 67 % fewer', 'between 3 % more and 20 % fewer'. */
+/**
+ * Phrases a range of savings: '58 % fewer', '40 to 67 % fewer' or 'between 3 % more and 20 %
+ * fewer'.
+ */
 function fewer({ low, high }: Range, percent: Form): string {
   if (low < 0 && high > 0) return `between ${percent(-low)} % more and ${percent(high)} % fewer`;
   const [from, to] = (high > 0 ? [low, high] : [-high, -low]).map(percent);

@@ -7,11 +7,11 @@ export interface Study {
   readonly name: string;
   readonly title: string;
   readonly matrices: readonly Matrix[];
-  /** the command that repeats it, without --out and --jobs */
+  /** the shell command that runs this study again, without --out and --jobs */
   readonly command: string;
-  /** whether that command can repeat a single run with `--only`; default true */
+  /** whether `command` accepts `--only` to repeat a single run; default true */
   readonly takesOnly?: boolean;
-  /** default: compare the policies of each part */
+  /** turns the results into tables and figures; by default, compares the policies of each matrix */
   readonly conclude?: (rows: readonly ResultRow[]) => Promise<StudyFindings>;
 }
 

@@ -14,13 +14,19 @@ export interface Verdict {
   readonly gpuHours: number;
   /** share of `gpuHours` in which cells ran, 0 … 1 */
   readonly utilization: number;
-  /** by how much its GPU-hours are below the baseline's, 0 … 1; negative when they are above */
+  /** share of the baseline's GPU-hours that this policy saves; negative if it uses more */
   readonly savedShare: number;
-  /** if false, report `savedShare` only with the caveat that the work differs */
+  /**
+   * Whether the policy completed the same work as the baseline; if not, `savedShare` needs a
+   * caveat.
+   */
   readonly isSameWork: boolean;
   /** half of the cells started within this time */
   readonly medianDelayMs: number;
-  /** absent from reports of earlier versions, like the members below */
+  /**
+   * 95 % of the cells started within this time. Older reports lack this and the other optional
+   * fields.
+   */
   readonly p95DelayMs?: number;
   readonly p99DelayMs?: number;
   readonly meanTctMs?: number;
@@ -32,7 +38,9 @@ export interface Verdict {
   readonly remarks: readonly string[];
 }
 
-/** The verdicts of each comparison in turn, its baseline first. */
+/**
+ * The headline results of every policy in every comparison. Each comparison's baseline comes first.
+ */
 export function verdictsOf(comparisons: readonly Comparison[]): Verdict[] {
   return comparisons.flatMap((comparison) => {
     const { baseline, policies } = comparison;

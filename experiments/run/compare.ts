@@ -27,15 +27,18 @@ export interface CompareOptions {
   readonly trace: Trace | TraceSpec;
   /** names, paths of policy files, or policies; the first is what the others are compared with */
   readonly policies: readonly (string | Policy)[];
-  /** options over the defaults of each policy */
+  /** options that override each policy's defaults */
   readonly config?: PartialConfig | undefined;
-  /** a number of seeds, counted up from the configured one, or a list; default 1 */
+  /** a list of seeds, or the number of consecutive seeds starting at `config.seed`; default 1 */
   readonly seeds?: number | readonly number[] | undefined;
-  /** draw the sessions anew with each seed, so that intervals span workloads and not only latencies */
+  /**
+   * If true, each seed resamples the trace's sessions, so that confidence intervals cover variation
+   * in the workload as well as in latencies.
+   */
   readonly resample?: boolean | undefined;
-  /** folder of results, as of an experiment; without it nothing is written */
+  /** folder to write the results and the report to; if omitted, nothing is written */
   readonly out?: string | undefined;
-  /** reports that the runs of the first seed keep there; default: all but events.csv */
+  /** report files to keep in `out` for the first seed's runs; default: all but events.csv */
   readonly reports?: readonly ReportName[] | undefined;
   /** overwrite earlier results in `out` */
   readonly replace?: boolean | undefined;
@@ -60,23 +63,23 @@ export interface ComparedRun {
   readonly policy: string;
   readonly seed: number;
   readonly summary: Summary;
-  /** run folder; '' without `out` */
+  /** the folder with this run's reports; '' if the comparison had no `out` folder */
   readonly folder: string;
 }
 
 export interface ComparedPolicies extends Comparison {
-  /** in order of policies, then seeds */
+  /** all runs of the comparison, ordered by policy and then by seed */
   readonly runs: readonly ComparedRun[];
   /** options that are not the same for all policies, which may explain why they differ */
   readonly differingOptions: Table | undefined;
-  /** about overload and work that could not finish, each with its policy */
+  /** warnings about overload and unfinished work, each prefixed with the policy's name */
   readonly warnings: readonly string[];
   readonly files: readonly string[];
 }
 
 /**
- * Compares policies on one trace with the same draws: an experiment with one trace, one cluster and
- * one set of options. Throws what planning and the simulator throw.
+ * Simulates several policies with the same trace, cluster, options and random numbers, and compares
+ * the results. Throws the errors of `runExperiment` and of the simulator.
  */
 export async function compare(options: CompareOptions): Promise<ComparedPolicies> {
   const { out, replace = false, signal, jobs = 0, onProgress } = options;
@@ -101,7 +104,8 @@ export async function compare(options: CompareOptions): Promise<ComparedPolicies
     if (!warnings.has(warning)) options.onWarning?.(warning);
     warnings.add(warning);
   };
-  // With `resample` each seed has sessions of its own, and so may have warnings of its own.
+  // With `resample`, name the seed in a warning: each seed has its own workload and its own
+  // warnings.
   const warnOfRun = (policy: string, seed: number, text: string): void =>
     warn(`${policy}${options.resample ? `, seed ${seed}` : ''}: ${text}`);
   const { rows, files } = await runExperiment(study, {
@@ -113,11 +117,13 @@ export async function compare(options: CompareOptions): Promise<ComparedPolicies
     onProgress,
     onWarning: ({ policyName, seed }, text) => warnOfRun(policyName, seed, text),
   });
-  // Runs reused from the folder have not reported their warnings yet.
+  // Report the stored warnings too: runs reused from `out` were not simulated, so they emitted
+  // none.
   for (const row of rows)
     for (const text of row.warnings) warnOfRun(String(row.summary['policy']), row.seed, text);
   const floor = hostFloorWarning(rows);
-  // Scripts take an entry in `warnings` to mean that work was not done, so this is only printed.
+  // Pass the warning about the minimum number of hosts only to `onWarning`. Scripts take any entry
+  // in the returned `warnings` to mean that work was left undone.
   if (floor !== '') options.onWarning?.(floor);
   const deprecated = out === undefined ? [] : writeComparisonFiles(out, rows, warn);
   const runs = rows.map(({ policy, seed, summary, folder }) => {

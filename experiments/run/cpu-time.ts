@@ -1,6 +1,8 @@
 import { readFileSync } from 'node:fs';
 
-/** Linux reports times to programs in hundredths of a second on every architecture in use. */
+/**
+ * Length of the clock tick in which /proc/PID/stat reports CPU time, on every current architecture.
+ */
 const TICK_MS = 10;
 
 /** The CPU time that a process has used so far; undefined where there is no /proc. */

@@ -28,7 +28,7 @@ export interface CompareOptions extends run.CompareOptions {
 }
 
 export interface ComparedMeasure extends report.ComparedMeasure {
-  /** includes the unit of the values */
+  /** the definition of the measure, including the unit of its values */
   readonly measure: MeasureWithUnit;
   /** @deprecated Read `isSameWork` of the policy. Whether this saving is for different work. */
   readonly isMarked: boolean;
@@ -37,7 +37,10 @@ export interface ComparedMeasure extends report.ComparedMeasure {
 export interface ComparedPolicy extends report.ComparedPolicy {
   /** the present measures, then the deprecated ones */
   readonly measures: readonly ComparedMeasure[];
-  /** @deprecated Read `busy_gpu_hours` in the summaries of the runs. Their mean over seeds. */
+  /**
+   * The policy's busy GPU-hours, averaged over seeds.
+   * @deprecated Read `busy_gpu_hours` in the summaries of the runs.
+   */
   readonly busyGpuHours: number;
   /** @deprecated Read `isSameWork`. Relative difference of `busyGpuHours` to the first policy's. */
   readonly busyDifference: number;
@@ -48,8 +51,8 @@ export interface ComparedPolicies extends run.ComparedPolicies {
 }
 
 /**
- * Compares policies on one trace with the same draws: an experiment with one trace, one cluster and
- * one set of options. Throws what planning and the simulator throw.
+ * Simulates several policies with the same trace, cluster, options and random numbers, and compares
+ * the results. Throws the errors of `runExperiment` and of the simulator.
  */
 export async function compare({ source, ...options }: CompareOptions): Promise<ComparedPolicies> {
   const origin = source && (traceOfVersion1(source) as FileTrace | undefined);

@@ -12,16 +12,16 @@ import type { RunNews } from './worker-loop.ts';
 export interface RunSource {
   readonly trace: TraceSpec;
   readonly seed: number;
-  /** whether the seed drew the sessions too */
+  /** whether `seed` was also used to resample the trace's sessions */
   readonly resample: boolean;
-  /** name or absolute path */
+  /** a built-in policy's name, or the absolute path of a policy file */
   readonly policy: string;
   readonly policyHash: string;
 }
 
 export interface RunOrder {
   readonly run: PlannedRun;
-  /** where to write reports; does not exist yet; '' for nowhere */
+  /** folder that the run creates for its reports; '' to write no reports */
   readonly folder: string;
 }
 

@@ -13,14 +13,17 @@ const REFUSED =
 const REFUSED_CODES: readonly unknown[] = ['ENOMEM', 'ERR_MEMORY_ALLOCATION_FAILED'];
 const LESS = 'take a part of the trace (nbos trace sample), or fewer --jobs';
 
-/** The old-space limit. Node reports only the total with the small young generation. */
+/**
+ * V8's old-space limit: --max-old-space-size if given, else 95 % of the heap limit that Node
+ * reports, which also includes the small young generation.
+ */
 function heapLimitBytes(): number {
   const flags = `${process.env['NODE_OPTIONS']} ${process.execArgv.join(' ')}`;
   const given = [...flags.matchAll(/--max[-_]old[-_]space[-_]size=(\d+)/g)].at(-1)?.[1];
   return Number(given) * MIB || 0.95 * getHeapStatistics().heap_size_limit;
 }
 
-/** One worker for each core, as far as the memory can hold a full heap of each. */
+/** Default number of workers: one per core, but no more than fit into memory with full heaps. */
 export function defaultJobs(): number {
   const memory = Math.min(totalmem(), process.constrainedMemory() || Number.POSITIVE_INFINITY);
   return Math.max(1, Math.min(availableParallelism(), Math.floor(memory / heapLimitBytes())));
@@ -35,7 +38,9 @@ export function heapFull(): NbosError {
   );
 }
 
-/** The error for people if `error` is a refused allocation; otherwise undefined. */
+/**
+ * Converts a failed memory allocation into an `out-of-memory` error with advice; else undefined.
+ */
 export function lackOfMemory(error: unknown): NbosError | undefined {
   if (!(error instanceof Error) || error instanceof NbosError) return undefined;
   const { code } = error as NodeJS.ErrnoException;

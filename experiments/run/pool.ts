@@ -7,11 +7,13 @@ import { heapFull } from './memory.ts';
 import { type FromWorker, type PlainError, plainError } from './worker-loop.ts';
 
 export interface PoolOptions<Run, Outcome> {
-  /** worker processes at once */
+  /** the most worker processes to run at the same time */
   readonly jobs: number;
   /** longest that one run may take, ms; its worker is killed then */
   readonly timeoutMs: number;
-  /** the limit counts the worker's CPU time, so that a busy machine fails no run */
+  /**
+   * If true, `timeoutMs` counts the worker's CPU time, so that a busy machine causes no timeouts.
+   */
   readonly countsCpuTime?: boolean;
   /** the worker's script, which must call `serveOrders` */
   readonly worker: URL;
@@ -19,7 +21,7 @@ export interface PoolOptions<Run, Outcome> {
   /** builds the plain-data message for the worker, just before the run starts */
   readonly orderOf: (run: Run) => unknown;
   readonly onDone: (run: Run, outcome: Outcome) => void;
-  /** returns whether to go on with other runs */
+  /** called when a run fails; returns whether the pool should continue with the other runs */
   readonly onFailure: (run: Run, error: PlainError) => boolean;
   readonly onWarning?: ((run: Run, text: string) => void) | undefined;
   /** `done` counts finished runs plus the completed fraction of those in progress */
@@ -28,7 +30,8 @@ export interface PoolOptions<Run, Outcome> {
 
 const STDERR_MS = 1_000;
 /**
- * A blocked worker uses no CPU, so it also times out after this multiple of the limit in real time.
+ * When the timeout counts CPU time, a blocked worker would never reach it. So a run also times out
+ * after this multiple of `timeoutMs` in wall-clock time.
  */
 const SLOWEST = 30;
 const POLL_MS = 100;
@@ -106,7 +109,7 @@ class Pool<Run, Outcome> {
     slot.share = 0;
     slot.child ??= this.#fork(slot);
     this.#watch(slot);
-    // A dead worker is reported by its `exit`; the failed send adds nothing.
+    // Ignore send errors: if the worker has died, its `exit` event reports that.
     slot.child.send(this.#options.orderOf(run) as object, () => undefined);
   }
 
@@ -124,7 +127,8 @@ class Pool<Run, Outcome> {
   }
 
   #fork(slot: Slot<Run>): ChildProcess {
-    // `fork` hands on this process's Node options, so that TypeScript workers load as it did.
+    // `fork` passes on this process's Node options, so a worker can load TypeScript if its parent
+    // can.
     const child = fork(fileURLToPath(this.#options.worker), [], {
       stdio: ['ignore', 'ignore', 'pipe', 'ipc'],
     });
@@ -145,7 +149,8 @@ class Pool<Run, Outcome> {
           child,
           isHeapFull ? plainError(heapFull()) : crash(`its worker process ${how}`, complaint, hint),
         );
-      // `exit` can precede the end of stderr, which a policy's subprocess may hold open.
+      // Wait for the rest of the worker's stderr, which can arrive after `exit`. Limit the wait,
+      // because a subprocess started by a policy may keep the pipe open.
       void finished(child.stderr!, { signal: AbortSignal.timeout(STDERR_MS) }).then(lose, lose);
     });
     return child;

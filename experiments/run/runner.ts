@@ -16,7 +16,10 @@ import { type Shard, shareOf } from './shard.ts';
 import type { PlainError } from './worker-loop.ts';
 
 export interface ExperimentOptions {
-  /** folder of results; created, shared by shards; without it nothing is written */
+  /**
+   * Folder for the results, created if needed and shared by all shards; if omitted, nothing is
+   * written.
+   */
   readonly out?: string | undefined;
   /**
    * number of worker processes; 0 runs in this process, as in-memory traces and policies require
@@ -24,10 +27,10 @@ export interface ExperimentOptions {
   readonly jobs?: number | undefined;
   /** remove the results of other runs from `out` at the end */
   readonly replace?: boolean | undefined;
-  /** demand that `out` holds this experiment, begun before */
+  /** fail unless this same experiment was already started in `out` */
   readonly resume?: boolean | undefined;
   readonly shard?: Shard | undefined;
-  /** only the run with this key (or the start of one) */
+  /** perform only the run whose key starts with this text */
   readonly only?: string | undefined;
   /** longest time of one run, ms; default one hour */
   readonly timeoutMs?: number | undefined;
@@ -43,13 +46,19 @@ export interface ExperimentOptions {
 export interface ExperimentOutcome {
   /** distinct runs of the whole experiment */
   readonly runs: number;
-  /** runs performed now, reused from the store, and still missing (left to other shards) */
+  /**
+   * Number of runs simulated by this call; `reused` were already stored, `missing` have no result
+   * yet.
+   */
   readonly performed: number;
   readonly reused: number;
   readonly missing: number;
-  /** files written from the complete set; empty while runs are missing */
+  /** paths of the tables, figures and report written; empty until every run has a result */
   readonly files: readonly string[];
-  /** in the order of the product; empty while runs are missing */
+  /**
+   * Each run's result, by trace, policy, cluster, options and seed; empty until all runs have
+   * results.
+   */
   readonly rows: readonly ResultRow[];
   /** sentences about the results */
   readonly remarks: readonly string[];
@@ -75,7 +84,8 @@ export async function runExperiment(
   const { out, resume = false } = options;
   const mark = { name: study.name, runs: points.map((point) => point.run.key) };
   if (out !== undefined || resume) checkMark(out ?? '', mark, resume);
-  // Fail on a report that must not be overwritten now, not after all runs.
+  // Reading report.json throws if the file is damaged, foreign or from a newer release. Find that
+  // out now, rather than after all runs have finished.
   if (out !== undefined) readReportIndex(out);
   const store = out === undefined ? new MemoryStore() : new FolderStore(out);
   if (out !== undefined) writeMark(out, mark);
@@ -159,7 +169,7 @@ function interrupted(): NbosError {
   );
 }
 
-/** JavaScript from a build, TypeScript where this file is run from its source. */
+/** The worker script: worker.js in a build, or worker.ts when running from source. */
 function defaultWorker(): URL {
   const ending = import.meta.url.endsWith('.ts') ? 'ts' : 'js';
   return new URL(`./worker.${ending}`, import.meta.url);

@@ -1,6 +1,6 @@
 import { NbosError } from '../../core/errors.ts';
 
-/** Part `index` (from 1) of `count`. */
+/** One of `count` parts into which an experiment's runs are divided; `index` counts from 1. */
 export interface Shard {
   readonly index: number;
   readonly count: number;
@@ -9,10 +9,10 @@ export interface Shard {
 type Environment = Readonly<Record<string, string | undefined>>;
 
 /**
- * The part that this process has to do: `text` is `i/n`; `auto` or nothing takes it from a Slurm
- * array (SLURM_ARRAY_TASK_ID with _MIN, _COUNT or _MAX, _STEP) or a Kubernetes indexed job
- * (JOB_COMPLETION_INDEX with JOB_COMPLETIONS); undefined where there is neither. Throws
- * `shard-invalid`.
+ * The shard of an experiment that this process runs. `text` is the value of --shard: `i/n`. If it
+ * is `auto` or absent, the shard comes from a Slurm array (SLURM_ARRAY_TASK_ID with _MIN, _COUNT or
+ * _MAX, _STEP) or a Kubernetes indexed job (JOB_COMPLETION_INDEX with JOB_COMPLETIONS). Returns
+ * undefined without --shard outside such a job. Throws `shard-invalid`.
  */
 export function shardOf(text: string | undefined, environment: Environment): Shard | undefined {
   if (text !== undefined && text !== 'auto') {

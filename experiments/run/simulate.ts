@@ -11,7 +11,7 @@ import { scriptConfig, warnOfUnknownKeys } from '../../traces/files/script-input
 export interface SimulateRequest extends Omit<SimulateOptions, 'policy' | 'config'> {
   /** name of a built-in policy, path of a policy file, or a policy */
   readonly policy: string | Policy;
-  /** options over the policy's defaults */
+  /** options that override the policy's defaults */
   readonly config?: PartialConfig | undefined;
 }
 

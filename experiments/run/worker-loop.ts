@@ -51,7 +51,7 @@ export function serveOrders<Order, Outcome>(
 }
 
 function send(message: FromWorker<unknown>): void {
-  // The parent may be gone already; `disconnect` ends this process then.
+  // Ignore send errors: if the parent has exited, the `disconnect` handler ends this process.
   process.send?.(message, undefined, {}, () => undefined);
 }
 

@@ -6,13 +6,16 @@ import { readVersioned } from '../../traces/files/versioned.ts';
 import { codeVersion } from '../matrix/code-version.ts';
 
 const MARK = 'experiment.json';
-/** Version 1 has no `format` and no `code`. */
+/**
+ * Format of experiment.json. Files of version 1 lack the fields `format` and `code` (the source
+ * hash).
+ */
 export const MARK_FORMAT = { format: 'nbos-experiment', version: 2 } as const;
 
 /** experiment.json in a folder of results: the experiment that was last begun there. */
 export interface Mark {
   readonly name: string;
-  /** keys of its runs */
+  /** the keys of the experiment's runs, which name their folders under runs/ */
   readonly runs: readonly string[];
 }
 
@@ -21,7 +24,9 @@ export function writeMark(out: string, mark: Mark): void {
   writeWholeFile(join(out, MARK), `${text}\n`);
 }
 
-/** The folder of the first run of the experiment in `out`, or nothing if no mark names it. */
+/**
+ * A list with the folder of the first run in `out`/experiment.json; empty if that file is missing.
+ */
 export function firstRunIn(out: string): string[] {
   const path = join(out, MARK);
   if (!existsSync(path)) return [];

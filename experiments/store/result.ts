@@ -7,14 +7,14 @@ export interface RunOutcome {
   /** how the trace was read, and what was left out or changed so that its cells fit the hosts */
   readonly notes: readonly string[];
   readonly warnings: readonly string[];
-  /** measured times, which differ from one execution to the next; never part of a report's rows */
+  /** how long the simulator itself took; not reproducible, so never part of the result tables */
   readonly timings: Readonly<Record<string, number>>;
 }
 
 /** The result of a run, with its position in the matrix. */
 export interface ResultRow extends MatrixPoint {
   readonly key: string;
-  /** with all defaults applied */
+  /** the run's configuration, with all defaults filled in */
   readonly config: Config;
   readonly summary: Summary;
   /** how the trace was read, and what was left out or changed so that its cells fit the hosts */

@@ -17,11 +17,14 @@ export interface ResultStore {
   /** run folder of the result with this key; '' where nothing is written */
   folder(key: string): string;
   has(key: string): boolean;
-  /** where the run may write until `keep`, which does not exist yet; '' for nowhere */
+  /**
+   * Path of a new folder for a run's reports, which `keep` moves into the store; '' if none is
+   * written.
+   */
   temporary(key: string): string;
   keep(result: StoredResult): void;
   read(key: string): StoredResult;
-  /** Removes what was not kept. */
+  /** Discards the store's temporary data. Results that `keep` wrote to disk remain. */
   dispose(): void;
 }
 
@@ -55,7 +58,7 @@ export class MemoryStore implements ResultStore {
 }
 
 export const RESULT = 'result.json';
-/** Version 1 has no `format` and no `warnings`. */
+/** Format of result.json. Files of version 1 lack the fields `format` and `warnings`. */
 export const RESULT_FORMAT = { format: 'nbos-result', version: 2 } as const;
 let stores = 0;
 
@@ -121,7 +124,7 @@ export class FolderStore implements ResultStore {
     return { notes: [], warnings: [], ...stored } as unknown as StoredResult;
   }
 
-  /** Removes the results of all other runs. Files of the user stay. */
+  /** Removes every stored run whose key is not in `keys`. Files that the user added are kept. */
   keepOnly(keys: ReadonlySet<string>): void {
     for (const key of readdirSync(this.#runs)) {
       if (keys.has(key) || !this.has(key)) continue;
@@ -144,7 +147,7 @@ function moveFiles(from: string, to: string): void {
     renameSync(join(from, name), join(to, name));
 }
 
-/** Removes what processes of this machine left behind when they were killed. */
+/** Removes the temporary folders of this machine's processes that are no longer running. */
 function removeOrphans(folder: string): void {
   for (const name of readdirSync(folder)) {
     const [machine, pid] = name.split('+');

@@ -109,7 +109,10 @@ function moment() {
 }
 
 const QUANTILE_FORM = 'expected a list of [percent, ms] from 0 to 100 %, both rising';
-/** May be empty for options that fall back to another option's quantiles. */
+/**
+ * Schema of a list of quantiles that may be empty, for options that then fall back to another
+ * option's quantiles.
+ */
 const QUANTILES_OR_NONE = quantiles(true);
 const QUANTILES = quantiles(false);
 

@@ -7,7 +7,10 @@ import { NbosError } from '../../core/errors.ts';
 import { formOf, MEMBERS, schemaOf } from './config-schema.ts';
 import { parseJson, TOO_DEEP } from './json.ts';
 
-/** Options by name: those of the scheduler and the simulator, or more. */
+/**
+ * Definitions of configuration options, by name: the scheduler's and the simulator's options, and
+ * any that the caller adds.
+ */
 export type OptionTable = Readonly<Record<string, Option>>;
 
 const SCHEMAS = new WeakMap<Option, z.ZodType>();

@@ -4,7 +4,7 @@ import { OutputFile } from './output.ts';
 export type CsvValue = string | number | null | undefined;
 
 const BUFFER_BYTES = 1 << 18;
-/** longest number text is 25 bytes, and a separator */
+/** Buffer space to keep free for one numeric field: up to 25 bytes of text, plus a separator. */
 const NUMBER_BYTES = 32;
 const COMMA = 44;
 const NEWLINE = 10;
@@ -16,20 +16,29 @@ const MAX_INT32 = 0x7fffffff;
 const BILLION = 1_000_000_000;
 
 /**
- * Text that a spreadsheet would evaluate as a formula; a dash and a negative number are harmless.
- * Leading apostrophes match too, so that the escape can be distinguished from the text's own.
+ * Matches text that a spreadsheet would evaluate as a formula, but not a lone dash or a negative
+ * number. The writer escapes such text with a leading apostrophe. A formula that already has
+ * leading apostrophes matches too and gets one more, so that a reader can always remove exactly
+ * one.
  */
 const FORMULA = /^'*(?!-\d*\.?\d*$)[=+\-@\t\r]/;
-/** The highest character that FORMULA begins with. */
+/** Code of '@'. Text that starts with a higher character code cannot match the FORMULA pattern. */
 const AT_SIGN = 64;
 
-/** The member of trace.json and run.json that is true where a CSV file has escaped a formula. */
+/**
+ * Key in trace.json and run.json. Its value is true if a CSV file of the folder has a field that
+ * was prefixed with an apostrophe, to keep spreadsheets from evaluating the field as a formula.
+ */
 export const ESCAPES_FORMULAS = 'escapes_formulas';
 
 /** Removes the formula escape from a CSV field. */
 export type Unescape = (field: string) => string;
 
-/** The unescape function for CSV files with this trace.json or run.json. Older files need none. */
+/**
+ * Returns a function that removes the apostrophe which CsvWriter puts before spreadsheet formulas.
+ * The function changes nothing unless `header` (trace.json or run.json) says that formulas were
+ * escaped.
+ */
 export function unescapeFor(
   header: { readonly [ESCAPES_FORMULAS]?: unknown } | undefined,
 ): Unescape {
@@ -85,14 +94,14 @@ export class CsvWriter {
   }
 
   /**
-   * Appends a row; the array is not kept and may be used again.
-   * @throws NbosError file-unwritable; the temporary is gone then
+   * Appends a row. The caller may reuse the `values` array afterwards.
+   * @throws NbosError file-unwritable, after removing the temporary file
    */
   row(values: readonly CsvValue[]): void {
     assert(values.length === this.#columns, `${this.path}: ${values.length} values in a row`);
     for (let i = 0; i < values.length; i++) {
       if (i > 0) this.#buffer[this.#used++] = COMMA;
-      // Room for this field, if a number, and the byte that follows it.
+      // Make sure that the buffer has room for a numeric field and the comma or newline after it.
       if (this.#used + NUMBER_BYTES > BUFFER_BYTES) this.#flush();
       const value = values[i];
       if (typeof value === 'number') this.#number(value);
@@ -159,7 +168,7 @@ export class CsvWriter {
     this.#digits(rest - high * BILLION, 9);
   }
 
-  /** A blank line would read as no row at all. */
+  /** Writes "" for a row whose only field is empty, because readers would skip a blank line. */
   #emptyLine(): void {
     this.#buffer[this.#used++] = QUOTE;
     this.#buffer[this.#used++] = QUOTE;

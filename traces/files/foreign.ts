@@ -8,7 +8,7 @@ const SAVE_SHEET = 'Save its sheet as CSV there.';
 interface Kind {
   /** magic prefixes as latin1 text, compared case-insensitively */
   readonly starts: readonly string[];
-  /** byte offset of the prefix; default 0 */
+  /** byte offset in the file at which the magic bytes (`starts`) are expected; default 0 */
   readonly at?: number;
   readonly name: string;
   readonly advice: string;

@@ -75,7 +75,7 @@ export class RareColumn<V extends string | number> {
     this.#none = none;
   }
 
-  /** `at` must increase from call to call. */
+  /** Stores `value` in row number `at`, which must increase from call to call. */
   set(at: number, value: V | undefined): void {
     if (value === undefined || value === this.#none) return;
     this.#fill(at);

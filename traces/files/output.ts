@@ -70,7 +70,7 @@ function makeEach(path: string, mode: number): void {
   try {
     mkdirSync(path, { mode });
   } catch (error) {
-    // Another process may have been faster.
+    // Ignore EEXIST: another process may have created the folder since the check above.
     if ((error as NodeJS.ErrnoException).code !== 'EEXIST') throw error;
   }
 }

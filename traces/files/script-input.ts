@@ -4,8 +4,8 @@ import { NbosError } from '../../core/errors.ts';
 import { parseConfig } from './config.ts';
 
 /**
- * The command line's checks, for the arguments of the JavaScript API. They only warn,
- * because scripts that a release ran must keep running.
+ * Validates the arguments of the JavaScript API as the command line validates its own. Invalid
+ * arguments only cause warnings, so that scripts which worked with an earlier release still run.
  */
 
 const MOST_REMEMBERED = 1_000;
@@ -22,7 +22,10 @@ export function warnOfUnknownKeys(where: string, given: object, known: readonly 
       warnOnce('config-unknown-key', `${where}: "${key}" is ignored. ${suggestion(key, known)}`);
 }
 
-/** Reads options as from a file, with durations and partial host types. Bad ones stay as given. */
+/**
+ * Parses the options that a script passes like those of a configuration file: converts duration
+ * strings and completes host types. An invalid option causes a warning and keeps its value.
+ */
 export function scriptConfig(where: string, given: PartialConfig | undefined): PartialConfig {
   const config = { ...given };
   for (const [key, value] of Object.entries(config))

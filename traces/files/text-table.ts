@@ -8,7 +8,7 @@ export interface TableOptions {
   readonly width?: number;
 }
 
-/** Rows as aligned text, two spaces between columns, a rule under the header; ends with a newline. */
+/** Formats rows as aligned text with a rule under the header. The result ends with a newline. */
 export function textTable(
   header: readonly string[],
   rows: readonly (readonly TableCell[])[],

@@ -20,7 +20,7 @@ export interface Packing {
   readonly command?: string;
 }
 
-/** Libraries are loaded only when a file needs them. */
+/** The recognized compression and archive formats. Third-party decompressors load on first use. */
 export const PACKINGS: readonly Packing[] = [
   { name: 'gzip', ending: '.gz', magic: '\x1f\x8b', unpack: gunzip },
   { name: 'zip', ending: '.zip', magic: 'PK\x03\x04', unpack: (_, path) => unzip(path) },
@@ -69,7 +69,7 @@ async function* unzstd(packed: Readable, path: string): AsyncGenerator<Uint8Arra
     throw new NbosError('file-corrupt', `${path}: damaged zstd data: it ends in the middle`);
 }
 
-/** The one file that a zip archive holds. */
+/** Yields the decompressed bytes of the only file in a zip archive. */
 async function* unzip(path: string): AsyncGenerator<Uint8Array> {
   const { openPromise } = await import('yauzl');
   const archive = await openPromise(path, { autoClose: false });

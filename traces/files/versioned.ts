@@ -11,7 +11,10 @@ export interface StoredFormat {
 export interface VersionedOptions {
   /** What the user can do about a damaged file. */
   readonly hint: string;
-  /** Recognizes the content. A file that has no `format` and passes counts as version 1. */
+  /**
+   * Checks that the parsed JSON has the expected structure. A file without a `format` field that
+   * passes this check is read as version 1.
+   */
   readonly hasShape?: (content: Readonly<Record<string, unknown>>) => boolean;
 }
 

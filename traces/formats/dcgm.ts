@@ -18,11 +18,17 @@ const MIG_METRIC = 'DCGM_FI_PROF_GR_ENGINE_ACTIVE';
 const MEMORY_METRIC = 'DCGM_FI_DEV_FB_USED';
 const MOST_MIB = 1e7;
 const MB_PER_MIB = 1.048576;
-/** More missing samples in a row suggest a lost query or an outage of the exporter. */
+/**
+ * A gap of more than this many sampling intervals between two GPU samples suggests a lost query or
+ * an outage of the DCGM exporter.
+ */
 export const GAP_SAMPLES = 5;
 const MOST_NAMES = 0xffff;
 const MOST_SECONDS = 1e11;
-/** Prometheus renames the exporter's `pod` label where it adds one of its own. */
+/**
+ * Labels that name the user or pod that holds a GPU, in order of preference. Prometheus renames the
+ * exporter's `pod` label to `exported_pod` if it adds a `pod` label of its own.
+ */
 const OWNER_LABELS = ['username', 'user', 'exported_pod', 'pod'];
 const GPU_LABELS = ['gpu', 'vgpu', 'GPU_I_ID', 'GPU_I_PROFILE'];
 
@@ -30,9 +36,12 @@ export interface Utilisation {
   readonly samples: Samples;
   /** the pod or user names that `samples.pod` indexes; 0 is an unassigned GPU */
   readonly owners: readonly string[];
-  /** by owner: the positions of its samples in order of time, without duplicates */
+  /** for each entry of `owners`: indexes into `samples`, sorted by time, without duplicates */
   readonly orders: Uint32Array[];
-  /** by sample: the part of a GPU that its owner has; below 1 for MIG and time slicing */
+  /**
+   * For each sample: the fraction of a GPU that the pod or user holds; below 1 with MIG or time
+   * slicing.
+   */
   readonly shares: Float64Array;
   /** the time of the first sample */
   readonly fromMs: number;
@@ -41,7 +50,7 @@ export interface Utilisation {
 
 /** A GPU, or a MIG slice of a GPU. */
 interface Device {
-  /** its part of a GPU */
+  /** the device's size as a fraction of a whole GPU */
   readonly size: number;
   /** false if the query removed the labels that tell the GPUs of different hosts apart */
   readonly isIdentified: boolean;
@@ -140,12 +149,18 @@ function seriesName(label: Labels): string {
   return pairs.length === 0 ? '' : `${metric}{${pairs.join(',')}}`;
 }
 
-/** Prometheus labels a GPU that no pod has with the exporter's own pod. */
+/**
+ * Whether a GPU with this pod or user label is held by nobody. Prometheus labels such a GPU with
+ * the DCGM exporter's own pod.
+ */
 function isUnassigned(owner: string): boolean {
   return owner === '' || owner.includes('dcgm-exporter');
 }
 
-/** Warns of the busy samples that no session has taken. Returns the site with their peak. */
+/**
+ * Warns of samples that show a busy GPU but belong to no imported session. Returns `site` with
+ * `otherGpus` set to the most GPUs that such samples show busy at once.
+ */
 export function noteUnclaimed(
   { notes, options }: ImportContext,
   { samples, owners, orders, shares, site }: Utilisation,
@@ -194,7 +209,8 @@ function readValues(
     }
     const place = `${where}.values[${index}]`;
     if (options.badRows !== 'drop') badMember(place, sample, expected);
-    // The fault list would weigh each sample as a whole lost job.
+    // Report a bad sample as a note, not as a bad row: the estimate of lost GPU-hours counts each
+    // bad row as a whole job.
     notes.add('samples-dropped', `left out: samples that are not ${expected}`, place);
   }
 }

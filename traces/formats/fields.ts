@@ -6,7 +6,7 @@ import type { TableRow } from '../tables/table-row.ts';
 
 export const MS_PER_S = 1_000;
 const MILLIS = 1_000;
-/** thousandths of a GPU come as decimal text: allow for the error of one multiplication */
+/** Tolerance for the floating-point error of multiplying a decimal GPU count by 1,000. */
 const EPSILON = 1e-6;
 export const MOST_GPUS = 1_000_000;
 
@@ -27,7 +27,7 @@ export function gpuMillisOf(gpus: number, notes: NoteList, where: () => string):
   return whole;
 }
 
-/** A column of GPU counts as thousandths, 0 allowed. */
+/** Reads the GPU count in column `c` of the row, in thousandths of a GPU. The count may be 0. */
 export function rowGpuMillis(row: TableRow, c: number, notes: NoteList): number {
   const gpus = row.number(c, 0, MOST_GPUS);
   if (gpus === Math.floor(gpus)) return gpus * MILLIS;
@@ -35,8 +35,8 @@ export function rowGpuMillis(row: TableRow, c: number, notes: NoteList): number 
 }
 
 /**
- * Reads the resource vector from the columns `cpu_millis,memory_mb,gpus,vram_mb`, starting at
- * `first`. Empty fields get the default share for the row's GPUs.
+ * Reads a resource request from the columns `cpu_millis,memory_mb,gpus,vram_mb`, starting at column
+ * `first`. Empty CPU, memory and VRAM fields get the defaults for the row's GPU count.
  */
 export function rowShape(row: TableRow, first: number, notes: NoteList): ResourceVector {
   const gpuMillis = rowGpuMillis(row, first + 2, notes);

@@ -3,7 +3,10 @@ import type { NoteList } from '../native/notes.ts';
 /** Interprets the names that Slurm, Kubernetes and DCGM give to GPUs and to parts of GPUs. */
 
 const MIG_PROFILE = /(?:^|[^a-z\d])(?:([1-7])c\.)?([1-7])g\.(\d+)gb/i;
-/** The A30 has four slices. No GPU with seven slices has this much memory in each. */
+/**
+ * GB per MIG slice that identify NVIDIA's A30, which has four slices instead of seven. No GPU with
+ * seven slices has this amount per slice.
+ */
 const A30_GB_PER_SLICE = 6;
 
 /**
@@ -27,7 +30,10 @@ const REMARKS = {
 
 export type GpuRemark = keyof typeof REMARKS;
 
-/** Warns of how a resource or label was read. Each name gets its own count of rows. */
+/**
+ * Adds an import warning that says how a GPU resource or label name was interpreted. Occurrences
+ * are counted separately for each name.
+ */
 export function noteGpuName(notes: NoteList, code: GpuRemark, name: string, where: string): void {
   notes.addForName(code, name, REMARKS[code], where);
 }

@@ -11,7 +11,7 @@ import type { Site } from './site.ts';
 export interface ImportContext {
   /** file or folder, as the user named it */
   readonly path: string;
-  /** default for a trace that has no name of its own */
+  /** name to give the trace if the source file contains none */
   readonly name: string;
   readonly source: string;
   readonly licence: string;
@@ -26,7 +26,7 @@ export interface Imported {
   readonly trace: Trace;
   /** what --gpu-metrics says about the cluster */
   readonly site?: Site | undefined;
-  /** seed that the trace says it was made with */
+  /** random seed with which the trace was generated, if the source file states one */
   readonly seed?: number | undefined;
   /** hosts of the cluster that the trace was recorded on */
   readonly hostTypes?: readonly HostType[] | undefined;

@@ -15,7 +15,10 @@ import type { Site } from './site.ts';
 
 const COLUMNS = ['__timestamp__', 'action', 'username'] as const;
 const MINUTE_MS = 60_000;
-/** keeps these draws apart from others with the same seed */
+/**
+ * Hashed with the seed, so that the random lengths of estimated cells and pauses are independent of
+ * other random numbers from the same seed.
+ */
 const CELL_STREAM = 0x68756273;
 /** Above this many server-hours, the estimated cells would not fit into memory. */
 const MOST_ESTIMATED_HOURS = 1e7;
@@ -35,7 +38,7 @@ interface ServerRun {
   readonly server: string;
   readonly startMs: number;
   endMs: number;
-  /** the log lacks its start or its stop */
+  /** true if the event log lacks the start event or the stop event of this server run */
   isCut: boolean;
 }
 
@@ -68,7 +71,7 @@ async function readEvents({
     }
     const action = row.text(1);
     if (action !== 'start' && action !== 'stop') row.fail(1, 'start or stop');
-    // Some versions write the time zone twice, as +00:00Z.
+    // Some JupyterHub versions write the time zone twice, as +00:00Z.
     const atMs = parseInstant(row.text(0).replace(/(\+00:00)Z$/, '$1'));
     if (!(atMs >= 0)) row.fail(0, 'a time such as 2024-03-04T09:00:00Z');
     if (row.isEmpty(2)) row.fail(2, 'a name');

@@ -36,7 +36,10 @@ function requestsOf(container: unknown): [resource: string, amount: number][] {
   return all.map(([name, amount]) => [name, quantityOf(String(amount))]);
 }
 
-/** The weighted sum of the containers' requests; undefined if none has such a resource. */
+/**
+ * Sums the containers' resource requests, each multiplied by `weightOf(resource)`. Undefined if no
+ * container requests a resource with a positive weight.
+ */
 function sumOf(
   containers: readonly unknown[],
   weightOf: (resource: string) => number,
@@ -47,7 +50,7 @@ function sumOf(
   return sum;
 }
 
-/** The GPUs in one unit of a resource, and the warning that this reading needs. */
+/** How many GPUs one unit of a Kubernetes resource counts as, and which warning to give, if any. */
 function meaningOf(resource: string): { gpus: number; remark?: GpuRemark } {
   if (STANDARD_RESOURCE.test(resource)) return { gpus: 0 };
   if (WHOLE_GPU.test(resource)) return { gpus: 1 };
@@ -58,7 +61,10 @@ function meaningOf(resource: string): { gpus: number; remark?: GpuRemark } {
   return { gpus: 1, remark: gpu === resource ? 'gpu-by-model' : 'gpu-share-unknown' };
 }
 
-/** A pod holds the GPUs of its containers and sidecars, or of an init container that needs more. */
+/**
+ * A pod's GPU count: the sum over its containers and sidecars, or the request of its largest init
+ * container if that is higher.
+ */
 function gpusOf(pod: Json): number {
   const inits = listAt(pod, 'spec.initContainers');
   const sidecars = inits.filter((init) => at(init, 'restartPolicy') === 'Always');
@@ -86,10 +92,12 @@ function startOf(pod: Json): unknown {
       at(status, `${state}.startedAt`),
     ),
   );
-  // A status shows only the last two runs, but the pod holds its GPUs through all restarts.
+  // After a container restart, count from the pod's start time: a container status shows only the
+  // last two runs, but the pod holds its GPUs through all restarts.
   if (listAt(pod, 'status.containerStatuses').some((each) => Number(at(each, 'restartCount')) > 0))
     starts.push(at(pod, 'status.startTime'));
-  // A container that was lost with its node has no start time, or one in 1970.
+  // Ignore start times before the pod's creation: a container that was lost with its node reports
+  // no start time, or a time in 1970.
   const created = String(at(pod, 'metadata.creationTimestamp'));
   const [first] = sorted(starts).filter((time) => time >= created);
   return first ?? (phase === 'Pending' ? undefined : at(pod, 'status.startTime'));
@@ -104,7 +112,7 @@ function endOf(pod: Json): unknown {
   return sorted([startOf(pod), ...(ends.length > 0 ? ends : changes)]).at(-1);
 }
 
-/** A pod as a row of a table of jobs. */
+/** For each column of the job table, the function that extracts its value from a pod's JSON. */
 const COLUMNS: Readonly<Record<string, (pod: Json) => unknown>> = {
   pod: (pod) => `${at(pod, 'metadata.namespace')}/${at(pod, 'metadata.name')}`,
   user: (pod) =>

@@ -28,7 +28,7 @@ export interface LoadOptions extends Partial<ImportOptions> {
   readonly format?: TraceFormat | 'auto';
   /** hosts that cells must fit (`oversize` says what happens to those that do not); default: any */
   readonly hostTypes?: readonly HostType[] | undefined;
-  /** defaults for a trace that has no such metadata of its own */
+  /** `name`, `source` and `licence` are used only if the trace file does not state its own */
   readonly name?: string;
   readonly source?: string;
   readonly licence?: string;
@@ -40,11 +40,11 @@ export interface LoadOptions extends Partial<ImportOptions> {
 export interface LoadedTrace {
   readonly trace: Trace;
   readonly format: TraceFormat;
-  /** what was dropped, changed or found odd */
+  /** notes on the data that the import dropped, changed or found suspicious */
   readonly notes: ImportNote[];
   /** what --gpu-metrics says about the cluster */
   readonly site?: Site | undefined;
-  /** seed that the trace says it was made with */
+  /** random seed with which the trace was generated, if the source file states one */
   readonly seed?: number | undefined;
   /** hosts of the cluster that the trace was recorded on, where the source tells */
   readonly hostTypes?: readonly HostType[] | undefined;
@@ -61,7 +61,8 @@ export async function loadTrace(path: string, options: LoadOptions = {}): Promis
   const resolved = resolveImportOptions(given as Partial<Record<ImportOptionName, never>>);
   warnOfUnknownKeys('loadTrace()', given, [...Object.keys(resolved), 'format']);
   kindOf(path);
-  // A column for memory alone adds to a known table of jobs, and does not describe a new one.
+  // --columns normally selects the generic 'columns' format. If it names only a memory column, keep
+  // the given or detected format, and add that column to it.
   const named = /^(memory=[^,]*)?$/.test(resolved.columns) ? format : 'columns';
   const found = named === 'auto' ? await detectFormat(path, resolved.jsonList) : named;
   const told = resolved.columns === '' || Object.hasOwn(JOB_FORMATS, found) ? found : 'columns';

@@ -7,7 +7,7 @@ import type { ImportContext, Imported } from './importer.ts';
 import { addSampledSession } from './samples.ts';
 import type { Labels } from './site.ts';
 
-/** How a series of DCGM names a job of the log. */
+/** How to read a job's id from the labels of a DCGM time series. */
 interface JobLabels {
   readonly idOf: (label: Labels) => string;
   readonly expected: string;
@@ -51,14 +51,16 @@ export async function measureJobs(
   const builder = new TraceBuilder();
   let unmeasured = 0;
   for (const [job, id] of jobs.sessions.ids.entries()) {
-    // The attempts of a requeued job share their label.
+    // Strip the attempt suffix (#2, #3 …): all attempts of a requeued job have one id in the
+    // metrics.
     const order = orderOf.get(id.replace(/#\d+$/, '')) ?? new Uint32Array();
     const { gpuMillis } = jobs.shapes[jobs.sessions.shape[job]!]!;
     if (order.length === 0 && gpuMillis > 0) {
       notes.add('jobs-unmeasured', 'jobs without samples, weighed as if always busy', `"${id}"`);
       unmeasured += gpuMillis * jobs.cells.durationMs[jobs.sessions.firstCell[job]!]!;
     }
-    // Prometheus labels unassigned GPUs with the exporter's own pod, which asks for no GPU.
+    // Skip jobs whose samples an earlier attempt took, and jobs that request no GPU. The DCGM
+    // exporter's pod is such a job, but Prometheus labels all unassigned GPUs with it.
     if (gpuMillis === 0 || isUsed[order[0]!] === 1) continue;
     const user = jobs.users[jobs.sessions.user[job]!]!;
     for (const [part, own] of splitAtGaps(order, time, GAP_SAMPLES * intervalMs).entries()) {
@@ -77,7 +79,8 @@ export async function measureJobs(
         (owners.slice(1, 4).join(', ') || 'no job'),
       `Expected the same days in both files, and ${expected}.`,
     );
-  // The log's own notes are shares of the hours that jobs held, not of the busy hours.
+  // Compute the GPU-hour shares of the job log's import notes now, so that they refer to the hours
+  // for which jobs held GPUs, not to the measured busy hours.
   notes.weigh(jobs);
   notes.concerns('jobs-unmeasured', 'dropped', unmeasured);
   const surveyed = noteUnclaimed(context, use, isUsed, 'jobs');

@@ -48,7 +48,10 @@ function labels(context: ImportContext, header: NativeHeader) {
   return { name, source, licence };
 }
 
-/** The binary columns, or undefined with a note when they are missing or not to be trusted. */
+/**
+ * Reads the trace from columns.bin. Returns undefined if that file is missing or the CSV files have
+ * changed, and also, with a note, if the file is damaged or does not match trace.json.
+ */
 async function readBinary(
   context: ImportContext,
   header: NativeHeader,
@@ -167,7 +170,8 @@ function readSession(row: TableRow, builder: TraceBuilder, notes: NoteList, plai
   const startMs = row.integer(1);
   const endMs = row.integer(2);
   if (endMs < startMs) row.fail(2, `a time not before start_ms (${startMs})`);
-  // Without GPUs of its own a session needs the maximum over its cells.
+  // If the `gpus` field is empty, the builder derives the session's resource request as the maximum
+  // over the session's cells.
   const shape = row.isEmpty(5) ? undefined : rowShape(row, 3, notes);
   const gpuType = plain(row.text(7));
   const user = plain(row.text(8));

@@ -6,7 +6,9 @@ import { JOB_FORMATS } from './jobs/known.ts';
 
 const NODE_COLUMNS = ['sn', 'cpu_milli', 'memory_mib', 'gpu', 'model'] as const;
 const MB_PER_MIB = 1.048576;
-/** neither list gives GPU memory, so pods and nodes get the same amount per GPU */
+/**
+ * Alibaba's pod and node lists give no GPU memory, so both are assumed to have this much per GPU.
+ */
 const VRAM_MB_PER_GPU = 16_000;
 const MOST_MIB = 1e9;
 const MOST_GPUS = 100_000;
@@ -14,7 +16,7 @@ const PRICE_PER_GPU_HOUR = 24.48 / 8;
 
 const pods = jobImporter('openb', JOB_FORMATS.openb);
 
-/** Alibaba's pods of 2023, and with --nodes the hosts that they ran on. */
+/** Imports Alibaba's 2023 pod list and, with --nodes, the hosts that the pods ran on. */
 async function read(context: ImportContext): Promise<Imported> {
   const { nodes } = context.options;
   const imported = await pods.read(context);

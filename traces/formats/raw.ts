@@ -15,7 +15,7 @@ const GPU_FILE = 'gpu.csv';
 const CPU_FILE = 'cpu.csv';
 const MEMORY_FILE = 'memory.csv';
 const MOST_NAMES = 0xffff;
-/** larger timestamps must be in ms, not in seconds */
+/** Largest accepted timestamp in seconds. A larger one is probably in ms, and is rejected. */
 const MOST_SECONDS = 1e11;
 const MOST_VALUE = 1e18;
 
@@ -110,10 +110,11 @@ interface Pod {
   readonly cpu: Uint32Array;
 }
 
-/** Walks both kinds of samples of a pod in order of time and cuts them into sessions. */
+/** Walks a pod's GPU and CPU samples in time order, and splits them into sessions at long gaps. */
 function addPod(builder: TraceBuilder, options: ImportOptions, pod: Pod): void {
   const { intervalMs, gpu, cpu } = pod;
-  // n samples are missing when the next comes n + 1 intervals later, give or take half of one.
+  // The gap in ms that can end a session. If n samples are missing, the next arrives n + 1
+  // intervals later; the threshold is half an interval less, to allow for jitter.
   const gpuReach = (options.rawGpuMissing + 0.5) * intervalMs;
   const cpuReach = (options.rawCpuMissing + 0.5) * intervalMs;
   let g = 0;

@@ -74,7 +74,11 @@ function readSession(
   if (stillOpen) open.add(session);
 }
 
-/** @param open sessions whose end follows from their cells; undefined when no session is known yet */
+/**
+ * Adds the cells of a run's cells.csv to `builder`.
+ * @param open sessions without an end time, which end with their last cell; undefined if there is
+ * no sessions.csv, so that all sessions are created from the cells
+ */
 async function readCells(
   context: ImportContext,
   builder: TraceBuilder,

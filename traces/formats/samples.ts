@@ -8,7 +8,7 @@ import type { ImportContext } from './importer.ts';
 
 /** GPU utilisation samples, and their conversion into cells. */
 
-/** Samples of one kind, as columns, in file order. */
+/** The samples of one metric (GPU, CPU or memory use), as parallel arrays in file order. */
 export class Samples {
   readonly pod = words();
   readonly timeMs = floats();
@@ -32,7 +32,10 @@ export class Samples {
     });
   }
 
-  /** Keeps the highest sample of each time and GPU, of positions that are sorted by both. */
+  /**
+   * Removes duplicates from `order`, a list of sample indexes sorted by time and GPU. Of several
+   * samples with the same time and GPU, the one with the highest value is kept.
+   */
   distinct(order: Uint32Array): Uint32Array {
     const [time, gpu, value] = [this.timeMs.data, this.gpu.data, this.value.data];
     const kept = new Uint32Array(order.length);
@@ -102,11 +105,13 @@ export interface Sampled {
   /** positions of the session's GPU samples, in order of time */
   readonly own: Uint32Array;
   readonly intervalMs: number;
-  /** by sample: the part of a GPU that the session has; default: all of it */
+  /** for each sample: the fraction of the GPU that the session holds; default 1 */
   readonly shares?: Float64Array;
 }
 
-/** The request for these parts of GPUs. A request above one GPU is for whole GPUs. */
+/**
+ * The resource request for the sum of these GPU fractions. A sum above 1 is rounded to whole GPUs.
+ */
 function shapeOf(parts: Iterable<number>): ResourceVector {
   const gpus = [...parts].reduce((sum, part) => sum + part, 0);
   const millis = Math.floor(gpus * 1_000 + 1e-6);
@@ -114,8 +119,9 @@ function shapeOf(parts: Iterable<number>): ResourceVector {
 }
 
 /**
- * Adds a session with as many GPUs as it was seen with. A cell is a run of samples above the
- * threshold, with short idle gaps bridged, and ends at the first idle sample.
+ * Adds a session that requests all GPUs seen in its samples. Each stretch of samples with a
+ * utilisation above --raw-threshold becomes a cell. Short idle gaps stay inside the cell; at a
+ * longer gap, the cell ends with the first idle sample.
  */
 export function addSampledSession(
   builder: TraceBuilder,
@@ -131,7 +137,7 @@ export function addSampledSession(
   const bridge = (options.rawBridgeSamples + 1.5) * intervalMs;
   let submitMs = -1;
   let lastActive = -1;
-  /** by GPU: the cell's busy samples, and the sum of their shares */
+  /** for each GPU: the current cell's number of busy samples, and the sum of their GPU fractions */
   const busy = new Map<number, { samples: number; shares: number }>();
   let sum = 0;
   let count = 0;

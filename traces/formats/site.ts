@@ -1,15 +1,20 @@
 /** What GPU metrics say about the cluster on which they were recorded. */
 export interface Site {
-  /** the GPUs of each server, largest first; empty if the labels do not identify servers */
+  /** the GPU count of each server, largest first; empty if the metrics do not identify servers */
   readonly servers: readonly number[];
   readonly gpuModels: readonly string[];
-  /** false if every series has an owner, so that GPUs which nobody took may be missing */
+  /**
+   * Whether the metrics include a GPU that no pod, user or job held. If not, unused GPUs may be
+   * missing from the metrics.
+   */
   readonly hasUnassigned: boolean;
-  /** the median of the peak memory that an owner used on a GPU; undefined if not measured */
+  /**
+   * Median over pods, users or jobs of their peak memory use on a GPU; undefined if not measured.
+   */
   readonly modelMb: number | undefined;
-  /** the most GPUs that work outside the log kept busy at once */
+  /** peak number of GPUs busy with work that belongs to no job or server of the imported log */
   readonly otherGpus?: number;
-  /** from the first sample to the end of the last one */
+  /** time that the metrics cover: from the first sample to one interval after the last sample */
   readonly spanMs: number;
   readonly intervalMs: number;
 }
@@ -19,7 +24,10 @@ export type Labels = (name: string) => string;
 
 /** Collects the facts of a `Site` from DCGM's series. */
 export class SiteSurvey {
-  /** Keyed by GPU, because `Hostname` may name the exporter's pod, which changes on restarts. */
+  /**
+   * Server name by GPU id. Keying by GPU counts each GPU once, even if its `Hostname` label names
+   * the exporter's pod and so changes when that pod restarts.
+   */
   readonly #serverOfGpu = new Map<string, string>();
   readonly #models = new Set<string>();
   readonly #peakMb = new Map<string, number>();
@@ -27,7 +35,8 @@ export class SiteSurvey {
   addGpu(label: Labels): void {
     const server = label('UUID') || label('gpu') ? label('Hostname') || label('instance') : '';
     const gpu = label('UUID') || `${server}/${label('gpu')}`;
-    // All GPUs of a server must choose the same one of its names, in any order of the series.
+    // A server may appear under several names. Keep the name that sorts last, so that all its GPUs
+    // get the same name whatever the order of the time series.
     if (server >= (this.#serverOfGpu.get(gpu) ?? '')) this.#serverOfGpu.set(gpu, server);
     if (label('modelName') !== '') this.#models.add(label('modelName'));
   }

@@ -16,14 +16,16 @@ const MOST = 1e12;
 type Json = Record<string, unknown>;
 
 /**
- * NotebookOS' workload JSON in both dialects; they differ only in the names around `sessions`. A tick
- * is 60 s. A training is a cell; its GPUs are the length of `gpu_utilizations`.
+ * Imports NotebookOS' workload JSON, with top-level keys in snake_case or camelCase. The file
+ * counts time in ticks of 60 s. Each entry of `trainings` becomes a cell, with one GPU for each
+ * entry of its `gpu_utilizations`.
  */
 async function read(context: ImportContext): Promise<Imported> {
   const { options, notes, path } = context;
   let fraction = 1;
   if (options.sample) {
-    // Needs an extra pass, because the fraction may follow the sessions in the file.
+    // Read the fraction of sessions to keep in a pass of its own, because that setting may come
+    // after the sessions in the file.
     fraction = fractionOf(await streamJsonArray(path, 'sessions', () => {}), path);
   }
   const builder = new TraceBuilder();
@@ -74,7 +76,7 @@ function fractionOf(settings: Json, path: string): number {
       ? 'sessions_sample_percentage'
       : 'sessionsSamplePercentage';
   const value = settings[name] ?? 1;
-  // 0 is how the form's dialect says "not set".
+  // A sampling fraction of 0 means "not set", so keep all sessions.
   if (value === 0) return 1;
   if (typeof value !== 'number' || !(value > 0 && value <= 1))
     badMember(`${path}: ${name}`, value, 'a fraction above 0 and at most 1');

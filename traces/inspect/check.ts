@@ -17,7 +17,7 @@ import { type ClusterSize, oversizeWarnings, warningsOf } from './suspicions.ts'
  */
 export interface Finding extends ImportNote {
   readonly severity: 'error' | 'warning' | 'note';
-  /** what to do about it, where the whole file could not be read */
+  /** advice to the user, for an error that concerns the whole file */
   readonly hint?: string;
 }
 
@@ -25,11 +25,11 @@ export interface CheckResult {
   /** true if there are no errors */
   readonly usable: boolean;
   readonly findings: readonly Finding[];
-  /** undefined when it could not be read */
+  /** the loaded trace; undefined if the file could not be read */
   readonly trace: Trace | undefined;
 }
 
-/** The cluster that a trace is checked against; without `hosts`, only the size of its hosts matters. */
+/** The cluster to check a trace against. Without `hosts`, only the size of a host is checked. */
 export type CheckedCluster = Pick<ClusterSize, 'gpusPerHost'> & {
   readonly hosts?: number | undefined;
   /** fits the trace to the hosts as a run does, with notes; throws where a run would refuse it */
@@ -63,7 +63,7 @@ export async function checkTrace(
   } catch (error) {
     if (!(error instanceof NbosError)) throw error;
     const { code, message, hint } = error;
-    // If no row is left, the row errors below already explain why.
+    // Omit the "trace is empty" error if bad rows were skipped: their errors, added below, say why.
     if (code !== 'trace-empty' || faults.list().length === 0)
       findings.push({ severity: 'error', code, message, hint, count: 1, first: path });
   }
@@ -73,7 +73,10 @@ export async function checkTrace(
   return { usable, findings: byShare(findings), trace };
 }
 
-/** What a run would drop, clip or reject. A trace of which no cell can run is not usable. */
+/**
+ * Reports the cells that a simulation on this cluster would drop, clip or reject. These are
+ * warnings, but it is an error if every cell needs a GPU type that the cluster lacks.
+ */
 function misfits(loaded: LoadedTrace, fit: NonNullable<CheckedCluster['fit']>): Finding[] {
   const notes = new NoteList();
   const { cells } = fit(loaded, notes);
@@ -84,7 +87,7 @@ function misfits(loaded: LoadedTrace, fit: NonNullable<CheckedCluster['fit']>): 
   });
 }
 
-/** Reads the CSV files even where loading takes the binary columns, and compares both. */
+/** Checks that a native trace folder has checksums, and that columns.bin matches the CSV files. */
 async function checkNative(folder: string): Promise<Finding[]> {
   const findings: Finding[] = [];
   const header = readNativeHeader(folder);
@@ -133,7 +136,10 @@ function warning(code: string, message: string, count: number, first: string): F
   return { severity: 'warning', code, message, count, first };
 }
 
-/** What is legal but may mean that the data is not what it seems. */
+/**
+ * Warns of valid but suspicious data: empty sessions, and zero-length, overlapping or repeated
+ * cells.
+ */
 function oddities(trace: Trace): Finding[] {
   const notes = new NoteList();
   const { sessions, cells } = trace;
@@ -156,7 +162,9 @@ function oddities(trace: Trace): Finding[] {
   return notes.list().map((note) => ({ severity: 'warning', ...note }));
 }
 
-/** Warnings that `oddities` already reports, with locations. */
+/**
+ * Codes of whole-trace warnings to omit, because `oddities` checks cell by cell, with locations.
+ */
 const COUNTED = ['time-backwards', 'overlap', 'duplicate-cells'];
 
 /** Warnings about the trace as a whole. */

@@ -26,7 +26,7 @@ export interface Distribution {
   /** number of values; 0 for time-weighted measures */
   readonly count: number;
   readonly mean: number;
-  /** at DESCRIBED_QUANTILES; NaN without values */
+  /** the value at each probability of DESCRIBED_QUANTILES; NaN if there are no values */
   readonly quantiles: readonly number[];
   readonly max: number;
 }
@@ -35,7 +35,7 @@ export interface OfferedLoad extends ClusterSize {
   /** the trace's time-averaged busy GPUs, as a share of the cluster's GPUs */
   readonly busyShare: number;
   readonly peakBusyShare: number;
-  /** like `busyShare`, for the GPUs that open sessions reserve */
+  /** the time-averaged GPUs that open sessions reserve, as a share of the cluster's GPUs */
   readonly reservedShare: number;
   readonly peakReservedShare: number;
 }
@@ -51,17 +51,25 @@ export interface Description {
   readonly distributions: readonly Distribution[];
   /** share of the cells by GPU count, ascending */
   readonly gpuShares: readonly { readonly gpus: number; readonly share: number }[];
-  /** share of the sessions with cells whose cells differ in GPU count */
+  /**
+   * Among sessions that have cells, the share in which not all cells use the same number of GPUs.
+   */
   readonly gpuChangeShare: number;
   /** share of the run time that the longest 1 % of the cells hold */
   readonly topPercentShare: number;
   /** variance over mean of submissions by minute, hour and day; 1 is Poisson */
   readonly dispersion: { readonly minute: number; readonly hour: number; readonly day: number };
-  /** mean gap in minutes for each of the SIZE_CLASSES of sessions */
+  /**
+   * Mean minutes between a session's submissions, for each class of sessions by cell count
+   * (SIZE_CLASSES).
+   */
   readonly meanGapBySize: readonly number[];
   readonly busyGpuHours: number;
   readonly reservedGpuHours: number;
-  /** the oracle's GPU-hours, rounded up to whole hosts of the cluster's size (default 8 GPUs) */
+  /**
+   * GPU-hours needed if every cell started on submission, with the busy GPUs at each moment rounded
+   * up to whole hosts (by default of 8 GPUs).
+   */
   readonly wholeHostGpuHours: number;
   readonly load?: OfferedLoad;
   readonly warnings: readonly TraceWarning[];
@@ -72,7 +80,7 @@ const HOUR_MS = 3_600_000;
 const DAY_MS = 86_400_000;
 const DEFAULT_GPUS_PER_HOST = 8;
 
-/** Measures a trace; with a cluster, also the load that it offers to it. */
+/** Computes a trace's statistics and, if `cluster` is given, the trace's load on that cluster. */
 export function describe(trace: Trace, cluster?: ClusterSize): Description {
   const { sessions, cells, endMs } = trace;
   const oracle = oracleOf(trace);

@@ -6,7 +6,7 @@ import type { Trace } from '../native/trace.ts';
  * and run for its duration: a step function, right-continuous, 0 before the first step.
  */
 export interface Oracle {
-  /** ms, strictly ascending: the moments at which the sum changes */
+  /** the times at which the number of busy GPUs changes, strictly ascending */
   readonly timesMs: Float64Array;
   /** milli-GPUs in use from `timesMs[i]` up to `timesMs[i + 1]`; the last is 0 */
   readonly gpuMillis: Float64Array;
@@ -33,10 +33,16 @@ export function oracleOf(trace: Trace, speed = 1): Oracle {
   return merge(starts.subarray(0, used).sort(), ends.subarray(0, used).sort(), counts);
 }
 
-/** A key `time * CODES + index of the GPU count` fits exactly in one double, which sorts fast. */
+/**
+ * The most distinct GPU counts that a trace may have. Each start or end of a cell is packed into
+ * one double as `time * CODES + index of its GPU count`, because doubles sort fast.
+ */
 const CODES = 2 ** 12;
 
-/** The distinct GPU counts of a trace, and each shape's index into them. */
+/**
+ * The distinct GPU requests of a trace in milli-GPUs, and for each entry of `trace.shapes` its
+ * index in that list.
+ */
 function gpuCounts(trace: Trace): { counts: readonly number[]; codeOfShape: Uint16Array } {
   const counts = [...new Set(trace.shapes.map((shape) => shape.gpuMillis))];
   assert(counts.length <= CODES, `a trace with ${counts.length} different GPU counts`);
@@ -44,7 +50,7 @@ function gpuCounts(trace: Trace): { counts: readonly number[]; codeOfShape: Uint
   return { counts, codeOfShape };
 }
 
-/** Runs through the sorted starts and ends at once, keeping the sum where it changes. */
+/** Merges the cells' sorted starts and ends into a step function of the busy milli-GPUs. */
 function merge(starts: Float64Array, ends: Float64Array, counts: readonly number[]): Oracle {
   const times = new Float64Array(2 * starts.length);
   const sums = new Float64Array(2 * starts.length);
@@ -83,7 +89,7 @@ export function oracleAt(oracle: Oracle, atMs: number): number {
   return i < 0 ? 0 : oracle.gpuMillis[i]!;
 }
 
-/** The integral over [0, untilMs), in GPU-ms (1 GPU busy for 1 ms). */
+/** The busy GPUs integrated over [0, untilMs), in GPU-ms (1 GPU busy for 1 ms). */
 export function oracleGpuMs(oracle: Oracle, untilMs: number): number {
   return integrate(oracle, untilMs, (gpuMillis) => gpuMillis / 1000);
 }

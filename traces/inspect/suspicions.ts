@@ -23,11 +23,14 @@ export interface TraceWarning {
 }
 
 const SECOND_MS = 1_000;
-/** Minimum number of submissions for a source to be judged cron-like. */
+/** A user or session needs at least this many submissions to be reported as cron-like. */
 const LEAST_SUBMISSIONS = 100;
 /** Minimum share of submissions that are followed by another exactly one period later. */
 const PERIODIC_SHARE = 0.5;
-/** That share must also be this multiple of what chance would give at the source's rate. */
+/**
+ * To be cron-like, a user or session must have this many times more submissions one period apart
+ * than random submissions at the same rate would have.
+ */
 const OVER_CHANCE = 5;
 const LEAST_PERIOD_MS = 60 * SECOND_MS;
 const TOLERANCE_MS = 1.5 * SECOND_MS;
@@ -139,7 +142,7 @@ function* sourcesOf(trace: Trace): Generator<[string, Float64Array]> {
   }
 }
 
-/** The period of a source in ms, 0 if it has none. `submits` is ascending. */
+/** The period in ms at which the ascending submit times repeat; 0 if they are not periodic. */
 function periodOf(submits: Float64Array): number {
   const counts = new Map<number, number>();
   let best = 0;
@@ -161,7 +164,8 @@ function periodOf(submits: Float64Array): number {
   }
   const share = hits / submits.length;
   const span = submits.at(-1)! - submits[0]!;
-  // Times in whole minutes coincide by chance far more often than times in seconds.
+  // Width in ms of the window in which a random submission would look periodic. It is a whole
+  // minute if the submit times are recorded only to the minute.
   const grain = submits.every((t) => (t - submits[0]!) % 60_000 === 0) ? 60_000 : 2 * TOLERANCE_MS;
   const chance = (submits.length * grain) / span;
   return share >= PERIODIC_SHARE && share >= OVER_CHANCE * chance ? period : 0;

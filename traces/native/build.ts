@@ -10,7 +10,9 @@ export interface SessionInput {
   readonly id: string;
   readonly startMs: number;
   readonly endMs: number;
-  /** minimum resources; the session claims at least the maximum over its cells */
+  /**
+   * The session's resource request; the builder raises it to the maximum over the session's cells.
+   */
   readonly shape?: Readonly<ResourceVector>;
   readonly gpuType?: string;
   readonly user?: string;
@@ -22,7 +24,7 @@ export interface CellInput {
   readonly submitMs: number;
   readonly durationMs: number;
   readonly shape: Readonly<ResourceVector>;
-  /** % of the cell's GPUs, 0 … 100 */
+  /** mean utilisation of the cell's GPUs in percent, 0 … 100 */
   readonly utilizationPct?: number;
   readonly model?: string;
   readonly dataset?: string;
@@ -32,17 +34,20 @@ export interface CellInput {
    * by index and their times must not decrease. Without, they are ordered by submission.
    */
   readonly index?: number;
-  /** the source's own name of the job, where it is not that of the session */
+  /** the job's name in the source file, if it differs from the session id */
   readonly job?: string;
   readonly priority?: number | undefined;
-  /** from submission to deadline */
+  /** time from the cell's submission to its deadline */
   readonly dueInMs?: number | undefined;
 }
 
-/** Many sessions of one cell each, as columns; names and shapes are given by their numbers in a list. */
+/**
+ * Jobs as parallel arrays; each job becomes a session with one cell. Names and resource requests
+ * (shapes) are given as indexes into lists of distinct values.
+ */
 export interface JobColumns {
   readonly count: number;
-  /** must be unique */
+  /** each job's id, which becomes its session id and must be unique */
   readonly ids: readonly string[];
   readonly submitMs: Float64Array;
   readonly durationMs: Float64Array;
@@ -50,7 +55,7 @@ export interface JobColumns {
   readonly user: NumberedColumn<string>;
   readonly gpuType: NumberedColumn<string>;
   readonly model: NumberedColumn<string>;
-  /** empty where the jobs have none */
+  /** each job's priority; empty if the jobs have no priorities */
   readonly priority?: readonly number[];
   readonly dueInMs?: readonly number[];
 }
@@ -102,7 +107,7 @@ export class TraceBuilder {
   readonly #utilization = bytes();
   readonly #model = shorts();
   readonly #dataset = shorts();
-  /** stays empty until some cell has `stateBytes` */
+  /** each cell's `stateBytes`; the array stays empty until some cell has that field */
   readonly #state = floats();
   readonly #index = words();
   readonly #jobs = new RareColumn<string>('');
@@ -149,7 +154,7 @@ export class TraceBuilder {
     this.#end.data[session] = endMs;
   }
 
-  /** Corrects when a session opens, as `setSessionEnd`. */
+  /** Updates a session's start time, for sources that reveal it only later. */
   setSessionStart(session: number, startMs: number): void {
     this.#start.data[session] = startMs;
   }
@@ -328,7 +333,10 @@ export class TraceBuilder {
     }
   }
 
-  /** Gives sessions their shapes, and numbers shapes and names by first use. */
+  /**
+   * Raises each session's resource request (shape) to the maximum over its cells. Then renumbers
+   * the shapes, users, GPU types, models and data sets in order of first use.
+   */
   #number(sessions: Trace['sessions'], cells: Trace['cells']) {
     for (let s = 0; s < sessions.count; s++) {
       const given = sessions.shape[s]!;
@@ -356,7 +364,10 @@ export class TraceBuilder {
   }
 }
 
-/** Translates a column's indexes into those of another list, which `numberOf` fills. */
+/**
+ * Re-indexes a column: replaces each index into `values` by the index that `numberOf` returns for
+ * the same value.
+ */
 function renumbered<V>(
   { values, numbers }: NumberedColumn<V>,
   count: number,

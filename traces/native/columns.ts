@@ -6,7 +6,9 @@ import type { Trace } from './trace.ts';
 
 const MAGIC = 'NBOSCOLS';
 export const COLUMNS_VERSION = 1;
-/** magic, version, length of the header text */
+/**
+ * Size of the file's prefix: the magic string (8 bytes), version (4) and JSON header length (4).
+ */
 const PREFIX_BYTES = 16;
 const READ_BYTES = 16 << 20;
 /** Sanity limit: far above any real header, but below what a corrupt length could claim. */

@@ -11,16 +11,19 @@ export interface SessionTimes {
 export interface SessionChange extends SessionTimes {
   readonly id?: string;
   readonly user?: string;
-  /** first cell kept and the one after the last, as indexes into the trace's cells */
+  /** the copy keeps the cells in [from, to), which are indexes into the trace's cells */
   readonly from?: number;
   readonly to?: number;
-  /** cells in between that are left out */
+  /** returns true for a cell between `from` and `to` that the copy leaves out */
   readonly skips?: (cell: number) => boolean;
   /** new submission time of a cell of the trace */
   readonly submitMs?: (cell: number) => number;
   /** new run time of a cell of the trace */
   readonly durationMs?: (cell: number) => number;
-  /** keep the session's resource claim even if the kept cells need less; default if all are kept */
+  /**
+   * Keep the session's resource request even if the copied cells need less. Defaults to true if
+   * `from` and `to` span all cells of the session.
+   */
   readonly keepShape?: boolean;
 }
 
@@ -75,7 +78,7 @@ export class TraceCopy {
     }
   }
 
-  /** Whether session `s` claims more than the maximum over its cells. */
+  /** Whether session `s` requests more resources than the maximum over its cells. */
   claimsMore(s: number): boolean {
     const { sessions, cells, shapes } = this.#trace;
     let most: Readonly<ResourceVector> = shapes[cells.shape[sessions.firstCell[s]!]!]!;
@@ -86,8 +89,9 @@ export class TraceCopy {
   }
 
   /**
-   * @param what what was done to the trace, for its source line; '' for nothing
-   * @param fromMs the time of the trace that became 0
+   * Builds the new trace.
+   * @param what description of the change, appended to the trace's `source`; '' for none
+   * @param fromMs the time in the original trace that is time 0 in the copy
    */
   build(what: string, endMs?: number, fromMs = 0): Trace {
     const { name, source, licence, originMs } = this.#trace;

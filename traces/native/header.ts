@@ -66,7 +66,7 @@ export interface NativeHeader {
   /** `hash` of the trace: SHA-256 over its columns */
   readonly hash?: string;
   readonly files?: Partial<Readonly<Record<typeof SESSIONS_FILE | typeof CELLS_FILE, FileSum>>>;
-  /** what the import left out, clipped or estimated */
+  /** notes on the GPU work that the original import left out, clipped or estimated */
   readonly notes?: readonly ImportNote[];
 }
 

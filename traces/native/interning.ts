@@ -2,7 +2,7 @@ import { NbosError } from '../../core/errors.ts';
 import { hash4 } from '../../core/hash.ts';
 import type { ResourceVector } from '../../core/state/resources.ts';
 
-/** a power of 2 */
+/** Slots in the cache of recently seen names. Must be a power of 2, because hashes are masked. */
 const RECENT_NAMES = 1 << 14;
 
 /** Numbers each distinct name; 0 is '' (not given). */

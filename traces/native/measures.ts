@@ -8,7 +8,7 @@ const MINUTE_MS = 60_000;
 export interface GapColumns {
   /** submission to next submission */
   readonly gapMs: Float64Array;
-  /** reply to next submission at the trace's own times; negative where runs overlap */
+  /** from a cell's end (submission + duration) to the next submission; negative if cells overlap */
   readonly thinkMs: Float64Array;
 }
 
@@ -29,7 +29,7 @@ export function gapsOf(trace: Trace): GapColumns {
 
 /**
  * For each session with cells, the share of its lifetime in which a cell runs, capped at 1. The
- * lifetime ends at the close or the last reply, whichever is later.
+ * lifetime ends when the session closes or its last cell ends, whichever is later.
  */
 export function busyShares(trace: Trace): Float64Array {
   const { sessions, cells } = trace;
@@ -76,8 +76,8 @@ export interface Steps {
 }
 
 /**
- * Open sessions and the GPUs they reserve over time; each holds its claim over [start, end). With
- * `only`, of those sessions.
+ * Step functions over time of the number of open sessions and of the milli-GPUs that they reserve.
+ * A session counts during [start, end). `only` limits the count to these session indexes.
  */
 export function openSteps(
   trace: Trace,
@@ -187,7 +187,10 @@ export function gpuChangeShare(trace: Trace): number {
 /** Quantiles that divide sessions into classes by cell count. */
 export const SIZE_CLASSES = [0, 0.25, 0.5, 0.75, 0.9, 1] as const;
 
-/** Mean gap in minutes inside each class of sessions by cell count, smallest first. */
+/**
+ * Mean minutes between a session's submissions, for each class of sessions by cell count
+ * (SIZE_CLASSES). The class with the fewest cells comes first.
+ */
 export function meanGapBySize(trace: Trace): number[] {
   const { sessions, cells } = trace;
   const { firstCell } = sessions;

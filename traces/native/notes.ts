@@ -2,10 +2,13 @@ import { shortNumber } from '../files/text-table.ts';
 import type { ImportNote, Trace } from './trace.ts';
 
 const GPU_MILLI_MS_PER_HOUR = 3_600_000_000;
-/** From this many notes on, further names share one note. */
+/** Once a list has this many notes, `addForName` stops adding a separate note for each new name. */
 const MOST_NOTES = 50;
 
-/** The ways in which import can change work, and whether each removes it from the trace. */
+/**
+ * The ways in which an import can alter the source's GPU-hours: the wording for the note, and
+ * whether those GPU-hours are missing from the resulting trace (`isLost`).
+ */
 const CHANGES = {
   dropped: { words: 'are left out', isLost: true },
   clipped: { words: 'are clipped off', isLost: true },
@@ -14,12 +17,14 @@ const CHANGES = {
   rejected: { words: 'can never run', isLost: false },
 } as const;
 
-/** Work that is not replayed as the source has it. */
+/**
+ * GPU time of the source file that the import dropped, shortened, estimated or found unrunnable.
+ */
 export interface ChangedWork {
   readonly change: keyof typeof CHANGES;
-  /** which work, and why */
+  /** text for the user that says which jobs or cells are affected, and why */
   readonly what: string;
-  /** in thousandths of a GPU × ms; 'unknown' is estimated from the average cell */
+  /** the affected GPU time in milli-GPUs × ms; 'unknown' is estimated from the average cell */
   readonly amount: number | 'all' | 'unknown';
 }
 
@@ -53,19 +58,25 @@ type Note = Omit<ImportNote, 'code' | 'count'> & { count: number };
 
 /** Counts what an importer dropped, changed or found odd; one note for each code. */
 export class NoteList {
-  /** by code, which `addForName` follows with a space and the name */
+  /** notes keyed by their code, or by "code name" if `addForName` added them */
   readonly #notes = new Map<string, Note>();
-  /** by code, until `weigh` has turned them into shares */
+  /** GPU time affected, by note code; `weigh` moves it into the notes as shares of the total */
   readonly #changes = new Map<string, ChangedWork>();
 
-  /** `message` and `first` are those of the first call with this code. */
+  /**
+   * Counts an occurrence of the note `code`. Only the first call's `message` and location (`first`)
+   * are kept.
+   */
   add(code: string, message: string, first: string, count = 1): void {
     const note = this.#notes.get(code);
     if (note === undefined) this.#notes.set(code, { message, count, first });
     else note.count += count;
   }
 
-  /** Like `add`, with a separate note for each name. The message follows the name. */
+  /**
+   * Like `add`, but keeps a separate note for each `name`, whose text is the name and then
+   * `message`.
+   */
   addForName(code: string, name: string, message: string, first: string): void {
     const shown = JSON.stringify(name.slice(0, 80));
     const hasRoom = this.#notes.size < MOST_NOTES || this.#notes.has(`${code} ${shown}`);
@@ -103,7 +114,8 @@ export class NoteList {
   }
 
   /**
-   * Adds each change's share of the source's GPU-hours to its note. `kept` is the resulting trace.
+   * Adds to each note passed to `concerns` the share of the source's GPU-hours that it affects.
+   * `kept` is the trace that the import produced.
    */
   weigh(kept: Trace): void {
     if (this.#changes.size === 0) return;
@@ -136,7 +148,7 @@ export class NoteList {
     this.#changes.clear();
   }
 
-  /** Notes about work come first, the largest share at the top. */
+  /** All notes, sorted by the share of GPU-hours that they affect, largest first. */
   list(): ImportNote[] {
     return byShare(
       Array.from(this.#notes, ([key, note]) => ({ code: key.split(' ')[0]!, ...note })),

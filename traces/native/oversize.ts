@@ -120,7 +120,8 @@ function rebuild(
       goneSessions++;
       continue;
     }
-    // Keep a session's claim if it fits; otherwise derive it from the remaining cells.
+    // Keep the session's resource request if it fits a host; otherwise let the builder derive the
+    // request from the remaining cells.
     const shape = fits[own] || kept.length === 0 ? clipped[own] : undefined;
     copySession(trace, builder, { s, kept, clipped, shape });
   }

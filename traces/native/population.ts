@@ -60,7 +60,9 @@ export function withMoreUsers(trace: Trace, count: number, seed: number): Trace 
   return copy.build(`${count} users added with seed ${seed}`);
 }
 
-/** The part of a session that lies inside the trace after the shift. */
+/**
+ * Copies session `s` for `user`, shifted by `byMs`. Omits the part shifted out of the trace's span.
+ */
 function copyShifted(trace: Trace, copy: TraceCopy, s: number, user: string, byMs: number): void {
   const { sessions, cells } = trace;
   const startMs = Math.max(0, sessions.startMs[s]! + byMs);

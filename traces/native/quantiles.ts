@@ -10,7 +10,7 @@ export function quantileSorted(sorted: Float64Array, p: number): number {
   const low = sorted[below]!;
   if (below === last) return low;
   const high = sorted[below + 1]!;
-  // Without this, equal neighbours could come back changed in their last bit.
+  // Skip the interpolation between equal neighbours, so that their value is returned exactly.
   return low === high ? low : low + (high - low) * (position - below);
 }
 

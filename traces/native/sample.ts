@@ -12,11 +12,11 @@ const HOUR_MS = 3_600_000;
 const START_PAD_MS = 2 * MINUTE_MS;
 
 /**
- * The part of a trace in [fromMs, toMs): every session open in it, idle ones too, from max(from,
- * start) to min(to, end), with the cells submitted in it; time 0 is `fromMs` and the trace ends at
- * `toMs`. The rest of a cell that runs at `fromMs` is submitted at 0, unless `begun` is 'dropped'.
- * A cell that still runs at `toMs` ends there, so that the window is a whole piece of work: else
- * one long cell would keep hosts up for days after it. Sessions keep what they claim.
+ * Cuts the window [fromMs, toMs) out of a trace, and shifts `fromMs` to time 0. Every session open
+ * in the window is kept, even if idle, with its resource request and the cells submitted in the
+ * window. The remainder of a cell that is running at `fromMs` is submitted at 0, unless `begun` is
+ * 'dropped'. A cell still running at `toMs` is cut there; otherwise one long cell could keep hosts
+ * up for days after the window.
  *
  * @throws NbosError trace-unreachable when the window is not inside the trace or holds no session
  */
@@ -92,8 +92,9 @@ export function resample(trace: Trace, seed: number): Trace {
 }
 
 /**
- * Multiplies every think time by `factor`, rounded to ms; what precedes a session's first cell and
- * follows its last reply stays as it was, and so do overlaps. The trace ends with its last session.
+ * Multiplies every think time (the pause between two cells of a session) by `factor`, rounded to
+ * ms. The idle time before a session's first cell and after its last cell is unchanged, and so are
+ * overlaps of cells. The new trace ends with its last session.
  */
 export function scaleGaps(trace: Trace, factor: number): Trace {
   requirePositive('gap factor', factor);
@@ -120,19 +121,19 @@ export function scaleGaps(trace: Trace, factor: number): Trace {
 export interface SplitRequest {
   /** split where the session was idle for longer than this; default never */
   readonly gapMs?: number | undefined;
-  /** cut where the next cell uses another number of GPUs */
+  /** split a session wherever a cell uses a different number of GPUs than the previous cell */
   readonly onGpuChange?: boolean | undefined;
-  /** a part after a cut opens so long before its first cell; default 2 minutes */
+  /** the session after a split opens this long before its first cell; default 2 minutes */
   readonly startPadMs?: number | undefined;
-  /** a part before a cut closes so long after its last reply; default 0 */
+  /** the session before a split closes this long after its last cell ends; default 0 */
   readonly endPadMs?: number | undefined;
 }
 
 /**
  * Splits sessions into parts with the ids `id.1`, `id.2` … Each part after the first opens
- * `startPadMs` before its first cell, but not before the previous reply. Each part but the last
- * closes `endPadMs` after its last reply. A part claims the maximum over its own cells, unless the
- * session claimed more than its cells need: then every part keeps that claim.
+ * `startPadMs` before its first cell, but not before the previous cell ends. Each part but the last
+ * closes `endPadMs` after its last cell ends. A part requests the maximum resources of its own
+ * cells, unless the session requested more than its cells need: then every part keeps that request.
  */
 export function splitSessions(trace: Trace, request: SplitRequest): Trace {
   const { sessions } = trace;
@@ -167,7 +168,10 @@ function sessionsOpenIn(trace: Trace, fromMs: number, toMs: number): Uint32Array
   );
 }
 
-/** Copies the given sessions (ascending) as they are in [fromMs, toMs), moved to time 0. */
+/**
+ * Copies the window [fromMs, toMs) of a trace into a new trace that starts at time 0. `kept` lists
+ * the indexes of the sessions to copy, in ascending order.
+ */
 export function copyWindow(
   trace: Trace,
   fromMs: number,
@@ -224,7 +228,10 @@ function peakGpuMillis(trace: Trace, only?: ArrayLike<number>): number {
   return peak;
 }
 
-/** How many sessions from the front of `order` reserve at most `limit` together at any moment. */
+/**
+ * Length of the longest prefix of the sessions in `order` that never reserves more than `limit`
+ * milli-GPUs at once.
+ */
 function longestWithin(trace: Trace, order: Uint32Array, limit: number): number {
   let low = 0;
   let high = order.length;
@@ -236,7 +243,7 @@ function longestWithin(trace: Trace, order: Uint32Array, limit: number): number 
   return low;
 }
 
-/** The cells of session `s` at which a new part begins. */
+/** Indexes of the cells before which session `s` must be split. */
 function cutsOf(trace: Trace, s: number, { gapMs, onGpuChange }: SplitRequest): number[] {
   const { sessions, cells, shapes } = trace;
   const cuts: number[] = [];
@@ -275,7 +282,8 @@ function copyParts(
       copy.session(s, { id, startMs, endMs: sessions.endMs[s]!, from, to, keepShape });
       return;
     }
-    // Where runs overlap, the next cell is submitted before the last reply.
+    // If cells overlap, the next part's first cell is submitted before this part's last cell ends.
+    // The next part must still be open by that submission.
     const submitMs = cells.submitMs[to]!;
     const nextMs = Math.min(submitMs, Math.max(replyMs, submitMs - startPadMs));
     const closeMs = Math.min(replyMs + endPadMs, Math.max(nextMs, replyMs));

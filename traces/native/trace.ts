@@ -1,9 +1,9 @@
 import type { ResourceVector } from '../../core/state/resources.ts';
 
 /**
- * A workload in memory, as columns. Cells are grouped by session and in time order inside one, so
- * the cells of session `s` are `sessions.firstCell[s] … sessions.firstCell[s + 1] - 1`; sessions are
- * ordered by (start, id). Times are ms since the start of the trace. Never mutated once built.
+ * A workload in memory, as columns. Cells are grouped by session and in time order within each, so
+ * the cells of session `s` are `sessions.firstCell[s] … sessions.firstCell[s + 1] - 1`. Sessions
+ * are ordered by (start, id). Times are ms since the start of the trace. Never mutated once built.
  */
 export interface Trace {
   readonly name: string;
@@ -32,11 +32,14 @@ export interface SessionColumns {
   readonly ids: readonly string[];
   readonly startMs: Float64Array;
   readonly endMs: Float64Array;
-  /** index into `shapes`: the maximum over the session's cells unless the trace says more */
+  /**
+   * Each session's resource request, as an index into `shapes`. The request is the maximum over the
+   * session's cells, unless the source states a larger one.
+   */
   readonly shape: Uint32Array;
   readonly gpuType: Uint16Array;
   readonly user: Uint32Array;
-  /** length count + 1 */
+  /** index of each session's first cell, plus a final entry with the total number of cells */
   readonly firstCell: Uint32Array;
 }
 
@@ -53,7 +56,7 @@ export interface CellColumns {
   readonly stateBytes: Float64Array;
   /** job names from the source; undefined if it has none besides the session ids */
   readonly jobs?: readonly string[] | undefined;
-  /** as the source has it, 0 where it is not given; undefined where no cell has one */
+  /** each cell's priority from the source, 0 if not given; undefined if no cell has a priority */
   readonly priority?: readonly number[] | undefined;
   /** from submission to deadline, ms, -1 where there is none; undefined where no cell has one */
   readonly dueInMs?: readonly number[] | undefined;
@@ -78,7 +81,9 @@ export interface ImportNote {
   readonly count: number;
   /** location of the first occurrence as file:row:column; '' for a note on the whole source */
   readonly first: string;
-  /** for dropped, clipped or estimated work: its amount, and its share of the total (0 … 1) */
+  /**
+   * The GPU-hours that were dropped, clipped or estimated; `share` is their fraction of the total.
+   */
   readonly gpuHours?: number;
   readonly share?: number;
 }

@@ -37,7 +37,7 @@ export interface WriteOptions {
   readonly seed?: number | undefined;
   /** overwrite an existing trace in the folder */
   readonly replace?: boolean;
-  /** the import's notes; those about changed work are saved with the trace */
+  /** the import's notes; only those that state a share of the GPU-hours are saved in trace.json */
   readonly notes?: readonly ImportNote[];
 }
 

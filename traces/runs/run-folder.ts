@@ -77,7 +77,10 @@ export class RunFolder {
     return new RunFolder(path, isNew);
   }
 
-  /** A writer with the columns of that report. @throws NbosError file-unwritable */
+  /**
+   * Opens the CSV report `name` in the run folder, with its header.
+   * @throws NbosError file-unwritable
+   */
   csv(name: ReportName): CsvWriter {
     const writer = CsvWriter.open(join(this.path, name), columnsInFile(name));
     this.#open.push(writer);
@@ -92,7 +95,7 @@ export class RunFolder {
     writeWholeFile(join(this.path, name), content);
   }
 
-  /** Another file of the run, written piece by piece. @throws NbosError file-unwritable */
+  /** Opens a file in the run folder for incremental writing. @throws NbosError file-unwritable */
   file(name: string): OutputFile {
     const file = new OutputFile(join(this.path, name));
     this.#open.push(file);

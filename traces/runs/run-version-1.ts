@@ -1,9 +1,10 @@
 import type { ReportName } from '../../core/record/columns.ts';
 
 /**
- * How run folders of version 1 differ from the present ones. Readers get the present names in
- * addition to the stored ones; a stored value never changes. In version 1 the sums of summary.csv
- * count until the trace ends, and events.csv has the events reserve, unreserve, commit, release.
+ * Compatibility with run folders of format version 1. Readers get the current column and field
+ * names in addition to the stored ones; stored values never change. In version 1, the totals in
+ * summary.csv stop at the end of the trace, and events.csv has the events reserve, unreserve,
+ * commit and release.
  */
 
 /**
@@ -50,7 +51,7 @@ interface Version1Source {
         readonly seed: number;
       }
     | undefined;
-  /** Seed with which the sessions were drawn anew. */
+  /** Seed with which the trace's sessions were resampled with replacement. */
   readonly resample?: number | undefined;
 }
 

@@ -6,7 +6,7 @@ import { valueAt } from './tables.ts';
 export interface SessionSizes {
   /** rank of each session by cell count, 0 … 1, ascending */
   readonly rank: Float64Array;
-  /** cells of each session, at least 1, ascending but for rounding */
+  /** each session's cell count, at least 1; ascending, except for rounding differences */
   readonly cells: Uint32Array;
   /** index of each session's first cell; length sessions + 1 */
   readonly firstCell: Uint32Array;

@@ -10,7 +10,7 @@ export interface CellTimes {
 
 const TRIES = 48;
 
-/** Minutes from first submission to last reply of each session. */
+/** Each session's lifetime in minutes, from its first submission to the end of its last cell. */
 export function livesOf(times: CellTimes, sizes: SessionSizes): Float64Array {
   const lives = new Float64Array(sizes.cells.length);
   for (let s = 0; s < lives.length; s++) {
@@ -24,10 +24,12 @@ export function livesOf(times: CellTimes, sizes: SessionSizes): Float64Array {
 }
 
 /**
- * Makes every session fit its limit without changing any marginal: a session that is too long swaps
- * its longest run or think time for a shorter one of a session of about the same size with room.
+ * Shortens every session to its maximum lifetime in `limits`, without changing the overall
+ * distribution of run times or think times. A session that is too long swaps its longest times for
+ * shorter ones from sessions that have a similar cell count and time to spare.
  *
- * @returns the lives, minutes. @throws NbosError trace-unreachable when no swap helps
+ * @returns each session's lifetime in minutes
+ * @throws NbosError trace-unreachable when no swap helps
  */
 export function fitLives(
   times: CellTimes,
@@ -37,11 +39,13 @@ export function fitLives(
 ): Float64Array {
   const lives = livesOf(times, sizes);
   const n = lives.length;
-  // Swaps preserve the total length, so they cannot help if that exceeds the total limit.
+  // Swapping times between sessions preserves the sum of their lifetimes, so give up if that sum
+  // exceeds the sum of the limits. The error describes the session with the most cells.
   const largest = n - 1;
   if (sumOf(lives) > sumOf(limits)) refuse(sizes.cells[largest]!, limits[largest]!);
   for (let s = n - 1; s >= 0; s--) {
-    // Prefer sessions of similar size, to keep the dependence on size. Widen only if they are full.
+    // Swap with sessions of similar cell count first, so that times still depend on the cell count.
+    // Widen the search (`reach`) only while the session is still too long.
     for (let reach = Math.max(8, n >> 5); lives[s]! > limits[s]!; reach *= 4) {
       shorten(s, reach, times, sizes, lives, limits, uniform);
       if (reach > n && lives[s]! > limits[s]!) refuse(sizes.cells[s]!, limits[s]!);
@@ -89,7 +93,10 @@ function shorten(
   }
 }
 
-/** Durations (0 … cells − 1) and think times (cells … 2 cells − 2) of a session, longest first. */
+/**
+ * Sorts a session's run times and think times together, longest first. In the result, an index i
+ * below `cells` means the run time of cell i, and `cells` + i the think time after cell i.
+ */
 function longestFirst(times: CellTimes, from: number, cells: number): Uint32Array {
   const items = Uint32Array.from({ length: 2 * cells - 1 }, (_, i) => i);
   const value = (i: number): number =>

@@ -3,11 +3,14 @@ import type { SessionSizes } from './counts.ts';
 import { GPU_CHANGE_BY_SIZE, GPU_CHOICES, type Profile } from './profiles.ts';
 import { columnAt, normalCdf, valueAt } from './tables.ts';
 
-/** The GPU choice (index into GPU_CHOICES) of each session, and where it changes. */
+/**
+ * Each session's GPU count (an index into GPU_CHOICES) before and after the cell at which it
+ * changes.
+ */
 export interface GpuPlan {
   readonly before: Uint8Array;
   readonly after: Uint8Array;
-  /** first cell, counted in the session, that uses `after` */
+  /** for each session: the position within it of the first cell that uses the GPU count `after` */
   readonly changeAt: Uint32Array;
 }
 
@@ -15,9 +18,9 @@ const SIZE_BINS = 400;
 const WEIGHT_ROUNDS = 40;
 
 /**
- * Draws GPU counts so that cells have the profile's mix. Sessions come in size order, and what
- * earlier ones used too much or too little of shifts the odds of the next (error diffusion), so the
- * mix is off by no more than about one session's cells.
+ * Chooses random GPU counts for the sessions, so that the shares of cells with 1, 4 and 8 GPUs
+ * match the profile. A count that earlier sessions got too often becomes less likely for the next
+ * session (error diffusion), so the shares are off by at most about one session's cells.
  */
 export function drawGpus(
   profile: Profile,
@@ -53,7 +56,10 @@ export function drawGpus(
   return { ...plan, changeAt };
 }
 
-/** Picks a GPU choice by inverting `u` over the weights `owed`, excluding the choice `not`. */
+/**
+ * Picks an index into GPU_CHOICES, other than `not`, with a probability proportional to its weight
+ * in `owed`. `u` is a uniform random number.
+ */
 function pick(owed: readonly number[], u: number, not: number): number {
   let total = 0;
   for (let g = 0; g < 3; g++) if (g !== not) total += Math.max(owed[g]!, 1e-9);
@@ -74,7 +80,10 @@ function oddsAt(profile: Profile, weights: readonly number[], rank: number): num
   return odds.map((o) => o / sum);
 }
 
-/** Factors on the size tendencies that give the profile's mix over all cells. */
+/**
+ * Fits one weight for each GPU count (1, 4, 8). Multiplied into the odds of `profile.gpuBySize`,
+ * the weights make the shares over all cells equal `profile.gpuMix`.
+ */
 function mixWeights(profile: Profile): number[] {
   const weights = [1, 1, 1];
   for (let round = 0; round < WEIGHT_ROUNDS; round++) {

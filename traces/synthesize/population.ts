@@ -23,7 +23,10 @@ export interface PopulationRequest {
 
 /** The published traces are 30 days long, which also limits the length of a session. */
 export const FILE_HOURS = 720;
-/** Edge preference for longer traces, in which sessions start almost uniformly. */
+/**
+ * The `edgePreference` for traces longer than 30 days. It spreads sessions almost evenly, instead
+ * of favouring the trace's first and last days.
+ */
 const EVEN_PLACES = 0.6;
 const MINUTE_MS = 60_000;
 /** A session opens this long before its first cell, as in the importer of the real file. */
@@ -35,9 +38,10 @@ const PHASE_MEMORY = 0.98;
 const PHASE_NEWS = Math.sqrt(1 - PHASE_MEMORY ** 2);
 
 /**
- * Generates sessions over `hours` hours. It draws cell counts, then each session's tendencies to
- * long runs and long absences (negatively correlated), then durations and think times by inverting
- * the quantile tables. It swaps those until all sessions fit, and finally draws GPUs and starts.
+ * Generates a synthetic trace of `hours` hours. Samples each session's cell count, then its
+ * tendencies to long cells and to long pauses (negatively correlated), then run times and think
+ * times from the profile's quantile tables. Swaps times between sessions until every session fits
+ * into the trace, and finally chooses GPU counts and start times.
  */
 export function synthesizePopulation(request: PopulationRequest): Trace {
   const { profile, sessions, hours, seed } = request;
@@ -68,7 +72,10 @@ export function synthesizePopulation(request: PopulationRequest): Trace {
   return assemble(request, sizes, times, gpus, starts, lives);
 }
 
-/** Each session's maximum lifetime in minutes: up to 7 % below the available time. */
+/**
+ * A random maximum lifetime in minutes for each session: 93 to 100 % of the trace's length, or of
+ * 30 days if the trace is longer.
+ */
 function drawLimits({ sessions, hours }: PopulationRequest, uniform: () => number): Float64Array {
   const most = Math.min(hours, FILE_HOURS) * 60 - START_PAD_MIN - 1;
   return Float64Array.from({ length: sessions }, () =>

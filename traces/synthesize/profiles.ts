@@ -8,9 +8,9 @@ export type ProfileName = 'adobe-15s' | 'adobe-60s';
 export type StepTable = readonly (readonly [percent: number, value: number])[];
 
 /**
- * How a quantity's rank depends on the session's size: at `size` (the session's rank by cell count,
- * 0 … 1) the normal scores of its cells have this mean and deviation, of which `between` is the
- * deviation of session means.
+ * How run times or think times depend on a session's cell count. `size` is the session's rank by
+ * cell count, 0 … 1. `mean` and `deviation` describe the times in such sessions as normal scores
+ * (ranks mapped to a standard normal). `between` is the standard deviation of the session means.
  */
 export type SizeEffect = readonly (readonly [
   size: number,
@@ -21,33 +21,42 @@ export type SizeEffect = readonly (readonly [
 
 export interface Profile {
   readonly name: ProfileName;
-  /** cells of a session by the session's rank */
+  /** quantile table of the number of cells in a session */
   readonly cells: StepTable;
   readonly durationMin: StepTable;
   readonly thinkMin: StepTable;
   readonly durationBySize: SizeEffect;
   readonly thinkBySize: SizeEffect;
-  /** correlation of a session's mean duration score with its mean think score */
+  /** correlation between a session's mean run time and mean think time, both as normal scores */
   readonly sessionCorrelation: number;
   /** correlation of a cell's duration with the following think time, within a session */
   readonly cellCorrelation: number;
-  /** share of the variance inside a session that lies between its phases of dense and sparse work */
+  /**
+   * Share of the variance of a session's run and think times that comes from slowly changing phases
+   * of dense or sparse work. The rest is independent from cell to cell.
+   */
   readonly phaseShare: number;
   /** share of the cells that use 1, 4 and 8 GPUs */
   readonly gpuMix: readonly [one: number, four: number, eight: number];
   readonly gpuBySize: GpuTendency;
-  /** correlation of a session's GPU count with its mean duration score */
+  /** correlation between a session's GPU count and its mean run time, both as normal scores */
   readonly gpuCorrelation: number;
-  /** strength of the preference for weekdays, as `drawStarts` takes it */
+  /**
+   * How strongly `drawStarts` avoids start times that put a session's cells on weekends; 0 is not
+   * at all.
+   */
   readonly weekdayPreference: number;
-  /** strength of the preference for the trace's first and last days; 1 is the arcsine law */
+  /** how strongly sessions cluster at the trace's start and end; 1 gives an arcsine distribution */
   readonly edgePreference: number;
 }
 
 /** GPU counts that cells use. */
 export const GPU_CHOICES = [1, 4, 8] as const;
 
-/** Tendency of sessions to use 1, 4 and 8 GPUs by size; scaled until the cells have the mix. */
+/**
+ * Relative odds that a session uses 1, 4 or 8 GPUs, by `size`: its rank by cell count, 0 … 1. The
+ * synthesiser rescales the odds so that the shares over all cells match `gpuMix`.
+ */
 export type GpuTendency = readonly (readonly [
   size: number,
   one: number,
@@ -66,7 +75,10 @@ const GPU_BY_SIZE_15S: GpuTendency = [
   [1.0, 0.12, 0.28, 0.6],
 ];
 
-/** Tuned to match the file's GPU-hours: its long cells use more GPUs than its many short ones. */
+/**
+ * Odds of 1, 4 and 8 GPUs by session size, tuned to match the GPU-hours of the 60 s AdobeTrace
+ * file. In that file, long cells use more GPUs than the many short cells.
+ */
 const GPU_BY_SIZE_60S: GpuTendency = [
   [0.0, 0.1, 0.15, 0.75],
   [0.5, 0.14, 0.2, 0.66],
@@ -74,7 +86,7 @@ const GPU_BY_SIZE_60S: GpuTendency = [
   [1.0, 0.72, 0.18, 0.1],
 ];
 
-/** Share of sessions that change their GPU count once, by size. */
+/** Rows of [rank of a session by cell count, probability that it changes its GPU count once]. */
 export const GPU_CHANGE_BY_SIZE = [
   [0.0, 0.1],
   [0.12, 0.25],
@@ -114,7 +126,10 @@ const THINK_BY_SIZE: SizeEffect = [
   [0.99, 0.15, 0.82, 0.3],
 ];
 
-/** Shifts the means of mid-sized sessions, so that their busy share matches the file's median. */
+/**
+ * Adds `shift` to the mean run time or think time score of mid-sized sessions, so that the share of
+ * time in which they are busy matches the median of the published trace.
+ */
 function shiftedMiddle(effect: SizeEffect, shift: number): SizeEffect {
   return effect.map(([size, mean, deviation, between]) => [
     size,

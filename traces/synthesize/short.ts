@@ -21,17 +21,23 @@ export interface WindowRequest {
 const HOUR_MS = 3_600_000;
 const MINUTE_MS = 60_000;
 /**
- * In two days of production data, sessions live 21 h (median) and 25.7 % of the reserved GPU time
- * is busy, unlike the month-long sessions of the files. To match that, a session is split after 8
- * idle hours, and stays open for 20 h after its last reply.
+ * A session is split after 8 idle hours, and stays open for 20 h after its last cell ends. This
+ * turns AdobeTrace's month-long sessions into sessions like those in two days of production data,
+ * where the median session lives 21 h and 25.7 % of the reserved GPU time is busy.
  */
 const LEFT_AFTER_MS = 8 * HOUR_MS;
 const OPEN_AFTER_MS = 20 * HOUR_MS;
-/** Windows keep this far from the ends of the month, where sessions are cut. */
+/**
+ * A short trace is a window of a synthetic month. The window stays this far from both ends of the
+ * month, where sessions are truncated.
+ */
 const MARGIN_HOURS = 48;
 const POPULATIONS = 8;
 const DRAWS = 60;
-/** Acceptable draws to choose the most typical from. Above LARGE sessions, one draw suffices. */
+/**
+ * Number of acceptable random windows to collect before choosing the most typical one. For more
+ * than LARGE sessions, the first acceptable window is used.
+ */
 const CHOICE = 5;
 const LARGE = 300;
 /** GPU-weighted share of reserved time that is busy in two days of production data. */
@@ -39,10 +45,9 @@ const TYPICAL_SHARE = 0.257;
 const SESSIONS_TOLERANCE = 0.1;
 
 /**
- * A window of a 720-hour population. Draws of population, window and sessions follow one another,
- * all derived from the seed, until five meet the conditions; of those, the one whose durations,
- * think times and busy share are nearest the published ones is taken. No cell is ever changed to
- * meet a condition.
+ * Generates a short trace as a window of a synthetic 720-hour trace. Tries seeded random windows
+ * until five meet the request's limits, and returns the one whose run times, think times and busy
+ * share are nearest to the published values. Cells are never changed to meet a limit.
  */
 export function synthesizeWindow(request: WindowRequest): Trace {
   const choice = request.sessions > LARGE ? 1 : CHOICE;
@@ -67,7 +72,8 @@ export function synthesizeWindow(request: WindowRequest): Trace {
 /** A month of sessions, split at long idle gaps, with enough of them to fill the window. */
 function populationFor(request: WindowRequest, attempt: number): Trace {
   const { profile, hours, seed, gapFactor } = request;
-  // About 30 % are open at any moment, and 0.5 % open per hour. Later attempts add more.
+  // Sessions that the month needs for the window to hold enough: about 30 % of a month's sessions
+  // are open at any moment, and another 0.5 % open in each hour.
   const needed = request.sessions / (0.29 + 0.005 * hours);
   const whole = synthesizePopulation({
     profile,
@@ -79,7 +85,7 @@ function populationFor(request: WindowRequest, attempt: number): Trace {
   return padSessions(splitSessions(whole, { gapMs: LEFT_AFTER_MS }), OPEN_AFTER_MS);
 }
 
-/** One draw of a window and of sessions in it; undefined when it has too few. */
+/** Picks a random time window and random sessions in it; undefined if it has too few sessions. */
 function drawWindow(
   { sessions, hours, peakGpus }: WindowRequest,
   population: Trace,
@@ -90,7 +96,8 @@ function drawWindow(
   const places = (FILE_HOURS - hours - 2 * margin) * 60;
   const fromMs = Math.floor(margin * 60 + uniform() * places) * MINUTE_MS;
   const seed = Math.floor(uniform() * 0x100000000);
-  // The remainders of cells that began earlier would not have the profile's run times.
+  // Drop cells that began before the window: their remainders would distort the run time
+  // distribution.
   const begun = 'dropped';
   if (peakGpus !== undefined)
     return sample(population, { windowMs, fromMs, peakGpus, seed, begun });
@@ -128,7 +135,10 @@ function meets({ sessions, peakGpus, busyShare }: WindowRequest, t: Trace, m: Mi
   return off <= SESSIONS_TOLERANCE && (sessions === 1 || (open > 0 && open < t.sessions.count));
 }
 
-/** How far a draw is from the published numbers, as a sum of squared log ratios. */
+/**
+ * How far a trace's run times, think times and busy share are from the published values, as a sum
+ * of squared log ratios.
+ */
 function distanceTo(profile: Profile, trace: Trace): number {
   if (trace.cells.count === 0) return Number.POSITIVE_INFINITY;
   const durations = quantileDistance(profile.durationMin, trace.cells.durationMs);

@@ -2,25 +2,32 @@ import type { Uniform } from '../draws.ts';
 import type { SessionSizes } from './counts.ts';
 import type { CellTimes } from './fit.ts';
 
-/** Both files begin on Tuesday, 1 June 2021; minute 0 of a synthetic trace is a Tuesday too. */
+/**
+ * Index of a synthetic trace's first Saturday. Day 0 is a Tuesday, because both AdobeTrace files
+ * begin on Tuesday, 1 June 2021.
+ */
 const FIRST_WEEKEND_DAY = 4;
 const DAY_MIN = 1440;
 const CANDIDATES = 4;
 
 export interface StartRoom {
-  /** earliest minute of a first submission */
+  /** earliest minute of the trace at which a session may submit its first cell */
   readonly earliestMin: number;
-  /** minute by which the last reply is due */
+  /** minute of the trace by which every session's last cell must have ended */
   readonly spanMin: number;
   /** how strongly weekdays are preferred, to reproduce the published traces' weekly pattern */
   readonly weekdayPreference: number;
-  /** how strongly either end of the trace is preferred; 1 is the arcsine law, 0.5 nearly even */
+  /**
+   * How strongly sessions cluster at the trace's ends; 1 is an arcsine distribution, 0.5 nearly
+   * even.
+   */
   readonly edgePreference: number;
 }
 
 /**
- * The minute of each session's first submission, where the session fits: of a few candidate places,
- * one is drawn with odds that fall with the share of the session's cells on weekends.
+ * Chooses the minute of each session's first submission, so that the session fits into the trace.
+ * One of a few random candidates is picked; a candidate that puts more of the session's cells on
+ * weekends is less likely.
  */
 export function drawStarts(
   times: CellTimes,

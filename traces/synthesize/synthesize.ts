@@ -6,7 +6,7 @@ import { synthesizeWindow } from './short.ts';
 
 export interface SynthesisRequest {
   readonly profile: ProfileName;
-  /** sessions of the trace; with `peakGpus` about as many */
+  /** number of sessions to generate; only approximate if `peakGpus` is given */
   readonly sessions: number;
   /** length of the trace, hours */
   readonly hours: number;
@@ -15,7 +15,7 @@ export interface SynthesisRequest {
   readonly cells?: number | undefined;
   /** think times are multiplied by this; default 1 */
   readonly gapFactor?: number | undefined;
-  /** most GPUs reserved at one moment; only below 720 hours */
+  /** limit on the GPUs that sessions reserve at once; only for traces shorter than 720 hours */
   readonly peakGpus?: number | undefined;
   /** bounds on the GPU-weighted busy share of reserved time, 0 … 1; only below 720 hours */
   readonly busyShare?: readonly [least: number, most: number] | undefined;
@@ -26,12 +26,13 @@ const MOST_SESSIONS = 10_000_000;
 const MOST_CELLS = 4_000_000_000;
 
 /**
- * A workload with the marginals, the dependences and the burstiness of one of the two AdobeTrace
- * files, from a seed: no data of theirs is inside. Times are whole minutes but for one offset per
+ * Generates a workload from a seed, with the distributions, correlations and burstiness of one of
+ * the two AdobeTrace files, but none of their rows. Times are whole minutes, plus one offset per
  * session. Models, data sets and state sizes are left out.
  *
- * From 720 hours on, sessions are as in the files. A shorter trace is a window of such a one, in
- * which notebooks are closed some hours after their last use, as in two-day production data.
+ * In a trace of 720 hours or more, sessions last as long as in AdobeTrace. A shorter trace is a
+ * window of a 720-hour trace in which notebooks close some hours after their last use, as they do
+ * in two days of production data.
  *
  * @throws NbosError usage for a request that contradicts itself; trace-unreachable when no seed
  * derived from the given one meets `peakGpus` and `busyShare`, or sessions cannot fit
@@ -66,7 +67,10 @@ export interface DemoRequest {
 
 const DEMO_GPUS = 240;
 const DEMO_PEAK = 0.95;
-/** Slightly narrower than 24 to 28 %, to allow for small differences in what counts as busy. */
+/**
+ * Bounds on the share of reserved GPU time that is busy in the demo trace. They lie just inside the
+ * target of 24 to 28 %, to allow for small differences in what counts as busy.
+ */
 const DEMO_BUSY = [0.245, 0.275] as const;
 
 /**

@@ -16,7 +16,10 @@ export function valueAt(table: StepTable, u: number): number {
   return Math.min(toValue, Math.max(fromValue, Math.ceil(value - 1e-9)));
 }
 
-/** Linear interpolation of column `column` of rows that begin with an ascending position. */
+/**
+ * Interpolates column `column` linearly at `position`. The first entry of each row is that row's
+ * position, and rows are sorted by it.
+ */
 export function columnAt(
   rows: readonly (readonly number[])[],
   position: number,
@@ -49,9 +52,10 @@ const SCORE_STEPS = 256;
 const SIZE_BINS = 400;
 
 /**
- * Turns a score into a value so that, over all cells of a large trace, values have exactly the
- * marginal of the table, whatever the scores' dependence on session size: the score's distribution
- * is a mixture of normals weighted by the cells of each size, and its rank there is looked up.
+ * Converts a cell's normally distributed random score into a run time or think time, so that the
+ * times of a large trace follow the given quantile table. Scores depend on session size, so over
+ * all cells they are a mixture of normals. A score's rank in that mixture is looked up in the
+ * table.
  */
 export class ScoreToValue {
   private readonly values: Float64Array;

@@ -2,7 +2,7 @@ import { type ErrorCode, NbosError } from '../../core/errors.ts';
 
 /** An error that affects only one row of a table, or one element of a JSON list. */
 export class RowFault extends NbosError {
-  /** file:line:column */
+  /** location of the error, as file:line:column */
   readonly where: string;
   readonly what: string;
   /** groups errors of the same kind, regardless of the value found */
@@ -20,7 +20,7 @@ export interface CountedFault {
   readonly code: ErrorCode;
   readonly message: string;
   readonly count: number;
-  /** file:line:column of the first one */
+  /** file:line:column of the first error of this kind */
   readonly first: string;
 }
 

@@ -15,9 +15,9 @@ export interface Header {
   readonly mark: DecimalMark;
   /** lines that begin with this character are comments */
   readonly comment?: string;
-  /** set where the rows are JSON objects */
+  /** for a JSON table: whether it has one object per line, or one array of objects */
   readonly json?: 'lines' | 'array';
-  /** dotted path of the array, where it lies inside an object */
+  /** dotted path of the JSON array of rows, if the array is nested in an object */
   readonly list?: string;
   /** extracts a column's value from a JSON row */
   readonly member?: (object: Record<string, unknown>, column: number) => unknown;
@@ -91,7 +91,7 @@ export function columnIn(names: readonly string[], wanted: string): number {
   return key === '' ? -1 : names.findIndex((name) => keyOf(name) === key);
 }
 
-/** `GPU Num`, `gpu-num` and `gpu_num` are one name. */
+/** Normalizes a column name, so that `GPU Num`, `gpu-num` and `gpu_num` compare equal. */
 export function keyOf(name: string): string {
   return name.toLowerCase().replaceAll(/[\s_-]+/g, '');
 }

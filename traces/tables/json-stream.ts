@@ -3,7 +3,10 @@ import type { OnProgress } from '../files/input.ts';
 import { MAX_JSON_DEPTH, TOO_DEEP } from '../files/json.ts';
 import { readText } from './text.ts';
 
-/** Longest element, and longest text outside the array, in UTF-16 units. */
+/**
+ * Length limit, in UTF-16 units, for one element of a streamed JSON array, and for all text outside
+ * the array.
+ */
 export const MAX_JSON_TEXT = 1 << 26;
 const LONGEST_KEY = 256;
 const QUOTE = 34;
@@ -18,7 +21,8 @@ type Json = Record<string, unknown>;
 
 export interface JsonLists {
   /**
-   * dotted path of the list; '' if the file itself is the list; undefined for all outermost lists
+   * Dotted path of the JSON array to stream; '' if the file is the array; undefined for all
+   * outermost arrays.
    */
   readonly list: string | undefined;
   /** the file may hold several documents, one after the other */
@@ -61,18 +65,20 @@ export async function streamJsonLists(path: string, lists: JsonLists): Promise<J
 class Splitter {
   readonly #path: string;
   readonly #lists: JsonLists;
-  /** text outside the lists, which are left out as [] */
+  /** the JSON document's text so far, with each streamed array replaced by [] */
   #outside = '';
   /** text of the current element so far */
   #element = '';
-  /** names of the open objects and arrays outside the lists */
+  /** stack of the keys of the objects and arrays that are open, outside the streamed arrays */
   readonly #keys: string[] = [];
-  /** the last string outside the lists: before a bracket, that is the name of a member */
+  /**
+   * The last JSON string outside the streamed arrays; at an opening bracket, it is the value's key.
+   */
   #lastString = '';
   #depth = 0;
   #inString = false;
   #escaped = false;
-  /** depth of the elements of the list that is being read; 0 outside */
+  /** bracket depth just inside the array that is being streamed; 0 while none is being streamed */
   #listDepth = 0;
   #list = '';
   #found = false;
@@ -124,7 +130,10 @@ class Splitter {
     return list === '' ? {} : (this.#document as Json);
   }
 
-  /** Handles an opening bracket outside the lists. */
+  /**
+   * Handles a `{` or `[` outside the streamed arrays, and starts streaming if it opens a wanted
+   * array.
+   */
   #open(text: string, from: number, at: number): number {
     const isArray = text.charCodeAt(at) === OPEN_ARRAY;
     this.#keys.push(this.#lastString);
@@ -142,7 +151,7 @@ class Splitter {
     return at + 1;
   }
 
-  /** Handles a closing bracket outside the lists. */
+  /** Handles a `}` or `]` outside the streamed arrays, and parses the document if it ends here. */
   #close(text: string, from: number, at: number): number {
     this.#keys.pop();
     if (this.#depth > 0) return from;
@@ -188,7 +197,10 @@ class Splitter {
     this.#lists.onElement(element as Json, this.#position++, this.#list);
   }
 
-  /** In a named list, only whitespace is allowed between the objects. */
+  /**
+   * Discards the text between two objects of a streamed array. If the caller named the array, any
+   * text other than whitespace is an error.
+   */
   #between(): void {
     if (this.#lists.list !== undefined && this.#element.trim() !== '')
       throw corrupt(

@@ -2,9 +2,9 @@
 export type DecimalMark = '.' | ',' | 'unclear';
 
 const DECIMAL = /^[+-]?(\d+(\.\d*)?|\.\d+)([eE][+-]?\d+)?$/;
-/** 1,234.5 and 1,234,567 */
+/** Matches numbers with commas between thousands, such as 1,234.5 and 1,234,567. */
 const COMMA_GROUPS = /^[+-]?\d{1,3}((,\d{3})+\.\d+|(,\d{3}){2,})$/;
-/** 1.234,5 and 1.234.567 */
+/** Matches numbers with points between thousands, such as 1.234,5 and 1.234.567. */
 const POINT_GROUPS = /^[+-]?\d{1,3}((\.\d{3})+,\d+|(\.\d{3}){2,})$/;
 const DECIMAL_COMMA = /^[+-]?\d+,\d+$/;
 /** 1,234 and 1.234: ambiguous, since the mark may separate decimals or thousands */

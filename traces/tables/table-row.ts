@@ -9,7 +9,10 @@ const SPACE = 32;
 const MINUS = 45;
 const DOT = 46;
 const DIGIT_0 = 48;
-/** Longest field to slice from the text: a longer slice would keep all the text in memory. */
+/**
+ * Longest field, in bytes, to slice from the decoded chunk of the file. A longer slice would refer
+ * to the chunk's string, and so keep the whole chunk in memory.
+ */
 const SHORT = 12;
 /** This many digits always fit a double's 53 bits, and 10 to that power is exact. */
 const EXACT_DIGITS = 15;
@@ -109,7 +112,7 @@ export class TableRow {
     return parseInstant(this.text(c).trim(), order);
   }
 
-  /** file:line:column */
+  /** The location of field `c` for error messages, as file:line:column. */
   where(c: number): string {
     return `${this.path}:${this.line}:${this.names[c]!}`;
   }
@@ -137,7 +140,10 @@ export class TableRow {
 
   // The remaining methods are for the reader that fills the row.
 
-  /** @param positions of the columns asked for among `fileColumns`; -1 where absent */
+  /**
+   * Sets the file's column names and decimal separator, before the first row is read.
+   * @param positions each requested column's index in `fileColumns`; -1 if the file lacks it
+   */
   open(fileColumns: readonly string[], positions: readonly number[], mark: DecimalMark): void {
     this.#fileColumns = fileColumns;
     this.#positions = positions;

@@ -31,7 +31,7 @@ export interface TableOptions extends Omit<TextOptions, 'onEncoding'> {
 export interface Table {
   readonly rows: number;
   readonly ignored: readonly string[];
-  /** set only if the text is not in a Unicode encoding */
+  /** the text encoding that was assumed; set only if the file is neither UTF-8 nor UTF-16 */
   readonly encoding?: string | undefined;
 }
 
@@ -121,7 +121,7 @@ async function* prepend(first: Buffer, rest: AsyncIterable<Buffer>): AsyncGenera
 class TableReader {
   /** set at the first field that needs `parseQuoted`, which then reads the rest of the file */
   quoted = false;
-  /** file positions of the requested columns that exist */
+  /** for each requested column that the file has, its index among the file's columns */
   positions: readonly number[] = [];
   readonly #path: string;
   readonly #columns: TableColumns;
@@ -192,7 +192,7 @@ class TableReader {
     let lineStart = this.#afterHeader(buffer);
     let fieldStart = lineStart;
     let fields = 0;
-    /** end of a quoted field that was just read; it starts one byte after `fieldStart` */
+    /** offset of the current field's closing quote; -1 if the field is not quoted */
     let quoteEnd = -1;
     row.openBytes(buffer);
     for (let at = lineStart; at < buffer.length; at++) {
@@ -223,7 +223,8 @@ class TableReader {
         fields = 0;
       } else if (kind === QUOTE) {
         const close = at === fieldStart ? closingQuote(buffer, at) : -1;
-        // The next chunk has the rest of this line.
+        // Stop if the buffer ends in or just after the quoted field: the line is parsed again with
+        // the next chunk.
         if (
           !isLast &&
           (close < 0 ? !buffer.includes(NEWLINE_BYTE, at) : close + 2 >= buffer.length)
@@ -307,7 +308,7 @@ class TableReader {
       this.#row.expectFields(fields);
       this.#onRow(this.#row);
     } catch (error) {
-      // Spreadsheets write empty rows as separators alone.
+      // Ignore the error if all fields are blank: spreadsheets write empty rows as bare separators.
       if (!this.#row.isBlank(fields)) this.#faults.take(error);
     }
   }
@@ -333,7 +334,7 @@ class TableReader {
   }
 }
 
-/** The quote that closes the one at `open` on the same line, or -1. */
+/** Offset of the quote that closes the quote at offset `open`; -1 if the line has none. */
 function closingQuote(buffer: Buffer, open: number): number {
   for (let at = open + 1; at < buffer.length; at++) {
     const byte = buffer[at];

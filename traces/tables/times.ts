@@ -18,7 +18,7 @@ const TIME =
   /^[ T]+(\d{1,2}):(\d\d)(?::(\d\d)([.,]\d+)?)? *([ap]m)? *(z|utc|gmt|[+-]\d\d(?::?\d\d)?)?$/i;
 const MONTHS = 'janfebmaraprmayjunjulaugsepoctnovdec';
 
-/** The first two numbers of a date such as 01/02/2024, which may be day and month or the reverse. */
+/** The first two numbers of a date such as 01/02/2024: day and month, in unknown order. */
 export function unorderedDate(text: string): [first: number, second: number] | undefined {
   const match = DATE.yearLast.exec(text);
   return match === null || match[2] === '.' ? undefined : [Number(match[1]), Number(match[3])];
@@ -129,8 +129,8 @@ const CLOCK = /^(?:(\d+)(?:-| days?,? *))?(\d+):(\d\d)(?::(\d\d(?:\.\d+)?))?$/;
 const LETTERS = /^(?=.*\d[a-z]$)P?(?:(\d+)D)?T?(?:(\d+)H)?(?:(\d+)M)?(?:(\d+(?:\.\d+)?)S)?$/i;
 
 /**
- * `01:30:00`, `2-03:00:00`, `0 days 01:30:00`, `90 min`, `1h30m`, `PT90M` and the like as ms; NaN for
- * anything else.
+ * Parses a duration such as `01:30:00`, `2-03:00:00`, `0 days 01:30:00`, `90 min`, `1h30m` or
+ * `PT90M` to ms. NaN for anything else.
  */
 export function parseClock(text: string): number {
   const half = /^(\d+)(:\d\d:\d\d) ([ap])m$/i.exec(text);

@@ -2,7 +2,10 @@
 import { POLICIES } from 'notebookos/policies';
 import type { HostView, Policy } from 'notebookos/policy';
 
-/** The idle GPUs and cores, each as a share of a large host: 8 GPUs and 128 cores. */
+/**
+ * A host's free capacity: its idle GPUs as a share of 8 GPUs, plus its idle cores as a share of
+ * 128.
+ */
 function room(host: HostView): number {
   return host.idleGpuMillis / 8_000 + host.idleCpuMillis / 128_000;
 }

@@ -15,12 +15,18 @@ interface Offer {
   readonly points: number;
 }
 
-/** Beyond this many kinds of request, a new kind replaces the rarest. */
+/**
+ * The most distinct (GPU, CPU) requests to keep counts of. Beyond it, a new one replaces the
+ * rarest.
+ */
 const MOST_REQUESTS = 128;
 const TYPICAL_SHARE = 0.95;
 const GOLDEN_RATIO = 1.618_033_988_75;
 
-/** The idle GPU shares of a host that a request could not use, as a mean over the requests. */
+/**
+ * A host's idle milli-GPUs that a request could not use, averaged over the `past` requests by
+ * frequency. `shares` holds the idle thousandths of each of the host's GPUs.
+ */
 function fragmentation(shares: readonly number[], cpuMillis: number, past: Request[]): number {
   let idle = 0;
   let whole = 0;
@@ -43,7 +49,10 @@ function fragmentation(shares: readonly number[], cpuMillis: number, past: Reque
   return total / requests;
 }
 
-/** The sets of GPUs that could serve a request, without those that are equivalent. */
+/**
+ * The sets of a host's GPUs that could serve a request. Of GPUs with equal free capacity, only the
+ * first are offered, because the others would score the same.
+ */
 function choices({ freeGpuMillis: shares }: HostView, gpuMillis: number): number[][] {
   const fitting = shares
     .map((_, gpu) => gpu)
@@ -52,7 +61,10 @@ function choices({ freeGpuMillis: shares }: HostView, gpuMillis: number): number
   return fitting.filter((gpu) => shares.indexOf(shares[gpu]!) === gpu).map((gpu) => [gpu]);
 }
 
-/** A host's best GPUs for a cell. Scores are whole points to 100, as in the authors' scheduler. */
+/**
+ * Chooses the GPUs of a host on which the cell adds the least fragmentation. The score is an
+ * integer from 0 to 100, higher is better, as in the scheduler of the FGD paper's authors.
+ */
 function offerOf(host: HostView, cell: ExecutionView, typical: Request[]): Offer {
   const { freeGpuMillis: shares, idleCpuMillis } = host;
   const before = fragmentation(shares, idleCpuMillis, typical);
@@ -67,7 +79,7 @@ function offerOf(host: HostView, cell: ExecutionView, typical: Request[]): Offer
   return best;
 }
 
-/** The most frequent kinds of request. */
+/** The most frequent kinds of request, which together make up 95 % of the past requests. */
 function typicalOf(past: Request[]): Request[] {
   let left = TYPICAL_SHARE * past.reduce((sum, { count }) => sum + count, 0);
   let kinds = 0;
@@ -100,7 +112,8 @@ export default {
       const isEmpty = idleGpuMillis === host.gpuMillis && idleCpuMillis === type.cpuMillis;
       const offer = (isEmpty && empty.get(type.name)) || offerOf(host, cell, typical);
       if (isEmpty) empty.set(type.name, offer);
-      // Ties are frequent. Breaking them by id would use up one type of host after the other.
+      // Break ties between hosts with a pseudo-random fraction. Ties are frequent, and always
+      // taking the lowest host id would fill one type of host after the other.
       const score = offer.points + ((id * GOLDEN_RATIO) % 1);
       if (score > most) [best, most] = [{ host: id, gpus: offer.gpus }, score];
     }

@@ -4,12 +4,14 @@ import { LINE_HEIGHT, linesOf, roomOf, textWidth } from './labels.ts';
 import type { SeriesStyle } from './series-styles.ts';
 import { darkRules, FONT, GRID, INK, MUTED, PAPER } from './theme.ts';
 
-/** One set of axes. `options` are those of Plot; its size is set here. */
+/**
+ * One chart within a panel. `options` go to Observable Plot, with the width and height given here.
+ */
 export interface Axes {
   readonly title?: string;
-  /** a line below the title: what the marks mean */
+  /** a line of text below the chart's title that explains its bars, dots or lines */
   readonly note?: string;
-  /** default: an equal share of the panel */
+  /** the chart's width in px; by default the panel's charts share its width equally */
   readonly width?: number;
   readonly height: number;
   readonly options: Plot.PlotOptions;
@@ -20,7 +22,7 @@ export interface Axes {
 export interface SeriesEnd {
   readonly label: string;
   readonly style: SeriesStyle;
-  /** last point, in the units of the axes */
+  /** (x, y) is the last point of the series, in data units rather than px */
   readonly x: number;
   readonly y: number;
 }
@@ -29,13 +31,16 @@ export interface PanelLayout {
   readonly title: string;
   /** alternative text with the main numbers, for screen readers */
   readonly words: string;
-  /** lines with their names, above the axes */
+  /** legend entries, each drawn above the charts as a sample line and a label */
   readonly legend?: readonly { readonly label: string; readonly style: SeriesStyle }[];
-  /** side by side */
+  /** the panel's charts, drawn side by side */
   readonly axes: readonly Axes[];
 }
 
-/** Narrow enough to stay legible on a phone; pages enlarge it. */
+/**
+ * Width of a figure's panel in px: narrow enough to be legible on a phone. Report pages scale it
+ * up.
+ */
 export const PANEL_WIDTH = 400;
 const MARGIN = 6;
 const LINE = 17;
@@ -84,8 +89,8 @@ function drawAxes(axes: Axes, x: number, y: number, width: number): string {
     height: axes.height,
     document: document as never,
   });
-  // Plot scopes a style sheet by a class; here its few rules are attributes of the elements, so
-  // that the figure looks the same in every viewer and inside any page.
+  // Replace Observable Plot's style sheet with SVG attributes, so that the figure looks the same in
+  // every viewer and inside any page.
   const drawn = (plot as unknown as { toString(): string })
     .toString()
     .replace(/<style>[\s\S]*?<\/style>/g, '')
@@ -120,7 +125,7 @@ export function endMargin(labels: readonly string[]): number {
   return 22 + roomOf(labels).width;
 }
 
-/** Names beside the ends of their lines, moved apart where lines end close together. */
+/** Draws each series' label beside the end of its line, and moves overlapping labels apart. */
 function nameEnds(ends: readonly SeriesEnd[], right: number, top: number, bottom: number): string {
   const sorted = [...ends].sort((a, b) => a.y - b.y);
   const names = sorted.map(({ label }) => linesOf(label));
@@ -202,7 +207,7 @@ export interface Point {
   readonly y: number;
 }
 
-/** A line of a series, dashed as its look says. */
+/** Plots a series as a line, in the colour and dash pattern of `style`. */
 export function seriesLine(
   points: readonly Point[],
   style: SeriesStyle,

@@ -1,8 +1,8 @@
-/** Longest line of a name beside a drawing, characters; longer names take several lines. */
+/** Labels beside a chart are wrapped at about this many characters per line. */
 const LINE_LENGTH = 14;
 export const LINE_HEIGHT = 14;
 
-/** A name in lines short enough to stand beside a drawing: broken at spaces and after hyphens. */
+/** Wraps a label into lines that fit beside a chart, breaking after spaces, "-", "/" and "=". */
 export function linesOf(name: string): string[] {
   const lines = [''];
   for (const part of name.split(/(?<=[\s\-/=])/)) {

@@ -17,7 +17,7 @@ export interface Series {
 
 export interface LinesLayout {
   readonly title: string;
-  /** drawn above the axes; for figures of several panels */
+  /** text drawn above the chart, to tell the panels of one figure apart */
   readonly heading?: string;
   readonly x: Plot.ScaleOptions;
   readonly y: Plot.ScaleOptions;
@@ -25,7 +25,7 @@ export interface LinesLayout {
   readonly curve?: 'linear' | 'step-after';
 }
 
-/** Lines over one axis, each named at its end. */
+/** Draws a line chart as SVG, with each series labelled at the right end of its line. */
 export function linesPanel(layout: LinesLayout): string {
   const series = layout.series.filter(({ points }) => points.length > 0);
   const ends = series.map(({ label, style, points }) => ({

@@ -30,7 +30,7 @@ export function durationLabel(seconds: number, digits = 3): string {
   return `${shown(seconds / 86_400)} d`;
 }
 
-/** ms with two significant digits: '0.22 s'. */
+/** Formats a duration in ms with two significant digits, such as '0.22 s'. */
 export function roughly(ms: number): string {
   return durationLabel(ms / 1000, 2);
 }
@@ -53,7 +53,7 @@ export function distinctForm(
 /** Round-number ticks, in seconds, for a logarithmic axis of durations. */
 const DURATION_TICKS = [0.001, 0.01, 0.1, 1, 10, 60, 300, 3600, 18_000, 86_400, 864_000] as const;
 
-/** `sorted` without the values whose labels would touch the one before, on an axis of `width` px. */
+/** Drops each tick whose label would touch the previous tick's label on an axis `width` px long. */
 export function spacedTicks(sorted: readonly number[], width: number): number[] {
   const apart = (LABEL_WIDTH / width) * (sorted.at(-1)! - sorted[0]!);
   const kept: number[] = [];

@@ -13,14 +13,14 @@ export interface PdfOptions {
   readonly font?: string | undefined;
 }
 
-/** What is used of pdfkit, which has no types of its own. */
+/** The methods of pdfkit's document that this file uses. pdfkit ships no type declarations. */
 interface Document extends Readable {
   font(path: string): void;
   end(): void;
 }
 
 const POINTS: Readonly<Record<string, number>> = { pt: 1, in: 72, cm: 72 / 2.54, mm: 72 / 25.4 };
-/** PDF allows no wider page. */
+/** The largest page width that the PDF format allows, in points (200 inches). */
 const MOST_POINTS = 14_400;
 
 /** '3.33in' or '84mm' in points. @throws NbosError usage */
@@ -69,7 +69,7 @@ function pdfOf(svg: string, { widthPt: width, font }: PdfOptions): Promise<Buffe
   const onPaper = svg
     .replace(/<style>.*?<\/style>/s, '')
     .replace(/^(<svg[^>]*?) width="[^"]*" height="[^"]*"/, '$1')
-    // The converter would draw the white outline of a label over its letters.
+    // Remove the white outline of labels, because svg-to-pdfkit would draw it over the letters.
     .replace(/<g [^>]*paint-order[^>]*>/g, (tag) => tag.replace(/ stroke(-width)?="[^"]*"/g, ''));
   const fontCallback = (_: string, isBold: boolean): string =>
     font ?? (isBold ? 'Helvetica-Bold' : 'Helvetica');

@@ -15,7 +15,10 @@ export type SeriesStyles = ReadonlyMap<string, SeriesStyle>;
 
 export const ORACLE: SeriesStyle = { color: INK, dash: '1 3' };
 
-/** Distinguishable with any common colour blindness, on light and dark backgrounds. */
+/**
+ * Line styles of the built-in policies. They can be told apart with any common colour blindness, on
+ * light and dark backgrounds.
+ */
 const BUILT_IN: Readonly<Record<string, SeriesStyle>> = {
   reservation: { color: '#949494', dash: '10 4' },
   'batch-fcfs': { color: '#c83603', dash: '2 3' },
@@ -32,8 +35,8 @@ const ALL: readonly SeriesStyle[] = [
 ];
 
 /**
- * A look for each name. A policy that comes with the program always has the same one; other names
- * take the looks that are left, in their order. Call it once for all names of a report.
+ * Assigns a colour and dash pattern to each series name. The policies in BUILT_IN always get the
+ * same style; other names take the unused styles in order. Call it once with all names of a report.
  */
 export function seriesStylesOf(names: readonly string[]): SeriesStyles {
   const styles = new Map<string, SeriesStyle>();
@@ -53,7 +56,8 @@ export function seriesStylesOf(names: readonly string[]): SeriesStyles {
 export type Names = Readonly<Record<string, string>>;
 
 /**
- * Adds display names to the looks. Each renamed look can be looked up under both names.
+ * Adds the display names from --name to the policies' styles. A style can then be looked up by the
+ * policy's name or by its display name.
  * @throws NbosError usage
  */
 export function withNames(styles: SeriesStyles, names: Names): SeriesStyles {

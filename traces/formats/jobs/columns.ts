@@ -44,7 +44,9 @@ export type Columns = { readonly [F in Field]?: string | readonly string[] };
 /** A column that a field is read from, as the file spells it. */
 export interface Factor {
   readonly column: string;
-  /** a key of the field's units; '' if the unit must be inferred from the values */
+  /**
+   * The column's unit, such as 's' or 'GB' (see FIELDS); '' if it must be inferred from the values.
+   */
   readonly unit: string;
 }
 export type FieldColumns = { readonly [F in Field]?: readonly Factor[] };
@@ -133,10 +135,10 @@ const UNIT_WORDS: readonly (readonly [string, RegExp])[] = [
   ['%', /(%|(^|[^a-z])(pct|percent))$/],
 ];
 
-/** The unit that a column's own name ends with, as in `runtime_s` or `Duration (min)`; '' for none. */
+/** The unit at the end of a column's name, as in `runtime_s` or `Duration (min)`; '' if none. */
 function unitInName(field: Field, name: string): string {
   const text = name.toLowerCase().replace(/\W+$/, (end) => (end.startsWith('%') ? '%' : ''));
-  // As the whole name of a timestamp, "s" is short for "submit" or "start".
+  // A timestamp column named just "s" means "submit" or "start", not the unit seconds.
   if (text === 's' && field !== 'duration') return '';
   const { units } = FIELDS[field];
   return UNIT_WORDS.find(([unit, word]) => unit in units && word.test(text))?.[0] ?? '';

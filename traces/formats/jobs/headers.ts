@@ -16,7 +16,7 @@ import { asSacctPrints } from './slurm.ts';
 /** The start of a file, from which its format is detected: candidate header lines and raw text. */
 export interface Head {
   readonly headers: readonly Header[];
-  /** the first characters; '' for Parquet and tables in JSON */
+  /** the first characters of the file; '' for Parquet and JSON tables */
   readonly text: string;
 }
 
@@ -81,8 +81,8 @@ export function missingColumns({ columns, gpuHours }: JobFormat, found: FieldCol
 }
 
 /**
- * The header in which a user's columns are found. Numbers instead of names count the columns of a
- * file without a header, from 1.
+ * Finds the header line that has the columns named in --columns. For a file without a header, the
+ * user gives column numbers, from 1, instead of names.
  */
 export function headerWith(columns: Columns, { headers }: Head): Header | undefined {
   const sources = Object.values(columns).flat();

@@ -49,7 +49,8 @@ export const columns: Importer<'columns'> = {
     let header = headerWith(given, await headOf(context.path, search));
     const lacks = (found: Header): boolean =>
       Object.keys(findColumns(given, found.names)).length < Object.keys(given).length;
-    // The first objects of a JSON list need not have all members.
+    // Only the first JSON objects were sampled for column names. If a requested column is missing
+    // from them, search all objects.
     if (header?.json !== undefined && lacks(header))
       header = headerWith(given, await headOf(context.path, { ...search, isThorough: true }));
     const where = `${context.path}:${header?.line}`;
@@ -64,7 +65,7 @@ export const columns: Importer<'columns'> = {
   },
 };
 
-/** Slurm lists the steps of a job under it: 17, 17.batch, 17.0. */
+/** Whether `id` is a Slurm step of the job `before`, as 17.batch and 17.0 are steps of job 17. */
 function isStep(id: string, before: string): boolean {
   return id.startsWith(`${before}.`) && /\.(batch|extern|interactive|\d+)$/.test(id);
 }

@@ -37,21 +37,24 @@ export class Names {
 export class Jobs {
   /** job ids from the table; empty if it has no id column */
   readonly ids: string[] = [];
-  /** in ms, or in the table's own unit until `settleUnits` has run */
+  /** each job's submit time: in the table's own unit until `settleUnits` converts it to ms */
   readonly submit = floats();
   readonly duration = floats();
-  /** jobs whose empty run time was taken from start and end, and so has the unit of `submit` */
+  /**
+   * Indexes of the jobs whose run time was missing and was computed as end minus start. Such a run
+   * time has the unit of the timestamps, not the unit of the run time column.
+   */
   readonly timedByEnds = new Set<number>();
   readonly users = new Names('users', 0xffffffff);
-  /** the table's own notebook sessions */
+  /** each job's notebook session, if the table has a session column */
   readonly sessions = new Names('sessions', 0xffffffff);
   readonly gpuTypes = new Names('GPU types', 0xffff);
   readonly models = new Names('models', 0xffff);
   readonly shapes = new ShapeList();
   readonly shape = words();
-  /** empty where the table has no such column */
+  /** each job's priority; empty if the table has no priority column */
   readonly priority: number[] = [];
-  /** from submission to deadline, in the unit of `submit`; -1 for none */
+  /** each job's time from submission to deadline, in the unit of `submit`; -1 for no deadline */
   readonly dueIn: number[] = [];
 
   get count(): number {

@@ -5,14 +5,18 @@ import { isSlurmStep, SACCT_GPU_COLUMNS, sacctGpus } from './slurm.ts';
 export interface JobFormat {
   /** one-line description, for help and error messages */
   readonly title: string;
-  /** column of each field, as in --columns; from a list, the first that the file has is used */
+  /**
+   * The column that holds each job field, written as in --columns. If a field lists several
+   * columns, the first one present in the file is used.
+   */
   readonly columns: Columns;
   /** additional columns that distinguish this format from others */
   readonly telling?: readonly string[];
   /** fields may be empty; jobs without times never ran or ended, and are skipped and counted */
   readonly mayLack?: boolean;
   /**
-   * jobs without an end outlived the log, and jobs without a start predate it; both are cut to it
+   * True if a missing end means that a job outlived the log, and a missing submit time that it
+   * began before the log. Such jobs are kept, and cut to the period that the log covers.
    */
   readonly hasOpenEnds?: boolean;
   /** timestamps are in seconds, unless they are times since 1970 in a finer unit */
@@ -27,11 +31,14 @@ export interface JobFormat {
   readonly isPart?: (id: string, before: string) => boolean;
   /** for files without a header: what their rows look like, and the names of their columns */
   readonly bare?: { readonly row: RegExp; readonly names: string; readonly comment?: string };
-  /** if these columns are always 0, times are in minutes and the model names are placeholders */
+  /**
+   * Names of columns. If all of them are 0 in every row, the table's times are read as minutes and
+   * its model names are ignored as placeholders.
+   */
   readonly minutesWhenZero?: readonly string[];
   /** GPU-hours of a job by its `model`, for files that do not say how long jobs run */
   readonly gpuHours?: Readonly<Record<string, number>>;
-  /** rows may lie grouped by notebook session instead of being jobs of their own */
+  /** true if consecutive rows may be cells of one notebook session, rather than independent jobs */
   readonly mayBeGrouped?: boolean;
   /** an assumption made for every such table, reported as a note */
   readonly assumed?: string;
@@ -245,7 +252,8 @@ export const JOB_FORMATS = {
     title: "Pollux' and Sia's workloads: name,time,application,num_replicas,batch_size",
     columns: { id: 'name', submit: 'time:s', gpus: 'num_replicas', model: 'application' },
     telling: ['application', 'batch_size'],
-    // Means over workloads 1 to 4 in the simulator of Qiao et al. (OSDI 2021), under Tiresias.
+    // Mean GPU-hours of a job, by application. The means are over workloads 1 to 4 in the simulator
+    // of Qiao et al. (OSDI 2021), under the Tiresias scheduler.
     gpuHours: {
       cifar10: 1.9,
       ncf: 0.013,

@@ -3,8 +3,8 @@ import type { Jobs } from './jobs.ts';
 import type { Reading } from './readings.ts';
 
 /**
- * Tracks jobs that lack a start or an end, and the work that they represent. Times are in the
- * table's own units until `report`.
+ * Tracks the jobs that lack a start or an end time, and their GPU time. Times are stored in the job
+ * table's own units; `report` converts them to ms.
  */
 export class OpenEnds {
   /** the latest time in any row, taken as the end of the log */
@@ -12,9 +12,15 @@ export class OpenEnds {
   /** jobs that are kept though they began before the log or outlived it */
   readonly #partial: number[] = [];
   readonly #outliving: number[] = [];
-  /** sums over the skipped jobs: of GPUs, GPUs × start, and GPUs × run time */
+  /**
+   * Sums from which the GPU time of skipped jobs is computed: milli-GPUs and milli-GPUs × start
+   * time of the jobs that never ended, and milli-GPUs × run time of the others.
+   */
   readonly #lost = { gpuMillis: 0, starts: 0, runs: 0 };
-  /** GPUs of the skipped jobs that are taken to run as long as the average job */
+  /**
+   * Total milli-GPUs of the skipped jobs with unknown run time, which are assumed to run as long as
+   * the average job.
+   */
   #untimedGpuMillis = 0;
 
   /** Records that job number `job` lies only partly within the log. */
@@ -28,7 +34,10 @@ export class OpenEnds {
     this.#outliving.push(job);
   }
 
-  /** Records a skipped job. `run` is NaN if it never ended, and `start` if it never began. */
+  /**
+   * Records a skipped job. `run` is its run time, or NaN if the job never ended; `start` is NaN if
+   * the job never began.
+   */
   leaveOut(gpuMillis: number, start: number, run: number): void {
     if (run >= 0) this.#lost.runs += gpuMillis * run;
     else if (start >= 0) {
@@ -37,7 +46,10 @@ export class OpenEnds {
     }
   }
 
-  /** Records a skipped job whose run time is unknown. `limit` is NaN if that is unknown too. */
+  /**
+   * Records a skipped job whose run time is unknown. The job's time limit, `limit`, stands in for
+   * the run time, and is NaN if the table gives no limit.
+   */
   leaveOutUntimed(gpuMillis: number, limit: number): void {
     if (limit > 0) this.#lost.runs += gpuMillis * limit;
     else this.#untimedGpuMillis += gpuMillis;
@@ -48,7 +60,10 @@ export class OpenEnds {
     for (const job of this.#outliving) duration.data[job] = this.latest - duration.data[job]!;
   }
 
-  /** Adds the affected GPU time to the notes on these jobs. `jobs` must be in ms by now. */
+  /**
+   * Adds the GPU time of skipped jobs and of partly recorded jobs to the import notes about them.
+   * The jobs' durations must already be converted to ms.
+   */
   report(notes: NoteList, { duration, shape, shapes }: Jobs, reading: Reading): void {
     const { gpuMillis, starts, runs } = this.#lost;
     const unended = Math.max(0, gpuMillis * this.latest - starts) * reading.submitMs;

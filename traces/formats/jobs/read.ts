@@ -24,7 +24,9 @@ const MOMENTS = ['submit', 'start', 'end', 'deadline'] as const;
 export interface TableOfJobs {
   readonly jobs: Jobs;
   readonly submit: TimeColumn;
-  /** undefined where run times are the time between start and end, or follow from the model */
+  /**
+   * The run time column; undefined if run times are end minus start, or estimated from `gpuHours`.
+   */
   readonly duration: TimeColumn | undefined;
   /** whether the format's `minutesWhenZero` columns are always 0 */
   readonly allZero: boolean;
@@ -52,7 +54,8 @@ export async function readJobs(
     return [reader.table(), own];
   };
   let [read, noted] = await pass(context.faults, false);
-  // Only the whole table shows that 0 means "no time". The first pass has counted the bad rows.
+  // If submit times of 0 appear among real dates, 0 means "missing": read the table again with that
+  // rule. Use a throwaway fault list, because the first pass has already counted the bad rows.
   if (hasZeroAmongDates(read, format)) [read, noted] = await pass(new FaultList(true), true);
   notes.addAll(noted);
   const free = read.jobs.gpuTypes.clear((name) => name.includes('|'));
@@ -73,7 +76,8 @@ function hasZeroAmongDates({ jobs, submit }: TableOfJobs, format: JobFormat): bo
   const unitMs = epochUnit(first);
   if (zeroes === 0 || unitMs === undefined) return false;
   if (!submit.isOpen) return unitMs === 1;
-  // Offsets in a fine unit can be as large as dates, but they do not lie close together.
+  // Large numbers may be epoch timestamps, or offsets from the log's start in a unit such as ns.
+  // Take them as timestamps if the format prefers that, or if their range is small for their size.
   return format.prefersSeconds === true || (jobs.count - zeroes > 1 && last - first < first / 4);
 }
 
@@ -110,7 +114,10 @@ class JobReader {
   readonly #duration: TimeColumn | undefined;
   /** position of the end column if run times are given too; an empty end means still running */
   readonly #endGiven: number | undefined;
-  /** the end column if starts and run times are given too; it replaces an empty run time */
+  /**
+   * The end time column, if the table also has start and run time columns. A row with an empty run
+   * time uses end minus start instead.
+   */
   readonly #spareEnd: TimeColumn | undefined;
   readonly #timeLimit: number | undefined;
   /** whether times are known to count from 1970, so that 0 means "none" */
@@ -132,7 +139,9 @@ class JobReader {
   readonly #openEnds = new OpenEnds();
   #lastId = '';
   #gpuMillis = -1;
-  /** cache of the default shape's index, by `gpuMillis` */
+  /**
+   * Cache: milli-GPUs of a job → index in `Jobs.shapes` of the default resource request for them.
+   */
   readonly #usualShapes = new Map<number, number>();
 
   constructor(
@@ -270,7 +279,10 @@ class JobReader {
     );
   }
 
-  /** Only an empty end says that a job still ran when the log ended; an empty run time does not. */
+  /**
+   * Records the GPU time of a skipped job. A job with an empty end time counts as running until the
+   * log ends. If the table has no end column, an empty run time counts as unknown instead.
+   */
   #leaveOut(row: TableRow, began: number, duration: number): void {
     const hasEnds = this.#end !== undefined || this.#endGiven !== undefined;
     if (hasEnds || !Number.isNaN(duration)) {
@@ -342,7 +354,8 @@ class JobReader {
   }
 
   /**
-   * The index of the job's resource shape. Missing dimensions get the default share for its GPUs.
+   * The index in `Jobs.shapes` of the job's resource request. If the row has no CPU or memory
+   * value, the default for the job's GPU count is used.
    */
   #shapeOf(row: TableRow): number {
     const gpus = this.#gpus === undefined ? 1 : this.#gpus.read(row) || 0;

@@ -4,7 +4,7 @@ const SECOND_MS = 1_000;
 const MINUTE_MS = 60_000;
 const HOUR_MS = 3_600_000;
 export const DAY_MS = 86_400_000;
-/** Common machine-written units in ms, most likely first. */
+/** Seconds, milliseconds, microseconds and nanoseconds, each in ms: the likeliest unit first. */
 const USUAL_UNITS = [SECOND_MS, 1, 1e-3, 1e-6];
 
 /** Plausibility limits for the time span of a log, and for its median run time. */
@@ -12,9 +12,14 @@ export const LONGEST_SPAN_MS = 3_653 * DAY_MS;
 export const LONGEST_MEDIAN_MS = 14 * DAY_MS;
 /** Minimum span, median run time and mean number of concurrent jobs of an ordinary log. */
 const ORDINARY = { spanMs: HOUR_MS, medianMs: 30 * SECOND_MS, load: 0.1 };
-/** Minimum number of jobs for an unusual distribution to count as evidence. */
+/**
+ * With fewer jobs than this, unusual times in a table are no evidence of a wrongly guessed unit.
+ */
 const TELLING_COUNT = 100;
-/** Logs in seconds have a higher median run time, unless their jobs are requests to a service. */
+/**
+ * If run times read as seconds have a median below this, they may really be minutes or hours. Only
+ * logs of requests to a service have such short jobs.
+ */
 const SHORTEST_MEDIAN_MS = 10 * SECOND_MS;
 
 /** One interpretation of a table: ms per unit of each column. 1 for a column already in ms. */
@@ -36,7 +41,7 @@ export interface Figures {
 /** The units known in advance, in ms per unit; undefined where the unit must be inferred. */
 export interface Known {
   readonly submitMs: number | undefined;
-  /** 'same': run times are differences of timestamps, so they share their unit */
+  /** ms per unit of run time; 'same' if run times are end minus start, in the timestamps' unit */
   readonly durationMs: number | 'same' | undefined;
   /** submit times are epoch timestamps in ms or finer; run times are then usually in ms too */
   readonly isFine: boolean;
@@ -50,14 +55,17 @@ export function epochUnit(first: number): number | undefined {
   return USUAL_UNITS.find((unitMs) => first * unitMs >= from && first * unitMs < to);
 }
 
-/** Whether the submissions are a spreadsheet's dates, days since 1900, of the years 2001 to 2064. */
+/** Whether the submit times look like spreadsheet dates (days since 1900) from 2001 to 2064. */
 export function areSerialDates({ first, span, hasFractions }: Figures): boolean {
   return (
     hasFractions && first >= 36_892 && first + span < 60_000 && span * DAY_MS <= LONGEST_SPAN_MS
   );
 }
 
-/** The plausible interpretations, most likely first. If there are several, the user must choose. */
+/**
+ * The plausible pairs of units for a table's submit times and run times, most likely first. If
+ * there are several, the user must choose.
+ */
 export function plausibleReadings(figures: Figures, known: Known): Reading[] {
   const all = candidates(figures, known);
   const longestMedianMs = known.isFine ? DAY_MS : LONGEST_MEDIAN_MS;
@@ -69,7 +77,8 @@ export function plausibleReadings(figures: Figures, known: Known): Reading[] {
   const [likeliest = all[0]!, ...others] = possible;
   const isDoubtful = figures.count >= TELLING_COUNT && !isOrdinary(figures, likeliest);
   const rivals = others.filter((other) => {
-    // Run times may well have the unit of the timestamps beside them, however light the load is.
+    // Run times in the same unit as the timestamps are always plausible if the median job then
+    // lasts at least a second, even if the cluster would be nearly idle.
     if (other.durationMs === known.stampMs && figures.median * other.durationMs >= SECOND_MS)
       return true;
     const isAlike = known.submitMs !== undefined || other.submitMs === other.durationMs;
@@ -78,7 +87,10 @@ export function plausibleReadings(figures: Figures, known: Known): Reading[] {
   return [likeliest, ...rivals, ...coarserReadings(figures, known, likeliest)];
 }
 
-/** Columns of one table mostly share a unit, so those readings come first. */
+/**
+ * All possible pairs of units for submit times and run times. Pairs of equal units come first,
+ * because the columns of one table usually share a unit.
+ */
 function candidates(figures: Figures, { submitMs, durationMs }: Known): Reading[] {
   const submits = submitMs === undefined ? USUAL_UNITS : [submitMs];
   const isInDays = submitMs === DAY_MS && figures.median < 1;

@@ -6,7 +6,10 @@ import type { Jobs } from './jobs.ts';
 export type SessionRule = 'jobs' | 'users' | 'gaps' | 'given';
 
 const MINUTE_MS = 60_000;
-/** keeps these draws apart from others with the same seed */
+/**
+ * Hashed with the seed, so that the sessions' random time offsets are independent of other random
+ * numbers from the same seed.
+ */
 const OFFSET_STREAM = 0x6f666673;
 const ID_DIGITS = 6;
 const GROUPED_ROWS = 4;
@@ -22,7 +25,7 @@ export function isGrouped({ submit, count }: Jobs): boolean {
   return groups > 1 && count >= GROUPED_ROWS * groups;
 }
 
-/** A description of each rule, for the note that every import of jobs prints. */
+/** Describes each rule for grouping jobs into sessions. An import prints the rule that it used. */
 export const RULE_MEANINGS: Readonly<Record<SessionRule, string>> = {
   jobs: 'each job is a session of its own (--sessions users or gaps joins them)',
   users: 'all jobs of a user are one session (--sessions jobs keeps each alone)',
@@ -38,7 +41,8 @@ export function buildSessions(
   inMinutes: boolean,
 ): TraceBuilder {
   const builder = new TraceBuilder();
-  // Add a seeded offset to times in whole minutes, so that they do not all coincide.
+  // If the table's times are whole minutes, shift each session by a random part of a minute, so
+  // that the submissions of one minute do not all coincide.
   const offsetOf = (session: number): number =>
     inMinutes ? hash4(options.seed, OFFSET_STREAM, session, 0) % MINUTE_MS : 0;
   if (rule === 'jobs') addAlone(builder, jobs, offsetOf);
@@ -110,7 +114,10 @@ function addJoined(
   }
 }
 
-/** Rows without users keep their file order, which may reflect their sessions. */
+/**
+ * Job indexes by submit time if `byTime`, else in file order. In a table that names no users or
+ * sessions, the file order may show which jobs form a session.
+ */
 function orderOf({ count, submit }: Jobs, byTime: boolean): Uint32Array {
   const order = Uint32Array.from({ length: count }, (_, job) => job);
   return byTime ? order.sort((a, b) => submit.data[a]! - submit.data[b]! || a - b) : order;

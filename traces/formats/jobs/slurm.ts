@@ -9,7 +9,10 @@ import { isMissing } from './times.ts';
 
 /** Columns that hold what a user typed, which may include the separator. */
 const FREE_TEXT = /^(JobName|SubmitLine|(Admin|System)?Comment|WorkDir|Constraints|Extra|Std\w+)$/i;
-/** What the fields of some other columns look like. */
+/**
+ * Patterns of valid values for sacct's fixed-format columns. They show whether a row with an extra
+ * separator inside a free-text field was put together again correctly.
+ */
 const FORMS: readonly (readonly [column: RegExp, field: RegExp])[] = [
   [/^(Submit|Eligible|Start|End)$/i, /^(\d.*|None|Unknown)$/],
   [/^(Elapsed|ElapsedRaw|NNodes|NCPUS|AllocCPUS|ReqCPUS)$/i, /^\d[\d:K-]*$/],
@@ -50,14 +53,17 @@ export function isSlurmStep(id: string, before: string): boolean {
   return id === before || (before !== '' && !before.endsWith('.0'));
 }
 
-/** Old versions print this hash of the word "gpu" in AllocGRES. */
+/** Old Slurm versions print this hash instead of the word "gpu" in the AllocGRES column. */
 const GPU_HASH = '7696487';
 /** The first id that Slurm's database gives to site-defined resources. */
 const FIRST_SITE_ID = 1001;
 const GPU_ENTRY = new RegExp(
   `^(?:PER_\\w+:)?(?:gres[/:])?(?:gpu|${GPU_HASH})(:(?!\\d+(?:\\(|$))[^=:(]+)?(?:[=:](\\d+))?(?:\\(.*)?$`,
 );
-/** Entries that request no device. Slurm derives gpumem and gpuutil from a job's GPUs. */
+/**
+ * Matches the entries of a Slurm resource list that request no device, such as cpu, mem or any
+ * count of 0. This includes gpumem and gpuutil, which Slurm derives from a job's GPUs.
+ */
 const OTHER_ENTRY =
   /^((cpu|mem|node|billing|energy|vmem|pages|fs|ic|bb|license|gres\/gpu(mem|util))([/=:]|$))|[=:]0$/;
 
@@ -100,7 +106,8 @@ function tresGpus(text: string, ids: readonly string[], remarks: Map<string, Gpu
       typedGpus += Number(count) * (slice ?? 1);
     }
   }
-  // The untyped total counts each MIG slice as a whole GPU.
+  // The total (`gres/gpu=N`) includes the entries with a GPU type, but counts each MIG slice as a
+  // whole GPU. So add only the part of the total that the typed entries do not cover.
   return typedGpus + Math.max(0, (total ?? 0) - typed);
 }
 
@@ -131,7 +138,8 @@ function entriesOfJson(text: string): string[] {
 }
 
 /**
- * `tresGpus` for a table field. `noted` holds the names that other fields of the row warned of.
+ * Counts the GPUs in the Slurm resource list in column `c`. `noted` collects the resource names
+ * already warned about for this row, to avoid counting a warning twice.
  * @throws NbosError usage if the GPU's numeric resource id is unknown
  */
 export function rowTresGpus(

@@ -47,7 +47,9 @@ export class TimeColumn {
   readonly #order: DateOrder | undefined;
   /** ms per unit; undefined if the unit must be inferred from the whole column */
   readonly #unitMs: number | undefined;
-  /** whether its values are dates or clock times; undefined before the first value */
+  /**
+   * True if the column holds dates or clock times, false for numbers; undefined before any value.
+   */
   #isText: boolean | undefined;
   /** whether the first value is a date without a time zone */
   #isZoneless = false;
@@ -77,7 +79,10 @@ export class TimeColumn {
     return this.#isText === false ? this.#unitMs : undefined;
   }
 
-  /** Describes how the values are interpreted, for a note; '' if they are self-explanatory. */
+  /**
+   * Describes the column's unit or time zone for an import note, such as "is taken as seconds".
+   * Returns '' if the values need no explanation.
+   */
   meaning(openUnitMs: number): string {
     if (this.isOpen) return `is taken as ${UNIT_NAMES.get(openUnitMs)}`;
     if (this.#isText === false) return `is in ${UNIT_NAMES.get(this.#unitMs!)}`;

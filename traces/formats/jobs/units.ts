@@ -25,7 +25,10 @@ const MINUTE_MS = 60_000;
 const SERIAL_1970 = 25_569;
 const ROWS_COMPARED = 200;
 const SAMPLED_JOBS = 2_000;
-/** run times are rounded, and clocks are read a moment apart */
+/**
+ * Relative difference allowed between a job's run time and its end minus start. The two differ
+ * because run times are rounded and clocks are read a moment apart.
+ */
 const TOLERANCE = 0.1;
 const TOLD_UNITS: Readonly<Record<string, number>> = {
   ...TIME_UNITS,
@@ -220,7 +223,8 @@ async function unitByEnds(
     await readTable(path, { required, header }, (row) => {
       if (rows++ === ROWS_COMPARED) throw enough;
       const [startMs, endMs] = columns.map((column) => column.read(row)) as [number, number];
-      // Offsets from the start of the log do not reveal a unit.
+      // End minus start in ms. Unitless times that are not epoch timestamps have an unknown scale,
+      // so they give 0, which matches no unit.
       const lasted = (endMs - startMs) * (columns[0]!.isOpen ? (epochUnit(startMs) ?? 0) : 1);
       const unit = Object.values(TIME_UNITS).find((ms) => {
         const ratio = (row.numberOrNaN(2) * ms) / lasted;

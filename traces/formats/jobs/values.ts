@@ -18,7 +18,7 @@ export class ColumnList {
   }
 }
 
-/** An amount in one column, or the product of several. */
+/** Reads a job's GPUs, cores or memory from one column, or as the product of several columns. */
 export class AmountColumns {
   readonly #factors: readonly { readonly c: number; readonly scale: number }[];
   readonly #mayLack: boolean;
@@ -44,7 +44,10 @@ export class AmountColumns {
     this.#tres = tres;
   }
 
-  /** NaN for an empty field where these are allowed. @throws RowFault trace-bad-value */
+  /**
+   * The row's amount of the resource; NaN if the field is empty and empty fields are allowed.
+   * @throws RowFault trace-bad-value
+   */
   read(row: TableRow): number {
     let product = 1;
     for (const { c, scale } of this.#factors) {
@@ -81,7 +84,7 @@ export class AmountColumns {
   }
 }
 
-/** A text in one column, or those of several joined by a slash; '' for a missing one. */
+/** Reads a text field of a job, such as its id, from one column or from several joined by "/". */
 export class TextColumns {
   readonly c: number;
   readonly #others: readonly number[];
