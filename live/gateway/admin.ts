@@ -62,7 +62,7 @@ export interface Health {
   /** false while hosts still report their kernels after a start */
   ready: boolean;
   draining: boolean;
-  /** one sentence when not ready or draining, else '' */
+  /** one sentence on why the gateway is not ready or is draining; otherwise '' */
   reason: string;
 }
 
@@ -150,7 +150,8 @@ export class Admin {
     const { position, ready, host } = member;
     const up = this.#options.controlPlane.hosts.isUp(host);
     const known = position?.process ?? 'starting';
-    // `ready` is reported at once, but the process state only arrives with the next heartbeat.
+    // An agent reports at once that a replica is ready, but `position.process` changes only with
+    // the next heartbeat. So prefer the `ready` flag.
     const process = ready && position !== undefined && position.pid > 0 ? 'ready' : known;
     return {
       id: replicaId(kernel, member),
@@ -279,7 +280,7 @@ export class Admin {
     return hostStatus(controlPlane, controlPlane.hosts.revoke(id));
   }
 
-  /** Ids of all kernels, including retained ones. */
+  /** Ids of all kernels, including shut-down kernels whose variables are retained. */
   knownKernels(): string[] {
     return Array.from(this.#options.controlPlane.table, ({ id }) => id);
   }
@@ -446,7 +447,10 @@ export class Admin {
 const FAULT_MS = 10_000;
 const FROM_STORE = 'store';
 
-/** `member` is undefined if no replica was started: the kernel's next cell restores it. */
+/**
+ * Builds the response to a recovery request. `member` is undefined if no replica was started, in
+ * which case the kernel is restored when its next cell arrives.
+ */
 function recovered(kernel: LiveKernel, member: Member | undefined): RecoverAnswer {
   if (member === undefined) return { kernel: kernel.id, replica: '', host: '' };
   return { kernel: kernel.id, replica: replicaId(kernel, member), host: member.host };

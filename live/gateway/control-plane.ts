@@ -65,7 +65,7 @@ export interface ControlPlaneOptions {
   hosts: readonly string[];
   specs: () => Promise<KernelSpecs>;
   locate: Locate;
-  /** see KernelTable */
+  /** Maps a user name in an older kernel's log to the user's current name. */
   ownerOf?: (user: string) => string;
   /** A notice about the kernel's secrets to show with its next cell, or ''. */
   secretsNote?: (kernel: LiveKernel) => string;
@@ -83,7 +83,10 @@ export interface ControlPlaneOptions {
         forgotten?: ForgottenFile;
       }
     | undefined;
-  /** Creates the witness, after all components exist and before the first event. */
+  /**
+   * Creates the callbacks that record what the gateway does. Called after all components exist, and
+   * before the scheduler's first event.
+   */
   witness?: ((controlPlane: ControlPlane) => Partial<Witness>) | undefined;
 }
 
@@ -341,7 +344,8 @@ export class ControlPlane {
     this.loop.post({ kind: 'cluster-started' });
     this.hosts.start();
     this.#forgotten.recall();
-    // Wait for recovery: until then, a host that has kernels would look empty.
+    // Resume draining hosts only after the kernels are rebuilt from the hosts' reports. Until then,
+    // a host that has kernels would look empty.
     void this.recovery.done.then(() => {
       for (const host of this.hosts.all()) this.drains.cameUp(host);
     });
@@ -378,7 +382,7 @@ export class ControlPlane {
     this.waiting.close();
     this.#cellLimits.close();
     this.loop.close();
-    // Makes background proposals and waits for agents stop.
+    // Marking the kernels as handed over ends their background retries and waits for agents.
     for (const kernel of this.table) kernel.isHandedOver = true;
     this.lifecycle.close();
     this.waiters.changed();

@@ -36,7 +36,7 @@ const MAX_CHAIN = 100_000;
  */
 export class CoreLoop {
   readonly core: Core;
-  /** ms since the epoch at which `at` is 0 */
+  /** the origin of the scheduler's clock, in ms since the Unix epoch */
   readonly epochMs: number;
   readonly #clock: () => number;
   readonly #log: Logger;
@@ -114,7 +114,8 @@ export class CoreLoop {
     const wait = Math.min(MAX_TIMER_MS, Math.max(0, at - this.now()));
     const handle = setTimeout(() => {
       this.#timers.delete(handle);
-      // Node's timers can fire early, and core compares timestamps.
+      // Node's timers can fire early, and the scheduler compares the event's time with its
+      // deadline. So wait again until the time is reached.
       if (this.now() < at) this.setTimer(timer, key, at);
       else this.post({ kind: 'timer', timer, key });
     }, wait);

@@ -37,7 +37,8 @@ export async function removeUser(
 ): Promise<void> {
   const { admin, users, secrets } = parts;
   const hasSecrets = (secrets?.list(name).length ?? 0) > 0;
-  // A repeated removal can tell what is left only once hosts have reported their kernels.
+  // If the user was removed before, only kernels can be left to clean up. Those are known only once
+  // the hosts have reported them.
   if (users.hasLeft(name) && !hasSecrets && !keepsKernels) await whenKernelsKnown(parts, name);
   const hasRemains = admin.kernelsOf(name).length > 0 || hasSecrets;
   // Versions before 0.3.0 kept no record of removed users, except for their usage.
@@ -48,7 +49,11 @@ export async function removeUser(
   await endAll(parts, name, keepsKernels);
 }
 
-/** For a user whose access is revoked already. @throws Refusal 503, which says what remains */
+/**
+ * Waits until the hosts have reported their kernels, while removing a user whose access is already
+ * revoked.
+ * @throws Refusal 503, which says that the user's kernels may still run
+ */
 async function whenKernelsKnown({ whenReady }: DepartureParts, name: string): Promise<void> {
   await whenReady().catch(({ message, headers }: Refusal) => {
     const done = `${name} has no access any more: tokens, logins and secrets are deleted`;

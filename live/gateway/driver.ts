@@ -27,7 +27,10 @@ const LOSSES: ReadonlySet<string> = new Set(['container-lost', 'host-lost', 'ses
 /** Dispatches core's effects, in order, to the components that perform them. */
 export class Driver {
   readonly #options: DriverOptions;
-  /** The container of each per-cell run, by core's execution number. */
+  /**
+   * For kernels that have a process only while a cell runs: the container of each running cell, by
+   * the scheduler's execution number.
+   */
   readonly #runs = new Map<number, number>();
 
   constructor(options: DriverOptions) {
@@ -89,7 +92,10 @@ export class Driver {
     if (LOSSES.has(event.kind)) this.#forgetLost();
   }
 
-  /** Core emits no stop for a lost container, so its entry would keep the kernel in memory. */
+  /**
+   * Removes lost containers and ended kernels from `table.owners`. The scheduler emits no stop for
+   * a lost container, so its entry would otherwise keep the kernel in memory.
+   */
   #forgetLost(): void {
     const { table, loop } = this.#options;
     for (const [container, kernel] of table.owners)
@@ -128,7 +134,8 @@ export class Driver {
     const cell = kernel?.cells.get(run.cell);
     if (kernel === undefined || kernel.isOver || cell?.ticket !== ticket || !isUnstarted(cell))
       return;
-    // The kernel may be moving to another container, for a cell that was since withdrawn.
+    // A ready replica in this container is not enough: the kernel may be moving to another
+    // container, for a cell that has since been cancelled.
     const isHere = kernel.memberOfContainer(container)?.ready === true && !isOnItsWay(kernel);
     if (isHere || !kernel.isPerCell) cells.place(run);
     else {

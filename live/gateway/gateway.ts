@@ -106,7 +106,7 @@ export interface ElasticOptions {
 
 /** Settings that can be changed while the gateway runs. */
 export interface Changeable {
-  /** PEM */
+  /** TLS certificate and private key, as PEM text */
   tls?: { cert: string; key: string };
   /** only limits that are read at each use: user limits, cell limits and hibernation times */
   limits: Partial<GatewayLimits>;
@@ -265,7 +265,10 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
   };
 }
 
-/** Updates `limits` in place, because all components share that object. */
+/**
+ * Applies a new certificate and new limits. Updates `limits` in place, because all components share
+ * that object.
+ */
 function change(now: Changeable, options: GatewayOptions, http: HttpServer, limits: GatewayLimits) {
   if (now.tls !== undefined) http.useCertificate(now.tls);
   Object.assign(
@@ -338,7 +341,8 @@ function createControlPlane(
     const named: Witness['named'] = (kernel) => {
       recording.named(kernel);
       if (kernel.isKept || !users.hasLeft(kernel.meta.userId)) return;
-      // The kernel was starting, or its hosts were away, when its user was removed.
+      // Shut down this kernel of a removed user. The removal missed the kernel because it was still
+      // starting, or its hosts were offline.
       const ended = parts.recovery.done.then(() => parts.kernels.remove(kernel.id));
       inBackground(log, 'a kernel of a removed user was not shut down', ended);
     };
@@ -397,7 +401,8 @@ function foreign(hello: AgentHello, { leadership, workspace: { folder: ours } }:
 export function refuseUnfit({ policy, policyName, hasStore }: GatewayOptions): void {
   const what =
     policy.suspends === true ? 'suspends cells' : 'stops kernels without their variables';
-  // Only the simulator writes the checkpoint on which culling-saved relies.
+  // The policy culling-saved relies on a checkpoint that only the simulator writes, so it would
+  // lose variables in a live system.
   const losesState = policy.defaults.reclaimKeepsState === false || policy === cullingSaved;
   if (policy.suspends === true || losesState)
     throw new NbosError(
@@ -416,7 +421,7 @@ export function refuseUnfit({ policy, policyName, hasStore }: GatewayOptions): v
 interface Recording extends Witness {
   readonly journal: Journal;
   readonly registry: Registry;
-  /** Writes the folder of the run; a failure is logged. */
+  /** Writes the reports of this gateway's run to disk. A failure is only logged. */
   writeRun(): Promise<void>;
   close(): Promise<void>;
 }

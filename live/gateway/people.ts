@@ -14,12 +14,15 @@ export const KNOWN_USER = z.object({
   name: z.string(),
   /** The provider accounts that have logged in as this user. */
   logins: z.array(SUBJECT),
-  /** No login is accepted while this is set. With `keptKernels`, a token was being replaced. */
+  /**
+   * Set if the user was removed, which blocks logins. `keptKernels` means that the user was removed
+   * only to replace a token.
+   */
   removed: z.object({ at: z.string(), keptKernels: z.boolean() }).optional(),
 });
 export type KnownUser = z.infer<typeof KNOWN_USER>;
 
-/** The list with one user added or changed. */
+/** A copy of `people` in which the user `name` is added or changed. */
 export function withUser(
   people: readonly KnownUser[],
   name: string,
@@ -30,7 +33,7 @@ export function withUser(
 }
 
 /**
- * The list after a login as `user`.
+ * A copy of `people` that records a login as `user` by the provider account `subject`.
  * @throws NbosError request-invalid if the user was removed, or the name is another account's
  */
 export function withLogin(
@@ -42,7 +45,7 @@ export function withLogin(
     issuer === subject?.issuer && client === subject.client;
   const isThisAccount = (login: Subject): boolean =>
     isOfProvider(login) && login.id === subject?.id;
-  // A removed person must not come back under a new address either.
+  // Match the provider account too, so that a removed user cannot return with a new email address.
   const gone = people.find(
     ({ name, logins, removed }) => removed && (name === user || logins.some(isThisAccount)),
   );
@@ -63,7 +66,10 @@ function refused(message: string, user: string): NbosError {
   return new NbosError('request-invalid', message, hint);
 }
 
-/** The list in which `from` has become part of `to`. The user stays removed only if both were. */
+/**
+ * A copy of `people` with user `from` merged into user `to`. The merged user counts as removed only
+ * if both users were.
+ */
 export function withMerged(people: readonly KnownUser[], from: string, to: string): KnownUser[] {
   const other = people.find(({ name }) => name === from);
   if (other === undefined) return [...people];

@@ -35,13 +35,16 @@ const OWN = z.object({
   weight: z.number().positive().optional(),
   priority: z.number().optional(),
 });
-/** Versions up to 0.2.0 wrote a text as the usage of a user named `constructor`. */
+/**
+ * A stored usage figure. A string is read as 0, because versions up to 0.2.0 mistakenly wrote one
+ * for a user named `constructor`.
+ */
 const USED = z.number().or(z.string().transform(() => 0));
 const STORED = z.object({
   v: z.literal(1),
-  /** per-user overrides */
+  /** quotas, weight and priority that override the defaults, by user */
   own: z.record(z.string(), OWN),
-  /** thousandths of a GPU × ms, by day since the epoch and user */
+  /** GPU time used, in thousandths of a GPU × ms, by day since the epoch and then by user */
   days: z.record(z.string(), z.record(z.string(), USED)),
 });
 type Stored = z.infer<typeof STORED>;
@@ -59,7 +62,10 @@ export interface QuotasOptions extends Uses<'loop' | 'table' | 'log' | 'limits'>
  */
 export class Quotas {
   readonly #options: QuotasOptions;
-  /** The fields of STORED, as maps: an object would already have a user named `constructor`. */
+  /**
+   * Each user's overrides of the default quotas. This is a Map because a plain object would seem to
+   * have a user named `constructor` already.
+   */
   readonly #own: Map<string, z.infer<typeof OWN>>;
   readonly #days = new Map<number, Map<string, number>>();
   readonly #history: UsageHistory;
@@ -81,7 +87,7 @@ export class Quotas {
         for (const [user, used] of users) this.#history.add(user, day * DAY_MS, used / 1e6);
   }
 
-  /** Must be called after every event of core. */
+  /** Updates users' GPU usage. Must be called after every event of the scheduler. */
   readonly observe = (event: Event, effects: readonly Effect[]): void => {
     const { containers } = this.#options.loop.core.state;
     if (event.kind === 'cards-kept')
@@ -93,7 +99,10 @@ export class Quotas {
       if (gpuMillis !== this.#gpuMillisOf(session)) this.#updateUsage(session);
   };
 
-  /** A kernel holds the GPUs of its cell while that runs, and those that its process keeps. */
+  /**
+   * The thousandths of a GPU that a kernel holds: those of its running cell, plus those that its
+   * process keeps between cells.
+   */
   #gpuMillisOf(session: number): number {
     const { state } = this.#options.loop.core;
     const allocated = state.sessions[session];
@@ -107,7 +116,7 @@ export class Quotas {
     return cell?.state === 'running' || cell?.state === 'suspending' ? cell.need.gpuMillis : 0;
   }
 
-  /** The GPUs that the user's kernels were started with. */
+  /** The total GPUs that the user's kernels were started with, in thousandths of a GPU. */
   #startedGpuMillis(name: string): number {
     let sum = 0;
     for (const { meta, isKept } of this.#options.table)
@@ -205,7 +214,7 @@ export class Quotas {
     });
   }
 
-  /** Tells core the limit on GPUs for each kernel whose limit has changed; of one user, or of all. */
+  /** Tells the scheduler about changed GPU quotas, for the kernels of one user or of all users. */
   tellGpuLimits(name?: string): void {
     const { loop, table, limits } = this.#options;
     for (const { session, meta } of table) {
@@ -218,7 +227,10 @@ export class Quotas {
     }
   }
 
-  /** A user's decayed recent usage. Daily totals are treated as spread evenly over the day. */
+  /**
+   * The user's recent average use in thousandths of a GPU, with older use weighted less. Each daily
+   * total is treated as spread evenly over its day.
+   */
   #lately(name: string): number {
     const { usageMemoryMs } = this.#options.loop.core.state.config;
     const now = Date.now();

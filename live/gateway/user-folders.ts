@@ -7,7 +7,10 @@ import type { User } from './kernels/service.ts';
 /** The folder that all replicas of all kernels share, and which parts of it users see. */
 export interface WorkspaceSettings {
   folder: string;
-  /** the path that this process uses, which differs if it cannot traverse the parent folders */
+  /**
+   * The path by which this process reaches the workspace. It differs from `folder` if the process
+   * may not traverse the workspace's parent directories.
+   */
   reached: string;
   /** every user sees the whole workspace */
   isShared: boolean;

@@ -1,13 +1,14 @@
 import { NbosError } from '../../core/errors.ts';
 import { SHARED_FOLDER } from './user-folders.ts';
 
-/** Names are used as directory names and object keys, so `__proto__` must not match. */
+/** Valid user names. They become directory names and object keys, so `__proto__` must not match. */
 const NAME = /^(?!__)[\p{L}\p{N}_][\p{L}\p{M}\p{N}._@+'#-]*$/u;
 const NAME_BYTES = 200;
 
 /**
- * A name in lower case. One that is not in Unicode's composed form stays as it is, and is refused:
- * the Kelvin sign would otherwise become the k of somebody else's name.
+ * Converts a user name to lower case. A name that is not in Unicode's composed form (NFC) is left
+ * unchanged, so that `checkName` refuses it. Otherwise the Kelvin sign would become the letter k,
+ * and the name could match another user's.
  */
 export function foldedName(name: string): string {
   return name === name.normalize() ? name.toLowerCase() : name;

@@ -19,7 +19,10 @@ import {
 } from './people.ts';
 import { checkName } from './user-names.ts';
 
-/** Version 1 had no `people`, and kept the provider's account id in the record of a login. */
+/**
+ * Format version of tokens.json. Version 1 had no `people` list, and stored the identity provider's
+ * account id in the login's entry in `tokens`.
+ */
 const TOKENS_FORMAT = 2;
 const TOKEN_BYTES = 24;
 /** name of the first admin */
@@ -41,7 +44,7 @@ interface StoredToken {
   endsAt?: string;
   /** hex HMAC-SHA256 of the token under the file's salt */
   hash: string;
-  /** likewise, the hash of the token's secret path */
+  /** salted hex HMAC-SHA256 of the URL secret that can replace the token; see `pathSecret` */
   path: string;
   /** for an OpenID login: when the provider last confirmed the account */
   confirmedAt?: string;
@@ -50,7 +53,7 @@ interface StoredToken {
 /** The result of authenticating with a token, a secret path or a cookie. */
 export interface Pass {
   user: User;
-  /** which of the user's tokens it is, see `StoredToken` */
+  /** label of the token that was used; '' for a token without a label */
   label: string;
   /** expiry time, in ms since the epoch */
   endsAt: number;
@@ -151,7 +154,7 @@ export class Users {
     return twin !== undefined && !this.known(name) && this.known(twin) ? twin : name;
   }
 
-  /** Removed users are known too, until their name is released. */
+  /** Looks up a user by name. Also finds removed users, until their name is released. */
   known(name: string): KnownUser | undefined {
     return this.#people.find((each) => each.name === name);
   }
@@ -281,8 +284,8 @@ export class Users {
   }
 
   /**
-   * Revokes all tokens and logins of a user, and refuses further logins under the name. A user who
-   * has a login and `keptKernels` may log in again.
+   * Revokes all tokens and logins of a user, and refuses further logins under the name. With
+   * `keptKernels`, a user who logs in through OpenID or JupyterHub may log in again.
    * @throws NbosError request-invalid for the first admin
    */
   async close(name: string, keptKernels: boolean): Promise<void> {
@@ -431,7 +434,7 @@ function refuseFirstUser(name: string): void {
   );
 }
 
-/** Whether the pass comes from an external login; see `Users.vouched`. */
+/** Whether the user was authenticated by JupyterHub or OpenID; see `Users.vouched`. */
 export function isVouched({ label }: Pick<Pass, 'label'>): boolean {
   return VOUCHERS.includes(label);
 }

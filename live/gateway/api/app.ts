@@ -65,10 +65,10 @@ export interface AppParts extends ContentsParts {
   log: Logger;
   workspace: WorkspaceSettings;
   enableFaults: boolean;
-  /** set if there are two gateways */
+  /** leader election; set only if the system has two gateways */
   leadership?: Pick<Leadership, 'check' | 'keep'> | undefined;
   workloads?: Workloads;
-  /** set if hosts may join by invitation */
+  /** admits new hosts; set only if hosts may join by invitation */
   enrolment?: Enrolment | undefined;
   settings?: (() => EffectiveSettings) | undefined;
   version: string;

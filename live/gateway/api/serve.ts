@@ -36,7 +36,7 @@ export interface HttpOptions
   users: Users;
   /** address to bind; beyond loopback it needs `tls` or `behindProxy` */
   host: string;
-  /** 0 for any free one */
+  /** port to listen on; 0 for any free port */
   port: number;
   log: Logger;
   metrics: Registry;
@@ -47,7 +47,7 @@ export interface HttpOptions
   enrolment?: AppParts['enrolment'];
   settings?: AppParts['settings'];
   version: string;
-  /** PEM */
+  /** TLS certificate and private key, as PEM text */
   tls?: { cert: string; key: string };
   /** the gateway's public URL, without a trailing slash; it may have a path */
   publicUrl?: string;
@@ -63,7 +63,7 @@ export interface HttpServer {
   readonly port: number;
   /** the URL for programs on this machine, without a trailing slash */
   readonly url: string;
-  /** Applies to new connections. Throws if the key does not match the certificate. */
+  /** Replaces the TLS certificate for new connections. Throws if the key does not match it. */
   useCertificate(tls: { cert: string; key: string }): void;
   /**
    * Stops accepting connections, closes WebSockets with 1012, and gives running requests `closeMs`
@@ -98,7 +98,8 @@ export async function serveHttp(options: HttpOptions): Promise<HttpServer> {
   const shared = {
     service,
     admission,
-    // One file or message of the largest size always fits.
+    // Raise the per-user limit on incoming bytes if necessary, so that one file or WebSocket
+    // message of the largest allowed size always fits.
     receiving: new Receiving(
       Math.max(limits.receivingBytes, limits.contentsBytes, 2 * limits.messageBytes),
     ),

@@ -77,7 +77,7 @@ function asked(permissions: string | undefined): unknown {
     const parsed = JSON.parse(permissions) as unknown;
     if (typeof parsed === 'object' && parsed !== null) return parsed;
   } catch {
-    // Reported below.
+    // Invalid JSON gets the 400 error below.
   }
   throw new Refusal(400, 'permissions should be a JSON dict of {"resource": ["action",]}');
 }

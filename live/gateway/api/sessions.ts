@@ -61,7 +61,7 @@ interface Making {
 class Sessions {
   readonly #mostFurther: number;
   readonly #service: KernelService;
-  /** further sessions by id */
+  /** sessions other than each kernel's first, by session id */
   readonly #further = new Map<string, { kernel: string; fields: SessionFields }>();
   /** sessions being created, by user and path */
   readonly #making = new Map<string, Making>();
@@ -271,7 +271,10 @@ async function makeKernel(
   }
 }
 
-/** For an id that a new kernel cannot take: not a UUID, another user's, or an ended kernel's. */
+/**
+ * The error for a requested kernel id that a new session cannot use: the id is not a UUID, or
+ * belongs to another user's kernel or to a kernel that has ended.
+ */
 function notThere(id: string): Refusal {
   return new Refusal(501, `Kernel does not exist: ${id}`);
 }

@@ -22,7 +22,10 @@ export class Streams {
   /** the journal belongs to a finished run and will not grow */
   readonly #isOver: boolean;
   #isClosed = false;
-  /** the latest frame, kept because most readers are at the same position and need it too */
+  /**
+   * The server-sent event that was encoded last. It is cached because most readers are at the same
+   * position in the journal and need the same event.
+   */
   #frame:
     | { readonly piece: Piece; readonly isForAll: boolean; readonly text: Uint8Array }
     | undefined;
@@ -85,7 +88,8 @@ export class Streams {
   async #send(stream: SSEStreamingApi, user: User, from: Position | undefined): Promise<void> {
     const { streamBeatMs } = this.#limits;
     const parts = this.#parts();
-    // A reader that is far behind catches up faster from the latest snapshot.
+    // Resume at the reader's position only if that is in the last two journal files. A reader that
+    // is further behind catches up faster from the snapshot that begins the latest file.
     const isNear = parts
       .list()
       .slice(-2)

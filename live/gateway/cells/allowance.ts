@@ -21,7 +21,10 @@ export class Allowance {
     this.#options = options;
   }
 
-  /** False where the policy gives every cell the GPUs that its kernel was started with. */
+  /**
+   * Whether each cell can choose its number of GPUs. False if the policy gives every cell the GPUs
+   * that its kernel was started with.
+   */
   get isPerCell(): boolean {
     return this.#options.loop.core.state.policy.dynamicRequests;
   }
@@ -65,7 +68,10 @@ export class Allowance {
     return 'If this cell needs no GPU, interrupt it and begin it with %%gpus 0.';
   }
 
-  /** The most GPUs on one host. Hosts that are down or drained count: they may come back. */
+  /**
+   * The largest number of GPUs that a single host can offer this kernel. Hosts that are down or
+   * drained count too, because they may come back.
+   */
   #ofHosts({ meta: { gpuType }, members }: LiveKernel): number {
     const { loop, hosts, provisioning, expected } = this.#options;
     const types = loop.core.state.hostTypes.filter((type) => [type.gpuType, ''].includes(gpuType));

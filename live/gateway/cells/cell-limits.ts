@@ -109,15 +109,19 @@ export class CellLimits {
     }
   }
 
-  /** Of a client that vanished under an earlier gateway, only this gateway's start is known. */
+  /**
+   * How many ms the kernel has had no client. If the client vanished under an earlier gateway and
+   * the time was not stored, this counts from the start of this gateway.
+   */
   #unattendedMs({ links, lastOpenMs, meta }: LiveKernel): number {
     if (links.size > 0) return 0;
     return Date.now() - Math.max(lastOpenMs, meta.detachedAt || this.#startedMs);
   }
 
   /**
-   * Run time without suspensions; 0 while the cell is suspended or its host has not reported. Core
-   * knows only the suspensions since this gateway started, and the host knows all of them.
+   * How many ms the cell has run, excluding suspensions; 0 while the cell is suspended or its host
+   * has not reported. The scheduler knows only the suspensions since this gateway started, whereas
+   * the host knows all of them.
    */
   #ranMs({ members }: LiveKernel, cell: Cell): number {
     const { loop } = this.#options;
@@ -132,7 +136,10 @@ export class CellLimits {
     return now - since - Math.max(seenMs, position.suspendedMs ?? 0);
   }
 
-  /** `rule` completes "cells may not ...". */
+  /**
+   * Interrupts a cell that has exceeded a limit, and tells its user. `rule` describes the limit,
+   * and completes the sentence "cells may not ...".
+   */
   interrupt(kernel: LiveKernel, cell: Cell, rule: string): void {
     const watched = this.#watchedOf(cell);
     const now = performance.now();

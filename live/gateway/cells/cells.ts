@@ -46,7 +46,10 @@ const LAST_OUTPUTS_MS = 100;
  */
 export class Cells {
   readonly #options: CellsOptions;
-  /** cells that were given back to core because their kernel must keep its executor */
+  /**
+   * cells that were returned to the scheduler because running them on another replica could lose a
+   * variable
+   */
   readonly #keptBack = new WeakSet<Cell>();
 
   constructor(options: CellsOptions) {
@@ -62,8 +65,8 @@ export class Cells {
   }
 
   /**
-   * Steps several cells together. Core is told about the last cell first, so that it does not start
-   * a cell just because its predecessor has ended.
+   * Applies an event to each of several cells. The scheduler is told about the last cell first, so
+   * that it does not start one of these cells just because the cell before has ended.
    */
   #stepAll(kernel: LiveKernel, cells: readonly Cell[], eventOf: (cell: Cell) => CellEvent): void {
     const now = this.#options.loop.now();
@@ -173,7 +176,10 @@ export class Cells {
     delivery.replied(kernel, kernel.executor);
   }
 
-  /** Drops a duplicate request. It is answered when a report shows the original's outcome. */
+  /**
+   * Takes a duplicate execute_request out of the kernel's queue. The duplicate is answered once a
+   * host's report shows the outcome of the original request.
+   */
   #drop(kernel: LiveKernel, cell: Cell): void {
     const key = cellKey(cell.submit.session, cell.submit.msgId);
     kernel.cells.delete(cell.cell);
@@ -181,7 +187,7 @@ export class Cells {
     kernel.dropped.push(cell);
   }
 
-  /** Whether the kernel has a Raft log that can decide a cell now. */
+  /** Whether the kernel currently has a Raft log that can commit a cell's END or ABORT. */
   #hasLog(kernel: LiveKernel): boolean {
     return kernel.isPerCell ? kernel.hasLog(this.#options.isUp) : !kernel.restoring;
   }
@@ -191,13 +197,17 @@ export class Cells {
     const { loop, table } = this.#options;
     const kernel = table.bySession(session);
     const cell = kernel?.cells.get(number);
-    // Core may bind a cell that was answered together with others, before it hears of that.
+    // When several cells end together, the scheduler may allocate GPUs to one of them before it
+    // learns that this cell has ended. Give such an allocation back.
     if (kernel === undefined || cell === undefined || cell.state === 'answered' || kernel.isOver)
       loop.post({ kind: 'execution-failed', execution, ticket });
     else this.step(kernel, cell, { kind: 'bound', execution, ticket });
   }
 
-  /** Starts a bound cell on its replica. If the executor changes, the old one is flushed first. */
+  /**
+   * Starts a cell that has its GPUs on the replica that the scheduler chose. If another replica ran
+   * the previous cell, that replica first writes its pending changes to the Raft log.
+   */
   place({ session, cell: number, container, devices: bits, ticket }: Execute): void {
     const kernel = this.#options.table.bySession(session);
     const cell = kernel?.cells.get(number);
@@ -219,9 +229,9 @@ export class Cells {
   }
 
   /**
-   * Yields the cell, because running it on another replica would lose the only working copy of a
-   * variable. If core picks another replica again, the executor can never run the cell, which is
-   * then rejected.
+   * Returns the cell to the scheduler, because running it on another replica would lose the only
+   * working copy of a variable. If the scheduler picks another replica a second time, the current
+   * executor cannot run the cell, so the cell is rejected.
    */
   #keepExecutor(kernel: LiveKernel, cell: Cell): void {
     const refusal = whyKept(kernel);
@@ -282,7 +292,10 @@ export class Cells {
     this.step(kernel, cell, { kind: 'dismissed', execution: slot, refusal, hasLog });
   }
 
-  /** Handles a log entry that a replica has applied. Returns false if it was already seen. */
+  /**
+   * Handles a Raft log entry that a replica has applied. Returns false if the entry is ignored,
+   * because the gateway has already seen it or is finished with the kernel.
+   */
   applied(
     kernel: LiveKernel,
     { index, entry, member }: Extract<AgentNotice, { t: 'applied' }>,
@@ -329,7 +342,10 @@ export class Cells {
     else this.step(kernel, cell, { kind: 'not-started', attempt, running });
   }
 
-  /** The agent returned a cell without running it. `gpus`: how many its variables occupy. */
+  /**
+   * Handles a cell that the agent has returned without running it. `gpus` is the number of GPUs
+   * that the variables used by the cell occupy.
+   */
   yielded(kernel: LiveKernel, number: number, attempt: number, gpus = 0): void {
     const cell = kernel.cells.get(number);
     if (cell === undefined) return;
@@ -376,7 +392,10 @@ export class Cells {
     for (const cell of kernel.waiting()) this.step(kernel, cell, { kind: 'log-begun' });
   }
 
-  /** Ends the open cells of a shut-down kernel. If its log `goesOn`, also aborts them there. */
+  /**
+   * Ends the unanswered cells of a kernel that is shut down. If the kernel's Raft log stays in use
+   * (`goesOn`), also proposes an ABORT for each cell.
+   */
   close(kernel: LiveKernel, goesOn = false): void {
     const open = [...kernel.cells.values()];
     this.#stepAll(kernel, open, () => ({ kind: 'given-up', ...CLOSED }));

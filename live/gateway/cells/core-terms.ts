@@ -14,7 +14,8 @@ export function stepsOf(cell: Cell, timings: CellTimings, now: number) {
   };
   const electionMs = take(cell.startedAt - cell.executedAt);
   const { cards } = timings;
-  // With `cards`, the preparation consists only of freeing GPUs and loading the process onto them.
+  // `cards` is set if processes were parked, restored or rebuilt to give the cell its GPUs. The
+  // preparation time then counts as GPU loading, and otherwise as reading state.
   const deviceLoadMs = take(cards === undefined ? 0 : timings.prepareMs);
   const stateReadMs = take(cards === undefined ? timings.prepareMs : 0);
   const runMs = take(timings.runMs - timings.captureMs);
@@ -23,7 +24,7 @@ export function stepsOf(cell: Cell, timings: CellTimings, now: number) {
   return cards === undefined ? steps : { ...steps, cards };
 }
 
-/** Core's record of the cell's run; undefined if core has none with the cell's ticket. */
+/** The scheduler's state for the cell's current run; undefined if the cell has no run there. */
 export function executionOf(loop: CoreLoop, { execution, ticket }: Cell): Execution | undefined {
   const allocated = loop.core.state.executions.slots[execution];
   return ticket !== 0 && allocated?.ticket === ticket ? allocated : undefined;

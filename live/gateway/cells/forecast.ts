@@ -6,7 +6,10 @@ import type { Uses } from '../shared.ts';
 /** How far a forecast looks ahead. */
 export const HORIZON_MS = 7_200_000;
 const LEAST_STEP_MS = 2_000;
-/** Steps grow with the distance, so a forecast has about 100 of them and is 5 % coarse. */
+/**
+ * Each time step of a forecast is this fraction of the time simulated so far. A forecast therefore
+ * takes about 100 steps, and has a resolution of 5 %.
+ */
 const STEP_SHARE = 0.05;
 const MOST_EVENTS_A_STEP = 1_000;
 /** A forecast is computed in bursts, and takes about this share of the gateway's time at most. */
@@ -25,8 +28,9 @@ export class Forecast {
   readonly #options: Uses<'loop' | 'log'>;
   #turns: Turns = new Map();
   #computing: Generator<void, Turns> | undefined;
-  /** These two are times of performance.now(). */
+  /** performance.now() at which the forecast becomes outdated */
   #renewAt = 0;
+  /** performance.now() before which no computation is done, to limit CPU use */
   #restsUntil = 0;
 
   constructor(options: Uses<'loop' | 'log'>) {
@@ -41,7 +45,7 @@ export class Forecast {
     return at === undefined ? undefined : Math.max(0, at - this.#options.loop.now());
   }
 
-  /** Does one burst of work if the forecast is outdated. */
+  /** If the forecast is outdated, continues computing a new one for about BURST_MS. */
   advance(): void {
     const { loop, log } = this.#options;
     const { isFairShare, queue } = loop.core.state;
@@ -59,7 +63,8 @@ export class Forecast {
       log.warn({ err: error }, 'waiting times cannot be estimated');
       this.#finish(unserved(queue.inOrder()));
     }
-    // Cap the rest, since a pause of the whole process looks like a very long burst.
+    // Pause in proportion to the time just spent computing. Cap the pause, because a stall of the
+    // whole process looks like a very long computation.
     this.#restsUntil = began + Math.min(RENEW_MS, (performance.now() - began) / CPU_SHARE);
   }
 
@@ -79,7 +84,10 @@ function unserved(waiting: readonly Execution[]): Turns {
   return new Map(waiting.map((each) => [keyOf(each), Number.POSITIVE_INFINITY]));
 }
 
-/** Also writes each turn to `shown` at once, since a long queue takes many bursts. */
+/**
+ * Runs a copy of the scheduler forward to predict when each waiting cell gets its GPUs. Each
+ * prediction is also written to `shown` at once, because a long queue is slow to simulate.
+ */
 function* turnsAhead(real: Core, now: number, shown: Turns): Generator<void, Turns> {
   const core = Core.restore(real.snapshot(), real.state.config, real.state.policy);
   const waiting = new Map(core.state.queue.inOrder().map((each) => [keyOf(each), each]));
@@ -87,7 +95,8 @@ function* turnsAhead(real: Core, now: number, shown: Turns): Generator<void, Tur
   for (let ms = 0; ms <= HORIZON_MS && waiting.size > 0; ) {
     const at = now + ms;
     core.step({ kind: 'timer', at, timer: 'turns', key: 0 }, true);
-    // A cell that waits for its own host or GPUs accepts others after a while.
+    // A cell that waits for its own host or GPUs accepts other ones after a timeout. Fire the timer
+    // that checks for that timeout.
     for (const { state, session } of waiting.values())
       if (state === 'gpu-wait') core.step({ kind: 'timer', at, timer: 'pin', key: session }, true);
     let event: Event | undefined = { kind: 'batch-ended', at };
@@ -107,7 +116,10 @@ function* turnsAhead(real: Core, now: number, shown: Turns): Generator<void, Tur
   return turns;
 }
 
-/** The next confirmation that a host owes. The forecast assumes that all come at once. */
+/**
+ * The next event by which a host would confirm that it has suspended or resumed a cell. The
+ * forecast assumes that hosts confirm without delay.
+ */
 function hostAnswer({ state: { executions, now: at, keepsGpus } }: Core): Event | undefined {
   for (const { state, turn, slot: execution, ticket } of executions.slots) {
     if (turn === undefined || turn.stoppedAt === -1) continue;

@@ -92,7 +92,10 @@ export class Intake {
     cells.step(kernel, cell, { kind: 'received' });
   }
 
-  /** Shows notes on hints at once: the cell may wait for the GPU that a hint was meant to avoid. */
+  /**
+   * Shows warnings about the cell's scheduling hints before the cell starts, because the cell may
+   * now wait for a GPU that a mistyped hint was meant to avoid.
+   */
   #note(kernel: LiveKernel, cell: Cell, { notes, notebookGpus, background }: Hints): void {
     const { delivery, allowance } = this.#options;
     const all = notebookGpus === undefined || allowance.isPerCell ? [...notes] : [...notes, FIXED];
@@ -130,9 +133,12 @@ export class Intake {
   }
 }
 
-/** Clients of one jupyter_client KernelManager share a session, and number their messages alike. */
+/**
+ * Whether a request has different code than the earlier cell with the same session and msg_id.
+ * Clients of one jupyter_client KernelManager share a session, and generate the same msg_ids.
+ */
 function hasOtherCode(earlier: Cell | undefined, { content }: JupyterMessage): boolean {
-  // The gateway has no code for a cell that ended before the gateway started.
+  // The gateway lacks the source code of cells that ended before the gateway started.
   const code = earlier === undefined ? '' : sourceOf(earlier.submit).code;
   return code !== '' && code !== parseObject(content)?.['code'];
 }
@@ -143,7 +149,7 @@ function openBytes({ cells }: LiveKernel): number {
   return bytes;
 }
 
-/** What `%gpus` gives the notebook's cells; undefined without that magic. */
+/** The resources that the `%gpus` magic requests for each cell; undefined without that magic. */
 function chosenNeed({ meta }: LiveKernel, { notebookGpus: gpus }: Hints) {
   if (gpus === undefined) return undefined;
   return gpus === 'default' ? meta.need : needOfGpus(gpus);

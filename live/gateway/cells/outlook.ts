@@ -10,7 +10,10 @@ import { type Forecast, HORIZON_MS } from './forecast.ts';
 
 export const NO_ESTIMATE = 'No estimate is possible';
 
-/** Why a cell in the queue has no GPUs, and when it will. Names no other user or notebook. */
+/**
+ * Sentences that tell the user why a queued cell has no GPUs yet, and when it will get them. They
+ * name no other user or notebook.
+ */
 export function outlookOf(state: State, forecast: Forecast, execution: Execution): string[] {
   const rivals = rivalsOf(state, execution);
   const cause = obstacleOf(state, execution, rivals) || causeOf(state, execution, rivals);
@@ -27,7 +30,7 @@ function rivalsOf(state: State, execution: Execution): Execution[] {
   return running.filter((each) => each.host === execution.ranOn && (devicesOf(each) & gpus) !== 0);
 }
 
-/** Why others on this kernel's hosts cannot give way, or ''. */
+/** Why other notebooks on this kernel's hosts cannot give up their GPUs; '' if they can. */
 function obstacleOf(state: State, { session }: Execution, rivals: readonly Execution[]): string {
   const hosts = state.sessions[session]!.replicas.flatMap(({ host }) => state.hosts[host] ?? []);
   if (rivals.some((each) => hosts.some(({ id }) => id === each.host) && isUnparkable(state, each)))
@@ -91,7 +94,7 @@ function estimateOf(
   return `${NO_ESTIMATE}: it depends on when ${event}.`;
 }
 
-/** Rounds up coarsely, so that the notice changes seldom. */
+/** Formats a waiting time, rounded up coarsely so that the user's notice seldom changes. */
 function roughly(ms: number): string {
   if (ms <= 5_000) return 'a few seconds';
   if (ms <= 90_000) return `about ${10 * Math.ceil(ms / 10_000)} s`;

@@ -46,14 +46,17 @@ export class Prompts {
     this.align(kernel);
   }
 
-  /** An interrupt ends the prompt, and the cell may catch it and continue to compute. */
+  /**
+   * Records that the cell no longer waits for its user. An interrupt ends a prompt, and the cell
+   * may catch the interrupt and continue to compute.
+   */
   interrupted(kernel: LiveKernel): void {
     kernel.pendingInput = undefined;
     if (kernel.running !== undefined) this.#stops.delete(kernel.running);
     this.align(kernel);
   }
 
-  /** Posts an event if the scheduler's view of the running cell is outdated. */
+  /** Tells the scheduler whether the running cell waits for its user, if that has changed. */
   align({ running: cell, pendingInput, session }: LiveKernel): void {
     const turn = cell && executionOf(this.#loop, cell)?.turn;
     if (cell === undefined || turn === undefined) return;

@@ -17,7 +17,7 @@ interface Pending {
 }
 
 interface Queue {
-  /** `#run` is active as long as this is not empty. */
+  /** Log entries that are not committed yet. `#run` is active while this list is not empty. */
   pending: Pending[];
   /** cuts the current backoff short */
   isWoken: boolean;
@@ -75,7 +75,10 @@ export class Proposals {
       if (each.entry.type === 'submit') each.dropped = true;
   }
 
-  /** Never rejects: a failed entry must not block those behind it. */
+  /**
+   * Sends the queued log entries in batches until the queue is empty. Never rejects, because a
+   * failed entry must not block the entries behind it.
+   */
   async #run(kernel: LiveKernel, queue: Queue): Promise<void> {
     let size = MAX_BATCH;
     while (queue.pending.length > 0) {
@@ -122,7 +125,10 @@ export class Proposals {
     }
   }
 
-  /** Tries the executor first, then the leader, then the others in turn; silent hosts last. */
+  /**
+   * Chooses the host through which to propose the entries. Successive attempts try the executor,
+   * then the Raft leader, then the other replicas. Hosts that miss heartbeats come last.
+   */
   #hostFor(kernel: LiveKernel, entries: readonly LogEntry[], attempt: number): string | undefined {
     if (kernel.moving) return undefined;
     const start = entries.findLast((entry) => entry.type === 'start');

@@ -67,7 +67,10 @@ export class Reconciler {
     sendReply(delivery, kernel, cell);
   }
 
-  /** Asks one member for a report. Undefined unless it has applied the log up to `heardIndex`. */
+  /**
+   * Asks one replica's host for its report on the kernel. Returns undefined if that fails, or if
+   * the replica has not applied the Raft log up to the highest index that the gateway has seen.
+   */
   async #reportOf(kernel: LiveKernel, asked: number): Promise<KernelReport | undefined> {
     const { links, isHeard, log } = this.#options;
     const members = [...kernel.members.values()].filter(({ host }) => isHeard(host));
@@ -82,19 +85,22 @@ export class Reconciler {
     }
   }
 
-  /** Decides cells whose notices were lost, and adds cells that the gateway does not know. */
+  /**
+   * Updates the kernel's cells from a host's report: ends the cells whose END or ABORT the gateway
+   * has missed, and adds the cells that the gateway does not know.
+   */
   take(kernel: LiveKernel, report: KernelReport): void {
     if (kernel.isOver) return;
     const { cells } = this.#options;
     kernel.epoch = Math.max(kernel.epoch, report.epoch);
     kernel.nextAttempt = Math.max(kernel.nextAttempt, report.nextAttempt);
     for (const decided of report.decided) this.#decide(kernel, decided);
-    // Ignore the open cells of a lagging member: they may be decided by now.
+    // Ignore the unfinished cells that a lagging replica reports: they may have ended by now.
     const isLate = report.applied < kernel.appliedIndex;
     for (const open of isLate ? [] : report.open) {
       const cell = kernel.cells.get(open.submit.cell);
       const isAnswered = cell === undefined && kernel.decided.has(open.submit.cell);
-      // The gateway has already ended it, and the log will follow.
+      // The gateway has already ended this cell, and the Raft log has yet to record that.
       if (isAnswered) continue;
       if (cell === undefined) this.#open(kernel, open, report);
       else if (open.attempt > 0 && isUnstarted(cell)) this.#started(kernel, cell, open, report);
@@ -111,7 +117,7 @@ export class Reconciler {
     const isOpen = ({ submit }: OpenCell): boolean => !kernel.decided.has(submit.cell);
     this.take(kernel, { ...report, open: report.open.filter(isOpen) });
     for (const { submit } of report.open) {
-      // Withdrawn while the store was being read.
+      // Abort in the restored log any cell that was cancelled while the store was being read.
       const over = kernel.decided.get(submit.cell);
       const why = { reason: 'interrupted', message: 'it was taken back' } as const;
       if (over !== undefined) proposals.propose(kernel, abortOf(over, why, 0, kernel.epoch));
@@ -162,7 +168,10 @@ export class Reconciler {
     }
   }
 
-  /** Adds a cell that an earlier gateway proposed and that committed after adoption. */
+  /**
+   * Adds a cell that an earlier gateway proposed, and that the Raft log committed only after this
+   * gateway had taken over the kernel.
+   */
   #open(kernel: LiveKernel, open: OpenCell, report: KernelReport): void {
     const { submit, attempt, devices, count } = open;
     const key = cellKey(submit.session, submit.msgId);
@@ -176,13 +185,14 @@ export class Reconciler {
     kernel.addCell(cell);
     if (submit.session !== '' && !kernel.positions.has(submit.session))
       kernel.positions.set(submit.session, -1);
-    // Core is not told of a running cell: its state has another active cell, or none.
+    // If the cell is already running, do not submit it to the scheduler, which has another cell or
+    // none as this kernel's active cell.
     if (attempt > 0) this.#started(kernel, cell, open, report);
     else this.#options.cells.step(kernel, cell, { kind: 'taken-over' });
   }
 }
 
-/** A decided cell as far as a report tells of it. */
+/** Rebuilds a finished cell from a host's report, which lacks the cell's code and metadata. */
 export function decidedCell(
   kernel: LiveKernel,
   { cell: number, session, msgId, header, count, at, entry }: DecidedCell,

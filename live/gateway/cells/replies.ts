@@ -5,7 +5,7 @@ import { type Cell, type DecidedEntry, headerOf } from '../kernels/cell.ts';
 import { cellKey, DECIDED_BYTES, DECIDED_KEPT, type LiveKernel } from '../kernels/kernel.ts';
 import { requestBytes } from '../kernels/request.ts';
 
-/** Sends a decided cell's execute_reply, followed by the idle status. */
+/** Sends a finished or aborted cell's execute_reply, followed by the idle status. */
 export function sendReply(delivery: Delivery, kernel: LiveKernel, cell: Cell): void {
   const { submit, decision } = cell;
   const header = headerOf(cell);
@@ -45,7 +45,7 @@ export function answerAgain(
   return true;
 }
 
-/** Records a cell that was already decided as answered, without sending a reply. */
+/** Marks a cell as answered with the given END or ABORT, and caches it. Sends no reply. */
 export function rememberAs(kernel: LiveKernel, cell: Cell, decision: DecidedEntry): void {
   Object.assign(cell, { state: 'answered', decision });
   remember(kernel, cell);

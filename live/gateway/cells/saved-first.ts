@@ -18,8 +18,9 @@ export interface SavedFirstOptions
 
 const AGAIN_MS = 250;
 /**
- * Another host has claimed the kernel in the store: it finished a start that an earlier gateway had
- * requested. Restarting the kernel's own replica takes the claim back.
+ * The error code of a save when another host has claimed the kernel in the store, by finishing a
+ * start that an earlier gateway had requested. Restarting the kernel's own replica takes the claim
+ * back.
  */
 const OUTDONE = 'replica-stopped';
 /** Transient errors, which are retried. */

@@ -19,7 +19,7 @@ export type CellEvent =
   | { kind: 'taken-over' }
   /** Core has bound GPUs for the cell. */
   | { kind: 'bound'; execution: number; ticket: number }
-  /** The kernel is ready to run the cell as this member; 0 when that replica was lost meanwhile. */
+  /** The cell can run on the replica with Raft member id `member`; 0 if that replica was lost. */
   | { kind: 'placed'; member: number; devices: readonly number[]; hasLog: boolean }
   /** Core has aborted the run: its host is lost. `isAlone`: no other host has the kernel's log. */
   | { kind: 'host-lost'; message: string; isAlone: boolean }
@@ -57,9 +57,12 @@ export type CellEvent =
   | { kind: 'reset' }
   /** The log that had accepted the cell is lost, and another one begins. */
   | { kind: 'log-begun' }
-  /** There is no log that could decide the cell. */
+  /** Ends the cell in the gateway alone, because no Raft log can commit its END or ABORT. */
   | ({ kind: 'given-up' } & Ending)
-  /** A report has arrived: start the deferred cell if no other is running. */
+  /**
+   * A host's report was processed. A cell that waits for the running cell may start if no cell is
+   * running any more.
+   */
   | { kind: 'free' };
 
 /** Outputs of a cell's state machine, which `Cells` performs. */
@@ -68,7 +71,10 @@ export type CellEffect =
   /** Submits the cell to core for placement. */
   | { kind: 'schedule' }
   | { kind: 'tell-core'; event: Occurrence }
-  /** The cell has started. `hasNewExecutor`: it is the first, or the last one ran elsewhere. */
+  /**
+   * The cell has started. `hasNewExecutor`: this is the kernel's first cell, or the previous cell
+   * ran on another replica.
+   */
   | { kind: 'tell-started'; hasNewExecutor: boolean }
   | { kind: 'interrupt' }
   /** Saves the cell's changes to the store; `saved` follows. */
@@ -110,8 +116,9 @@ const BEFORE_START: ReadonlySet<CellEvent['kind']> = new Set([
 type Of<K extends CellEvent['kind']> = Extract<CellEvent, { kind: K }>;
 
 /**
- * The cell state machine. Applies an event at `now` (ms on core's clock) and returns the effects to
- * perform, in order. It changes only the cell and its line, and ignores stale events.
+ * The cell state machine. Applies an event at `now` (ms on the scheduler's clock) and returns the
+ * effects to perform, in order. It changes only the cell and `line`, the state of the kernel's cell
+ * queue, and ignores stale events.
  */
 export function step(line: Line, cell: Cell, event: CellEvent, now: number): CellEffect[] {
   if (cell.state === 'answered') return [];
@@ -202,7 +209,7 @@ function placed(line: Line, cell: Cell, event: Of<'placed'>, now: number): CellE
     return [release(line, cell), ...fail(line, cell, why, hasLog, now)];
   }
   Object.assign(cell, { executor: member, devices });
-  // The log refuses a START until the previous cell is decided.
+  // The Raft log refuses a START until it has the previous cell's END or ABORT.
   if (line.running === undefined) return [start(line, cell)];
   line.deferred = cell;
   return [];
@@ -217,12 +224,13 @@ function start(line: Line, cell: Cell): CellEffect {
   const firstOutput = line.lastOutput + 1;
   Object.assign(cell, { attempt, epoch, firstOutput });
   const entry = { cell: cell.cell, attempt, epoch, executor, count, devices };
-  // A new executor, or one whose agent has restarted, would reuse numbers that clients have seen.
+  // Tell the executor where to start numbering outputs. A new executor, or one whose agent has
+  // restarted, would otherwise reuse sequence numbers that clients have seen.
   const first = firstOutput > 0 ? { firstOutput } : {};
   return { kind: 'propose', entry: { v: 1, type: 'start', ...entry, ...first } };
 }
 
-/** Starts the deferred cell, if no cell is running any more. */
+/** Starts the cell that was waiting for the previous cell to end, if no cell is running. */
 function startNext(line: Line): CellEffect[] {
   const next = line.deferred;
   if (next === undefined || line.running !== undefined) return [];
@@ -240,7 +248,8 @@ function hostLost(line: Line, cell: Cell, event: Of<'host-lost'>, now: number): 
     cell.ending = why;
     return [abort(line, cell, why)];
   }
-  // No other host can decide the cell, and a later decision by the lost host is ignored.
+  // Only the lost host had the Raft log, so end the cell here. If that host reports a result later,
+  // the result is ignored.
   return [{ kind: 'leave-host' }, ...giveUp(line, cell, why, now)];
 }
 
@@ -298,7 +307,10 @@ function yielded(line: Line, cell: Cell, event: Of<'yielded'>): CellEffect[] {
   return [{ kind: 'schedule' }, release(line, cell)];
 }
 
-/** Has core place a cell again that has not run, even if core has dropped its execution. */
+/**
+ * Asks the scheduler to place a cell again that has not run. If the scheduler has already dropped
+ * the cell, submits it anew.
+ */
 function reschedule(line: Line, cell: Cell): CellEffect[] {
   const { execution, ticket, ending } = cell;
   cell.attempt = 0;
@@ -368,7 +380,7 @@ function fail(line: Line, cell: Cell, why: Ending, hasLog: boolean, now: number)
   return stops && stopsOnError(cell.submit) ? [...effects, STOPPED] : effects;
 }
 
-/** Ends a cell without asking the log. */
+/** Aborts a cell in the gateway and replies at once, without waiting for a Raft log commit. */
 function giveUp(line: Line, cell: Cell, why: Ending, now: number): CellEffect[] {
   cell.decision = { type: 'abort', won: true, entry: abortOf(cell, why, cell.attempt, cell.epoch) };
   return answer(line, cell, now);
@@ -400,7 +412,10 @@ function release(line: Line, cell: Cell): CellEffect {
   return { kind: 'tell-core', event: { kind: 'execution-failed', execution, ticket } };
 }
 
-/** Clears the cell's ticket, and its place as the line's running or deferred cell. */
+/**
+ * Unlinks the cell from its run in the scheduler (`ticket`), and unsets it as the kernel's running
+ * cell or next cell to start (`deferred`).
+ */
 function leave(line: Line, cell: Cell): void {
   cell.ticket = 0;
   if (line.deferred === cell) line.deferred = undefined;

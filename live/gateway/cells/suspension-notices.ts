@@ -24,14 +24,18 @@ interface Told {
   readonly id: string;
   /** the number of the kernel's last output when the notice was placed */
   readonly after: number;
-  /** the start of the latest suspension, and its end once the cell runs again */
+  /** when the cell's latest suspension began */
   readonly stoppedAt: number;
+  /** when the cell's latest suspension ended; undefined while the cell is suspended */
   readonly resumedAt: number | undefined;
 }
 
 const CAUTION =
   'It will continue where it stopped, but timeouts may expire and connections may close.';
-/** Any error this soon after a resumption gets a hint. Later, only those of NETWORK_ERROR do. */
+/**
+ * Any error this soon after a cell resumes gets a hint that the suspension may have caused it.
+ * Later errors get the hint only if they match NETWORK_ERROR.
+ */
 const SOON_MS = 30_000;
 const NETWORK_ERROR = /time.?out|timed out|deadline|connect|broken.?pipe|incomplete.?read|expired/i;
 
@@ -116,7 +120,10 @@ export class SuspensionNotices {
   }
 }
 
-/** The start of the current suspension. Core counts an adopted one only from its adoption. */
+/**
+ * When the cell's current suspension began. If it began under an earlier gateway, the scheduler
+ * counts only from this gateway's takeover, so the earlier part is added here.
+ */
 function suspendedSince({ beforeAdoption }: Cell, { turn }: Execution): number {
   const isFirst = turn!.suspendedMs === 0;
   return turn!.stoppedAt - (isFirst ? (beforeAdoption?.suspensionMs ?? 0) : 0);

@@ -26,10 +26,10 @@ export interface SuspensionsOptions extends Uses<'loop' | 'table' | 'links' | 'l
  */
 export class Suspensions {
   readonly #options: SuspensionsOptions;
-  /** cells with a request in flight */
+  /** cells for which a suspend or resume request to the agent is in flight */
   readonly #asked = new WeakSet<Cell>();
   readonly #mostMb = new WeakMap<Cell, number>();
-  /** cells that have a notice of a refused suspension */
+  /** cells whose user was already told that the cell could not be suspended */
   readonly #refused = new WeakSet<Cell>();
 
   constructor(options: SuspensionsOptions) {
@@ -54,7 +54,10 @@ export class Suspensions {
     if (runs) this.align(kernel!);
   }
 
-  /** Reconciles the running cell. `isSuspended` is given only when a heartbeat reports it. */
+  /**
+   * Suspends or resumes the kernel's running cell to match the scheduler's state. `isSuspended` is
+   * the cell's state on its host, and is given only when a heartbeat reports it.
+   */
   align(kernel: LiveKernel, isSuspended?: boolean): void {
     const cell = kernel.running;
     if (cell?.state !== 'running' || kernel.isOver) return;
@@ -103,7 +106,10 @@ export class Suspensions {
     });
   }
 
-  /** `take` returns true to reconcile again at once. Otherwise the next heartbeat retries. */
+  /**
+   * Sends a suspend or resume request to the cell's agent, and passes the answer to `take`. If
+   * `take` returns true, `align` runs again at once. Otherwise the next heartbeat retries.
+   */
   #ask<Answer>(
     kernel: LiveKernel,
     cell: Cell,

@@ -97,7 +97,8 @@ export class WaitNotices {
     if (isCounted(cell.submit)) kernel.notice += this.#secretsNote(kernel);
     if (kernel.notice !== '' && isCounted(cell.submit)) {
       const note = streamNote(kernel.notice, headerOf(cell), kernel.id);
-      // The notice of a reopening has said what the kernel came back with.
+      // The notice for a reopened notebook already says what state the kernel has, so skip the
+      // separate notice about waking from hibernation.
       if (kernel.notice.startsWith(REOPENED) && !kernel.holds && !kernel.unloaded)
         kernel.hasSlept = false;
       kernel.notice = '';
@@ -154,7 +155,8 @@ export class WaitNotices {
     if (kernel.hasSlept && kernel.front() === undefined)
       return 'NotebookOS: the kernel had slept, and is waking up.';
     if (execution?.state === 'gpu-wait') {
-      // A process that cannot be restarted can use no other GPUs here, however long it waits.
+      // A kernel process that cannot be restarted is tied to its current GPUs on this host, so
+      // explain that instead of showing a position in the queue.
       const last = session!.replicas[session!.lastReplica];
       const own =
         last?.state === 'ready' ? shutOut(state, last, execution.need.gpuMillis) : undefined;

@@ -24,7 +24,10 @@ export async function checkpointTime(file: Named): Promise<Date | undefined> {
   return found?.isFile() ? found.mtime : undefined;
 }
 
-/** Copies the parent folder's mode, so that all who can save there can make checkpoints. */
+/**
+ * Creates the checkpoint directory with its parent's mode, so that everyone who can save a file
+ * there can also make checkpoints.
+ */
 export async function makeCheckpointFolder({ folder }: Named): Promise<void> {
   if (!(await succeeds(mkdir(folder.at(FOLDER), 0o700)))) return;
   const { mode } = await folder.stat();

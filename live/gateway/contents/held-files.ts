@@ -24,7 +24,7 @@ import { Refusal } from '../http/responses.ts';
 
 const { O_RDONLY, O_WRONLY, O_CREAT, O_EXCL, O_NOFOLLOW, O_NONBLOCK, W_OK } = constants;
 const READ_BYTES = 1024 * 1024;
-/** Limits recursion, because each level holds a folder open. */
+/** Greatest depth of a directory tree. Each level of recursion holds a directory open. */
 const MOST_DEPTH = 64;
 const COPY_MODE_MS = 30_000;
 
@@ -97,7 +97,7 @@ export async function create(
     await giveRights?.(file);
     await file.sync();
   } catch (error) {
-    // A file that filled the disk must not keep it full.
+    // Truncate the partial file to free its space, in case the write has filled the disk.
     await succeeds(file.truncate());
     throw error;
   } finally {
@@ -109,7 +109,7 @@ async function takeGroup(file: FileHandle, gid: number): Promise<boolean> {
   return (await file.stat()).gid === gid || succeeds(file.chown(-1, gid));
 }
 
-/** A mode that gives the group what it gives everybody else. */
+/** Replaces the group's permission bits in a file mode with the bits for other users. */
 function withoutGroup(mode: number): number {
   return (mode & 0o707) | ((mode & 0o007) << 3);
 }
@@ -155,7 +155,7 @@ export async function replace(place: Named, content: Content, rights?: GiveRight
     await rm(folder.at(part), { force: true }).catch(() => undefined);
     throw error;
   }
-  // A folder may be writable and not readable.
+  // Ignore a failed sync: syncing needs read permission, which a writable directory may lack.
   await syncFolder(folder.here).catch(() => undefined);
 }
 
@@ -251,8 +251,8 @@ export async function copyTree(from: OpenFolder, tree: Tree, to: Named): Promise
 }
 
 /**
- * Deletes a tree, and counts `budget.entries` down. Rejects when they are used up; a later call
- * continues with the rest.
+ * Deletes a directory tree, and decrements `budget.entries` for each deleted entry. Rejects when
+ * the budget reaches 0. A later call deletes the rest.
  */
 export async function deleteTree(
   place: Named,

@@ -47,7 +47,7 @@ export function saveInPlace(place: Named, content: Content, keepsLinks: boolean)
   return withFile(place, save, constants.O_RDWR);
 }
 
-/** False if the backup's name is taken or too long. */
+/** Copies the file to `backup`. Resolves with false if that name is taken or too long. */
 function tryBackup(backup: Named, file: FileHandle, size: number): Promise<Named | false> {
   return makeBackup(backup, file, size).catch((error: NodeJS.ErrnoException) => {
     if (error.code === 'EEXIST' || error.code === 'ENAMETOOLONG') return false;
@@ -62,12 +62,15 @@ async function makeBackup(backup: Named, file: FileHandle, size: number): Promis
     if ((error as NodeJS.ErrnoException).code !== 'EEXIST') await discard(backup);
     throw error;
   }
-  // A folder may be writable and not readable.
+  // Ignore a failed sync: syncing needs read permission, which a writable directory may lack.
   await succeeds(syncFolder(backup.folder.here));
   return backup;
 }
 
-/** If the old content cannot be put back either, the backup stays. */
+/**
+ * Overwrites the file, and restores its old content from `backup` if that fails. If the restore
+ * fails too, the backup file is kept.
+ */
 function overwriteOrRestore(file: FileHandle, content: Content, backup: Named): Promise<void> {
   // Open the backup first: others who can write in the folder could swap it.
   return withFile(backup, async (old, { size }) => {

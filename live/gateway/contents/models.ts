@@ -59,7 +59,7 @@ export function locationOf(path: string): { location: string } {
   return { location: `/api/contents/${path.split('/').map(encodeURIComponent).join('/')}` };
 }
 
-/** With microseconds, as Jupyter's clients expect. */
+/** Formats a date as ISO 8601 with microseconds, as Jupyter's clients expect. */
 export function stamp(date: Date): string {
   return date.toISOString().replace('Z', '000Z');
 }

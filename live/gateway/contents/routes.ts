@@ -94,7 +94,10 @@ export function contentsRoutes({ files, limits, trustFile }: ContentsParts): Rou
   return [...routes, { method: 'GET', path: '/files/:path{.+}', handle }];
 }
 
-/** Handles /checkpoints and /trust of a file. After a folder's path, these are ordinary names. */
+/**
+ * Handles requests for FILE/checkpoints and FILE/trust. Returns undefined for other paths,
+ * including a directory's entries that happen to be named "checkpoints" or "trust".
+ */
 async function answerOfFile(asked: Asked): Promise<Response | undefined> {
   const { context, files, trust, user } = asked;
   const [, path, trusts, id] = OF_FILE.exec(asked.path) ?? [];

@@ -18,7 +18,10 @@ function deletedName(name: string): string {
   return `${Date.now()}-${name.slice(0, 50)}`;
 }
 
-/** Rejects if the trash in `top` cannot be used, for example across file systems. */
+/**
+ * Moves a directory into the trash of the directory `top`. Rejects if that trash cannot be used,
+ * for example because it is on another file system.
+ */
 export async function moveToTrash({ folder, name }: Named, top: OpenFolder): Promise<void> {
   const place = trashIn(top);
   await succeeds(mkdir(top.at(place.name), 0o700));

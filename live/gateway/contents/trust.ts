@@ -10,7 +10,7 @@ import { writeWhole } from '../../files/write-whole.ts';
 export class TrustedNotebooks {
   readonly #file: string | undefined;
   readonly #most: number;
-  /** the oldest first */
+  /** one hash for each pair of user and trusted notebook version, the oldest first */
   readonly #marks: Promise<Set<string>>;
   readonly #queue = pLimit(1);
 
@@ -22,12 +22,15 @@ export class TrustedNotebooks {
     this.#marks = text.then((lines) => new Set(lines.match(/[0-9a-f]{32}(?=\n)/g)));
   }
 
-  /** `hash` is the SHA-256 of the notebook's file. */
+  /** Whether the user trusts the notebook whose file has the SHA-256 `hash`. */
   async has(user: string, hash: string): Promise<boolean> {
     return (await this.#marks).has(markOf(user, hash));
   }
 
-  /** Never rejects: if the write fails, the user only has to trust the notebook again. */
+  /**
+   * Records that the user trusts this notebook version. Never rejects: if the write fails, the user
+   * only has to trust the notebook again.
+   */
   async add(user: string, hash: string): Promise<void> {
     const [marks, mark, file] = [await this.#marks, markOf(user, hash), this.#file];
     if (marks.has(mark)) return;

@@ -5,7 +5,7 @@ const LAST = -1;
 /** Tracks the progress of chunked uploads. Jupyter numbers chunks 1, 2, … and the last one -1. */
 export class Uploads {
   readonly #most: number;
-  /** by user and path, the oldest first */
+  /** next chunk number and byte offset of unfinished uploads, by user and path, oldest first */
   readonly #open = new Map<string, { next: number; offset: number }>();
 
   constructor(most: number) {

@@ -34,7 +34,10 @@ const ON_CONTENT: ReadonlySet<string> = new Set<keyof Workspace>([
   'restoreCheckpoint',
 ]);
 
-/** A large trash is emptied in rounds, because each call to an account's process has a timeout. */
+/**
+ * Most calls made to empty one user's trash. A large trash takes several calls, because each call
+ * to an account's process has a timeout.
+ */
 const TRASH_ROUNDS = 1_000;
 
 /** What file access needs if users have Unix accounts. */
@@ -94,7 +97,10 @@ export class UserFiles {
     return { ...(Object.fromEntries(operations) as Operations), home };
   }
 
-  /** Handles one user at a time, since each may need a process. Skips users whose access fails. */
+  /**
+   * Deletes expired entries from users' trash. Handles one user at a time, because each may need an
+   * account process. Skips users whose files cannot be accessed.
+   */
   async expireTrash(users: readonly User[], most: number): Promise<void> {
     for (const user of users)
       for (let round = 0; round < TRASH_ROUNDS; round++) {

@@ -14,8 +14,9 @@ export interface View {
   /** the top-level folders that the user may access, their own first; undefined for all */
   folders?: readonly string[] | undefined;
   /**
-   * Path in the workspace of a home that is nested, or is a link. It appears at the top under its
-   * last name. Only for a process with the user's own account, because links to it are followed.
+   * Path, relative to the workspace, of a home directory that is nested or is a symbolic link. The
+   * user sees the home at the top level, under its base name. Set this only in a process that runs
+   * as the user's own account, because links on this path are followed.
    */
   home?: string | undefined;
   /** folders that nobody sees, by whatever path they are reached */
@@ -32,7 +33,7 @@ export interface Place {
   name: string;
   /** true for the workspace itself and its direct entries */
   isTop: boolean;
-  /** undefined when there is nothing of that name */
+  /** the entry's file status; undefined if no entry has that name */
   found: Stats | undefined;
 }
 
@@ -99,7 +100,8 @@ export class Walk {
         const led =
           target && (await this.#partsAt(resolve(realRoot, ...names.slice(0, at), target)));
         if (!led) throw missing(wanted);
-        // Otherwise a planted link could trick this user into overwriting their own files.
+        // A symbolic link must not lead out of a top-level directory that others can write in. A
+        // planted link could otherwise trick this user into overwriting their own files.
         if (at > 0 && led[0] !== parts[0] && this.#isOfOthers(parts[0]!)) throw missing(wanted);
         parts = [...led, ...parts.slice(at + 1)];
       } finally {
@@ -177,13 +179,17 @@ export async function holdsAny(folder: Stats, paths: readonly string[]): Promise
   for (const path of paths) {
     const real = await realPathOf(path).catch(() => path);
     for (let at = real; at !== dirname(at); at = dirname(at)) above.push(at);
-    // A gateway that has dropped root reaches its folders only through open handles.
+    // Also list the ancestors as `path/..`, `path/../..` and so on: a gateway that has dropped root
+    // may reach its directories only through open handles, not by their real paths.
     for (const level of real.split(sep).keys()) above.push(path + '/..'.repeat(level));
   }
   return (await identitiesOf(above)).has(identityOf(folder));
 }
 
-/** Unlike `realpath`, this needs no rights to the directories above a held one. */
+/**
+ * Resolves a directory's real path by opening it. Unlike `realpath`, this needs no permissions on
+ * the ancestors of a directory that is already held open.
+ */
 async function realPathOf(path: string): Promise<string> {
   const folder = await OpenFolder.open(path);
   return folder.realPath().finally(() => folder.close());

@@ -153,7 +153,7 @@ export class Workspace {
     });
   }
 
-  /** True when the file is new. */
+  /** Saves a file. Returns true if the file did not exist before. */
   async write(path: string, bytes: Uint8Array): Promise<boolean> {
     return this.#changed(path, true, async (place) => {
       await refuseUnwritable(path, place);
@@ -183,7 +183,8 @@ export class Workspace {
           await fill(file, bytes);
           if (isLast) await file.sync();
         } catch (error) {
-          // Free the space, but keep the file: it makes a later last chunk count as broken.
+          // Free the space, but keep the empty partial file. Without it, the upload's last chunk
+          // would be mistaken for a complete small file.
           await succeeds(file.truncate());
           throw error;
         }
@@ -214,7 +215,10 @@ export class Workspace {
     }
   }
 
-  /** Where users share one Unix user, a hard link in their folders may name another user's file. */
+  /**
+   * Creates or overwrites a file. Where users share one Unix account, a hard link may lead to
+   * another user's file, so a hard-linked file in their folders is replaced, not overwritten.
+   */
   #save(path: string, place: Place, content: Content): Promise<void> {
     if (place.found === undefined) return replace(place, content);
     const { hasAccount, folders, isOfOthers } = this.#view;
@@ -222,7 +226,7 @@ export class Workspace {
     return saveInPlace(place, content, keepsLinks);
   }
 
-  /** True when the folder is new. */
+  /** Creates a directory. Returns false if it already existed. */
   async makeFolder(path: string): Promise<boolean> {
     return this.#changed(path, true, async ({ folder, name, found }) => {
       if (found !== undefined && !found.isDirectory())
@@ -307,7 +311,10 @@ export class Workspace {
     });
   }
 
-  /** Tries the user's own trash, and then one at the top of the path, such as in `shared/`. */
+  /**
+   * Moves a directory to the user's own trash, or else to the trash of its top-level directory,
+   * such as `shared/`. If both fail, gives the directory a hidden name.
+   */
   async #discard(place: Named, parts: readonly string[], most: number): Promise<void> {
     for (const top of [this.#folders?.[0] ?? '', ...parts.slice(0, -1).slice(0, 1)]) {
       const moved = this.#inFolder(top, async (folder) => {

@@ -21,7 +21,7 @@ export interface DeliveryOptions extends ReplayLimits {
   log: Logger;
   /** how long to wait for missing outputs after their host has answered a resend request */
   outputWaitMs: number;
-  /** the kernel's process asks for what `nbos.status()` shows */
+  /** Called when code in the kernel calls `nbos.status()`, which the gateway must answer. */
   onStatusAsked: (kernel: LiveKernel, message: JupyterMessage) => void;
 }
 
@@ -47,7 +47,7 @@ interface Gap {
   readonly seq: number;
   /** performance.now() of the last resend request */
   asked: number;
-  /** performance.now() of the host's first answer to one */
+  /** performance.now() of the host's first answer to a resend request; Infinity until then */
   answered: number;
 }
 
@@ -66,7 +66,10 @@ export class Delivery {
   /** delivered outputs that are not yet acknowledged to their agents */
   readonly #unseen = new Map<LiveKernel, { member: number; upTo: number }>();
   readonly #gaps = new WeakMap<LiveKernel, Gap>();
-  /** the `toldReplied` that all hosts of a kernel were told last */
+  /**
+   * by kernel: the Raft log index up to which replies were delivered to clients, as last sent to
+   * all of the kernel's hosts
+   */
   readonly #shared = new WeakMap<LiveKernel, number>();
   readonly #budget: ReplayBudget;
   #flushAt = 0;
@@ -123,7 +126,8 @@ export class Delivery {
       return;
     }
     const isOfOthers = type === 'status' && cell === -1 && kernel.running !== undefined;
-    // The gateway asks a new process for its kernel_info, which may overlap with the first cell.
+    // Hide the status messages caused by the gateway's own kernel_info_request to a new process.
+    // They may arrive while the first cell is running.
     if (isOfOthers && readField(message.parent, 'session') === kernel.id) return;
     const isAsked = type === 'nbos_output';
     for (const each of isAsked ? shownAgain(kernel, message, cell) : [message])
@@ -183,7 +187,10 @@ export class Delivery {
     });
   }
 
-  /** Tells a new replica or restarted agent which replies the next gateway must not repeat. */
+  /**
+   * Tells the host of a new replica, or a restarted agent, up to which Raft log index clients have
+   * their replies, so that the next gateway does not send those replies again.
+   */
   tellReplied({ id, toldReplied: replied }: LiveKernel, host: string): void {
     if (replied > 0)
       this.#options.links.tell(host, { t: 'outputs-seen', kernel: id, upTo: -1, replied });
@@ -313,7 +320,7 @@ export class Delivery {
     const waiters = this.#waiters.get(kernel) ?? [];
     this.#waiters.set(kernel, waiters);
     waiters.push(waiter);
-    // Outputs are usually just behind, so wait a moment before asking for a resend.
+    // Missing outputs usually arrive just after the cell's end, so delay the resend request.
     waiter.timer = setTimeout(() => this.#ask(kernel, waiter), RESEND_AFTER_MS);
   }
 
@@ -391,7 +398,8 @@ export class Delivery {
   #saw(kernel: LiveKernel, member: number): void {
     const next = kernel.streams.expected(member);
     if (next === undefined) return;
-    // Take the number now: by the flush, clients may have left and more outputs may have come.
+    // Record the last delivered output now. By the time the acknowledgement is sent, clients may
+    // have left, and outputs that nobody has received may have arrived.
     this.#unseen.set(kernel, { member, upTo: next - 1 });
     if (this.#flushing !== undefined) return;
     const wait = Math.max(0, this.#flushAt + SEEN_GAP_MS - performance.now());

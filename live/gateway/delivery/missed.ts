@@ -3,7 +3,10 @@ import type { JupyterMessage } from '../../jupyter/message.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { ReplayEntry } from '../kernels/replay-buffer.ts';
 
-/** The entries that a returning client has missed. A new client gets those of the running cell. */
+/**
+ * The buffered messages that a reconnecting client has missed. A new client gets the messages of
+ * the running cell.
+ */
 export function missedBy(kernel: LiveKernel, session: string): ReplayEntry[] {
   const position = session === '' ? undefined : kernel.positions.get(session);
   if (position === undefined) {

@@ -26,7 +26,10 @@ export function inOneSession(kernel: LiveKernel, client: KernelClient): KernelCl
   };
 }
 
-/** Derived from the kernel's log, so that the next gateway computes the same value. */
+/**
+ * The `header.session` that clients see: the kernel's id, plus the Raft log index of its last
+ * restart. The next gateway computes the same value from the log.
+ */
 function sessionOf({ id, resetAt }: LiveKernel): string {
   return resetAt === 0 ? id : `${id}-${resetAt}`;
 }

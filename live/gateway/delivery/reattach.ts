@@ -7,7 +7,10 @@ import { isCounted, isFailure, isInteractive, sourceOf } from '../kernels/reques
 
 /** What a reloaded or reopened notebook is told about the cells that an earlier page started. */
 
-/** A relay stays connected when its browser closes, so a long cell's end may have gone unseen. */
+/**
+ * The user may have missed the end of a cell that took longer than this, even with a client
+ * connected: the relay between Jupyter and the gateway stays connected when the browser closes.
+ */
 const LONG_CELL_MS = 60_000;
 const CELLS_NAMED = 5;
 
@@ -43,7 +46,10 @@ export function noteAnswered({ links }: LiveKernel, cell: Cell): void {
     cell.outputs = 'missed';
 }
 
-/** Records that a page has connected, which shows no output of the cells that others started. */
+/**
+ * Handles a newly connected browser page: marks the unfinished cells of other client sessions as
+ * missed, because the new page does not show their outputs.
+ */
 export function notePage({ cells }: LiveKernel, session: string): void {
   for (const cell of cells.values()) if (cell.submit.session !== session) cell.outputs = 'missed';
 }

@@ -10,14 +10,17 @@ export type ReplayLimits = Pick<
 const ENTRIES_AT_ONCE = 256;
 /** Eviction stops at this share of the budget. */
 const KEPT_SHARE = 0.9;
-/** Share of a kernel's limit for the folded outputs of evicted messages. */
+/**
+ * Fraction of a kernel's replay buffer limit that may hold the outputs of evicted messages, merged
+ * as a notebook would show them.
+ */
 const FOLDED_SHARE = 0.25;
 
 /** Enforces the replay buffers' limits, per kernel and in total. Evicts the oldest first. */
 export class ReplayBudget {
   readonly #limits: ReplayLimits;
   readonly #buffers = new Set<ReplayBuffer>();
-  /** an upper bound on the total size, since buffers also drop entries themselves */
+  /** upper bound on the bytes in all replay buffers; inexact, as buffers drop entries themselves */
   #bytes = 0;
 
   constructor(limits: ReplayLimits) {

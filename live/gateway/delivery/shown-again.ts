@@ -10,7 +10,7 @@ export function outputsOfCell(kernel: LiveKernel, { cell }: Cell): readonly Note
   return kernel.replay.outputsOf(cell).outputs();
 }
 
-/** By cell: the number of the latest cell under which its outputs were shown again. */
+/** For each cell, the number of the latest cell that redisplayed it with `nbos.output()`. */
 const shownUnder = new WeakMap<Cell, number>();
 
 /** Implements `nbos.output(n)`: an earlier cell's outputs, as outputs of the running cell. */
@@ -23,7 +23,8 @@ export function shownAgain(
   const cell = [...kernel.known.values()].find((each) => each.count === count);
   const note = (text: string): JupyterMessage => streamNote(text, asked.parent, kernel.id);
   if (cell === undefined) return [note(`NotebookOS: the output of cell ${count} is not kept.\n`)];
-  // Show each only once per cell: it can mean megabytes of work, and a cell can call in a loop.
+  // Redisplay a cell's outputs only once per calling cell. They can be megabytes in size, and the
+  // caller may use `nbos.output()` in a loop.
   if (by <= (shownUnder.get(cell) ?? -1))
     return [note(`NotebookOS: the output of cell ${count} is shown above.\n`)];
   shownUnder.set(cell, by);

@@ -27,11 +27,17 @@ export interface AccountsParts {
   settings: () => AccountSettings;
   directory: Directory;
   workspace: string;
-  /** Whether the account has this directory at the top of the workspace instead of its `home`. */
+  /**
+   * Whether the account owns a directory of its name at the top of the workspace, which is then
+   * used instead of its nested home directory.
+   */
   hasSecondHome?: (user: SystemUser) => Promise<boolean>;
   /** the account that the gateway runs as; see gatewayAccount */
   own: Account;
-  /** ids claimed at each user's last login, needed later for tokens and hibernated kernels */
+  /**
+   * Stores the uid and gids that the identity provider sent at each user's last login. They are
+   * needed later, when the user comes with a token or a hibernated kernel wakes.
+   */
   file: StateFile<z.output<typeof CLAIMED>>;
 }
 
@@ -153,11 +159,11 @@ export class Accounts {
   async gidOf(group: unknown): Promise<number | undefined> {
     const number = CLAIMED_ID.safeParse(group).data;
     if (number !== undefined || typeof group !== 'string') return number;
-    // Keycloak sends the path of a group.
+    // Keycloak sends a group as a path, such as "/staff", so strip the leading slash.
     return this.#parts.directory.gidOf(group.replace(/^\//, ''));
   }
 
-  /** Gives `to` the claims of `from`, unless it has its own. */
+  /** Moves the stored uid and gids of user `from` to user `to`, unless `to` already has some. */
   merge(from: string, to: string): void {
     const claimed = this.#claimed.get(from);
     if (claimed !== undefined && !this.#claimed.has(to)) this.#claimed.set(to, claimed);

@@ -47,7 +47,8 @@ export function specForImage({ specs, default: usual }: KernelSpecs, name: strin
   if (image === '' || !Object.hasOwn(specs, name) || specs[name]!.image === image) return name;
   const all = Object.values(specs);
   const found = all.find((each) => each.image === image);
-  // Clients name the default kernelspec when their user has chosen none.
+  // Clients name the default kernelspec when their user has chosen none, so in that case the
+  // requested image selects the kernelspec.
   if (found !== undefined && (name === usual || name === 'python3')) return found.name;
   const images = [...new Set(all.flatMap((each) => each.image ?? []))];
   const offered = images.length === 0 ? 'Leave it out.' : `Offered are: ${images.join(', ')}.`;

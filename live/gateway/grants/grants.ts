@@ -61,7 +61,10 @@ export class Grants {
     return false;
   }
 
-  /** Answers an agent's grant request. Never rejects: an error is returned as a refusal. */
+  /**
+   * Answers an agent that asks with which account, container, data sets and secrets to start a
+   * kernel process. Never rejects: an error is returned as a refusal.
+   */
   async answer({
     id,
     wish,

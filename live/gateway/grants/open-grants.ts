@@ -31,8 +31,9 @@ interface Gateway {
 }
 
 /**
- * Version 0.2.0 gave an account with a nested home a second one at the top of the workspace. That
- * one holds the user's notebooks, so it is served until the operator has moved them.
+ * Returns a check for whether an account has a second home directory. Version 0.2.0 created one at
+ * the top of the workspace for each account with a nested home. The second home holds the user's
+ * notebooks, so it is served until the operator has moved them.
  */
 function secondHomes({ folder, reached }: WorkspaceSettings, log: Logger) {
   const told = new Set<string>();

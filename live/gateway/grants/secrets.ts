@@ -15,7 +15,10 @@ import { SecretNames } from './secret-names.ts';
 
 const FORMAT = 1;
 const SEALED_AS = 'secrets';
-/** Refused as secrets: they locate a kernel's packages and files, which replicas must agree on. */
+/**
+ * Variable names that secrets may not have. These variables locate a kernel's packages and files,
+ * which must be the same for all replicas.
+ */
 const OF_KERNELS = /^(PATH$|HOME$|VIRTUAL_ENV$|PYTHON|KERNEL_|CUDA_|LD_)/;
 
 interface Secret extends SecretRecord {
@@ -47,7 +50,7 @@ export class Secrets {
   }
 
   /**
-   * `keys` is the gateway's key pair.
+   * Loads and decrypts the secrets file. `keys` is the gateway's key pair.
    * @throws NbosError file-corrupt, format-version
    */
   static async open(file: string, keys: KeyPair, limits: Limits, log: Logger): Promise<Secrets> {
@@ -118,7 +121,8 @@ export class Secrets {
   }
 
   /**
-   * Moves the secrets of `from` to `to`. On a conflict the older is renamed; returns those names.
+   * Moves the secrets of user `from` to user `to`. If two different secrets have the same name, the
+   * older one gets the suffix _OLD. Returns the new names of the renamed secrets.
    */
   async merge(from: string, to: string): Promise<string[]> {
     if (this.#forUser(from).length === 0) return [];

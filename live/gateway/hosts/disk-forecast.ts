@@ -1,6 +1,6 @@
 const SAMPLE_MS = 600_000;
 const WINDOW_MS = 86_400_000;
-/** Least span of samples that a forecast needs. */
+/** A forecast needs samples of free disk space that span at least this long. */
 const LEAST_MS = 3_600_000;
 const DAY_MS = 86_400_000;
 
@@ -13,7 +13,7 @@ interface Sample {
 export class DiskForecast {
   readonly #samples: Sample[] = [];
 
-  /** `at` is in ms on a monotonic clock. `freeBytes` is -1 if unknown. */
+  /** Adds a sample of free disk space. `at` is monotonic ms. `freeBytes` is -1 if unknown. */
   add(at: number, freeBytes: number): void {
     const last = this.#samples.at(-1);
     if (freeBytes < 0 || (last !== undefined && at - last.at < SAMPLE_MS)) return;

@@ -28,7 +28,10 @@ export class Drains {
     return this.#ids.has(id);
   }
 
-  /** Whether to keep the host out of core. A drained host with replicas is let in to be emptied. */
+  /**
+   * Whether to withhold the host from the scheduler. A drained host that still has replicas is not
+   * withheld, so that the scheduler can move them away.
+   */
   keepsOut({ id, hello }: LiveHost): boolean {
     if (this.#leaving.has(id)) return true;
     return this.#ids.has(id) && (hello === undefined || hello.kernels.length === 0);

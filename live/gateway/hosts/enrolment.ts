@@ -41,7 +41,10 @@ export class Enrolment {
     this.#invitations.makeFolder();
   }
 
-  /** Proves to a host that the certificate with this pin, which it does not know, is ours. */
+  /**
+   * Proves to a joining host that a TLS certificate that the host does not know belongs to this
+   * gateway. `pin` is the SHA-256 of the certificate's public key.
+   */
   proofOf(pin: string, request: JoinRequest): string {
     return certificateProof(ticketOf(this.#options.keys, request), pin, request.challenge ?? '');
   }

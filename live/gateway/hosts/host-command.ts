@@ -14,7 +14,7 @@ export interface HostCommandOptions {
   log: Logger;
   /** the gateway's environment, of which the program inherits a part */
   outer: NodeJS.ProcessEnv;
-  /** timeout of one run */
+  /** timeout of one run of the provisioning program */
   runMs: number;
 }
 
@@ -93,7 +93,7 @@ export class HostCommand implements Provisioner {
   async #run(word: 'up' | 'down', host: string, signal: AbortSignal): Promise<void> {
     const { path, outer, runMs, log } = this.#options;
     const what = `${path} ${word} ${host}`;
-    // Its own process group, so that it can be killed together with its children.
+    // Give the program its own process group, so that it can be killed with its children.
     const child = spawn(path, [word, host], {
       env: allowed(outer),
       stdio: ['ignore', 'pipe', 'pipe'],

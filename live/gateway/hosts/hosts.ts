@@ -27,7 +27,10 @@ export interface HostsOptions
 
 /** A GPU that its host's agent reports as unusable. */
 interface OutOfUse extends UnfitGpu {
-  /** the device excluded in core on its account; -1 while no device is free to exclude */
+  /**
+   * The device number that the scheduler has excluded in place of this GPU; -1 while no device is
+   * free to be excluded.
+   */
   readonly device: number;
 }
 
@@ -37,22 +40,23 @@ export interface LiveHost {
   number: number;
   linked: boolean;
   lastHeartbeatAt: number;
-  /** it missed heartbeats and has not reported since, so it gets no new work */
+  /** the host missed heartbeats and has not reported since, so it gets no new work */
   isSuspect: boolean;
-  /** time of its last loss, and the number of recent losses */
+  /** when the host was last declared lost, in ms on the monotonic clock */
   lostAt: number;
+  /** how often in a row the host was lost, each time within `unsteadyMs` of the last */
   losses: number;
-  /** it was lost, and has not been heard since */
+  /** the host was declared lost, and has not reported since */
   isLost: boolean;
   hello: AgentHello | undefined;
-  /** its hello may be out of date, because the host was lost or released since */
+  /** `hello` may be out of date, because the host was lost or released after sending it */
   stale: boolean;
   note: string;
-  /** from its latest heartbeat */
+  /** health figures, such as free disk space, from the host's latest heartbeat */
   vitals: HostVitals | undefined;
-  /** forecast of when its disk will be full */
+  /** forecast of when the host's disk will be full */
   readonly disk: DiskForecast;
-  /** its unusable GPUs, by the host's own GPU numbers */
+  /** the host's unusable GPUs, by the host's own GPU numbers */
   readonly unfit: Map<number, OutOfUse>;
 }
 
@@ -80,7 +84,7 @@ export class Hosts {
   readonly #options: HostsOptions;
   readonly #hosts = new Map<string, LiveHost>();
   readonly #byNumber = new Map<number, LiveHost>();
-  /** numbers that core has asked for, without a host yet */
+  /** host numbers that the scheduler has requested, and that no host has been assigned yet */
   readonly #wanted: number[] = [];
   /** hosts with a report request in flight */
   readonly #asked = new Set<string>();
@@ -146,7 +150,7 @@ export class Hosts {
     return host !== undefined && this.#isHeard(host);
   }
 
-  /** Core asks for a host. The next connected host without a number gets this one. */
+  /** Records the scheduler's request for a host. The next free host is assigned `number`. */
   wanted(number: number): void {
     this.#wanted.push(number);
     // Deferred: core is in the middle of a step, and reports must be handled between steps.
@@ -165,7 +169,7 @@ export class Hosts {
     return true;
   }
 
-  /** Takes the number from a host that core has released. */
+  /** Unassigns the scheduler's host number from a host that the scheduler has released. */
   unbind(host: LiveHost): void {
     this.#byNumber.delete(host.number);
     host.number = -1;
@@ -213,7 +217,10 @@ export class Hosts {
       this.#askReport(host);
   }
 
-  /** Counts any message as a heartbeat, which can be stuck behind a flood of kernel output. */
+  /**
+   * Counts any message from the host as a heartbeat, because the real heartbeat can be stuck behind
+   * a flood of kernel output.
+   */
   heard(id: string): void {
     const host = this.#hosts.get(id);
     if (host !== undefined && host.number !== -1) host.lastHeartbeatAt = this.#options.monotone();
@@ -275,7 +282,7 @@ export class Hosts {
       const number = this.#wanted.splice(at, 1)[0]!;
       host.number = number;
       host.note = '';
-      // To core it is a new host with all its GPUs.
+      // The scheduler treats this as a new host with no GPUs excluded, so forget old exclusions.
       host.unfit.clear();
       this.#byNumber.set(number, host);
       this.#options.loop.post({ kind: 'host-up', host: number });

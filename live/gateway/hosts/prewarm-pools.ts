@@ -23,7 +23,7 @@ export class Pools {
     return `p${this.#options.loop.epochMs}-${container}`;
   }
 
-  /** A replica has taken the process with this name. */
+  /** Records that a replica has taken the prewarmed process with this name out of the pool. */
   taken(pooled: string): void {
     this.#there.delete(Number(pooled.split('-')[1]));
   }
@@ -63,7 +63,7 @@ export class Pools {
     if (!this.#there.has(container)) void this.#start(container, host);
   }
 
-  /** Returns false if the request to the host failed. */
+  /** Asks a host to prewarm a process for the container. Returns false if the request failed. */
   async #start(container: number, number: number): Promise<boolean> {
     const { links, hosts, specs, limits, log } = this.#options;
     const host = hosts.byNumber(number)?.id ?? '';

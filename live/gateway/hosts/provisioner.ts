@@ -8,7 +8,10 @@ export interface Provisioner {
    * @throws NbosError provision-failed, also promptly after `signal` aborts
    */
   enable(signal: AbortSignal): Promise<{ host: string }>;
-  /** The host is not needed any more. @throws NbosError provision-failed, as above */
+  /**
+   * Stops a host that is no longer needed.
+   * @throws NbosError provision-failed, also promptly after `signal` aborts
+   */
   disable(host: string, signal: AbortSignal): Promise<void>;
 }
 

@@ -73,7 +73,9 @@ export class Provisioning {
     );
   }
 
-  /** Core asks for a host. */
+  /**
+   * Handles the scheduler's request for one more host, which is to get the host number `number`.
+   */
   wanted(number: number): void {
     const { hosts, loop, log } = this.#options;
     hosts.wanted(number);
@@ -98,13 +100,14 @@ export class Provisioning {
     if (this.#failures > 0)
       await sleep(backoffMs(firstMs, this.#failures - 1, mostBackoffMs), undefined, closing);
     const signal = AbortSignal.any([closing.signal, AbortSignal.timeout(provisionMs)]);
-    // A gateway that exits gives no host a number, so this loop would spin.
+    // Stop when the gateway closes: hosts are then no longer assigned, so this loop would spin.
     while (hosts.isWanted(number) && !closing.signal.aborted) {
       this.#underWay++;
       await provisioner.enable(signal).finally(() => this.#underWay--);
-      // The host may go to another wanted number, so loop.
+      // The new host may be assigned to another pending request. The loop then tries again.
       hosts.match();
-      // Hosts come in any order: the host of that other request then serves this one.
+      // If another request took the new host, the host being started for that request can serve
+      // this one. So start a further host only when fewer are starting than are needed.
       const { waiters, loop } = this.#options;
       const isDue = (): boolean =>
         !hosts.isWanted(number) || this.#underWay < loop.core.state.pending.length;
@@ -113,7 +116,7 @@ export class Provisioning {
     this.#failures = 0;
   }
 
-  /** Core releases a host. */
+  /** Handles a host that the scheduler no longer needs: waits until it is empty, then stops it. */
   released(number: number): void {
     const { loop, hosts, log } = this.#options;
     const host = hosts.byNumber(number);
@@ -137,7 +140,8 @@ export class Provisioning {
     hosts.unbind(host);
     const kernels = this.#kernelsOn(host);
     if (kernels.length > 0) {
-      // It may hold the only copies, so keep it running. It is offered again when it reports.
+      // The host may hold the only copies of these kernels, so keep it running. It is offered to
+      // the scheduler again at its next report.
       log.warn({ host: host.id, kernels }, 'a host was not rid of its replicas in time: it stays');
       loop.post({ kind: 'host-released', host: number });
       return;
@@ -146,7 +150,8 @@ export class Provisioning {
     try {
       const limit = AbortSignal.any([this.#closing.signal, AbortSignal.timeout(releaseMs)]);
       await this.#provisioner?.disable(host.id, limit);
-      // An agent may outlive `down` for a moment, and must not get the next kernel.
+      // The agent may live on briefly after the provisioning program's `down` command. Wait until
+      // it is silent, so that it does not get the next kernel.
       if (this.startsHosts && scalesToZero(loop.core.state))
         for (
           const end = performance.now() + releaseMs;
@@ -171,7 +176,8 @@ export class Provisioning {
   idle(host: LiveHost): void {
     const { drains, hosts, loop } = this.#options;
     if (this.#provisioner === undefined || this.#leaving.has(host.id)) return;
-    // Core stops only hosts that it knows, so it must also learn of one that came too late.
+    // The scheduler stops only hosts that it knows. So also offer it a host that came up after it
+    // was no longer needed, or that host would keep running.
     const isSurplus = this.startsHosts && scalesToZero(loop.core.state) && this.accepts(host);
     if (host.hello!.kernels.length > 0 || isSurplus) {
       loop.post({ kind: 'host-offered' });

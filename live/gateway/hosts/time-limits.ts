@@ -13,7 +13,7 @@ export interface TimeLimitsOptions extends Uses<'loop' | 'table' | 'limits' | 't
 /** Replaces hosts that have a time limit, such as Slurm jobs, before they are taken away. */
 export class TimeLimits {
   readonly #options: TimeLimitsOptions;
-  /** core's records of the hosts that need a successor */
+  /** the scheduler's host objects that are close to their time limit and need a replacement */
   readonly #expiring = new WeakSet<object>();
 
   constructor(options: TimeLimitsOptions) {

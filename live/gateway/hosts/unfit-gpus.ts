@@ -38,7 +38,8 @@ export function excludeUnfit(parts: Parts, host: LiveHost, unfit: readonly Unfit
 
 function deviceFor({ loop, table }: Parts, host: number, { gpu, cause, cells }: UnfitGpu): number {
   const { state } = loop.core;
-  // Where kernels keep their GPUs between cells, core would end the kernel and not only its cell.
+  // A dead GPU ends the cell that uses it. Skip this if the policy reserves GPUs between cells,
+  // because the scheduler would then end the whole kernel.
   if (cause === 'dead' && !state.reserves)
     for (const { kernel, cell: number } of cells) {
       const cell = table.get(kernel)?.running;

@@ -81,7 +81,8 @@ export class Admission {
     if (!isOwnPage(request, this.#options.publicUrl)) throw forbidden();
     const url = new URL(`http://gateway/?${new URLSearchParams({ token })}`);
     const admitted = await this.admit(request, url);
-    // A cookie that came with a wrong token must not be renewed.
+    // Require that the form's token was what authenticated the request. Otherwise a wrong token
+    // sent with a valid cookie would renew that cookie.
     if (!admitted.isInAddress) throw forbidden();
     return this.cookie(request, admitted);
   }
@@ -156,7 +157,10 @@ function isOwnPage(request: IncomingMessage, publicUrl: string | undefined): boo
     : origin.replace(/^https?:\/\//, '') === host;
 }
 
-/** Includes the port, because browsers share cookies between all gateways on one machine. */
+/**
+ * The name of the login cookie. It includes the port, because browsers share cookies between all
+ * gateways on one machine.
+ */
 export function cookieName({ headers }: IncomingMessage): string {
   return `nbos-${/:(\d+)$/.exec(headers.host ?? '')?.[1] ?? 'main'}`;
 }

@@ -8,7 +8,7 @@ const SECRET_CHARS = 64;
 
 interface Wrong {
   secrets: Set<string>;
-  /** ms since the epoch */
+  /** when the window for counting this address's wrong tokens ends, in ms since the epoch */
   until: number;
 }
 

@@ -5,7 +5,7 @@ import type { Pass, Users } from '../users.ts';
 import type { HttpLimits } from './limits.ts';
 import { forbidden, Refusal, unavailable } from './responses.ts';
 
-/** The hub is not asked about shorter tokens, which could be guessed. */
+/** The form of tokens that are checked with JupyterHub. Shorter tokens could be guessed. */
 const TOKEN = /^[\x21-\x7e]{24,256}$/;
 const RECORD_DAYS = 1;
 const OWNER = z.object({
@@ -27,7 +27,7 @@ type Answer = { name: string; admin: boolean } | Refusal | undefined;
 
 interface Remembered {
   answer: Promise<Answer>;
-  /** ms since the epoch */
+  /** when this cached answer expires, in ms since the epoch */
   until: number;
   /** the token was valid at the hub's last answer */
   wasRight: boolean;
@@ -38,7 +38,7 @@ export class JupyterHub {
   readonly #settings: HubSettings;
   readonly #users: Users;
   readonly #limits: HttpLimits;
-  /** by hash of the token; the oldest first */
+  /** JupyterHub's cached answers by hash of the token, the oldest first */
   readonly #answers = new Map<string, Remembered>();
   #questions = 0;
 

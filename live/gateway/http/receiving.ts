@@ -7,7 +7,7 @@ export class Receiving {
     this.#mostBytes = mostBytes;
   }
 
-  /** A counter for one request or connection. */
+  /** Creates a counter that charges one request's or connection's bytes to the user's limit. */
   shareOf(user: string): Share {
     let own = 0;
     const add = (bytes: number): boolean => {
@@ -26,8 +26,11 @@ export class Receiving {
 const ALWAYS_BYTES = 16_384;
 
 export interface Share {
-  /** Returns false if the user is over the limit. The caller must then give up and release. */
+  /**
+   * Counts received bytes. Returns false if the user is over the limit, and the caller must then
+   * stop receiving and call `release`.
+   */
   add(bytes: number): boolean;
-  /** Releases `bytes`, or by default the whole share. */
+  /** Subtracts `bytes` from the user's total; by default, all bytes that this counter has added. */
   release(bytes?: number): void;
 }

@@ -14,7 +14,7 @@ export interface ApiEnvironment {
     label: string;
     basePath: string;
     route: string;
-    /** counts the body while it is read */
+    /** charges the request body to the user's limit on incoming bytes while it is read */
     share: Share;
   };
 }

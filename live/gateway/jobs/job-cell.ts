@@ -7,7 +7,10 @@ import { messageOf, newHeader } from '../../jupyter/headers.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import type { JobRecord } from './record.ts';
 
-/** The program is in the metadata, because the dashboard shows the code, after the command. */
+/**
+ * The code of a job's cell. It runs a Python program from the request's metadata. The program is
+ * kept out of the code because the dashboard displays the code, after the job's command.
+ */
 const CODE = "exec(get_ipython().kernel.get_parent()['metadata']['nbos_job'], {})";
 
 function program(name: string): string {

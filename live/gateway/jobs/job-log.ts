@@ -15,11 +15,14 @@ import { refuseNewer } from '../../files/format-version.ts';
 const FORMAT = 1;
 /** A full log has this many files, and drops the oldest one. */
 const SEGMENTS = 8;
-/** Longer outputs are cut, so that every line fits into a page. A job's runner sends none. */
+/**
+ * Longer outputs are truncated, so that every log line fits into one read of PAGE_BYTES. The
+ * program that runs a job never sends outputs this long.
+ */
 const OUTPUT_BYTES = 262_144;
 const PAGE_BYTES = 2 ** 20;
 
-/** How many numbered outputs of which attempt are logged. */
+/** How far a job's log has got: the attempt, and the number of its outputs logged so far. */
 export interface Progress {
   attempt: number;
   outputs: number;
@@ -59,7 +62,7 @@ export class JobLog {
     return this.#end - (this.#starts[0] ?? 0);
   }
 
-  /** The progress that the last whole line records. */
+  /** The attempt and output count in the log's last complete line; undefined for an empty log. */
   progress(): Progress | undefined {
     for (const start of this.#starts.toReversed()) {
       const last = this.#parse(readFileSync(this.#file(start))).at(-1);
@@ -68,7 +71,7 @@ export class JobLog {
     return undefined;
   }
 
-  /** Throws if the disk is full. */
+  /** Appends one output to the job's log. Throws if the disk is full. */
   append(stream: JobOutput['stream'], bytes: Uint8Array, progress: Progress): void {
     const data = Buffer.from(bytes.subarray(0, OUTPUT_BYTES)).toString('base64');
     const line = `${JSON.stringify({ v: FORMAT, ...progress, stream, data })}\n`;

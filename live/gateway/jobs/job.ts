@@ -29,10 +29,13 @@ export interface JobParts {
 
 const REASON_CHARS = 1_000;
 const INPUT_REPLY_MS = 5_000;
-/** Notes on lost messages. They may be about output that is logged, so a job counts for itself. */
+/**
+ * Matches the gateway's notes about lost messages. A job ignores them, because its log may already
+ * have those messages, and detects gaps by its own output numbers instead.
+ */
 const LOSS_NOTE = /lost here|not kept for you/;
 
-/** A kernel id that begins with the job's id, so that commands for kernels take that too. */
+/** A new kernel id that begins with the job's id, so that kernel commands accept the job's id. */
 export function newKernelId(job: string): string {
   return job + randomUUID().slice(job.length);
 }
@@ -43,10 +46,10 @@ export class Job {
   readonly output: JobLog;
   /** notified of new output and of changes of the status */
   readonly waiters = new Waiters();
-  /** when the owner last sent input; an empty one is the client's heartbeat */
+  /** when the job's owner last sent input; clients send empty input as a heartbeat */
   #clientSeenAt = Date.now();
   readonly #parts: JobParts;
-  /** replies to control requests by msg_id; undefined while one is awaited */
+  /** whether the command accepted each input request, by msg_id; undefined until the reply */
   readonly #taken = new Map<string, boolean | undefined>();
   #attachment: Attachment | undefined;
   #isCreating = false;
@@ -54,7 +57,7 @@ export class Job {
   #missingSince: number | undefined;
   #reply: Record<string, unknown> | undefined;
   #notice = '';
-  /** numbered outputs of this attempt that are logged */
+  /** how many outputs of the job's current attempt are in its log */
   #outputs: number;
 
   constructor(record: JobRecord, output: JobLog, parts: JobParts) {
@@ -113,13 +116,19 @@ export class Job {
     };
   }
 
-  /** The notice of a suspension arrives only after the host has parked the job. */
+  /**
+   * Why the job is not running. The detailed notice of a suspension arrives only after the host has
+   * suspended the job, so a generic text is used until then.
+   */
   #waitReason(): string {
     const isUntold = this.state === 'suspended' && !this.#notice.startsWith('suspended');
     return isUntold ? 'giving way to other work.' : this.#notice;
   }
 
-  /** Takes the next step that the record and the kernel call for, also after a restart. */
+  /**
+   * Takes the job's next step, such as creating its kernel or sending its cell. The step follows
+   * from the job's stored state and its kernel, so this also works after a gateway restart.
+   */
   advance(mayCreate: boolean, maySend: boolean): void {
     const { record } = this;
     const { table, draining } = this.#parts.controlPlane;
@@ -142,7 +151,8 @@ export class Job {
   async #create(): Promise<void> {
     const { controlPlane, changed } = this.#parts;
     const { id, kernel, user, environment: spec, command, cwd, gpus } = this.record;
-    // If the cell can ask for the GPUs, a job beyond its user's quota waits instead of failing.
+    // If the policy lets cells request GPUs, start the kernel with none. A job beyond its user's
+    // GPU quota then waits, instead of failing when its kernel is created.
     const reserved = controlPlane.loop.core.state.policy.dynamicRequests ? 0 : gpus;
     const env = { KERNEL_WORKING_DIR: cwd, KERNEL_GPUS: `${reserved}` };
     const path = `job ${id} (${basename(command[0] ?? 'shell').slice(0, 60)})`;
@@ -163,7 +173,10 @@ export class Job {
     changed();
   }
 
-  /** Unlike a notebook's client, a job can wait for as long as no host has room. */
+  /**
+   * Handles a job whose kernel has no process yet. Unlike a notebook's client, a job keeps waiting
+   * for as long as no host has room.
+   */
   #awaitProcess(kernel: LiveKernel): void {
     if (kernel.failedStarts > 0)
       this.end(`its kernel did not start: ${kernel.refusal || kernel.lastFailure}`);
@@ -177,7 +190,7 @@ export class Job {
     const { controlPlane, save } = this.#parts;
     if (!record.isSent) {
       record.isSent = true;
-      // Without this record, the next gateway could run the command a second time.
+      // Persist `isSent` before sending, or the next gateway could run the command a second time.
       if (!save()) {
         this.end('the gateway cannot write its list of jobs. Tell the operator');
         return;
@@ -199,7 +212,10 @@ export class Job {
     this.#attachment.receive('shell', cellOf(record));
   }
 
-  /** After a restart, gives the host as long to report as a silent host would get. */
+  /**
+   * After a gateway restart, waits for a host to report the job's kernel. The attempt counts as
+   * lost after `majorityMs` plus the grace period for a silent host.
+   */
   #awaitReport(): void {
     const { limits } = this.#parts.controlPlane;
     const now = Date.now();
@@ -209,7 +225,10 @@ export class Job {
       this.#lost("its host did not come back after the gateway's restart");
   }
 
-  /** A kernel's only replica takes its log with it, so the cell of a lost host gets no reply. */
+  /**
+   * Checks whether the job's host is lost. The kernel's only replica and its Raft log are lost with
+   * the host, so the job's cell would never get a reply.
+   */
   #checkHost(kernel: LiveKernel): void {
     const { controlPlane, save } = this.#parts;
     const lost = [...kernel.members.values()].find(
@@ -222,7 +241,7 @@ export class Job {
       this.#lost(`its host ${lost.host} was lost`);
       return;
     }
-    // Nothing has run, so this uses no retry.
+    // The command has not started, so replacing the kernel does not count as a retry.
     this.#replaceKernel();
     save();
   }
@@ -267,7 +286,10 @@ export class Job {
     else if (!this.record.end) await this.#parts.controlPlane.kernels.interrupt(this.record.kernel);
   }
 
-  /** An interrupt of the cell would hang the shell up, which is for limits such as `maxCellMs`. */
+  /**
+   * Interrupts a shell job with a control message. Interrupting its cell would hang up the shell,
+   * which only limits such as `maxCellMs` should do.
+   */
   #interruptShell(): void {
     if (this.state === 'suspended')
       this.#parts.controlPlane.loop.post({
@@ -301,7 +323,10 @@ export class Job {
     return header.msg_id;
   }
 
-  /** Runs inside the gateway's delivery, so it must not change the kernel. */
+  /**
+   * Handles a message from the job's kernel. `Delivery` calls this while it sends to clients, so
+   * this must not change the kernel's state.
+   */
   #receive(message: JupyterMessage): void {
     const type = readField(message.header, 'msg_type');
     const parent = readField(message.parent, 'msg_id') ?? '';
@@ -351,7 +376,8 @@ export class Job {
     try {
       this.output.append(stream, bytes, { attempt: this.record.restarts, outputs });
     } catch (err) {
-      // Only the first output of a gap gets here: later ones fail at the note about the gap.
+      // This logs once per series of failed writes. Later outputs first try to write a note about
+      // the gap, and a failed note is not logged.
       if (stream !== 'note') this.#parts.log.error({ err }, "a job's output was not written");
       return false;
     }

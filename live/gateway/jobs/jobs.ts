@@ -17,7 +17,7 @@ import { type JobRecord, type JobRequest, type JobsFile, jobsFile } from './reco
 
 export interface JobsOptions {
   controlPlane: ControlPlane;
-  /** DATA/gateway */
+  /** the directory `gateway` in the data directory, which holds the job list and job logs */
   folder: string;
   users: Pick<Users, 'nameFor' | 'hasLeft'>;
   locate: Locate;
@@ -77,7 +77,8 @@ export class Jobs {
     const env = { KERNEL_WORKING_DIR: request.cwd };
     const { folder } = await locate({ spec: '', user, env, path: '', name: '', type: '', id: '' });
     const missing = `the directory ${request.cwd} is not on the hosts, or is not yours`;
-    // In another directory, a command could change the wrong files.
+    // Refuse a command whose working directory is unavailable: in a fallback directory, it could
+    // change the wrong files.
     if (folder.notice !== '' && request.terminal === undefined)
       throw new NbosError('request-invalid', missing, `Name another, such as --cwd ${folder.cwd}`);
     const open = this.list({ ...user, admin: false }).filter(({ record }) => !record.end).length;
@@ -187,7 +188,10 @@ export class Jobs {
     }
   }
 
-  /** `lines` collects the waiting jobs, grouped by which jobs must wait behind each other. */
+  /**
+   * Advances a job without letting it overtake earlier ones. `lines` collects the waiting jobs seen
+   * so far, in one list for each group of jobs that must start in order.
+   */
   #advanceInLine(job: Job, lines: Map<string, Job[]>): void {
     const { limits, loop } = this.#options.controlPlane;
     const { user, gpus, background, kind, environment } = job.record;
@@ -195,24 +199,29 @@ export class Jobs {
     const key = [user.id, background, ...(isOrdered ? [] : [gpus, kind, environment])].join('\0');
     const ahead = lines.get(key) ?? [];
     lines.set(key, ahead);
-    // A job in the scheduler's queue has a process, so only the first few of a sweep go there.
-    // That queue keeps the order only among requests of one size.
+    // Each job in the scheduler's queue has a process, so only the first `jobsInLine` jobs get a
+    // kernel. That queue keeps order only among requests for the same number of GPUs, so a job also
+    // waits here behind jobs of another size.
     const mayCreate =
       ahead.length < limits.jobsInLine && ahead.every(({ record }) => record.gpus === gpus);
-    // Kernels that start together become ready in any order.
+    // Kernels that start together become ready in any order, so hold this job's cell back until the
+    // earlier jobs are in the scheduler's queue.
     const isHeld =
       isOrdered && ahead.slice(0, limits.jobsInLine).some((each) => each.isEnteringQueue);
     job.advance(mayCreate, !isHeld);
     if (job.state === 'waiting') ahead.push(job);
   }
 
-  /** A host that was given up may return with the kernel of an earlier attempt. */
+  /**
+   * Deletes job kernels that no job uses any more. For example, a host that was declared lost may
+   * return with the kernel of an earlier attempt.
+   */
   #removeStrayKernels(): void {
     const { controlPlane, log } = this.#options;
     for (const { id, meta, cells } of controlPlane.table) {
       if (meta.sessionType !== JOB_SESSION) continue;
       const record = this.#jobs.get(meta.name)?.record;
-      // A job that a restored backup does not list may finish.
+      // If the job is unknown, as after restoring an older backup, let its cell finish first.
       if (record === undefined ? cells.size === 0 : record.end || record.kernel !== id)
         inBackground(log, "a job's kernel was not removed", controlPlane.kernels.remove(id, true));
     }

@@ -18,7 +18,7 @@ const FIELDS = z.strictObject({
       `has more than ${COMMAND_CHARS} characters: put it into a script`,
     )
     .default([]),
-  /** absolute, or relative to the workspace */
+  /** the job's working directory: absolute, or relative to the workspace */
   cwd: TEXT.max(4096).default(''),
   /** name of a kernelspec; '' for the default */
   environment: z.string().max(256).default(''),
@@ -42,13 +42,13 @@ const RECORD = z.object({
   gpus: z.number(),
   id: z.string().regex(JOB_ID),
   user: z.object({ id: z.string(), admin: z.boolean() }),
-  /** id of the current attempt's kernel, chosen before that is created */
+  /** id of the current attempt's kernel, chosen before the kernel is created */
   kernel: z.string(),
-  /** whether the cell may have been sent to that kernel */
+  /** whether the job's execute_request may have been sent to the current attempt's kernel */
   isSent: z.boolean(),
   restarts: z.int(),
   host: z.string(),
-  /** ms since the epoch, as are the other times */
+  /** when the job was submitted, in ms since the epoch like the job's other times */
   submittedAt: z.number(),
   startedAt: z.number().optional(),
   cancelledAt: z.number().optional(),

@@ -73,9 +73,10 @@ async function readLog(job: Job, context: ApiContext): Promise<JobLogPage> {
     job.state !== state ||
     job.status().reason !== reason;
   if (wait !== undefined) await job.waiters.until(hasNews, WAIT_MS);
-  // The status comes first: if it says that the job has ended, the log is complete.
+  // Read the status before the log, so that the log is complete if the status says "ended".
   const page = { job: job.status(), ...(await job.output.read(from)) };
-  // Logs are neither in backups nor on a standby gateway. That of a started job is never empty.
+  // A job that has run never has an empty log, so report an empty log as truncated. Logs can be
+  // lost because they are neither in backups nor on a standby gateway.
   page.isCut ||= page.end === 0 && page.job.startedAt !== null && page.job.endedAt !== null;
   return page;
 }

@@ -11,7 +11,7 @@ import type { Uses } from '../shared.ts';
 import { type StateFile, stateFile } from '../state-file.ts';
 
 export interface ForgottenOptions extends Uses<'loop' | 'table' | 'log' | 'onNamed'> {
-  /** undefined: the list is not persisted */
+  /** stores the list of archived kernels; if undefined, the list is not persisted */
   file: ForgottenFile | undefined;
 }
 
@@ -65,7 +65,10 @@ export class Forgotten {
     this.#write(new Map(this.#kernels).set(id, { ...stored, ...flags, ...kernel.history }));
   }
 
-  /** Lists an awake kernel too, where hosts may end with the gateway and never report it again. */
+  /**
+   * Adds an awake kernel to the list of archived kernels too, if the system scales to zero hosts.
+   * There, hosts may end together with the gateway and never report the kernel again.
+   */
   track(kernel: LiveKernel): void {
     const { loop, log } = this.#options;
     if (!scalesToZero(loop.core.state) || kernel.restoring || kernel.isPerCell || kernel.isOver)
@@ -80,13 +83,19 @@ export class Forgotten {
     }
   }
 
-  /** The kernel was renamed, restarted, shut down or reopened. @throws NbosError file-unwritable */
+  /**
+   * Updates an archived kernel's list entry after a rename, restart, shutdown or reopening.
+   * @throws NbosError file-unwritable
+   */
   update({ id, meta, count, stateBytes, history, life: { beginsEmpty } }: LiveKernel): void {
     const changed = { ...this.#kernels.get(id)!, meta, count, stateBytes, beginsEmpty };
     this.#write(new Map(this.#kernels).set(id, { ...changed, historyBytes: history.historyBytes }));
   }
 
-  /** Like `strike`, but logs a failure. For a kernel that is deleted or back on hosts anyway. */
+  /**
+   * Takes the kernel off the list of archived kernels, and only logs a failure. Use it for a kernel
+   * that is deleted or back on its hosts whether or not the list can be written.
+   */
   remove(kernel: LiveKernel): void {
     const { log } = this.#options;
     try {
@@ -110,7 +119,10 @@ export class Forgotten {
     return false;
   }
 
-  /** Takes the kernel off the list. @throws NbosError file-unwritable */
+  /**
+   * Takes the kernel off the list of archived kernels.
+   * @throws NbosError file-unwritable
+   */
   strike(kernel: LiveKernel): void {
     if (!this.#kernels.has(kernel.id)) return;
     const others = new Map(this.#kernels);

@@ -33,7 +33,8 @@ export async function forkKernel(
   if (refusal !== '') throw new NbosError('request-refused', refusal);
   const path = join(dirname(source.meta.path), name);
   const fork = await kernels.startCopy(source, path);
-  // An archived kernel is restored from the store, and must then stay on its hosts.
+  // If the source kernel must first be restored from the store, count this fork in `waitingForks`,
+  // which keeps the kernel on its hosts until the fork is done.
   const holds = Number(source.life.log.is !== 'on-hosts');
   source.waitingForks += holds;
   source.lastOpenMs = Date.now();
@@ -69,7 +70,10 @@ function whyNot({ meta, isPerCell }: LiveKernel, user: User): string {
   return '';
 }
 
-/** The replica with the latest variables. After a restore or a failure, one must first be elected. */
+/**
+ * Finds the replica with the kernel's latest variables: the executor, or else the Raft leader.
+ * After a restore or a failure, waits until a leader is elected.
+ */
 async function holderOf(parts: ForkDependencies, source: LiveKernel): Promise<Member> {
   const { lifecycle, limits, isUp } = parts;
   const find = (): Member | undefined => {
@@ -99,7 +103,8 @@ async function commit(
   state: ForkedState,
 ): Promise<void> {
   const { delta, count } = state;
-  // The log would ignore the entry after a cell or a restart, which both raise the epoch.
+  // The entry with the copied variables has epoch 0. The fork's Raft log would ignore it after a
+  // cell or a restart, because both raise the epoch.
   if (fork.epoch > 0) throw new NbosError('request-refused', 'the fork was used too early');
   const timeout = setTimeout(() => parts.kernels.remove(fork.id, true), parts.limits.restoreMs);
   await parts.proposals

@@ -70,18 +70,24 @@ export interface KernelsOptions
 const FORGETS =
   'NotebookOS: state of this language is not carried between cells, and this policy ends the ' +
   'process after each.\n';
-/** How long an interrupt of a detachable cell waits for a shutdown that cancels it. */
+/**
+ * Jupyter sends an interrupt before each shutdown. For a cell that should outlive a shutdown, the
+ * interrupt is delayed this long, and dropped if the client has left by then.
+ */
 const SHUTDOWN_FOLLOWS_MS = 1_500;
 const MOST_INHERITANCES = 1_000;
 /** How long a kernel is reserved for the client that requested it to connect. */
 const CLAIM_MS = 60_000;
-/** How long a shutdown or reopening waits for the kernel's log. */
+/** How long a shutdown or reopening waits to be committed to the kernel's Raft log. */
 const NOTE_MS = 2_000;
 
 /** Implements KernelService: creates, lists, restarts and shuts down kernels for the API. */
 export class Kernels implements KernelService {
   readonly #options: KernelsOptions;
-  /** the choices of kernels that a relay is restarting, by user and successor */
+  /**
+   * Settings (`%gpus` and `keepsRunning`) to pass on when a relay restarts a kernel by replacing
+   * it, keyed by user and by the `successor` value of the request.
+   */
   readonly #inheritances = new Map<string, Annotation>();
 
   constructor(options: KernelsOptions) {
@@ -211,7 +217,10 @@ export class Kernels implements KernelService {
     return kernel;
   }
 
-  /** Claims the kernel before the first await, so that only one of two clients gets it. */
+  /**
+   * Gives an existing kernel back to its notebook. Reserves the kernel before the first await, so
+   * that only one of two concurrent clients gets it.
+   */
   async #reopen(kernel: LiveKernel, wanted: KernelMeta): Promise<KernelModel> {
     if (kernel.isKept) this.#options.quotas.admit(kernel.meta);
     kernel.claimedUntil = performance.now() + CLAIM_MS;
@@ -288,7 +297,7 @@ export class Kernels implements KernelService {
     };
   }
 
-  /** The GPUs of a kernel whose client asks for no number. */
+  /** The number of GPUs for a kernel of this kernelspec if the client does not specify one. */
   usualGpus({ spec }: KernelSpec): number {
     const metadata = spec['metadata'] as { nbos?: { gpus?: unknown } } | undefined;
     return gpusOf(metadata?.nbos?.gpus, this.#options.defaultGpus);
@@ -386,7 +395,7 @@ export class Kernels implements KernelService {
     const { lifecycle, onNamed, isUp } = this.#options;
     lifecycle.step(kernel, event);
     if (!kernel.isDeleted) onNamed(kernel);
-    // Without a log there is nothing to wait for: the next log gets the metadata.
+    // If the kernel has no Raft log now, do not wait: its next log will get the metadata.
     const hasNoLog = kernel.restoring || (kernel.isPerCell && !kernel.hasLog(isUp));
     return lifecycle.until(kernel, () => hasNoLog || kernel.life.annotation === 'logged', ms);
   }
@@ -403,7 +412,10 @@ export class Kernels implements KernelService {
     }, SHUTDOWN_FOLLOWS_MS).unref();
   }
 
-  /** Returns the state `restarting` if the log has not applied the restart in time. */
+  /**
+   * Restarts a kernel. The returned state is `restarting` if the kernel's Raft log has not applied
+   * the restart within `startMs`.
+   */
   async restart(id: string): Promise<KernelModel> {
     const kernel = this.#known(id);
     const { table, lifecycle, limits } = this.#options;

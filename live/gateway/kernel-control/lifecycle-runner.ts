@@ -121,7 +121,10 @@ export class LifecycleRunner {
     });
   }
 
-  /** Processes that are starting or migrating are stopped later, so waits for them. */
+  /**
+   * Waits until the kernel has hibernated. That can take a while, because processes that are
+   * starting or migrating are stopped only afterwards.
+   */
   async #untilAsleep(kernel: LiveKernel, force: boolean, hasEnded = false): Promise<void> {
     const { isHeard, limits } = this.#view;
     // A silent host cannot be told to stop its standby, and must not delay the answer.
@@ -131,7 +134,7 @@ export class LifecycleRunner {
     const isDone = (): boolean => isCold() && !kernel.isFallingAsleep;
     const isCancelled = (): boolean => kernel.life.sleep === 'when-idle';
     await this.until(kernel, () => isDone() || isCancelled(), limits.moveMs);
-    // Once the executor's process has ended, a cell wakes the kernel. That is no refusal.
+    // If a cell woke the kernel after the executor's process had ended, hibernation succeeded.
     if (isDone() || kernel.isOver || (hasEnded && isCancelled())) return;
     if (!isCancelled())
       throw new NbosError(
@@ -155,7 +158,7 @@ export class LifecycleRunner {
     };
     const failed = (error: NbosError): void => {
       const what = effect.kind === 'ask' ? `${effect.request.t} on ${effect.host}` : effect.kind;
-      // Only debug: a membership change is retried until some host makes it.
+      // Log failed Raft membership changes at debug level: they are retried until they succeed.
       const level = outcome.kind === 'changed' || kernel.isOver ? 'debug' : 'warn';
       log[level]({ err: error, kernel: kernel.id }, `${what} failed`);
       ended({ error });
@@ -264,7 +267,8 @@ export class LifecycleRunner {
     const request = { t: 'stop-replica' as const, kernel, member, ...(closed ? { closed } : {}) };
     const ask = () => links.request(host, request, limits.startMs);
     ask()
-      // Retry: after a brief link outage, the host sends no report that would show the leftover.
+      // Retry once on timeout. After a brief link outage the host sends no new report, which would
+      // have shown that the replica is still there.
       .catch((error: NbosError) => (error.code === 'link-timeout' ? ask() : Promise.reject(error)))
       .catch((error) => {
         log.warn({ err: error, kernel, host }, 'not removed');

@@ -52,7 +52,7 @@ const REQUEST = z.object({
   fork: FORK.optional(),
 });
 type Request = z.infer<typeof REQUEST>;
-/** Least interval between answers to a process, which may be asking in a loop. */
+/** Least interval between status replies to a kernel, which may call `nbos.status()` in a loop. */
 const ANSWER_MS = 10;
 const UNSAVED_NAMED = 20;
 
@@ -70,7 +70,10 @@ export class NotebookRequests {
     this.#options = options;
   }
 
-  /** Sends no status on iopub, because Jupyter servers would count that as kernel activity. */
+  /**
+   * Answers a request from the notebook's toolbar. Sends no busy or idle status on iopub, because
+   * Jupyter servers would count that as kernel activity.
+   */
   fromClient(
     kernel: LiveKernel,
     link: ClientLink,
@@ -103,7 +106,10 @@ export class NotebookRequests {
     inBackground(this.#options.log, 'a notebook got no status', answered, { kernel: kernel.id });
   }
 
-  /** The running cell waits for the answer on stdin, as it does for `input()`. */
+  /**
+   * Schedules the answer to `nbos.status()`. The running cell waits for the answer on the stdin
+   * channel, as it does for `input()`.
+   */
   fromProcess(kernel: LiveKernel, { header }: JupyterMessage): void {
     if (!this.#asked.has(kernel)) setTimeout(() => this.#answerProcess(kernel), ANSWER_MS).unref();
     this.#asked.set(kernel, header);
@@ -113,7 +119,8 @@ export class NotebookRequests {
     const header = this.#asked.get(kernel)!;
     this.#asked.delete(kernel);
     const executor = kernel.members.get(kernel.executor);
-    // The answer to a stale, resent request must not be mistaken for the user's input.
+    // Send nothing while the cell waits at `input()`. The status request is then a stale, resent
+    // one, and its answer would be mistaken for the user's input.
     if (kernel.isOver || executor === undefined || kernel.pendingInput !== undefined) return;
     const reply = JSON.stringify({ status: 'ok', ...this.#status(kernel, '') });
     const { host, member } = executor;

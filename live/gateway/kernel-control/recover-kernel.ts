@@ -66,7 +66,7 @@ export class RecoverKernel {
   async fromStore(kernel: LiveKernel): Promise<Member | undefined> {
     const { loop, lifecycle, hosts, limits } = this.#options;
     const up = (): Member[] => [...kernel.members.values()].filter(({ host }) => hosts.isUp(host));
-    // A host may have come back without its disk.
+    // Ask the hosts which replicas they really have: a host may have come back without its disk.
     const reports = await Promise.all(up().map(({ host }) => this.#reportsOf(kernel, host)));
     refuseWhole(kernel, ({ member }) => reports.flat().some((each) => each.member === member));
     const placed = up().find(({ container }) => container !== -1);
@@ -91,7 +91,8 @@ export class RecoverKernel {
     const stored = await this.#storedOf(id);
     if (table.wasRemoved(id) || table.get(id) !== undefined)
       throw new NbosError('change-refused', `kernel ${id} was shut down, or is known by now`);
-    // No host has any of its data, so it can be converted to the current policy's kind.
+    // No host has data of this kernel, so the kernel can be converted to what the current policy
+    // uses: a process per cell, or long-lived replicas.
     const { visits: _, ...meta } = stored.meta;
     const own = this.#options.isPerCell ? { replicas: 1, visits: true as const } : {};
     const session = table.newSession();

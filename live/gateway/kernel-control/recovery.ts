@@ -55,7 +55,8 @@ export class Recovery {
 
   constructor(options: RecoveryOptions) {
     this.#options = options;
-    // There may be no first host to wait for.
+    // A system that scales to zero may have no hosts, so start the timeout now instead of at the
+    // first host's report.
     if (scalesToZero(options.loop.core.state))
       this.#timer = setTimeout(() => this.#finish(), options.limits.recoveryMs);
   }
@@ -93,7 +94,8 @@ export class Recovery {
 
   #take(host: LiveHost, hello: AgentHello): void {
     this.#early.set(host.id, hello);
-    // Drop outdated archive entries now, or a heartbeat would get their replicas discarded.
+    // If a host has a newer copy of a kernel that is listed as archived, unlist the kernel now.
+    // Otherwise the host's next heartbeat would get that replica discarded.
     for (const report of hello.kernels) {
       const kernel = this.#options.table.get(report.kernel);
       if (kernel?.isForgotten) this.#options.forgotten.isLeftOver(kernel, report);
@@ -264,7 +266,7 @@ export class Recovery {
         rememberAs(kernel, cell, entry);
         continue;
       }
-      // Decided while no gateway was running, so its reply must still be sent.
+      // The cell ended while no gateway was running, so its reply must still be sent.
       kernel.addCell(cell);
       this.#options.cells.step(kernel, cell, { kind: 'decided', entry, at, hasOutputs: true });
     }

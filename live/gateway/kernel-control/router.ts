@@ -34,7 +34,7 @@ export interface RouterOptions extends Uses<'table' | 'links' | 'log' | 'limits'
 }
 
 const ASKED_MOST = 4096;
-/** A longer kernel_info_reply is passed on unread. */
+/** A kernel_info_reply larger than this is forwarded without adding the feature flag. */
 const INFO_BYTES = 65_536;
 /** Requests that clients send on their own. They do not count as kernel activity. */
 const PASSIVE: ReadonlySet<string> = new Set([
@@ -43,7 +43,7 @@ const PASSIVE: ReadonlySet<string> = new Set([
   'interrupt_request',
 ]);
 
-/** Routes messages between clients and a kernel's front replica; see `LiveKernel.front`. */
+/** Routes messages between clients and the replica that serves them; see `LiveKernel.front`. */
 export class Router {
   readonly #options: RouterOptions;
   readonly #undelivered: Undelivered;
@@ -101,7 +101,8 @@ export class Router {
   }
 
   /**
-   * Answers kernel_info from the cache if the kernel is busy or has no process. It never changes.
+   * Answers a kernel_info_request from the cached reply, which never changes, if the kernel is busy
+   * or has no process. Returns whether the request was answered.
    */
   #answersInfo(
     kernel: LiveKernel,
@@ -142,7 +143,8 @@ export class Router {
     id: string,
     message: JupyterMessage,
   ): void {
-    // Bound the size: the id is kept until the reply arrives, and comm messages never get one.
+    // Limit the header's size, because its msg_id stays in memory until the reply arrives, and comm
+    // messages never get a reply.
     const most = this.#options.limits.cellHeaderBytes;
     if (message.header.length > most)
       throw new NbosError('message-invalid', `a message whose header has more than ${most} bytes`);
@@ -199,7 +201,8 @@ export class Router {
     if (asked === undefined) return;
     kernel.asked.delete(id);
     const { link } = asked;
-    // Not `channel`: the agent moves queries about widgets to the control channel.
+    // Reply on the channel that the client used. It may differ from `channel`, because the agent
+    // moves queries about widgets to the control channel.
     this.#options.delivery.answer(kernel, { link, session: link.session }, asked.channel, message);
   }
 

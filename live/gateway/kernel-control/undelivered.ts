@@ -1,14 +1,17 @@
 import type { Agents } from '../links.ts';
 
 const MARK_BYTES = 2 ** 20;
-/** Timeout of a marker request. It also fails when the link closes, which frees the queue. */
+/**
+ * Timeout of the request that confirms that earlier messages have reached a host. The request also
+ * fails when the link closes, which frees the queued messages.
+ */
 const MARK_MS = 600_000;
 
 /** Counts each user's message bytes that may still be queued on links, which have no limit. */
 export class Undelivered {
   readonly #links: Agents;
   readonly #byUser = new Map<string, number>();
-  /** by host and user: bytes sent since the last marker request */
+  /** by host and user: bytes sent since the last request that checks for their arrival */
   readonly #unmarked = new Map<string, number>();
 
   constructor(links: Agents) {
@@ -26,7 +29,7 @@ export class Undelivered {
     if (unmarked < MARK_BYTES) return;
     this.#byUser.set(user, this.of(user) + unmarked);
     const arrived = (): void => void this.#byUser.set(user, this.of(user) - unmarked);
-    // Links are ordered, so the answer to this marker shows that all earlier messages arrived.
+    // Send a cheap request. Links are ordered, so its answer proves that earlier messages arrived.
     this.#links.request(host, { t: 'list-pooled' }, MARK_MS).then(arrived, arrived);
   }
 }

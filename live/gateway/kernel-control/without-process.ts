@@ -32,7 +32,10 @@ const REFUSAL = { status: 'error', ename: 'NoProcess', evalue: EVALUE, traceback
  */
 export class WithoutProcess {
   readonly #delivery: Delivery;
-  /** cached kernel_info replies, by user and kernelspec: a user's code can forge them */
+  /**
+   * Cached kernel_info replies, by user and kernelspec. Users do not share them, because a user's
+   * code can forge a reply.
+   */
   readonly #infos = new Map<string, JupyterMessage>();
 
   constructor(delivery: Delivery) {

@@ -9,17 +9,22 @@ import type { ClientLink } from './service.ts';
  *                    ▲───────────┴──────────┘ the executor could not take it: nothing of it ran
  */
 export type CellState =
-  /** its SUBMIT is being proposed, often together with its START */
+  /** the cell's SUBMIT entry is being proposed to the Raft log, often together with its START */
   | 'received'
-  /** it is in the log, so it will be answered despite failures; the scheduler is placing it */
+  /**
+   * the cell is in the Raft log, so it is answered despite failures; the scheduler is placing it
+   */
   | 'accepted'
-  /** it is placed; its START is being proposed, or waits for the previous cell's answer */
+  /** the cell is placed; its START is being proposed, or waits for the previous cell's reply */
   | 'waiting'
-  /** the log has its START: it runs on that replica or nowhere */
+  /** the Raft log has the cell's START: only the replica named in that entry may run the cell */
   | 'running'
-  /** the log has its END or ABORT; its changes are being saved and its last outputs delivered */
+  /**
+   * The Raft log has the cell's END or ABORT. The cell's changes are being saved, and its last
+   * outputs delivered.
+   */
   | 'deciding'
-  /** its reply has been sent */
+  /** the cell's execute_reply has been sent */
   | 'answered';
 
 export type DecidedEntry = Extract<AppliedEntry, { type: 'end' | 'abort' }>;
@@ -32,8 +37,9 @@ export interface Ending {
 
 /** Why the cells that wait for a kernel end without a result. */
 export interface QueueEnding {
-  /** reason for the first waiting cell; `behind` is for the others */
+  /** why the first waiting cell is aborted */
   readonly first: AbortReason;
+  /** why the waiting cells after the first are aborted */
   readonly behind: AbortReason;
   readonly message: string;
 }
@@ -43,43 +49,50 @@ export interface Cell {
   readonly cell: number;
   readonly submit: SubmitEntry;
   state: CellState;
-  /** attempt number of its last START; 0 while none of it can have run */
+  /** attempt number in the cell's latest START entry; 0 while none of its code can have run */
   attempt: number;
   epoch: number;
   executor: number;
   count: number;
   devices: readonly number[];
-  /** number of its first output, or lower */
+  /** lower bound on the sequence number of the cell's first output */
   firstOutput: number;
-  /** core's execution slot and ticket; the ticket is 0 if core has no run for the cell */
+  /** index of the cell's run in the scheduler's execution slots; -1 before its first run */
   execution: number;
+  /** identifies the cell's current run in the scheduler; 0 if there is none */
   ticket: number;
-  /** ms on core's clock; -1 if an earlier gateway received the cell */
+  /** when the request arrived, in ms on the scheduler's clock; -1 if an earlier gateway got it */
   receivedAt: number;
   executedAt: number;
   startedAt: number;
   endedAt: number;
-  /** set once the cell is to be aborted; a START that commits first still wins */
+  /** why the cell is to be aborted, if it is; the cell still runs if a START commits first */
   ending: Ending | undefined;
-  /** interrupt it as soon as it runs */
+  /** true if the cell must be interrupted as soon as it runs */
   interrupt: boolean;
   decision: DecidedEntry | undefined;
-  /** index of the decision in the log; 0 when it is not known */
+  /** Raft log index of the cell's END or ABORT entry; 0 if unknown */
   decidedAt: number;
 
   // The remaining fields are for talking to clients. `step` never reads them.
 
   /** the requesting client, while it is connected */
   link: ClientLink | undefined;
-  /** performance.now() of its arrival here */
+  /** performance.now() when this gateway learned of the cell */
   readonly arrivedAt: number;
   /** execute_input was sent, so a retry on another replica must not send it again */
   inputShown: boolean;
-  /** its user was told why it waits */
+  /** a notice about the cell's wait has been shown under the cell */
   noticed: boolean;
-  /** `missed`: no page may have shown their end. `saved`: the notebook's file has them. */
+  /**
+   * What became of the cell's outputs. `sent`: the default. `missed`: the last outputs may not have
+   * reached any browser page. `saved`: the notebook's file has the outputs.
+   */
   outputs: 'sent' | 'missed' | 'saved';
-  /** time suspended under earlier gateways: in all, and in the suspension that was under way */
+  /**
+   * How long the cell was suspended under earlier gateways: in total (`suspendedMs`), and in the
+   * suspension that was under way when this gateway took over (`suspensionMs`).
+   */
   beforeAdoption?: { suspendedMs: number; suspensionMs: number };
 }
 
@@ -94,11 +107,11 @@ export interface Line {
   deferred: Cell | undefined;
   nextAttempt: number;
   epoch: number;
-  /** last execution count given */
+  /** the latest Jupyter execution count assigned to a cell */
   count: number;
-  /** member of the last START, 0 before the first */
+  /** Raft member id of the replica that started the latest cell; 0 before the first cell */
   executor: number;
-  /** cells that ended with a result */
+  /** number of cells that ended with a result, as opposed to being aborted */
   executed: number;
   /** number of the last output that clients have */
   readonly lastOutput: number;

@@ -5,7 +5,10 @@ import type { Departure } from './service.ts';
 
 const TITLE_CHARS = 40;
 
-/** Whether the kernel's open cells continue after its client has left in this way. */
+/**
+ * Whether the kernel's unfinished cells continue after its client has asked for a shutdown or
+ * vanished, as `how` says.
+ */
 export function outlives({ cells, meta }: LiveKernel, how: Departure): boolean {
   return [...cells.values()].some(({ submit }) => {
     if (meta.keepsRunning || hintsOf(submit).detach) return true;

@@ -3,9 +3,9 @@ import { type JupyterMessage, sizeOf } from '../../jupyter/message.ts';
 
 interface OfCell {
   readonly folded: FoldedOutputs;
-  /** messages were dropped after the folded ones */
+  /** later messages of the cell were dropped, so `folded` lacks some output */
   hasGap: boolean;
-  /** its share of the total, as last counted */
+  /** memory used by this cell's `folded` outputs, as last measured */
   bytes: number;
 }
 
@@ -21,7 +21,10 @@ export class EvictedOutputs {
     return this.#bytes;
   }
 
-  /** Folds the message in, or drops it if that would exceed `mostBytes`. */
+  /**
+   * Merges a message into the cell's stored outputs. Drops the message instead if the outputs of
+   * all cells would then exceed `mostBytes`.
+   */
   add(cell: number, message: JupyterMessage, mostBytes: number): void {
     const known = this.#cells.get(cell) ?? { folded: new FoldedOutputs(), hasGap: false, bytes: 0 };
     this.#cells.set(cell, known);

@@ -6,9 +6,9 @@ import type { CreateKernel } from './service.ts';
 /** Where a kernel starts, and what its user is told when that is not the notebook's folder. */
 export interface KernelFolder {
   cwd: string;
-  /** see KernelMeta */
+  /** top-level workspace folders that the kernel's user may access; omitted for all */
   folders?: readonly string[];
-  /** '' when it is the notebook's folder, or the client named none */
+  /** warning that `cwd` is not the notebook's folder; '' if it is, or the client named none */
   notice: string;
 }
 
@@ -50,7 +50,7 @@ export async function kernelFolder(
   };
 }
 
-/** Falls back to the workspace if the path leads outside it. */
+/** The directory of a notebook's path, or the workspace if the path leads outside of it. */
 function folderOfPath(path: string, workspace: string): string {
   const folder = join(workspace, dirname(path));
   return isIn(folder, workspace) ? folder : workspace;

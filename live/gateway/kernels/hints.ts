@@ -6,13 +6,16 @@ import { HISTORY_MAGIC, historyCommandOf } from '../../log/history-command.ts';
  * `shell/magics.py` only keeps these lines out of IPython's way.
  */
 export interface Hints {
-  /** for this cell; below 1, a share of one GPU */
+  /** number of GPUs for this cell; below 1, a share of one GPU */
   gpus?: number;
   /** the cell takes only GPUs that would idle */
   background?: true;
-  /** the cell and its queue continue after a shutdown */
+  /** this cell and the kernel's queued cells continue after the client asks for a shutdown */
   detach?: true;
-  /** of `%gpus`: for this cell and the later ones; `default` is what the kernel was started with */
+  /**
+   * Number of GPUs that `%gpus` sets for this cell and later ones. `default` means the number that
+   * the kernel was started with.
+   */
   notebookGpus?: number | 'default';
   /** the cell has no code but `%gpus`, or is a history command such as `%undo` */
   isOnlyMagic?: true;
@@ -44,7 +47,10 @@ const QUERY_STATEMENT = new RegExp(
 );
 const A_NUMBER = 'a number of GPUs, such as 0, 0.5 or 2';
 
-/** Comments and `%%gpus` count above the first line of code, `%gpus` on any line of its own. */
+/**
+ * Parses a cell's scheduling hints. `# nbos:` comments and `%%gpus` apply only above the first line
+ * of code. `%gpus` applies on any line of its own.
+ */
 export function readHints(code: string): Hints {
   const hints: Hints = { notes: [] };
   if (!MAY_HAVE_HINTS.test(code)) return hints;
@@ -73,7 +79,8 @@ export function readHints(code: string): Hints {
     }
   }
   if (hasMagic && !hasCode) hints.isOnlyMagic = true;
-  // These calls are how users look into a wait, so they must not wait for a GPU themselves.
+  // Users call `nbos.status()` and `nbos.output()` to investigate a wait, so a cell with only those
+  // calls must not wait for a GPU itself.
   if (hasCode && isOnlyQueries) hints.gpus ??= 0;
   return hints;
 }
@@ -106,7 +113,7 @@ function note(hints: Hints, text: string): void {
   if (hints.notes.length < MOST_NOTES) hints.notes.push(text);
 }
 
-/** Only one GPU can be shared. */
+/** Rounds a GPU count above 1 up, with a warning: only a single GPU can be shared. */
 function rounded(hints: Hints, gpus: number): number {
   if (gpus <= 1 || Number.isInteger(gpus)) return gpus;
   note(
@@ -161,7 +168,7 @@ function otherLine(hints: Hints, line: string, isHead: boolean): void {
   if (magic !== null)
     note(hints, `"${line}" is ignored. Did you mean "${magic[1]}gpus ${magic[2]}"?`);
   const comment = NEARLY_COMMENT.exec(line);
-  // A closing quote shows that it is part of a string.
+  // If a quote follows, the apparent hint is probably inside a string literal, so do not warn.
   if (comment === null || /['"]/.test(comment[0])) return;
   const advice =
     isHead && comment.index === 0

@@ -46,7 +46,10 @@ export function formerKernels(table: KernelTable, { meta }: LiveKernel): LiveKer
   return [...table].filter((each) => each.isKept && isSameNotebook(each.meta, meta, notebook));
 }
 
-/** A user's oldest retained kernels, which must be deleted so that one more fits into `most`. */
+/**
+ * The user's oldest shut-down but retained kernels that must be deleted so that a new kernel fits
+ * into the quota of `most` kernels. A quota of 0 means no limit.
+ */
 export function keptBeyond(table: KernelTable, user: string, most: number): LiveKernel[] {
   const own = [...table].filter(({ meta }) => meta.userId === user);
   const kept = own.filter(({ isKept }) => isKept);

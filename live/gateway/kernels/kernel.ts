@@ -12,9 +12,9 @@ import type { ClientLink } from './service.ts';
 
 /** The gateway's state for one kernel. It is plain data, which other components change. */
 
-/** Most decided cells remembered per kernel. */
+/** Most finished cells remembered per kernel. */
 export const DECIDED_KEPT = 64;
-/** Most request bytes of those cells, in total. */
+/** Limit on the total size of the requests of a kernel's remembered finished cells. */
 export const DECIDED_BYTES = 4 * 2 ** 20;
 
 export class LiveKernel implements Line {
@@ -24,60 +24,63 @@ export class LiveKernel implements Line {
   readonly session: number;
   readonly members = new Map<number, Member>();
   nextMember = 1;
-  /** its Raft group has been created */
+  /** the kernel's Raft group has been created */
   created = false;
-  /** all its data is to be removed, on hosts and in the store */
+  /** all of the kernel's data is to be removed, on hosts and in the store */
   isDeleted = false;
   /** this gateway is exiting, and leaves the kernel untouched for the next one */
   isHandedOver = false;
-  /** its log is known to be in the store up to this index */
+  /** the kernel's Raft log is known to be saved in the store up to this index */
   savedIndex = 0;
-  /** index of its last RESET, 0 for none */
+  /** Raft log index of the kernel's last restart (RESET entry); 0 for none */
   resetAt = 0;
   /** A replica has been ready at least once, or there is none to start before the first cell. */
   everReady: boolean;
   failedStarts = 0;
   lastFailure = '';
-  /** why the site's settings refuse to start its process; '' if they do not */
+  /** why the site's settings forbid starting the kernel's process; '' if they allow it */
   refusal = '';
-  /** notice to show under its next cell; '' for none */
+  /** notice to show under the kernel's next cell; '' for none */
   notice = '';
 
-  /** open cells, oldest first */
+  /** cells that are not answered yet, by cell number, oldest first */
   readonly cells = new Map<number, Cell>();
-  /** open and decided cells by session and msg_id */
+  /** unanswered and recently answered cells, by client session and msg_id */
   readonly known = new Map<string, Cell>();
   /** answered cells, oldest first */
   readonly decided = new Map<number, Cell>();
   running: Cell | undefined;
-  /** core has chosen its executor; its START waits for the decision on the running cell */
+  /** the cell that the scheduler has placed, and that starts once the running cell has ended */
   deferred: Cell | undefined;
   nextCell = 0;
   nextAttempt = 1;
   count = 0;
   epoch = 0;
-  /** member of the last START, 0 before the first */
+  /** Raft member id of the replica that started the latest cell; 0 before the first cell */
   executor = 0;
-  /** member that got the last message of a client, 0 before the first */
+  /** Raft member id of the replica that got the latest client message; 0 before the first */
   addressed = 0;
   appliedIndex = 0;
   /** highest log index that any member has reported */
   heardIndex = 0;
-  /** its log has entries that the gateway does not know */
+  /** the kernel's Raft log has entries that the gateway must fetch with a host's report */
   needsReport = false;
   /** cells that an earlier gateway proposed, whose details must be fetched with a report */
   readonly unknown = new Set<number>();
   /** duplicate requests that wait for the outcome of the original */
   readonly dropped: Cell[] = [];
-  /** log index up to which replies were delivered, as acknowledged to agents */
+  /** Raft log index up to which clients have their cells' replies; agents are told this value */
   toldReplied = 0;
   executed = 0;
 
-  /** by member: the last output that an earlier gateway delivered */
+  /** by Raft member id: sequence number of the last output that an earlier gateway delivered */
   readonly seenBefore = new Map<number, number>();
 
   readonly links = new Set<ClientLink>();
-  /** replay positions of disconnected clients, by session */
+  /**
+   * By session of a disconnected client: index of the last replay buffer entry that it received, or
+   * -1 for a client of an earlier gateway.
+   */
   readonly positions = new Map<string, number>();
   /** the client session that last fetched the outputs of earlier cells by itself */
   reattached: string | undefined;
@@ -88,7 +91,7 @@ export class LiveKernel implements Line {
   /** client messages held until the kernel has a process */
   readonly held: { channel: 'shell' | 'control' | 'stdin'; message: JupyterMessage }[] = [];
   pendingInput: JupyterMessage | undefined;
-  /** content of the last kernel_info_reply */
+  /** the last kernel_info_reply message of the kernel's process */
   info: JupyterMessage | undefined;
 
   /** performance.now() until which the kernel is reserved for the client that requested it */
@@ -105,14 +108,20 @@ export class LiveKernel implements Line {
   stateBytes = 0;
   /** size of the undo history, and whether `%keep` has named a state in it */
   history: HistoryReport = {};
-  /** forks that wait for this kernel to come back from the store */
+  /** number of forks that wait for this kernel to be restored from the store */
   waitingForks = 0;
   savedMs = 0;
-  /** A replica said that nothing commits after `index`. `hasLeader`: a leader was heard since. */
+  /**
+   * Set when a replica reports a lost Raft quorum. `index` is the last log index applied by then,
+   * and `hasLeader` is whether a replica has reported itself as leader since.
+   */
   stall: { readonly index: number; hasLeader: boolean } | undefined;
-  /** it has hibernated, which its next interactive cell tells the user */
+  /** the kernel has hibernated; the user is told so under the next interactive cell */
   hasSlept = false;
-  /** the reports by host, while the kernel is adopted from less than a majority */
+  /**
+   * The hosts' reports on this kernel, by host. Set only while this gateway has taken the kernel
+   * over without reports from a majority of its replicas.
+   */
   minority: Map<string, KernelReport> | undefined;
 
   constructor(meta: KernelMeta, session: number, life = new Life()) {
@@ -134,7 +143,7 @@ export class LiveKernel implements Line {
     return this.life.log.is === 'restoring';
   }
 
-  /** The voters on hosts that are up, including suspect hosts. */
+  /** The voting replicas on hosts that are up, including hosts that have missed heartbeats. */
   reachable(isUp: (host: string) => boolean): Member[] {
     return [...this.members.values()].filter(
       ({ joined, givenUp, host }) => joined && !givenUp && isUp(host),
@@ -168,7 +177,8 @@ export class LiveKernel implements Line {
   }
 
   /**
-   * Also counts down hosts, because agents notice a lost majority only when an entry is proposed.
+   * Whether the kernel has lost its Raft majority. Also checks how many of its hosts are down,
+   * because agents notice a lost majority only when an entry is proposed.
    */
   lacksMajority(isUp: (host: string) => boolean): boolean {
     const voters = [...this.members.values()].filter(({ joined }) => joined);
@@ -177,7 +187,10 @@ export class LiveKernel implements Line {
     return this.lostQuorum || (needsThem && away > 0 && away * 2 >= voters.length);
   }
 
-  /** Whether a majority of the founding members exists. Until then, a gateway crash strands it. */
+  /**
+   * Whether hosts have started a majority of the Raft group's initial members. Until then, a
+   * gateway crash would leave the kernel without a quorum.
+   */
   get isFounded(): boolean {
     const voters = [...this.members.values()].filter(({ joined }) => joined);
     return voters.filter(({ founders }) => founders !== undefined).length * 2 < voters.length;
@@ -221,12 +234,12 @@ export class LiveKernel implements Line {
     return (this.meta.removedAt ?? 0) > 0;
   }
 
-  /** Whether its client left while cells were open, and its notebook was not reopened since. */
+  /** Whether the kernel's client left with cells unfinished, and has not reopened the notebook. */
   get isDetached(): boolean {
     return (this.meta.detachedAt ?? 0) > 0;
   }
 
-  /** Whether a cell, a message or a restart is waiting for a process. */
+  /** Whether a cell, a client's message, a restart or a fork is waiting for the kernel. */
   get isNeeded(): boolean {
     return this.cells.size > 0 || this.held.length > 0 || this.restarting || this.waitingForks > 0;
   }
@@ -246,7 +259,7 @@ export class LiveKernel implements Line {
     return this.members.get(this.executor)?.rest.endingSince !== undefined;
   }
 
-  /** What would be lost if its processes ended, as last reported; '' for nothing. */
+  /** Describes what would be lost if the kernel's processes ended, as last reported; or ''. */
   get holds(): string {
     return heldBy(this);
   }
@@ -255,7 +268,10 @@ export class LiveKernel implements Line {
     return savingStatus(this.meta.language, this);
   }
 
-  /** The executor, while its process has the original variables and its agent verifies them. */
+  /**
+   * The replica that ran the latest cell, if its process still has the original variables and its
+   * agent verifies that their saved copies load. Otherwise undefined.
+   */
   get original(): Member | undefined {
     const executor = this.members.get(this.executor);
     return this.verification !== undefined && executor?.ready ? executor : undefined;
@@ -267,9 +283,12 @@ export class LiveKernel implements Line {
     return original !== undefined && (verification === 'pending' || verification === 'failed');
   }
 
-  /** Advances `toldReplied`. Call it when clients have all replies sent so far. */
+  /**
+   * Advances `toldReplied`, the Raft log index up to which replies count as delivered. Call this
+   * when clients have all replies sent so far.
+   */
   noteReplied(): void {
-    // Cells of an earlier gateway are still to be answered.
+    // Do not advance while cells that an earlier gateway submitted still await their replies.
     if (this.unknown.size + this.dropped.length > 0) return;
     let until = this.appliedIndex;
     for (const { decidedAt } of this.cells.values())
@@ -277,7 +296,7 @@ export class LiveKernel implements Line {
     this.toldReplied = Math.max(this.toldReplied, until);
   }
 
-  /** Whether a decided cell still waits for outputs from this replica. */
+  /** Whether a cell that has ended on this replica is still waiting for its last outputs. */
   waitsFor(member: number): boolean {
     for (const { state, executor } of this.cells.values())
       if (state === 'deciding' && executor === member) return true;

@@ -9,37 +9,43 @@ export interface Member {
   /** Raft member number, never reused within a kernel */
   readonly member: number;
   readonly host: string;
-  /** core's container number; -1 if core has dropped the replica but the group has not */
+  /** the scheduler's container number; -1 if only the Raft group still has the replica */
   container: number;
-  /** its process is usable, as far as we know */
+  /** the replica's process is usable, as far as the gateway knows */
   ready: boolean;
-  /** the group knows it as a voter */
+  /** the replica is a voting member of the kernel's Raft group */
   joined: boolean;
-  /** a membership change that removes it may be under way, so it must not be reused */
+  /** a Raft membership change may be removing the replica, so it must not be reused */
   leaving: boolean;
-  /** the grace period for its silent host is over; cleared when the host reports it again */
+  /** the replica's host was silent beyond its grace period; cleared when the host reports again */
   givenUp: boolean;
   /** a heartbeat's `ready` counts only once the replica has applied this log index */
   readyFrom: number;
   readonly rest: Rest;
   position: KernelPosition | undefined;
-  /** the group's founding members, while this is one and its host has not confirmed its start */
+  /**
+   * The initial members of the Raft group. Set only if this replica is one of them, and until its
+   * host confirms that it has started.
+   */
   founders?: readonly MemberAddress[] | undefined;
-  /** Core waits, since `at` on its own clock, for the replica in this container to catch up. */
+  /** Set while the scheduler waits for this replica, a migration's target, to catch up. */
   catchUp?: CatchUp | undefined;
-  /** -Infinity if an earlier gateway started it */
+  /** when the replica was started, in monotonic ms; -Infinity if an earlier gateway started it */
   startedAt: number;
 }
 
 /** A replica's hibernation state. */
 export interface Rest {
-  /** Its process was stopped because it was idle. Its log stays active. */
+  /** The replica's process was stopped for being idle. Its Raft log stays active. */
   isCold: boolean;
-  /** When its host was asked to stop the process. Heartbeats may still report it as ready. */
+  /**
+   * When the replica's host was asked to stop the process; unset once the request has ended.
+   * Meanwhile, heartbeats may still report the process as ready.
+   */
   endingSince?: number | undefined;
-  /** why its host did not end the process the last time */
+  /** why the last request to stop the replica's process failed */
   refusal?: NbosError | undefined;
-  /** when it was last woken */
+  /** when the replica was last woken from hibernation, in ms on the monotonic clock */
   wokenAt: number;
 }
 
@@ -69,13 +75,16 @@ export interface Change {
   isBusy: boolean;
 }
 
-/** The host of `replica` begins a new log from the store. */
+/** A restore in progress: the host of `replica` begins a new Raft log from the store's copy. */
 export interface Restore {
   readonly is: 'restoring';
   readonly replica: Member;
   readonly pooled: string;
   readonly wasArchived: boolean;
-  /** `saving`: the old log goes to the store first */
+  /**
+   * `saving`: the old log is first being saved to the store. `due`: the restore request is yet to
+   * be sent. `asked`: it was sent. `asked-empty`: it was sent, for a log without variables.
+   */
   phase: 'saving' | 'due' | 'asked' | 'asked-empty';
   /** The kernel is known to be in the store, so finding nothing there is an error. */
   isStored: boolean;
@@ -84,20 +93,23 @@ export interface Restore {
 /** Where the kernel's log is. */
 export type LogPlace =
   | { readonly is: 'on-hosts' }
-  /** Still on its hosts, while save number `op` is written and read back. */
+  /** The log is still on its hosts, while save number `op` is written to the store and checked. */
   | { readonly is: 'archiving'; readonly op: number }
   /** In the store only, and on the list of archived kernels. */
   | { readonly is: 'archived' }
-  /** No host that is up has it. The kernel goes on with what the store has. */
+  /** No host that is up has the log. The kernel will continue from its copy in the store. */
   | { readonly is: 'lost' }
   | Restore;
 
 /** A restart lasts from the user's request until a process without variables is ready. */
 export interface Restart {
-  /** epoch of its RESET entry */
+  /** epoch of the restart's RESET entry in the Raft log */
   readonly epoch: number;
   isApplied: boolean;
-  /** When the gateway stops waiting for a process. No limit runs before the entry is committed. */
+  /**
+   * When the gateway stops waiting for the restarted process, in ms on the monotonic clock.
+   * Infinity until the RESET entry is committed.
+   */
   until: number;
 }
 
@@ -108,32 +120,36 @@ export class Life {
   /** why the last restore failed */
   restoreError: NbosError | undefined;
   restart: Restart | undefined;
-  /** Whether the kernel's metadata (names and retention mark) is in its log. */
+  /**
+   * Whether the kernel's latest metadata, such as its path and shutdown time, is in its Raft log.
+   * `due`: yet to be proposed. `proposed-and-due`: changed again during a proposal.
+   */
   annotation: 'logged' | 'due' | 'proposed' | 'proposed-and-due' = 'logged';
-  /** This gateway has changed the metadata. */
+  /** This gateway, as opposed to an earlier one, has changed the kernel's metadata. */
   isAnnotatedHere = false;
   /** Whether the user has asked for hibernation; `forced`: even if that loses values. */
   sleep: 'when-idle' | 'asked' | 'forced' = 'when-idle';
-  /** after a failure, when hibernation and archiving are tried again */
+  /** earliest time to retry a failed hibernation, in ms on the monotonic clock */
   sleepAgainAt = 0;
+  /** earliest time to retry a failed archiving, in ms on the monotonic clock */
   archiveAgainAt = 0;
-  /** number of the last save for archiving */
+  /** serial number of the latest attempt to archive the kernel, to recognize stale results */
   lastOp = 0;
 
   /** starts that core has requested and that are not sent to a host yet, oldest first */
   starts: Start[] = [];
-  /** oldest first; only the first is under way */
+  /** pending Raft membership changes, oldest first; only the first is under way */
   readonly changes: Change[] = [];
   /** Blocks replica changes during adoption and during an operator's recovery. */
   isFrozen = false;
   /** A running cell whose host has not reported. Replacing its replica would end the cell. */
   absent: { readonly cell: number; readonly until: number } | undefined;
 
-  /** A request to start a per-cell run's process is in flight. */
+  /** A request is in flight to start the process of a kernel that has a process per cell. */
   isWaking = false;
   /** by container: runs that core has begun, which wait until the kernel has a process there */
   readonly runs = new Map<number, Execute>();
-  /** by host: the last unknown member that was discarded */
+  /** by host: Raft member id of the last unknown replica that the host was told to discard */
   readonly strangers = new Map<string, number>();
 
   constructor(log: 'on-hosts' | 'archived' | 'lost' = 'on-hosts', beginsEmpty = false) {

@@ -10,9 +10,9 @@ const BLANK_BYTES = 16_384;
 
 /** The notebook that a kernel is requested for. */
 export interface Notebook {
-  /** see KernelMeta */
+  /** identifies the notebook's file by inode and birth time; '' if those are unknown */
   file: string;
-  /** none of its cells has any code yet */
+  /** none of the notebook's cells has any code yet */
   isBlank: boolean;
 }
 
@@ -47,8 +47,8 @@ export async function notebookOf(
 }
 
 /**
- * File systems reuse inode numbers, so only the birth time tells a file from a deleted one. Returns
- * '' where there are no birth times, as on many NFS clients: then notebooks are known by path.
+ * An id for a file: its inode number, plus its birth time because inode numbers are reused. Returns
+ * '' without birth times, as on many NFS clients. Notebooks are then matched by path.
  */
 export function fileIdOf({ ino, birthtimeMs }: { ino: number; birthtimeMs: number }): string {
   return birthtimeMs > 0 ? `${ino}-${Math.trunc(birthtimeMs)}` : '';
@@ -77,6 +77,7 @@ export function isSameNotebook(
   if (known.userId !== userId || known.spec !== spec || known.file === undefined) return false;
   if (known.need.gpuMillis !== need.gpuMillis) return false;
   if (file !== '' && known.file === file) return true;
-  // A new notebook often has the name of one that was renamed or deleted.
+  // Do not match a blank notebook by path: a new notebook often has the name of one that was
+  // renamed or deleted.
   return known.path === path && known.cwd === cwd && !isBlank;
 }

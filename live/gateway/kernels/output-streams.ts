@@ -8,10 +8,13 @@ export type Arrival = 'next' | 'gap' | 'known';
 export class OutputStreams {
   readonly #next = new Map<number, number>();
   readonly #first = new Map<number, number>();
-  /** number of the last output delivered, from any replica */
+  /** sequence number of the last output delivered, from any replica; -1 before the first */
   last = -1;
 
-  /** `after` is the number of this replica's previous output. Other replicas' may lie between. */
+  /**
+   * Classifies a replica's output number `seq`, and records it if it is next in order. `after` is
+   * the number of that replica's previous output. Numbers in between belong to other replicas.
+   */
   arrive(member: number, seq: number, after: number): Arrival {
     if (seq < this.first(member)) return 'known';
     const next = this.#next.get(member);
@@ -22,12 +25,12 @@ export class OutputStreams {
     return 'next';
   }
 
-  /** Next number expected of the replica; undefined before its first. */
+  /** The sequence number expected of the replica's next output; undefined before its first. */
   expected(member: number): number | undefined {
     return this.#next.get(member);
   }
 
-  /** Sets the next number expected of the replica. */
+  /** Sets the sequence number expected of the replica's next output. */
   expect(member: number, seq: number): void {
     this.#next.set(member, seq);
   }
@@ -41,7 +44,10 @@ export class OutputStreams {
     this.#first.set(member, first);
   }
 
-  /** Outputs of the replica before this number are known, or are not to be shown. */
+  /**
+   * The lowest output sequence number accepted from the replica. Earlier outputs were already
+   * delivered, or are not to be shown.
+   */
   first(member: number): number {
     return this.#first.get(member) ?? 0;
   }

@@ -5,7 +5,7 @@ import { writeWholeFile } from '../../../traces/files/output.ts';
 import { parseStored } from '../../files/format-version.ts';
 import type { KernelTable } from './table.ts';
 
-/** Most ids loaded from the file at startup. */
+/** Most ids of deleted kernels that are loaded from the file `removed-kernels` at startup. */
 const MOST_KEPT = 10_000;
 const FORMAT = 1;
 /** The file's first line. A file without it has version 1. */
@@ -13,8 +13,8 @@ const HEAD = JSON.stringify({ v: FORMAT });
 const UUID = /^[0-9a-f-]{36}$/;
 
 /**
- * Persists the ids of shut-down kernels, so that a host that was offline does not revive them after
- * a gateway restart. If the file is lost they come back, but no data is lost. Returns the function
+ * Persists the ids of deleted kernels, so that a host that was offline does not revive them after a
+ * gateway restart. If the file is lost they come back, but no data is lost. Returns the function
  * that records an id.
  * @throws NbosError format-version
  */

@@ -8,13 +8,13 @@ export interface ReplayEntry {
   readonly index: number;
   readonly channel: Channel;
   readonly message: JupyterMessage;
-  /** cell that it belongs to, -1 for none */
+  /** number of the cell that the message belongs to; -1 for none */
   readonly cell: number;
-  /** an earlier gateway has already sent it to clients */
+  /** an earlier gateway has already sent the message to clients */
   readonly known: boolean;
-  /** the client session that it is addressed to; '' for all */
+  /** the client session that the message is addressed to; '' for all clients */
   readonly to: string;
-  /** performance.now() */
+  /** performance.now() when the message was buffered */
   readonly at: number;
 }
 
@@ -23,7 +23,7 @@ interface Kept extends Omit<ReplayEntry, 'message'> {
   readonly bytes: number;
 }
 
-/** Decided cells whose entries are kept. */
+/** How many of the latest finished cells keep their messages in the replay buffer. */
 const MAX_CELLS = 64;
 /** Memory overhead of an entry. */
 const ENTRY_BYTES = 200;
@@ -39,7 +39,7 @@ export class ReplayBuffer {
   #bytes = 0;
   #next = 0;
   readonly #evicted = new EvictedOutputs();
-  /** the latest decided cells; entries of earlier cells may be evicted */
+  /** numbers of the latest finished cells; messages of earlier cells may be evicted */
   #kept: number[] = [];
 
   /** Index that the next entry gets. */
@@ -68,7 +68,10 @@ export class ReplayBuffer {
     return this.#entries[this.#first]?.at ?? (this.bytes > 0 ? 0 : Number.POSITIVE_INFINITY);
   }
 
-  /** Evicts the oldest entry. Its output is kept while all evicted ones fit into `foldedBytes`. */
+  /**
+   * Evicts the oldest message. Its content is merged into its cell's stored outputs, as long as the
+   * stored outputs of all evicted messages fit into `foldedBytes`.
+   */
   evictOldest(foldedBytes: number): void {
     const oldest = this.#entries[this.#first];
     if (oldest?.channel === 'iopub' && oldest.cell !== -1)
@@ -92,7 +95,10 @@ export class ReplayBuffer {
     return folded;
   }
 
-  /** If entries after `position` were evicted: the oldest remaining entry, and how many were. */
+  /**
+   * If entries after index `position` were evicted, returns the oldest remaining entry and the
+   * number of those evicted entries. Otherwise undefined.
+   */
   firstKept(position: number): { entry: ReplayEntry; dropped: number } | undefined {
     const entry = this.#entries[this.#first];
     const dropped = (entry?.index ?? 0) - position - 1;
@@ -114,8 +120,8 @@ export class ReplayBuffer {
   }
 
   /**
-   * Records a decided cell, and evicts entries older than the latest `most` decided cells. Cells
-   * are counted, not compared by number, because numbers jump when the gateway changes.
+   * Records that a cell has finished, and evicts messages older than the latest `most` finished
+   * cells. Cells are counted, because their numbers jump when the gateway changes.
    */
   decided(cell: number, most = MAX_CELLS): void {
     this.#kept.push(cell);

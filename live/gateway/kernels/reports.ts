@@ -6,15 +6,24 @@ import { isFailure } from './request.ts';
 
 /** Derives a kernel's state from its hosts' reports. */
 
-/** Gap that skips the numbers that an earlier gateway may have used in uncommitted entries. */
+/**
+ * How many cell, attempt and epoch numbers a new gateway skips, because an earlier gateway may have
+ * used them in log entries that are not committed yet.
+ */
 const NUMBERS_APART = 1_000;
-/** More numbers per ms than a gateway can use, so a kernel's age gives a safe starting number. */
+/**
+ * Upper bound on the cell, attempt or epoch numbers that a kernel uses per ms. The kernel's age in
+ * ms times this bound is therefore an unused number.
+ */
 const NUMBERS_A_MS = 16;
 
-/** Less than a replica takes to start, so a kernel uses at most one member number in this time. */
+/** A kernel uses at most one Raft member id in this time, as a replica takes longer to start. */
 const MEMBER_MS = 10;
 
-/** The cell that failed while no gateway was running, so later ones must not run; else Infinity. */
+/**
+ * The number of the cell that failed while no gateway was running, so that later cells must not
+ * run. Infinity if there is no such cell.
+ */
 export function failedCell(
   { decided, open }: KernelReport,
   kernel: LiveKernel,
@@ -30,7 +39,7 @@ export function failedCell(
   return isMissed(kernel, last, replied) && fails ? cell : Number.POSITIVE_INFINITY;
 }
 
-/** Whether a decided cell's reply was probably never sent. */
+/** Whether the previous gateway probably never sent a finished cell's reply. */
 export function isMissed(
   { seenBefore }: LiveKernel,
   { entry, at = 0 }: DecidedCell,
@@ -52,12 +61,15 @@ export function kernelOf(best: StoredKernel, session: number, life?: Life): Live
   kernel.created = true;
   const highest = Math.max(0, ...(best.members ?? []).map(({ member }) => member));
   const ageMs = Math.max(0, Math.floor(Date.now() - best.meta.createdAt));
-  // If the clock was set back, the numbers in the log still give a lower bound on the age.
+  // If the clock was set back, the logged cell, attempt and epoch numbers still give a lower bound
+  // on the kernel's age.
   const loggedMs = Math.max(best.nextCell, best.nextAttempt, best.epoch) / NUMBERS_A_MS;
-  // Removed and not yet joined members are unknown, so derive a fresh number from the age.
+  // Raft member ids must not be reused, and reports omit members that were removed or have not
+  // joined. So derive an unused id from the kernel's age.
   const passed = Math.ceil(Math.max(ageMs, loggedMs) / MEMBER_MS);
   kernel.nextMember = Math.max(highest, best.meta.replicas + passed) + 1;
-  // The previous gateway's entries may still commit, so their numbers must not be reused.
+  // The previous gateway's log entries may still commit, so skip the cell, attempt and epoch
+  // numbers that they could have.
   const own = ageMs * NUMBERS_A_MS;
   kernel.nextCell = Math.max(own, best.nextCell + NUMBERS_APART);
   kernel.nextAttempt = Math.max(own, best.nextAttempt + NUMBERS_APART);

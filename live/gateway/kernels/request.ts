@@ -34,7 +34,7 @@ export function needOf(usual: Readonly<ResourceVector>, hints: Hints): ResourceV
   return hints.gpus === undefined ? copyVector(usual) : needOfGpus(hints.gpus);
 }
 
-/** A value below 1 is a fraction of a GPU. Above 1, it is rounded up to whole GPUs. */
+/** The resources for a number of GPUs. Below 1 it is a share of a GPU; above 1 it is rounded up. */
 export function needOfGpus(gpus: number): ResourceVector {
   if (gpus === 0) return copyVector(ZERO);
   return vectorForGpus(Math.max(1, Math.round((gpus > 1 ? Math.ceil(gpus) : gpus) * 1000)));

@@ -4,7 +4,10 @@ import type { Channel, JupyterMessage } from '../../jupyter/message.ts';
 export interface KernelService {
   /** Answer of GET /api/kernelspecs, and the folder of each spec's resource files. */
   specs(): Promise<KernelSpecs>;
-  /** Resolves once the kernel answers. NbosError `spec-unknown`, `quota`, `kernel-failed`. */
+  /**
+   * Creates a kernel, and resolves once it can take requests. Rejects with NbosError
+   * `spec-unknown`, `quota` or `kernel-failed`.
+   */
   create(request: CreateKernel): Promise<KernelModel>;
   list(user: User): KernelModel[];
   /** undefined if the kernel is unknown or belongs to another user */
@@ -17,12 +20,15 @@ export interface KernelService {
   remove(kernel: string, isFinal?: boolean, successor?: string): Promise<void>;
   /** A client is done with the kernel: shuts it down, unless its owner's cells are to continue. */
   leave(kernel: string, how: Departure, user: User): Promise<void>;
-  /** `mayShutDown`: Jupyter sends an interrupt before each shutdown, and this may be one. */
+  /**
+   * Interrupts the kernel. `mayShutDown` means that this may be the interrupt that Jupyter sends
+   * before each shutdown.
+   */
   interrupt(kernel: string, mayShutDown?: boolean): Promise<void>;
   restart(kernel: string): Promise<KernelModel>;
   /** Stores the path, name and type of the kernel's Jupyter session. */
   annotate(kernel: string, session: SessionFields): Promise<void>;
-  /** What `annotate` or `create` stored, so that sessions live as long as their kernels. */
+  /** The kernel's Jupyter session, as `annotate` or `create` stored it with the kernel. */
   sessionOf(kernel: string): SessionFields;
   /** Connects a client, which gets the kernel's state at once and then all broadcasts. */
   attach(kernel: string, client: KernelClient): Attachment;
@@ -50,26 +56,26 @@ export interface KernelSpecs {
 export interface KernelSpec {
   name: string;
   spec: Record<string, unknown>;
-  /** folder of its logos, '' for none */
+  /** directory with the kernelspec's logos; '' for none */
   folder: string;
-  /** its container image, if the gateway knows it */
+  /** the kernelspec's container image, if the gateway knows it */
   image?: string | undefined;
-  /** set if the operator defined it as an environment in the site file */
+  /** set if the operator defined this kernelspec as an environment in the site file */
   environment?: { prewarm: number };
 }
 
 export interface CreateKernel extends SessionFields {
   spec: string;
   user: User;
-  /** KERNEL_* as sent */
+  /** the KERNEL_* environment variables that the client sent */
   env: Record<string, string>;
   /** the UUID that the client has chosen; NbosError `kernel-exists` when it is taken */
   kernel?: string | undefined;
-  /** see `KernelService.remove` */
+  /** the new kernel inherits the settings of the kernel that was removed with this `successor` */
   successor?: string | undefined;
   /** the kernel of a job: it has one replica and no notebook, and `create` does not await it */
   isJob?: boolean;
-  /** aborting it removes the kernel that is being created */
+  /** aborting this signal removes the kernel that is being created */
   signal?: AbortSignal;
 }
 
@@ -84,7 +90,7 @@ export interface SessionFields {
 export interface KernelModel {
   id: string;
   name: string;
-  /** 2026-11-23T13:09:56.416462Z */
+  /** time of the kernel's last activity, such as 2026-11-23T13:09:56.416462Z */
   last_activity: string;
   execution_state: 'starting' | 'idle' | 'busy' | 'restarting' | 'dead';
   connections: number;

@@ -10,7 +10,7 @@ export class KernelTable {
   readonly owners = new Map<number, LiveKernel>();
   #nextSession = 0;
   readonly #userNumbers = new Map<string, number>();
-  /** ids of the most recently shut-down kernels */
+  /** ids of the most recently deleted kernels */
   readonly #removed = new Set<string>();
   readonly #onRemoved: (id: string) => void;
   readonly #ownerOf: (user: string) => string;
@@ -40,14 +40,14 @@ export class KernelTable {
     this.#onRemoved(kernel.id);
   }
 
-  /** Also called for kernels that an earlier gateway removed. */
+  /** Remembers that the kernel was deleted, whether by this gateway or by an earlier one. */
   markRemoved(id: string): void {
     this.#removed.add(id);
     if (this.#removed.size > REMOVED_KEPT)
       this.#removed.delete(this.#removed.values().next().value!);
   }
 
-  /** Whether the kernel was shut down, so that its data on any host is stale. */
+  /** Whether the kernel was deleted, so that its data on any host is stale. */
   wasRemoved(id: string): boolean {
     return this.#removed.has(id);
   }
@@ -72,8 +72,9 @@ export class KernelTable {
   }
 
   /**
-   * A number that no kernel of this gateway had. The numbers in the logs come from earlier
-   * gateways, and a host that reports late may bring any of them.
+   * Allocates a scheduler session number that no kernel of this gateway has had. The numbers in
+   * kernels' logs are not reused: earlier gateways chose them, so a host that reports late could
+   * bring one that is taken.
    */
   newSession(): number {
     return this.#nextSession++;

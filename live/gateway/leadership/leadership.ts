@@ -43,7 +43,7 @@ export interface Gained {
   lost: Promise<NbosError>;
 }
 
-/** How many times per `followMs` the promises are renewed. */
+/** How many times per `followMs` the gateway asks the voting hosts to renew its leader lease. */
 const ASKS = 20;
 /** Interval for replicating changes that no HTTP request caused. */
 const KEEP_MS = 2_000;
@@ -61,7 +61,7 @@ export class Leadership {
   readonly #timers: NodeJS.Timeout[];
   #links: Links | undefined;
   #seal: StateSeal | undefined;
-  /** each host's latest answer */
+  /** each host's latest answer to the request to accept this gateway as leader */
   readonly #answers = new Map<string, FollowAnswer>();
   readonly #waiters = new Waiters();
   readonly #sending = new Set<string>();

@@ -9,7 +9,10 @@ import { backedUpFiles, USAGE_FOLDER } from '../../maintenance/backup.ts';
 import { Seal } from '../../stores/seal.ts';
 import type { KeptState, StateVersion } from '../../wire/leadership.ts';
 
-/** The files of a backup, except one gateway's own addresses, options and key pairs. */
+/**
+ * Matches the files that both gateways share: those of a backup, except each gateway's own
+ * addresses, options and key pairs.
+ */
 const SHARED =
   /^(gateway\/.+|keys\/(tokens\.json|admin\.token|(allowed|revoked|invitations)\/.+))$/;
 const FILES = z.record(z.string().regex(/^[\w-][\w.-]*(\/[\w-][\w.-]*)+$/), z.string());
@@ -38,7 +41,7 @@ export async function takeFiles(data: string, files: Files): Promise<void> {
 export class StateSeal {
   readonly #seal: Seal;
 
-  /** Both gateways must have the same key pair. */
+  /** Derives the encryption key from the key pair, which must be the same on both gateways. */
   constructor({ secretKey }: KeyPair) {
     this.#seal = new Seal(createHmac('sha256', secretKey).update('nbos gateway state 1').digest());
   }

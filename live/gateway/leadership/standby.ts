@@ -11,8 +11,9 @@ import type { Refusal } from '../http/responses.ts';
 export interface StandbyOptions {
   data: string;
   keys: KeyPair;
-  /** the addresses for hosts (`endpoint`) and for clients (`http`) */
+  /** the address on which the standby listens for hosts */
   endpoint: string;
+  /** the address on which the standby listens for clients */
   http: { host: string; port: number; tls?: { cert: string; key: string } };
   /** the response to every client request */
   refusal: Refusal;
@@ -40,7 +41,7 @@ export class Standby {
         ...{ endpoint, keys, allowed, log },
         refusal: (hello) => refusalOf(hello, keys, allowed, 'agent'),
         onHello,
-        // Hosts report everything again once a gateway leads.
+        // A standby ignores notices, because hosts report everything again once a gateway leads.
         onNotice: () => undefined,
         onLost: () => undefined,
       }).open();

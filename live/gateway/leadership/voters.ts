@@ -1,4 +1,4 @@
-/** The gateway relies on a promise for only this share of its duration, as a safety margin. */
+/** As a safety margin, the gateway trusts a voter's leader lease for only this fraction of it. */
 const SURE_SHARE = 0.75;
 
 /**
@@ -9,10 +9,10 @@ export class Voters {
   readonly #ids: readonly string[];
   readonly #sureMs: number;
   readonly #now: () => number;
-  /** when the gateway sent the request that each voter's latest promise answers */
+  /** by voter: when the gateway sent the latest lease request that the voter granted */
   readonly #askedAt = new Map<string, number>();
 
-  /** `followMs`: for how long voters promise to follow */
+  /** `followMs`: how long a voter's promise to accept this gateway as leader lasts. */
   constructor(ids: readonly string[], followMs: number, now = () => performance.now()) {
     this.#ids = ids;
     this.#sureMs = followMs * SURE_SHARE;
@@ -26,12 +26,12 @@ export class Voters {
     else this.#askedAt.delete(host);
   }
 
-  /** Discards all promises. Voters count again once they have renewed them. */
+  /** Discards all voters' leader leases. A voter counts again once it has renewed its lease. */
   forget(): void {
     this.#askedAt.clear();
   }
 
-  /** The voters whose promise is certainly still valid. */
+  /** The voters whose promise to accept this gateway as leader has certainly not expired. */
   followers(): string[] {
     const since = this.#now() - this.#sureMs;
     return this.#ids.filter((id) => (this.#askedAt.get(id) ?? Number.NEGATIVE_INFINITY) > since);

@@ -11,7 +11,7 @@ input, button { font: inherit; padding: 0.2em 0.6em }
 pre { white-space: pre-wrap; overflow-wrap: anywhere; user-select: all }
 `;
 const STYLE_HASH = createHash('sha256').update(STYLE).digest('base64');
-/** Allows no scripts, no external resources and no framing. */
+/** The Content-Security-Policy of these pages: no scripts, external resources or framing. */
 const POLICY =
   `default-src 'none'; style-src 'sha256-${STYLE_HASH}'; ` +
   "form-action 'self'; frame-ancestors 'none'";

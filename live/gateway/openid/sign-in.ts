@@ -91,7 +91,8 @@ export class SignIn {
     });
     const { signInMs } = limits;
     const pass = await users.vouched(name, false, LABEL, (2 * signInMs) / DAY_MS, subject);
-    // Only after `vouched` has checked that the name belongs to this person.
+    // Store the Unix ids from the claims only now that `users.vouched` has checked that the user
+    // name belongs to this person.
     await this.#parts.accounts?.signedIn(pass.user.id, claims);
     const cookie = admission.cookie(context.env.incoming, {
       ...pass,
@@ -133,7 +134,8 @@ export class SignIn {
     const wish = WISH.safeParse(await context.req.parseBody());
     if (!wish.success || wish.data.days > limits.tokenDays)
       throw new Refusal(400, `A token needs a name and 1 to ${limits.tokenDays} days`);
-    // The provider is not asked again during a login, and may have disabled the account since.
+    // Require a recent login to create a token. The identity provider is not asked again while a
+    // login lasts, and may have disabled the account since.
     if (Date.now() - users.confirmedAt(id, LABEL) >= limits.freshSignInMs)
       return doorPage(context, settings.url, 'Sign in again to make a token.');
     const own = users.list().filter(({ name }) => name === id).length;
@@ -151,7 +153,7 @@ export class SignIn {
   }
 
   /**
-   * Requires a login, or a stolen token could create longer-lived ones.
+   * Requires an OpenID login, so that a stolen token cannot be used to create longer-lived tokens.
    * @throws Refusal 403
    */
   #forOwner(context: ApiContext): true {

@@ -15,7 +15,8 @@ export function cellLog(table: KernelTable, hosts: Hosts, log: Logger) {
       if (effect.kind !== 'reply') continue;
       const { session, cell, status, execution } = effect;
       const kernel = table.bySession(session);
-      // Core counts an aborted run as delay, because a simulated cell runs again.
+      // The scheduler counts an aborted run as delay, because a simulated cell runs again. A live
+      // cell does not, so log that time as run time.
       const abortedMs = status === 'completed' ? 0 : execution.steps[LOST]!;
       const about = {
         kernel: kernel?.id ?? '',

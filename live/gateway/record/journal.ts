@@ -20,12 +20,15 @@ import type { Core } from '../../../core/scheduler.ts';
 import { Parts, type Position, partName, partsIn } from './parts.ts';
 
 export interface JournalLimits {
-  /** limits at which a new part begins, with a snapshot to replay from */
+  /** number of events after which a new journal file (part) begins, with a snapshot */
   partEvents: number;
+  /** size of a journal file at which a new one begins */
   partBytes: number;
+  /** age of a journal file at which a new one begins */
   partMs: number;
-  /** retention: total size of all parts, and age of a part's last write */
+  /** total size of the journal files above which the oldest are deleted */
   keepBytes: number;
+  /** how long a journal file is kept after its last write */
   keepMs: number;
   /** delay before writing is retried after a disk error */
   againMs: number;
@@ -60,27 +63,31 @@ const HASH_EVERY = 1000;
 export class Journal {
   readonly #options: JournalOptions;
   readonly #limits: JournalLimits;
-  /** open sessions, repeated at the start of each part */
+  /** lines that name the open sessions, repeated at the start of each journal file */
   readonly #sessions = new Map<number, JournalSession>();
-  /** hosts that core uses, likewise */
+  /** lines that name the hosts in use, repeated at the start of each journal file */
   readonly #hosts = new Map<number, JournalHost>();
   readonly parts: Parts;
-  /** name of the current part; #offset is the number of bytes written to it */
+  /** name of the journal file being written, without its extension */
   #part: string;
+  /** bytes written to the current journal file */
   #offset = 0;
-  /** start of the current part on the scheduler's clock; unique, because it names the part */
+  /** when the current journal file began, on the scheduler's clock; unique, as it names the file */
   #startedAt = 0;
   #since = 0;
   #hash = createHash('sha256');
   #pending: string[] = [];
   #bytes = 0;
-  /** size of the current part's first line, which holds the snapshot */
+  /** size of the current journal file's first line, which holds the scheduler's snapshot */
   #startBytes = 0;
   #events = 0;
   #file: FileHandle | undefined;
   readonly #fileQueue = pLimit(1);
   #timer: NodeJS.Timeout | undefined;
-  /** after a write error, events are dropped until this time; then a new part begins */
+  /**
+   * After a write error, events are dropped until this performance.now() time, and then a new
+   * journal file begins. 0 if there is no error.
+   */
   #brokenUntil = 0;
   #isClosed = false;
 
@@ -126,7 +133,7 @@ export class Journal {
     }
   }
 
-  /** Begins a new part with a snapshot of core's state. */
+  /** Begins a new journal file with a snapshot of the scheduler's state. */
   #next(): void {
     if (this.#brokenUntil === 0) this.#hashLine();
     void this.flush();
@@ -159,7 +166,8 @@ export class Journal {
     this.#hash.update(hashedText(effects));
     if (++this.#events % HASH_EVERY === 0) this.#hashLine();
     const { partEvents, partBytes, partMs } = this.#limits;
-    // Snapshots must not cost more than the events between them.
+    // Each new file begins with a snapshot, so the event limit applies only once the events take
+    // more bytes than the snapshot did.
     const isLong = this.#events >= partEvents && this.#bytes > 2 * this.#startBytes;
     const isFull = isLong || this.#bytes > partBytes;
     if (isFull || now - this.#since > partMs) this.#next();
@@ -170,7 +178,7 @@ export class Journal {
     this.#line(line);
   }
 
-  /** Must be called before the host's `host-up` event is appended. */
+  /** Records a host's id. Must be called before the host's `host-up` event is appended. */
   host(line: JournalHost): void {
     this.#hosts.set(line.host, line);
     this.#line(line);
@@ -200,7 +208,7 @@ export class Journal {
   }
 
   async #write(text: string, part: string): Promise<void> {
-    // After a lost line, the rest of the part cannot be replayed.
+    // Write no more to a file after a write error: nothing after a lost line can be replayed.
     if (text === '' || (part === this.#part && this.#brokenUntil > 0)) return;
     const { folder, log } = this.#options;
     const lines = Buffer.from(text);

@@ -28,7 +28,10 @@ export interface MetricsOptions {
 }
 
 const SECONDS = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60, 300];
-/** As often as heartbeats. A shorter interval would wake an idle gateway just to measure it. */
+/**
+ * Interval for sampling event loop delay, the same as the default heartbeat interval. A shorter one
+ * would wake an idle gateway just to measure it.
+ */
 const LOOP_RESOLUTION_MS = 250;
 
 /**
@@ -150,7 +153,8 @@ function hostGauges({ registry, loop, hosts }: MetricsOptions): void {
   const up = (): LiveHost[] => hosts.all().filter(({ number }) => number !== -1);
   const gauge = (name: string, help: string, value: (host: LiveHost) => number, which = up) =>
     collectedBy(registry, 'host', [`nbos_host_${name}`, help], () =>
-      // Leave out unknown values: one NaN or -1 spoils a forecast over hours.
+      // Leave out unknown values (NaN or -1): one such sample would distort hours of forecasts that
+      // are computed from the metric.
       which().flatMap((host) => (value(host) >= 0 ? [[host.id, value(host)] as const] : [])),
     );
   const lost = ({ isLost }: LiveHost): number => Number(isLost);

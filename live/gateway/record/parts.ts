@@ -7,15 +7,16 @@ import { Waiters } from '../waiters.ts';
 export interface Part {
   /** the file's name without its extension */
   readonly name: string;
-  /** start of its scheduler, and of the part itself, in ms since the epoch */
+  /** when the scheduler that wrote this file started, in ms since the epoch */
   readonly epochMs: number;
+  /** when this journal file began, in ms since the epoch */
   readonly fromMs: number;
 }
 
 /** A read position in the journal, at the start of a line. */
 export interface Position {
   readonly part: string;
-  /** bytes into the part */
+  /** byte offset in the journal file `part` */
   readonly offset: number;
 }
 
@@ -29,12 +30,12 @@ const NAME = /^(\d+)(?:-(\d+))?\.ndjson$/;
 const PIECE_BYTES = 1 << 18;
 const NEWLINE = 10;
 
-/** The name of the part that begins `at` ms after its scheduler. */
+/** The name of the journal file that begins `at` ms after the scheduler's start at `epochMs`. */
 export function partName(epochMs: number, at: number): string {
   return at === 0 ? `${epochMs}` : `${epochMs}-${at}`;
 }
 
-/** Oldest first. */
+/** The journal files in a directory, oldest first. */
 export function partsIn(folder: string): Part[] {
   const parts = readdirSync(folder).flatMap((file): Part[] => {
     const [, epoch, at = 0] = NAME.exec(file) ?? [];
@@ -75,7 +76,7 @@ export class Parts {
     return this.#waiters.until(() => this.#last !== last, ms);
   }
 
-  /** The beginning of the last part; undefined when there is none. */
+  /** The position at the start of the newest journal file; undefined if there is no file. */
   latest(): Position | undefined {
     const last = this.list().at(-1);
     return last && { part: last.name, offset: 0 };
@@ -100,7 +101,7 @@ export class Parts {
     return next === undefined || next.part === from.part ? undefined : this.read(next);
   }
 
-  /** Whole lines of one part; none at its end, or when it is gone. */
+  /** Reads complete lines from a journal file. Empty at the file's end, or if it was deleted. */
   async #linesAt({ part, offset }: Position): Promise<Buffer> {
     const file = await open(join(this.folder, `${part}.ndjson`)).catch(() => undefined);
     if (file === undefined) return Buffer.alloc(0);

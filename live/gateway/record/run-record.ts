@@ -16,7 +16,7 @@ import type { CoreLoop } from '../core-loop.ts';
 import type { Journal } from './journal.ts';
 
 export interface RunRecordOptions {
-  /** the run is written to FOLDER/run */
+  /** the reports are written to the subdirectory `run` of this directory */
   folder: string;
   policy: string;
   version: string;
@@ -48,7 +48,7 @@ const UNFINISHED = 'run-now';
 /** Writes CSV reports of this gateway's run, with the same columns as a simulation's. */
 export class RunRecord {
   readonly #options: RunRecordOptions;
-  /** undefined after a write error */
+  /** the directory of reports being written; undefined after a write error, or once finished */
   #run: RunFolder | undefined;
   #cells: CsvWriter | undefined;
   readonly #row: Field[] = [];
@@ -196,13 +196,19 @@ export class RunRecord {
   }
 }
 
-/** The row with the values of the report's deprecated columns, which were only renamed. */
+/**
+ * Appends the report's deprecated columns to a row. They are old names of current columns, so they
+ * repeat those columns' values.
+ */
 function withRenamed(report: 'sessions.csv' | 'hosts.csv', row: Field[]): Field[] {
   const positionOf = (name: string): number => REPORTS[report].findIndex((c) => c.name === name);
   return [...row, ...DEPRECATED_COLUMNS[report].map(({ use }) => row[positionOf(use)] ?? null)];
 }
 
-/** Copies raw lines, for speed: clients are waiting for the next gateway. */
+/**
+ * Copies the journal without parsing it. Speed matters, because this runs during shutdown while
+ * clients wait for the next gateway.
+ */
 async function copyJournal(journal: Journal, file: OutputFile): Promise<void> {
   for await (const lines of journal.pieces()) file.write(lines);
   file.close();

@@ -22,7 +22,7 @@ const YEAR = z.object({
 export class UsageHistory {
   /** GPU-seconds of each user since this gateway started */
   readonly sinceStart = new Map<string, number>();
-  /** there was no history before */
+  /** true if no usage files existed when this object was created */
   readonly isNew: boolean;
   readonly #place: { folder: string; log: Logger } | undefined;
   readonly #months = new Map<string, Map<string, number[]>>();
@@ -64,7 +64,7 @@ export class UsageHistory {
     this.#changedYears.add(month.slice(0, 4));
   }
 
-  /** Adds all that `from` has used to `to`. */
+  /** Moves the GPU usage history of user `from` to user `to`. */
   merge(from: string, to: string): void {
     for (const [month, users] of this.#months) {
       const first = Date.parse(`${month}-01`);
@@ -90,7 +90,7 @@ export class UsageHistory {
     return used.sort((a, b) => (a.month + a.user < b.month + b.user ? -1 : 1));
   }
 
-  /** Throws when a file cannot be written; the next call tries it again. */
+  /** Writes the changed years' usage files. Throws if a write fails; the next call retries. */
   save(): void {
     if (this.#place === undefined) return;
     for (const year of this.#changedYears) {
@@ -106,7 +106,7 @@ export class UsageHistory {
   #fileOf(year: string): StateFile<z.infer<typeof YEAR>> {
     const { folder, log } = this.#place!;
     return stateFile(join(folder, `${year}.json`), YEAR, ({ err, path }) => {
-      // Move it aside for repair, because the next save would overwrite it.
+      // Move the damaged file aside for repair, because the next save would overwrite it.
       const aside = `${path}.damaged-${Date.now()}`;
       renameSync(path, aside);
       log.error(

@@ -46,8 +46,9 @@ export function useMetrics(registry: Registry, loop: CoreLoop, table: KernelTabl
 }
 
 /**
- * Counts from this gateway's start. The stored total falls a little after a crash, which Prometheus
- * would take for a reset, and then count all of it again.
+ * Registers the counter of each user's GPU-seconds since this gateway started. The stored total is
+ * not used because it falls a little after a crash. Prometheus would take that for a counter reset,
+ * and count the whole total again.
  */
 export function usageCounter(
   registry: Registry,

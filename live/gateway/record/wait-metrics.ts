@@ -16,7 +16,7 @@ export function waitMetrics(registry: Registry, kernels: Iterable<LiveKernel>): 
   ]);
 }
 
-/** `at`: the cell's position among the kernel's waiting cells. */
+/** Why a cell has not started. `at` is its position among the kernel's waiting cells. */
 function reasonOf(kernel: LiveKernel, at: number): Reason {
   if (at > 0 || kernel.running !== undefined) return 'earlier-cell';
   if (kernel.lostQuorum) return 'no-majority';

@@ -1,7 +1,7 @@
 import { readField } from '../../jupyter/fields.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 
-/** Most widgets, and most notified cells, that are remembered. */
+/** Limit on the widgets remembered, and on the cells remembered as already warned. */
 const MOST_KEPT = 10_000;
 
 export const BINARY_LEFT_OUT =
@@ -20,7 +20,10 @@ export class BinaryNotes {
   readonly #told = new Set<string>();
   #lastCell: Uint8Array | undefined;
 
-  /** The parent header for a note after this message; undefined if no note is due. */
+  /**
+   * If a warning about dropped binary data should follow this message, returns the warning's parent
+   * header. Otherwise undefined.
+   */
   parentFor({ header, parent, content, buffers }: JupyterMessage): Uint8Array | undefined {
     const type = readField(header, 'msg_type');
     const isOfCell = readField(parent, 'msg_type') === 'execute_request';
@@ -38,7 +41,10 @@ export class BinaryNotes {
   }
 }
 
-/** `cell` must be a copy, so that it does not keep the whole message in memory. */
+/**
+ * Remembers which cell created a widget. `cell`, the cell's request header, must be a copy, so that
+ * it does not keep the whole message in memory.
+ */
 function keep(cells: Map<string, Uint8Array>, widget: string, cell: Uint8Array): void {
   cells.set(widget, cell);
   if (cells.size > MOST_KEPT) cells.delete(cells.keys().next().value!);

@@ -14,13 +14,13 @@ import { Pings } from './pings.ts';
 
 /** Longest reason of a close frame, in bytes. */
 const REASON_BYTES = 123;
-/** Header and mask of a client's ping or pong. */
+/** Bytes of frame header and mask in a client's ping or pong. */
 const CONTROL_BYTES = 6;
 
 export interface ConnectionParts {
   ws: WebSocket;
   socket: Duplex;
-  /** counts the message that is arriving */
+  /** charges the message being received to the user's limit on incoming bytes */
   share: Share;
   pass: Pass;
   kernel: string;
@@ -84,7 +84,8 @@ export class Connection implements KernelClient {
       share.release(CONTROL_BYTES + data.length);
     });
     ws.on('error', (error) => this.#failed(error));
-    // After the close handshake, a client may leave its end of the socket open for a long time.
+    // Detach as soon as the gateway's side of the socket has ended: after the close handshake, a
+    // client may leave its side open for a long time.
     socket.once('finish', () => this.#detach());
     ws.on('close', () => {
       share.release();

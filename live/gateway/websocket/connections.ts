@@ -11,7 +11,7 @@ const SILENT_PINGS = 3;
 /** All open WebSockets; one timer pings them, ends silent ones, and bounds their backlogs. */
 export class Connections {
   readonly #open = new Set<Connection>();
-  /** by kernel and session id */
+  /** the open connections, by kernel id and client session id */
   readonly #bySession = new Map<string, Connection>();
   readonly #limits: HttpLimits;
   readonly #metrics: HttpMetrics;
@@ -89,7 +89,7 @@ export class Connections {
       if (left <= 0) return;
       left -= connection.backlog;
       connection.drop('slow', 'this client does not read fast enough: connect again');
-      // Free its buffers now, without waiting for the close handshake.
+      // Free the connection's buffers now, without waiting for the close handshake.
       connection.terminate();
     }
   }

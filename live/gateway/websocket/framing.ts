@@ -17,7 +17,7 @@ export interface Frame {
 /** Encodes and decodes one client's Jupyter messages as WebSocket frames. */
 export interface Framing {
   readonly name: 'v1' | 'legacy' | 'text';
-  /** One frame, or two where a note must follow. */
+  /** Encodes a message as one frame, plus a second if the user must be warned of dropped data. */
   encode(channel: Channel, message: JupyterMessage): Frame[];
   /** @throws NbosError message-invalid */
   decode(data: Buffer, binary: boolean): FramedMessage;

@@ -4,7 +4,7 @@ const AWAY_MS = 2_000;
 interface Ping {
   /** last entry of the kernel's replay buffer that was sent before the ping */
   readonly position: number;
-  /** performance.now() */
+  /** performance.now() when the ping was sent */
   readonly at: number;
 }
 

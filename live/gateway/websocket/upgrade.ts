@@ -55,7 +55,8 @@ export class Channels {
       clientTracking: false,
       perMessageDeflate: false,
       maxPayload: parts.limits.messageBytes,
-      // Jupyter's server passes binary messages on as text frames, and ws would end the connection.
+      // Jupyter's server forwards binary messages as text frames. They may be invalid UTF-8, for
+      // which ws would otherwise close the connection.
       skipUTF8Validation: true,
       // Handle one frame per tick, so that a burst does not block the event loop.
       allowSynchronousEvents: false,

@@ -8,7 +8,7 @@ const OUTPUT_BYTES = 16 * 1024 * 1024;
 export class Program {
   readonly #words: readonly string[];
 
-  /** `words` start nbos: node, its options, and the path of the program. */
+  /** `words` is the command line that starts nbos: node, its options, and the program's path. */
   constructor(words: readonly string[]) {
     this.#words = words;
   }

@@ -9,9 +9,9 @@ import { refuseNewer } from '../../files/format-version.ts';
 export interface Entry {
   readonly workload: Workload;
   rows: Record<string, SessionRow>;
-  /** its player was started by a gateway of this system */
+  /** a gateway of this system, not a user, started the process that replays the workload */
   readonly isOurs: boolean;
-  /** performance.now() of its last report */
+  /** performance.now() of the last report from the process that replays the workload */
   heardAt: number;
 }
 
@@ -49,7 +49,10 @@ export class Records {
     return entries.sort((a, b) => a.workload.startedAt.localeCompare(b.workload.startedAt));
   }
 
-  /** Only logs a failure: the entry stays in memory until the gateway restarts. */
+  /**
+   * Saves a workload to disk. A failure is only logged, and the workload then stays in memory until
+   * the gateway restarts.
+   */
   write({ workload, rows, isOurs }: Entry): void {
     const folder = this.folderOf(workload.name);
     try {

@@ -21,7 +21,7 @@ import type { Traces } from './traces.ts';
 import { type Entry, Records } from './workload-list.ts';
 
 const POLL_MS = 1_000;
-/** How long players may take to close their notebooks when the whole system ends. */
+/** How long trace replay processes may take to close their notebooks when the system stops. */
 const END_MS = 10_000;
 const EVERYONE = { id: '', admin: true };
 
@@ -33,9 +33,9 @@ export interface WorkloadsOptions {
   kernels: Pick<KernelService, 'list' | 'remove' | 'sessionOf'>;
   /** host on which a kernel ran last; '' for none */
   hostOf: (kernel: string) => string;
-  /** what a simulation of this system needs */
+  /** the policy and scheduler options, which a replay needs to simulate this system */
   system: NonNullable<PlayerOrders['system']>;
-  /** where players find this gateway, and an admin's token */
+  /** the gateway's URL and an admin's token, for the processes that replay traces */
   address: () => readonly [url: string, token: string];
   limits: WorkloadLimits;
   log: Logger;
@@ -60,7 +60,8 @@ export class Workloads {
     this.traces = options.traces;
     this.#records = new Records(options.folder, options.log);
     for (const entry of this.#records.all()) {
-      // An active workload's saved rows are stale. Its player sends them all again.
+      // The saved per-session rows of an active workload are stale. Its replay process resends
+      // them.
       if (isActive(entry.workload)) entry.rows = {};
       this.#entries.set(entry.workload.name, entry);
     }
@@ -74,13 +75,16 @@ export class Workloads {
     return all.map(({ workload }) => ({ ...workload, live: [], simulated: [] }));
   }
 
-  /** With the rows of its sessions. */
+  /** Returns one workload, including the status row of each of its sessions. */
   get(name: string): Workload {
     const { workload, rows } = this.#known(name);
     return { ...workload, rows };
   }
 
-  /** Starts a player. @throws NbosError change-refused, file-not-found */
+  /**
+   * Starts a process that replays a trace.
+   * @throws NbosError change-refused, file-not-found
+   */
   async start({ name, trace, speed, oversize = 'error' }: StartWorkload): Promise<Workload> {
     const path = await this.traces.pathOf(trace);
     if (this.#entries.has(name))
@@ -119,7 +123,10 @@ export class Workloads {
     return workload;
   }
 
-  /** The player gets the change in the response to its next report. */
+  /**
+   * Changes a workload's speed, or pauses or stops it. The replay process learns of the change in
+   * the response to its next report.
+   */
   change(name: string, { speed, isPaused, isStopped }: ChangeWorkload): Workload {
     const entry = this.#known(name);
     const { workload } = entry;
@@ -141,8 +148,8 @@ export class Workloads {
   }
 
   /**
-   * Takes a player's report, and returns its orders.
-   * @throws NbosError change-refused if it is not the active player of this workload
+   * Handles a progress report from a replay process, and returns its instructions, such as speed.
+   * @throws NbosError change-refused if the sender is not the workload's active replay process
    */
   report(name: string, report: PlayerReport): PlayerOrders {
     const entry = report.isFirst ? this.#joined(name, report) : this.#entries.get(name);
@@ -170,7 +177,10 @@ export class Workloads {
     };
   }
 
-  /** With `isFinal`, the whole system is stopping: waits for players to close their notebooks. */
+  /**
+   * Stops monitoring workloads. With `isFinal`, the whole system is stopping, so first stops the
+   * replays and waits for them to close their notebooks.
+   */
   async close(isFinal: boolean): Promise<void> {
     const active = (): Workload[] => this.list().filter(isActive);
     if (isFinal) for (const { name } of active()) this.change(name, { isStopped: true });
@@ -190,7 +200,7 @@ export class Workloads {
     );
   }
 
-  /** Handles the first report of a player, started by this gateway or by `nbos replay`. */
+  /** Handles the first report of a replay process, started by this gateway or by `nbos replay`. */
   #joined(name: string, { player, speed, trace }: PlayerReport): Entry {
     const known = this.#entries.get(name);
     if (known !== undefined && isActive(known.workload)) {
@@ -209,9 +219,9 @@ export class Workloads {
     return entry;
   }
 
-  /** Fails the workload of a player that has exited without reporting an outcome. */
+  /** Marks a workload as failed if its replay process has exited without reporting an outcome. */
   #ended(entry: Entry, how: string): void {
-    // After `close`, leave this to the next gateway.
+    // If this gateway has closed, the next gateway will notice that the process has exited.
     if (this.#isClosed || !isActive(entry.workload)) return;
     const said = lastWords(logOf(this.#records.folderOf(entry.workload.name)));
     this.#end(entry, 'failed', said === '' ? `its player has ended: ${how}` : said);
@@ -232,7 +242,7 @@ export class Workloads {
     inBackground(log, 'notebooks of a workload are left', this.#shutDown(workload.name));
   }
 
-  /** Shuts down the kernels that the workload's player left behind. */
+  /** Shuts down the kernels that the workload's replay process left behind. */
   async #shutDown(name: string): Promise<void> {
     const { kernels } = this.#options;
     const left = kernels
@@ -247,7 +257,7 @@ export class Workloads {
       const { workload, isOurs, heardAt } = entry;
       if (!isActive(workload)) continue;
       const [host, pid] = workload.player.split('/');
-      // A player that an earlier gateway started is not our child, so poll its pid.
+      // A replay process that an earlier gateway started is not our child, so poll its pid.
       if (isOurs && host === hostname() && !exists(Number(pid))) this.#ended(entry, 'unknown');
       else if (performance.now() - heardAt > workloadSilentMs)
         this.#end(entry, 'failed', `its player was silent for ${workloadSilentMs / 1000} s`);
@@ -284,7 +294,8 @@ function newWorkload(name: string): Workload {
 function playerEnvironment(url: string, token: string): Record<string, string> {
   const access = { NBOS_URL: url, NBOS_TOKEN: token };
   if (!url.startsWith('https:')) return access;
-  // The player connects to its own machine, whose address the certificate may not name.
+  // Skip TLS verification: the replay process connects to its own machine, whose address the
+  // certificate may not name.
   return { ...access, NODE_TLS_REJECT_UNAUTHORIZED: '0', NODE_NO_WARNINGS: '1' };
 }
 

@@ -15,7 +15,10 @@ import { type BrokerSettings, type Call, type Outcome, receive, send } from './c
 
 /** The child process that performs file operations as one account, until its socket closes. */
 
-/** Creates the home as root. That fails under NFS root squashing; the account then tries itself. */
+/**
+ * Creates the account's home directory as root. That fails under NFS root squashing, and
+ * `checkHome` then tries again with the account's own rights.
+ */
 async function makeHome(folder: OpenFolder, account: Account): Promise<void> {
   const { uid, gid } = account;
   const [name = '', ...rest] = account.folder.split('/');

@@ -16,7 +16,7 @@ export interface BrokerSettings {
   own: Account;
 }
 
-/** A method of Workspace, or `locate`. */
+/** A request to an account's process to call a method of Workspace, or `locate`. */
 export interface Call {
   name: string;
   args: unknown[];

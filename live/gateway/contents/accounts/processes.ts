@@ -21,7 +21,7 @@ interface BrokerAnswer {
 /** The gateway's end of one account's process. */
 interface Served {
   socket: Promise<Socket>;
-  /** by id of the call */
+  /** callbacks for the results of pending calls, by call id */
   waiting: Map<number, (outcome: Outcome) => void>;
   idle?: NodeJS.Timeout;
 }
@@ -33,7 +33,7 @@ interface Served {
 export class AccountProcesses {
   readonly #broker: ChildProcess;
   readonly #limits: Limits;
-  /** by account, the least recently used first */
+  /** the running processes by account, the least recently used first */
   readonly #served = new Map<string, Served>();
   /** pending requests to the broker, by id */
   readonly #asked = new Map<number, (answer: BrokerAnswer) => void>();
@@ -54,7 +54,7 @@ export class AccountProcesses {
     broker.channel?.unref();
   }
 
-  /** Must be called as root. */
+  /** Starts the broker, which spawns the processes of accounts. Must be called as root. */
   static async start(settings: BrokerSettings, limits: Limits): Promise<AccountProcesses> {
     const broker = forkBeside(import.meta.url, 'broker', ['ignore', 'ignore', 'inherit', 'ipc']);
     broker.send(settings);

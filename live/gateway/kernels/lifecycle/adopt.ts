@@ -14,7 +14,7 @@ import { pinEventOf, takeStateReport } from './verification.ts';
 
 /** Adoption: rebuilds a kernel's replicas from the hosts' reports. */
 
-/** by host */
+/** The hosts' reports on one kernel, by host id. */
 export type Reports = ReadonlyMap<string, KernelReport>;
 
 export function latestOf(reports: Reports): KernelReport {
@@ -82,7 +82,8 @@ export function adoptRun(context: Context, { cell, submittedAt }: Of<'run-adopte
   const executor = kernel.members.get(cell.executor);
   const host = view.numberOf(executor?.host ?? '');
   if (executor === undefined || host === -1) {
-    // Core's clock is 0 at the start of this gateway.
+    // The scheduler's clock is 0 at this gateway's start, so `-cell.startedAt` is how long the cell
+    // had run by then.
     const isAwaited = executor !== undefined && !isPerCell;
     const ms = isAwaited
       ? gracePeriodMs(gracePeriodOf(view.limits), -cell.startedAt) - context.coreMs
@@ -128,7 +129,8 @@ export function awaitExecutor({ kernel, view, now, effects }: Context): void {
 export function endAdoption(context: Context, reports: Reports): void {
   const { kernel } = context;
   kernel.life.isFrozen = false;
-  // Core could not adopt the per-cell run: its process is stopped once its cell has ended.
+  // The scheduler could not take over this running cell. Take the container from its replica, so
+  // that the process is stopped once the cell has ended.
   if (kernel.isPerCell && kernel.running?.ticket === 0)
     for (const replica of kernel.members.values())
       if (replica.member === kernel.running.executor) replica.container = -1;
@@ -157,7 +159,7 @@ export function reported(context: Context, { host, report }: Of<'reported'>): vo
   const reports = kernel.minority?.set(host, report);
   if (reports !== undefined && hasMajority(reports)) majorityReported(context, reports, host);
   if (kernel.minority !== undefined && !kernel.members.has(report.member)) return;
-  // The notice of an applied RESET was lost with a link.
+  // The report shows a kernel restart whose notice was lost in a link outage, so apply it now.
   if ((report.resetAt ?? 0) > kernel.resetAt) {
     kernel.count = report.count;
     resetApplied(context, report.resetAt!, report.epoch);
@@ -166,8 +168,9 @@ export function reported(context: Context, { host, report }: Of<'reported'>): vo
 }
 
 /**
- * Whether the report is from a later per-cell run than the known one, whose host was never told to
- * discard it and happened to report first. A new log continues at higher indexes.
+ * For a kernel with a process per cell: whether the report is of a newer Raft log than the known
+ * one. That happens if the host of an old log was never told to discard it, and reported first. A
+ * newer log is recognized by its higher indexes.
  */
 function isSuccessor(kernel: LiveKernel, { member, applied }: KernelReport): boolean {
   const { isPerCell, moving, members, appliedIndex, heardIndex } = kernel;
@@ -176,7 +179,10 @@ function isSuccessor(kernel: LiveKernel, { member, applied }: KernelReport): boo
   return applied > Math.max(appliedIndex, heardIndex);
 }
 
-/** A majority has now reported a kernel adopted from a minority. Its members may have changed. */
+/**
+ * Updates a kernel that was taken over from a minority of its replicas, now that a majority has
+ * reported. The majority may list different Raft members.
+ */
 function majorityReported(context: Context, reports: Reports, last: string): void {
   const { kernel } = context;
   const best = latestOf(reports);

@@ -46,7 +46,7 @@ function ready(context: Context, replica: Member): void {
   replica.rest.isCold = false;
   if (!replica.joined) return;
   announce(context, replica);
-  // The replica that this one replaced may have come back meanwhile.
+  // The kernel may now have too many replicas, if the one that was replaced has come back.
   dismissSurplus(context);
 }
 
@@ -122,7 +122,7 @@ export function returned(context: Context, host: string, report: KernelReport): 
   else {
     replica.givenUp = false;
     if (report.process !== 'ready') replica.ready = false;
-    // It hibernated before this gateway started, and is woken like the others.
+    // The replica hibernated before this gateway started. Mark it, so that it is woken on demand.
     if (report.process === 'resting' && !kernel.isPerCell) replica.rest.isCold = true;
     positioned(context, replica, report);
     const isExecutor = report.member === kernel.executor && report.executor === kernel.executor;
@@ -135,7 +135,8 @@ export function returned(context: Context, host: string, report: KernelReport): 
 /** Handles a replica that its host does not report: it is lost with its log, or not started yet. */
 export function missing(context: Context, replica: Member): void {
   const { kernel, view } = context;
-  // Start a founding member again: without it the group may have no majority to replace it.
+  // Start a missing initial member of the Raft group again. Without its vote, the group may lack
+  // the majority needed to replace it.
   if (replica.founders !== undefined && replica.joined && replica.container === -1) {
     found(context, replica, '', true);
     return;
@@ -157,7 +158,7 @@ export function hostLost(context: Context, { kind, replica }: Of<'host-lost' | '
     context.kernel.life.restoreError = new NbosError('link-lost', `host ${replica.host} was lost`);
     failed(context, replica, context.kernel.life.restoreError);
   }
-  // It never became a voter, so remove it from the group.
+  // The lost replica never became a voter, so remove it from the Raft group.
   else if (!replica.joined) dismiss(context, replica);
   if (kind === 'given-up' && container !== -1)
     tellCore(context, { kind: 'container-lost', container });

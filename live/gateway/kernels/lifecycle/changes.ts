@@ -81,9 +81,9 @@ function isWanted(context: Context, { add, remove }: Change): boolean {
 }
 
 /**
- * The replicas that can be asked for a change, leader first: a new replica may lead before the
- * gateway hears that it was added. The one to be removed is asked only if it leads, since no other
- * can make the change then.
+ * The replicas that can be asked for a Raft membership change, leader first. A leader is included
+ * even if the gateway has not heard yet that it joined. The replica to be removed is included only
+ * if it leads, because no other replica can make the change then.
  */
 function votersToAsk({ kernel, view }: Context, remove: Member | undefined): Member[] {
   const leads = ({ position }: Member): boolean => position?.role === 'leader';
@@ -120,12 +120,18 @@ export function join(context: Context, replica: Member): void {
   else admit(context, replica);
 }
 
-/** With one replica, the source has the only copy of the files: the target must catch up first. */
+/**
+ * In the migration of a single-replica kernel, the source has the only copy of the kernel's files.
+ * So the target counts as ready only once it has caught up with the Raft log.
+ */
 function awaitFiles({ meta, heardIndex }: LiveKernel, replica: Member): void {
   if (meta.replicas === 1) Object.assign(replica, { readyFrom: heardIndex, ready: false });
 }
 
-/** The executor, if core would end its process as soon as it hears that `replica` has joined. */
+/**
+ * The replica whose process has the original variables, if a migration replaces it with `replica`.
+ * The scheduler ends that process as soon as it hears that `replica` has joined.
+ */
 function replacedOriginal({ kernel, view }: Context, replica: Member): Member | undefined {
   const { original } = kernel;
   const { migrations = [], replicas = [] } = view.core.sessions[kernel.session] ?? {};

@@ -29,8 +29,9 @@ export interface Context {
   readonly view: View;
   /** ms since the epoch, for times that outlive the gateway */
   readonly dateMs: number;
-  /** ms on the monotonic clock, and on core's clock */
+  /** the current time in ms on the monotonic clock */
   readonly now: number;
+  /** the current time in ms on the scheduler's clock */
   readonly coreMs: number;
   readonly effects: LifeEffect[];
 }

@@ -32,7 +32,7 @@ export type Outcome = { error?: NbosError; answer?: unknown } & (
 
 export type LifeEvent =
   | Outcome
-  // From clients and operators.
+  // Events from clients and operators.
   /** A cell or a message waits for a process. */
   | { kind: 'needed' }
   | { kind: 'sleep-asked'; force: boolean }
@@ -40,29 +40,39 @@ export type LifeEvent =
   /** The kernel's metadata changed. With `removedAt: 0`, its notebook has reclaimed it. */
   | { kind: 'annotated'; fields: Annotation }
   | { kind: 'restart-asked' }
-  /** The operator abandons the logs on hosts. With `host`, only after a restore there succeeds. */
+  /**
+   * The operator asks to restore the kernel from the store, and to discard its logs on hosts. If
+   * `host` is set, the logs are discarded only after a restore on that host has succeeded.
+   */
   | { kind: 'restore-asked'; host: string | undefined }
-  /** Recovery from `replica` alone. `report` is set if its host has succeeded. */
+  /**
+   * An operator's recovery of the kernel from `replica` alone begins or ends. At the end, `report`
+   * is set if the recovery has succeeded.
+   */
   | { kind: 'recovery-began'; replica: Member }
   | { kind: 'recovery-ended'; replica: Member; report: KernelReport | undefined }
-  // From core. `run` is a run that core has already begun in the container.
+  // Events from the scheduler. `run` is a cell's run that it has already begun in the container.
   | { kind: 'start'; starts: readonly Start[]; run?: Execute }
   | { kind: 'stop' | 'join'; container: number }
   /** The process of another kernel has left the container. */
   | { kind: 'vacated'; start: Start }
-  // From agents.
+  // Events from agents.
   | { kind: 'notice'; notice: ReplicaNotice }
   | { kind: 'applied'; notice: Extract<AgentNotice, { t: 'applied' }> }
   | { kind: 'position'; host: string; position: KernelPosition }
   | { kind: 'reported'; host: string; report: KernelReport }
   /** The host's report does not name the replica. */
   | { kind: 'missing'; replica: Member }
-  /** `given-up`: a silent host is abandoned for this kernel only, which core does not know yet. */
+  /**
+   * The replica's host is lost. With `given-up`, only this kernel has stopped waiting for the
+   * silent host, and the scheduler has yet to be told.
+   */
   | { kind: 'host-lost' | 'given-up'; replica: Member }
-  // From adoption. The kernel's cells are added between these two events.
+  // Events from taking over an earlier gateway's kernel. The kernel's cells are added between
+  // `adoption-began` and `adoption-ended`.
   | { kind: 'adoption-began' | 'adoption-ended'; reports: ReadonlyMap<string, KernelReport> }
   | { kind: 'run-adopted'; cell: Cell; submittedAt: number }
-  // From the kernel's cells.
+  // Events from the kernel's cells.
   | { kind: 'cell-answered' }
   /** The only replica was lost while it ran a cell. */
   | { kind: 'executor-gone'; member: number }
@@ -81,15 +91,15 @@ export type LifeEffect = { outcome?: Outcome } & (
   | { kind: 'save'; replica: Member }
   /** Removes a replica from its host; for a deleted kernel, also the copy in the store. */
   | { kind: 'discard'; host: string; member: number }
-  /** Change the list of archived kernels. */
+  /** Adds the kernel to the list of archived kernels, updates its entry, or removes it. */
   | { kind: 'list' | 'update-list' | 'unlist' }
   /** Sends the replica the messages and entries that have waited for a process. */
   | { kind: 'use'; replica: Member }
-  /** Lets a run begin. */
+  /** Starts a cell that was waiting for the kernel to have a process in its container. */
   | { kind: 'place'; run: Execute }
-  /** Gives a run back to core. */
+  /** Returns a cell that has not run to the scheduler, to be placed again. */
   | { kind: 'yield'; cell: number; attempt: number }
-  /** Ends the cell that the replica runs, unless core does that. */
+  /** Ends the cell that was running on a lost replica, unless the scheduler aborts it. */
   | { kind: 'executor-lost'; member: number }
   /** Tell the waiting cells that no log is left, or that an empty one begins. */
   | { kind: 'log-gone' | 'log-begun' }

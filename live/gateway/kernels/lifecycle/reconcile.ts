@@ -27,8 +27,9 @@ export function reconcile(context: Context): void {
 }
 
 /**
- * Verifies variables first, while the standbys still run. An idle kernel that fails verification
- * hibernates only after `hibernatePinnedAfterMin`.
+ * Stops the kernel's processes. First verifies that its saved variables load, while the standbys
+ * still run. An idle kernel that fails verification hibernates only after
+ * `hibernatePinnedAfterMin`.
  */
 function hibernate(context: Context): void {
   const { kernel, view, now } = context;
@@ -55,7 +56,8 @@ export function wakeFirst(context: Context): void {
   const { kernel, view } = context;
   if (!kernel.reachable(view.isHeard).every(({ rest }) => rest.isCold)) return;
   const cold = wakeable(context);
-  // A message needs no GPU, and only the executor logs its effects.
+  // If only a client message waits, and no cell, any host has room because no GPU is needed. That
+  // favours the executor, the only replica that logs what a message changes.
   const hasRoom = ({ host }: Member): boolean =>
     kernel.cells.size === 0 ||
     (view.core.hosts[view.numberOf(host)]?.idle.gpuMillis ?? -1) >= kernel.meta.need.gpuMillis;
@@ -106,7 +108,8 @@ function restAll(context: Context, except?: Member): void {
   const warm = kernel
     .reachable(view.isHeard)
     .filter((each) => each !== except && each.ready && !each.rest.isCold && !each.leaving);
-  // The limit ignores processes that hang, and does not apply to explicit requests.
+  // Limit how many processes a host stops at once. The limit ignores processes that hang, and does
+  // not apply to a shutdown or to a requested hibernation.
   const isAsked = isKept || life.sleep !== 'when-idle';
   const hasRoom = ({ host }: Member): boolean =>
     view.endingOn(host, now - GRACE_MS) < view.limits.sleepsAtOnce;
@@ -141,7 +144,7 @@ function archive({ kernel, view, now, effects }: Context): void {
   const replicas = [...kernel.members.values()];
   if (life.log.is !== 'on-hosts' || now < life.archiveAgainAt) return;
   if (kernel.isFallingAsleep || life.annotation !== 'logged') return;
-  // An offline host would come back with a stale log.
+  // Archive only if all replicas' hosts are online: an offline one would return with a stale log.
   if (!replicas.every(({ host, joined }) => joined && view.isHeard(host))) return;
   const op = ++life.lastOp;
   life.log = { is: 'archiving', op };

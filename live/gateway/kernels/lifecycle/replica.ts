@@ -45,7 +45,7 @@ export function announce(context: Context, replica: Member): void {
   tellCore(context, { kind: ready ? 'container-started' : 'replica-recovering', container });
 }
 
-/** A voter's process is ready: resumes everything that was waiting for one. */
+/** Resumes the messages, cell and restart that were waiting for a replica's process to be ready. */
 export function use(context: Context, replica: Member): void {
   const { kernel, effects } = context;
   const { life } = kernel;
@@ -68,7 +68,10 @@ export function died(context: Context, replica: Member): void {
   announce(context, replica);
 }
 
-/** Ends the process and keeps the log. Core goes on counting the log, but runs no cell there. */
+/**
+ * Stops the replica's process and keeps its Raft log. The scheduler still counts the replica as a
+ * member of the group, but runs no cell on it.
+ */
 export function rest(context: Context, replica: Member, force = false): void {
   const { member, host, givenUp } = replica;
   replica.ready = false;
@@ -120,7 +123,8 @@ export function leave({ kernel, view, effects }: Context, replica: Member): void
   if (!members.delete(member)) return;
   kernel.streams.forget(member);
   if (life.log.is === 'restoring' && life.log.replica === replica) {
-    // With several replicas, wait for the others. With one, `settle` checks whether it is there.
+    // The restore is cancelled. A replicated kernel goes back to waiting for its other replicas. A
+    // single replica's log counts as lost, until `settle` finds it on a live host.
     const hasLog = kernel.meta.replicas > 1 && [...members.values()].some(({ joined }) => joined);
     life.log = { is: life.log.wasArchived ? 'archived' : hasLog ? 'on-hosts' : 'lost' };
   }
@@ -129,7 +133,10 @@ export function leave({ kernel, view, effects }: Context, replica: Member): void
   if (view.isUp(host)) effects.push({ kind: 'discard', host, member });
 }
 
-/** Removes these replicas from the kernel. A per-cell run's container outlives its replica. */
+/**
+ * Removes these replicas from the kernel and gives up their containers. A kernel with a process per
+ * cell keeps the container, which belongs to the cell's run.
+ */
 export function evict(context: Context, replicas: Iterable<Member>): void {
   for (const replica of [...replicas]) {
     leave(context, replica);
@@ -141,7 +148,10 @@ export function othersOf({ kernel }: Context, replica: Member): Member[] {
   return [...kernel.members.values()].filter((each) => each !== replica);
 }
 
-/** Takes counters and executor from the report of a log that is able to commit. */
+/**
+ * Updates the kernel's next member and cell numbers, log indexes and executor from a host's report.
+ * The report must come from a Raft group that is able to commit.
+ */
 export function takeNumbers(kernel: LiveKernel, report: KernelReport): void {
   const highest = Math.max(report.member, ...report.members.map(({ member }) => member));
   kernel.nextMember = Math.max(kernel.nextMember, highest + 1);

@@ -1,11 +1,15 @@
 import type { Context } from './context.ts';
 import { isListed } from './status.ts';
 
-/** A RESET entry cannot be taken back, so a restart stays pending until its log has a majority. */
+/**
+ * Restarts the kernel by proposing a RESET entry. The entry cannot be withdrawn, so the restart
+ * stays pending until the kernel's Raft group has a majority.
+ */
 export function restart(context: Context): void {
   const { kernel, effects } = context;
   effects.push({ kind: 'tell-state', state: 'restarting' });
-  // The log that a per-cell run is about to begin will take the entry.
+  // A kernel without a Raft log restarts without a RESET entry. If a kernel with a process per cell
+  // is being restored, propose the entry anyway: the new log will commit it.
   if (
     kernel.isPerCell
       ? !kernel.moving && kernel.reachable(context.view.isUp).length === 0

@@ -47,7 +47,10 @@ export function restoreAsked(context: Context, { host }: Of<'restore-asked'>): v
   }
 }
 
-/** Requests the restore, once clients have all outputs from the previous per-cell run's host. */
+/**
+ * Asks the new replica's host to restore the kernel from the store. For a kernel with a process per
+ * cell, first waits until clients have all outputs from the previous cell's host.
+ */
 export function askStore(context: Context): void {
   const { kernel, view } = context;
   const { log, beginsEmpty: empty } = kernel.life;
@@ -104,7 +107,8 @@ function restored(context: Context, { replica }: Restore, answer: RestoreAnswer)
   const { report } = answer;
   const old = othersOf(context, replica);
   if (replica.container === -1 && !kernel.isPerCell) {
-    // An operator's restore takes the container that core has on its host.
+    // A restore that an operator requested has no container yet. Take over the container that the
+    // scheduler has for this kernel on the same host.
     const isHere = ({ host, container }: Start | Member) =>
       host === replica.host && container !== -1;
     const before = old.find(isHere);

@@ -11,7 +11,8 @@ import { hasLivingLog } from './status.ts';
 export function startReplicas(context: Context): void {
   const { kernel, view } = context;
   const { life } = kernel;
-  // A host may have a member that the gateway does not know, which a start there would remove.
+  // Start nothing while the Raft membership is uncertain: a host may have a replica that the
+  // gateway does not know, and starting another there would remove it.
   if (kernel.minority !== undefined || life.absent !== undefined || life.isFrozen) return;
   if (life.starts.length === 0 || life.log.is === 'restoring') return;
   life.starts = life.starts.filter(({ container }) => view.holds(kernel, container));
@@ -50,7 +51,7 @@ function foundLog(context: Context, starts: readonly Start[]): void {
   }
 }
 
-/** Starts a founding member. The request is idempotent. */
+/** Asks a host to start one of the Raft group's initial members. The request is idempotent. */
 export function found(context: Context, replica: Member, pooled: string, niced: boolean): void {
   const how = { pooled, niced, members: replica.founders! };
   ask(context, replica.host, startRequest(context.kernel, replica, how), {
@@ -69,7 +70,7 @@ export function founded(context: Context, { replica, error }: Of<'founded'>): vo
   }
   replica.founders = undefined;
   if (!replica.ready) announce(context, replica);
-  // A process may have been ready before the log had a majority.
+  // A process that was ready before a majority of the Raft group existed can be used now.
   const front = kernel.front();
   if (front !== undefined && !kernel.everReady) use(context, front);
 }
@@ -103,7 +104,8 @@ function startOne(context: Context, { container, host, pooled }: Start): boolean
 export function started(context: Context, { replica, error }: Of<'started'>): void {
   const { container } = replica;
   if (error !== undefined) failed(context, replica, error);
-  // Core answers with `join`, and the old replica serves until then.
+  // For a migration, tell the scheduler, which answers with `join`. The old replica serves until
+  // then.
   else if (isMove(context, replica)) tellCore(context, { kind: 'container-started', container });
   else admit(context, replica);
 }
@@ -146,7 +148,8 @@ export function stop(context: Context, container: number): void {
     if (replica.container !== container) continue;
     replica.container = -1;
     if (kernel.isPerCell && replica.joined) rest(context, replica);
-    // If core has unplaced the whole kernel, keep the replicas: they are its only copies.
+    // If the scheduler has taken the whole kernel off its hosts, keep the replicas, because they
+    // are the kernel's only copies.
     if (!kernel.isPerCell && view.core.sessions[kernel.session]?.kernel === 'placed')
       dismiss(context, replica);
   }

@@ -4,7 +4,7 @@ import type { View } from './context.ts';
 /** Whether ending the kernel's processes could lose state, because no complete log has it. */
 export function cannotSleep(kernel: LiveKernel): boolean {
   const { isPerCell, meta, restoring, minority, everReady, created } = kernel;
-  // Only the variables of Python kernels are in the log too.
+  // Only Python kernels have a copy of their variables in the Raft log.
   if (isPerCell || meta.language !== 'python' || !everReady || !created) return true;
   return restoring || minority !== undefined;
 }
@@ -14,7 +14,10 @@ export function isBoundToProcess({ meta, isPerCell }: LiveKernel): boolean {
   return meta.language !== 'python' && !isPerCell;
 }
 
-/** Tells the user of such a kernel that a new process has no variables; '' if nothing was lost. */
+/**
+ * The notice that a non-Python kernel lost its variables by moving to `host`; '' if nothing was
+ * lost.
+ */
 export function newProcessNotice(kernel: LiveKernel, host: string): string {
   if (!isBoundToProcess(kernel) || kernel.executed === 0 || kernel.count === 0) return '';
   return (
@@ -39,7 +42,7 @@ export function isWorthKeeping({ meta, count, isPerCell, minority, history }: Li
   return mayHaveState && meta.language === 'python' && !isPerCell && meta.file !== undefined;
 }
 
-/** An archived kernel stays on the list of such kernels until a host has its log again. */
+/** Whether the kernel is on the list of archived kernels. It stays there until it is restored. */
 export function isListed({ life: { log } }: LiveKernel): boolean {
   return log.is === 'archived' || (log.is === 'restoring' && log.wasArchived);
 }

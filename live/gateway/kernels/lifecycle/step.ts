@@ -158,7 +158,10 @@ function tick(context: Context): void {
   else reconcile(context);
 }
 
-/** Whether a detached kernel has waited long enough for its user. Reserved GPUs do not wait. */
+/**
+ * Whether to shut down an idle kernel whose client left while cells were unfinished. That is due
+ * after `keepDetachedMs`, or at once if the policy reserves GPUs for idle kernels.
+ */
 function isAbandoned({ kernel, view, dateMs }: Context): boolean {
   if (!kernel.isDetached || kernel.isNeeded || kernel.links.size > 0) return false;
   if (kernel.meta.jupyterSession !== '' || kernel.minority !== undefined) return false;

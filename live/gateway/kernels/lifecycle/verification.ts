@@ -27,7 +27,10 @@ export function pinEventOf(kernel: LiveKernel): Occurrence {
   return { kind: 'session-pinned', session, pinned, ...(stays && { stays }) };
 }
 
-/** Asks the executor to verify now. `joining` is the replica whose move waits for the answer. */
+/**
+ * Asks the executor to verify now that its saved variables can be loaded. `joining` is the target
+ * replica of a migration that waits for the answer.
+ */
 export function askToVerify(context: Context, { host, member }: Member, joining?: Member): void {
   const request = { t: 'flush-replica' as const, kernel: context.kernel.id, member };
   ask(context, host, request, { kind: 'verified', member, joining }, context.view.limits.restoreMs);

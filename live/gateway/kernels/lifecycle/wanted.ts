@@ -6,7 +6,10 @@ import { cannotSleep } from './status.ts';
 const MINUTE_MS = 60_000;
 const DAY_MINUTES = 24 * 60;
 
-/** What a kernel should have on hosts. `front`: a process for the replica that clients talk to. */
+/**
+ * The desired state of a kernel's processes and data. `all`: every replica has a process. `front`:
+ * only the replica that clients talk to has one.
+ */
 export type Wanted = 'all' | 'front' | 'no-process' | 'archived' | 'deleted' | 'unchanged';
 
 /** The kernel's desired state. Decides standby shutdown, hibernation, archiving and expiry. */
@@ -24,7 +27,8 @@ export function wanted({ kernel, view, dateMs }: Context): Wanted {
   const seenMs = Math.max(lastActivityMs, lastOpenMs);
   if (kernel.isAsleep && isOver(limits.forgetAfterDays * DAY_MINUTES, seenMs)) return 'archived';
   const isIdle = isOver(limits.hibernateAfterMin, lastActivityMs);
-  // After a gateway restart, only the last cell's time is known, not the last widget use.
+  // Count idle time from this gateway's start at the earliest. After a gateway restart, the time of
+  // the last cell is known, but not that of the last widget use.
   const usedMs = Math.max(lastActivityMs, view.startedMs);
   const isUnused =
     kernel.holds === ''
