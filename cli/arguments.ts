@@ -82,7 +82,7 @@ export function wholeNumber(
   });
 }
 
-/** An option that takes a number from `min`. */
+/** An option that takes a finite number that is at least `min`. */
 export function amount(name: string, min: number, describe: string, more: Options = {}): Options {
   return word(describe, {
     ...more,

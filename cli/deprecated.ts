@@ -22,10 +22,10 @@ export const DEPRECATED_COMPARE_FLAGS: OptionTable = {
   },
 };
 
-/** Deprecated fields of a measure in the JSON of a comparison. */
+/** Returns the deprecated field `workDiffers`, which each measure still has in `--json` output. */
 export function deprecatedMeasureFields({ isMarked }: { readonly isMarked: boolean }): object {
   return { workDiffers: isMarked };
 }
 
-/** The second folder to which the demonstration writes its trace. */
+/** Deprecated folder name: `nbos demo` copies its trace there for scripts that use the old path. */
 export const DEPRECATED_DEMO_TRACE = 'trace';

@@ -18,7 +18,10 @@ const GROUPS = [
   },
 ];
 
-/** Sorts the commands in yargs's main help by reader. Those of no group come last. */
+/**
+ * Groups the commands in yargs's top-level help by audience (users, operators, researchers).
+ * Commands that are not in GROUPS are listed last.
+ */
 export function groupedHelp(help: string): string {
   return help.replace(/^\S.*\n( {2}nbos .*\n(?: .*\n)*)/m, (_, list: string) => {
     const entries = new Map(

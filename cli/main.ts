@@ -6,12 +6,16 @@ import { statSync } from 'node:fs';
 const BUNDLE = '../bundle/program.js';
 const BUNDLED_FOLDERS = ['core', 'traces', 'sim', 'live', 'experiments', 'cli'];
 
-/** 0 for a missing file. An installed package has none of the compiler's state files. */
+/**
+ * A file's modification time in ms, or 0 if the file is missing, as the .tsbuildinfo files are in
+ * an installed package.
+ */
 function modifiedAt(path: string): number {
   return statSync(new URL(path, import.meta.url), { throwIfNoEntry: false })?.mtimeMs ?? 0;
 }
 
 const compiledAt = BUNDLED_FOLDERS.map((folder) => modifiedAt(`../${folder}/tsconfig.tsbuildinfo`));
-// Some images set the time of all files to 0. They get the separate modules, which work too.
+// Use the bundle unless it is missing or older than the last compilation. Some container images set
+// all file times to 0; there the unbundled modules are loaded, which work too.
 if (modifiedAt(BUNDLE) >= Math.max(1, ...compiledAt)) await import(BUNDLE);
 else await import('./program.ts');

@@ -123,7 +123,7 @@ function unknownOption(known: readonly string[]): string | undefined {
     .find((name) => !known.includes(name) && !known.includes(name.replace(/^no-/, '')));
 }
 
-/** Options and commands that yargs knows at this point; its types leave both methods out. */
+/** The options and commands that yargs knows so far, read by methods that its typings omit. */
 function knownWords(at: Program): { options: string[]; commands: string[] } {
   const inside = at as unknown as {
     getOptions(): { key: Record<string, unknown> };

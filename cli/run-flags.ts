@@ -51,7 +51,10 @@ const FLAG_OPTIONS = {
   oversize: 'oversize',
 } as const;
 
-/** Layers over the policy's defaults: `--scenario`, `--ideal`, `--config`, `--set`, other flags. */
+/**
+ * The layers of options that override the policy's defaults, from lowest to highest precedence:
+ * `--scenario`, `--ideal`, `--config`, `--set`, other flags.
+ */
 export async function configLayers(given: Arguments): Promise<PartialConfig[]> {
   const { parseConfig, parseSettings, readConfigFile } = await import('../traces/files/config.ts');
   const file = textOf(given, 'config');

@@ -23,7 +23,8 @@ function mapOf(url: string): SourceMap | undefined {
       maps.set(url, new SourceMap(JSON.parse(readFileSync(new URL(`${url}.map`), 'utf8'))));
     return maps.get(url);
   } catch {
-    // The package may have been replaced since the start. The trace still names its functions.
+    // The source map may be gone if the package was replaced while this process ran. The unmapped
+    // stack trace still shows function names.
     return undefined;
   }
 }

@@ -4,9 +4,9 @@ import { constants } from 'node:os';
 export interface Exit {
   code: number | null;
   signal?: string | null;
-  /** the OS killed it for reaching its memory limit */
+  /** the OS killed the process for reaching its memory limit */
   outOfMemory?: boolean;
-  /** the last lines of its output */
+  /** the last lines that the process printed */
   words?: string;
 }
 
@@ -25,7 +25,7 @@ interface Meaning {
 const NATIVE =
   'Look for an extension module or native library in its last words; try another version of it.';
 
-/** By exit code, as shells and container engines report it: a signal is 128 plus its number. */
+/** Explanations by exit code. Shells and container engines report death by signal N as 128 + N. */
 const MEANINGS: Readonly<Record<number, Meaning>> = {
   0: { means: 'ended by itself', advice: '' },
   125: {
@@ -134,7 +134,9 @@ export const DEATH_LOGGED = 'a kernel process has died';
 /** Separates a process's exit status from its last output, in one-line reports. */
 export const LAST_WORDS = '; its last words: ';
 
-/** The advice for an exit in the one-line form that agents report and log. */
+/**
+ * Parses the one-line description of a process's exit that agents log, and returns advice for it.
+ */
 export function adviceFor(told: string): string {
   const [how = '', words = ''] = told.split(LAST_WORDS);
   const code = /exit code (\d+)/.exec(how)?.[1];

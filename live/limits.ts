@@ -18,9 +18,9 @@ export const NO_TIMER: Bounds = { max: MOST };
 /** For heartbeat intervals: hosts treat a second of silence as a network failure. */
 export const HEARTBEAT_BOUNDS: Bounds = { max: 500 };
 
-/** The default of `hostAnswerMs`. */
+/** Default time that the gateway waits for a host's answer to a request (option `hostAnswerMs`). */
 export const HOST_ANSWER_MS = 10_000;
-/** Upper bound of `moveMs`. Node's `fetch` waits only five minutes for a response. */
+/** Upper bound of the migration timeout `moveMs`: Node's `fetch` gives up after five minutes. */
 export const MOST_MOVE_MS = 290_000;
 /** Assumed throughput of a slow disk or network. Timeouts grow with data size at this rate. */
 export const SLOW_BYTES_PER_MS = 10_000;
@@ -34,13 +34,13 @@ const UNITS: readonly (readonly [end: string, unit: string])[] = [
   ['Mb', 'MB'],
 ];
 
-/** The limits with their defaults. */
+/** Extracts the default value of each limit from a table of limit definitions. */
 export function defaultsOf<const W extends Written>(written: W): Limits<W> {
   const values = Object.entries(written).map(([name, [value]]) => [name, value]);
   return Object.fromEntries(values) as Limits<W>;
 }
 
-/** The same limits as options that `--set` and `--config` take. */
+/** Converts a table of limit definitions into options for `--set` and `--config`. */
 export function optionsOf(group: OptionGroup, written: Written): Record<string, NumberOption> {
   const options = Object.entries(written).map(([name, [value, meaning, own]]) => {
     const unit = UNITS.find(([end]) => name.endsWith(end))?.[1] ?? '';

@@ -22,7 +22,7 @@ export const LIVE_OPTIONS = {
   ...INBOX_OPTIONS,
 };
 
-/** Overrides of some of these limits, by name. */
+/** Values that override the defaults of a live system's limits, by option name. */
 export type GivenLimits = Readonly<Record<string, number>>;
 
 /** Each row requires limit ≥ factor × other limit, and says what would go wrong otherwise. */

@@ -111,7 +111,7 @@ export interface Deed {
 const MOST_DEEDS = 100;
 /** How long a notebook's row shows a success message. Failures do not expire. */
 const TOLD_MS = 60_000;
-/** newest first */
+/** The actions that the user has taken on this page, newest first. */
 export const deeds = signal<readonly Deed[]>([]);
 const asked = signal<{ name: Name; row: NotebookRow } | undefined>(undefined);
 
@@ -137,7 +137,7 @@ async function act(name: Name, row: NotebookRow, target: string): Promise<void> 
 export function Outcome({ id }: { id: string }) {
   const last = deeds.value.find((each) => each.id === id);
   const isOld = last?.state === 'done' && Date.now() - last.at > TOLD_MS;
-  // Hide it while a past moment is shown, where it would contradict the notebook's state.
+  // Hide the action's result while a past moment is shown: it would contradict the state shown.
   const deed = isOld || view.value?.isPast ? undefined : last;
   return (
     <small role="status" class={deed === undefined ? 'hidden' : `outcome ${deed.state}`}>

@@ -15,7 +15,7 @@ export function Activity({
   open,
 }: {
   happenings: readonly Happening[];
-  /** ids of notebooks that can be chosen */
+  /** ids of the open notebooks, whose names are clickable in the log */
   open: ReadonlySet<string>;
 }) {
   const lines = [...linesOf(happenings), ...deeds.value.map(ofDeed)]
@@ -50,7 +50,7 @@ export function Activity({
         />
       </div>
       {lines.length === 0 && <p class="empty">Nothing like that has happened lately.</p>}
-      {/* biome-ignore lint/a11y/noNoninteractiveTabindex: keys must be able to scroll it */}
+      {/* biome-ignore lint/a11y/noNoninteractiveTabindex: keyboard users must scroll the list */}
       <ol class="activity" tabIndex={0} aria-label="What has happened, newest first">
         {lines.map((line) => (
           <li key={line.key} class={line.isBad ? 'bad' : ''}>

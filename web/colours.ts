@@ -27,7 +27,10 @@ export function lettersOf(notebooks: readonly { id: string; name: string }[]): M
   return new Map(pairs);
 }
 
-/** Candidate labels, best first. Names such as s058 and Untitled12 differ in their numbers. */
+/**
+ * Candidate two-character labels for a notebook, best first. Digits are preferred, because names
+ * such as s058 and Untitled12 differ mainly in their numbers.
+ */
 function choicesFor(name: string): string[] {
   const file = name
     .split('/')

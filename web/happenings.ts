@@ -48,7 +48,7 @@ export function linesOf(happenings: readonly Happening[]): Line[] {
     .flatMap(lineOf);
 }
 
-/** Returns no line for an event about another user's notebook. */
+/** Converts an event to a log line, or to none if the user may not see the event's notebook. */
 function lineOf(happening: Happening): Line[] {
   const { number, at, kind: what, host, notebook, path, detail } = happening;
   if (notebook !== '' && path === undefined) return [];

@@ -13,7 +13,7 @@ import { choose, State } from './state.tsx';
 import { bytesText, gpusText, timeText } from './words.ts';
 
 const SHOWN_CELLS = 20;
-/** the gateway's cell records for the selected notebook */
+/** source code, message id and state of the selected notebook's cells, fetched from the gateway */
 const records = signal<{ id: string; cells: readonly CellRecord[] }>({ id: '', cells: [] });
 
 /** Details of the selected notebook: its state, actions and cells. */
@@ -22,7 +22,7 @@ export function Notebook({ row, cells }: { row: NotebookRow; cells: readonly Cel
   const isLive = kernel !== undefined;
   const newest = cells[0];
   const section = useFocus();
-  // The first sentence of the gateway's notice repeats the state.
+  // Drop the first sentence of the gateway's waiting notice, which repeats the state shown here.
   const outlook = /\. (.+)/.exec(kernel?.queue[0]?.reason ?? '')?.[1];
   // Refetch whenever the newest cell or its status changes.
   useEffect(() => {

@@ -83,7 +83,7 @@ function Heading({ by, rows }: { by: Column; rows: readonly NotebookRow[] }) {
   );
 }
 
-/** States that need no attention are shown only in a notebook's details. */
+/** Saving states that need no attention. The table omits them; a notebook's details show them. */
 const CALM: readonly SavingState[] = ['saved', 'verifying', 'unverified', 'unsupported'];
 
 function Row({ id, name, user, state, why, host, gpus, bytes, idleMs, kernel }: NotebookRow) {

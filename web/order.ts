@@ -40,7 +40,8 @@ export function sortBy(by: Column, rows: readonly NotebookRow[]): void {
 }
 
 /**
- * The rows that match all search words, in sorted order. Rows without a frozen position are last.
+ * The rows that match all search words, in the order fixed when the user last sorted. Rows that
+ * have no such fixed position come last.
  */
 export function inOrder(rows: readonly NotebookRow[], words: string): NotebookRow[] {
   const wanted = words.toLowerCase().split(/\s+/);

@@ -10,7 +10,7 @@ const NEAR_PX = 10;
 const MOST_CHARS = 20_000;
 const IMAGES = ['image/png', 'image/jpeg'] as const;
 /** ANSI escape sequences for colours and cursor movement. */
-// biome-ignore lint/suspicious/noControlCharactersInRegex: that is what they begin with
+// biome-ignore lint/suspicious/noControlCharactersInRegex: ANSI sequences begin with ESC
 const ESCAPES = /\u001b\[[0-9;]*[A-Za-z]/g;
 
 /** A cell's output so far, polled from the gateway while the cell runs. */
@@ -31,7 +31,7 @@ export function Output({ path, isOpen }: { path: string; isOpen: boolean }) {
   if (text === '' && images.length === 0)
     return <p class="help">{isOpen ? 'No output yet.' : 'It printed nothing.'}</p>;
   return (
-    // biome-ignore lint/a11y/noNoninteractiveTabindex: keys must be able to scroll it
+    // biome-ignore lint/a11y/noNoninteractiveTabindex: keyboard users must scroll the output
     <div ref={box} class="output" tabIndex={0} role="log" aria-label="Output">
       {text.length > MOST_CHARS && <p class="help">Earlier output is left out here.</p>}
       {text !== '' && <pre>{text.slice(-MOST_CHARS)}</pre>}

@@ -19,7 +19,8 @@ export function Page() {
   const isPast = isOver.value || now?.isPast === true;
   const hosts = hostRows(now, told);
   const notebooks = notebookRows(now, told);
-  // The gateway's total covers all users but only the present, so count rows for the past.
+  // Count hibernated notebooks from the rows when showing the past. The gateway's own count covers
+  // all users, but only the present.
   const sleeping = notebooks.filter(({ state }) => state === 'asleep').length;
   const asleep = isPast ? sleeping : (told?.totals?.asleep ?? sleeping);
   const open = notebooks.find(({ id }) => id === chosen.value);

@@ -9,11 +9,13 @@ export interface HostRow {
   /** details on the state; '' if none */
   readonly note: string;
   readonly gpus: readonly GpuView[];
-  /** ids of notebooks that have a copy there */
+  /** ids of the notebooks that have a replica on this host */
   readonly replicas: readonly string[];
 }
 
-/** reserved: GPUs that become free there are kept for a cell that has waited too long */
+/**
+ * A host's displayed state. `reserved`: its free GPUs are kept for a cell that has waited too long.
+ */
 export type HostRowState =
   | 'up'
   | 'reserved'
@@ -28,11 +30,11 @@ export interface NotebookRow {
   readonly id: string;
   readonly name: string;
   readonly user: string;
-  /** lost: too few of its copies are left */
+  /** `lost`: too few of the kernel's replicas are left to form a majority */
   readonly state: NotebookView['state'] | 'lost' | 'suspended';
-  /** why it waits, '' when it does not */
+  /** why the notebook's cell is waiting; '' if no cell waits */
   readonly why: string;
-  /** where its last cell ran, or runs */
+  /** host of the notebook's running or latest cell */
   readonly host: string;
   readonly hosts: readonly string[];
   readonly gpus: number;
@@ -44,7 +46,7 @@ export interface NotebookRow {
   readonly kernel: KernelStatus | undefined;
 }
 
-/** `h2` comes before `h10`. */
+/** Natural sort order for host ids, in which `h2` comes before `h10`. */
 const NATURAL = new Intl.Collator('en', { numeric: true });
 
 export function hostRows(view: View | undefined, status: SystemStatus | undefined): HostRow[] {
@@ -65,7 +67,7 @@ export function hostRows(view: View | undefined, status: SystemStatus | undefine
 
 function liveHost(host: HostStatus, seen: HostView | undefined): HostRow {
   const { id, note } = host;
-  // The scheduler fills a small host up to `gpusPerHost` with excluded GPUs.
+  // Show only the host's real GPUs: the scheduler pads small hosts to `gpusPerHost` with dummies.
   const gpus =
     seen?.gpus.slice(0, host.gpus || undefined) ?? Array.from({ length: host.gpus }, () => FREE);
   return { id, note, gpus, replicas: seen?.replicas ?? [], state: stateOf(host, seen) };
@@ -101,12 +103,14 @@ export function notebookRows(
   const known = view?.notebooks.filter(({ isKnown }) => isKnown) ?? [];
   const rows = known.map((allocated): NotebookRow => {
     const kernel = kernels.get(allocated.id);
-    // The scheduler counts a cell as running while its process still loads the variables.
+    // Show a cell as waiting while its process still loads the variables, although the scheduler
+    // already counts the cell as running.
     const isLoading = allocated.state === 'running' && kernel?.queue[0]?.reason.includes('loading');
     const notebook: NotebookView = isLoading ? { ...allocated, state: 'waiting' } : allocated;
     kernels.delete(notebook.id);
     const { id, user, host, cell, replicas } = notebook;
-    // The scheduler does not know what `%gpus` has chosen for the next cells.
+    // Between cells, prefer the gateway's GPU count: the scheduler does not know the `%gpus`
+    // setting.
     const gpus = cell?.gpus ?? kernel?.gpus ?? notebook.gpus;
     const state = cell?.isSuspended ? 'suspended' : sleepsOr(notebook, kernel);
     return {

@@ -166,7 +166,7 @@ const LINES: readonly Line[] = [
   },
 ];
 
-/** Resamples a what-if series to the chart's current times, which have advanced since. */
+/** Resamples a what-if series to the chart's time axis, which has advanced since the simulation. */
 function tried(times: readonly number[], line: 'provisioned' | 'bound') {
   const { times: own = [], [line]: values = [] } = answer.value ?? {};
   if (own.length < 2) return undefined;
@@ -274,7 +274,7 @@ function goTo(plot: UPlot): () => void {
   };
 }
 
-/** A line at the moment that the page shows. */
+/** Draws a vertical line in the chart at the past moment that the page shows. */
 function drawMoment(plot: UPlot): void {
   const at = moment.value === undefined ? undefined : view.value?.at;
   if (at === undefined) return;

@@ -4,7 +4,10 @@ import { POLICIES } from '../core/policies/index.ts';
 import type { WhatIfAnswer } from './model/chart.ts';
 import { answer, chart, view, wanted } from './model/model.ts';
 
-/** The options with the most effect: label, and factor from the form's unit to the option's. */
+/**
+ * The options that the what-if form offers. Each has a label, and the factor that converts the
+ * form's unit (such as minutes) to the option's unit (ms).
+ */
 const CHANGEABLE = {
   bufferHosts: ['spare hosts', 1],
   replicas: ['copies of each notebook', 1],
@@ -16,7 +19,7 @@ const CHANGEABLE = {
 } as const;
 type Changeable = keyof typeof CHANGEABLE;
 
-/** The form's values; '' means unchanged. */
+/** The policy selected in the what-if form; '' keeps the current policy. */
 const policy = signal('');
 const hosts = signal('');
 const option = signal<Changeable | ''>('');

@@ -52,7 +52,8 @@ export async function comparePolicies(given: Arguments): Promise<void> {
   const layers = await configLayers(given);
   const source = sourceOf(given, demandedText(given, 'trace'));
   const { notes, recordedOn, site, trace } = await loadSource(given, source);
-  // Notes that affect a share of the work are printed above the table instead.
+  // Skip import notes that have a `share` (the fraction of the work that they affect). Those notes
+  // are printed above the result table.
   printImportNotes(
     given,
     notes.filter(({ share }) => share === undefined),

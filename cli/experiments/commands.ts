@@ -54,7 +54,7 @@ const NAMES: OptionTable = {
   },
 };
 
-/** `nbos compare | experiment | report | fidelity | demo`. */
+/** Adds the commands `nbos compare`, `experiment`, `report`, `fidelity` and `demo`. */
 export function addExperimentCommands(program: Program): void {
   addCommand(
     program,

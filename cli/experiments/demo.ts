@@ -10,7 +10,7 @@ import { DEPRECATED_DEMO_TRACE } from '../deprecated.ts';
 
 export interface DemoOptions {
   readonly seed: number;
-  /** folder of results; a demonstration that lies there is replaced */
+  /** output folder; the results of an earlier demo in this folder are replaced */
   readonly out: string;
   readonly compare: (options: CompareOptions) => Promise<ComparedPolicies>;
 }

@@ -346,7 +346,8 @@ function addKernelspecGroup(program: Program): void {
     );
     return addCommand(
       group,
-      // Arguments that clients add for ipykernel (nbclient: --HistoryManager…) follow a --.
+      // `ignored` takes the arguments that Jupyter clients append for ipykernel, such as nbclient's
+      // --HistoryManager options. Our kernelspec puts `--` before those arguments.
       'run <file> [ignored..]',
       'the program that the kernelspec starts',
       { spec: word('kernelspec of the gateway') },

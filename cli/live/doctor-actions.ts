@@ -44,7 +44,10 @@ async function runChecks(given: Arguments, tell: (finding: Finding) => void): Pr
   return findings;
 }
 
-/** What this machine can check of the site's gateway: its TLS files and, with a token, its URL. */
+/**
+ * Reads from the site file what `nbos doctor` can check about the gateway: the TLS files, if they
+ * are on this machine, and the URL, if the gateway runs here or NBOS_TOKEN is set.
+ */
 function ofGateway({
   config,
 }: Settings): Pick<Subject, 'certificate'> & { url?: string | undefined } {

@@ -32,7 +32,7 @@ export async function collectGarbage(given: Arguments): Promise<void> {
   printResult(given, text, { removed: !isDry, items });
 }
 
-/** Credentials come from the environment of this command. */
+/** Opens the system's kernel state stores, with credentials from this process's environment. */
 async function storesOf(given: Arguments, data: string): Promise<KernelStore[]> {
   const cluster = knownCluster(data);
   if (assumedStores(cluster) !== '') printNote(given, assumedStores(cluster));
@@ -42,8 +42,8 @@ async function storesOf(given: Arguments, data: string): Promise<KernelStore[]> 
 }
 
 /**
- * Kernels in the stores that no host reports. Finds none while a host is away, because that host
- * may come back with its kernels.
+ * Finds stored data of kernels that the gateway does not know. Returns an empty list while any host
+ * is down, because that host may come back with such kernels.
  */
 async function strayKernelsOf(
   given: Arguments,

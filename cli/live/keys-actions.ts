@@ -53,7 +53,8 @@ export async function makeKeys(given: Arguments): Promise<void> {
   const known = list.names();
   for (const [id, pair] of pairs) known.set(id, pair.publicKey);
   for (const [id, pair] of pairs) {
-    // Write the file before allowing the key: an allowed key without a file needs --renew.
+    // Write the host's key file before adding its key to the allow list. In the other order, a
+    // crash could leave an allowed key without a file, which only --renew repairs.
     const hosts = Object.fromEntries([...known].filter(([name]) => name !== id));
     const host = id === SHARED_KEYS ? '' : id;
     const keys: HostKeys = { v: HOST_KEYS_FORMAT, host, pair, gateway, hosts, seal };

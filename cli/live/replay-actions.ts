@@ -35,7 +35,7 @@ import { comparison, simulatedUsage } from './replay-simulated.ts';
 /** How long a cell may take beyond its duration in the trace. It may wait long for GPUs. */
 const REPLY_TIMEOUT_MS = 600_000;
 
-/** A workload that is being played. */
+/** The state of a trace replay that is running against a live system. */
 interface Played {
   readonly trace: Trace;
   readonly sessions: readonly PlayedSession[];
@@ -130,12 +130,15 @@ async function playAndWrite(
   return compared;
 }
 
-/** Not a yargs default, because `nbos replay speed NAME` without --speed must change nothing. */
+/**
+ * The replay speed, by default 60 times real time. The default is not declared in yargs, because
+ * `nbos replay speed NAME` must be able to tell that --speed is missing.
+ */
 function speedOf(given: Arguments): number {
   return numberOf(given, 'speed') ?? 60;
 }
 
-/** The name of a workload that is played into the folder `out`. */
+/** Derives a replay's default name from the last part of its output folder's path. */
 function nameFrom(out: string): string {
   return basename(resolve(out))
     .replace(/[^\w.-]/g, '-')
@@ -144,8 +147,8 @@ function nameFrom(out: string): string {
 }
 
 /**
- * Cuts a journal to the part that was current at `began` (ms since the epoch) and all later parts.
- * Activity under earlier gateways is not part of the replay.
+ * Drops the parts of the gateway's journal that ended before the replay `began` (ms since the
+ * epoch). Activity under earlier gateway processes does not belong to the replay.
  */
 export function partsSince(journal: string, began: number): string {
   const lines = journal.split('\n');
@@ -175,8 +178,8 @@ export function clientOf(given: Arguments): AdminClient {
 
 async function loadedTrace(given: Arguments, gpus: number): Promise<Trace> {
   const path = demandedText(given, 'trace');
-  // Pass the host size only for these modes: --window or --most-sessions may still exclude
-  // oversized sessions.
+  // Give the importer the host size only if --oversize says how to fit sessions that are too large
+  // for a host. Otherwise check later: --window or --most-sessions may exclude them.
   const isFitted = ['drop', 'clip', 'spread'].includes(textOf(given, 'oversize') ?? '');
   const hosts = !isFitted ? {} : { hostTypes: [hostOf(gpus)] };
   const request = { ...importRequest(given), ...hosts };

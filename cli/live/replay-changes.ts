@@ -5,7 +5,10 @@ import { textTable } from '../../traces/files/text-table.ts';
 import { type Arguments, demandedText, numberOf, printResult, textOf } from '../arguments.ts';
 import { clientOf } from './replay-actions.ts';
 
-/** `nbos replay list | pause | resume | speed | stop | delete`. */
+/**
+ * Lists the trace replays on a gateway, or pauses, resumes, stops, deletes or sets the speed of
+ * one.
+ */
 export async function changeWorkload(given: Arguments): Promise<void> {
   const client = clientOf(given);
   const change = demandedText(given, 'change');

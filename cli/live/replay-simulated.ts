@@ -24,8 +24,8 @@ const TIMEOUT_MS = 10_000;
 const SEEDS = 5;
 
 /**
- * Simulates the trace on this cluster and returns the busy GPUs for each column of a chart that
- * ends at `endMs`. Empty on timeout.
+ * Simulates the trace with the live system's policy and options. Returns the number of busy GPUs in
+ * each of CHART_COLUMNS time slices up to `endMs`, or an empty array on timeout.
  */
 export async function simulatedUsage(
   original: Trace,

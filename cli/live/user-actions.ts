@@ -18,7 +18,7 @@ export async function listUsers(given: Arguments): Promise<void> {
   printResult(given, usersText(users), users);
 }
 
-/** `nbos quota NAME --gpus 4`. */
+/** `nbos quota NAME`: sets a user's quotas, fair-share weight or priority. */
 export async function changeQuota(given: Arguments): Promise<void> {
   const change: QuotaChange = {};
   for (const [option, kind] of KINDS) {
@@ -42,7 +42,10 @@ export async function showUsage(given: Arguments): Promise<void> {
   printResult(given, isSet(given, 'csv') ? usageCsv(rows) : usageText(rows), rows);
 }
 
-/** No formula escaping is needed: user names cannot begin with a formula character. */
+/**
+ * Formats usage as CSV. User names cannot begin with a character that starts a spreadsheet formula,
+ * so formulas need no escaping.
+ */
 function usageCsv(rows: readonly MonthlyUsage[]): string {
   const lines = rows.map(
     ({ month, user, gpuHours }) => `${month},${escapeCsv(user)},${gpuHours.toFixed(6)}`,

@@ -37,7 +37,8 @@ export async function simulateOne(given: Arguments): Promise<void> {
   const source = sourceOf(given, demandedText(given, 'trace'));
   const { trace, notes, recordedOn, site } = await loadSource(given, source);
   warnOfModelSize(given, layers, site);
-  // Notes that affect a share of the work are printed above the table instead.
+  // Skip import notes that have a `share` (the fraction of the work that they affect). Those notes
+  // are printed above the summary table.
   printImportNotes(
     given,
     notes.filter(({ share }) => share === undefined),
@@ -169,7 +170,7 @@ export async function showConfig(given: Arguments): Promise<void> {
   printResult(given, lines.join('\n'), rows);
 }
 
-/** Structures are shown by size; --json has them whole. */
+/** Formats an option's default value. Arrays and objects show only their number of items. */
 function shown(value: unknown): string {
   if (Array.isArray(value)) return value.length === 0 ? '[]' : `[${value.length} items]`;
   if (typeof value === 'object') return `{${Object.keys(value as object).length} items}`;

@@ -17,7 +17,7 @@ export interface CheckOrder {
 }
 
 export interface CheckAnswer {
-  /** name of the policy; only the worker loads its file */
+  /** name of the policy, which the worker reports because only the worker loads the policy file */
   readonly policy: string;
   readonly outcome: SuiteOutcome;
 }
@@ -68,7 +68,10 @@ export async function checkPolicyFile(given: Arguments): Promise<void> {
   report(given, file, policy, outcomes, orders.length);
 }
 
-/** A policy that cannot even be loaded fails with an error of its own, not with a check. */
+/**
+ * Returns the error to throw if the worker could not load the policy. Returns undefined if the
+ * worker crashed or timed out, which counts as a failed check instead.
+ */
 function loadingError({ code, message, hint }: PlainError): NbosError | undefined {
   const isOfProcess = code === '' || code === 'experiment-failed';
   return isOfProcess ? undefined : new NbosError(code as ErrorCode, message, hint);

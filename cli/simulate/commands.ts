@@ -23,7 +23,7 @@ function run(action: Action): (given: Arguments) => Promise<void> {
   return async (given) => (await import('./actions.ts'))[action](given);
 }
 
-/** `nbos simulate | explain | plan | step | policy | config`. */
+/** Adds the commands `nbos simulate`, `explain`, `view`, `plan`, `step`, `policy` and `config`. */
 export function addSimulationCommands(program: Program): void {
   addCommand(
     program,
@@ -81,7 +81,7 @@ export function addSimulationCommands(program: Program): void {
       group,
       'check <file>',
       'run the shared suite on a policy file',
-      // Built-in policies need a tenth of a second for a check.
+      // The default of 10 s is generous: built-in policies need about 0.1 s per check.
       { timeout: duration('timeout', 'most CPU time of one check', { default: '10s' }) },
       async (given) => (await import('./check-policy.ts')).checkPolicyFile(given),
       { file: { type: 'string', describe: 'a .ts or .js file, or a name', demandOption: true } },

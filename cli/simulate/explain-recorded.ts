@@ -20,9 +20,9 @@ import { liveJournal } from './recorded.ts';
 
 /** A cell that a gateway has scheduled. */
 interface Wanted {
-  /** id of its kernel, or path of its notebook */
+  /** id of the cell's kernel, or path of the cell's notebook */
   readonly kernel: string;
-  /** number in the kernel's log; undefined for the latest */
+  /** the cell's number in the kernel's log; undefined selects the kernel's latest cell */
   readonly cell: number | undefined;
 }
 
@@ -35,7 +35,8 @@ export async function explainLive(given: Arguments): Promise<Explanation> {
   const { kernels, user } = await client.status();
   const name = demandedText(given, 'run');
   if (JOB_ID.test(name) && !kernels.some((each) => each.id.startsWith(name) && each.queue.length)) {
-    // A job has no cell before it joins the scheduler's queue, and none after its end.
+    // The scheduler sees a job as a cell only from the time it is queued until it ends. At other
+    // times there is no cell to explain, so show the job's state.
     const job = await client.json<JobStatus>(`/nbos/jobs/${name}`).catch(() => undefined);
     if (job) return { text: `job ${name}: ${job.state}\n${job.reason}`.trim(), json: { job } };
   }
@@ -69,7 +70,10 @@ async function partsSince(client: AdminClient, wanted: Wanted): Promise<JournalP
   return parts;
 }
 
-/** A cell of a run that `nbos replay` recorded. @throws NbosError journal-invalid, usage */
+/**
+ * Explains a cell's wait from the journal of a run that `nbos replay` recorded.
+ * @throws NbosError journal-invalid, usage
+ */
 export async function explainJournal(given: Arguments): Promise<Explanation> {
   const kernel = textOf(given, 'session') ?? '';
   const cell = numberOf(given, 'cell');
@@ -103,7 +107,8 @@ async function explained(
     names,
     epochMs: start.epochMs,
   };
-  // A cell may end in a later part of the same scheduler.
+  // The cell may end in a later journal part, so include all later parts that the same scheduler
+  // instance wrote (same `epochMs`).
   const parts = all.slice(first).filter((each) => each.start.epochMs === start.epochMs);
   const watch = new CellWatch(session, cell);
   const observer = {
@@ -125,7 +130,7 @@ async function explained(
   return explainFromRecord(about, reported.history, reported.past, why, reported.events);
 }
 
-/** Finds the cell in the last journal part that has it. `parts[0]` has its submission. */
+/** The cell's latest state in the journal. `parts[0]` must contain the cell's submission. */
 function inJournal(parts: readonly JournalPart[], session: number, cell: number) {
   let found: { history: History; past: PastCell } | undefined;
   for (const part of parts) {
@@ -138,7 +143,10 @@ function inJournal(parts: readonly JournalPart[], session: number, cell: number)
   return found!;
 }
 
-/** The same cell in the reports, which cover only the last gateway of a journal. */
+/**
+ * Finds a journal's cell in the run's CSV reports. Undefined if it is not there: the reports cover
+ * only the time since the gateway's last start.
+ */
 async function inReports(folder: string, journal: History, wanted: PastCell) {
   const history = await readHistory(folder);
   if (history.epochMs !== journal.epochMs || history.hosts.length === 0) return undefined;

@@ -10,8 +10,8 @@ import { keptReport } from '../../experiments/fidelity/run-history.ts';
 import { type About, type Explanation, explanationOf, type Hop } from './explanation.ts';
 
 /**
- * Explains a cell without a scheduler: by its recorded events where the run kept them, else by its
- * steps, and by what the other cells held on each host when it began to wait.
+ * Explains a cell's wait without rerunning the scheduler. Uses the cell's recorded events, or else
+ * the durations of its steps, and adds the GPUs in use on each host when the wait began.
  */
 export function explainFromRecord(
   about: About,
@@ -41,7 +41,7 @@ export async function recordedHops(folder: string, id: string, cell: number): Pr
     return [{ at, fact, host, gpuMillis, detail: table.texts('detail')[row]! }];
   });
   if (!hops.some(({ fact }) => fact === 'commit')) return hops;
-  // Version 1 says commit and release for what is now bind and unbind.
+  // In format version 1, the events `bind` and `unbind` were named `commit` and `release`.
   const renamed: Record<string, string> = { commit: 'bind', release: 'unbind' };
   return hops.map((hop) => ({ ...hop, fact: renamed[hop.fact] ?? hop.fact }));
 }

@@ -13,7 +13,10 @@ export interface Explanation {
   readonly json: unknown;
 }
 
-/** One thing that happened to a cell. `fact` is a kind of the scheduler's facts, or `held`. */
+/**
+ * One event in a cell's history. `fact` is the type of the scheduler's event, such as `wait` or
+ * `bind`, or `held` for a line that reports the GPUs in use on a host.
+ */
 export interface Hop {
   readonly at: number;
   readonly fact: string;
@@ -25,7 +28,7 @@ export interface Hop {
 /** Which cell is explained. */
 export interface About {
   readonly title: string;
-  /** the members that name the cell in JSON */
+  /** the fields that identify the cell in `--json` output */
   readonly json: Readonly<Record<string, string | number>>;
   /** host names by id */
   readonly names?: ReadonlyMap<number, string>;
@@ -35,11 +38,11 @@ export interface About {
 
 export interface Account extends About {
   /**
-   * `repeated`: a rerun that matched the record; `record`: the record alone; `simulated`: a new
-   * simulation that differs from the record
+   * Origin of the explanation. `repeated`: a rerun that matched the run's recorded results;
+   * `record`: those results alone; `simulated`: a new simulation that differs from them.
    */
   readonly source: 'repeated' | 'record' | 'simulated';
-  /** one line that says why the source is not `repeated` */
+  /** one line that tells the user why the run could not be reproduced */
   readonly note?: string;
   readonly hops: readonly Hop[];
   /** undefined while the cell has no outcome */
@@ -115,7 +118,8 @@ function textOf({ title, note, hops, cell, names, epochMs }: Account): string {
       ? `${formatDuration(start)} (${start} ms)`
       : new Date(epochMs + start).toISOString();
   if (cell !== undefined) lines.push(`submitted at ${moment}`);
-  // Allocation and binding happen at the same moment, so one line covers both.
+  // Omit `allocate` and `release` events: GPUs are allocated and bound at the same moment, so the
+  // lines for `bind` and `unbind` cover them.
   const told = hops.filter(({ fact }) => fact !== 'allocate' && fact !== 'release');
   for (const hop of told) {
     const host = names?.get(hop.host) ?? (hop.host < 0 ? 'a host' : `host ${hop.host}`);

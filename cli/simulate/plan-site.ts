@@ -43,10 +43,14 @@ const DAY_MS = 24 * HOUR_MS;
 const POLICIES = 'notebookos,culling,culling-saved,reservation';
 const TARGET = 'delay.p99<30s';
 const LEAST_OTHER_SHARE = 0.05;
-/** Notes that the assumptions cover. Every other note of the import is a warning. */
+/**
+ * Codes of import notes that the report's assumptions already state. Other notes become warnings.
+ */
 const ROUTINE_NOTES = ['interval-inferred', 'sessions'];
 
-/** `nbos plan --trace`: one page on the servers that a site needs, from its own exports. */
+/**
+ * `nbos plan --trace`: reports how many servers a site needs, from its exported logs and metrics.
+ */
 export async function planFromExports(given: Arguments): Promise<void> {
   const out = outputFolder(given);
   const target = parseTarget(textOf(given, 'target') ?? TARGET);
@@ -123,7 +127,10 @@ function serversOf(config: Config): number[] {
     .slice(0, config.hosts);
 }
 
-/** Sets whole servers aside for the peak of the work outside the log, if that work matters. */
+/**
+ * Reserves whole servers for the peak of the GPU work that the site's log does not cover. Undefined
+ * if that work's share is below LEAST_OTHER_SHARE.
+ */
 function otherWorkOf({ notes, site }: SourcedTrace, servers: number[]): SiteReport['otherWork'] {
   const { share = 0, gpuHours = 0 } = notes.find(({ code }) => code === 'work-of-others') ?? {};
   const gpus = site?.otherGpus ?? 0;
@@ -184,7 +191,8 @@ function doubtsOf(
   chosen: PartialConfig,
   site: Site | undefined,
 ): string[] {
-  // A week's export begins with the first notebook on Monday, not at midnight.
+  // Count more than six days as a full week: a week's log begins with the first notebook on Monday,
+  // not at midnight.
   const ms = spanMs > 6 * DAY_MS ? Math.max(spanMs, 7 * DAY_MS) : spanMs;
   const doubts = [
     tooLittle({ notebooks: trace.sessions.count, cells: trace.cells.count, ms }, target),

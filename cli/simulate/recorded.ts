@@ -26,7 +26,7 @@ import { sourceIn } from './repeat.ts';
 
 export interface Recorded {
   readonly trace: Trace;
-  /** options of the system that it was recorded on */
+  /** simulator options that describe the system on which the trace was recorded */
   readonly config: PartialConfig;
 }
 
@@ -53,7 +53,8 @@ export async function loadRecorded(given: Arguments, from: string | undefined): 
   const trace = workloadTrace(work, from ?? 'the running system', loop);
   if (trace === undefined || trace.cells.count === 0)
     throw new NbosError('trace-empty', 'nobody has run a cell in what was recorded');
-  // Fit the simulator's latencies to the steps that the longest part recorded.
+  // Fit the simulator's latencies to the durations measured in the journal part with the most
+  // events.
   const longest = parts.reduce(longer);
   const why = whyNotRepeated(longest);
   if (why !== '')
@@ -63,7 +64,9 @@ export async function loadRecorded(given: Arguments, from: string | undefined): 
   return { trace, config: { ...sizesOf(longest.config), ...fitted, loop, oversize: 'drop' } };
 }
 
-/** The trace of a simulated run; when that is gone, the cells that the run has recorded. */
+/**
+ * Loads a simulated run's trace. If the trace file is gone, rebuilds it from the run's cells.csv.
+ */
 async function loadSimulated(given: Arguments, folder: string): Promise<Recorded> {
   const record = readRun(folder);
   const config = sizesOf(record['config'] as PartialConfig);

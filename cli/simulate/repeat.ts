@@ -69,15 +69,17 @@ export function sourceIn(value: unknown): RunSource | undefined {
 }
 
 export interface Repetition {
-  /** the cell for which hosts' refusals are recorded; the rerun may stop at its reply */
+  /**
+   * the cell for which to record why each host was refused; the rerun may stop once that cell ends
+   */
   readonly explain?: { readonly session: number; readonly cell: number };
   /** receives the new engine, and returns the listener for its events */
   readonly watch: (engine: Engine) => (event: Event, effects: readonly Effect[]) => void;
 }
 
 /**
- * Simulates a run again and compares the result with its record. Returns '' if they match, else the
- * reason why the rerun cannot stand in for the record.
+ * Simulates a run again and compares the outcome with the run's saved reports. Returns '' if they
+ * match, else the reason why the run cannot be reproduced.
  * @throws NbosError interrupted
  */
 export async function repeatRun(
@@ -162,7 +164,8 @@ class RecordCheck {
 
   end(state: State): void {
     const { hosts, summary, hasCells } = this.#history;
-    // Version 1 runs continued after the last user had left, and released hosts in that time.
+    // Treat times from the end of the rerun on as -1 (never happened). Runs of format version 1
+    // continued after the last user had left, and released hosts in that time.
     const soFar = (at: number): number => (at >= state.now ? -1 : at);
     const areHostsSame = hosts.every(({ host, upAt, endAt }) => {
       const again = state.hosts[host] ?? { upAt: -1, endAt: -1 };

@@ -77,7 +77,10 @@ function parseAnswer(
   throw new NbosError('policy-failed', `step ${step}: found ${found}`, ANSWERS);
 }
 
-/** The scheduler would refuse these answers too, but would blame the base policy. */
+/**
+ * Validates the host and GPUs that the external program chose. The scheduler would reject a bad
+ * choice too, but its error would blame the policy given with --policy.
+ */
 function checkPlace(
   { host, gpus }: Place,
   offered: readonly HostView[],
@@ -100,7 +103,10 @@ function checkPlace(
     );
 }
 
-/** Leaves out run times, which a real scheduler would not know in advance. */
+/**
+ * Writes a message to stdout as one JSON line. Omits the cells' run times (`expectedMs`), which a
+ * real scheduler would not know in advance.
+ */
 function send(message: object): void {
   const text = JSON.stringify(message, (key, value) => (key === 'expectedMs' ? undefined : value));
   const bytes = Buffer.from(`${text}\n`);
@@ -121,7 +127,9 @@ function* inputLines(): Generator<string, undefined> {
   throw new NbosError('policy-failed', `an answer exceeds ${MOST_ANSWER_BYTES} bytes`, ANSWERS);
 }
 
-/** Waits for a descriptor that is in non-blocking mode, for as long as its other end is open. */
+/**
+ * Retries a read or write while it fails with EAGAIN, so that a non-blocking pipe acts as blocking.
+ */
 function blocking(transfer: () => number): number {
   for (;;) {
     try {

@@ -34,7 +34,10 @@ export function withoutSales(comparison: Comparison): Comparison {
   return { ...comparison, policies };
 }
 
-/** Savings against `reservation` alone overstate what a site that stops idle kernels would gain. */
+/**
+ * Suggests adding the culling policies when the baseline is `reservation`. Savings against that
+ * baseline alone overstate the gain for a site that already stops idle kernels.
+ */
 export function cullingHint(policies: readonly string[]): string {
   if (policies[0] !== 'reservation' || policies.some((name) => name.startsWith('culling')))
     return '';

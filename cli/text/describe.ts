@@ -1,7 +1,7 @@
 import { shortNumber, textTable } from '../../traces/files/text-table.ts';
 import { DESCRIBED_QUANTILES, type Description } from '../../traces/inspect/describe.ts';
 
-/** A description as text for a terminal; ends with a newline. */
+/** Formats a trace's statistics for a terminal. The text ends with a newline. */
 export function descriptionText(d: Description): string {
   const header = [
     'measure',

@@ -12,12 +12,12 @@ export interface ProgressOptions {
   readonly scale?: number;
   readonly quiet?: boolean;
   readonly stream?: NodeJS.WriteStream;
-  /** ms from any origin; for tests */
+  /** clock in ms, which tests can replace */
   readonly now?: () => number;
 }
 
 export interface Progress {
-  /** `total` 0 or less: not known yet */
+  /** Reports progress. Pass a `total` of 0 or less while the total is unknown. */
   readonly update: (done: number, total: number) => void;
   /** Clears the line. */
   readonly end: () => void;
@@ -52,7 +52,7 @@ export function startProgress(label: string, options: ProgressOptions): Progress
   };
 }
 
-/** The text of one line; `rate` is per ms. */
+/** Formats the progress bar's line. `rate` is the number of `unit`s done per millisecond. */
 export function progressLine(
   label: string,
   done: number,

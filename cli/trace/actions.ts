@@ -56,7 +56,7 @@ export async function withReadingBar(
   }
 }
 
-/** One line for each note, on stderr. */
+/** Prints each note from a trace import as one line on stderr. */
 export function printImportNotes(given: Arguments, notes: readonly ImportNote[]): void {
   for (const note of notes) printNote(given, `note: ${noteText(note)}`);
 }
@@ -65,7 +65,7 @@ function requestOf(given: Arguments): Arguments {
   return importRequest(given);
 }
 
-/** Writes a native folder and prints what it holds. */
+/** Writes a trace in our native format to the folder given by `--out`, and prints its size. */
 function save(
   given: Arguments,
   trace: Trace,

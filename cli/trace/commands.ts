@@ -36,7 +36,7 @@ function run(action: Action): (given: Arguments) => Promise<void> {
   return async (given) => (await import('./actions.ts'))[action](given);
 }
 
-/** `nbos trace import | check | describe | synthesize | sample`. */
+/** Adds the command group `nbos trace`: import, check, describe, synthesize and sample. */
 export function addTraceCommands(program: Program): void {
   addGroup(program, 'trace', 'import, check, describe, synthesize or sample workloads', (group) => {
     addCommand(

@@ -6,7 +6,10 @@ import type { CheckedCluster } from '../../traces/inspect/check.ts';
 import { type Arguments, textOf } from '../arguments.ts';
 import { configLayers } from '../run-flags.ts';
 
-/** Options of the hosts that a trace was recorded on, all of which may be up at once. */
+/**
+ * Simulator options for the cluster on which a trace was recorded: its host types, and a host limit
+ * that lets all of its hosts be up at once.
+ */
 export function recordedHosts(hostTypes: readonly HostType[] | undefined): PartialConfig {
   if (hostTypes === undefined) return {};
   return { hostTypes, hosts: hostTypes.reduce((sum, { maxHosts }) => sum + maxHosts, 0) };

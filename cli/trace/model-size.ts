@@ -2,7 +2,7 @@ import type { PartialConfig } from '../../core/config/options.ts';
 import type { Site } from '../../traces/formats/site.ts';
 import { type Arguments, printNote } from '../arguments.ts';
 
-/** The memory of an A100 or H100, used where nothing describes the GPUs. */
+/** GPU memory assumed when neither metrics nor options give it: that of an A100 or H100. */
 const ASSUMED_GB = 80;
 
 /** A warning if the user's model size exceeds a GPU's memory, which no simulation checks; or ''. */

@@ -7,7 +7,9 @@ import { modelsOf } from '../../sim/scenarios.ts';
 import type { Site } from '../../traces/formats/site.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 
-/** The options that a site's metrics imply, under those that the user has chosen. */
+/**
+ * Simulator options derived from a site's GPU metrics, overridden by the user's options (`chosen`).
+ */
 export function siteConfig(site: Site | undefined, chosen: PartialConfig): PartialConfig {
   const { servers = [], modelMb } = site ?? {};
   const hasServers = servers.length > 0 && chosen.hostTypes === undefined;
@@ -20,8 +22,9 @@ export function siteConfig(site: Site | undefined, chosen: PartialConfig): Parti
 }
 
 /**
- * Host types with enough cores and memory that only GPUs limit this trace, or nothing if the
- * default hosts have them. Exports do not describe the servers, but the work did run on them.
+ * Enlarges the cores and memory of the host types until only GPUs limit this trace. Returns {} if
+ * the hosts are large enough already. A site's logs do not give its servers' cores and memory, but
+ * the servers were evidently large enough to run the work.
  */
 export function ampleHosts(config: PartialConfig, { shapes }: Trace): PartialConfig {
   const perGpu = (key: 'cpuMillis' | 'memoryMb'): number =>
@@ -47,7 +50,10 @@ export function serversText(servers: readonly number[]): string {
   }).join(' and ');
 }
 
-/** Says which facts the metrics gave, and which flags supply the others. */
+/**
+ * A note for the user on the servers and model sizes found in the site's GPU metrics, and on the
+ * flags that override them.
+ */
 export function siteNote({ servers, modelMb }: Site, chosen: PartialConfig): string {
   const hosts = serversText(servers) || 'no server names';
   const models = modelMb === undefined ? 'no model sizes' : `models of ${modelMb} MB`;

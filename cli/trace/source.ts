@@ -15,7 +15,9 @@ import { importRequest, windowRequest } from './flags.ts';
 
 const HOUR_MS = 3_600_000;
 
-/** The trace that a command line names; window and sample are drawn by `--seed`. */
+/**
+ * Builds a trace specification from the flags. `--seed` seeds the choice of window and sessions.
+ */
 export function sourceOf(given: Arguments, path: string): FileTrace {
   const { format, ...options } = importRequest(given);
   const { windowMs, fromMs, peakGpus, seed } = windowRequest(given, numberOf(given, 'seed') ?? 1);
@@ -35,7 +37,7 @@ export function sourceOf(given: Arguments, path: string): FileTrace {
 export interface SourcedTrace {
   readonly trace: Trace;
   readonly notes: readonly ImportNote[];
-  /** options of the hosts that the trace was recorded on; empty where it does not say */
+  /** simulator options for the hosts on which the trace was recorded; empty if they are unknown */
   readonly recordedOn: PartialConfig;
   readonly site: Site | undefined;
 }

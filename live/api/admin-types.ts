@@ -7,10 +7,10 @@ export type { JournalLine } from '../../core/record/journal.ts';
 
 /** Requests and responses of the admin API. docs/reference/http-api.md lists its routes. */
 
-/** GET /nbos/status */
+/** The response of GET /nbos/status: the state of the gateway, its hosts and its kernels. */
 export interface SystemStatus {
   gateway: { pid: number; url: string; version: string; policy: string; startedAt: string };
-  /** the caller */
+  /** the authenticated user who made the request */
   user?: { id: string; admin: boolean };
   /** the caller logged in through OpenID, and can create tokens at /nbos/account */
   hasAccount?: boolean;
@@ -38,16 +38,20 @@ export interface HostStatus {
   gpusCommitted: number;
   /** the part of `gpusCommitted` that runs cells now; the rest is reserved for open notebooks */
   gpusRunning?: number;
-  /** numbers of the excluded GPUs; omitted if there are none */
+  /**
+   * device numbers of the host's GPUs that are excluded from scheduling; omitted if there are none
+   */
   excludedGpus?: number[];
-  /** an operator has taken it out of service, whether its agent runs or not */
+  /** an operator has taken the host out of service, whether or not its agent is running */
   isDrained?: true;
-  /** it has missed heartbeats, and gets no new work */
+  /** the host has missed heartbeats, and gets no new work */
   isSuspect?: true;
-  /** its next free GPUs are for a cell that has waited too long */
+  /**
+   * the next GPUs that become free on this host are reserved for a cell that has waited too long
+   */
   isReserved?: true;
   replicas: number;
-  /** why it is not used, or '' */
+  /** why the host is not in use, or '' */
   note: string;
   /** why this host cannot enforce GPU leases; omitted if it can */
   unguardedGpus?: string;
@@ -61,34 +65,42 @@ export interface KernelStatus {
   spec: string;
   path: string;
   state: string;
-  /** id of the replica that ran last or runs; '' before the first cell */
+  /** id of the replica that runs the current cell or ran the latest; '' before the first cell */
   executor: string;
   replicas: ReplicaStatus[];
   unreplicated: { name: string; reason: string }[];
   pinned: string[];
-  /** the kind of each of `pinned`; left out by gateways of 0.2, as is `saving` */
+  /**
+   * The kind of each entry of `pinned` (the reasons why the kernel is tied to its process), in the
+   * same order. Gateways of version 0.2 omit this field.
+   */
   pinKinds?: PinKind[];
   saving?: SavingStatus;
   stateBytes: number;
   /** ms that the last cell's reply waited while its changes were recorded and replicated */
   savedMs: number;
-  /** undefined if there is no store, or the kernel has no Raft leader now */
+  /**
+   * How far the store's copy of the kernel lags behind. Undefined if the system has no store, or
+   * the kernel has no Raft leader now.
+   */
   store?: StoreStanding;
-  /** default number of GPUs for its cells */
+  /** default number of GPUs for the kernel's cells */
   gpus?: number;
-  /** ms since anybody used it */
+  /** ms since the kernel was last used */
   idleMs?: number;
-  /** days for which its variables are retained after a shutdown; omitted if they are not */
+  /**
+   * days for which the kernel's variables are kept after a shutdown; omitted if they are not kept
+   */
   keptDays?: number;
-  /** why it cannot hibernate now; omitted if it can */
+  /** why the kernel cannot hibernate now; omitted if it can */
   noSleep?: string;
-  /** GPUs of the executor's host that the running cell holds */
+  /** device numbers of the GPUs that the running cell holds on its host */
   devices: number[];
   /** waiting and running cells, oldest first */
   queue: {
     cell: number;
     state: 'waiting' | 'running';
-    /** committed to the kernel's log, so it is answered even if this gateway fails */
+    /** the cell is committed to the Raft log, so it gets a reply even if this gateway fails */
     isAccepted: boolean;
     reason: string;
     sinceMs: number;
@@ -98,14 +110,16 @@ export interface KernelStatus {
 /** How far the store's copy of a kernel lags behind. */
 export interface StoreStanding {
   saved: boolean;
-  /** ms that it has been behind, 0 when it is not */
+  /** ms for which the kernel has had changes that the store lacks; 0 if all are saved */
   behindMs: number;
   /** size of the files that are not saved yet */
   bytes: number;
 }
 
 export interface ReplicaStatus {
-  /** "KERNEL/MEMBER", with the first 8 characters of the kernel's id */
+  /**
+   * "KERNEL/MEMBER": the first 8 characters of the kernel's id, and the replica's Raft member id
+   */
   id: string;
   host: string;
   /** pid of the kernel process, 0 when there is none */
@@ -117,14 +131,17 @@ export interface ReplicaStatus {
   kept?: KeptGpus;
 }
 
-/** POST /nbos/workspace {mark}: whether a host that is up sees the gateway's workspace. */
+/**
+ * One host's entry in the response of POST /nbos/workspace: whether the host sees a test file that
+ * the caller has created in the workspace.
+ */
 export interface HostSight {
   host: string;
-  /** unknown: its kernels have a volume, or it did not answer */
+  /** `unknown` if the host did not answer, or has no workspace folder, as with a Docker volume */
   sees: 'yes' | 'no' | 'unknown';
 }
 
-/** POST /nbos/faults, only with --enable-faults */
+/** Body of POST /nbos/faults, which injects a fault. The gateway needs --enable-faults. */
 export type FaultRequest =
   | { fault: 'fail-next'; kernel: string }
   | { fault: 'yield-next'; kernel: string; times?: number }
@@ -134,7 +151,9 @@ export type FaultRequest =
   | { fault: 'disk-full'; host: string; forMs?: number }
   | { fault: 'move-every-cell'; on: boolean };
 
-/** POST /nbos/kernels/ID/migrate */
+/**
+ * Body of POST /nbos/kernels/ID/migrate, which moves one of the kernel's replicas to another host.
+ */
 export interface MigrateRequest {
   /** replica to move; by default, a standby if possible */
   replica?: string;
@@ -142,7 +161,7 @@ export interface MigrateRequest {
   to?: string;
 }
 
-/** POST /nbos/kernels/ID/sleep */
+/** Body of POST /nbos/kernels/ID/sleep, which hibernates the kernel. */
 export interface SleepRequest {
   /** hibernate even if that loses something that cannot be restored, such as a socket */
   force?: boolean;
@@ -156,8 +175,9 @@ export interface RecoverRequest {
 
 export interface RecoverAnswer {
   kernel: string;
-  /** the replica's new id, and its host; '' if the kernel's next cell restores it */
+  /** new id of the recovered replica; '' if the kernel is restored only at its next cell */
   replica: string;
+  /** host of the recovered replica; '' if the kernel is restored only at its next cell */
   host: string;
 }
 
@@ -173,10 +193,10 @@ export interface MigrateAnswer {
 export interface CellRecord {
   cell: number;
   msgId: string;
-  /** execution count, 0 before it has one */
+  /** the cell's Jupyter execution count; 0 until a count is assigned */
   count: number;
   state: 'waiting' | 'running' | 'ok' | 'error' | 'aborted';
-  /** source as sent; `nbos output` finds the notebook's cell by it */
+  /** the cell's source code, which `nbos output` uses to find the cell in a notebook file */
   code?: string;
   /** id of the notebook's cell where the client sends it (metadata `cellId`) */
   cellId?: string;
@@ -190,36 +210,40 @@ export interface UserUsage {
   gpus: Used;
   /** GPU-hours in the last seven days */
   gpuHours: Used;
-  /** variables of all kernels, MB */
+  /** total size of the variables of the user's kernels, in MB */
   stateMb: Used;
-  /** for the policy `fair`: the user's share under contention, and the user's priority */
+  /** under the policy `fair`: the user's relative share of the GPUs when users compete for them */
   weight: number;
+  /** under the policy `fair`: users with a higher number are served first */
   priority: number;
 }
 
 /** A setting or option of a running gateway. */
 export interface EffectiveSetting {
   name: string;
-  /** its full name in the site file, such as `gateway.tlsCert`; left out if it is only a flag */
+  /** the setting's full name in the site file, such as `gateway.tlsCert`; omitted if it has none */
   siteName?: string | undefined;
-  /** the gateway's flag for it, if it has one of its own */
+  /** the gateway's command-line flag for this setting, if there is one */
   flag?: string;
-  /** URLs are shown without credentials */
+  /** the value in effect; credentials are removed from URLs */
   value: unknown;
-  /** `remembered`: from an earlier start. `default` includes what the policy chooses. */
+  /**
+   * Origin of the value. `remembered`: stored at an earlier start of the gateway. `default`
+   * includes the scheduling policy's defaults.
+   */
   from: 'flag' | 'site file' | 'remembered' | 'default';
 }
 
-/** GET /nbos/settings */
+/** The response of GET /nbos/settings: the configuration that the running gateway uses. */
 export interface EffectiveSettings {
   settings: EffectiveSetting[];
-  /** about settings that have no effect, wait for a restart, or are only remembered */
+  /** warnings about settings that have no effect, need a restart or remain from an earlier start */
   warnings: string[];
 }
 
 /** One row of GET /nbos/usage. */
 export interface MonthlyUsage {
-  /** 2026-11, in UTC */
+  /** calendar month in UTC, such as 2026-11 */
   month: string;
   user: string;
   gpuHours: number;
@@ -248,10 +272,13 @@ export interface TokenRecord {
   createdAt: string;
   /** ISO time of expiry; omitted for the first admin's token, which never expires */
   endsAt?: string;
-  /** only in the response that creates the token */
+  /** the secret token itself; present only in the response that creates the token */
   token?: string;
-  /** likewise: the user's top-level workspace folders; omitted for the whole workspace */
+  /**
+   * The top-level workspace folders that the user may access. Present only in the response that
+   * creates the token, and omitted if the user may access the whole workspace.
+   */
   folders?: readonly string[];
-  /** the user's own folder already had files */
+  /** true if the user's workspace folder already contained files when the token was created */
   isFolderFound?: boolean;
 }

@@ -1,4 +1,4 @@
-/** What the routes under /nbos/jobs take and return. */
+/** The format of a job id: eight hexadecimal digits. */
 
 export const JOB_ID = /^[0-9a-f]{8}$/;
 /** Most bytes of standard input in one request. */
@@ -27,7 +27,7 @@ export interface JobStatus {
   /** how many of the retries are used */
   restarts: number;
   kernel: string;
-  /** '' before the job starts */
+  /** id of the host that runs the job; '' before the job starts */
   host: string;
   /** ISO 8601 */
   submittedAt: string;
@@ -45,7 +45,7 @@ export interface JobOutput {
 export interface JobLogPage {
   job: JobStatus;
   outputs: JobOutput[];
-  /** `from` of the next request */
+  /** log position to pass as `from` when requesting the next page */
   next: number;
   /** position of the log's end at this moment */
   end: number;
@@ -54,7 +54,7 @@ export interface JobLogPage {
 }
 
 export interface JobInput {
-  /** position of `data` in the whole input, which makes a repeated request harmless */
+  /** byte offset of `data` in the job's whole standard input, so that a retry adds no duplicate */
   offset?: number | undefined;
   /** base64 */
   data?: string | undefined;
@@ -63,5 +63,8 @@ export interface JobInput {
   size?: TerminalSize | undefined;
 }
 
-/** The Jupyter session and session type of a job's kernel, and the msg_id of its cell. */
+/**
+ * Marks a kernel as running a job: used as the kernel's Jupyter session id and session type, and as
+ * the msg_id of the job's cell.
+ */
 export const JOB_SESSION = 'nbos-job';

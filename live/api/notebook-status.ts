@@ -3,38 +3,52 @@ import type { SavingStatus } from './saving-status.ts';
 
 /** What the gateway tells a notebook about its own kernel. docs/notebooks.md has the messages. */
 
-/** In `supported_features` of a kernel_info_reply: the gateway answers `NOTEBOOK_REQUEST`. */
+/**
+ * Listed in `supported_features` of a kernel_info_reply to tell clients that they can send
+ * `NOTEBOOK_REQUEST` messages.
+ */
 export const FEATURE = 'notebookos';
 export const NOTEBOOK_REQUEST = 'nbos_notebook_request';
 export const NOTEBOOK_REPLY = 'nbos_notebook_reply';
 /** Type of the iopub message that has a cell's `msgId` and its `CellOutputs`. */
 export const CELL_OUTPUTS = 'nbos_cell_outputs';
 
-/** An empty request changes nothing, and does not count as use of the kernel. */
+/**
+ * A notebook's request to read its kernel's status or change the kernel. An empty request only
+ * reads the status, and does not count as use of the kernel.
+ */
 export interface NotebookRequest {
-  /** as `%gpus` */
+  /** sets the number of GPUs for the notebook's cells, like the `%gpus` magic */
   gpus?: number;
-  /** as `nbos sleep`, or with `force` as `nbos sleep --force` */
+  /** hibernates the kernel like `nbos sleep`; 'force' does so even if values would be lost */
   hibernate?: true | 'force';
   /** whether cells continue after a shutdown, as with `# nbos: detach` */
   keepsRunning?: boolean;
-  /** asks for `cells` in the reply */
+  /** asks the gateway to list the kernel's unfinished and recently finished cells in the reply */
   cells?: true;
   /**
-   * The msg_id of a cell whose outputs so far are wanted. They come on iopub, so that the cell's
-   * messages before them are included and those after them are not.
+   * Requests the outputs so far of the cell with this msg_id. The gateway sends this snapshot on
+   * iopub, so it includes exactly those messages of the cell that precede it on that channel.
    */
   outputs?: string;
-  /** `finished` from before a save of the notebook: `cells` need not list those cells again */
+  /**
+   * Reports that the notebook was saved. The value is `NotebookStatus.finished` from before the
+   * save; later replies need not list the cells that had finished by then.
+   */
   saved?: number;
-  /** as `nbos fork`; the reply has `fork` */
+  /**
+   * forks the kernel for a copy of the notebook, like `nbos fork`; the reply's `fork` has the
+   * result
+   */
   fork?: ForkRequest;
 }
 
-/** An execute_request that is open, or has finished since its notebook was saved. */
+/**
+ * An execute_request that is still unfinished, or that finished after its notebook was last saved.
+ */
 export interface RecentCell {
   msgId: string;
-  /** the client that sent it */
+  /** Jupyter session id of the client that sent the execute_request */
   session: string;
   cellId: string;
   code: string;
@@ -42,7 +56,7 @@ export interface RecentCell {
 
 export interface CellOutputs {
   isOver: boolean;
-  /** null until the cell starts */
+  /** the cell's execution count; null until the cell starts */
   count: number | null;
   /** iopub messages that rebuild the outputs */
   messages: { type: string; content: Record<string, unknown> }[];
@@ -59,44 +73,51 @@ export interface NotebookStatus {
   /** host of the process that runs cells; '' when there is none */
   host: string;
   gpus: {
-    /** what a cell without a hint takes */
+    /** default number of GPUs for a cell that does not request its own number */
     each: number;
-    /** what the running or the first waiting cell takes */
+    /** number of GPUs requested by the running cell, or else by the first waiting cell */
     asked: number;
     held: number;
-    /** the most that one cell can have, by the hosts and the user's quota */
+    /**
+     * the most GPUs that one cell can get, limited by the size of the hosts and the user's quota
+     */
     most: number;
     /** false where the policy gives a kernel the same GPUs for its whole life */
     canChange: boolean;
   };
   /**
-   * While a cell holds whole GPUs: the memory in use, out of `ofMb`. Otherwise: what the process
-   * held after its last cell, and whether that is `parked` in host memory. null until CUDA is
-   * initialized.
+   * GPU memory in MB. While a cell holds whole GPUs, `mb` is in use out of a total of `ofMb`.
+   * Otherwise `mb` is what the kernel process held after its last cell, and `parked` says whether
+   * that data was moved to host memory. Null until CUDA is initialized.
    */
   gpuMemory: { mb: number; ofMb: number | null; parked: boolean } | null;
   variables: {
-    /** false for languages other than Python */
+    /** whether the kernel's variables are replicated; false for languages other than Python */
     replicated: boolean;
     bytes: number;
     /** descriptions of the variables that exist only in this process, or are not saved yet */
     unsaved: string[];
-    /** what keeps the kernel on its host and awake; '' for nothing */
+    /** why the kernel can neither migrate nor hibernate without loss; '' if it can */
     pin: string;
-    /** left out by gateways of 0.2 */
+    /** whether the variables are safely saved; omitted by gateways of version 0.2 */
     saving?: SavingStatus;
   };
   /** the user's GPU-hours in the last seven days; `left` is null without a quota */
   hours: { used: number; left: number | null };
   /** why the kernel cannot hibernate now, even by force; '' when it can */
   noHibernation: string;
-  /** the dashboard: at the gateway's `--url`, else where this client reached it; '' when unknown */
+  /**
+   * URL of the dashboard, based on the gateway's `--url` or else on the address that this client
+   * used; '' if unknown.
+   */
   page: string;
-  /** see NotebookRequest; left out by gateways of 0.2 */
+  /** whether cells continue after a kernel shutdown; omitted by gateways of version 0.2 */
   keepsRunning?: boolean;
-  /** all cells below this internal number have finished */
+  /** every cell whose internal sequence number is below this value has finished */
   finished?: number;
-  /** which cells the last shutdown ended, until the next cell is sent */
+  /**
+   * message for the user on which cells the last shutdown ended; cleared when the next cell is sent
+   */
   loss?: string;
   /** the input_request that the cell `msgId` is waiting at */
   input?: { msgId: string; header: unknown; content: unknown };

@@ -7,7 +7,7 @@ import type { StateReport } from '../wire/messages.ts';
  */
 export interface SavingStatus {
   readonly state: SavingState;
-  /** what is wrong or missing, for people; '' for `saved` */
+  /** human-readable explanation of the state; '' if the state is `saved` */
   readonly reason: string;
 }
 
@@ -26,7 +26,7 @@ export const SAVING_LABELS = {
 
 export type SavingState = keyof typeof SAVING_LABELS;
 
-/** The most serious state that applies. */
+/** Derives a kernel's saving status from its report. If several states apply, the worst wins. */
 export function savingStatus(language: string, report: StateReport): SavingStatus {
   const { verification } = report;
   const lag = lagOf(report);

@@ -7,15 +7,15 @@
 /** Number of time columns in a workload's charts, from its start to a little after its end. */
 export const CHART_COLUMNS = 240;
 
-/** What a session did at each moment of the chart, a letter each: see `LETTERS`. */
+/** One session's row in the timeline chart of a replayed workload. */
 export interface SessionRow {
-  /** one letter for each column so far */
+  /** the session's state in each time slice of the chart so far, one letter of `LETTERS` each */
   letters: string;
-  /** id of its kernel; '' while it has none */
+  /** id of the session's kernel; '' until the kernel is created */
   kernel: string;
-  /** why its last long-waiting cell waited; '' for none */
+  /** the latest reason given for a wait of one of the session's cells; '' if there was none */
   reason: string;
-  /** host of its last cell; '' when that is not known */
+  /** host that ran the session's latest cell; '' if unknown */
   host: string;
 }
 
@@ -24,14 +24,14 @@ export const LETTERS = {
   thinking: '.',
   waiting: 'w',
   running: 'r',
-  /** its cell ran on another host than the cell before */
+  /** the session's cell ran on a different host than its previous cell */
   moved: 'm',
 } as const;
 
 export interface CellCounts {
   ok: number;
   error: number;
-  /** without a reply */
+  /** number of cells that never got a reply */
   lost: number;
 }
 
@@ -45,27 +45,28 @@ export interface Comparison {
 
 export type Outcome = 'done' | 'stopped' | 'failed';
 
-/** A player's progress report to the gateway. */
+/** A progress report to the gateway from a player, the process that replays a workload. */
 export interface PlayerReport {
-  /** HOST/PID of its process */
+  /** identifies the process that replays the workload, as HOSTNAME/PID */
   player: string;
   /** true in the first report, which claims the workload's name */
   isFirst: boolean;
   /** name of the trace, for people */
   trace: string;
   speed: number;
-  /** workload time, ms; `endMs`: that of the last column of the charts */
+  /** current position in the trace, in ms of trace time */
   atMs: number;
+  /** trace time in ms at which the charts' time axis ends */
   endMs: number;
   cells: CellCounts & { total: number };
   sessions: { total: number; open: number };
-  /** GPUs that run cells of this workload, a value for each column so far */
+  /** mean number of GPUs running this workload's cells, in each time slice of the chart so far */
   live: readonly number[];
-  /** like `live`, from a simulation of this trace on this cluster; empty until there is one */
+  /** busy GPUs per time slice in a simulation of this trace on this cluster; empty without one */
   simulated: readonly number[];
-  /** rows that have changed, by session */
+  /** timeline rows that have changed since the previous report, by session id */
   rows: Readonly<Record<string, SessionRow>>;
-  /** only in the last report */
+  /** how the replay ended; present only in the final report */
   outcome?: { state: Outcome; reason: string; comparison?: Comparison | undefined } | undefined;
 }
 
@@ -74,9 +75,12 @@ export interface PlayerOrders {
   speed: number;
   isPaused: boolean;
   isStopped: boolean;
-  /** number of rows that the gateway has; fewer than were sent if it has restarted */
+  /**
+   * Number of session timeline rows that the gateway holds. If this is fewer than the player has
+   * sent, the gateway has restarted and needs all rows again.
+   */
   rows: number;
-  /** hosts on which the sessions of this report ran last */
+  /** for the sessions in the report, by session id: the host that ran the session's latest cell */
   hosts: Readonly<Record<string, string>>;
   /** in the answer to the first report: policy and options of the system, to simulate it */
   system?: { policy: string; config: Readonly<Record<string, unknown>> };
@@ -84,14 +88,14 @@ export interface PlayerOrders {
 
 export interface Workload extends Omit<PlayerReport, 'rows' | 'isFirst' | 'outcome'> {
   name: string;
-  /** `starting`: its player has not reported yet; `stopping`: it closes its notebooks */
+  /** `starting`: the replay process has not reported yet; `stopping`: notebooks are being closed */
   state: 'starting' | 'running' | 'stopping' | Outcome;
   isPaused: boolean;
-  /** why it has failed, or '' */
+  /** why the workload has failed, or '' */
   reason: string;
   startedAt: string;
   comparison?: Comparison | undefined;
-  /** only in the response for a single workload, like `live` and `simulated` */
+  /** timeline rows by session id; included only when a single workload is requested */
   rows?: Readonly<Record<string, SessionRow>>;
 }
 
@@ -104,20 +108,23 @@ export interface StartWorkload {
   oversize?: Oversize;
 }
 
-/** error: the trace is refused; drop: they are left out; clip: they take a whole host */
+/**
+ * What to do with cells that need more GPUs than a host has. `error` refuses the trace, `drop`
+ * omits those cells, and `clip` gives them one whole host.
+ */
 export type Oversize = 'error' | 'drop' | 'clip';
 
 export interface ChangeWorkload {
   speed?: number;
   isPaused?: boolean;
-  /** shuts its notebooks down; a stopped workload cannot be resumed */
+  /** stops the workload and shuts its notebooks down; a stopped workload cannot be resumed */
   isStopped?: true;
 }
 
 /** A trace that may be replayed: from one of the operator's folders, uploaded or synthetic. */
 export interface TraceFile {
   name: string;
-  /** it is uploaded or synthetic, and may be replaced */
+  /** true if the trace was uploaded or synthesized, and so may be overwritten */
   isOwn: boolean;
 }
 
@@ -128,7 +135,7 @@ export interface SyntheticTrace {
   pauses: number;
 }
 
-/** What `nbos trace check` says. */
+/** The result of validating a trace with `nbos trace check`. */
 export interface TraceCheck {
   usable: boolean;
   sessions: number;

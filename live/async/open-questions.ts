@@ -40,7 +40,7 @@ export class OpenQuestions<Party, Answer> {
     return question;
   }
 
-  /** Like `take`, for all requests to one party, or to all parties. */
+  /** Removes and returns all pending requests to the party `only`, or to every party if omitted. */
   takeAll(only?: Party): (Asker<Answer> & { party: Party })[] {
     const taken = [...this.#open].filter(([, { party }]) => only === undefined || party === only);
     for (const [id, { party }] of taken) this.take(party, id);

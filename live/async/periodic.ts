@@ -2,9 +2,10 @@
 const GRID_MS = 250;
 
 /**
- * Like `setInterval`, but calls fall on a grid that the whole process shares. An idle process then
- * wakes once for all its periodic work, and waking costs more CPU time than most of that work.
- * The first call comes up to `GRID_MS` early. Calls that a stalled process has missed are skipped.
+ * Like `setInterval`, but aligned to multiples of `GRID_MS` if the interval is such a multiple. All
+ * these timers then fire together, so an idle process wakes less often; waking costs more CPU than
+ * most periodic work. The first call comes up to `GRID_MS` early. Calls missed during a stall are
+ * skipped.
  */
 export class Periodic {
   readonly #everyMs: number;
@@ -33,7 +34,8 @@ export class Periodic {
   #schedule(): NodeJS.Timeout {
     const everyMs = this.#everyMs;
     const now = performance.now();
-    // Node's timers can fire a millisecond early.
+    // Node's timers can fire a millisecond early. Count from the due time then, so that the same
+    // tick is not scheduled twice.
     const from = Math.max(now, this.#dueAt);
     this.#dueAt = from - (everyMs % GRID_MS === 0 ? from % GRID_MS : 0) + everyMs;
     const timer = setTimeout(this.#fire, Math.min(everyMs, Math.ceil(this.#dueAt - now)));

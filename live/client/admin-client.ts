@@ -75,7 +75,7 @@ export class AdminClient {
     return this.json('/nbos/status');
   }
 
-  /** Ids of all kernels, including retained ones. */
+  /** Ids of all kernels, including shut-down kernels whose variables are still kept. */
   knownKernels(): Promise<string[]> {
     return this.json('/nbos/kernels');
   }
@@ -127,7 +127,7 @@ export class AdminClient {
     return this.json('/nbos/tokens');
   }
 
-  /** `days`: how long it is valid; undefined for the gateway's choice */
+  /** Creates a token for the user `name`, valid for `days` days or for the gateway's default. */
   addToken(name: string, admin: boolean, days?: number, label?: string): Promise<TokenRecord> {
     return this.json('/nbos/tokens', { method: 'POST', body: { name, admin, days, label } });
   }
@@ -163,7 +163,7 @@ export class AdminClient {
     return this.json('/nbos/users');
   }
 
-  /** Both dates are included; one that is left out sets no bound. */
+  /** GPU-hours per user and month. `from` and `to` are inclusive; omit either for an open range. */
   usage(dates: { from?: string; to?: string }): Promise<MonthlyUsage[]> {
     return this.json(`/nbos/usage?${new URLSearchParams(dates)}`);
   }
@@ -241,7 +241,7 @@ const WAYS: readonly Fits[] = [
   ({ id }, word) => id === word,
   ({ path }, word) => path !== '' && path === word,
   ({ id, path }, word) => id.startsWith(word) || endsWithPath(path, word),
-  // The gateway's paths are relative to the workspace.
+  // Let an absolute path match by suffix: the gateway's paths are relative to the workspace.
   ({ path }, word) => isAbsolute(word) && endsWithPath(word, path),
 ];
 

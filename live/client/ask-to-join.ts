@@ -48,9 +48,9 @@ export async function askToJoin(
 }
 
 /**
- * Updates an enrolled host's pin to the gateway's current certificate. The ticket is not sent: the
- * server must prove that it knows it, or the pin stays unchanged. Rejects if the server cannot be
- * reached.
+ * Updates the pinned hash of the gateway's TLS key, for a host that has joined before. The pin
+ * changes only if the server proves that it knows the host's secret (its ticket), which is never
+ * sent here. Rejects if the server cannot be reached.
  */
 export async function withPresentPin(
   way: Invitation,

@@ -6,7 +6,9 @@ import type { Channel, JupyterMessage, MessageHeader } from '../jupyter/message.
 import { decodeV1, encodeV1, V1_SUBPROTOCOL } from '../jupyter/websocket-v1.ts';
 import type { AdminClient } from './admin-client.ts';
 
-/** A start may have to wait for hosts; the gateway answers within a minute or refuses. */
+/**
+ * Timeout for creating a kernel. The gateway may wait up to a minute for hosts before it answers.
+ */
 const CREATE_MS = 90_000;
 const HANDSHAKE_MS = 10_000;
 /** With two gateways, a connection whose ping is unanswered this long is closed, to fail over. */
@@ -15,7 +17,7 @@ const RETRY_MS = 200;
 const MOST_RETRY_MS = 5_000;
 /** How long a gateway may be away, as after a restart, before its kernels are given up. */
 const AWAY_MS = 60_000;
-/** Messages kept while there is no connection. */
+/** Most outgoing messages that are queued while disconnected. Further messages are dropped. */
 const MOST_WAITING = 10_000;
 
 interface Outgoing {
@@ -39,7 +41,7 @@ export interface CreateRemote extends Partial<KernelListener> {
   path: string;
   /** how long to keep reconnecting before the kernel is given up; a minute by default */
   awayMs?: number;
-  /** a name that outlasts a restart, by which the next kernel inherits `%gpus` from this one */
+  /** a key that stays the same across restarts; the next kernel created with it inherits `%gpus` */
   successor?: string;
 }
 
@@ -53,7 +55,7 @@ export class RemoteKernel {
   readonly session = randomUUID();
   readonly #listener: Partial<KernelListener>;
   readonly #client: AdminClient;
-  /** id of its Jupyter session, '' for a kernel without one */
+  /** id of the kernel's session in /api/sessions; '' if the kernel has no session */
   readonly #jupyterSession: string;
   readonly #awayMs: number;
   readonly #successor: string;
@@ -111,7 +113,10 @@ export class RemoteKernel {
     socket.send(outgoing.frame);
   }
 
-  /** `mayShutDown`: a shutdown may follow at once, and then detached cells must continue. */
+  /**
+   * Interrupts the kernel. Set `mayShutDown` if this may be the interrupt that Jupyter sends before
+   * each shutdown, which must not stop cells that are meant to outlive the client.
+   */
   async interrupt(mayShutDown = false): Promise<void> {
     const query = mayShutDown ? '?may_shut_down' : '';
     await this.#client.send(`/api/kernels/${this.id}/interrupt${query}`, { method: 'POST' });
@@ -122,8 +127,8 @@ export class RemoteKernel {
   }
 
   /**
-   * Shuts the kernel down, and succeeds if it is already gone. With `isFinal`, the kernel is not
-   * retained for its notebook.
+   * Shuts the kernel down, and succeeds if it is already gone. With `isFinal`, the gateway does not
+   * keep the kernel's variables for when the notebook is reopened.
    */
   close(isFinal = false): Promise<void> {
     const kernel = `/api/kernels/${this.id}`;

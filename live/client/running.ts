@@ -55,7 +55,8 @@ function withdraw(path: string): void {
   try {
     rmSync(path, { force: true });
   } catch {
-    // Not permitted after dropping root. `runningSystems` removes it once this process is gone.
+    // Deleting fails after dropping root. `runningSystems` deletes the file once this process is
+    // gone.
   }
 }
 
@@ -97,7 +98,7 @@ function isAlive(pid: number): boolean {
 }
 
 export interface Address {
-  /** without a slash at the end */
+  /** the gateway's URL without a trailing slash, or two gateways' URLs joined by a comma */
   url: string;
   token: string;
 }
@@ -130,8 +131,9 @@ export function findSystem(
 }
 
 /**
- * The system that serves this data directory, for commands that compare the two: another system
- * would not know its kernels. Falls back to NBOS_URL if none is running here.
+ * Finds the running gateway whose data directory is `data`, or else uses NBOS_URL. Commands that
+ * compare stored data with a gateway's kernel list need this very gateway: another would not know
+ * those kernels.
  * @throws NbosError system-not-found
  */
 export function systemOn(

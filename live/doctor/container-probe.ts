@@ -18,7 +18,7 @@ const RUN_MS = 40_000;
 export interface ProbeRun {
   code: number;
   outOfMemory: boolean;
-  /** its last line is the probe's result */
+  /** the container's standard output, whose last line is the probe script's JSON result */
   output: string;
   words: string;
   /** whether the socket that the probe created is visible on this machine */

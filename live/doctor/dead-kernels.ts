@@ -7,7 +7,9 @@ import { type Engine, statusOf } from '../agent/container/engine.ts';
 import { adviceFor, DEATH_LOGGED, diagnoseExit, LAST_WORDS } from '../exit-diagnosis.ts';
 import { type Finding, ok, problem, problemOf, type Told } from './finding.ts';
 
-/** Most deaths shown: a crash loop repeats the same cause. */
+/**
+ * Most exits of a kernel's processes to show. More would not help: a crash loop repeats one cause.
+ */
 const MOST_DEATHS = 5;
 
 interface Death {
@@ -53,7 +55,7 @@ function deathOf(line: string, id: string): Death | undefined {
       return undefined;
     return { at: Number(time), host: String(host), exit: String(exit) };
   } catch {
-    // A line that was being written when its process died.
+    // Skip a log line that is not valid JSON, as when the logging process died while writing it.
     return undefined;
   }
 }

@@ -9,7 +9,7 @@ export interface Told {
   level: Level;
   /** what was found, with its place and figures */
   found: string;
-  /** what to do about it, '' where nothing is to be done */
+  /** advice to the operator on how to fix the finding; '' if nothing needs doing */
   todo: string;
 }
 
@@ -24,7 +24,7 @@ export interface Check {
   after?: string | readonly string[];
   /** overrides the default timeout */
   limitMs?: number;
-  /** whether the command line asks for it */
+  /** Whether this check is relevant to the configuration being examined. */
   applies(subject: Subject): boolean;
   /** Runs the check. An error that it throws is reported as a problem. */
   run(subject: Subject): Promise<Told[]>;

@@ -7,7 +7,7 @@ import { ok, problem, type Told, warning } from './finding.ts';
 const LOCAL_MS = 30_000;
 const OLDEST_MINOR = 9;
 
-/** Name of the socket that the probe leaves in its second folder. */
+/** File name of the Unix socket that the probe script creates to test the socket folder. */
 export const SOCKET = 'probe.sock';
 
 /**
@@ -75,10 +75,13 @@ const PROBED = z.object({
   libc: z.string(),
   /** release of Linux */
   linux: z.string(),
-  /** this and the next three: '' on success, else the error */
+  /** error from writing a file in the workspace; '' on success */
   write: z.string(),
+  /** error from locking a file in the workspace; '' if there was none */
   lock: z.string(),
+  /** error from the userfaultfd call that tracks changed memory pages; '' on success */
   pages: z.string(),
+  /** error from creating a Unix socket; '' if there was none */
   socket: z.string(),
   shmMb: z.number(),
 });

@@ -8,7 +8,10 @@ import { newHeader } from '../jupyter/headers.ts';
 import type { KernelMeta } from '../log/entries.ts';
 
 const VARIABLE = 'sample';
-/** Large enough to travel as a file, as arrays do, and not inside the cell's reply. */
+/**
+ * Python code for a 1 MiB test value: large enough to be saved as a file, as arrays are, instead of
+ * inline in the cell's reply.
+ */
 const VALUE = 'bytearray(range(256)) * 4096';
 const NEED = { cpuMillis: 0, memoryMb: 0, gpuMillis: 0, vramMb: 0 };
 /** A trial kernel ends itself when the doctor has been gone for this long. */
@@ -17,8 +20,9 @@ const ORPHAN_MS = 30_000;
 export interface RecordingTrial extends Pick<KernelMeta, 'argv' | 'env'> {
   factory: RuntimeFactory;
   rights: Rights;
-  /** empty directories: one in place of a host's data directory, and one for sockets */
+  /** an empty directory that stands in for a host's data directory */
   data: string;
+  /** an empty directory for the test kernels' sockets */
   sockets: string;
 }
 

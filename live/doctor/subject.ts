@@ -19,7 +19,10 @@ export interface Subject {
   /** file of keys with which this host joins */
   keys: string;
   gateway: Address | undefined;
-  /** the gateway's PEM files, where they are on this machine; `name`: its public host, or '' */
+  /**
+   * Paths of the gateway's TLS certificate and key, if they are on this machine. `name` is the host
+   * name that the certificate must match, or '' to skip that test.
+   */
   certificate?: { cert: string; key: string; name: string } | undefined;
   /** TCP ports that must be free on this machine */
   ports: readonly number[];

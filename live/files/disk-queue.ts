@@ -8,8 +8,8 @@ import pLimit from 'p-limit';
 export const diskQueue = pLimit(2);
 
 /**
- * Most unsynced bytes of a large file. Syncing any other file, such as Raft's log, can take as long
- * as flushing all of them: 370 MB delayed other syncs by 300 ms.
+ * A large file is synced after this many written bytes. Otherwise syncing another file, such as the
+ * Raft log, may wait for all unsynced data: 370 MB delayed other syncs by 300 ms.
  */
 const MOST_UNSYNCED_BYTES = 4 << 20;
 

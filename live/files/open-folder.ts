@@ -13,7 +13,10 @@ const OWN_FILES = '/proc/self/fd';
  */
 export const holdsFolders = existsSync(OWN_FILES);
 
-/** Linux's O_PATH, for which Node has no constant. It needs no read permission on the folder. */
+/**
+ * Flags to open a folder only for resolving paths. 0o10000000 is Linux's O_PATH, which needs no
+ * read permission and has no constant in Node.
+ */
 const TO_PASS = holdsFolders ? 0o10000000 | O_DIRECTORY : O_RDONLY | O_DIRECTORY;
 
 /**

@@ -40,13 +40,15 @@ export const SYSTEM_DIRECTORY: Directory = {
   },
 };
 
-/** When an account expires, in ms since the epoch. Only root can read that, in `shadow`. */
+/**
+ * When a Unix account expires, in ms since the epoch. Reads the shadow database, which needs root.
+ */
 export async function expiryOf(name: string): Promise<number | undefined> {
   const days = Number((await entryOf('shadow', name))[7] || Number.NaN);
   return days >= 0 ? days * DAY_MS : undefined;
 }
 
-/** The directory, with the expiry of each user as `expiry` gives it. */
+/** Wraps a user directory so that each user it returns has `expiresAt`, looked up with `expiry`. */
 export function withExpiry(directory: Directory, expiry: typeof expiryOf): Directory {
   const user: Directory['user'] = async (name) => {
     const found = await directory.user(name);

@@ -1,19 +1,19 @@
 import { NbosError } from '../../core/errors.ts';
 
 /**
- * The rights and secrets that the site gives a kernel's process. An agent requests the grant before
- * each start, so it is never in a log or on a host's disk, and a withdrawn right ends with the
- * process.
+ * The rights and secrets that a kernel process gets. The agent requests them from the gateway
+ * before each process start. So they are never in a log or on a host's disk, and a withdrawn right
+ * lasts only until the process ends.
  */
 export interface Grant extends Rights {
   /** environment variables of the user, by name */
   secrets?: Readonly<Record<string, string>>;
 }
 
-/** The part of a grant that cannot change once a process has started. */
+/** A kernel process's account, container settings and data sets, which are fixed once it starts. */
 export interface Rights {
   account?: Account;
-  /** left out: the host's own image and limits */
+  /** image and resource limits of the kernel's container; if omitted, the host's defaults apply */
   container?: ContainerChoice;
   datasets?: readonly Dataset[];
   /** Without accounts: the Unix user that owns the folders and files which the gateway creates. */
@@ -26,9 +26,9 @@ export interface Account {
   uid: number;
   gid: number;
   groups: readonly number[];
-  /** path of its directory in the workspace, such as `ann` or `physics/eve`; '' for none */
+  /** the user's directory relative to the workspace, such as `ann` or `physics/eve`; '' for none */
   folder: string;
-  /** its home directory according to the system; '' if unknown */
+  /** the account's home directory in the system's user database; '' if unknown */
   home: string;
 }
 
@@ -47,17 +47,24 @@ export interface Dataset {
   variable?: string;
 }
 
-/** An agent's request for a grant. */
+/**
+ * An agent's request to the gateway for the rights and secrets of a kernel process about to start.
+ */
 export interface GrantWish {
   user: string;
   spec: string;
-  /** `spec` was an environment when the kernel was made, and must still be one */
+  /**
+   * True if the kernelspec `spec` named an environment of the site file when the kernel was
+   * created. That environment must then still exist.
+   */
   isEnvironment?: boolean;
-  /** left out for a prewarmed process, which gets no secrets */
+  /** id of the kernel; omitted for a prewarmed process, which gets no secrets */
   kernel?: string;
 }
 
-/** An environment as hosts prepare it. */
+/**
+ * What a host needs to pull the image of a site's kernel environment and to prewarm its processes.
+ */
 export interface HostEnvironment {
   spec: string;
   argv: readonly string[];
@@ -68,7 +75,7 @@ export interface HostEnvironment {
 
 /** The lower bound of `accounts.minUid`. */
 export const LOWEST_UID = 100;
-/** The highest id that Docker accepts. */
+/** The highest uid or gid that Docker accepts. */
 export const HIGHEST_ID = 2 ** 31 - 1;
 export const VARIABLE_NAME = /^[A-Za-z_]\w{0,127}$/;
 /** Variables that only NotebookOS sets: they decide what runs, or which GPUs are seen. */

@@ -2,7 +2,10 @@ import { isAbsolute, normalize } from 'node:path';
 import { z } from 'zod';
 import { HIGHEST_ID, LOWEST_UID, RESERVED_VARIABLES, VARIABLE_NAME } from './grant.ts';
 
-/** The sections of a site's file that say what kernels get: see docs/users.md. */
+/**
+ * This file has the schemas of the site file's `accounts`, `environments` and `datasets` sections.
+ * docs/users.md explains them.
+ */
 
 const ID = z.int().min(1).max(HIGHEST_ID);
 const TEXT = z.string().regex(/^[^\0]+$/, 'expected a text that is not empty');
@@ -121,7 +124,7 @@ export type EnvironmentSettings = z.output<typeof ENVIRONMENT>;
 export type DatasetSettings = z.output<typeof DATASET>;
 
 export interface GrantSettings {
-  /** left out: all kernels run as one user */
+  /** how users map to Unix accounts; if omitted, all kernels run as one Unix user */
   accounts?: AccountSettings | undefined;
   environments?: Record<string, EnvironmentSettings> | undefined;
   datasets?: Record<string, DatasetSettings> | undefined;

@@ -93,7 +93,7 @@ async function run(
     try {
       process.kill(-child.pid, 'SIGKILL');
     } catch {
-      // It has already exited.
+      // The process group has already exited.
     }
   };
   const late = setTimeout(end, STEP_MS);

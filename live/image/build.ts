@@ -27,7 +27,7 @@ export interface ImageBuild {
 
 export interface BuiltImage {
   readonly id: string;
-  /** false where the engine had it already */
+  /** false if Docker already had an up-to-date image, so that nothing was built */
   readonly built: boolean;
 }
 
@@ -117,7 +117,10 @@ function proxies(): Record<string, string> {
   return Object.fromEntries(given);
 }
 
-/** The Dockerfile's folder. It is not copied to the built files, which are one level deeper. */
+/**
+ * Finds the Dockerfile's folder. The build does not copy the Dockerfile into dist/, so compiled
+ * code looks for it in the source tree.
+ */
 function recipeFolder(): string {
   const here = dirname(fileURLToPath(import.meta.url));
   const candidates = [here, join(here, '../../../live/image')];

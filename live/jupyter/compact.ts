@@ -1,6 +1,6 @@
 import type { JupyterMessage } from './message.ts';
 
-/** Larger messages are not copied. */
+/** `compact` leaves a message unchanged if its JSON parts are larger than this. */
 const MAX_BYTES = 32 * 1024;
 
 /**

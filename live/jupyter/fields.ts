@@ -102,7 +102,7 @@ export function hasTooManyValues(json: Uint8Array): boolean {
   for (let at = 0; at < json.length && values <= MOST_VALUES; at++) {
     const byte = json[at];
     if (byte === QUOTE || byte === 0x7b || byte === 0x5b) values++;
-    // Numbers cost less, and are counted by their commas.
+    // Estimate the count of numbers by commas, at a quarter each because numbers parse faster.
     else if (byte === 0x2c) values += 0.25;
     if (byte === QUOTE) at = endOfString(json, at);
     if (at < 0) break;

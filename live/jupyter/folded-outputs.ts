@@ -30,7 +30,7 @@ interface Update {
   data: Record<string, unknown>;
   metadata: Record<string, unknown>;
   bytes: number;
-  /** Number of outputs before the update. Later displays keep their own content. */
+  /** Number of outputs that the cell had when this update arrived. Only those are updated. */
   shownBefore: number;
 }
 
@@ -74,9 +74,12 @@ export class FoldedOutputs {
     else if (hasTooManyValues(message.content)) this.#leftOut++;
   }
 
-  /** An Output widget sets `msg_id` to the request that it captures, and to '' when it stops. */
+  /**
+   * Tracks which ipywidgets Output widgets are capturing output. Such a widget sets its `msg_id`
+   * state to the request that it captures, and to '' when it stops.
+   */
   #followWidget(content: Uint8Array): void {
-    // Other widgets may send megabytes, which need not be parsed.
+    // Search for "msg_id" before parsing, because other widgets' messages can be megabytes long.
     if (!Buffer.from(content.buffer, content.byteOffset, content.length).includes('"msg_id"'))
       return;
     const { comm_id: id, data } = parseObject(content) ?? {};
@@ -113,13 +116,17 @@ export class FoldedOutputs {
     this.#updates.set(id, { data, metadata, bytes, shownBefore: this.#shown.length });
   }
 
-  /** Applies all updates in one pass: searching the displays for each could take minutes. */
+  /**
+   * Applies all pending display updates in one pass over the outputs. A separate search for each
+   * update could take minutes.
+   */
   #applyUpdates(): void {
     for (const [at, shown] of this.#shown.entries()) {
       const update = this.#updates.get(shown.displayId);
       if (update === undefined || at >= update.shownBefore || !('data' in shown.output)) continue;
       const { data, metadata, bytes } = update;
-      // One update may change thousands of displays, and each stores a full copy.
+      // Check the size limit for each display: one update may change thousands of displays, and
+      // each counts as a full copy of the data.
       const more = bytes - shown.bytes;
       if (this.#bytes + more > MAX_BYTES) {
         this.#leftOut++;
@@ -151,7 +158,10 @@ export class FoldedOutputs {
     return this.#bytes + this.#updateBytes + items * ITEM_BYTES;
   }
 
-  /** Messages that bring an empty cell to this state, so that later messages apply correctly. */
+  /**
+   * iopub messages that recreate the current outputs in an empty cell, including display ids and
+   * cursor position, so that later messages apply correctly.
+   */
   messages(): { type: string; content: Record<string, unknown> }[] {
     const all = this.outputs().map(({ output_type: type, ...fields }, at) => {
       const { text, displayId } = this.#shown[at] ?? {};

@@ -8,7 +8,7 @@ const INBOX = {
   maxQueuedBytes: [64 * 2 ** 20, 'largest size of client messages waiting for a kernel process'],
 } as const;
 
-/** The same limits hold wherever messages wait: in the gateway, and on the kernel's host. */
+/** Default limits on client messages queued for a kernel, both in the gateway and on its host. */
 export const INBOX_LIMITS = defaultsOf(INBOX);
 export type InboxLimits = typeof INBOX_LIMITS;
 export const INBOX_OPTIONS = optionsOf('kernel', INBOX);
@@ -26,7 +26,9 @@ const WHY =
   'too many messages wait for this kernel (maxQueued, maxQueuedBytes, userMessageBytes), so this ' +
   'message was not delivered. Try again when the kernel is idle.';
 
-/** The response to a message that does not fit: an error reply for a request, else a note. */
+/**
+ * The response when a kernel's queue is full: an error reply to a request, else a stderr message.
+ */
 export function refusalOf(
   channel: Channel,
   { header: parent }: JupyterMessage,

@@ -24,7 +24,10 @@ export function membersOf(json: string): Map<string, string> {
   return membersOfValid(json);
 }
 
-/** The JSON is known to be valid, so only strings and nesting need tracking. */
+/**
+ * Splits a JSON object into its members' source text. Assumes valid JSON, and so tracks only
+ * strings and nesting.
+ */
 function membersOfValid(json: string): Map<string, string> {
   const members = new Map<string, string>();
   let at = json.indexOf('{') + 1;

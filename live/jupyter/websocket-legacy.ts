@@ -21,7 +21,7 @@ export function encodeLegacy(
   return { data: withBuffers(json, message.buffers), binary: true };
 }
 
-/** The text frame; buffers are left out. */
+/** Serializes a message as the JSON object of a text frame, without its binary buffers. */
 export function legacyJson(channel: Channel, message: JupyterMessage): Buffer {
   const { msg_id = '', msg_type = '' } = headerOf(message);
   const ids = `,"msg_id":${JSON.stringify(msg_id)},"msg_type":${JSON.stringify(msg_type)}`;

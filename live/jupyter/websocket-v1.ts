@@ -44,7 +44,7 @@ function writeWord(frame: Buffer, at: number, value: number): number {
 }
 
 /**
- * The parts are views of `frame`.
+ * Decodes a frame without copying: the message's parts share memory with `frame`.
  * @throws NbosError message-invalid
  */
 export function decodeV1(frame: Buffer): FramedMessage {
@@ -87,7 +87,7 @@ function offsetsOf(frame: Buffer): number[] {
   return offsets;
 }
 
-/** Values above 2⁵³ are inexact, but fail the bounds checks anyway. */
+/** Reads a little-endian u64. Values above 2⁵³ are inexact, but fail the bounds checks anyway. */
 function readWord(frame: Buffer, at: number): number {
   return frame.readUInt32LE(at) + frame.readUInt32LE(at + 4) * 2 ** 32;
 }

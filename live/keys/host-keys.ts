@@ -33,7 +33,7 @@ const HOST_KEYS = z.object({
   seal: SEAL_KEY,
 });
 
-/** See readKeysFile. */
+/** Reads and validates a host's key file. Fails as `readKeysFile` does. */
 export function readHostKeys(path: string): Promise<HostKeys> {
   return readKeysFile(path, HOST_KEYS, 'a host');
 }

@@ -27,7 +27,10 @@ export class InvitationList {
     this.#folder = join(keys, 'invitations');
   }
 
-  /** The gateway calls this on startup: it could not delete files in a directory made by root. */
+  /**
+   * Creates the invitations directory. The gateway calls this at startup, because it could not
+   * delete invitations if `nbos invite`, run as root, created the directory first.
+   */
   makeFolder(): void {
     mkdirSync(this.#folder, { recursive: true, mode: 0o755 });
   }

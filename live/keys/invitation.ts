@@ -7,9 +7,11 @@ import type { KeyPair } from './keys.ts';
 /** All that a host needs to ask a gateway for the keys and the site file. */
 export const INVITATION = z.object({
   url: z.url({ protocol: /^https?$/ }),
-  /** From `invitationSecret`, or the `ticket` of a host that has already joined. */
+  /**
+   * Authorizes the join: a signed expiry time, or the `ticket` issued at the host's earlier join.
+   */
   secret: z.string(),
-  /** See `pinOf`. Absent when a proxy terminates TLS. */
+  /** SHA-256 hash of the gateway's TLS public key. Absent when a proxy terminates TLS. */
   pin: z.string().optional(),
 });
 export type Invitation = z.infer<typeof INVITATION>;
@@ -19,7 +21,10 @@ export const JOIN_REQUEST = z.object({
   /** Public key of a pair that the host has generated. */
   key: KEY,
   secret: z.string().max(200),
-  /** Random text. If set, the host asks only for `certificateProof`, and `secret` is ''. */
+  /**
+   * A random nonce. If set, the host does not join, but only asks the gateway to prove that the TLS
+   * certificate is its own (see `certificateProof`). `secret` is then ''.
+   */
   challenge: z.string().max(200).optional(),
 });
 export type JoinRequest = z.infer<typeof JOIN_REQUEST>;
@@ -29,7 +34,9 @@ export const JOIN_ANSWER = z.object({
   hosts: z.record(z.string(), KEY),
   seal: SEAL_KEY,
   site: z.record(z.string(), z.unknown()),
-  /** Lets this host repeat the request for as long as its key is allowed. */
+  /**
+   * A credential with which the host can repeat its join request for as long as its key is allowed.
+   */
   ticket: z.string(),
 });
 export type JoinAnswer = z.infer<typeof JOIN_ANSWER>;

@@ -30,7 +30,7 @@ export function keyProof(own: KeyPair, other: string, purpose: Purpose): string 
   return createHmac('sha256', shared).update(`nbos ${purpose} 1`).digest('base64url');
 }
 
-/** The identity that a hello claims. */
+/** The identity that a connecting host claims in its first message (the hello). */
 export interface Claim {
   host: string;
   /** public key */

@@ -92,7 +92,7 @@ export async function revoke(folder: string, name: string): Promise<void> {
       `host ${name} has no key of its own that could be revoked`,
       'Check its name. Hosts that share agents.keys are shut out together, by nbos keys --renew.',
     );
-  // The host may have kept any invitation, and could join with it under a new key.
+  // Withdraw all invitations: the revoked host may have kept one, and could rejoin with a new key.
   await new InvitationList(folder).withdrawAll();
   const mark = createHash('sha256').update(key).digest('hex').slice(0, 32);
   await mkdir(join(folder, REVOKED), { recursive: true, mode: 0o700 });
@@ -123,7 +123,8 @@ export class AllowList {
   /** `folder` holds the keys; the list is its sub-folder `allowed`. */
   constructor(folder: string) {
     this.#folder = join(folder, 'allowed');
-    // Make both now: the gateway could not read a folder that root's `nbos keys` makes later.
+    // Create the `allowed` and `revoked` folders now. If `nbos keys`, run as root, created them
+    // later, the gateway could not read them.
     for (const each of [this.#folder, join(folder, REVOKED)])
       mkdirSync(each, { recursive: true, mode: 0o700 });
   }

@@ -86,7 +86,8 @@ async function answerAll(socket: Reply): Promise<void> {
       await socket.send([version ?? '1.0', id ?? '', code, text, name ?? '', '']);
     }
   } catch (error) {
-    // Closing the socket ends up here. After any other error, reopen it, or nobody could connect.
+    // Closing the ZAP socket on purpose also throws, and needs no action. After any other error,
+    // reopen the socket: without it, no connection can be authenticated.
     if (handler !== socket) return;
     for (const { log } of domains.values()) log.error({ err: error }, 'key checks begin anew');
     socket.close();

@@ -20,7 +20,10 @@ const GATEWAY_FILES = [
   'jobs.json',
 ];
 export const USAGE_FOLDER = 'gateway/usage';
-/** Not backed up, because a backup contains its key. It is replicated to a standby gateway. */
+/**
+ * Users' encrypted secrets. Backups omit this file, because they contain the key that decrypts it.
+ * The file is still replicated to a standby gateway.
+ */
 export const SECRETS_FILE = 'gateway/secrets.json';
 /** The top-level entries of a data directory that a restore replaces. */
 const TOP = ['cluster.json', 'keys', 'gateway'];
@@ -56,7 +59,7 @@ export async function backupOf(data: string, state: Backup['state']): Promise<Ba
   return { state, createdAt: new Date().toISOString(), files };
 }
 
-/** Reads the files of a data directory that no host has, filtered by `isWanted`. */
+/** Reads the gateway's files that cannot be rebuilt from the hosts, filtered by `isWanted`. */
 export async function backedUpFiles(
   data: string,
   isWanted: (name: string) => boolean,
@@ -167,7 +170,10 @@ export async function readOutside(
   return outside;
 }
 
-/** Restores missing outside files, but overwrites none. Returns messages for the operator. */
+/**
+ * Restores missing files outside the data directory, such as the site file and certificate, but
+ * overwrites none. Returns messages for the operator.
+ */
 export async function restoreOutside(data: string, { outside = {} }: Backup): Promise<string[]> {
   const told: string[] = [];
   for (const [path, { text, mode }] of Object.entries(outside)) {

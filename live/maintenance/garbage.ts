@@ -13,9 +13,9 @@ export interface Garbage {
 
 /**
  * Finds kernels in a store that the gateway does not know, such as those shut down while the store
- * was unreachable. Skips those changed within `keepMs`, which may be new. `foreign` lists those
- * whose tables this system cannot open: on the gateway's machine, a host's store URL may lead to
- * another system's store.
+ * was unreachable. Skips kernels changed within `keepMs`, which may be new. `foreign` lists kernels
+ * whose saved state this system cannot decrypt: on the gateway's machine, a host's store URL may
+ * lead to another system's store.
  */
 export async function strayKernels(
   store: Pick<KernelStore, 'name' | 'usage' | 'remove' | 'latestTable'>,

@@ -32,7 +32,7 @@ export type Line = readonly [expr: string, legend: string];
 
 export interface About {
   title: string;
-  /** what a reader should know who sees it for the first time */
+  /** help text that explains the panel to a first-time viewer */
   description: string;
   /** a Grafana unit: s, bytes, percentunit, …; plain numbers by default */
   unit?: string;
@@ -48,7 +48,7 @@ export function graph({ title, description, unit = 'short' }: About, ...lines: L
   return panel.datasource(PROMETHEUS).fillOpacity(8).span(THIRD).height(HIGH);
 }
 
-/** One number, as it is now. */
+/** A panel that shows the current value of a PromQL expression as a single number. */
 export function number({ title, description, unit = 'short' }: About, expr: string) {
   return new Stat()
     .title(title)
@@ -60,7 +60,9 @@ export function number({ title, description, unit = 'short' }: About, expr: stri
     .height(LOW);
 }
 
-/** A row for each series of a metric, as it is now; columns are its labels and `value`. */
+/**
+ * A table panel with a row per series: its labels, and its current value in a column named `value`.
+ */
 export function table({ title, description, unit = 'short' }: About, expr: string, value: string) {
   const query = new PrometheusQuery().refId('A').expr(expr).instant().format(PromQueryFormat.Table);
   return tableOf({ title, description, unit }, query.datasource(PROMETHEUS), value);
@@ -98,7 +100,7 @@ function tableOf(
     .height(HIGH);
 }
 
-/** Lines of logs, latest first. */
+/** A panel that lists the log lines matching a Loki query, newest first. */
 export function logs({ title, description }: About, expr: string) {
   return new Logs()
     .title(title)
@@ -113,7 +115,7 @@ export function logs({ title, description }: About, expr: string) {
 }
 
 export interface Board {
-  /** its file name, and its Grafana uid after "nbos-" */
+  /** the dashboard's file name without .json; its Grafana uid is "nbos-" plus this name */
   name: string;
   title: string;
   description: string;

@@ -4,7 +4,10 @@ import { NbosError } from '../../core/errors.ts';
 import type { Content } from './store.ts';
 import { corrupt, reasonIn } from './store-errors.ts';
 
-/** Large enough to need few event loop iterations, small enough to hash within one. */
+/**
+ * Chunk size for streaming objects: large enough to need few event loop iterations, and small
+ * enough to hash a chunk without stalling the loop.
+ */
 export const PIECE_BYTES = 256 * 1024;
 
 /** Content backed by bytes in memory. */

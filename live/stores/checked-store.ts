@@ -43,7 +43,7 @@ export class CheckedStore {
     return this.#store.name;
   }
 
-  /** False if `mode` is 'create' and the object already exists. */
+  /** Writes an object. Returns false if `mode` is 'create' and the object already exists. */
   put(key: string, content: Content, mode: PutMode = 'replace'): Promise<boolean> {
     return this.#tried(key, (signal, moved) =>
       this.#store.put(key, guarded(this.name, key, content, moved), mode, signal, moved),
@@ -114,7 +114,7 @@ export class CheckedStore {
     return this.#tried(key, (signal) => this.#store.head(key, signal));
   }
 
-  /** Sorted by key. */
+  /** Lists the objects under `prefix`, sorted by key. */
   async list(prefix: string): Promise<ObjectInfo[]> {
     if (prefix !== '' && !(prefix.endsWith('/') && isKey(prefix.slice(0, -1))))
       throw badKey(prefix);
@@ -128,7 +128,7 @@ export class CheckedStore {
     if (keys.length > 0) await this.#retried((signal) => this.#store.remove(keys, signal));
   }
 
-  /** Operations in progress reject. */
+  /** Closes the store, and makes all operations in progress reject. */
   async close(): Promise<void> {
     this.#closed = true;
     for (const end of this.#ends) end('it was closed');

@@ -6,17 +6,23 @@ import type { CheckedStore } from './checked-store.ts';
 import type { Seal } from './seal.ts';
 import { corrupt } from './store-errors.ts';
 
-/** A claim on one generation of a kernel; see Claims. */
+/**
+ * A Raft group's claim to own a kernel's state in the store. Each restore from the store claims a
+ * new generation number; `Claims` describes the protocol.
+ */
 export interface Claim {
-  /** Starts at 1. */
+  /** The generation number that is claimed. A kernel's first claim has number 1. */
   readonly generation: number;
-  /** The claim is settled: the generation has either begun or been given up. */
+  /** True once the claimant has taken the kernel over, or the claim has been abandoned. */
   readonly ended: boolean;
   /** ms since the epoch, on the store's clock */
   readonly at: number;
 }
 
-/** A generation that has begun, with the key of the table that it started from, or ''. */
+/**
+ * A successful claim on a kernel: its generation number, and the key of the saved state table from
+ * which the kernel was restored ('' for none).
+ */
 export interface Begun {
   readonly generation: number;
   readonly from: string;
@@ -44,7 +50,7 @@ export class Claims {
     this.#seal = seal;
   }
 
-  /** Oldest first. */
+  /** Lists the ownership claims on a kernel, oldest first. */
   async list(kernel: string): Promise<Claim[]> {
     return claimsIn(await this.#store.list(`kernels/${kernel}/claims/`));
   }
@@ -62,23 +68,26 @@ export class Claims {
     );
   }
 
-  /** False if another host has claimed this generation. */
+  /** Claims one specific generation of a kernel. False if another host has already claimed it. */
   async claimThis(kernel: string, generation: number): Promise<boolean> {
     return (await this.#decide(keyOf(kernel, generation), {})).ours;
   }
 
-  /** Begins the generation from table `from` ('' for none). False if it was given up meanwhile. */
+  /**
+   * Completes a claim by recording `from`, the key of the saved state table that the kernel was
+   * restored from ('' for none). Returns false if the claim was abandoned meanwhile.
+   */
   async begin(kernel: string, generation: number, from: string): Promise<boolean> {
     return (await this.#decide(`${keyOf(kernel, generation)}-end`, { from })).ours;
   }
 
-  /** Prevents the generation from beginning. False if it has already begun. */
+  /** Abandons a claim, so that its claimant can no longer complete it. False if it is complete. */
   async giveUp(kernel: string, generation: number): Promise<boolean> {
     const { said } = await this.#decide(`${keyOf(kernel, generation)}-end`, {});
     return said.from === undefined;
   }
 
-  /** The newest generation that has begun, if any. */
+  /** Finds the kernel's newest claim that was completed with `begin` and not abandoned, if any. */
   async begun(kernel: string, claims: readonly Claim[]): Promise<Begun | undefined> {
     for (const { generation, ended } of [...claims].reverse()) {
       if (!ended) continue;

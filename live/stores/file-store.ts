@@ -42,7 +42,8 @@ export class FileStore implements ObjectStore {
           if (!(await linkNew(part, path))) return false;
         } else await rename(part, path);
       } finally {
-        // rename() leaves both names in place if they are hard links to the same file.
+        // Always delete the temporary file. Even rename() leaves it in place if the source and the
+        // target are hard links to the same file.
         await rm(part, { force: true });
       }
       await syncFolder(dirname(path));
@@ -56,7 +57,7 @@ export class FileStore implements ObjectStore {
       if (file === undefined) return undefined;
       const { size } = await file.stat();
       const options = { start: from, highWaterMark: PIECE_BYTES, signal };
-      // At the end of the file, a read stream's start would be past its end.
+      // Open a read stream only if bytes remain after `from`; otherwise return an empty stream.
       if (from < size) return { bytes: size, stream: file.createReadStream(options) };
       await file.close();
       return { bytes: size, stream: nothing() };

@@ -12,22 +12,22 @@ import { corrupt } from './store-errors.ts';
 /** A kernel's state table as of one log index. With its blobs, it can restore the kernel. */
 export interface SavedTable {
   readonly index: number;
-  /** The input of KernelLog.from. */
+  /** A snapshot of the kernel's replicated state, from which `KernelLog.from` rebuilds the log. */
   readonly state: KernelLogState;
 }
 
-/** A table as listed in the store. */
+/** The store's listing entry for one saved snapshot of a kernel's state (a state table). */
 export interface StoredTable {
   readonly key: string;
   readonly index: number;
-  /** Generation of the group that saved it, 0 for the first; see Claims. */
+  /** Generation of the Raft group that saved the table: 0 at first, higher after each restore. */
   readonly generation: number;
 }
 
 export interface StoredBlob {
   readonly key: string;
   readonly hash: string;
-  /** As in StoredTable. */
+  /** Generation of the Raft group that saved the blob: 0 at first, higher after each restore. */
   readonly generation: number;
   readonly bytes: number;
 }
@@ -36,9 +36,9 @@ export interface StoredBlob {
 export interface SavedObjects {
   /** Oldest generation first. */
   readonly blobs: readonly StoredBlob[];
-  /** oldest first */
+  /** The kernel's saved state snapshots, oldest first. */
   readonly tables: readonly StoredTable[];
-  /** oldest first */
+  /** The claims of Raft groups to own the kernel, oldest first. */
   readonly claims: readonly Claim[];
 }
 
@@ -73,8 +73,9 @@ export class KernelStore {
   }
 
   /**
-   * Uploads the file at `path`, which must not change, and returns its key. Each generation has its
-   * own keys, because an older generation's saver may delete its blobs at any time.
+   * Uploads the file at `path`, which must not change, and returns its key. The key includes the
+   * generation (which rises with each restore of the kernel), because a host of an older generation
+   * may delete that generation's blobs at any time.
    */
   async saveBlob(
     kernel: string,
@@ -87,7 +88,7 @@ export class KernelStore {
     return key;
   }
 
-  /** False if the store does not have the blob. */
+  /** Streams a blob to `take`. Returns false if the store does not have the blob. */
   async readBlob(
     kernel: string,
     { hash, bytes }: { hash: string; bytes: number },
@@ -102,7 +103,9 @@ export class KernelStore {
     return found !== noted && (await read(found));
   }
 
-  /** Saves a table. Its blobs must already be saved. */
+  /**
+   * Encrypts and saves a snapshot of a kernel's state. The blobs it refers to must be saved first.
+   */
   async saveTable(
     kernel: string,
     { index, state }: SavedTable,
@@ -129,8 +132,8 @@ export class KernelStore {
   }
 
   /**
-   * The newest readable table among those that `counting` accepts, or undefined if there are none.
-   * Rejects `store-corrupt` if all of them are damaged.
+   * Reads the kernel's newest intact state snapshot, ignoring those of superseded generations.
+   * Undefined if there is none. Rejects with `store-corrupt` if all candidates are damaged.
    */
   async latestTable(kernel: string): Promise<(SavedTable & { key: string }) | undefined> {
     const { tables, claims } = await this.objects(kernel);
@@ -148,7 +151,7 @@ export class KernelStore {
     return undefined;
   }
 
-  /** Undefined if the table has been deleted since the listing. */
+  /** Reads and decrypts a state snapshot. Undefined if it was deleted after it was listed. */
   async readTable(
     kernel: string,
     { key, index, generation }: StoredTable,
@@ -235,7 +238,10 @@ function blobKey(kernel: string, hash: string): string {
   return `${folderOf(kernel)}/blobs/${hash}`;
 }
 
-/** Binds a sealed table to its kernel, index and generation, so it cannot pass for another. */
+/**
+ * The associated data for encrypting a state table. It names the kernel, log index and generation,
+ * so that one encrypted table cannot be substituted for another.
+ */
 function sealName(kernel: string, index: number, generation: number): string {
   return generation === 0 ? `${kernel}/${index}` : `${kernel}/${index}/${generation}`;
 }
@@ -244,14 +250,20 @@ function named(key: string, generation: number): string {
   return generation === 0 ? key : `${key}.${generation}`;
 }
 
-/** The valid tables: those of the current generation, and the one that it started from. */
+/**
+ * Selects the state snapshots that are still valid: those of the kernel's current generation, and
+ * the snapshot from which that generation was restored.
+ */
 export function counting(tables: readonly StoredTable[], begun: Begun | undefined): StoredTable[] {
   if (begun === undefined) return tables.filter(({ generation }) => generation === 0);
   const { generation, from } = begun;
   return tables.filter((table) => table.generation === generation || table.key === from);
 }
 
-/** Serializes the state as JSON lines, a header and one line per unit, so that no step is slow. */
+/**
+ * Serializes kernel state as JSON lines: a header, then a line per unit (a group of saved values).
+ * Yields chunks, so that a large state need not block the event loop.
+ */
 function* linesOf({ units, ...head }: KernelLogState): Generator<Buffer> {
   let lines = `${JSON.stringify(head)}\n`;
   for (const unit of units) {

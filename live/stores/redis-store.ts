@@ -12,15 +12,15 @@ export interface RedisPlace {
   port: number;
   db: number;
   tls: boolean;
-  /** '' or a key followed by '/' */
+  /** Prefix of all object keys: '' or a path that ends in '/'. */
   prefix: string;
   username: string;
   password: string;
 }
 
 /**
- * All chunks in flight must transfer within one command timeout, even on a slow network. With the
- * header that Redis adds, a chunk still fits an allocation of 1 MiB.
+ * Size of the chunks in which objects are stored. All chunks in flight must transfer within one
+ * command timeout on a slow network. The 64 spare bytes let Redis fit its header into 1 MiB.
  */
 const CHUNK_BYTES = 2 ** 20 - 64;
 const CHUNKS_AT_ONCE = 4;
@@ -29,7 +29,9 @@ const UPLOAD_S = 6 * 3_600;
 const CONNECT_MS = 5_000;
 const COMMAND_MS = 20_000;
 const RECONNECT_MS = 1_000;
-/** A listing scans the whole database. A step of this size blocks Redis for some milliseconds. */
+/**
+ * COUNT of each SCAN call when listing objects. One such call blocks Redis for a few milliseconds.
+ */
 const SCANNED_AT_ONCE = 10_000;
 const DENIED = /NOAUTH|WRONGPASS|NOPERM|ACL failure|can't run this|invalid (password|username)/i;
 
@@ -121,8 +123,8 @@ export class RedisStore implements ObjectStore {
         if (done === 0) return false;
         throw unreachable(this.name, `it dropped parts of ${key} while they were written`);
       } catch (error) {
-        // Redis runs a connection's commands in order, so this follows the last chunk. An
-        // unanswered commit may have succeeded; if it has not, its chunks expire.
+        // Delete the uploaded chunks; Redis runs commands in order, so UNLINK follows the last SET.
+        // Keep them if the commit was sent, since it may have succeeded. If it failed, they expire.
         if (chunks.length > 0 && !isCommitSent) await redis.unlink(chunks).catch(() => undefined);
         throw error;
       }
@@ -218,7 +220,7 @@ export class RedisStore implements ObjectStore {
         commandTimeout: COMMAND_MS,
         maxRetriesPerRequest: 1,
         retryStrategy: (times) => Math.min(50 * times, RECONNECT_MS),
-        // After a failover the connection still leads to the demoted server.
+        // READONLY means that a failover has demoted this server, so reconnect to the new primary.
         reconnectOnError: (error) => error.message.includes('READONLY'),
         ...this.#options,
       };
@@ -226,7 +228,8 @@ export class RedisStore implements ObjectStore {
       redis.on('error', (error) => {
         this.#lastError = error;
       });
-      // With the option `db`, the client would ignore a refusal and go on in database 0.
+      // Send SELECT explicitly: with its `db` option, ioredis would ignore a failed SELECT and
+      // silently use database 0.
       if (db !== 0)
         await redis.select(db).catch((error) => {
           redis.disconnect();

@@ -8,9 +8,9 @@ import { denied, reasonIn, storeFull, unreachable } from './store-errors.ts';
 
 export interface S3Place {
   bucket: string;
-  /** '' or a key followed by '/' */
+  /** Prefix of all object keys: '' or a path that ends in '/'. */
   prefix: string;
-  /** '' for Amazon's endpoint, or that of the AWS profile. */
+  /** URL of the S3 server; '' uses the AWS profile's endpoint, or Amazon's. */
   endpoint: string;
   /** '' for the region of the AWS profile. */
   region: string;
@@ -278,11 +278,12 @@ function uploadingClient(
     }
   }
   const send = (command: PutObjectCommand): Promise<unknown> => {
-    // Clean up also after the signal, and never hide the error that made the upload fail.
+    // Let the cleanup of a failed upload run even after `abortSignal` has fired. Ignore its errors,
+    // which would hide the error that made the upload fail.
     if (command instanceof sdk.AbortMultipartUploadCommand)
       return client.send(command).catch(() => undefined);
     const { Body } = command.input;
-    // To sign a buffer the SDK hashes it, blocking the event loop. It does not hash a stream.
+    // Send the body as a stream: the SDK would hash a buffer to sign it, blocking the event loop.
     if (Body instanceof Uint8Array)
       Object.assign(command.input, {
         Body: Readable.from(sending(Body), { objectMode: false }),

@@ -22,7 +22,7 @@ export class Seal {
     this.#key = key;
   }
 
-  /** Encrypts a stream of pieces. `open` must be given the same `name`. */
+  /** Encrypts a stream of chunks. Decrypting with `open` succeeds only with the same `name`. */
   *close(name: string, pieces: Iterable<Uint8Array>): Generator<Uint8Array> {
     const iv = randomBytes(IV_BYTES);
     const cipher = createCipheriv('aes-256-gcm', this.#key, iv);
@@ -54,8 +54,8 @@ export async function sealOf(folder: string): Promise<Seal> {
 }
 
 /**
- * Reads the system's seal key (hex) from FOLDER/store.json, or creates it. Every machine that reads
- * the system's tables needs this key.
+ * Reads the key (hex) that encrypts kernel state in the store from FOLDER/store.json, or creates
+ * it. Every machine that reads the stored state needs this key.
  * @throws NbosError key-invalid
  */
 export async function sealKeyOf(folder: string): Promise<string> {
@@ -67,7 +67,7 @@ export async function sealKeyOf(folder: string): Promise<string> {
   return keyIn(path, await readFile(path, 'utf8'));
 }
 
-/** Stores the seal key unless one exists. */
+/** Writes the store's encryption key to FOLDER/store.json, unless that file exists. */
 export async function storeSealKey(folder: string, key: string): Promise<void> {
   await writeFirst(join(folder, 'store.json'), `${JSON.stringify({ v: FORMAT, key })}\n`);
 }

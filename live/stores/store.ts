@@ -21,7 +21,7 @@ export interface ObjectStore {
     signal: AbortSignal,
     onSent?: () => void,
   ): Promise<boolean>;
-  /** From byte `from` on; undefined when there is no such object. */
+  /** Reads an object from byte offset `from` on. Undefined if there is no such object. */
   get(key: string, from: number, signal: AbortSignal): Promise<Reading | undefined>;
   head(key: string, signal: AbortSignal): Promise<ObjectInfo | undefined>;
   /** Lists the objects under `prefix`, which ends in '/' or is '', in any order. */

@@ -46,7 +46,9 @@ export class ThreadedHash {
     this.#worker.on('exit', () => this.#wake(new Error('the hashing thread has ended')));
   }
 
-  /** Copies the piece. Await `room` before the next call, or the copies grow without a limit. */
+  /**
+   * Queues a copy of `piece` for hashing. Await `room()` between calls to keep the queue bounded.
+   */
   add(piece: Uint8Array): void {
     for (let at = 0; at < piece.length; ) {
       const part = piece.subarray(at, at + BATCH_BYTES - this.#filled);

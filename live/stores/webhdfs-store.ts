@@ -61,7 +61,8 @@ export class WebHdfsStore implements ObjectStore {
           await this.#remove(part, signal);
           return false;
         }
-        // HttpFS ignores OVERWRITE. If the part is gone, an earlier attempt has already renamed it.
+        // HttpFS ignores OVERWRITE, so delete the target and rename again. Do not delete it if the
+        // temporary file is gone: an earlier attempt has then already renamed that file.
         if ((await this.#status(part, signal)) !== undefined) await this.#remove(key, signal);
         if (await this.#rename(part, key, mode, signal)) return true;
         throw unreachable(this.name, `${key} could not be replaced`);
@@ -283,7 +284,7 @@ function infoOf(key: string, { length, modificationTime }: FileStatus): ObjectIn
   return { key, bytes: length, modifiedAt: modificationTime };
 }
 
-/** '' for a top-level key. */
+/** The directory part of a key; '' for a top-level key. */
 function parentOf(key: string): string {
   return key.slice(0, Math.max(0, key.lastIndexOf('/')));
 }

@@ -26,11 +26,15 @@ export interface AgentLinksOptions {
   nearby?: Nearby | undefined;
   /** Returns why the agent's claimed identity is rejected, or '' to accept it. */
   refusal?: (hello: AgentHello) => string;
-  /** An agent has connected or reconnected. The reports in its hello replace earlier ones. */
+  /**
+   * An agent has connected or reconnected. The kernel reports in `hello` replace its earlier ones.
+   */
   onHello(host: string, hello: AgentHello): void;
-  /** Receives the agent's other notices, in the order sent. */
+  /** Receives each one-way message (notice) that an agent sends after its hello, in order. */
   onNotice(host: string, notice: AgentNotice, frames: readonly Buffer[]): void;
-  /** Any message came from the host, answers included. */
+  /**
+   * Called for every message from the host, including answers, as a sign that the host is alive.
+   */
   onHeard?(host: string): void;
   /** The link to a host has ended. Often a loss shows only as missing heartbeats instead. */
   onLost(host: string): void;
@@ -50,7 +54,7 @@ export class AgentLinks {
     this.#options = options;
   }
 
-  /** Throws `port-taken`. */
+  /** Starts listening for agents. Throws `port-taken` if the endpoint cannot be bound. */
   async open(): Promise<this> {
     const { endpoint, keys, allowed, log, nearby } = this.#options;
     this.#server = await LinkServer.listen({

@@ -6,7 +6,10 @@ import type { JupyterMessage } from '../jupyter/message.ts';
 export interface Head {
   t: string;
   rq?: number;
-  /** The answer to this request may carry notices. Older gateways would overlook them. */
+  /**
+   * Allows the agent to attach pending notices to its answer to this request. Older gateways, which
+   * would ignore such notices, do not set this flag.
+   */
   takesNotices?: true;
 }
 

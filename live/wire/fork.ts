@@ -1,7 +1,9 @@
 export interface ForkRequest {
   /** file name of a copy of the notebook, in the same directory */
   name: string;
-  /** a cell's number or a name from `%keep`; the current state by default */
+  /**
+   * the state to fork: a cell's number or a name given with `%keep`; by default the current state
+   */
   at?: string;
   /** fork even if values would be missing, or both kernels would write to one file */
   force?: boolean;

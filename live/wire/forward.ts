@@ -1,20 +1,21 @@
 /**
- * The steps of a connection that `nbos forward` carries to a kernel's port. Each is one request
- * through the gateway to the agent, so each is authorized, and no sender outruns its reader.
+ * The operations on a TCP connection that `nbos forward` tunnels to a kernel's port. Each is a
+ * separate request through the gateway to the agent, which gives both an authorization check per
+ * operation and backpressure.
  */
 export type PortStep =
   | { step: 'open'; port: number }
-  /** `data` is base64 */
+  /** Sends `data`, encoded in base64, to the kernel's port. */
   | { step: 'write'; connection: string; data: string }
-  /** `end` closes the client's side only */
+  /** `read` fetches data, `end` closes only the client's sending side, and `close` closes both. */
   | { step: 'read' | 'end' | 'close'; connection: string };
 
 export interface PortAnswer {
-  /** answers `open` */
+  /** id of the new connection, in the answer to `open` */
   connection?: string;
-  /** answers `read`: base64, '' if nothing came for a while, or null at the end */
+  /** In the answer to `read`: base64 data, '' if none arrived in time, or null at end of stream. */
   data?: string | null;
 }
 
-/** Longest time that an agent takes for a step. */
+/** Longest time that an agent takes to answer one port forwarding request (`PortStep`). */
 export const FORWARD_STEP_MS = 20_000;

@@ -2,7 +2,9 @@ import { randomInt } from 'node:crypto';
 import { createServer } from 'node:net';
 import { NbosError } from '../../core/errors.ts';
 
-/** Below the ephemeral port range, so that the OS does not assign the port before we bind it. */
+/**
+ * First port to try. The range is below the ephemeral ports, which the OS could assign meanwhile.
+ */
 const FIRST = 20_000;
 const COUNT = 10_000;
 const MOST_TRIES = 100;

@@ -7,11 +7,14 @@ export type LeadershipRequest =
    * Asks the host to follow only the gateway `by` for the next `forMs`. Answered by FollowAnswer.
    */
   | { t: 'follow'; by: string; forMs: number }
-  /** Reserves a term for the sender. Answered once the claim is on disk; refused if it is taken. */
+  /**
+   * Reserves a leadership term number for the sending gateway. The host answers once the
+   * reservation is on disk, and refuses a term that is already taken.
+   */
   | { t: 'claim-term'; term: number }
-  /** Answered once the host has this state on its disk, or a newer one. */
+  /** Stores a copy of the gateway's state. Answered once this or a newer version is on disk. */
   | ({ t: 'keep-state' } & KeptState)
-  /** Answered by KeptState, or nothing when the host keeps none. */
+  /** Fetches the host's copy of the gateway's state. Answered by KeptState, or nothing if none. */
   | { t: 'kept-state' };
 
 /** Orders gateway states: by the term of the leader that wrote them, then by change number. */
@@ -23,7 +26,7 @@ export interface StateVersion {
 
 /** Gateway state that hosts keep in case the gateway's machine is lost. Hosts cannot decrypt it. */
 export interface KeptState extends StateVersion {
-  /** base64 */
+  /** The gateway's state, encrypted and encoded in base64. */
   sealed: string;
 }
 
@@ -32,7 +35,7 @@ export interface FollowAnswer {
   follows: boolean;
   /** Version of the state that the host keeps. */
   kept: StateVersion;
-  /** Highest term claimed on this host. */
+  /** Highest leadership term that any gateway has reserved on this host. */
   claimed: number;
 }
 

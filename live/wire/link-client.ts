@@ -45,7 +45,10 @@ const REFUSED_RETRY_MS = 1000;
  * may resolve to another address, such as that of a new pod.
  */
 const CONNECT_MS = 2000;
-/** How long a large hello waits for `takes-pieces`, which a server of version 0.1 never sends. */
+/**
+ * How long a client with a large hello message waits for the server to announce support for split
+ * messages. A server of version 0.1 never does, and then gets the hello unsplit.
+ */
 const OLDER_SERVER_MS = 2000;
 
 /**

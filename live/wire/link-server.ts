@@ -31,7 +31,7 @@ export interface LinkServerOptions {
   onMessage(connection: string, head: Head, frames: Buffer[]): void;
   /** A piece of a large message has arrived, which shows that the client is alive. */
   onPiece?(connection: string): void;
-  /** The connection has ended. For a socket, only a failed send reveals this. */
+  /** Called when a connection has ended. On a socket, this is noticed only when a send fails. */
   onGone(connection: string): void;
 }
 
@@ -43,7 +43,10 @@ export interface LinkCounts {
 }
 
 const MAX_HEARTBEATS_MS = 3000;
-/** Timeout of a partly received message. The socket does not report when a connection ends. */
+/**
+ * A partly received message may be discarded after this much silence. A timeout is needed because
+ * the socket does not report closed connections.
+ */
 const ABANDONED_MS = 60_000;
 
 /** The listening side of links: a ROUTER socket with CURVE that accepts only allowed keys. */

@@ -9,7 +9,8 @@ export const loopIterations = createHistogram();
 let since = 0;
 
 /**
- * Call at the start of each message or tick handler. Only the first call in an iteration does work.
+ * Starts timing the current event loop iteration. Call it at the start of each message or timer
+ * handler; further calls in the same iteration do nothing.
  */
 export function iterationBegins(): void {
   if (since !== 0) return;

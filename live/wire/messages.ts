@@ -38,23 +38,32 @@ export type GatewayRequest =
       member: number;
       members: readonly MemberAddress[];
       joins: boolean;
-      /** The member must already exist on the host: an empty log must not replace its own. */
+      /**
+       * Wakes a replica that must already be on the host. If the replica is missing, the request
+       * fails instead of creating an empty Raft log under the same member id.
+       */
       wakes?: boolean;
       /** Start the process at low priority, as for a standby. */
       niced: boolean;
       /** Name of the prewarmed process to use, or ''. */
       pooled: string;
     }
-  /** Ends the process and keeps the log; see `Replica.rest`. */
+  /** Ends the replica's kernel process, but keeps its Raft log; see `Replica.rest`. */
   | { t: 'rest-replica'; kernel: string; member: number; force?: boolean }
   /**
    * Saves the log's current state to the store. Answered by SaveAnswer once the log records the
    * save. Fails with the store's error, or if the host has no store.
    */
   | { t: 'save-replica'; kernel: string; member: number }
-  /** Answered by StateReport (by nothing in 0.2) once all changes are logged and verified. */
+  /**
+   * Waits until all changes to the kernel's variables are in the Raft log and verified. Answered by
+   * StateReport, or by an empty answer from agents of version 0.2.
+   */
   | { t: 'flush-replica'; kernel: string; member: number }
-  /** Gives the new kernel `to` this kernel's blobs on `hosts`. Answered by ForkedState. */
+  /**
+   * Forks a kernel: makes its blobs (files of saved variables) available to the new kernel `to` on
+   * each of `hosts`. Answered by ForkedState.
+   */
   | ({
       t: 'fork-replica';
       kernel: string;
@@ -64,10 +73,11 @@ export type GatewayRequest =
     } & ForkSource)
   /** Ends the process and Raft member and deletes their files. `closed`: the kernel has ended. */
   | { t: 'stop-replica'; kernel: string; member: number; closed?: true }
-  /** Answered when committed or refused. The agent forwards the entries to the Raft leader. */
+  /** Proposes log entries through the kernel's Raft leader. Answered when committed or refused. */
   | { t: 'propose'; kernel: string; entries: readonly LogEntry[] }
   /**
-   * Adds `member` as learner, waits until it has caught up, promotes it, then removes `replaces`.
+   * Changes a kernel's Raft group: adds `add` as a learner, waits until it has caught up, promotes
+   * it to a voter, then removes the member `remove`.
    */
   | { t: 'change-members'; kernel: string; add?: MemberAddress; remove?: number }
   /**
@@ -80,15 +90,18 @@ export type GatewayRequest =
    * RestoreAnswer once the member exists; `replica-ready` or `replica-failed` follows.
    */
   | ({ t: 'restore-replica'; pooled: string } & Beginning)
-  /** Answered by StoredKernel, or nothing when the store has no such kernel. */
+  /** Looks a kernel up in the store. Answered by StoredKernel, or nothing if it is not there. */
   | { t: 'stored-kernel'; kernel: string }
-  /** Answered by WorkspaceSight: whether the host sees this marker file of `nbos doctor`. */
+  /**
+   * Asks whether the host's workspace contains `mark`, a test file that `nbos doctor` has created.
+   * Answered by WorkspaceSight.
+   */
   | { t: 'see-workspace'; mark: string }
   /** Sends interrupt_request on the control channel, then SIGINT if there is no reply. */
   | { t: 'interrupt'; kernel: string; member: number }
   /**
-   * Only for agents with `suspends` in their hello. Answered by SuspendAnswer; see
-   * `park-execution`.
+   * Suspends a running cell to free its GPUs, unless it uses more than `mostMb` of GPU memory. Only
+   * for agents with `suspends` in their hello. Answered by SuspendAnswer.
    */
   | { t: 'suspend-cell'; kernel: string; member: number; attempt: number; mostMb: number }
   /** Answered by ResumeAnswer once the cell has its GPUs back and is running. */
@@ -97,7 +110,7 @@ export type GatewayRequest =
   | { t: 'stop-pooled'; pooled: string }
   /** Resends the kernel's outputs from number `from` on, as `output` notices. */
   | { t: 'resend-outputs'; kernel: string; from: number }
-  /** Answered by PortAnswer. */
+  /** One operation on a connection that is forwarded to a kernel's port. Answered by PortAnswer. */
   | { t: 'forward-port'; kernel: string; request: PortStep }
   | { t: 'report' }
   /** Answered by the names of the unassigned prewarmed processes. */
@@ -112,7 +125,10 @@ export interface ForkedState extends Pick<ForkAnswer, 'when' | 'notes'> {
   count: number;
 }
 
-/** `usedMb`: GPU memory without contexts; left out where CUDA has not started. */
+/**
+ * The answer to `suspend-cell`: the suspended cell's GPUs, or why suspension was refused. `usedMb`
+ * is the GPU memory in use, excluding CUDA contexts; absent if CUDA has not started.
+ */
 export type SuspendAnswer = { usedMb?: number | undefined } & (
   | { devices: readonly number[] }
   | { refused: 'busy' | 'large' | 'unparkable'; reason?: string }
@@ -128,13 +144,13 @@ export interface ResumeAnswer {
 export interface Beginning {
   meta: KernelMeta;
   member: number;
-  /** Highest known index of the lost log. */
+  /** Highest index that the kernel's lost Raft log is known to have reached. */
   beyond: number;
-  /** Index of the last RESET. State saved before it is obsolete. */
+  /** Log index of the kernel's last restart (RESET entry). State saved before it is obsolete. */
   after: number;
   /** Start with empty state, whatever the store has. */
   empty: boolean;
-  /** The store has states named by `%keep`, which even an empty kernel keeps. */
+  /** The store has snapshots that the user named with `%keep`. They survive even an empty start. */
   hasNamedStates?: boolean | undefined;
   /** The kernel was archived, so finding nothing in the store is an error. */
   isStored?: boolean;
@@ -175,11 +191,14 @@ export type StoredKernel = Pick<
   > & {
     /** The kernel was restarted while archived, so its saved state must not be restored. */
     beginsEmpty?: boolean;
-    /** The kernel was on hosts, which may have ended since. */
+    /** The kernel was running on hosts when this entry was written. Those hosts may be gone now. */
     wasAwake?: boolean;
   };
 
-/** Whether a host sees a marker file in its workspace. `unknown`: it has no such directory. */
+/**
+ * Whether a host sees the test file that `nbos doctor` created in the workspace. `unknown`: the
+ * host has no workspace directory.
+ */
 export interface WorkspaceSight {
   sees: 'yes' | 'no' | 'unknown';
 }
@@ -200,7 +219,10 @@ export type GatewayNotice =
    * keys. `grants`: this gateway answers `want-grant`.
    */
   | { t: 'hosts'; hosts: readonly HostAddress[]; revoked?: readonly string[]; grants?: true }
-  /** The answer to `want-grant`, with one of `grant` and `refusal`. It may hold secrets. */
+  /**
+   * The answer to `want-grant`: either the rights and secrets for a new kernel process (`grant`),
+   * or the reason why the process may not start (`refusal`).
+   */
   | { t: 'grant'; id: number; grant?: Grant; refusal?: string }
   /** The environments to pull and prewarm. Sent after each hello and on every change. */
   | { t: 'environments'; all: readonly HostEnvironment[] }
@@ -210,8 +232,8 @@ export type GatewayNotice =
    */
   | { t: 'to-kernel'; kernel: string; member: number; channel: 'shell' | 'control' | 'stdin' }
   /**
-   * All clients have the outputs up to `upTo`, so the agent may discard those of ended cells. The
-   * gateway has sent the replies of cells decided up to log index `replied`.
+   * All clients have the outputs up to number `upTo`, so the agent may discard those of ended
+   * cells. The gateway has sent the replies of all cells that ended up to log index `replied`.
    */
   | { t: 'outputs-seen'; kernel: string; upTo: number; replied?: number }
   /** Heartbeat. `moves`: kernels are migrating away from this host, which is shutting down. */
@@ -219,15 +241,17 @@ export type GatewayNotice =
 
 export interface HostAddress {
   host: string;
-  /** tcp endpoint of its peer socket */
+  /** TCP endpoint on which the host listens for other agents */
   peer: string;
-  /** its CURVE public key, Z85 */
+  /** the host's CURVE public key, encoded in Z85 */
   key: string;
 }
 
 // Agent → gateway.
 
-/** The notices of one event loop iteration, in order. None of them has frames. */
+/**
+ * A batch of an agent's notices from one event loop iteration, in order. None has binary frames.
+ */
 export interface ManyNotices {
   t: 'many';
   notices: readonly AgentNotice[];
@@ -252,7 +276,10 @@ export interface HostVitals {
   storeLosses?: number;
   /** Whether this host can reach the standby gateway. Absent with a single gateway. */
   reachesStandby?: boolean;
-  /** As in AgentHello. An agent may learn this only when it starts its first container. */
+  /**
+   * Why this host cannot enforce GPU leases. Repeated after the hello, because an agent may learn
+   * the reason only when it starts its first container.
+   */
   unguardedGpus?: string;
 }
 
@@ -267,26 +294,31 @@ export type AgentNotice =
       unfitGpus?: readonly UnfitGpu[];
       /** The agent is shutting down and wants its kernels moved to other hosts. */
       leaves?: true;
-      /** The host is taken away when `at` reaches this value. */
+      /**
+       * The host's time limit: it is taken away when the agent's clock, `at`, reaches this value.
+       */
       timeLimitMs?: number;
     }
   | { t: 'replica-ready'; kernel: string; member: number; pid: number }
   | { t: 'replica-failed'; kernel: string; member: number; code: string; message: string }
   /** The replica's process has died. The agent restarts it, and `replica-ready` follows. */
   | { t: 'process-died'; kernel: string; member: number; exit: string }
-  /** A process is about to start. Repeated until `grant` comes. */
+  /**
+   * Asks for the rights and secrets of a kernel process about to start. Repeated until answered.
+   */
   | { t: 'want-grant'; id: number; wish: GrantWish }
   | { t: 'pooled-ready'; pooled: string }
   | { t: 'pooled-failed'; pooled: string; message: string }
   /**
-   * An entry was applied; Teller decides which member reports it. SUBMIT and START usually travel
-   * in the answer to their proposal, so a cell costs one message of this kind, for its END.
+   * Reports that a Raft log entry was applied, normally from the leader (see Teller). Reports of a
+   * cell's SUBMIT and START entries usually travel in the answer to their proposal, so only the END
+   * entry needs a separate message.
    */
   | { t: 'applied'; kernel: string; member: number; index: number; entry: AppliedEntry }
   /**
-   * The executor gave the cell back without running any of it, for example for lack of a GPU. Every
-   * member sends this once the YIELD commits; the first counts. `gpus`: how many GPUs the cell
-   * needs.
+   * The replica chosen to run a cell declined before running any code, for example for lack of a
+   * GPU. Every replica sends this once the YIELD entry commits, and the gateway uses the first.
+   * `gpus`: how many GPUs the cell needs.
    */
   | { t: 'yielded'; kernel: string; cell: number; attempt: number; member: number; gpus?: number }
   /**
@@ -308,16 +340,22 @@ export type AgentNotice =
   | { t: 'lost-quorum'; kernel: string; member: number }
   | ({ t: 'kernel-state'; kernel: string; savedMs: number } & StateReport);
 
-/** `skipped`: nothing has failed, but some units could not be compared. */
+/**
+ * The result of comparing a kernel's variables with a copy loaded in another process. `skipped`: no
+ * comparison failed, but some values could not be compared.
+ */
 export type Verification = 'pending' | 'passed' | 'skipped' | 'failed';
 
-/** How much of a kernel's state is saved. Only the executor knows the last three fields. */
+/**
+ * How much of a kernel's state is saved. Only the replica that runs the cells knows `unloaded`,
+ * `verification` and `hasUntested`.
+ */
 export interface StateReport extends PinFields, HistoryReport {
   unreplicated: readonly Unreplicated[];
   stateBytes: number;
   /** a saved variable that the process could not load, with the error */
   unloaded?: string | undefined;
-  /** Absent when verification is off, and from agents of 0.2. */
+  /** Result of checking the saved variables. Absent if checks are off, and in version 0.2. */
   verification?: Verification | undefined;
   /** The process has imported libraries whose replication is untested. */
   hasUntested?: boolean | undefined;
@@ -335,9 +373,12 @@ export interface AgentHello {
   proof?: string;
   /** The agent may fail over to another gateway. */
   hasOtherGateways?: boolean;
-  /** The agent asks for grants, and can run kernels as these accounts. Absent in 0.1. */
+  /**
+   * Present if the agent asks the gateway for each kernel process's rights. Says whether it can run
+   * kernels as any Unix account or only as its own. Absent in version 0.1.
+   */
   grants?: 'any-account' | 'own-account';
-  /** False if its kernels are plain processes. Agents before 0.3.0 leave it out. */
+  /** False if the host runs kernels as plain processes. Absent before version 0.3.0. */
   hasContainers?: boolean | undefined;
   /** The agent can suspend a running cell. */
   suspends?: boolean;
@@ -371,7 +412,10 @@ export interface KernelPosition {
   pid: number;
   /** Text for users on what the process is doing during a slow load of variables. */
   loading?: string;
-  /** Text for users on why the process does not start. The log works, and the agent retries. */
+  /**
+   * Text for users on why the kernel process does not start. The replica's Raft log still works,
+   * and the agent retries the start.
+   */
   startFailure?: string;
   /** Progress of saving to the store. Only from the leader, and only if there is a store. */
   store?: { saved: boolean; since: number; bytes: number };
@@ -383,13 +427,16 @@ export interface KernelPosition {
   kept?: KeptGpus;
   /** The running cell is suspended and holds no GPUs. */
   isSuspended?: boolean;
-  /** total time for which its running cell has been suspended; left out by agents of 0.2.0 */
+  /** Total time for which the running cell has been suspended. Absent in version 0.2.0. */
   suspendedMs?: number;
   /** the part of `suspendedMs` that belongs to the current suspension */
   suspensionMs?: number;
 }
 
-/** How the agent has checked the store's copy. Agents of 0.1 answer nothing, and check nothing. */
+/**
+ * The answer to `save-replica`: whether the agent verified the saved state by listing its objects
+ * or by reading them back. Agents of version 0.1 verify nothing, and send an empty answer.
+ */
 export interface SaveAnswer {
   checked: 'listed' | 'read-back';
 }
@@ -400,31 +447,34 @@ export interface KernelReport extends KernelPosition, StateReport {
   members: readonly MemberAddress[];
   leader: number;
   epoch: number;
-  /** member of the last START, 0 before the first */
+  /** Raft member id of the replica that started the latest cell; 0 before the first cell. */
   executor: number;
   nextCell: number;
   nextAttempt: number;
   /** Latest execution count. */
   count: number;
-  /** index of its last RESET, where there was one */
+  /** Log index of the kernel's last restart (RESET entry); absent if there was none. */
   resetAt?: number;
-  /** when its last cell was started, ms since the epoch */
+  /** When the kernel's latest cell started, in ms since the epoch. */
   activeAt?: number;
-  /** Accepted cells without an END or ABORT yet, oldest first. */
+  /** Cells that are in the Raft log but have neither ended nor been aborted, oldest first. */
   open: readonly OpenCell[];
-  /** The latest decided cells, at most 64, for clients that missed the reply. */
+  /** The latest cells that ended or were aborted, at most 64, for clients that missed the reply. */
   decided: readonly DecidedCell[];
   outputs: { first: number; next: number; seen: number; replied?: number };
 }
 
 // Agent ↔ agent.
 
-/** Asks a standby for fingerprints of these units, as its log has them at `index` or later. */
+/**
+ * Asks a standby replica for fingerprints of the units (groups of saved values) in `ids`, as of log
+ * index `index` or later, so that the saved copies can be verified.
+ */
 export interface DescribeRequest {
   kernel: string;
   index: number;
   ids: readonly string[];
-  /** A migration or hibernation is waiting, so even a spare standby loads the units. */
+  /** A migration or hibernation awaits the result, so even a spare standby must load the values. */
   isUrgent: boolean;
 }
 
@@ -444,13 +494,18 @@ export type PeerMessage =
   /** A batch of messages for several Raft groups. Payloads follow as frames. */
   | { t: 'raft'; groups: readonly { kernel: string; messages: readonly Message[] }[] }
   | { t: 'forward'; id: number; kernel: string; entries: readonly LogEntry[] }
-  /** Like `forward`, with one frame per entry, which the receiver can parse incrementally. */
+  /**
+   * Forwards log entries to the Raft leader, one per frame, so that it can parse them one by one.
+   */
   | { t: 'forward-large'; id: number; kernel: string }
-  /** `leader`: host of the leader as far as the sender knows, or ''. */
+  /** The result of forwarding log entries. `leader`: the Raft leader's host if known, else ''. */
   | { t: 'forwarded'; id: number; ok: boolean; code: string; leader: string }
-  /** Only for agents with `describes` in their heartbeats. */
+  /** Requests fingerprints of saved values. Only for agents whose heartbeats have `describes`. */
   | ({ t: 'describe'; id: number } & DescribeRequest)
-  /** One frame with the fingerprints, or none when no process there can load the units. */
+  /**
+   * The answer to `describe`: one frame with the fingerprints, or no frame if no process on the
+   * answering host can load the saved values.
+   */
   | { t: 'described'; id: number }
   /**
    * Asks which of these blobs the receiver lacks; it keeps the others for a while. A receiver on
@@ -465,12 +520,17 @@ export type PeerMessage =
       folder?: string;
       origin?: string;
     }
-  /** `far`: the sender could not reach any of the files in `folder`. */
+  /**
+   * The answer to `offer-blobs`: the hashes that this host lacks. `far`: this host could not reach
+   * any file in the offered `folder`, so hard-linking is not possible.
+   */
   | { t: 'wanted-blobs'; id: number; missing: readonly string[]; far?: boolean }
-  /** One frame: the chunk at `offset`. */
+  /** Carries one chunk of a blob in a binary frame, starting at byte `offset` of `total` bytes. */
   | { t: 'blob'; kernel: string; hash: string; offset: number; total: number }
   /** Acknowledges a written chunk. Only a window of chunks may be unacknowledged. */
   | { t: 'blob-ack'; kernel: string; hash: string; offset: number }
   | { t: 'blob-stored'; kernel: string; hash: string; ok: boolean; message: string }
-  /** Answered by chunks, or `blob-stored` with ok false when it is not there. */
+  /**
+   * Requests a blob. Answered by `blob` chunks, or by `blob-stored` with ok false if it is missing.
+   */
   | { t: 'want-blob'; kernel: string; hash: string };

@@ -52,7 +52,9 @@ export class Arriving {
     return bytes <= MAX_MESSAGE_BYTES ? new Arriving(sizes, bytes) : undefined;
   }
 
-  /** Returns the message's frames once this was its last piece. */
+  /**
+   * Appends a piece. Returns the message's frames if the message is now complete, else undefined.
+   */
   add(piece: Buffer | undefined): Buffer[] | undefined {
     this.heardAt = performance.now();
     this.#filled += piece?.copy(this.#all, this.#filled) ?? 0;

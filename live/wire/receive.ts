@@ -6,9 +6,9 @@ interface Log {
 /** How long to handle messages before yielding to the event loop. */
 const SLICE_MS = 2;
 /**
- * A link carries the messages of all kernels, so it may read for as long as the rest of the event
- * loop took, up to this limit. With less, a busy agent sends more than it reads and never catches
- * up.
+ * Longest time that a link handles messages without yielding. A link carries all kernels' messages,
+ * so it may read for as long as the rest of the event loop took, up to this limit. With less time,
+ * a busy agent would send more than it reads, and never catch up.
  */
 export const LINK_SLICE_MS = 50;
 const AGAIN_MS = 100;

@@ -17,7 +17,7 @@ export function ask(
   content: NotebookRequest,
   limitMs: number,
 ): Promise<NotebookReply | undefined> {
-  // JupyterLab would queue the message, and send it whenever the connection returns.
+  // Do not send while disconnected: JupyterLab would queue the request and deliver it much later.
   if (kernel.connectionStatus !== 'connected') return Promise.resolve(undefined);
   const header = {
     msg_id: crypto.getRandomValues(new Uint32Array(4)).join('-'),

@@ -6,8 +6,9 @@ import {
 import type { CodeCell, Kernel, Message } from './jupyterlab.ts';
 
 /**
- * Shows the outputs of a request that an earlier page sent. It acts as the request's future in
- * the cell's output area, so JupyterLab renders displays, updates and input prompts as usual.
+ * Shows the outputs of an execute request that was sent before the page was reloaded. This object
+ * poses as the request's kernel future in the cell's output area, so JupyterLab renders displays,
+ * updates and input prompts as usual.
  */
 export class FollowedCell {
   // The output area sets these handlers.
@@ -19,7 +20,7 @@ export class FollowedCell {
   readonly #kernel: Kernel;
   readonly #cell: CodeCell;
   readonly #msgId: string;
-  /** the cell's future before this one */
+  /** the output area's kernel future at construction; it changes if the user reruns the cell */
   readonly #former: unknown;
   #resolve: () => void = () => undefined;
   #count: number | null = null;
@@ -34,7 +35,10 @@ export class FollowedCell {
     kernel.iopubMessage.connect(this.#receive);
   }
 
-  /** Whether the outputs so far have arrived. Earlier messages are part of them. */
+  /**
+   * Whether the gateway's snapshot of the cell's outputs has arrived and is shown. iopub messages
+   * before the snapshot are ignored, because the snapshot includes them.
+   */
   get isAttached(): boolean {
     return !this.#cell.isDisposed && this.#cell.outputArea.future === this;
   }
@@ -60,7 +64,8 @@ export class FollowedCell {
       return;
     }
     outputArea.future = this;
-    // Only now: the outputs that came from the file are cleared, and must not become trusted.
+    // Trust the cell only after setting `future`, which clears the outputs loaded from the notebook
+    // file. Those outputs must not become trusted.
     model.trusted = true;
     model.executionCount = null;
     this.#showState('running');
@@ -76,7 +81,7 @@ export class FollowedCell {
     else this.#cell.setPrompt(state === 'running' ? '*' : `${model.executionCount ?? ''}`);
   }
 
-  /** Shows the prompt of `input()`, whose request went to the earlier page. */
+  /** Shows a pending `input()` prompt whose input_request was sent before the page was reloaded. */
   prompt(input: NotebookStatus['input']): void {
     if (input?.msgId !== this.#msgId || !this.isAttached || this.isDisposed) return;
     const id = JSON.stringify(input.header);

@@ -15,12 +15,12 @@ const ANSWER_MS = 5_000;
 
 const indicators = new WeakMap<NotebookPanel, Indicator>();
 
-/** A notebook's kernel, if it is one of ours. */
+/** The notebook's kernel if it is a NotebookOS kernel, else undefined. */
 export function kernelOf(panel: NotebookPanel | null): Kernel | undefined {
   return panel === null ? undefined : indicators.get(panel)?.kernel;
 }
 
-/** Puts the button into a notebook's toolbar. It is hidden while the kernel is not one of ours. */
+/** Adds the status button to a notebook's toolbar. The button shows only for NotebookOS kernels. */
 export function addIndicator(lab: Lab, app: Application, panel: NotebookPanel): Widget {
   const indicator = new Indicator(lab, app, panel);
   indicators.set(panel, indicator);
@@ -37,7 +37,7 @@ class Indicator {
   readonly #app: Application;
   readonly #panel: NotebookPanel;
   readonly #button = document.createElement('button');
-  /** the notebook's kernel, once it is known to be one of ours */
+  /** the notebook's kernel, once it is known to be a NotebookOS kernel */
   #kernel: Kernel | undefined;
   #status: NotebookStatus | undefined;
   #reattachment: Reattachment | undefined;
@@ -49,7 +49,8 @@ class Indicator {
     this.#panel = panel;
     this.widget = new lab.Widget();
     this.widget.addClass('nbos-Indicator');
-    // As a spacer it takes only leftover room, and pushes none of Jupyter's buttons out of view.
+    // Styled as a spacer, the widget takes only spare room and pushes no toolbar button out of
+    // view.
     this.widget.addClass('jp-Toolbar-spacer');
     this.widget.node.append(this.#button);
     this.#button.type = 'button';
@@ -93,7 +94,7 @@ class Indicator {
     const kernel = this.#kernel;
     if (kernel === undefined || this.#isAsking || document.hidden || !this.#panel.isVisible) return;
     this.#isAsking = true;
-    // A kernel that is dead or disposed throws.
+    // `ask` rejects if the kernel is dead or disposed; treat that like a missing reply.
     const reply = await ask(kernel, {}, ANSWER_MS).catch(() => undefined);
     this.#isAsking = false;
     if (kernel !== this.#kernel) return;

@@ -6,17 +6,18 @@ import type { CodeCell, Kernel, Lab, NotebookPanel } from './jupyterlab.ts';
 const ANSWER_MS = 30_000;
 const ASK_AGAIN_MS = 3_000;
 
-/** Gives a reloaded or reopened notebook the outputs of the cells that earlier pages started. */
+/** Restores the outputs of cells that were started before the notebook was reloaded or reopened. */
 export class Reattachment {
   readonly #lab: Lab;
   readonly #panel: NotebookPanel;
   readonly #kernel: Kernel;
-  /** by msg_id; undefined until the gateway has listed the cells */
+  /** cells whose outputs are being restored, by msg_id; undefined until the gateway lists them */
   #followed: Map<string, FollowedCell> | undefined;
   #askAgainAt = 0;
   #isClosed = false;
-  /** `finished` of the latest status, and as it was when the latest save began */
+  /** from the latest status: all cells with a sequence number below this value have finished */
   #finished = 0;
+  /** `#finished` when the latest notebook save began; 0 if outputs were still missing then */
   #saving = 0;
 
   constructor(lab: Lab, panel: NotebookPanel, kernel: Kernel) {
@@ -27,7 +28,10 @@ export class Reattachment {
     kernel.statusChanged.connect(this.#statusChanged);
   }
 
-  /** Call it with each new status. It repeats the requests that got no answer. */
+  /**
+   * Call with each new kernel status. Requests the cell list and any outputs that are still
+   * missing.
+   */
   async update({ input, finished = 0 }: NotebookStatus): Promise<void> {
     this.#finished = finished;
     for (const each of this.#followed?.values() ?? []) each.prompt(input);
@@ -58,7 +62,10 @@ export class Reattachment {
       for (const each of this.#followed?.values() ?? []) each.end();
   };
 
-  /** Outputs that the user has cleared before saving must not come back with the next reload. */
+  /**
+   * After a notebook save, tells the gateway which finished cells the file covers. Otherwise the
+   * next reload would bring back outputs that the user cleared before saving.
+   */
   readonly #saved = (_: unknown, state: string): void => {
     const showsAll = this.#followed !== undefined && this.#pending().length === 0;
     if (state === 'started') this.#saving = showsAll ? this.#finished : 0;
@@ -71,7 +78,7 @@ export class Reattachment {
     const reply = await ask(this.#kernel, { cells: true }, ANSWER_MS);
     if (reply?.status !== 'ok' || this.#isClosed) return;
     this.#followed = new Map();
-    // Only the latest run of each cell counts. Gateways of 0.2 send no cells.
+    // Keep only the latest execution of each cell. Gateways of version 0.2 do not send `cells`.
     const latest = new Map((reply.cells ?? []).map((each) => [each.cellId || each.code, each]));
     const free = new Set(this.#codeCells().filter(({ model }) => !latest.has(model.id)));
     const absent: RecentCell[] = [];
@@ -106,8 +113,9 @@ export class Reattachment {
   }
 
   /**
-   * Offers to add the cells whose code is not in the file. An edited cell gets a new one below it:
-   * either text may be the newer, and outputs must stand under the code that produced them.
+   * Offers to insert executed cells whose code is not in the saved notebook. If a cell's saved code
+   * differs from the code that ran, a new cell goes below it: either version may be the newer, and
+   * outputs must appear under the code that produced them.
    */
   async #offer(absent: readonly RecentCell[]): Promise<void> {
     const { Dialog } = this.#lab;

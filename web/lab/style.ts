@@ -1,4 +1,7 @@
-/** Part of the script, so that the extension is one file. The colours are those of the theme. */
+/**
+ * The extension's CSS, inlined so that the extension is one file. Colours come from Jupyter's
+ * theme.
+ */
 export const STYLE = `
 .jp-Toolbar > .jp-Toolbar-item.nbos-Indicator {
   flex: 1000 1 0;

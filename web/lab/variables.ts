@@ -7,7 +7,10 @@ const RESTORE = 'notebookos:restore-variables';
 const BUSY = 'Restoring waits for the running and queued cells, and takes back their changes too.';
 const FORCE_HINT = /\n.*--force$/;
 
-/** `kernelOf` gives a notebook's kernel if it is one of ours. */
+/**
+ * Adds "Restore variables to before this cell" to the context menu of code cells. `kernelOf`
+ * returns a notebook's kernel if it is a NotebookOS kernel.
+ */
 export function addRestoreCommand(
   lab: Lab,
   app: Application,

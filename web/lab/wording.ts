@@ -1,7 +1,7 @@
 import type { NotebookStatus } from '../../live/api/notebook-status.ts';
 import { SAVING_LABELS } from '../../live/api/saving-status.ts';
 
-/** The texts of the toolbar button, its tooltip and its menu. */
+/** This file builds the texts of the toolbar button, its tooltip and its menu. */
 
 export function gpusText(gpus: number): string {
   if (gpus === 0) return 'No GPU';
@@ -22,7 +22,7 @@ function hoursText(hours: number): string {
   return String(Number(hours.toFixed(hours < 1 ? 2 : 1)));
 }
 
-/** Chooses the colour of the dot. */
+/** Chooses the colour of the toolbar button's status dot: holding GPUs, waiting, or neither. */
 export function toneOf({ state, gpus }: NotebookStatus): 'holds' | 'waits' | 'none' {
   if (state === 'waiting' || state === 'suspended') return 'waits';
   return gpus.held > 0 ? 'holds' : 'none';
@@ -45,7 +45,7 @@ function savedText({ variables: { replicated, unsaved, pin, saving } }: Notebook
   return unsaved.length > 0 ? 'Partly saved' : 'State saved';
 }
 
-/** The parts of the button, most important first. */
+/** The text segments of the toolbar button, most important first. */
 export function summaryOf(status: NotebookStatus): string[] {
   const { gpuMemory, hours } = status;
   const most = hours.left === null ? '' : ` of ${hoursText(hours.used + hours.left)}`;

@@ -22,7 +22,9 @@ export interface CellRow {
   readonly refused: Refused;
 }
 
-/** Encoded refusal reasons for a cell, indexed by host; undefined if hosts were not checked. */
+/**
+ * Why each host could not run a cell, one code per host id; undefined if hosts were not checked.
+ */
 export type Refused = Uint8Array | undefined;
 
 const CODES = Object.keys(REFUSALS) as Refusal[];
@@ -62,7 +64,8 @@ export function rowOf(
 ): CellRow {
   const steps = execution.steps.slice();
   if (status === 'running' || execution.state === 'suspended') {
-    // Steps after `execute` are reported only at the end, so count the elapsed time as `run`.
+    // Once a cell has started, its step durations are reported only when it ends. Until then, count
+    // the elapsed time, minus suspensions, as run time.
     const stoodMs = stoodStillMs(execution, at);
     if (execution.state !== 'replying') steps[STEP.run]! += at - execution.executedAt - stoodMs;
     steps[STEP.suspended]! += stoodMs;

@@ -8,7 +8,9 @@ export interface Chart {
   readonly bound: readonly number[];
   /** GPUs that would be busy had every cell started at once */
   readonly oracle: readonly number[];
-  /** mean delay in seconds of the cells completed (see ClusterDelays); null if there were none */
+  /**
+   * mean start delay in seconds of the cells completed in each interval; null if there were none
+   */
   readonly delay: readonly (number | null)[];
   readonly totals: ChartTotals;
   /** earlier parts of the journal are still loading */
@@ -20,10 +22,13 @@ export interface ChartTotals {
   readonly provisionedGpuHours: number;
   /** GPU-hours allocated to cells and to notebooks that reserve their GPUs */
   readonly heldGpuHours: number;
-  /** what the open notebooks would have held, had each kept its GPUs */
+  /**
+   * GPU-hours that the notebooks would have held if each had reserved its GPUs while it was open
+   */
   readonly reservedGpuHours: number;
-  /** number of completed cells, and their mean delay in seconds */
+  /** number of completed cells */
   readonly cells: number;
+  /** mean start delay of the completed cells, in seconds */
   readonly delay: number;
 }
 
@@ -47,12 +52,15 @@ export interface WhatIfAnswer extends Simulated {
 
 /** The result of one simulation of the recorded work. */
 export interface Simulated {
-  /** the chart's `times` when the simulation started */
+  /**
+   * sample times in seconds since the epoch, matching the chart as it was when the simulation began
+   */
   readonly times: readonly number[];
   readonly provisioned: readonly number[];
   readonly bound: readonly number[];
   readonly provisionedGpuHours: number;
-  /** number of completed cells, and their mean delay in seconds */
+  /** number of completed cells */
   readonly cells: number;
+  /** mean start delay of the completed cells, in seconds */
   readonly delay: number;
 }

@@ -31,14 +31,14 @@ export class Follower {
   readonly #options: FollowerOptions;
   readonly #past: Past;
   #live: Live | undefined;
-  /** chart data of finished or loaded parts, by name */
+  /** chart data of the journal parts that have ended or were fetched, by part name */
   readonly #stretches = new Map<string, Stretch>();
   /** the gateway's clock minus this machine's, in ms */
   #aheadMs = Number.NEGATIVE_INFINITY;
   #isOver = false;
-  /** the chart may need earlier parts that are not loaded yet */
+  /** true if the chart's time span may need older journal parts that are not loaded yet */
   #isLacking = false;
-  /** the stream has caught up; until then, views would show stale state */
+  /** true once the journal stream has reached the present; earlier views would be stale */
   #isCurrent = false;
   #wanted: WhatIf | undefined;
   #chosen = '';
@@ -60,7 +60,8 @@ export class Follower {
     for (const line of lines)
       if (line.t === 'start' || line.t === 'record') {
         this.#archive();
-        // Clear first: if the new part is unreadable, its lines must not reach the old state.
+        // Drop the previous journal part first. If opening the new part throws, its lines must not
+        // be applied to the previous part's state.
         this.#live = undefined;
         this.#live = { name, part: line.t === 'start' ? repeatedPart(line) : recordedPart(line) };
         this.#options.tell({ trouble: '' });
@@ -138,7 +139,8 @@ export class Follower {
   }
 
   /**
-   * Shows the requested past moment once. Of requests made during a lookup, only the last counts.
+   * Sends the page a view of the selected past moment, once per selection. If the selection changes
+   * several times while a view is being built, only the last one is built next.
    */
   async #showPast({ epochMs }: Part): Promise<void> {
     if (this.#isBuildingView || this.#shownAt !== Number.NEGATIVE_INFINITY) return;
@@ -193,7 +195,7 @@ export class Follower {
     if (answer !== undefined) this.#options.tell({ answer });
   }
 
-  /** Loads the parts that the chart lacks, newest first. */
+  /** Fetches the journal parts that the chart's time span still lacks, newest first. */
   async #load(): Promise<void> {
     if (this.#isLoading) return;
     this.#isLacking = false;

@@ -6,20 +6,22 @@ import type { Work } from './work.ts';
 
 /** The chart and what-if data of one journal part. */
 export interface Stretch extends Work {
-  /** oldest first; the last sample is at the end of the part */
+  /** samples of cumulative GPU time, oldest first; the last is at the end of the journal part */
   readonly samples: readonly Sample[];
   /** the most hosts that were up at once */
   readonly mostHosts?: number;
   /** cells still running at the end of the part */
   readonly running?: readonly CellRow[];
-  /** for a record without cells: GPU demand over each interval that ends at `at` */
+  /** for a run that saved no per-cell data: GPU demand in each interval that ends at `at` */
   readonly needed?: readonly { readonly at: number; readonly oracleGpus: number }[];
 }
 
 const POINTS = 400;
 const MS_PER_HOUR = 3_600_000;
 
-/** Computes the chart for a time range: amounts are spread over equal intervals and averaged. */
+/**
+ * Computes the chart's series and totals, averaging GPU use and delay over equal time intervals.
+ */
 export function linesOf(
   stretches: readonly Stretch[],
   fromMs: number,
@@ -30,7 +32,7 @@ export function linesOf(
   const [reserved, oracle] = [grid.line(), grid.line()];
   const [delays, answered] = [grid.line(), grid.line()];
   const waits = new ClusterDelays();
-  /** by notebook: when its cells so far would have ended, one after the other */
+  /** by notebook: when its latest cell would have ended if no cell had waited for the cluster */
   const ends = new Map<string, number>();
   const need = (epochMs: number, { session, submittedAt, gpuMillis, steps }: CellRow): void => {
     const start = Math.max(epochMs + submittedAt, ends.get(`${epochMs} ${session}`) ?? 0);
@@ -104,7 +106,9 @@ export class ClusterDelays {
   }
 }
 
-/** Equal intervals of time, over which amounts are spread. */
+/**
+ * Divides a time range into POINTS equal intervals, in which amounts such as GPU time are summed.
+ */
 class Grid {
   readonly #fromMs: number;
   readonly stepMs: number;
@@ -119,7 +123,8 @@ class Grid {
   }
 
   /**
-   * Intervals include their end but not their start. The epsilon guards the last against rounding.
+   * Index of the interval that contains `atMs`, or undefined if none does. Intervals include their
+   * end but not their start. The epsilon keeps rounding from excluding the range's very end.
    */
   indexOf(atMs: number): number | undefined {
     const index = Math.ceil((atMs - this.#fromMs) / this.stepMs - 1e-6) - 1;

@@ -4,7 +4,7 @@ import type { View } from './view.ts';
 /** A message from the page to its worker. Only changed fields are set. */
 export interface ToWorker {
   readonly chosen?: string;
-  /** ms since the epoch; -1: now */
+  /** the moment that the page should show, in ms since the epoch; -1 follows the present */
   readonly moment?: number;
   readonly span?: number;
   readonly wanted?: WhatIf;

@@ -12,10 +12,13 @@ import { Replay } from './replay.ts';
 import { replayView, type Wanted } from './replay-view.ts';
 import type { View } from './view.ts';
 
-/** A line of a part, as served by a gateway or by `nbos view`. */
+/** A line of a journal part (one file of a run's history), from a gateway or from `nbos view`. */
 export type PageLine = JournalLine | RecordLine;
 
-/** One part of a run in the page: either replayed through the scheduler, or read from a record. */
+/**
+ * One time range of a run, as the dashboard holds it. Its state comes either from replaying the
+ * journal through the scheduler, or from the recorded outcomes alone.
+ */
 export interface Part {
   readonly epochMs: number;
   /** time of the latest event, on the run's clock */
@@ -77,8 +80,8 @@ export function recordedPart(record: RecordLine): Part {
 }
 
 /**
- * Converts a journal part into a record if the page's scheduler cannot reproduce it. Returns
- * undefined if the replay produces the recorded effects.
+ * Checks that the page's scheduler reproduces a journal part, and returns undefined if so.
+ * Otherwise returns the part's recorded outcomes, which can be shown without a replay.
  */
 export async function recordUnlessRepeated(
   start: JournalStart,

@@ -12,13 +12,13 @@ import type { View } from './view.ts';
 /** A part of the gateway's journal, as GET /nbos/parts lists it. */
 export interface PartInfo {
   readonly name: string;
-  /** ms since the epoch at which it begins */
+  /** when the journal part begins, in ms since the epoch */
   readonly fromMs: number;
 }
 
 /** Where parts of the journal come from. */
 export interface JournalSource {
-  /** oldest first */
+  /** Lists the journal's parts, oldest first. */
   readonly list: () => Promise<readonly PartInfo[]>;
   readonly lines: (part: string) => Promise<PageLine[]>;
 }
@@ -27,7 +27,7 @@ export interface JournalSource {
 interface Opened {
   readonly name: string;
   readonly start: JournalStart | RecordLine;
-  /** the lines after `start` that are to be replayed; none for a record */
+  /** the journal lines to replay after `start`; empty if the part is shown without a replay */
   readonly lines: readonly JournalLine[];
   /** index of the next line */
   next: number;
@@ -36,11 +36,10 @@ interface Opened {
 
 /**
  * Shows past moments by replaying the journal part that contains them. Moving forward in time
- * continues the previous replay.
- *
- * `ownEpochMs` is the epoch of the part that the page follows. The server has written or checked
- * the parts of that epoch. Other parts may come from another scheduler version, so they are
- * verified first, and shown from their record if this scheduler cannot reproduce them.
+ * continues the previous replay. `ownEpochMs` is the start time of the scheduler that the page
+ * follows, whose parts the server has written or checked. Other parts may come from another
+ * scheduler version, so they are verified first; if the replay differs, their recorded outcomes are
+ * shown instead.
  */
 export class Past {
   readonly #options: JournalSource;
@@ -56,7 +55,7 @@ export class Past {
     const info = parts.findLast(({ fromMs }) => fromMs <= momentMs) ?? parts[0];
     if (info === undefined) return undefined;
     let opened = this.#opened;
-    // The last part keeps growing, so fetch it again once the cached copy is used up.
+    // The newest journal part keeps growing, so fetch it again once all cached lines are replayed.
     const isAtEnd = opened?.start.t === 'start' && opened.next === opened.lines.length;
     if (opened?.name !== info.name || (isAtEnd && info === parts.at(-1)))
       opened = await this.#open(info.name, ownEpochMs);
@@ -75,7 +74,7 @@ export class Past {
     return part.view({ at: Math.max(at, earliest), isPast: true, chosen });
   }
 
-  /** A whole part, replayed. */
+  /** Fetches the journal part `name` and replays it to its end. */
   async whole(name: string, ownEpochMs: number): Promise<Part | undefined> {
     const opened = await this.#open(name, ownEpochMs);
     for (const line of opened?.lines ?? []) opened?.part.take(line);

@@ -1,7 +1,9 @@
 import { POLICIES } from '../../core/policies/index.ts';
 import type { Policy } from '../../core/policies/policy.ts';
 
-/** The policies that this page has, by name and by the file as journals name it. */
+/**
+ * Scheduling policies that the page can run, by name. Custom policies are also keyed by file path.
+ */
 export const policies = new Map<string, Policy>(Object.entries(POLICIES));
 
 /** Registers a custom policy that the gateway has served. */

@@ -12,7 +12,7 @@ import { rowOfRecord } from './recorded.ts';
 import { SHOWN_CELLS, SHOWN_HAPPENINGS, type Wanted } from './replay-view.ts';
 import type { CellView, GpuView, Happening, HostView, NotebookView, View } from './view.ts';
 
-/** Builds the view of one moment from a record, without running the scheduler. */
+/** Builds the view of one moment from a run's recorded outcomes, without running the scheduler. */
 export function recordView(record: RecordLine, { at, isPast, chosen }: Wanted): View {
   const builder = new RecordViewBuilder(record, at);
   const { history, note } = record;
@@ -25,7 +25,7 @@ export function recordView(record: RecordLine, { at, isPast, chosen }: Wanted): 
   const running = active.filter(({ status }) => status === 'running');
   const sum = (values: readonly number[]): number => values.reduce((all, each) => all + each, 0);
   const level = history.levels.find((each) => each.at >= at) ?? history.levels.at(-1);
-  // Hide the lists that the record has no data for: they would wrongly look idle.
+  // Hide the host or notebook list if the run did not record its data: it would wrongly look idle.
   const unrecorded: View['unrecorded'][number][] = [];
   if (level !== undefined || running.some(({ host }) => host === '')) unrecorded.push('hosts');
   if (level !== undefined && history.cells.length === 0) unrecorded.push('notebooks');
@@ -78,7 +78,10 @@ class RecordViewBuilder {
     return host === -1 ? '' : (this.#hostNames.get(host) ?? `host ${host}`);
   }
 
-  /** The record does not say which GPUs a cell had, so it gets the first free ones. */
+  /**
+   * Builds a host's view. Device numbers were not recorded, so running cells fill the GPUs in
+   * order.
+   */
   host({ name, upAt, gpuMillis, gpuType }: PastHost, running: readonly CellView[]): HostView {
     const gpus = Array.from(
       { length: gpuMillis / 1000 },
@@ -146,7 +149,7 @@ class RecordViewBuilder {
       .map((cell) => this.#cell(cell));
   }
 
-  /** Newest first. */
+  /** The activity log's events up to the shown moment, newest first. */
   happenings(): Happening[] {
     const { hosts, sessions, epochMs, fromMs } = this.#history;
     const all: { at: number; kind: Happening['kind']; about: About }[] = [];

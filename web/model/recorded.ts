@@ -7,14 +7,19 @@ import type { Sample } from './samples.ts';
 const SAMPLES = 1_200;
 const SUMS = ['provisionedGpuMs', 'boundGpuMs', 'allocatedGpuMs', 'demandedGpuMs'] as const;
 
-/** A change of rate: from `at` on, `sum` grows by an additional `by` per ms. */
+/**
+ * A change in GPU use: from time `at` on, the GPU-time total named `sum` grows faster by `by` per
+ * ms.
+ */
 interface Change {
   readonly at: number;
   readonly sum: (typeof SUMS)[number];
   readonly by: number;
 }
 
-/** Computes the chart and what-if data of a record, without replaying it. */
+/**
+ * Computes chart and what-if data from a run's recorded outcomes, without running the scheduler.
+ */
 export function stretchOfRecord(history: History): Stretch {
   const { epochMs, hosts, sessions, levels, fromMs, untilMs } = history;
   const upAt = (at: number): number =>
@@ -64,7 +69,10 @@ const WAITS = [
   STEP.suspended,
 ];
 
-/** The first `ms` of a cell's steps; the waits come first, as in `runSpan`. */
+/**
+ * Truncates a cell's step durations to the first `ms` after its submission. Waiting steps are
+ * assumed to come before all others, as in `runSpan`.
+ */
 function stepsWithin(steps: readonly number[], ms: number): number[] {
   const within = steps.map(() => 0);
   let left = ms;
@@ -101,7 +109,7 @@ function changesOf({ hosts, sessions, cells, levels }: History): Change[] {
   return changes;
 }
 
-/** The sums at evenly spaced moments. */
+/** Integrates changes in GPU use into cumulative GPU time, sampled at evenly spaced moments. */
 function samplesOf(changes: Change[], fromMs: number, untilMs: number): Sample[] {
   changes.sort((a, b) => a.at - b.at);
   const zero = () => ({

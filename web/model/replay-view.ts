@@ -28,7 +28,8 @@ export function replayView(replay: Replay, { at, isPast, chosen, earlier = [] }:
   const notebooks = state.sessions.flatMap((session) =>
     session === undefined || session.state === 'closed' ? [] : [builder.notebook(session)],
   );
-  // A host with fewer GPUs than `gpusPerHost` has the missing ones excluded.
+  // Count excluded GPUs, to subtract them from the total. The scheduler models a small host as one
+  // with `gpusPerHost` GPUs, of which the missing ones are excluded.
   const excluded = state.hosts
     .filter((host) => host.state === 'up' || host.state === 'draining')
     .reduce((sum, host) => sum + devicesIn(host.excludedDevices).length, 0);
@@ -47,7 +48,7 @@ export function replayView(replay: Replay, { at, isPast, chosen, earlier = [] }:
       running: totals.running,
       waiting: notebooks.filter((notebook) => notebook.state === 'waiting').length,
     },
-    // In a fixed cluster, a pending host is only a free place for one that may join.
+    // Hide a fixed cluster's pending hosts: they are only placeholders for hosts that may join.
     hosts: state.hosts
       .filter((host) => host.state !== 'gone' && !(state.config.fixed && host.state === 'pending'))
       .map((host) => builder.host(host)),
@@ -95,7 +96,10 @@ class ReplayViewBuilder {
     return this.#replay.core.state;
   }
 
-  /** Marks the GPUs of a lease. Without `deviceIds`, it takes the first free ones. */
+  /**
+   * Marks a host's leased GPUs as held by a notebook. If the scheduler does not track device
+   * numbers (option `deviceIds` is off), marks the first free GPUs instead.
+   */
   #hold(
     host: number,
     lease: { readonly devices: number; readonly sharedDevice: number },
@@ -203,7 +207,7 @@ class ReplayViewBuilder {
     };
   }
 
-  /** Newest first: cells that wait or run, then those that were answered. */
+  /** A notebook's cells, newest first: the waiting and running cells, then the finished ones. */
   cellsOf(notebook: string, earlier: readonly CellRow[]): CellView[] {
     if (notebook === '') return [];
     const { sessions, executions } = this.#state;

@@ -54,7 +54,7 @@ export class Replay {
   readonly names = new Map<number, JournalSession>();
   readonly hostNames = new Map<number, string>();
   happenings: RawHappening[] = [];
-  /** number of old happenings dropped from the list */
+  /** number of old activity events that were dropped from `happenings` */
   forgotten = 0;
   events = 0;
   readonly #closedAt = new Map<number, number>();
@@ -112,7 +112,7 @@ export class Replay {
     });
   }
 
-  /** Why hosts refused the execution that waits. */
+  /** Why each host could not run this cell when the cell began to wait. */
   refusedFor({ id }: Readonly<Execution>): Refused {
     return this.#refused.get(id);
   }

@@ -5,9 +5,11 @@ const FIRST_INTERVAL_MS = 1_000;
 /** Above this many samples, every second one is dropped and the interval doubles. */
 const MOST = 1_200;
 
-/** Cumulative sums at one moment. The difference of two samples is exact at any distance. */
+/**
+ * Cumulative GPU time at one moment. Subtracting any two samples gives the exact use between them.
+ */
 export interface Sample {
-  /** on the scheduler's clock */
+  /** time of the sample, in ms on the scheduler's clock */
   readonly at: number;
   readonly provisionedGpuMs: number;
   readonly boundGpuMs: number;
@@ -15,7 +17,7 @@ export interface Sample {
   readonly demandedGpuMs: number;
 }
 
-/** Samples of the totals at regular moments, as many as a chart can show. */
+/** Samples the scheduler's cumulative GPU time at regular intervals, thinned to fit a chart. */
 export class Samples {
   readonly #state: State;
   list: Sample[];
@@ -40,7 +42,7 @@ export class Samples {
     }
   }
 
-  /** The sums extrapolated to `at`, assuming no further events. */
+  /** The cumulative GPU time extrapolated to `at`, assuming no further scheduler events. */
   upTo(at: number): Sample {
     const totals = { ...this.#state.totals };
     advanceTotals(totals, at, this.#state.config.replicas);

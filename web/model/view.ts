@@ -10,9 +10,9 @@ export interface View {
   readonly at: number;
   /** true for a past moment; false while following the live system */
   readonly isPast: boolean;
-  /** why the view comes from the record and not from a replay; '' for a replay */
+  /** why the run could not be replayed and only its recorded outcomes are shown; '' if replayed */
   readonly note: string;
-  /** lists for which the record has no data, and which the page hides */
+  /** sections that the page hides because the run recorded no data for them */
   readonly unrecorded: readonly ('hosts' | 'notebooks')[];
   readonly policy: string;
   readonly totals: ViewTotals;
@@ -22,7 +22,7 @@ export interface View {
   readonly notebooks: readonly NotebookView[];
   /** waiting cells, in queue order */
   readonly waiting: readonly CellView[];
-  /** cells of the notebook that is `chosen`, newest first */
+  /** cells of the notebook that the user has selected, newest first */
   readonly cells: readonly CellView[];
   /** events up to the shown moment, newest first; at most 300 */
   readonly happenings: readonly Happening[];
@@ -48,14 +48,14 @@ export interface HostView {
   readonly isSuspect: boolean;
   readonly gpuType: string;
   readonly gpus: readonly GpuView[];
-  /** ids of the notebooks that have a replica there */
+  /** ids of the notebooks that have a replica on this host */
   readonly replicas: readonly string[];
 }
 
 export interface GpuView {
-  /** reserved: a notebook holds it between its cells too; excluded: it must not be used */
+  /** `reserved`: a notebook holds the GPU between cells; `excluded`: the GPU must not be used */
   readonly state: 'free' | 'cell' | 'reserved' | 'excluded';
-  /** id of the notebook that holds it, '' for none; a shared GPU names one of them */
+  /** id of the notebook that holds the GPU, or of one holder if the GPU is shared; '' for none */
   readonly notebook: string;
 }
 
@@ -66,11 +66,11 @@ export interface NotebookView {
   readonly isKnown: boolean;
   readonly path: string;
   readonly user: string;
-  /** asleep: it has no processes; starting: too few of its replicas are ready */
+  /** `asleep`: the kernel has no processes; `starting`: too few of its replicas are ready */
   readonly state: 'running' | 'waiting' | 'starting' | 'idle' | 'asleep';
   readonly gpus: number;
   readonly replicas: readonly ReplicaView[];
-  /** host on which its last cell ran, or runs; '' before the first */
+  /** host of the notebook's running or latest cell; '' before the first cell */
   readonly host: string;
   /** the running cell, or the first waiting one */
   readonly cell?: CellView;
@@ -79,22 +79,22 @@ export interface NotebookView {
   readonly openedAt: number;
   /** number of cells executed */
   readonly executed: number;
-  /** number of replica migrations for its cells */
+  /** number of replica migrations made for this notebook's cells */
   readonly moves: number;
 }
 
 export interface ReplicaView {
-  /** '' while it waits for a host */
+  /** id of the replica's host; '' while the replica waits for a host */
   readonly host: string;
   readonly state: 'missing' | 'starting' | 'joining' | 'recovering' | 'ready';
 }
 
 /** One cell, from its submission to its reply. */
 export interface CellView {
-  /** id of its notebook */
+  /** id of the notebook that the cell belongs to */
   readonly notebook: string;
   readonly cell: number;
-  /** a waiting cell that has begun, and has given its GPUs to another */
+  /** true if the cell started, but was paused to give its GPUs to another cell */
   readonly isSuspended?: true;
   readonly status: 'waiting' | 'running' | 'completed' | 'aborted' | 'rejected';
   /** reason code for the cell's start time or wait; see `reasonText` */
@@ -103,11 +103,11 @@ export interface CellView {
   /** time of the reply; -1 until then */
   readonly endedAt: number;
   readonly gpus: number;
-  /** host on which it ran last; '' when it never did */
+  /** host on which the cell last ran; '' if the cell has not run */
   readonly host: string;
   readonly migrations: number;
   readonly attempt: number;
-  /** the steps so far, in order, omitting those that took no time */
+  /** durations of the cell's phases so far (queue, run, …), in order, omitting those of 0 ms */
   readonly steps: readonly StepView[];
   /** hosts that could not run the cell when it began to wait; see `REFUSALS` */
   readonly refusals: readonly RefusalView[];
@@ -137,24 +137,24 @@ export interface Happening {
   readonly path?: string;
   readonly cell: number;
   readonly gpus: number;
-  /** a code of `REASONS`, or as described at HappeningKind */
+  /** extra information that depends on `kind`, such as a wait's reason code; see HappeningKind */
   readonly detail: string;
 }
 
 export type HappeningKind =
   | 'host-up'
-  /** detail: released, lost */
+  /** a host has left the cluster; `detail` is `released` or `lost` */
   | 'host-down'
   /** the host has been silent briefly */
   | 'host-suspect'
   | 'opened'
   | 'closed'
-  /** detail: reason */
+  /** a cell begins to wait; `detail` is the reason code */
   | 'wait'
   /** a replica moves to `host` for the cell */
   | 'migrate'
   | 'start'
-  /** detail: completed, aborted, rejected */
+  /** a cell has ended; `detail` is `completed`, `aborted` or `rejected` */
   | 'reply'
   | 'replica-lost'
   | 'suspend'

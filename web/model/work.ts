@@ -7,7 +7,7 @@ import type { CellRow } from './cell-rows.ts';
 export interface SessionRow {
   readonly session: number;
   readonly openedAt: number;
-  /** -1 while it is open */
+  /** when the notebook was closed; -1 while it is still open */
   readonly closedAt: number;
   readonly need: Readonly<ResourceVector>;
   readonly gpuType: string;
@@ -23,14 +23,15 @@ export interface Work {
 export interface WorkTrace {
   readonly trace: Trace;
   /**
-   * `closed`: users wait for each reply, and the real system's delays are subtracted from the
-   * times. `open`: some notebook queued up cells.
+   * How the simulator submits cells. `closed`: users wait for each reply, and the real system's
+   * delays are subtracted from the submission times. `open`: cells keep their recorded times; used
+   * if any notebook submitted a cell before its previous cell had ended.
    */
   readonly loop: 'closed' | 'open';
 }
 
 interface Notebook extends SessionRow {
-  /** times are as in the journal; add `shift` to them */
+  /** the notebook's completed cells; add `shift` to their journal times to get trace times */
   readonly cells: CellRow[];
   readonly shift: number;
 }

@@ -82,7 +82,10 @@ export async function remove(name: string): Promise<void> {
   await ask('DELETE', at(name));
 }
 
-/** Bypasses `ask`, because `refusal` is only for requests that the user made. */
+/**
+ * Fetches the trace list. Avoids `ask`, which would show an error for a request the user never
+ * made.
+ */
 export async function listTraces(): Promise<void> {
   const answer = await fetch('nbos/traces').catch(() => undefined);
   if (answer?.ok) traces.value = (await answer.json()) as TraceFile[];
@@ -102,7 +105,9 @@ export function checkTrace(name: string): Promise<boolean> {
   return checked(ask('GET', `${trace(name)}/check`));
 }
 
-/** Resolves with the name of the new trace; undefined if it was not kept. */
+/**
+ * Uploads a trace file. Resolves with the trace's name, or undefined if it was refused or unusable.
+ */
 export async function upload(file: File): Promise<string | undefined> {
   const name = traceNameOf(file.name);
   const isUsable = await checked(ask('PUT', trace(name), file));

@@ -1,4 +1,4 @@
-/** An SVG path with one line segment for each run of `letter` in a row. */
+/** An SVG path with a horizontal segment for each stretch of consecutive `letter`s in `letters`. */
 export function runsOf(letters: string, letter: string): string {
   let path = '';
   for (let at = letters.indexOf(letter); at !== -1; ) {

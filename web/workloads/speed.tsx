@@ -2,7 +2,8 @@ import { useSignal } from '@preact/signals';
 
 /** A logarithmic speed slider from 1 to 1,000. */
 export function Speed({ speed, set }: { speed: number; set: (speed: number) => void }) {
-  // While it is dragged, the slider does not follow the workload.
+  // The slider's value during a drag, so that updates of the workload's speed do not move the
+  // slider.
   const dragged = useSignal<number | undefined>(undefined);
   const at = dragged.value ?? speed;
   const speedOf = (input: HTMLInputElement): number => {

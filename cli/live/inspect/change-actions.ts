@@ -144,7 +144,7 @@ export async function removeToken(given: Arguments): Promise<void> {
   const label = textOf(given, 'label');
   const keepsKernels = label !== undefined || isSet(given, 'keep-kernels');
   await connect().removeToken(name, label, keepsKernels);
-  // An administrator who has removed their own name can no longer ask.
+  // The status request fails if an administrator has just removed their own user, so ignore errors.
   const status = keepsKernels
     ? undefined
     : await connect()
@@ -177,8 +177,8 @@ export async function releaseName(given: Arguments): Promise<void> {
 }
 
 /**
- * `nbos shell`: opens a shell with the directory and environment of the executor's process, which
- * must be on this machine.
+ * `nbos shell KERNEL`: opens a shell with the working directory and environment of the kernel's
+ * executor (the replica that runs its cells). That process must be on this machine.
  */
 export async function openShell(given: Arguments): Promise<void> {
   const { kernel } = await connectToKernel(given);
@@ -199,7 +199,10 @@ export async function openShell(given: Arguments): Promise<void> {
   process.off('SIGINT', deaf);
 }
 
-/** Under root, run the shell as the kernel's user: that user controls programs on its PATH. */
+/**
+ * When this command runs as root, returns the uid and gid of the kernel process for the shell to
+ * run as. A root shell would be unsafe: the kernel's user controls the programs on its PATH.
+ */
 function ownerOfProcess(pid: number): { uid?: number; gid?: number } {
   if (process.getuid?.() !== 0 || process.platform !== 'linux') return {};
   const status = readFileSync(`/proc/${pid}/status`, 'utf8');

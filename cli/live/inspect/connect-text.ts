@@ -69,7 +69,7 @@ function trusted(cluster: ClusterFile): string[] {
   return facts.flatMap(([isSo, text]) => (isSo ? [text] : []));
 }
 
-/** "1 host", "2 hosts". */
+/** Formats a count with a singular or plural noun: "1 host", "2 hosts". */
 export function counted(count: number, noun: string): string {
   return `${count} ${noun}${count === 1 ? '' : 's'}`;
 }

@@ -6,7 +6,7 @@ import type { AdminClient } from '../../../live/client/admin-client.ts';
 import { type Arguments, demandedText, isSet, printResult, textOf } from '../../arguments.ts';
 import { connectToKernel } from './inspect-actions.ts';
 
-/** Deletes the copy of a notebook again. */
+/** Deletes the copied notebook file; called when forking the kernel fails. */
 type Discard = () => Promise<unknown>;
 
 /** `nbos fork`: copies a notebook, and gives the copy a kernel with the same variables. */
@@ -51,7 +51,10 @@ async function copyHere(from: string, to: string): Promise<Discard> {
   return () => rm(to);
 }
 
-/** The contents API chooses the name of a copy, and its rename never overwrites a file. */
+/**
+ * Copies a notebook through the gateway's contents API. The API chooses the copy's name, so the
+ * copy is then renamed to `to`. The rename never overwrites an existing file.
+ */
 async function copyInWorkspace(client: AdminClient, from: string, to: string): Promise<Discard> {
   const url = (path: string): string =>
     `/api/contents/${path.split('/').map(encodeURIComponent).join('/')}`;

@@ -61,7 +61,10 @@ function parsePorts(text: string): { local: number | undefined; port: number } {
   return { local: local === undefined ? undefined : Number(local), port: Number(remote) };
 }
 
-/** Copies in both directions until the server has closed its side, or either side fails. */
+/**
+ * Relays bytes both ways between a local socket and the kernel's port, until the server on that
+ * port closes the connection or either side fails.
+ */
 async function carry(ask: Ask, port: number, socket: Socket): Promise<void> {
   const connection = (await ask({ step: 'open', port })).connection!;
   async function upload(): Promise<void> {

@@ -28,7 +28,7 @@ export function connect(): AdminClient {
   return new AdminClient(findSystem());
 }
 
-/** The client and the kernel that the positional KERNEL names. */
+/** Returns an admin API client, and the status of the kernel named by the KERNEL argument. */
 export async function connectToKernel(
   given: Arguments,
 ): Promise<{ client: AdminClient; kernel: KernelStatus }> {
@@ -81,7 +81,9 @@ export async function showKernels(given: Arguments): Promise<void> {
   printResult(given, kernels.length === 0 ? 'no kernels' : kernelsText(kernels), kernels);
 }
 
-/** Output of the running or last cell, or of the last `--cells`, as text. */
+/**
+ * `nbos logs KERNEL`: prints the output of the latest cells that started (`--cells`, default 1).
+ */
 export async function showLogs(given: Arguments): Promise<void> {
   const { client, kernel } = await connectToKernel(given);
   const known = await client.cells(kernel.id);
@@ -117,7 +119,7 @@ async function follow(client: AdminClient, kernel: string, cell: CellRecord): Pr
   }
 }
 
-/** `nbos output KERNEL --into FILE.ipynb`. */
+/** `nbos output`: writes a kernel's cell outputs into the notebook file given by `--into`. */
 export async function saveOutput(given: Arguments): Promise<void> {
   const { client, kernel } = await connectToKernel(given);
   const file = demandedText(given, 'into');

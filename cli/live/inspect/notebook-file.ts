@@ -4,7 +4,7 @@ import type { CellRecord } from '../../../live/api/admin-types.ts';
 import { writeWholeFile } from '../../../traces/files/output.ts';
 
 export interface CellWithOutputs extends CellRecord {
-  /** in nbformat */
+  /** the cell's outputs in nbformat, the JSON format of .ipynb files */
   outputs: readonly unknown[];
 }
 

@@ -96,7 +96,8 @@ function queueText({ queue, replicas }: KernelStatus): string {
   if (running > 0) parts.push(`${running} ${isSuspended ? 'suspended' : 'running'}`);
   if (waiting.length > 0) {
     const { reason, sinceMs } = waiting[0]!;
-    // The reason is worded as a notice under a cell. Its estimate would make the table too wide.
+    // The reason for the wait is worded as a notice for the notebook. Strip its prefix and its
+    // estimate of the waiting time, which would make the table too wide.
     const clause = reason.replace(
       /^NotebookOS: (waiting: )?|(?<=in line|came first)\. .*|\.$/g,
       '',

@@ -26,7 +26,7 @@ import { RemoteJob } from './remote-job.ts';
 const COMMAND_COLUMNS = 60;
 const FAILURES_EXPLAINED = 3;
 
-/** `nbos run`. */
+/** `nbos run`: submits a command or a notebook as a job. */
 export async function runJob(given: Arguments): Promise<void> {
   const work = workOf(given);
   const retries = numberOf(given, 'retries') ?? 0;
@@ -68,7 +68,10 @@ function workOf(given: Arguments): Partial<JobRequest> {
   return { kind: 'command', command };
 }
 
-/** The most GPUs that a cell asks for. Undefined where the default covers all cells. */
+/**
+ * The largest number of GPUs that any cell of the notebook requests. Undefined if the file is
+ * unreadable, or if some cells use the default number and no other cell needs a whole GPU.
+ */
 function gpusOfNotebook(path: string): number | undefined {
   let sources: string[];
   try {
@@ -88,7 +91,10 @@ function gpusOfNotebook(path: string): number | undefined {
   return most < 1 && needs.includes('default') ? undefined : most;
 }
 
-/** `nbos shell`: a job, or with KERNEL a local shell beside that kernel's process. */
+/**
+ * `nbos shell`: starts an interactive shell as a job. With a KERNEL argument, opens a local shell
+ * in that kernel's directory and environment instead.
+ */
 export async function openShell(given: Arguments): Promise<void> {
   if (given['kernel'] !== undefined) {
     const extra = ['gpus', 'environment', 'cwd'].find((name) => given[name] !== undefined);
@@ -143,7 +149,7 @@ export async function listJobs(given: Arguments): Promise<void> {
 export async function cancelJobs(given: Arguments): Promise<void> {
   const client = new AdminClient(findSystem());
   const paths = wordsOf(given, 'jobs').map(pathOf);
-  // A mistyped id cancels nothing.
+  // Look up every job first, so that a mistyped id fails before any job is cancelled.
   for (const path of paths) await client.json(path);
   const jobs: JobStatus[] = [];
   for (const path of paths) jobs.push(await client.json(`${path}/cancel`, { method: 'POST' }));
@@ -184,7 +190,10 @@ function jobsText(jobs: readonly JobStatus[]): string {
   );
 }
 
-/** The latest failures, and last, where a terminal still shows them, the reasons for waits. */
+/**
+ * Lines to print below the job table: why the latest failed jobs ended, then why unfinished jobs
+ * are waiting. The waiting jobs come last, so that they do not scroll off the screen.
+ */
 export function reasonLines(jobs: readonly JobStatus[]): string[] {
   const explained = jobs.filter(({ reason }) => reason !== '');
   const ended = explained.filter(({ endedAt }) => endedAt !== null);
@@ -202,7 +211,10 @@ export function reasonLines(jobs: readonly JobStatus[]): string[] {
   return lines;
 }
 
-/** An admin's list has text of other users, which must not control the terminal. */
+/**
+ * Replaces control characters with spaces. An administrator's job list shows other users' text,
+ * which could otherwise send escape sequences to the terminal.
+ */
 function printable(text: string): string {
   return text.replaceAll(/\p{Cc}/gu, ' ');
 }

@@ -4,7 +4,7 @@ import pLimit from 'p-limit';
 import type { JobStatus, TerminalSize } from '../../../live/api/job-types.ts';
 import { type RemoteJob, write } from './remote-job.ts';
 
-/** Exit code for a job that has none of its own, as in `docker run`. */
+/** This command's exit code when a job fails without an exit code. `docker run` also uses 125. */
 const FAILED = 125;
 const CANCELLED = 130;
 const HEARTBEAT_MS = 15_000;
@@ -14,7 +14,10 @@ export function terminalSize(): TerminalSize {
   return { rows: process.stdout.rows, columns: process.stdout.columns };
 }
 
-/** Whether this is `nbos run … &` in a terminal, which reading the terminal would stop. */
+/**
+ * Whether this process is a background job of its terminal (`nbos run … &`). If so, reading stdin
+ * would suspend the process with SIGTTIN.
+ */
 export function isInBackground(): boolean {
   if (!process.stdin.isTTY || process.platform !== 'linux') return false;
   const stat = readFileSync('/proc/self/stat', 'utf8');
@@ -22,7 +25,10 @@ export function isInBackground(): boolean {
   return group !== foreground;
 }
 
-/** Standard input, left unread between `bg` and `fg`: reading it then would stop this process. */
+/**
+ * Wraps stdin in a stream that pauses while this process is a background job of the shell. Reading
+ * the terminal from the background would suspend the process.
+ */
 function foregroundInput(): Readable {
   const { stdin } = process;
   if (!stdin.isTTY) return stdin;
@@ -31,7 +37,8 @@ function foregroundInput(): Readable {
   const update = (): void => {
     clearTimeout(timer);
     stdin.unpipe(input);
-    // A shell need not send a signal when it brings a running process to the foreground.
+    // Poll while in the background: a shell need not send SIGCONT when it brings a running process
+    // to the foreground.
     if (isInBackground()) timer = setTimeout(update, FOREGROUND_CHECK_MS);
     else stdin.pipe(input);
   };
@@ -77,7 +84,8 @@ export async function attach(
   if (input !== 'none') setInterval(() => void job.heartbeat(), HEARTBEAT_MS);
   let isFeeding = false;
   const ended = await job.print(true, ({ state }) => {
-    // While the job waits or is suspended, Ctrl-C must remain a signal for this process.
+    // Use raw mode only while the job runs. While the job waits or is suspended, Ctrl-C must still
+    // send SIGINT to this process.
     if (input === 'terminal' && process.stdin.readable)
       process.stdin.setRawMode(state === 'running');
     if (input === 'terminal' && state === 'running') interrupts = 0;
@@ -87,7 +95,8 @@ export async function attach(
     if (input === 'terminal') process.stdout.on('resize', resize).emit('resize');
   });
   const code = await reportEnd(ended);
-  // A caller that redirects the output must not take a part of it for the whole.
+  // Fail if some of the job's output was lost, so that a script does not mistake truncated output
+  // for a complete result.
   process.exit(code === 0 && job.hasMissedOutput ? FAILED : code);
 }
 

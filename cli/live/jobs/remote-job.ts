@@ -15,7 +15,7 @@ const RECONNECT_MS = 600_000;
 const RETRY_MS = 500;
 const INPUT_RETRY_MS = 50;
 
-/** A job as a command sees it. Requests are repeated while the gateway is away. */
+/** The CLI's handle on a job of the gateway. Retries requests while the gateway is unreachable. */
 export class RemoteJob {
   readonly id: string;
   /** whether output was dropped from the log before this command could print it */
@@ -43,7 +43,8 @@ export class RemoteJob {
       if (page.isCut) this.note('earlier output is no longer kept on this gateway.');
       this.hasMissedOutput ||= page.isCut;
       for (const output of page.outputs) if (output.data !== '') await this.#write(output);
-      // A reason that differs only in its numbers is not printed again.
+      // Strip numbers from the reason why the job waits, so that a mere change of a number does not
+      // print the reason again.
       const reason = job.endedAt === null ? job.reason.replaceAll(/\d[\w.]*/g, '') : '';
       if (reason !== '' && reason !== told) this.note(`job ${job.id}: ${job.reason}`);
       if (told !== '' && job.state === 'running') this.note(`job ${job.id} is running.`);
@@ -100,7 +101,8 @@ export class RemoteJob {
         return answer;
       } catch (error) {
         if (!isTransient(error)) throw error;
-        // One failure proves nothing: a request also times out while Ctrl-Z has stopped us.
+        // Warn only at the second failure: one request can time out merely because the user
+        // suspended this process with Ctrl-Z.
         if (++failures === 2 && !body) this.note('the gateway does not answer; retrying.');
         deadline ??= performance.now() + RECONNECT_MS;
         if (performance.now() < deadline) continue;
@@ -110,7 +112,10 @@ export class RemoteJob {
   }
 }
 
-/** An answer that breaks off gives a plain error, and a proxy without a gateway 502 to 504. */
+/**
+ * Whether a failed request is worth retrying. That includes a truncated response, which throws a
+ * plain Error, and HTTP 502 to 504 from a proxy that cannot reach the gateway.
+ */
 function isTransient(error: unknown): boolean {
   if (!(error instanceof NbosError)) return true;
   return (

@@ -46,7 +46,8 @@ export async function installKernelspec(given: Arguments): Promise<void> {
     display_name: `NotebookOS (${described.name})`,
     language: described.language,
     interrupt_mode: 'message',
-    // The marker stops a gateway from offering this kernelspec, which would loop back to it.
+    // `nbos_relay` tells a gateway not to offer this kernelspec, whose kernels would only connect
+    // back to the gateway.
     metadata: { debugger: described.hasDebugger, nbos_relay: true },
     // Without NBOS_URL, each kernel start finds the user's newest running system.
     env: url ? { NBOS_URL: url } : {},
@@ -144,7 +145,8 @@ export async function runRelay(given: Arguments): Promise<void> {
   const notebook = process.env['JPY_SESSION_NAME'];
   if (notebook) void followRenames(resolve(notebook), (path) => kernel.rename(path));
   const ending = await end;
-  // Jupyter restarts a kernel by starting another relay, whose kernel must be empty.
+  // Jupyter restarts a kernel by starting a new relay process. Tell the gateway when this is a
+  // restart, because the next relay's kernel must then start without the old variables.
   const closed = ending === 'client-gone' ? kernel.abandon() : kernel.close(ending === 'restart');
   await closed.catch((error: Error) => onNote(error.message));
   await relay.close();

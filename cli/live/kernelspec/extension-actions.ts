@@ -9,7 +9,7 @@ import { jupyterFolder } from './jupyter-folder.ts';
 /** The extension's bundle, written by `npm run build`. */
 const SCRIPT = new URL('../../../web/bundle/extension.js', import.meta.url);
 const MANIFEST = new URL('../../../../package.json', import.meta.url);
-/** The name under which the script registers itself. */
+/** The extension's package name. The bundled script registers with JupyterLab under this name. */
 const NAME = 'notebookos';
 
 function folderOf(given: Arguments): string {
@@ -20,9 +20,10 @@ function folderOf(given: Arguments): string {
 export function installExtension(given: Arguments): void {
   if (!existsSync(SCRIPT))
     throw new NbosError('file-not-found', 'the extension is not built', 'Run npm run build.');
-  // Jupyter loads a classic script, whose names would otherwise be global.
+  // Wrap the bundle in a function: Jupyter loads it as a classic script, not as a module, so its
+  // top-level names would otherwise become globals.
   const script = `(()=>{"use strict";${readFileSync(SCRIPT, 'utf8')}})();\n`;
-  // Browsers cache the file by its name.
+  // Put a content hash in the script's file name, so that browsers do not use a stale cached copy.
   const hash = createHash('sha256').update(script).digest('hex').slice(0, 16);
   const load = `static/remoteEntry.${hash}.js`;
   const { version, license } = JSON.parse(readFileSync(MANIFEST, 'utf8'));
@@ -38,7 +39,8 @@ export function installExtension(given: Arguments): void {
     rmSync(folder, { recursive: true, force: true });
     mkdirSync(join(folder, 'static'), { recursive: true });
     writeFileSync(join(folder, load), script);
-    // Last, because Jupyter finds the extension by this file.
+    // Write package.json last: Jupyter finds the extension by this file, and must not find it half
+    // installed.
     writeFileSync(join(folder, 'package.json'), `${JSON.stringify(manifest, null, 2)}\n`);
   } catch (error) {
     throw unwritable(folder, error);

@@ -27,12 +27,15 @@ export interface Relayed {
   close(): Promise<void>;
 }
 
-/** How many requests' senders are remembered; far more than are ever pending at once. */
+/**
+ * Number of recent requests for which the relay remembers the sender's ZMQ identity, to route
+ * replies. Far more than are ever pending at once.
+ */
 const MOST_SENDERS = 10_000;
 const LINGER_MS = 500;
 
 export interface RelayEvents {
-  /** A client requested a shutdown or, with `restart`, a restart. `close` is not yet called. */
+  /** Called when a client requests a kernel shutdown or restart. The relay is still open then. */
   onShutdown(restart: boolean): void;
   onNote(text: string): void;
 }
@@ -128,7 +131,10 @@ export class Relay {
     else this.#kernel.send(channel, message);
   }
 
-  /** Answers interrupt and shutdown requests, which target this process. False for others. */
+  /**
+   * Answers interrupt and shutdown requests in the relay instead of forwarding them. Returns false
+   * for all other message types.
+   */
   #isOurs(
     header: MessageHeader,
     message: JupyterMessage,
@@ -193,7 +199,7 @@ export class Relay {
         this.#closed && socket.closed ? undefined : socket.send([...frames] as Buffer[]),
       )
       .catch((error: NodeJS.ErrnoException) => {
-        // The client that asked has left.
+        // Ignore EHOSTUNREACH: it means that the client that sent the request has disconnected.
         if (error.code !== 'EHOSTUNREACH') this.#events.onNote(`sending failed: ${error.message}`);
       });
   }

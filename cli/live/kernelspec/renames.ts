@@ -27,13 +27,18 @@ export async function followRenames(
   }
 }
 
-/** Stays the same when the file is renamed or saved by Jupyter; '' if there is no such file. */
+/**
+ * Identifies a file by device, inode and creation time, which stay the same when Jupyter renames or
+ * saves the file. Returns '' if the file does not exist.
+ */
 async function fileId(path: string): Promise<string> {
   const found = await stat(path, { bigint: true }).catch(() => undefined);
   return found === undefined ? '' : `${found.dev}-${found.ino}-${found.birthtimeMs}`;
 }
 
-/** Searches the file's former folder, and those one level above and below it. */
+/**
+ * Finds a moved file by its `fileId`, in its old folder, the parent folder and direct subfolders.
+ */
 async function findNear(path: string, id: string): Promise<string | undefined> {
   const list = async (folder: string) =>
     (await readdir(folder, { withFileTypes: true }).catch(() => [])).filter(

@@ -39,13 +39,14 @@ const ACCESS = z
   .partial();
 export type Access = z.infer<typeof ACCESS>;
 
-/** The site file of the last start. */
+/** Path and summary of the site file (--config) with which the gateway last started. */
 const SITE_IN_USE = z.object({
   path: z.string(),
-  /** names of the settings in the file, and of those that flags overrode */
+  /** names of the gateway's settings that the site file contained */
   said: WORDS,
+  /** names of the site file's settings that command-line flags overrode */
   overruled: WORDS,
-  /** names of settings since deleted from the file; absent in files of earlier versions */
+  /** names of settings removed from the site file; absent in a cluster.json of older versions */
   deleted: WORDS.optional(),
   /** the --set arguments, which overrode the file's options */
   set: WORDS,
@@ -56,7 +57,7 @@ export type SiteInUse = z.infer<typeof SITE_IN_USE>;
 const CLUSTER = z.object({
   v: z.int(),
   http: z.object({ host: z.string(), port: z.int().min(0).max(65_535) }),
-  /** left out by earlier versions */
+  /** public URL, TLS and login settings; absent in files written by older versions */
   access: ACCESS.exactOptional(),
   site: SITE_IN_USE.exactOptional(),
   /** TCP port on which the gateway listens for agents */
@@ -66,45 +67,49 @@ const CLUSTER = z.object({
     .object({ host: z.string().min(1), most: z.int().min(1), gpusPerHost: z.int().min(0) })
     .exactOptional(),
   hosts: z.array(HOST),
-  /** name, or absolute path of a file */
+  /** name of a built-in scheduling policy, or absolute path of a policy file */
   policy: z.string().min(1),
-  /** options over the policy's defaults and those of a live system */
+  /** scheduler options that override the defaults of the policy and of live systems */
   config: z.record(z.string(), z.unknown()).transform((options) => options as PartialConfig),
   /** explicitly set limits of the gateway and hosts */
   limits: z.record(z.string(), z.number()).default({}),
   /** path of the interpreter; '' to look for one */
   python: z.string(),
   kernelEnv: WORDS.default([]),
-  /** '' for the gateway's choice */
+  /** name of the default kernelspec; '' lets the gateway choose */
   kernelSpec: z.string(),
   workspace: z.string(),
-  /** URL; '' for a folder of the data directory, 'none' for none */
+  /** URL of the kernel state store; '' for DATA/store, 'none' to run without a store */
   store: z.string().default(''),
   /** the store that each joined host last reported, without credentials */
   hostStores: z.record(z.string(), z.string()).exactOptional(),
   enableFaults: z.boolean(),
   moveEveryCell: z.boolean().default(false),
-  // Versions without this field shared the whole workspace, so users' files are spread over it.
+  // Defaults to true for files of older versions: they gave every user the whole workspace, so
+  // users' files are not in per-user folders.
   sharedWorkspace: z.boolean().default(true),
   traces: WORDS.default([]),
   trustUsers: z.boolean().default(false),
-  /** left out: kernels are processes */
+  /** container settings; absent if kernels run as plain processes */
   docker: DOCKER_SHAPE.exactOptional(),
   grants: GRANTS_SHAPE.exactOptional(),
-  /** left out: all hosts are always in use */
+  /** autoscaling settings; absent if all hosts are always in use */
   elastic: ELASTIC_SHAPE.exactOptional(),
-  /** left out: this is the only gateway */
+  /** failover settings for a pair of gateways; absent if this is the only gateway */
   second: SECOND_SHAPE.exactOptional(),
 });
 export type ClusterFile = z.infer<typeof CLUSTER>;
 
-/** --data, else ${XDG_DATA_HOME:-~/.local/share}/nbos; absolute. */
+/** The absolute data directory: `given` (--data), else ${XDG_DATA_HOME:-~/.local/share}/nbos. */
 export function dataFolder(given: string | undefined, env = process.env): string {
   if (given !== undefined) return resolve(given);
   return join(env['XDG_DATA_HOME'] || join(homedir(), '.local', 'share'), 'nbos');
 }
 
-/** For commands run next to a gateway: --data, else the running system's, else the default. */
+/**
+ * The data directory for commands that run on the gateway's machine: `given` (--data), else the
+ * running system's directory, else the default.
+ */
 export function servedFolder(given: string | undefined): string {
   return dataFolder(given ?? runningData());
 }

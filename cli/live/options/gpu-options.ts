@@ -49,7 +49,7 @@ export async function gpusOf(
   return { capacity: { ...capacity, vramMb }, gpuAccess };
 }
 
-/** CPU and memory capacity are not measured: they are the simulator's defaults. */
+/** The capacity of a host with `gpus` GPUs. CPU and memory are simulator defaults, not measured. */
 function capacityOf(gpus: number): Capacity {
   const [type] = hostTypesOf(resolveConfig({ gpusPerHost: gpus }));
   const { cpuMillis, memoryMb, vramMb } = type!;

@@ -30,7 +30,8 @@ export function describedGrants(given: Settings, before: GrantSettings = {}): Gr
 }
 
 /**
- * Reloads the grants of a running gateway, and rejects changes that need a restart.
+ * Rereads the accounts, environments and data sets from the site file for a running gateway, and
+ * rejects changes that need a restart.
  * @throws NbosError config-bad-value
  */
 export function changedGrants(
@@ -62,8 +63,8 @@ export function withEnvironments(
 }
 
 /**
- * Rejects grants that this system cannot enforce. `hasProcesses` is true if kernels are known to be
- * plain processes.
+ * Rejects environment and data set settings that this system cannot enforce. `hasProcesses` is true
+ * if kernels are known to be plain processes.
  * @throws NbosError config-bad-value
  */
 export function checkGrants(
@@ -91,7 +92,8 @@ export function checkGrants(
         'Add the section "accounts", or name users.',
       );
   const written = Object.values(datasets).flatMap(({ path, writable }) => (writable ? [path] : []));
-  // With accounts, root may own directories in the workspace. Hosts check the permissions there.
+  // Without Unix accounts, treat the whole workspace as writable by users. With accounts, root may
+  // own directories in the workspace, so the hosts check the actual permissions.
   if (accounts === undefined) written.push(workspace);
   for (const [name, { path }] of hasProcesses ? [] : Object.entries(datasets)) {
     const open = written.find((folder) => isIn(dirname(path), folder));

@@ -8,7 +8,10 @@ import type { Settings } from '../settings/settings.ts';
 
 const NAME = /^[A-Za-z_]\w*$/;
 
-/** The names of --kernel-env; undefined when it is not given. @throws NbosError usage */
+/**
+ * The environment variable names given with --kernel-env; undefined without that flag.
+ * @throws NbosError usage
+ */
 export function describedKernelEnv(given: Settings): string[] | undefined {
   if (given['kernel-env'] === undefined) return undefined;
   const names = given['kernel-env'].filter((name) => name !== 'none');

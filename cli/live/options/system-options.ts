@@ -97,7 +97,10 @@ async function describedLink(
   return { linkPort, joins: { host, most, gpusPerHost } };
 }
 
-/** `HOST:PORT` or `[IPV6]:PORT`. @throws NbosError usage, which names the option */
+/**
+ * Parses an option's value as `HOST:PORT` or `[IPV6]:PORT`.
+ * @throws NbosError usage, which names the option
+ */
 export function addressOf(option: string, text: string): HostPort {
   const address = parseAddress(text);
   if (address !== undefined && address.port > 0) return address;
@@ -172,7 +175,10 @@ function policyPath(policy: string): string {
   return /[/\\]|\.[cm]?[jt]s$/.test(policy) ? resolve(policy) : policy;
 }
 
-/** --config and --set: options of the scheduler, and limits of a live system. */
+/**
+ * Reads the options from --config, --set and --replicas, and splits them into scheduler options
+ * (`config`) and limits of the gateway and hosts (`limits`).
+ */
 export function describedOptions(given: Settings): { config: PartialConfig; limits: GivenLimits } {
   const file = given.config;
   const replicas = given.replicas;
@@ -190,7 +196,10 @@ export function describedOptions(given: Settings): { config: PartialConfig; limi
   };
 }
 
-/** Shorter than the simulator's scaling interval, so that returning hosts get work soon. */
+/**
+ * Default autoscaling interval of a live system. It is shorter than the simulator's, so that hosts
+ * that come back get work soon.
+ */
 const LIVE_ROUND_MS = 1_000;
 
 /**
@@ -234,7 +243,8 @@ export async function liveConfig(
 }
 
 /**
- * PEM of --tls-cert and --tls-key; undefined without them. @throws NbosError usage, file-not-found
+ * Reads the PEM files named by --tls-cert and --tls-key; undefined if neither flag is given.
+ * @throws NbosError usage, file-not-found
  */
 export function describedTls(given: Settings): { cert: string; key: string } | undefined {
   const cert = given['tls-cert'];

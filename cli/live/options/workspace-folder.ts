@@ -1,7 +1,10 @@
 import { type Stats, statSync } from 'node:fs';
 import { NbosError } from '../../../core/errors.ts';
 
-/** The folder of --workspace on this machine. @throws NbosError file-not-found */
+/**
+ * Checks that the workspace is a directory on this machine, and returns its file status.
+ * @throws NbosError file-not-found
+ */
 export function workspaceFolder(workspace: string): Stats {
   const stat = statSync(workspace, { throwIfNoEntry: false });
   if (stat?.isDirectory()) return stat;

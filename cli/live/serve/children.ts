@@ -9,7 +9,10 @@ const CHILD = 'NBOS_CHILD';
 /** Grace period for a child to shut down after its parent is gone. */
 const ORPHAN_END_MS = 5_000;
 
-/** Grace period between SIGTERM and SIGKILL. One container alone may take `containerEndMs`. */
+/**
+ * Grace period between SIGTERM and SIGKILL for a child process. It is long because an agent may
+ * need `containerEndMs` to stop a single container.
+ */
 export const CHILD_END_MS = 60_000;
 
 /** A process of the system that `nbos up --split` starts. */

@@ -45,7 +45,7 @@ import { openLog } from './log.ts';
 import { processesOf } from './run-agent.ts';
 import { untilInterrupted } from './until-interrupted.ts';
 
-/** How long the gateway may stay silent before a troubleshooting hint is printed, and repeated. */
+/** Time without an answer from the gateway before the first troubleshooting hint is printed. */
 const QUIET_MS = 10_000;
 const QUIET_AGAIN_MS = 300_000;
 /** How long to retry until the gateway's name resolves and a route to it exists. */
@@ -56,7 +56,7 @@ interface Joining {
   id: string;
   data: string;
   keys: HostKeys;
-  /** in the order in which they are tried */
+  /** gateway addresses from --join, in the order in which this host tries them */
   gateways: HostPort[];
   reach: Reach;
   workspace: string;
@@ -281,7 +281,7 @@ class Acceptance {
     this.#resolve();
   }
 
-  /** Prints the reason, unless it is the same as last time. */
+  /** Prints why the gateway refused this host, unless the reason is the same as last time. */
   refused(why: string): void {
     if (why === this.#why) return;
     this.#why = why;

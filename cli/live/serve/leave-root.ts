@@ -58,7 +58,10 @@ export async function leaveRoot(
   return reached;
 }
 
-/** Falls back to the plain path, because the workspace may exist only on other machines. */
+/**
+ * Opens a directory for good and returns its /proc/self/fd path. If opening fails, returns `path`
+ * unchanged, because the workspace may exist only on other machines.
+ */
 function heldOpen(path: string): string {
   try {
     return `/proc/self/fd/${openSync(path, O_RDONLY | O_DIRECTORY)}`;

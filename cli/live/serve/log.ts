@@ -38,7 +38,10 @@ export function openLog(data: string, name: string, { logMb = AGENT_LIMITS.logMb
   return log;
 }
 
-/** An error without a code may be a bug, so only its trace is worth loading a source map. */
+/**
+ * Serializes an error for the log. Maps the stack trace to source lines only if the error has no
+ * `code`: such an error may be a bug, which justifies loading the source map.
+ */
 function loggedError(error: Error): unknown {
   const logged = pino.stdSerializers.err(error);
   if (error instanceof Error && !('code' in error)) logged.stack = sourceStack(logged.stack);

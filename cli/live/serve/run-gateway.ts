@@ -204,7 +204,7 @@ function currentSite(first: Site): () => Site {
     try {
       site = readSite(site.path);
     } catch {
-      // `followFiles` logs the reason.
+      // Keep the last valid site file. `followFiles` logs why the new one cannot be used.
     }
     return site;
   };
@@ -296,7 +296,7 @@ function leadershipOf(
   return leadership;
 }
 
-/** The gateway plays workloads by starting this same program. */
+/** Settings for trace replays, which the gateway runs by starting this `nbos` program again. */
 function workloadsOf({ traces: folders, limits }: ClusterFile): WorkloadParts {
   return { program: thisProgram(), folders, limits };
 }
@@ -338,7 +338,10 @@ function endProcess(error: unknown): void {
   });
 }
 
-/** A failed write only means that the gateway does not wait for this host after a restart. */
+/**
+ * Rewrites cluster.json after a host has joined. A failure is only logged, because it merely means
+ * that the gateway will not wait for that host after a restart.
+ */
 function rewrite(write: () => void, log: Logger): void {
   try {
     write();

@@ -12,7 +12,8 @@ import { untilInterrupted } from './until-interrupted.ts';
 /** Settings of `nbos agent` that only a host with --join uses. */
 const JOIN_OPTIONS = ['keys', 'advertise', 'listen', 'config', 'set', 'trust-network'] as const;
 
-// Each command imports its own half of the system: loading the other half would delay its start.
+// The commands below import the gateway's or the agent's code lazily, because loading both would
+// slow down their start.
 
 /** `nbos gateway`: serves until Ctrl-C; kernels stay with their agents. */
 export async function serveGateway(given: Arguments, load: LoadPolicy): Promise<void> {
@@ -29,7 +30,9 @@ export async function serveGateway(given: Arguments, load: LoadPolicy): Promise<
   process.exit(0);
 }
 
-/** `nbos agent`: one host of the system in a data directory, until Ctrl-C. */
+/**
+ * `nbos agent`: runs one host's agent until Ctrl-C, for a remote gateway or a local data directory.
+ */
 export async function serveAgent(typed: Arguments): Promise<void> {
   endWithParent();
   putSessionFirst();

@@ -30,7 +30,7 @@ const POLL_MS = 50;
 
 type TellReady = (url: string, text: string) => void;
 
-/** `nbos up`: gateway and hosts until Ctrl-C. */
+/** `nbos up`: runs a gateway and its hosts on this machine until Ctrl-C. */
 export async function serveAll(given: Arguments, load: LoadPolicy): Promise<void> {
   putSessionFirst();
   const start = gatewayStart(given).given;
@@ -74,7 +74,8 @@ function refuseCommand(data: string): void {
 }
 
 async function serveTogether(given: Arguments, load: LoadPolicy, ready: TellReady): Promise<void> {
-  // Imported here, since `nbos up --split` only starts children and needs neither half.
+  // Imported lazily, because `nbos up --split` runs the gateway in a child process and does not
+  // need the gateway's code itself.
   const { runGateway } = await import('./run-gateway.ts');
   const nearby = new Nearby();
   const gateway = await runGateway(given, load, nearby);

@@ -59,7 +59,9 @@ export const GATEWAY_FLAGS = flagsOf(GATEWAY);
 export const CLUSTER_FLAGS = flagsOf(CLUSTER);
 export const AGENT_FLAGS = flagsOf(AGENT);
 
-/** `--config` of the commands that work beside a gateway; `gatewayData` reads it. */
+/**
+ * The `--config` flag of commands that only need the gateway's data directory from the site file.
+ */
 export const SITE_FLAG = word("site file that names the gateway's data directory");
 
 /** The settings of a parsed command line. @throws NbosError usage */
@@ -77,7 +79,10 @@ function typed(given: Arguments, name: string, kind: Kind): unknown {
   return typeof given[name] === 'number' ? given[name] : textOf(given, name);
 }
 
-/** The command line that gives a child process these settings. Not for lists joined by commas. */
+/**
+ * Converts settings to command-line arguments for a child process. Settings of the kind `commaList`
+ * are not supported.
+ */
 export function commandLineOf(settings: Settings): string[] {
   return Object.entries(settings).flatMap(([name, value]) => {
     if (typeof value === 'boolean') return [value ? `--${name}` : `--no-${name}`];

@@ -16,7 +16,7 @@ import {
 const TEXT = z.string().min(1);
 const COUNT = z.int().min(0);
 
-/** Relative paths start at `folder`. */
+/** A Zod schema for each kind of setting. Relative paths are resolved against `folder`. */
 function kindsAt(folder: string): Record<Kind, z.ZodType> {
   const path = TEXT.transform((text) => resolve(folder, text));
   const pathIf = (isPath: (text: string) => boolean): z.ZodType =>

@@ -32,14 +32,18 @@ export interface Setting<K extends Kind = Kind> {
   readonly kind: K;
   readonly meaning: string;
   readonly default?: Values[K];
-  /** Its name in the site file, if not the usual one; false if it is only a flag. */
+  /**
+   * The setting's key in the site file, by default the flag's name in camel case. False if the
+   * setting exists only as a flag.
+   */
   readonly member?: string | false;
   /**
-   * Its value after it is deleted from the site file. Only settings that grant something have one.
-   * The others are remembered, because a lost line must not switch off TLS or containers.
+   * The value that the setting takes once it is deleted from the site file. Only settings that
+   * permit something have such a value. Other settings keep their last value, because an
+   * accidentally deleted line must not switch off TLS or containers.
    */
   readonly whenDeleted?: Values[K];
-  /** Where a gateway remembers it in cluster.json: MEMBER or SECTION.MEMBER. */
+  /** Where the gateway stores the setting in cluster.json, written as KEY or SECTION.KEY. */
   readonly stored?: string;
 }
 export type Table = Readonly<Record<string, Setting>>;
@@ -55,7 +59,7 @@ function setting<K extends Kind>(
 export const NONE = 'none';
 const FLAG_ONLY = { member: false } as const;
 
-/** For gateways and hosts; at the top level of the site file. */
+/** Settings that both gateways and hosts use. They are at the top level of the site file. */
 export const SHARED = {
   config: setting('text', 'site file (default for a gateway: the previous one)', {
     member: false,
@@ -84,7 +88,7 @@ export const SHARED = {
 
 const { image, pids, shmMb } = STANDARD_DOCKER;
 
-/** For gateways and hosts; the section `docker`. */
+/** Container settings of gateways and hosts. They form the site file's section `docker`. */
 export const DOCKER = {
   docker: setting(
     'optionalText',
@@ -127,7 +131,7 @@ export const DOCKER = {
 const GPU_DEVICE =
   'GPUs to use: uuids of NVIDIA GPUs, nvidia for all, or /dev/PATH for pretend ones';
 
-/** For `nbos up` and `nbos gateway`; the section `gateway`. */
+/** Settings of `nbos up` and `nbos gateway`. They are in the site file's section `gateway`. */
 export const GATEWAY = {
   data: setting('path', 'data directory (default ~/.local/share/nbos)'),
   host: setting('text', 'address on which users are served; :: for all', {
@@ -209,7 +213,10 @@ export const GATEWAY = {
   }),
 };
 
-/** For `nbos gateway`, whose hosts may be other machines; also in the section `gateway`. */
+/**
+ * Settings that `nbos gateway` has and `nbos up` lacks, for hosts on other machines. They are in
+ * the site file's section `gateway`.
+ */
 export const CLUSTER = {
   listen: setting('text', 'ADDRESS:PORT on which hosts of other machines join'),
   keys: setting('path', 'gateway.keys, if nbos keys made it in another data directory'),
@@ -226,7 +233,7 @@ export const CLUSTER = {
   }),
 };
 
-/** For `nbos agent`; the section `agents`. */
+/** Settings of `nbos agent`. They form the site file's section `agents`. */
 export const AGENT = {
   host: setting('text', 'id of the host, such as h1 (with --join: that of its keys)', FLAG_ONLY),
   data: setting(
@@ -258,7 +265,7 @@ export const OF_HOST = { ...SHARED, ...DOCKER, ...AGENT };
 type All = typeof OF_GATEWAY & typeof OF_HOST;
 export type Name = keyof All;
 
-/** Checked values by name. A setting that nobody gave is left out. */
+/** Validated values of settings, keyed by flag name. Settings that were not given are absent. */
 export type Settings = { readonly [N in Name]?: Values[All[N]['kind']] | undefined };
 
 /** The name of a setting in its section of the site file; false if it is only a flag. */
@@ -279,7 +286,7 @@ export function only(settings: Settings, isWanted: (name: Name) => boolean): Set
   return Object.fromEntries(Object.entries(settings).filter(([name]) => isWanted(name as Name)));
 }
 
-/** For a command line that switches containers off: drops the site file's settings for them. */
+/** Removes the container settings from a site file's settings, for `--docker none`. */
 export function withoutContainers(settings: Settings): Settings {
   if (settings.docker === undefined) return settings;
   return { ...only(settings, (name) => !(name in DOCKER)), docker: NONE };

@@ -25,17 +25,18 @@ import {
 
 type Content = z.infer<ReturnType<typeof siteSchema>>;
 
-/** The file of `--config`, checked. */
+/** A parsed and validated site file (the JSON file given with `--config`). */
 export interface Site {
-  /** absolute */
+  /** absolute path of the site file */
   path: string;
-  /** the settings for the gateway, and those for hosts */
+  /** the site file's settings that apply to the gateway */
   gateway: Settings;
+  /** the site file's settings that apply to hosts */
   hosts: Settings;
   grants: Pick<Content, keyof typeof GRANT_SECTIONS>;
   /** scheduler options, and limits of a live system */
   options: PartialConfig;
-  /** false for a file of options alone */
+  /** false if the file contains only `options` (scheduler options and limits) */
   hasSettings: boolean;
   /** the file's content with absolute paths, which means the same on another machine */
   portable: Record<string, unknown>;
@@ -58,7 +59,8 @@ export function readSite(file: string): Site {
   const { data } = parsed;
   const shared = { ...sectionOf(SHARED, data), ...containersOf(data) };
   const gateway = sectionOf({ ...GATEWAY, ...CLUSTER }, data.gateway);
-  // The Python of hosts that join need not be on the gateway's machine.
+  // If hosts join from other machines (`listen`), omit `python` from the gateway's settings: that
+  // interpreter need not exist on the gateway's machine.
   const { python: _, ...withoutPython } = shared;
   const withPaths = Object.entries(data).filter(([key]) => !(key in GRANT_SECTIONS));
   return {
@@ -72,7 +74,7 @@ export function readSite(file: string): Site {
   };
 }
 
-/** The settings in a section that the schema has checked. */
+/** Converts a validated section of the site file to settings keyed by flag name. */
 function sectionOf(table: Table, section: Record<string, unknown> = {}): Settings {
   const values = Object.entries(table).map(([name, row]) => [
     name,
@@ -95,7 +97,7 @@ function linkTo({ listen = '', url }: Settings): Pick<Settings, 'join'> {
   return url === undefined ? {} : { join: [`${new URL(url).hostname}:${address.port}`] };
 }
 
-/** The settings of a host: its flags, over the file of --config. */
+/** A host's settings: those of the site file (--config), overridden by command-line flags. */
 export function hostSettings(given: Arguments): Settings {
   const flags = settingsOf(given);
   if (flags.config === undefined) return flags;
@@ -143,7 +145,7 @@ function mistake(file: string, schema: z.ZodType, issue: z.core.$ZodIssue): Nbos
 
 const SEE_REFERENCE = 'docs/reference/site-file.md lists all settings.';
 
-/** The members of the section at a path; none where there is no section. */
+/** The schema of each key in the site file section at `path`; empty if that is not a section. */
 export function membersAt(
   schema: unknown,
   path: readonly PropertyKey[],

@@ -1,6 +1,6 @@
 import { type Kind, type Name, OF_GATEWAY, type Settings } from './settings.ts';
 
-/** Converts between settings and cluster.json, by the column `stored` of the table of settings. */
+/** Maps settings to their places in cluster.json, as given by each setting's `stored` field. */
 
 const STORED = Object.entries(OF_GATEWAY).flatMap(([name, row]) => {
   if (row.stored === undefined) return [];
@@ -9,8 +9,8 @@ const STORED = Object.entries(OF_GATEWAY).flatMap(([name, row]) => {
 });
 
 /**
- * A section of cluster.json, or its top level for ''. Each member has the given value, else that of
- * the last start, else its default.
+ * Builds one section of cluster.json, or the top level if `section` is ''. Each field takes its
+ * value from `given`, else from `before` (the last start), else from the setting's default.
  */
 export function mergedSection<T extends object>(
   section: string,

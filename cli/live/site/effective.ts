@@ -59,7 +59,10 @@ const RESTART = 'has changed in the site file, and needs a restart';
 const REMEMBERED =
   'is not in the site file, but is remembered from an earlier start: write the value that you want there';
 
-/** The values in force with their origins, and warnings about those that may surprise. */
+/**
+ * Lists each setting of a running gateway with its value and origin. Also returns warnings, for
+ * example about changes that need a restart or settings that have no effect.
+ */
 export function effectiveSettings(inForce: InForce): EffectiveSettings {
   const warnings: string[] = [...(inForce.refused ?? [])];
   const warn = (name: string, text: string): void => void warnings.push(`${name} ${text}`);
@@ -93,7 +96,8 @@ function settingRows({ start, data, cluster, site }: InForce, warn: Warn): Effec
   if (site?.portable['agents'] !== undefined && cluster.joins === undefined)
     warn('agents', 'has no effect: no host can join without gateway.listen');
   return Object.entries(values).map(([name, value]): EffectiveSetting => {
-    // Where hosts join, the file's Python is theirs, and the gateway has none.
+    // If hosts join from other machines, the gateway stores no `python`. Show the value that the
+    // site file gives to the hosts.
     if (name === 'python' && !value && site?.hosts.python !== undefined)
       return { name, siteName: name, value: site.hosts.python, from: 'site file' };
     const standard = OF_GATEWAY[name as keyof typeof OF_GATEWAY].default;
@@ -106,7 +110,7 @@ function settingRows({ start, data, cluster, site }: InForce, warn: Warn): Effec
   });
 }
 
-/** The settings that cluster.json holds as a list of hosts, or as limits for hosts that join. */
+/** Derives the values of `hosts`, `gpus-per-host` and `listen` from the content of cluster.json. */
 function hostLayout({ joins, hosts, linkPort }: ClusterFile): Settings {
   return {
     hosts: joins?.most ?? hosts.length,
@@ -115,7 +119,10 @@ function hostLayout({ joins, hosts, linkPort }: ClusterFile): Settings {
   };
 }
 
-/** What the site file gives to a host that starts now. The host's own flags are not known. */
+/**
+ * Rows for the `agents` settings that a host would get from the site file if it started now. The
+ * gateway does not know the flags with which a host may override them.
+ */
 function agentRows({ site, cluster }: InForce): EffectiveSetting[] {
   if (site === undefined || cluster.joins === undefined) return [];
   const written = (site.portable['agents'] ?? {}) as object;
@@ -162,7 +169,8 @@ function optionRows(inForce: InForce, warn: Warn): EffectiveSetting[] {
       warn(name, RESTART);
       warnIfUnused(name, inFile[name], inForce, warn);
     }
-    // The settings of the same names decide these three.
+    // These three options follow from --hosts, --gpus-per-host and --min-hosts, which are already
+    // listed as settings.
     const isListed = ['hosts', 'gpusPerHost', 'minHosts'].includes(name);
     if (!(name in stored)) return isDefault || isListed ? [] : [{ name, value, from: 'default' }];
     if (typeof value !== 'object' && stored[name] !== value) {

@@ -20,7 +20,11 @@ import {
 import { knownCluster, servedFolder } from '../options/cluster-file.ts';
 import { gatewayData, readSite } from '../settings/site-file.ts';
 
-/** `nbos invite`: the one command that makes a machine a host. @throws NbosError usage */
+/**
+ * `nbos invite`: prints the command with which a new machine joins as a host. Also lists and
+ * withdraws invitations.
+ * @throws NbosError usage
+ */
 export async function invite(given: Arguments): Promise<void> {
   const data = servedFolder(gatewayData(given));
   const { site, joins, access = {}, limits } = knownCluster(data);

@@ -23,7 +23,10 @@ const FIRST_WAIT_MS = 2_000;
 const LONGEST_WAIT_MS = 300_000;
 const JOINED = z.object({
   host: z.string(),
-  /** the invitation, with the host's ticket as its secret */
+  /**
+   * How to reach the gateway again: the invitation, with its secret replaced by the credential
+   * (ticket) that the gateway issued to this host.
+   */
   gateway: INVITATION,
   /** flags accumulated over this host's starts since its last invitation */
   flags: z.record(z.string(), z.unknown()),

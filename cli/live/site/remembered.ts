@@ -34,7 +34,9 @@ export interface GatewayStart {
   /** the settings given for this start; `describedCluster` takes the rest from the last start */
   given: Settings;
   site: Site | undefined;
-  /** names of the settings that flags decide, now or since an earlier start */
+  /**
+   * names of settings given as flags now, or whose flag overrode the site file at an earlier start
+   */
   overruled: string[];
   /** whether this is the system's first start */
   isNew: boolean;
@@ -112,7 +114,8 @@ function siteOf(flags: Settings, inUse: SiteInUse | undefined, data: string): Si
 
 function accessOf(before: Access, now: Settings): Access {
   const all: Record<string, unknown> = { ...before };
-  // Trust in a proxy or in a hub's administrators is not inherited by what replaces them.
+  // A new TLS certificate clears the remembered --behind-proxy, and a given hub URL clears the
+  // remembered --jupyterhub-admins. Trust in the old setup must not carry over to the new one.
   if (now['tls-cert'] !== undefined && now['tls-cert'] !== NONE) delete all['behind-proxy'];
   if (now.jupyterhub !== undefined) delete all['jupyterhub-admins'];
   if (now['tls-cert'] === NONE) delete all['tls-key'];

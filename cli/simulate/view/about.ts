@@ -30,7 +30,7 @@ function resultsAbove(folder: string): Summary[] {
   try {
     return parse<Summary>(readFileSync(path), { columns: true, cast: true });
   } catch {
-    // The file may be unrelated to this run, which can be shown without it.
+    // Ignore an unreadable results.csv: it may be unrelated, and the run can be shown without it.
     return [];
   }
 }

@@ -29,10 +29,13 @@ export async function viewRun(given: Arguments): Promise<void> {
   process.exit(0);
 }
 
-/** The folder itself, or the only run in it. */
+/**
+ * Resolves the run to view: `folder` if it is a run folder, else the single run folder inside it.
+ */
 function runIn(folder: string): string {
   if (existsSync(join(folder, RUN_FILE)) || !existsSync(folder)) return folder;
-  // A comparison has its runs in runs/, and some of them again under the names of their policies.
+  // Prefer runs/: a comparison keeps all its runs there, and only some of them again in folders
+  // named after their policies.
   const place = existsSync(join(folder, 'runs')) ? join(folder, 'runs') : folder;
   const runs = readdirSync(place)
     .map((name) => join(place, name))

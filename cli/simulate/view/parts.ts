@@ -19,9 +19,9 @@ const PART_EVENTS = 20_000;
 const PART_CELLS = 10_000;
 
 /**
- * Writes a simulated run into `folder` as parts for the dashboard. If a rerun matches the record,
- * the parts are a journal in the gateway's format, and the result is ''. Otherwise they hold the
- * record itself, and the result is a note that says why.
+ * Writes a simulated run into `folder` as files for the dashboard. If a rerun matches the run's
+ * reports, writes a journal in the gateway's format and returns ''. Otherwise writes the data of
+ * the reports, and returns a note on why the run could not be reproduced.
  */
 export async function simulatedParts(
   given: Arguments,
@@ -45,8 +45,9 @@ export async function simulatedParts(
 }
 
 /**
- * Like `simulatedParts`, for a live run. Journal parts that this scheduler cannot reproduce are
- * replaced by a record: from the run's reports if they cover that gateway, else from the journal.
+ * Writes a recorded live run into `folder` as files for the dashboard. A journal part that the
+ * current scheduler cannot reproduce is replaced by its recorded outcomes, taken from the run's
+ * reports if they cover that part, else from the journal. Returns a note if so, else ''.
  */
 export async function recordedParts(folder: string, run: string): Promise<string> {
   const parts = await readJournal(run);
@@ -69,7 +70,10 @@ export async function recordedParts(folder: string, run: string): Promise<string
   return writeRecord(folder, { ...reports, hosts }, whys[replaced]!);
 }
 
-/** Splits a record by time, so that the page holds only about PART_CELLS cells at once. */
+/**
+ * Writes a run's recorded history as one file per time range, so that the dashboard holds only
+ * about PART_CELLS cells at once. Returns the note to show to the user.
+ */
 function writeRecord(folder: string, history: History, why: string): string {
   const note = fromRecordText(why, history);
   const { policy, config, epochMs, missing } = history;
@@ -78,7 +82,8 @@ function writeRecord(folder: string, history: History, why: string): string {
   const cuts = ends.filter((at, index) => at > history.fromMs && (index + 1) % PART_CELLS === 0);
   let fromMs = history.fromMs;
   for (const cut of new Set([...cuts, history.untilMs])) {
-    // Times are whole ms: a cut between two of them puts each reply into exactly one part.
+    // Times are whole milliseconds, so cutting at a half millisecond puts the end of each cell into
+    // exactly one file.
     const untilMs = cut === history.untilMs ? cut : cut + 0.5;
     const isIn = (since: number, until: number): boolean =>
       since <= untilMs && (until === -1 || until >= fromMs);

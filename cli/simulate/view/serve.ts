@@ -12,7 +12,7 @@ import { hostAllowed } from '../../../live/gateway/http/secret-path.ts';
 import { Parts } from '../../../live/gateway/record/parts.ts';
 
 export interface ViewServer {
-  /** includes the access token */
+  /** URL of the dashboard, including the access token */
   readonly url: string;
   close(): void;
 }

@@ -1,7 +1,7 @@
 /** From `realMs` on (since the epoch), workload time ran `rate` times as fast as real time. */
 export interface RateChange {
   readonly realMs: number;
-  /** workload time at that moment */
+  /** workload time in ms at which the rate changed */
   readonly atMs: number;
   readonly rate: number;
 }
@@ -14,12 +14,14 @@ const LONGEST_MS = 2 ** 31 - 1;
  * pause. Pending waits adjust to each change.
  */
 export class WorkloadClock {
-  /** enough to turn real times into workload times later */
+  /**
+   * every change of the clock's rate, so that real times can later be converted to workload times
+   */
   readonly changes: RateChange[] = [];
   #speed: number;
   #isPaused = false;
   #isStarted = false;
-  /** workload time at `#since`, which is a real time */
+  /** workload time in ms at the last rate change, which happened at the real time `#since` */
   #base = 0;
   #since = performance.now();
   readonly #waiting = new Set<() => void>();
@@ -34,7 +36,9 @@ export class WorkloadClock {
     return this.#isStarted && !this.#isPaused ? this.#speed : 0;
   }
 
-  /** the rate without the pause */
+  /**
+   * The configured speed-up over real time. Unlike `rate`, it is not 0 while the clock is paused.
+   */
   get speed(): number {
     return this.#speed;
   }

@@ -1,14 +1,14 @@
 /** The results of a live run, from which its run folder is written. */
 export interface LiveRun {
-  /** becomes the run folder */
+  /** directory to which the run's journal and reports are written */
   folder: string;
-  /** overwrite a finished run in that folder */
+  /** whether to overwrite a finished run in the output directory */
   replace: boolean;
   /** the exported journal, NDJSON */
   journal: string;
   /** name of the workload */
   name: string;
-  /** members to add to run.json: how to repeat the run */
+  /** fields to add to run.json that describe how to repeat the run */
   provenance: Readonly<Record<string, unknown>>;
 }
 

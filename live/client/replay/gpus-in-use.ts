@@ -1,6 +1,6 @@
-/** GPUs in use over the time of a workload: the mean of each column of a chart. */
+/** Tracks the mean number of GPUs in use in each of a chart's equal time slices (columns). */
 export class Usage {
-  /** GPUs × ms of each column so far */
+  /** GPU-milliseconds used in each time slice of the chart so far */
   #areas: number[] = [];
   #columnMs: number;
   readonly #columns: number;
@@ -30,7 +30,7 @@ export class Usage {
     this.#columnMs *= 2;
   }
 
-  /** A value for each column until now. */
+  /** The mean number of GPUs in use in each time slice so far, rounded to two decimals. */
   values(): number[] {
     return this.#areas.map((area, column) => {
       const ms = Math.min(this.#columnMs, this.#atMs - column * this.#columnMs);

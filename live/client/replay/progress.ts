@@ -10,9 +10,11 @@ import type { PlayedCell, PlayedSession, UserState } from './session-player.ts';
 
 /** Most session rows that are reported. */
 const MOST_ROWS = 200;
-/** Charts go on a little beyond the trace: a live run ends later. */
+/**
+ * Charts span this multiple of the trace's duration, because a live run ends later than its trace.
+ */
 const SPARE = 1.05;
-/** If a session has several states within one column, the latest in this order is shown. */
+/** State letters by rising precedence: a time slice with several states shows the highest. */
 const ORDER = Object.values(LETTERS).join('');
 
 interface Row {
@@ -25,7 +27,7 @@ interface Row {
 export class Progress {
   readonly cells: CellCounts & { total: number };
   readonly sessions: { total: number; open: number };
-  /** GPUs of a simulation, by column of the chart */
+  /** busy GPUs in a simulation of the workload, for each time slice of the chart */
   simulated: readonly number[] = [];
   endMs: number;
   readonly #clock: Pick<WorkloadClock, 'at'>;
@@ -70,7 +72,7 @@ export class Progress {
     this.#usage.set(atMs, this.#gpus);
   }
 
-  /** The host on which the session's last cell has run. */
+  /** Records the host of a session's latest cell, and marks a change of host in the timeline. */
   ranOn(session: string, host: string): void {
     const known = this.#rows.get(session);
     if (known === undefined || known.row.host === host) return;
@@ -83,7 +85,7 @@ export class Progress {
     known.row.host = host;
   }
 
-  /** GPUs that run its cells, by column of the chart. */
+  /** The mean number of GPUs running the workload's cells, for each time slice of the chart. */
   live(): number[] {
     this.#usage.set(this.#now(), this.#gpus);
     return this.#usage.values();
@@ -112,7 +114,7 @@ export class Progress {
     return atMs;
   }
 
-  /** Extends the row with its current state's letter up to `atMs`. */
+  /** Fills a session's timeline up to `atMs` with the letter of the session's current state. */
   #draw({ row, letter }: Row, atMs: number): void {
     const last = Math.min(CHART_COLUMNS - 1, Math.floor((atMs / this.endMs) * CHART_COLUMNS));
     if (row.letters.length <= last) row.letters = row.letters.padEnd(last + 1, letter);
@@ -120,7 +122,9 @@ export class Progress {
   }
 }
 
-/** The letter that is shown when two fall into one column. */
+/**
+ * Of two state letters that fall into the same time slice, returns the one that takes precedence.
+ */
 function upper(a: string, b: string): string {
   return ORDER.indexOf(a) > ORDER.indexOf(b) ? a : b;
 }

@@ -22,11 +22,14 @@ export interface ReporterOptions {
   onStop: (error: NbosError) => void;
 }
 
-/** Reports a workload's progress to the gateway every second, and applies the orders it gets. */
+/**
+ * Reports a workload's progress to the gateway every second, and applies the speed, pause and stop
+ * commands in the response.
+ */
 export class Reporter {
   readonly #options: ReporterOptions;
   readonly #end = new AbortController();
-  /** rows as the gateway has them */
+  /** JSON of each session's timeline row as last sent to the gateway, by session id */
   readonly #sent = new Map<string, string>();
   #running: Promise<void> = Promise.resolve();
 
@@ -46,7 +49,9 @@ export class Reporter {
     return this.#report({ isFirst: true });
   }
 
-  /** Applies the first orders, and keeps reporting until `end`. */
+  /**
+   * Applies the speed and pause state from the gateway's first response, then reports until `end`.
+   */
   follow(orders: PlayerOrders): void {
     this.#obey(orders);
     this.#running = this.#repeat();

@@ -6,11 +6,13 @@ import type { Channel, JupyterMessage } from '../../jupyter/message.ts';
 import type { KernelListener } from '../remote-kernel.ts';
 import type { WorkloadClock } from './clock.ts';
 
-/** One cell to play, in ms of workload time. */
+/** One cell of a trace to replay. Durations are in ms of trace time, not real time. */
 export interface PlayedCell {
   /** number in its session, from 0 */
   readonly index: number;
-  /** delay before it is submitted, from the session's opening or the previous reply */
+  /**
+   * the user's think time before this cell, counted from the previous reply or the session's start
+   */
   readonly thinkMs: number;
   readonly durationMs: number;
   readonly gpus: number;
@@ -22,7 +24,7 @@ export interface PlayedSession {
   readonly cells: readonly PlayedCell[];
   /** from the last reply until the session closes */
   readonly closeAfterMs: number;
-  /** most that a cell asks for */
+  /** the most GPUs that any cell of the session requests */
   readonly gpus: number;
 }
 
@@ -40,12 +42,12 @@ export interface Player {
   readonly clock: WorkloadClock;
   /** Opens a session, with a kernel that subscribes to the session's GPUs. */
   open(session: PlayedSession, listener: KernelListener): Promise<PlayedKernel>;
-  /** ends everything: Ctrl-C or the limit of time */
+  /** aborts all sessions, on Ctrl-C, a stop request or the replay's time limit */
   readonly signal: AbortSignal;
   /** how long a reply may take beyond the cell's duration, in real ms */
   readonly replyTimeoutMs: number;
   onCell(outcome: 'ok' | 'error' | 'lost'): void;
-  /** `reason`: why its cell waits, '' when that is not known or it does not wait */
+  /** Called when a session's state changes. `reason` says why the cell waits, if that is known. */
   onState(session: PlayedSession, state: UserState, cell?: PlayedCell, reason?: string): void;
   onNote(text: string): void;
 }
@@ -53,7 +55,7 @@ export interface Player {
 /** Plays one user's session: opens it, alternates think times and cells, and closes it. */
 export async function playSession(session: PlayedSession, player: Player): Promise<void> {
   const { signal, clock } = player;
-  // Notebooks that are open from the start on are opened before the clock runs.
+  // Sessions that start at time 0 must not wait for the clock, which starts once they are open.
   if (session.openAtMs > 0 && !(await clock.until(session.openAtMs, signal))) return;
   let kernel: PlayedKernel;
   let loss: NbosError | undefined;
@@ -88,7 +90,7 @@ export async function playSession(session: PlayedSession, player: Player): Promi
   }
 }
 
-/** What a cell does: it holds its GPUs for its time and leaves a little state behind. */
+/** Python code of a replayed cell: sleeps for the cell's duration, then sets one variable. */
 export function cellCode(index: number, realMs: number): string {
   const seconds = (realMs / 1000).toFixed(3);
   return `import time\ntime.sleep(${seconds})\ncells_run = ${index + 1}\n`;
@@ -141,7 +143,9 @@ function outcomeOf(reply: JupyterMessage): 'ok' | 'error' {
   return parseObject(reply.content)?.['status'] === 'ok' ? 'ok' : 'error';
 }
 
-/** What a message says about why a cell waits, for people; '' for all other messages. */
+/**
+ * Extracts why a cell waits from the gateway's waiting notice. Returns '' for any other message.
+ */
 function waitReason(message: JupyterMessage): string {
   const { data, transient } = parseObject(message.content) as {
     data?: Record<string, unknown>;
@@ -149,6 +153,6 @@ function waitReason(message: JupyterMessage): string {
   };
   if (!String(transient?.display_id).startsWith('nbos-wait-')) return '';
   const text = String(data?.['text/plain']).split('\n')[0]!;
-  // The final notice only says how long the cell waited.
+  // Ignore the gateway's final notice ("… after N s"), which gives a duration and not a reason.
   return / after \d+ s/.test(text) ? '' : text.replace(/^NotebookOS: /, '');
 }

@@ -52,7 +52,8 @@ async function placesOf(subject: Subject): Promise<[string, string][]> {
   if (engine?.place.startsWith('unix:') !== true) return places;
   const info = await engine.ask('its state', (docker) => docker.info()).catch(() => undefined);
   const root = (info as { DockerRootDir?: string } | undefined)?.DockerRootDir;
-  // Skip it if the engine is down (its own check reports that) or in another mount namespace.
+  // Check Docker's data directory only if it is visible here. It is not if Docker is down (which
+  // another check reports) or runs in another mount namespace.
   const isHere = root !== undefined && (await succeeds(access(root)));
   return isHere ? [...places, ['images of the engine', root]] : places;
 }

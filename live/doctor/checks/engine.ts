@@ -7,7 +7,7 @@ import { hasSeccomp, infoOf } from '../engine-info.ts';
 import { type Check, ok, problem, type Told, warning } from '../finding.ts';
 import type { Subject } from '../subject.ts';
 
-/** 1.41 is Docker 20.10, the oldest that this was tried on. */
+/** The oldest accepted Docker API version: 1.41 is Docker 20.10, the oldest release tested. */
 const OLDEST_API = '1.41';
 const OTHERS_MAY_WRITE = 0o002;
 

@@ -53,7 +53,8 @@ export const SAME_WORKSPACE: Check = {
       await writeFile(file, '', { flag: 'wx' });
     } catch (error) {
       if (grants?.accounts === undefined) throw unwritable(file, error);
-      // Not a problem with accounts: NFS may squash root.
+      // With Unix accounts, only warn: NFS may deny root the write (root_squash) although users can
+      // write.
       return [
         warning(`no mark can be written in ${workspace}`, 'Compare the mounts of hosts by hand.'),
       ];
@@ -67,7 +68,10 @@ export const SAME_WORKSPACE: Check = {
   },
 };
 
-/** Converts the hosts' answers about the marker file to findings. */
+/**
+ * Turns each host's answer on whether it sees the doctor's test file in the workspace into
+ * findings.
+ */
 function sightsTold(workspace: string, sights: readonly HostSight[]): Told[] {
   const [yes, no, unknown] = (['yes', 'no', 'unknown'] as const).map((wanted) =>
     sights.filter(({ sees }) => sees === wanted).map(({ host }) => host),

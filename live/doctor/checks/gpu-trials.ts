@@ -13,7 +13,10 @@ import {
   tryParking,
 } from '../gpu/trials.ts';
 
-/** Tests leasing, parking and moving on idle GPUs, and measures timings for the simulator. */
+/**
+ * Uses idle GPUs to test leasing a GPU, parking a process (moving its GPU state to host memory) and
+ * moving a process between GPUs. Also measures timings for the simulator.
+ */
 export const GPU_TRIALS: Check = {
   name: 'gpu trials',
   after: ['engine', 'python', 'gpus', 'image'],

@@ -63,7 +63,8 @@ async function reachTold(
   if (cdiNames(gpus, await cdiDevices(info))) return ok(`${found}, given to containers by CDI`);
   if ('nvidia' in (info.Runtimes ?? {}))
     return ok(`${found}, given to containers by runtime nvidia`);
-  // The hook alone is enough. Assume that the engine's PATH is like ours.
+  // NVIDIA's runtime hook gives containers GPUs even without the `nvidia` runtime. Look for the
+  // hook on our PATH, assuming that the Docker daemon's PATH is similar.
   if (path.split(delimiter).some((folder) => existsSync(join(folder, HOOK))))
     return ok(`${found}, given to containers by ${HOOK}`);
   const cdi = info.CDISpecDirs?.length

@@ -4,7 +4,7 @@ import { hasSeccomp, infoOf } from '../engine-info.ts';
 import { type Check, ok, problem, type Told } from '../finding.ts';
 import { lackIn, type Probed, probedIn, probeTold } from '../python-probe.ts';
 
-/** Checks the kernel image by running the probe in a container. */
+/** Checks the kernel image by running a diagnostic Python script in a container of that image. */
 export const IMAGE: Check = {
   name: 'image',
   // After `volume`, because starting a container would create a missing volume.
@@ -35,7 +35,10 @@ export const IMAGE: Check = {
   },
 };
 
-/** Agent and kernels communicate through Unix sockets, in a folder that both must see. */
+/**
+ * Reports a problem if a container cannot create a Unix socket that this machine sees. The agent
+ * talks to kernels through such sockets.
+ */
 function socketTold({ socket }: Probed, socketSeen: boolean): Told[] {
   if (socket !== '')
     return [

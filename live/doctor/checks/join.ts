@@ -42,7 +42,7 @@ async function joinTold(join: string, keys: string): Promise<Told> {
   return admittedTold(endpointOf(address), await readHostKeys(keys));
 }
 
-/** '' when something listens there, else why not. */
+/** Tries a TCP connection. Resolves with '' on success, else with the reason for the failure. */
 function unreached(host: string, port: number): Promise<string> {
   return new Promise((resolve) => {
     const socket = connect({ host, port, timeout: REACH_MS });
@@ -56,7 +56,10 @@ function unreached(host: string, port: number): Promise<string> {
   });
 }
 
-/** Does only the link's handshake and sends no hello, so a connected agent is not disturbed. */
+/**
+ * Tests whether the gateway accepts this host's key. Does only the CURVE handshake and sends no
+ * hello message, which would displace an agent that is already connected.
+ */
 async function admittedTold(endpoint: string, { pair, gateway }: HostKeys): Promise<Told> {
   const socket = new Dealer({
     ...{ linger: 0, ipv6: await needsIpv6(endpoint), curveServerKey: gateway },

@@ -2,7 +2,10 @@ import { readFile } from 'node:fs/promises';
 import { type Check, ok, problem, warning } from '../finding.ts';
 import { isOlder } from './engine.ts';
 
-/** A kernel needs about 20 descriptors, a host has dozens of kernels, and each client adds one. */
+/**
+ * Warn if the open-file limit is below this. A kernel needs about 20 file descriptors, a host has
+ * dozens of kernels, and each client adds one descriptor.
+ */
 const FEW_FILES = 4096;
 const TOO_FEW_FILES = 1024;
 
@@ -23,7 +26,10 @@ export const NODE: Check = {
   },
 };
 
-/** The versions are those of `engines` in package.json, which the dependencies set. */
+/**
+ * Checks a Node version against the minimums that our dependencies need (`engines` in
+ * package.json).
+ */
 export function nodeTold(version: string) {
   const isOld =
     isOlder(version, '22.12') && !(version.startsWith('20.') && !isOlder(version, '20.19'));

@@ -17,7 +17,7 @@ import { tryRecording } from '../recording-trial.ts';
 import type { Subject } from '../subject.ts';
 import { nearest } from './disk.ts';
 
-/** Stands in for the users of a site with Unix accounts. */
+/** The account that test kernels run as when the site gives each user a Unix account. */
 const NOBODY: Account = {
   name: 'nobody',
   uid: 65534,
@@ -47,7 +47,8 @@ export const RECORDING: Check = {
     const environments = subject.grants?.environments ?? {};
     const told = 'python3' in environments ? [] : [await tryKernel(subject, parent)];
     for (const [name, environment] of Object.entries(environments)) {
-      // The check of environments has reported a missing image, and the doctor pulls none.
+      // Skip an environment whose image is missing: the `environments` check has reported that, and
+      // the doctor never pulls images.
       if (!(await hasImage(subject, environment))) continue;
       const one = await tryKernel(subject, parent, environment);
       told.push({ ...one, found: `${name}: ${one.found}` });
@@ -61,7 +62,10 @@ async function hasImage({ engine }: Subject, { image }: EnvironmentSettings): Pr
   return succeeds(engine.ask('the image', (docker) => docker.getImage(image).inspect()));
 }
 
-/** Uses a temporary directory in `parent`, so that the real mounts and permissions apply. */
+/**
+ * Tests that a kernel can save a variable and another can load it. Works in a temporary directory
+ * under `parent`, so that the data directory's real mounts and permissions apply.
+ */
 async function tryKernel(
   subject: Subject,
   parent: string,

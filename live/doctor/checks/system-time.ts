@@ -31,7 +31,10 @@ async function engineSkew({ engine }: Subject): Promise<number | undefined> {
   return Number.isNaN(at) ? undefined : at - (began + Date.now()) / 2;
 }
 
-/** Uses the Date header. Undefined if there is no response, which the gateway check reports. */
+/**
+ * How many ms the gateway's clock is ahead of ours, by its HTTP Date header. Undefined if the
+ * gateway does not respond, which the `gateway` check reports.
+ */
 async function gatewaySkew({ gateway }: Subject): Promise<number | undefined> {
   if (gateway === undefined) return undefined;
   const began = Date.now();

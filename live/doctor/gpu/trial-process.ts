@@ -11,14 +11,14 @@ import { within } from '../../async/within.ts';
 /** Timeout of a step: a driver that hangs in a checkpoint never answers. */
 const STEP_MS = 60_000;
 const SOCKET = 'trial.sock';
-/** The files of the helper's `gpu` package that the trial consists of. */
+/** The Python modules of `nbos_helper.gpu` that the GPU test process needs. */
 const MODULES = ['checkpointer', 'driver', 'trial'];
 
 /** A Python process that was started like a kernel's. */
 export interface Started {
-  /** on the host */
+  /** process id as seen on the host, not inside a container */
   readonly pid: number;
-  /** Resolves with its last output when it has ended. */
+  /** Resolves with the process's last output once the process has ended. */
   readonly ended: Promise<string>;
   /** Kills the process, and resolves once it is cleaned up. */
   kill(): Promise<void>;

@@ -19,7 +19,7 @@ export interface Outcome {
   readonly options: Readonly<Record<string, number | boolean>>;
 }
 
-/** Bounds of the memory used to measure speeds, which is otherwise a quarter of the GPU's. */
+/** Transfer speeds are measured with a quarter of the GPU's memory, clamped to this range in MB. */
 const [LEAST_MB, MOST_MB] = [16, 1_024];
 /** How long the driver may go on listing a process that has left its GPU. */
 const FREE_MS = 10_000;
@@ -58,7 +58,10 @@ export async function tryLease(host: TrialHost, gpu: number): Promise<Outcome> {
   });
 }
 
-/** Tests GPU access after the lease has ended, which saving state and user threads need. */
+/**
+ * Tests that a process can still use its GPU memory after its lease on the GPU has ended. Saving
+ * variables and users' background threads depend on that.
+ */
 async function afterLease(host: TrialHost, process: TrialProcess, gpu: number): Promise<Told> {
   await host.access.end(userOf(process), [gpu]);
   try {
@@ -73,7 +76,10 @@ async function afterLease(host: TrialHost, process: TrialProcess, gpu: number): 
   }
 }
 
-/** Parks a process twice, without and with data, to separate fixed cost from throughput. */
+/**
+ * Tests parking: moving a process's GPU state to host memory and back. Measures without and with
+ * data on the GPU, to separate the fixed cost from the throughput.
+ */
 export async function tryParking(host: TrialHost, gpu: number): Promise<Outcome> {
   const [{ uuid }, mb] = [host.gpus[gpu]!, trialMb(host.gpus[gpu]!)];
   const trial = withTrialProcess(host.start, async (process) => {
@@ -115,7 +121,10 @@ export async function tryParking(host: TrialHost, gpu: number): Promise<Outcome>
   }));
 }
 
-/** Tests `parkedMoves`: the process sees all GPUs, its own first, and two are swapped. */
+/**
+ * Tests whether a process that was checkpointed from GPU `from` can be restored on GPU `to` (option
+ * `parkedMoves`). The process sees all GPUs, and the restore swaps these two.
+ */
 export async function tryMove(host: TrialHost, from: number, to: number): Promise<Outcome> {
   const { gpus, access } = host;
   const [source, target] = [gpus[from]!.uuid, gpus[to]!.uuid];
@@ -149,7 +158,10 @@ export async function gpusInUse(nvidia: NvidiaPlaces | undefined): Promise<Set<s
   return new Set([...(await nvidiaUsers(nvidia)).values()].flat());
 }
 
-/** With enforced leases, CUDA sees only the leased GPU, as number 0. */
+/**
+ * Leases a GPU to the test process and starts CUDA on it. If leases are enforced, CUDA sees only
+ * the leased GPU, as device 0.
+ */
 async function startOn({ access }: TrialHost, process: TrialProcess, gpu: number) {
   await access.lease(userOf(process), [gpu]);
   const number = access.enforced === 'none' ? access.numbers[gpu]! : 0;
