@@ -1,4 +1,4 @@
-/** The steps between submission and user code, in the order in which they are charged. */
+/** The steps into which reports divide the time from a cell's submission until its code starts. */
 export const DELAY_STEPS = [
   'gateway',
   'queue',
@@ -12,6 +12,6 @@ export const DELAY_STEPS = [
 ] as const;
 export type DelayStep = (typeof DELAY_STEPS)[number];
 
-/** The steps from user code to reply. */
+/** The steps into which reports divide the time from the start of a cell's code until its reply. */
 export const RUN_STEPS = ['run', 'suspended', 'device_unload', 'state_commit', 'reply'] as const;
 export type RunStep = (typeof RUN_STEPS)[number];

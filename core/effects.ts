@@ -27,31 +27,34 @@ export type Effect =
   | Reply
   | Fact;
 
-/** Outcome: `host-up` or `host-failed`. */
+/** Requests a new host. The driver answers with the event `host-up` or `host-failed`. */
 export interface ProvisionHost {
   kind: 'provision-host';
   host: number;
   /** index into the configured host types */
   type: number;
 }
-/** Outcome: `host-released`. Nothing of ours runs on it any more. */
+/** Gives back a host on which nothing runs any more. The driver answers with `host-released`. */
 export interface ReleaseHost {
   kind: 'release-host';
   host: number;
 }
-/** Outcome: `container-started` or `container-failed`. */
+/** Starts a container. The driver answers with `container-started` or `container-failed`. */
 export interface StartContainer {
   kind: 'start-container';
   container: number;
   host: number;
-  /** session it is for; -1 for the prewarm pool */
+  /** id of the session that the container will serve; -1 for a container of the prewarm pool */
   session: number;
   /**
    * 'cold': a new container; 'prewarmed': taken from the pool; 'same': taken from the pool, and
    * last used by this session
    */
   start: 'cold' | 'prewarmed' | 'same';
-  /** the cell that waits for the container, or -1; with `attempt`, keys the random draws */
+  /**
+   * The cell that waits for the container, or -1 if none does. The simulator derives the random
+   * start time from `cell` and `attempt`.
+   */
   cell: number;
   attempt: number;
 }
@@ -69,11 +72,17 @@ export interface JoinReplica {
   /** true if the replica joins through Raft (three commits), false if it only reads a checkpoint */
   commits: boolean;
   readState: boolean;
-  /** the cell that waits for the replica, or -1; with `attempt`, keys the random draws */
+  /**
+   * The cell that waits for the replica, or -1 if none does. The simulator derives the random join
+   * time from `cell` and `attempt`.
+   */
   cell: number;
   attempt: number;
 }
-/** Outcome: `execution-released` then `execution-replied`; or `execution-yielded`. */
+/**
+ * Runs a cell. The driver answers with `execution-released` and then `execution-replied`, or with
+ * `execution-yielded` if the replica cannot run the cell.
+ */
 export interface Execute {
   kind: 'execute';
   execution: number;
@@ -88,7 +97,9 @@ export interface Execute {
   gpuMillis: number;
   /** leased device ids as a bit set; 0 with `deviceIds` off */
   devices: number;
-  /** members that must agree; 0 where there is no election */
+  /**
+   * number of replicas that vote on which of them runs the cell; 0 if kernels are not replicated
+   */
   voters: number;
   readState: boolean;
   loadDevice: boolean;
@@ -97,7 +108,7 @@ export interface Execute {
   writeState: 'none' | 'background' | 'critical';
   /** run time that the cell had before it was suspended; 0 for a fresh run */
   servedMs: number;
-  /** work per wall time */
+  /** speed of the run: ms of the cell's work that are done per ms of wall time */
   rate: number;
   /**
    * how the scheduler expects the host to free the cell's GPUs; undefined if the GPU memory of idle
@@ -111,18 +122,22 @@ export interface GpuPlan {
    * `rebuilt` on other GPUs, or was ended for a neighbour and gets its state `reloaded`.
    */
   readonly start: 'new' | 'kept' | 'restored' | 'rebuilt' | 'reloaded';
-  /** sessions whose idle processes are parked or restarted to free the GPUs */
+  /** sessions whose idle processes are parked (moved to host memory) to free the GPUs */
   readonly parked: readonly number[];
+  /** sessions whose idle processes are restarted to free the GPUs or host memory */
   readonly restarted: readonly number[];
 }
-/** The rate of a running execution has changed. */
+/** Tells the driver the new speed (work per unit of wall time) of a running execution. */
 export interface SetRate {
   kind: 'set-rate';
   execution: number;
   ticket: number;
   rate: number;
 }
-/** Outcome: `execution-suspended`, unless it is released first. */
+/**
+ * Stops a running cell and stores its state. The driver answers with `execution-suspended`, unless
+ * the cell ends first.
+ */
 export interface Suspend {
   kind: 'suspend';
   execution: number;
@@ -138,7 +153,9 @@ export interface ParkExecution {
   ticket: number;
   session: number;
   cell: number;
-  /** the host refuses if the process has more GPU memory than this, without contexts */
+  /**
+   * the host refuses to park a process that uses more GPU memory than this, excluding CUDA contexts
+   */
   mostMb: number;
 }
 /**
@@ -154,13 +171,15 @@ export interface ResumeExecution {
   rate: number;
   cards: GpuPlan | undefined;
 }
-/** The execution under this ticket is void: its executor is lost. No outcome. */
+/**
+ * Cancels the run identified by `ticket`, whose process or GPU is lost. The driver does not answer.
+ */
 export interface Abort {
   kind: 'abort';
   execution: number;
   ticket: number;
 }
-/** Outcome: `timer` at that moment. */
+/** Asks the driver to send a `timer` event at the time `at`. */
 export interface SetTimer {
   kind: 'set-timer';
   timer: TimerKind;

@@ -95,7 +95,7 @@ export type ErrorCode = keyof typeof ERROR_CODES | DeprecatedErrorCode;
 /** An error for people: `code` is stable, `message` names the place and what was expected. */
 export class NbosError extends Error {
   readonly code: ErrorCode;
-  /** What to do about it; printed on the same line, after the message. */
+  /** Advice to the user on how to fix the error; printed after the message, on the same line. */
   readonly hint: string;
 
   constructor(code: ErrorCode, message: string, hint = '') {

@@ -90,7 +90,10 @@ export interface HostSuspected {
   host: number;
   on: boolean;
 }
-/** An unrequested host is available. The scheduler provisions it too, up to the host limit. */
+/**
+ * Reports that a host is available which the scheduler did not request. The scheduler then requests
+ * one more host, unless the cluster is at its maximum.
+ */
 export interface HostOffered {
   kind: 'host-offered';
   at: number;
@@ -111,7 +114,10 @@ export interface DeviceExcluded {
   at: number;
   host: number;
   device: number;
-  /** `operator`: the host has fewer GPUs than its type, and lacks this one */
+  /**
+   * why the device is excluded; `operator` means that the GPU does not exist, because the host has
+   * fewer GPUs than its host type
+   */
   reason: 'fault' | 'foreign' | 'operator';
 }
 export interface DeviceRestored {
@@ -132,7 +138,10 @@ export interface SessionOpened {
   replicas?: number;
   /** id of the session's user; only policies and fair sharing read it */
   user?: number | undefined;
-  /** the kernel starts out in the store, as after `kernel-stored` */
+  /**
+   * true if the kernel's state is in the store, so that no container starts until the kernel is
+   * needed
+   */
   isStored?: boolean;
 }
 export interface SessionClosed {
@@ -142,14 +151,14 @@ export interface SessionClosed {
 }
 export interface CellSubmitted {
   kind: 'cell-submitted';
-  /** arrival at the scheduler */
+  /** when the cell reached the scheduler */
   at: number;
   session: number;
   cell: number;
   /** when the client sent the cell; the time until `at` counts as the step `gateway` */
   submittedAt: number;
   need: Readonly<ResourceVector>;
-  /** run time if the client knows it, else -1; only queue orders read it */
+  /** the cell's run time if the client knows it in advance, else -1; used to order the queue */
   expectedMs: number;
   /**
    * Failover testing: run on a different replica than the previous cell, if one is able and the
@@ -184,8 +193,9 @@ export interface ReplicaJoined {
   kind: 'replica-joined';
   at: number;
   container: number;
-  /** breakdown of the time since `join-replica`; the two fields add up to that time */
+  /** the part of the time since the `join-replica` effect that was not spent reading state */
   migrationMs: number;
+  /** time that the new replica spent reading the kernel's state */
   stateReadMs: number;
 }
 /**
@@ -207,12 +217,17 @@ export interface SessionAdopted {
   session: number;
   need: Readonly<ResourceVector>;
   gpuType: string;
-  /** by replica index; the driver chooses container ids that are still unused */
+  /**
+   * the kernel's existing replicas, by replica index; their container ids must be new to the
+   * scheduler
+   */
   replicas: readonly { container: number; host: number; state: 'ready' | 'recovering' }[];
-  /** `replicas` of the original `session-opened`, which the previous scheduler received */
+  /**
+   * number of replicas that the kernel should have, as given in its original `session-opened` event
+   */
   replicaCount?: number;
   user?: number | undefined;
-  /** index of the last executor, -1 before the first cell */
+  /** index of the replica that ran the latest cell; -1 before the first cell */
   lastReplica: number;
   executed: number;
 }
@@ -227,13 +242,17 @@ export interface ExecutionAdopted {
   cell: number;
   /** index of the replica that runs the cell; 0 if each execution has its own container */
   replica: number;
-  /** for a cell that runs outside a replica: an unused container id, and the container's host */
+  /**
+   * id for the cell's own container, new to the scheduler; only if the cell does not run in a
+   * replica
+   */
   container?: number;
+  /** id of the host on which `container` runs */
   host?: number;
   submittedAt: number;
   need: Readonly<ResourceVector>;
   attempt: number;
-  /** the device ids that it holds, as a bit set; 0 with `deviceIds` off */
+  /** bit set of the GPUs that the cell holds; 0 if the option `deviceIds` is off */
   devices: number;
   background?: boolean;
   isJob?: boolean;
@@ -265,15 +284,19 @@ export interface MoveRequested {
   replica: number;
   host: number;
 }
-/** The last executor holds state that cannot move, so cells wait for it for a limited time. */
+/**
+ * Sets whether a kernel is pinned: the replica that ran its latest cell holds state that cannot
+ * move. Cells of a pinned kernel wait up to `pinWaitMs` for that replica.
+ */
 export interface SessionPinned {
   kind: 'session-pinned';
   at: number;
   session: number;
   pinned: boolean;
   /**
-   * `preferred`: the policy does not move the last executor, but cells and operators may.
-   * `required`: nothing moves it, and cells wait for it without the limit `pinWaitMs`.
+   * Restricts migration of the replica that ran the latest cell. `preferred`: the policy does not
+   * move the replica, but a waiting cell or an operator may. `required`: nothing moves the replica,
+   * and cells wait for it without the limit `pinWaitMs`.
    */
   stays?: 'preferred' | 'required';
 }
@@ -282,7 +305,7 @@ export interface GpusKept {
   kind: 'cards-kept';
   at: number;
   container: number;
-  /** omitted if the process has not initialized CUDA */
+  /** the GPUs and GPU memory that the process keeps; omitted if it has not initialized CUDA */
   kept?: KeptGpus | undefined;
 }
 /**
@@ -309,23 +332,30 @@ export interface ExecutionYielded {
   ticket: number;
 }
 /**
- * User code has ended and the devices are free (after the state write where GPUs are held for it).
+ * A cell's code has ended and its GPUs are free. If the policy holds GPUs while the state is
+ * written, this event comes after that write.
  */
 export interface ExecutionReleased {
   kind: 'execution-released';
   at: number;
   execution: number;
   ticket: number;
-  /** breakdown of the time since `execute`; the fields add up to that time */
+  /** Time spent reading state. This and the next five fields add up to the time since `execute`. */
   stateReadMs: number;
   electionMs: number;
   deviceLoadMs: number;
   runMs: number;
   deviceUnloadMs: number;
   stateCommitMs: number;
-  /** left out when no process was parked, restored or rebuilt for the cell */
+  /**
+   * the host's work to make GPUs ready for the cell; omitted if no process was parked, restored or
+   * rebuilt
+   */
   cards?: GpuWork | undefined;
-  /** facts about the process, which stays on its GPUs; live hosts send `cards-kept` instead */
+  /**
+   * GPU memory that the process keeps after the cell, and whether it can be parked or restarted.
+   * Only the simulator sets this; live hosts send a `cards-kept` event instead.
+   */
   keeps?: ProcessFacts | undefined;
 }
 /** The reply has left; the kernel is free for its next cell. */
@@ -334,8 +364,9 @@ export interface ExecutionReplied {
   at: number;
   execution: number;
   ticket: number;
-  /** parts of the time since `execution-released` */
+  /** time spent committing the cell's state after `execution-released` */
   stateCommitMs: number;
+  /** time spent sending the reply to the client */
   replyMs: number;
 }
 /** A suspended execution has released its devices and stored its state. */
@@ -344,7 +375,10 @@ export interface ExecutionSuspended {
   at: number;
   execution: number;
   ticket: number;
-  /** parts of the time since `execute` until user code stopped */
+  /**
+   * Time spent reading state. This and the next three fields add up to the time from `execute`
+   * until user code stopped.
+   */
   stateReadMs: number;
   electionMs: number;
   deviceLoadMs: number;
@@ -360,7 +394,7 @@ export interface ExecutionParked {
   ticket: number;
   /** GPU memory moved to host memory, excluding contexts; omitted if CUDA is not initialized */
   usedMb?: number | undefined;
-  /** bit set of the GPUs that it held, if the host may have chosen others than the scheduler */
+  /** bit set of the GPUs that the cell really held, which may differ from the scheduler's choice */
   devices?: number | undefined;
 }
 /** The cell could not be suspended and keeps running. */
@@ -399,7 +433,7 @@ export interface UserShared {
   kind: 'user-shared';
   at: number;
   user: number;
-  /** above 0 */
+  /** the user's share of the GPUs relative to other users; must be above 0 */
   weight: number;
   priority: number;
   /** the user's recent mean GPU usage under an earlier scheduler, in thousandths of a GPU */
@@ -411,10 +445,13 @@ export interface SessionLimited {
   at: number;
   session: number;
   user: number;
-  /** 0: unlimited */
+  /** the user's quota, in thousandths of a GPU; 0 means unlimited */
   gpuMillis: number;
 }
-/** Ends a batch whose last event was passed with `more` set. See `Core.step`. */
+/**
+ * Tells the scheduler that no further event of the current batch follows, so that it makes its
+ * deferred decisions. Needed if the previous call of `Core.step` had `more` set.
+ */
 export interface BatchEnded {
   kind: 'batch-ended';
   at: number;

@@ -1,11 +1,14 @@
 /** What a trace says of a job besides its resources. Only policies read it. */
 export interface JobFacts {
-  /** '' where the trace names none */
+  /** name of the model that the job runs; '' if the trace names none */
   readonly model: string;
   readonly user: string;
-  /** as in the trace, which decides whether high or low comes first; 0 where it has none */
+  /**
+   * the job's priority in the trace, or 0 if it has none; whether high or low wins depends on the
+   * trace
+   */
   readonly priority: number;
-  /** when it should be done, on the clock of `submittedAtMs`; -1 for no deadline */
+  /** when the job should be finished, on the same clock as `submittedAtMs`; -1 for no deadline */
   readonly deadlineMs: number;
 }
 

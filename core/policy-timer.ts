@@ -7,7 +7,7 @@ import { markClaims } from './state/marks.ts';
 import type { Session } from './state/session.ts';
 import type { State } from './state/state.ts';
 
-/** The policy's own timer, which fires on multiples of its period, and the actions that it returns. */
+/** Calls the policy's `onTimer` at multiples of `everyMs`, and performs the returned actions. */
 
 /** Sets the policy's timer if it is needed and not already set. Called after every step. */
 export function armPolicyTimer(state: State): void {
@@ -20,14 +20,14 @@ export function armPolicyTimer(state: State): void {
   state.effects.push({ kind: 'set-timer', timer: 'policy', key: 0, at });
 }
 
-/** Asks the policy what to do and does it. */
+/** Calls the policy's `onTimer` hook and performs the actions that it returns. */
 export function runPolicyTimer(state: State): void {
   const { policy } = state;
   state.policyTimerArmed = false;
   if (policy.onTimer === undefined) return;
   for (const action of policy.onTimer(timerView(state), state.policyState)) act(state, action);
   goOnDraining(state);
-  // The policy may have changed what its order depends on.
+  // `onTimer` may have changed policy state that the policy's `order` function reads.
   state.queue.sortAgain();
   // Another cell may now be first in the queue, so retry the waiting work.
   markClaims(state);

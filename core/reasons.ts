@@ -1,7 +1,7 @@
 /**
- * Why an execution got its GPUs when it did. Every decision carries one of these into cells.csv,
- * the logs and the page; `explain` prints the sentence. For a completed execution it names the
- * heaviest thing that had to happen before it could start.
+ * Codes that explain a cell's delay or failure, each with the sentence that `explain` prints. The
+ * codes appear in cells.csv, the logs and the web page. A completed cell gets the most significant
+ * of the reasons that applied to it.
  */
 export const REASONS = {
   immediate: 'one of its hosts had GPUs free at once',
@@ -49,7 +49,7 @@ export const REFUSALS = {
 
 export type Refusal = keyof typeof REFUSALS;
 
-/** The sentence of a code; a code that this version does not know is shown as it is. */
+/** The explanation of a reason code for users. An unknown code is returned unchanged. */
 export function reasonText(code: string): string {
   if (code === '') return 'the reason was not recorded';
   return REASONS[code as Reason] ?? code;

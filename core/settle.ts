@@ -9,7 +9,7 @@ import { placeReplicas } from './kernels/placing.ts';
 import { scale } from './kernels/scaling.ts';
 import type { State } from './state/state.ts';
 
-/** Guards against an endless loop. Every round makes progress, so no real step comes near this. */
+/** Limit on the iterations of `settle`, to catch an endless loop. No real event comes near it. */
 const MOST_ROUNDS = 1_000_000;
 
 /**

@@ -25,9 +25,12 @@ import { newRun, type Run } from './run.ts';
 export class SimCluster {
   /** runs under way, by execution slot */
   readonly runs: Run[] = [];
-  /** by container: the durations of the two phases of a join in progress */
+  /**
+   * for each container that is joining a kernel: the time for its Raft commits and for reading
+   * state
+   */
   readonly joins = new Map<number, { migrationMs: number; stateReadMs: number }>();
-  /** sessions whose next elections fail, with how many */
+  /** by session: how many more times an injected fault makes the chosen replica decline a cell */
   readonly yieldNext = new Map<number, number>();
   private readonly config: Config;
   private readonly trace: Trace;
@@ -36,17 +39,19 @@ export class SimCluster {
   private readonly faults: FaultPlan;
   private readonly traits: SessionTraits;
   private readonly cards: GpuCosts;
-  /** work done before a suspension, per session, ms at rate 1 */
+  /**
+   * by session: the work that its current cell did before being suspended, in ms at normal speed
+   */
   private readonly workDone: Float64Array;
   /** last cell whose run ended, per session; -1 before the first */
   private readonly lastCell: Int32Array;
-  /** container of the last executor, per session; -1 before the first */
+  /** by session: id of the container that ran its latest cell; -1 before the first cell */
   private readonly lastExecutor: Int32Array;
   /** container that was started for the session's next run; -1 for none */
   private readonly startedFor: Int32Array;
-  /** when a container was last left by a cell */
+  /** by container id: when the latest cell in that container released its GPUs */
   private readonly leftAt = new Map<number, number>();
-  /** when each data set is on each host, by host x data sets + data set */
+  /** when a data set's download to a host ends; the key is host * number of data sets + data set */
   private readonly datasetReady = new Map<number, number>();
   /** by host: when its network link finishes the state transfers in progress */
   private readonly linkFreeAt = new Map<number, number>();
@@ -81,7 +86,7 @@ export class SimCluster {
     this.hasFaults = config.containerFailureShare > 0 || config.yieldShare > 0;
   }
 
-  /** Does what an effect says; its outcome is an event in the heap. */
+  /** Simulates one of the scheduler's effects, and schedules the event that reports its outcome. */
   perform(effect: Effect, now: number): void {
     switch (effect.kind) {
       case 'execute':
@@ -132,7 +137,7 @@ export class SimCluster {
       case 'reply':
         this.workDone[effect.session] = 0;
         break;
-      default: // stopping containers and facts take no time; `reclaimAt` charges for checkpoints
+      default: // Other effects take no simulated time. `reclaimAt` accounts for checkpoints.
     }
   }
 
@@ -161,7 +166,8 @@ export class SimCluster {
 
   private startContainer(effect: StartContainer, now: number): void {
     const { session, container, host, cell, attempt, start } = effect;
-    // The draw key: a pool container's id, or else the session, cell and attempt.
+    // Seed the start's random latency with a pool container's id, or else session, cell and
+    // attempt.
     const [a, b, c] = session === -1 ? [POOL, container, 0] : [session, cell, attempt];
     if (session !== -1) this.fetchDataset(session, Math.max(0, cell), host, now);
     if (session !== -1) this.startedFor[session] = container;
@@ -214,7 +220,7 @@ export class SimCluster {
     this.push(now + migrationMs + stateReadMs, KIND.replicaJoined, container);
   }
 
-  /** A cell has come for a hibernated kernel: a replica's process starts, and loads its variables. */
+  /** Simulates waking a hibernated replica: its process starts and loads the kernel's variables. */
   wake(session: number, container: number, now: number): void {
     const { rebuildMs, stateLoadMbPerS } = this.config;
     const bytes = this.traits.stateBytes(session, this.lastCell[session]!);
@@ -287,7 +293,9 @@ export class SimCluster {
     return this.hasFaults && this.faults.yields(session, cell, attempt * 8 + effect.replica);
   }
 
-  /** Reading state, or waiting for the data set: whichever takes longer. */
+  /**
+   * Time before the cell has its inputs: the longer of the state read and the data set download.
+   */
   private stateReadMs(effect: Execute, now: number): number {
     const { session, cell, attempt, host } = effect;
     const datasetMs = Math.max(0, this.fetchDataset(session, cell, host, now) - now);
@@ -328,7 +336,7 @@ export class SimCluster {
     return this.latencies.raftCommitMs(voters, session, cell, attempt);
   }
 
-  /** Schedules the reply of a run that has just been released. */
+  /** Records that a run has released its GPUs, and schedules the cell's reply. */
   released(execution: number, run: Run, now: number): void {
     const { session, cell, attempt } = run;
     this.lastCell[session] = cell;
@@ -346,7 +354,8 @@ export class SimCluster {
 
   private setRate(execution: number, ticket: number, rate: number, now: number): void {
     const run = this.runs[execution]!;
-    // Once user code has ended, only unloading is left, which has no rate.
+    // Ignore a stale run, or one whose code has ended: the rate affects only the speed of user
+    // code.
     if (run.ticket !== ticket || now >= run.endAt) return;
     if (now > run.rateSince) {
       run.doneMs += (now - run.rateSince) * run.rate;
@@ -358,7 +367,7 @@ export class SimCluster {
 
   private suspend(execution: number, ticket: number, now: number): void {
     const run = this.runs[execution]!;
-    if (run.ticket !== ticket || now >= run.endAt) return; // it is ending by itself
+    if (run.ticket !== ticket || now >= run.endAt) return; // the run is stale or ending
     if (now < run.startAt) {
       // User code has not begun: truncate the steps before it at the present moment.
       run.stateReadMs = Math.min(run.stateReadMs, now - run.executedAt);
@@ -406,7 +415,7 @@ export class SimCluster {
     this.scheduleEnd(execution, run);
   }
 
-  /** A host is gone, with the data sets on it. */
+  /** Forgets the downloaded data sets and network transfers of a host that is gone. */
   forgetHost(host: number): void {
     this.linkFreeAt.delete(host);
     const count = this.latencies.datasets.length;

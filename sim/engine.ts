@@ -16,16 +16,18 @@ import { Workload } from './workload.ts';
 
 /** Sees everything that happens in a run, in order. */
 export interface Observer {
-  /** Time moves on to `at`; the state is that after all events before it. */
+  /**
+   * Called before each event with its time `at`, while the scheduler has not yet seen the event.
+   */
   before(at: number): void;
-  /** An event was taken and answered with these effects. */
+  /** Called after the scheduler has handled an event, with the effects that it returned. */
   after(event: Event, effects: readonly Effect[]): void;
 }
 
 export interface EngineOptions extends CoreOptions {
   /** check the invariants after every step */
   readonly check?: boolean;
-  /** end when all users have left, before hosts and containers are given back */
+  /** end the simulation once all sessions have closed, without waiting for hosts to be released */
   readonly endsWithUsers?: boolean;
 }
 
@@ -118,7 +120,8 @@ export class Engine {
     const effects = this.core.step(event, this.hasMore(at));
     this.events++;
     this.effects += effects.length;
-    // Indexed: performing an effect never adds to the list, and this loop runs for every event.
+    // An index loop, for speed: it runs for every event. Performing an effect never extends
+    // `effects`.
     for (let i = 0; i < effects.length; i++) {
       const effect = effects[i]!;
       this.cluster.perform(effect, at);
@@ -156,7 +159,8 @@ export class Engine {
         this.dispatch({ kind: 'container-started', at, container: a });
         break;
       case KIND.timer:
-        // The timeout of an earlier cell must not stop a kernel that still writes its checkpoint.
+        // Drop an outdated idle timeout, which would stop the kernel before its checkpoint is
+        // written.
         if (TIMER_KINDS[a] === 'reclaim' && at < this.cluster.checkpointedAt[b]!) return;
         this.dispatch({ kind: 'timer', at, timer: TIMER_KINDS[a]!, key: b });
         break;
@@ -229,7 +233,7 @@ export class Engine {
 
   private release(execution: number, ticket: number, at: number): void {
     const run = this.cluster.runs[execution]!;
-    if (run.ticket !== ticket || run.releaseAt !== at) return; // rescheduled or void
+    if (run.ticket !== ticket || run.releaseAt !== at) return; // the event is outdated
     this.cluster.released(execution, run, at);
     this.dispatch({
       kind: 'execution-released',
@@ -271,7 +275,7 @@ export class Engine {
       session,
       need: shapes[sessions.shape[session]!]!,
       gpuType: this.gpuTypes[sessions.gpuType[session]!]!,
-      // A trace's user 0 has no name.
+      // In a trace, user 0 means unknown. Subtract 1, because the scheduler uses -1 for that.
       user: this.readsJobs ? sessions.user[session]! - 1 : undefined,
     });
     this.workload.sessionOpened(session);
@@ -369,7 +373,7 @@ export class Engine {
     this.armCrash(session, k + 1, at);
   }
 
-  /** Kills a container of the session: the `choice`-th of those that it has. */
+  /** Kills one of the session's containers: the one at index `choice`, modulo their number. */
   private crashContainer(session: number, choice: number, at: number): void {
     const known = this.core.state.sessions[session];
     if (known === undefined) return;
@@ -405,7 +409,7 @@ export class Engine {
       case 'container-crash':
         this.crashContainer(target, detail ?? 0, at);
         break;
-      default: // yield-next
+      default: // Fault `yield-next`: the session's replicas decline the next `detail` runs.
         this.cluster.yieldNext.set(target, detail ?? 1);
     }
   }

@@ -4,28 +4,28 @@
  * request it, then scaling rounds.
  */
 export const KIND = {
-  hostUp: 0, // a: host
-  hostFailed: 1, // a: host
-  hostReleased: 2, // a: host
-  containerStarted: 3, // a: container
-  containerFailed: 4, // a: container
-  replicaJoined: 5, // a: container
-  released: 6, // a: execution, b: ticket
-  replied: 7, // a: execution, b: ticket
-  yielded: 8, // a: execution, b: ticket
-  suspended: 9, // a: execution, b: ticket
-  timer: 10, // a: index of the timer's kind, b: key
-  sessionOpen: 11, // a: session
-  sessionClose: 12, // a: session
-  cell: 13, // a: session, b: cell
-  hibernated: 14, // a: session
-  suspension: 15, // a: execution, b: ticket
-  fault: 16, // a: index in the fault plan
+  hostUp: 0, // argument `a` is the host id
+  hostFailed: 1, // argument `a` is the host id
+  hostReleased: 2, // argument `a` is the host id
+  containerStarted: 3, // argument `a` is the container id
+  containerFailed: 4, // argument `a` is the container id
+  replicaJoined: 5, // argument `a` is the container id
+  released: 6, // argument `a` is the execution's slot, `b` the id (ticket) of its run
+  replied: 7, // argument `a` is the execution's slot, `b` the id (ticket) of its run
+  yielded: 8, // argument `a` is the execution's slot, `b` the id (ticket) of its run
+  suspended: 9, // argument `a` is the execution's slot, `b` the id (ticket) of its run
+  timer: 10, // argument `a` is an index into TIMER_KINDS, `b` the `key` of the `set-timer` effect
+  sessionOpen: 11, // argument `a` is the session id
+  sessionClose: 12, // argument `a` is the session id
+  cell: 13, // argument `a` is the session id, `b` the cell's number in the session
+  hibernated: 14, // argument `a` is the session id
+  suspension: 15, // argument `a` is the execution's slot, `b` the id (ticket) of its run
+  fault: 16, // argument `a` is an index into `FaultPlan.scheduled`
   // Random faults and their recoveries must come last: the engine tests `kind > KIND.fault`.
-  hostLoss: 17, // a: host
-  deviceFault: 18, // a: host, b: how many it had before
-  deviceBack: 19, // a: host, b: device
-  crash: 20, // a: session, b: how many it had before
+  hostLoss: 17, // argument `a` is the host id
+  deviceFault: 18, // argument `a` is the host id, `b` the host's count of earlier GPU faults
+  deviceBack: 19, // argument `a` is the host id, `b` the id of the GPU that recovers
+  crash: 20, // argument `a` is the session id, `b` the session's count of earlier crashes
 } as const;
 
 export const PRIORITY = {

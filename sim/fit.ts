@@ -7,7 +7,9 @@ import { type NoteList, percentText, workOf } from '../traces/native/notes.ts';
 import { fitToHosts } from '../traces/native/oversize.ts';
 import type { Trace } from '../traces/native/trace.ts';
 
-/** What becomes of the sessions of one size and GPU type. */
+/**
+ * Whether work of a given size and GPU type fits one host, is spread over several, or is rejected.
+ */
 type Fate = 'fits' | 'spread' | 'rejected';
 
 /**

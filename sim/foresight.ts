@@ -8,10 +8,16 @@ import type { Policy } from '../core/policies/policy.ts';
  */
 const READ = /\bexpectedMs\b/;
 
-/** Guarded policies that read `expectedMs`. Their wrappers hide the source from the search. */
+/**
+ * Policies wrapped by `guardPolicy` whose original code reads `expectedMs`. They are listed here
+ * because searching the wrappers' source text would not find the read.
+ */
 const READERS = new WeakSet<Policy>();
 
-/** Flags `guarded` if the functions of the original `policy`, or its file, read `expectedMs`. */
+/**
+ * Records that the wrapped policy `guarded` knows run times in advance, if the original `policy` or
+ * its source file mentions `expectedMs`. Returns `guarded`.
+ */
 export function noteForesight(guarded: Policy, policy: Policy, fileText = ''): Policy {
   const code = fileText.replace(/\/\*.*?\*\/|\/\/[^\n]*/gs, '');
   if (READ.test(code) || reads(policy)) READERS.add(guarded);

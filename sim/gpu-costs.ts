@@ -16,14 +16,18 @@ export class GpuCosts {
   readonly #config: Config;
   readonly #latencies: Latencies;
   readonly #traits: SessionTraits;
-  /** by session: cell and container of the last run with GPUs; -1 before the first */
+  /** by session: number of the latest cell that ran on GPUs; -1 before the first */
   readonly #cell: Int32Array;
+  /** by session: id of the container in which its latest GPU cell ran; -1 before the first */
   readonly #container: Int32Array;
   /** by session: when writing its state began; Infinity while the save is deferred */
   readonly #writingAt: Float64Array;
   /** by session: when a deferred save starts, unless another cell comes first */
   readonly #idleAt: Float64Array;
-  /** by session: time that saving may take, earned by the cells since the last save */
+  /**
+   * by session: the time budget for saving state, `saveShare` of its cells' work since the last
+   * save
+   */
   readonly #creditMs: Float64Array;
 
   constructor(config: Config, sessions: number, latencies: Latencies, traits: SessionTraits) {
@@ -37,7 +41,9 @@ export class GpuCosts {
     this.#creditMs = new Float64Array(sessions);
   }
 
-  /** From `now` until the cell's model is on its GPUs. */
+  /**
+   * Time from `now` until the cell's model is on its GPUs, including the time to free those GPUs.
+   */
   loadMs({ session, cell, container }: Execute, plan: GpuPlan, now: number): number {
     const config = this.#config;
     const isCurrent = this.#container[session] === container;
@@ -68,7 +74,7 @@ export class GpuCosts {
     return this.#config.parking && this.#latencies.canPark(session);
   }
 
-  /** GPU memory of a cell that runs, without contexts. */
+  /** GPU memory that a running cell uses: the size of its model, excluding CUDA contexts. */
   runningMb({ session, cell }: Run): number {
     return this.#latencies.modelMb(this.#traits.model(session, cell));
   }
@@ -114,7 +120,10 @@ export class GpuCosts {
     return this.#creditMs[session]! + saveShare * workMs >= copyMs + this.#writeMs(session, cell);
   }
 
-  /** Records the end of a run with GPUs. Returns the facts about the process that stays on them. */
+  /**
+   * Records the end of a run on GPUs. Returns how much GPU memory the process keeps, and whether it
+   * can be parked or restarted.
+   */
   released({ session, cell, container, workMs }: Run, now: number): ProcessFacts {
     this.#cell[session] = cell;
     this.#container[session] = container;
@@ -145,7 +154,10 @@ export class GpuCosts {
   }
 }
 
-/** The `GpuWork` that an agent would report for this plan; undefined if there was no work. */
+/**
+ * Converts the scheduler's plan for a cell's GPUs to the report that a real host would send.
+ * Undefined if no process is parked, restarted, restored or rebuilt.
+ */
 export function workOf({ start, parked, restarted }: GpuPlan): GpuWork | undefined {
   const process = start === 'reloaded' ? 'rebuilt' : start === 'new' ? 'kept' : start;
   if (process === 'kept' && parked.length + restarted.length === 0) return undefined;

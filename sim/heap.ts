@@ -1,6 +1,6 @@
 import { assert } from '../core/errors.ts';
 
-/** Priorities are 0 … 127: with 2^46 pushes, priority and sequence share one exact double. */
+/** Highest priority number. Its 7 bits and a 46-bit sequence number fit exactly into one double. */
 export const MAX_PRIORITY = 127;
 const SEQUENCES = 2 ** 46;
 const FIRST_CAPACITY = 64;
@@ -24,23 +24,29 @@ export class EventHeap {
   a = 0;
   b = 0;
 
-  /** Positions in use, the open root included. */
+  /** Number of heap positions in use, counting the root even while a pop has left it vacant. */
   #used = 0;
   /** Whether the root was popped and not yet filled. */
   #open = false;
   #sequence = 0;
   #times = new Float64Array(FIRST_CAPACITY);
   #ranks = new Float64Array(FIRST_CAPACITY);
-  /** Slot of the event at each position; positions from `#used` on hold the free slots. */
+  /**
+   * For each heap position, the event's slot in `#payloads`. Positions from `#used` on list free
+   * slots.
+   */
   #slots = Int32Array.from({ length: FIRST_CAPACITY }, (_, i) => i);
-  /** (kind, a, b) of slot s at 3s, 3s + 1, 3s + 2. */
+  /**
+   * Three integers for each event: the one in slot s has `kind`, `a` and `b` at 3s, 3s + 1 and 3s +
+   * 2.
+   */
   #payloads = new Int32Array(3 * FIRST_CAPACITY);
 
   get size(): number {
     return this.#open ? this.#used - 1 : this.#used;
   }
 
-  /** Time of the least event, ms; Infinity when there is none. */
+  /** Time of the next event, in ms; Infinity if the heap is empty. */
   peekAtMs(): number {
     if (!this.#open) return this.#used > 0 ? this.#times[0]! : Infinity;
     const left = this.#used > 1 ? this.#times[1]! : Infinity;
@@ -80,7 +86,10 @@ export class EventHeap {
     }
   }
 
-  /** Moves the least event into `atMs`, `kind`, `a`, `b`; false, and nothing moved, when empty. */
+  /**
+   * Removes the next event and stores it in `atMs`, `kind`, `a` and `b`. Returns false if there is
+   * none.
+   */
   pop(): boolean {
     if (this.#open) this.#fillRoot();
     if (this.#used === 0) return false;
@@ -99,7 +108,9 @@ export class EventHeap {
     return this.#slots[this.#used]!;
   }
 
-  /** Closes the open root with the last event. */
+  /**
+   * Fills the root that a pop left vacant with the heap's last event, and restores the heap order.
+   */
   #fillRoot(): void {
     this.#open = false;
     const last = --this.#used;
@@ -109,7 +120,7 @@ export class EventHeap {
     if (last > 0) this.#sink(this.#times[last]!, this.#ranks[last]!, slot);
   }
 
-  /** Puts an event where it belongs on the way from the root down. */
+  /** Inserts an event at the vacant root and sifts it down to its place in the heap. */
   #sink(atMs: number, rank: number, slot: number): void {
     const times = this.#times;
     const ranks = this.#ranks;
@@ -136,7 +147,7 @@ export class EventHeap {
     slots[at] = slot;
   }
 
-  /** Puts an event where it belongs on the way from position `at` up. */
+  /** Inserts an event at position `at` and sifts it up to its place in the heap. */
   #rise(at: number, atMs: number, rank: number, slot: number): void {
     const times = this.#times;
     const ranks = this.#ranks;

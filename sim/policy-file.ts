@@ -48,7 +48,8 @@ function isPath(word: string): boolean {
 }
 
 /**
- * The complete configuration of a run: defaults, the policy's, then `layers`; checked as a whole.
+ * Builds and validates a run's configuration. The policy's defaults override the global defaults,
+ * and `layers` override both.
  */
 export function configFor(policy: Policy, ...layers: readonly PartialConfig[]): Config {
   const config = resolveConfig(policy.defaults, ...layers);
@@ -65,7 +66,8 @@ export function configFor(policy: Policy, ...layers: readonly PartialConfig[]): 
       `queueOrder=policy: the policy ${policy.name} has no function \`order\``,
       'Choose fifo or sjf, or a policy that has one.',
     );
-  // A policy without options accepts any, so it can be compared with a policy that has them.
+  // A policy that declares no options accepts any `policyOptions`, so that one configuration can
+  // compare it with a policy that does declare them.
   const own = Object.keys(policy.options ?? config.policyOptions);
   const unknown = Object.keys(config.policyOptions).find((name) => !own.includes(name));
   if (unknown !== undefined)
@@ -88,7 +90,7 @@ async function loadPolicyFile(path: string): Promise<ResolvedPolicy> {
   if (!existsSync(file)) throw new NbosError('file-not-found', `${path}: no such policy file`);
   let loaded: unknown;
   try {
-    // Of tsx's two loaders, this one keeps file and line in stack traces in any kind of package.
+    // Use tsx's CommonJS loader, which keeps file and line in stack traces for any package type.
     const { require } = await import('tsx/cjs/api');
     loaded = require(file, import.meta.url);
   } catch (error) {
@@ -161,13 +163,19 @@ const POLICY = z.strictObject({
   suspends: yesNo.optional(),
 });
 
-/** Scripts could always choose any name, and leave out the summary. */
+/**
+ * Schema for policy objects that scripts pass in. For backward compatibility, it allows any name
+ * and does not require a summary.
+ */
 const SCRIPT_POLICY = POLICY.extend({
   name: z.string('expected a name'),
   summary: z.string('expected one sentence').optional(),
 });
 
-/** The names that were always built in. Users' files may have taken any later name before. */
+/**
+ * Policy names that users' files may not use. Newer built-in names are not reserved, because
+ * existing files may already use them.
+ */
 const RESERVED_NAMES = ['reservation', 'batch-fcfs', 'notebookos', 'lcp', 'gandiva'];
 
 /** Checks the default export of a policy file; `where` names the file in errors. */
@@ -189,12 +197,12 @@ export function checkPolicy(value: unknown, where: string): Policy {
   return policy;
 }
 
-/** Policy objects that have been warned about. A script may run one object many times. */
+/** Policy objects that already caused a warning, so that running one repeatedly warns only once. */
 const warnedAbout = new WeakSet<object>();
 
 /**
- * Checks and guards a script's policy object like a file's, except for its name and summary.
- * Members that do not fit together only cause a warning, because releases ran such objects.
+ * Validates a policy object from a script, and wraps its functions with `guardPolicy`.
+ * Contradictory fields only cause a warning, because earlier releases accepted such objects.
  */
 export function adoptPolicy(value: unknown): Policy {
   if (typeof value !== 'object' || value === null)
@@ -231,12 +239,18 @@ function checkMembers(value: object, where: string, shape: z.ZodObject = POLICY)
   return value as Policy;
 }
 
-/** Describes the first member that does not fit the others, if there is one. */
+/**
+ * Describes the first field of the policy that contradicts its other fields; undefined if none
+ * does.
+ */
 function misfit(policy: Policy): string | undefined {
   return impossibleTrait(policy) ?? contradiction(policy);
 }
 
-/** A trait that does not go with the others: see `SHAPES`. */
+/**
+ * If the policy matches none of the valid combinations in `SHAPES`, describes the first field that
+ * differs from the closest combination.
+ */
 function impossibleTrait(policy: Policy): string | undefined {
   const traits = policy as unknown as Readonly<Record<string, unknown>>;
   const misfits = Object.entries(SHAPES).map(([shape, allowed]) => ({

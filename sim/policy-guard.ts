@@ -79,7 +79,8 @@ export function guardPolicy(policy: Policy, where: string): Policy {
 
 function failure(error: unknown, name: string, where: string): NbosError {
   const { stack = '' } = error instanceof Error ? error : {};
-  // The first line of the stack with a place in a file: node's own functions have none.
+  // Find the first stack frame with a file path, line and column. Node's internal frames have no
+  // path.
   const place = /\(?((?:file:\/\/)?\/[^()\n]+:\d+:\d+)\)?$/m.exec(stack)?.[1];
   return new NbosError(
     'policy-failed',

@@ -17,7 +17,7 @@ export interface SuiteOutcome {
 
 interface Check {
   readonly name: string;
-  /** Returns '' or the fault. */
+  /** Runs the check. Returns '' if the policy passes, or else a description of the failure. */
   readonly run: (policy: Policy, signal: AbortSignal | undefined) => Promise<string> | string;
 }
 
@@ -57,7 +57,10 @@ export function policyChecks(): string[] {
 }
 
 const MINUTE_MS = 60_000;
-/** Workloads span two hours. Without an end, cells that always wait would look like a hang. */
+/**
+ * Limit on the simulated time of a check, whose workload spans about two hours. Without a limit, a
+ * policy that never starts a cell would make the check hang.
+ */
 const MOST_DAYS = 3;
 const GPU = vector(4_000, 16_000, 1_000, 16_000);
 
@@ -67,7 +70,9 @@ function gpus(count: number) {
   return vector(cpuMillis * share, memoryMb * share, gpuMillis * count, vramMb * count);
 }
 
-/** `sessions` notebooks of `cells` cells each; GPU counts go round through `sizes`. */
+/**
+ * Builds a trace of `sessions` notebooks with `cells` cells each. GPU counts cycle through `sizes`.
+ */
 function workload(sessions: number, cells: number, sizes: readonly number[]): Trace {
   const builder = new TraceBuilder();
   for (let s = 0; s < sessions; s++) {
@@ -178,8 +183,8 @@ const CHECKS: readonly Check[] = [
 ];
 
 /**
- * `order` must be a number, 0 against itself and the opposite when swapped, or sorting is
- * undefined.
+ * Checks that the policy's `order` is a valid comparator: it returns a finite number, whose sign
+ * flips when the arguments are swapped. Returns '' or a description of the failure.
  */
 function consistentOrder(policy: Policy): string {
   const { order } = policy;

@@ -3,9 +3,12 @@ import type { GpuWork, ProcessFacts } from '../core/gpus/kept.ts';
 
 type Outcome<E> = E extends unknown ? Omit<E, 'at' | 'execution' | 'ticket'> : never;
 
-/** One simulated run of an execution: its drawn durations and progress. Reused for each slot. */
+/**
+ * The simulated durations and progress of one run of a cell. The object is reused by later runs in
+ * the same execution slot.
+ */
 export interface Run {
-  /** 0 when void */
+  /** the scheduler's id for this run; 0 once the run is aborted */
   ticket: number;
   session: number;
   cell: number;
@@ -14,7 +17,7 @@ export interface Run {
   host: number;
   voters: number;
   writeState: 'none' | 'background' | 'critical';
-  /** the process stays on its GPUs after the run; `keeps` then describes it */
+  /** true if the process keeps its GPU memory after the run; `keeps` then gives the details */
   staysOnGpus: boolean;
   keeps: ProcessFacts | undefined;
   cards: GpuWork | undefined;
@@ -22,18 +25,18 @@ export interface Run {
   stateReadMs: number;
   electionMs: number;
   deviceLoadMs: number;
-  /** user code starts */
+  /** when the cell's code starts running */
   startAt: number;
-  /** work left at `startAt`, ms at rate 1 */
+  /** the cell's remaining work at `startAt`, as ms of run time at normal speed */
   workMs: number;
-  /** work done up to `rateSince` */
+  /** the part of `workMs` that was done by `rateSince`, the time of the latest change of speed */
   doneMs: number;
   rate: number;
   rateSince: number;
-  /** user code ends */
+  /** when the cell's code stops running; Infinity while the cell is paused in its process */
   endAt: number;
   deviceUnloadMs: number;
-  /** state write that holds the GPUs */
+  /** time spent writing or committing the kernel's state before the GPUs are released */
   writeMs: number;
   /** when the GPUs become free; -1 once released, or if the release was cancelled */
   releaseAt: number;

@@ -1,6 +1,6 @@
 import type { PartialConfig } from '../core/config/options.ts';
 
-/** Every notebook has a model of this size, and no other large state. */
+/** Options that give every notebook a model of `gb` gigabytes, and no other large state. */
 export function modelsOf(gb: number): PartialConfig {
   const mb = 1000 * gb;
   return { modelSizesMb: { model: mb }, stateMedianMb: mb, stateSigma: 0 };

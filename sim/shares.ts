@@ -13,7 +13,7 @@ export function sharesOf({ users }: Trace, config: Config): UserShared[] {
   const weights = new Map(Object.entries(config.userWeights));
   const priorities = new Map(Object.entries(config.userPriorities));
   return [...new Set([...weights.keys(), ...priorities.keys()])].map((name) => {
-    // A trace's user 0 has no name.
+    // The scheduler's user ids are one lower than the trace's, where user 0 means unknown.
     const user = users.indexOf(name) - 1;
     const [weight = 1, priority = 0] = [weights.get(name), priorities.get(name)];
     const place = `${weights.has(name) ? 'userWeights' : 'userPriorities'}.${name}`;

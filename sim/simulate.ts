@@ -18,7 +18,9 @@ import { type Summary, summarize } from './record/summary.ts';
 /** Number of events between progress reports and checks of the abort signal. */
 const SLICE = 20_000;
 const YEAR_MS = 365.25 * 86_400_000;
-/** Scaling decides at intervals, so a run takes time for each year even if nothing happens in it. */
+/**
+ * Limit on a trace's length. Scaling rounds are periodic, so even idle years take time to simulate.
+ */
 const MOST_YEARS = 200;
 
 export interface SimulateOptions extends OutputOptions {
@@ -29,7 +31,7 @@ export interface SimulateOptions extends OutputOptions {
   /** selects the sessions whose cells count in the cell statistics; default: all */
   readonly counts?: ((session: number) => boolean) | undefined;
   readonly onProgress?: ((doneCells: number, totalCells: number) => void) | undefined;
-  /** how the trace was read; kept in run.json for the report */
+  /** notes from importing the trace, which are saved in run.json for the report */
   readonly importNotes?: readonly ImportNote[] | undefined;
   readonly onWarning?: (warning: string) => void;
   readonly signal?: AbortSignal | undefined;
@@ -114,7 +116,10 @@ export async function simulate(options: SimulateOptions): Promise<RunResult> {
   }
 }
 
-/** The trace is over when its last session closes and its last cell has run, or at the cut. */
+/**
+ * The time by which the trace's sessions have all closed and its cells would all have run without
+ * waiting, or the time limit `untilMs` if that comes first.
+ */
 function traceEndOf(trace: Trace, oracle: Oracle, { untilMs }: Config): number {
   const endMs = Math.max(trace.endMs, oracle.timesMs.at(-1) ?? 0);
   const cutMs = untilMs > 0 ? Math.min(untilMs, endMs) : endMs;
@@ -211,14 +216,20 @@ function isAnswered(
   );
 }
 
-/** When the run ended: with its last event, or at the cut where sessions were still to go on. */
+/**
+ * When the simulation ended: at its last event, or at the time limit `untilMs` if some sessions had
+ * not closed by then.
+ */
 function endOf(state: State, trace: Trace, config: Config): number {
   let closed = 0;
   for (const session of state.sessions) if (session?.state === 'closed') closed++;
   return closed < trace.sessions.count ? Math.max(state.now, config.untilMs) : state.now;
 }
 
-/** Counts what is left at the end; returns warnings about what could not drain. */
+/**
+ * Records the cells left unfinished at the end. Returns a warning if any are stuck, that is,
+ * unfinished although the run had no time limit.
+ */
 function closeRun(engine: Engine, recorder: Recorder, config: Config, cutAt: number): string[] {
   const { state } = engine.core;
   recorder.finish();

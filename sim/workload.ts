@@ -38,7 +38,10 @@ export class Workload {
     return this.allOpened && (!this.open || this.submitted === this.trace.cells.count);
   }
 
-  /** A session has opened: its first cell and the next session are on their way. */
+  /**
+   * Schedules the first cell of a session that has just opened, and the opening of the next
+   * session.
+   */
   sessionOpened(session: number): void {
     const { sessions, cells } = this.trace;
     this.openNext();
@@ -49,8 +52,8 @@ export class Workload {
   }
 
   /**
-   * A cell has reached the scheduler at `at`. In the open loop the next one follows at its trace
-   * time, not overtaking this one, and after the last the session closes at its own.
+   * Notes that a cell reached the scheduler. In open-loop replay, schedules the session's next
+   * cell, or its close after the last cell, at the time in the trace but not before `at`.
    */
   cellArrived(session: number, cell: number, at: number): void {
     this.submitted++;
@@ -64,7 +67,10 @@ export class Workload {
     }
   }
 
-  /** A cell was answered at `at`; in the closed loop the user thinks and goes on. */
+  /**
+   * Notes that a cell was answered. In closed-loop replay, schedules the session's next cell or its
+   * close after the same think time as in the trace.
+   */
   replied(session: number, cell: number, at: number): void {
     if (this.open) return;
     const { sessions, cells } = this.trace;

@@ -10,7 +10,10 @@ import { Cluster, hostViews, notebookView } from './view-builders.ts';
 
 /** Calls the policy's optional hooks. An undefined result leaves the choice to the scheduler. */
 
-/** The policy's choice among the replicas that could run the cell, as an index. */
+/**
+ * Asks the policy which of the replicas in `able` should run the cell. Returns that replica's
+ * index, or undefined to leave the choice to the scheduler.
+ */
 export function askExecutor(
   state: State,
   session: Session,
@@ -50,7 +53,10 @@ export function askTarget(
     : state.hosts[ids[placeIn(state, 'target', ids, chosen)]!];
 }
 
-/** The policy's host for a cell's own container, with its devices as a bit set or 0 for any. */
+/**
+ * Asks the policy where to start a container for this one cell. Returns the host and a bit set of
+ * its GPUs (0 for any), 'wait' to keep the cell queued, or undefined if no host was chosen.
+ */
 export function askPlace(
   state: State,
   session: Session,

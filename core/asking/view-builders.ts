@@ -17,8 +17,9 @@ import { hostWindows, NotebookWindow, notebookWindows } from './windows.ts';
 type Reader = (...values: never[]) => unknown;
 
 /**
- * The functions of the built-in policies only read a view during the call, so they get windows.
- * Any other function may spread, keep or change a view, and gets copies.
+ * The hook functions of the built-in policies. They only read a view during the call, so they get
+ * live views of the scheduler's state (windows.ts). A user's hook may spread, keep or change a
+ * view, so it gets copies.
  */
 const BUILT_IN = new Set<unknown>(
   Object.values(POLICIES).flatMap((policy) =>
@@ -26,7 +27,10 @@ const BUILT_IN = new Set<unknown>(
   ),
 );
 
-/** Each list is made when the policy first reads it, so a view is valid during one call only. */
+/**
+ * A policy's view of the cluster. The lists of cells, hosts and notebooks are built when the policy
+ * first reads them, so the view is valid during one call of the policy only.
+ */
 export class Cluster implements ClusterView {
   readonly nowMs: number;
   readonly config: Config;

@@ -15,8 +15,11 @@ import type { State } from '../state/state.ts';
 
 export class HostWindow implements ExecutorView {
   readonly id: number;
-  /** These two are set for each call of `executor`. */
+  /**
+   * whether this host's replica ran the kernel's last cell; set for each call of `policy.executor`
+   */
   isLast = false;
+  /** estimated time to start the cell on this host; set for each call of `policy.executor` */
   startMs = 0;
   private readonly schedulerState: State;
   private readonly host: Host;
@@ -136,10 +139,11 @@ export class NotebookWindow implements NotebookView {
 }
 
 interface Windows {
-  /** by host id */
+  /** the live view of each host, indexed by host id */
   readonly hosts: HostWindow[];
-  /** in the order of `openSessions`, as it was at `version` */
+  /** live views of the open notebooks, in the order of `state.openSessions` */
   readonly notebooks: NotebookWindow[];
+  /** the value of `state.openSessionsVersion` when `notebooks` was last updated */
   version: number;
 }
 

@@ -20,7 +20,10 @@ import { awaitTurn, giveBack } from './suspension.ts';
  * They are recorded as if this scheduler had placed and started them.
  */
 
-/** The reports of one host are all adopted within this time. */
+/**
+ * Time allowed for adopting all cells of one host. An adopted cell that is suspended does not
+ * resume before this time has passed.
+ */
 const ADOPTION_MS = 1_000;
 
 export function adoptSession(state: State, event: SessionAdopted): void {
@@ -79,7 +82,8 @@ export function adoptExecution(state: State, event: ExecutionAdopted): void {
   const need = state.policy.dynamicRequests ? event.need : session!.need;
   const allocates = !state.reserves;
   if (allocates && host!.heldDevices !== 0) {
-    // The cell is already running, so release all held GPUs. `holdGpus` recomputes them later.
+    // The adopted cell is already running, so its allocation must succeed: release the GPUs that
+    // are booked for processes without a lease. `holdGpus` books them again later.
     holdDevices(state, host!, 0);
     markHost(state, host!.id);
   }

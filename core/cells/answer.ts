@@ -6,7 +6,10 @@ import { markCell } from '../state/marks.ts';
 import type { Session } from '../state/session.ts';
 import { fact, type State } from '../state/state.ts';
 
-/** Reasons in ascending order of weight. An execution reports the heaviest that applied to it. */
+/**
+ * Reasons for a cell's delay, least significant first. If several apply to a cell, it reports the
+ * one that comes last here.
+ */
 const REASON_WEIGHT: readonly Reason[] = [
   'immediate',
   'executor-reused',
@@ -73,7 +76,7 @@ export function reject(state: State, execution: Execution, reason: Reason): void
   answer(state, execution, 'rejected');
 }
 
-/** Tries again after a failed attempt, up to the limit. */
+/** Schedules the cell again after a failed attempt, or rejects it after `maxAttempts` attempts. */
 export function retry(state: State, execution: Execution): void {
   execution.attempt++;
   execution.immediate = false;

@@ -20,7 +20,8 @@ function canLead(state: State, session: Session, index: number, execution: Execu
     !isBeingMoved(session, index) &&
     (execution.yielded & (1 << index)) === 0 &&
     hasRoomFor(state, replica, execution) &&
-    // A process that cannot be restarted would yield if it were given other GPUs.
+    // Skip a replica whose process has lost its GPUs and cannot be restarted on others, because
+    // that replica would decline to run the cell.
     shutOut(state, replica, execution.need.gpuMillis)?.canRestart !== false
   );
 }
@@ -67,7 +68,10 @@ function policyExecutor(state: State, session: Session, execution: Execution): n
   return isPinned ? lastReplica : askExecutor(state, session, execution, able);
 }
 
-/** Whether the cell should keep waiting for its pinned executor, which is up but has no room. */
+/**
+ * Whether the cell should keep waiting for the replica that ran the previous cell. That applies if
+ * the replica holds state that cannot move, and is ready but cannot take the cell now.
+ */
 export function awaitsPinned(state: State, session: Session, execution: Execution): boolean {
   const last = session.lastReplica;
   if (!session.pinned || last === -1 || canLead(state, session, last, execution)) return false;

@@ -14,7 +14,7 @@ export function explainRefusals(state: State, execution: Execution): void {
   const session = state.sessions[execution.session]!;
   const { keepsKernels } = state;
   const isGang = execution.parts !== undefined;
-  // A host is of use to a gang if it can take one of its GPUs.
+  // A gang (a job that spans hosts) can use any host with room for one GPU's share of the job.
   const asked = isGang ? { ...execution, need: shareOf(execution.need, 1) } : execution;
   const could = isGang ? 'could serve a part of it' : 'could serve it';
   for (const host of state.hosts) {

@@ -16,13 +16,16 @@ import { type Execution, enterStep, STEP } from '../state/execution.ts';
 import { fact, type State } from '../state/state.ts';
 import { noteReason } from './answer.ts';
 
-/** Provisions hosts for waiting gangs, and reserves hosts for a gang that has waited long. */
+/**
+ * A gang is a job that spans several hosts. This file provisions hosts for waiting gangs, and
+ * reserves hosts for a gang that has waited long.
+ */
 
-/** Asks for the hosts that waiting gangs lack, oldest first. */
+/** Requests the hosts that waiting gangs (multi-host jobs) still need, oldest gang first. */
 export function askForGangHosts(state: State): void {
   const { gangs } = state.queue;
   if (gangs.length === 0 || state.config.scaling === 'none') return;
-  /** hosts that older gangs count on */
+  /** Ids of the hosts that this loop has already assigned to older gangs. */
   const claimed = new Set<number>();
   for (const gang of gangs) {
     const taken = roomWithNewHosts(state, gang, claimed);

@@ -9,7 +9,10 @@ import type { Served } from '../state/wait-queue.ts';
 import { noteReason } from './answer.ts';
 import { beginRun } from './run.ts';
 
-/** Spaces out attempt numbers, so that each container of a gang gets its own random draws. */
+/**
+ * Offset between the attempt numbers of a multi-host job's containers. The simulator derives random
+ * latencies from the attempt number, so each container needs a different one.
+ */
 const ATTEMPTS_PER_PART = 1 << 16;
 
 /**

@@ -19,7 +19,7 @@ import { gpusToResume } from './suspension.ts';
 
 /** Handles the failure of containers, hosts and devices, and of the work that ran on them. */
 
-/** A host is gone with all that ran on it. */
+/** Handles the loss of a host, and of every container that ran on the host. */
 export function hostLost(state: State, id: number): void {
   const host = state.hosts[id];
   if (host === undefined || host.state === 'gone') return;
@@ -34,7 +34,10 @@ export function hostLost(state: State, id: number): void {
   }
 }
 
-/** A container died. `failed`: it never started, and its host is to blame. */
+/**
+ * Handles the loss of a container. `failed` means that the container never started, in which case
+ * its session avoids that host for a while.
+ */
 export function containerLost(state: State, container: Container, failed: boolean): void {
   if (container.role === 'pool') {
     poolContainerLost(state, container);
@@ -90,7 +93,7 @@ export function deviceExcluded(state: State, { host: id, device, reason }: Devic
   if (device < 0 || device >= devices || (host.excludedDevices & bit) !== 0) return;
   if (!state.config.deviceIds) return;
   holdDevices(state, host, host.heldDevices & ~bit);
-  // A suspended cell can go on only on its own GPUs.
+  // A suspended cell can resume only on its original GPUs, so abort the runs that need this device.
   for (const each of state.executions.slots)
     if (each.state === 'suspended' && each.ranOn === id && (gpusToResume(state, each) & bit) !== 0)
       runAgain(state, each);
@@ -103,7 +106,7 @@ export function deviceExcluded(state: State, { host: id, device, reason }: Devic
   excludeDevice(host, device);
   setMissing(state, host, device, reason === 'operator');
   state.index.touch(host);
-  // The hosts that a gang has reserved may be too few now.
+  // With one GPU less, the hosts reserved for a waiting multi-host job may no longer suffice.
   if (state.queue.gangs.length > 0) {
     markClaims(state);
     markFleet(state);

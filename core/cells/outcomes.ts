@@ -18,13 +18,19 @@ import { stoodStillMs } from './suspension.ts';
 
 /** Handles the outcomes of a run: it completes, yields, is suspended or fails. */
 
-/** The execution that an outcome event refers to; null if the event's ticket is stale. */
+/**
+ * The execution that an outcome event refers to. Null if the event's ticket (the id of one run) is
+ * not that of the execution's current run.
+ */
 function current(state: State, slot: number, ticket: number): Execution | null {
   const execution = state.executions.slots[slot];
   return ticket !== 0 && execution?.ticket === ticket ? execution : null;
 }
 
-/** Charges the steps from `execute` to the end of user code, however it ended. */
+/**
+ * Adds the durations that the event reports, from the `execute` effect until user code stopped, to
+ * the execution's time per step.
+ */
 function chargeRun(execution: Execution, event: ExecutionReleased | ExecutionSuspended): void {
   const { steps } = execution;
   if (execution.started) {
@@ -37,7 +43,7 @@ function chargeRun(execution: Execution, event: ExecutionReleased | ExecutionSus
   steps[STEP.run]! += event.runMs;
 }
 
-/** User code has ended and the devices are free. */
+/** Handles the end of a cell's code: frees its GPUs, and records which replica ran the cell. */
 export function released(state: State, event: ExecutionReleased): void {
   const execution = current(state, event.execution, event.ticket);
   if (execution === null) return;
@@ -70,7 +76,7 @@ function countGpuWork({ totals }: State, execution: Execution, { cards }: Execut
   if (how === 'rebuilt') totals.rebuiltCells++;
 }
 
-/** The reply has left: the kernel is free. */
+/** Completes a cell whose reply has been sent, which frees the kernel for its next cell. */
 export function replied(state: State, event: ExecutionReplied): void {
   const execution = current(state, event.execution, event.ticket);
   if (execution === null) return;
@@ -85,7 +91,7 @@ export function failed(state: State, event: ExecutionFailed): void {
   const execution = current(state, event.execution, event.ticket);
   if (execution === null) return;
   if (execution.state === 'replying') {
-    // Its devices are back already; only the reply was lost.
+    // The cell's GPUs are already released and only the reply was lost. Count the run time as lost.
     execution.steps[STEP.lost]! += execution.steps[STEP.run]!;
     execution.steps[STEP.run] = 0;
   } else {
@@ -96,7 +102,10 @@ export function failed(state: State, event: ExecutionFailed): void {
   answer(state, execution, 'aborted');
 }
 
-/** The executor could not bind its GPUs after all. Tries another replica, or a new attempt. */
+/**
+ * Handles a replica that was chosen for a cell but could not get the GPUs. Tries another replica,
+ * or starts a new attempt.
+ */
 export function yielded(state: State, event: ExecutionYielded): void {
   const execution = current(state, event.execution, event.ticket);
   if (execution === null) return;
@@ -108,7 +117,8 @@ export function yielded(state: State, event: ExecutionYielded): void {
   execution.ticket = 0;
   execution.immediate = false;
   execution.yielded |= 1 << execution.replica;
-  // Stop a per-execution container that yielded: it would be of no use to the next cell either.
+  // Under policies with a container for each cell, stop the container that could not run this cell,
+  // because it would be of no use to the next cell either.
   const container = state.containers.get(execution.container);
   stopOtherParts(state, execution, execution.container);
   if (!state.keepsKernels && container !== undefined) stopContainer(state, container);

@@ -19,7 +19,7 @@ export function setQuota(state: State, { session: id, user, gpuMillis }: Session
   state.hasQuotas = true;
 }
 
-/** Sets `isOverQuota` of every cell that asks for GPUs, and moves cells into or out of the queue. */
+/** Sets `isOverQuota` of each cell that needs GPUs, and moves cells into or out of the queue. */
 export function applyQuotas(state: State): void {
   const takenByUser = new Map<number, number>();
   const asking: Execution[] = [];
@@ -38,15 +38,19 @@ export function applyQuotas(state: State): void {
   for (const execution of asking.sort(byQuotaOrder)) {
     const { user, gpuMillis: most } = state.sessions[execution.session]!.quota!;
     const taken = takenByUser.get(user) ?? 0;
-    // A refused cell counts too, so that the user's smaller cells cannot starve it.
+    // Count the cell's GPUs even if it exceeds the quota. Otherwise the user's later, smaller cells
+    // could keep overtaking it.
     const wanted = taken + execution.need.gpuMillis;
     takenByUser.set(user, wanted);
-    // A cell that was accepted before the limit was lowered below its need runs alone.
+    // The user's first cell always passes, even if the quota has since been lowered below its need.
     setOverQuota(state, execution, taken > 0 && wanted > most);
   }
 }
 
-/** New cells come first, then suspended cells, then jobs; background work follows likewise. */
+/**
+ * The order in which cells get their user's quota: new cells, suspended cells, then jobs.
+ * Background work comes after all of these, in the same order.
+ */
 function byQuotaOrder(a: Execution, b: Execution): number {
   const rank = ({ turn, state }: Execution): number =>
     (turn?.isBackground ? 3 : 0) + (turn?.isJob ? 2 : Number(state === 'suspended'));
@@ -61,7 +65,7 @@ function setOverQuota(state: State, execution: Execution, isOver: boolean): void
   if (isOver && execution.state === 'gpu-wait') awaitQuota(state, execution);
 }
 
-/** Makes a cell wait until `applyQuotas` marks it again. */
+/** Holds a cell outside the GPU queue until `applyQuotas` finds room for it in its user's quota. */
 export function awaitQuota(state: State, execution: Execution): void {
   if (execution.state === 'gpu-wait') stopWaiting(state, execution);
   execution.state = 'quota-wait';

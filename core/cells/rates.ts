@@ -3,7 +3,10 @@ import { NO_JOB_FACTS } from '../job-facts.ts';
 import { type Execution, usesContainer } from '../state/execution.ts';
 import type { State } from '../state/state.ts';
 
-/** Work per wall time: the speed of its slowest host times the policy's own rate. */
+/**
+ * The work that an execution does per unit of wall time: the speed of its slowest host, times the
+ * result of the policy's `rate` function.
+ */
 export function rateOf(state: State, execution: Execution): number {
   const first = state.hosts[execution.host]!;
   const type = state.hostTypes[first.type]!;

@@ -15,7 +15,9 @@ import { rateOf, updateRates } from './rates.ts';
 import { beginTurn, endTurn, stoodStillMs } from './suspension.ts';
 import { stopWaiting } from './waiting.ts';
 
-/** A run of a cell on GPUs that are bound to it, from `execute` to its end. */
+/**
+ * Starts and ends runs. A run is one stretch of a cell on its GPUs, begun by an `execute` effect.
+ */
 
 /** Tells the driver to run the cell: its GPUs are bound and its container is there. */
 export function beginRun(

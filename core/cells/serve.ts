@@ -179,7 +179,8 @@ function serveInContainer(
   execution.replica = 0;
   execution.state = 'container-wait';
   enterStep(execution, STEP.container_start, state.now);
-  // Only a warm container under a pool policy still counts as an immediate start.
+  // The cell counts as started immediately only if the policy runs cells in pooled containers and a
+  // prewarmed one was available.
   if (start === 'cold' || state.policy.container !== 'pool') execution.immediate = false;
   noteReason(execution, start === 'cold' ? 'cold-start' : 'prewarmed');
   return 'served';

@@ -27,8 +27,8 @@ import {
 } from './waiting.ts';
 
 /**
- * Starts the marked cells and, if GPUs were freed, the waiting cells. Both kinds are merged in
- * queue order, so that neither overtakes the other.
+ * Starts the cells that event handlers flagged in `state.marks` and, if GPUs were freed, the queued
+ * cells. Both kinds are tried in one queue order, so that neither overtakes the other.
  */
 export function startCells(state: State): void {
   const { marks } = state;
@@ -81,7 +81,7 @@ function startNext(state: State, execution: Execution, hasRoom: boolean, only: H
   examine(state, execution);
 }
 
-/** Examines a marked execution: starts it if possible, or updates what it is waiting for. */
+/** Starts the execution if possible, or else updates what the execution is waiting for. */
 function examine(state: State, execution: Execution): void {
   const session = state.sessions[execution.session]!;
   const { state: at } = execution;
@@ -94,14 +94,15 @@ function examine(state: State, execution: Execution): void {
   }
 }
 
-/** Begins the run if its new container or migrated replica is ready. */
+/** Starts the cell if the new container or migrated replica that it waits for is ready. */
 function runWhenReady(state: State, session: Session, execution: Execution): void {
   const container = state.containers.get(execution.container);
   if (container?.state !== 'ready') return;
   if (execution.parts?.some((part) => state.containers.get(part.container)!.state !== 'ready'))
     return;
   if (state.keepsKernels && !isUsable(session)) {
-    // So many replicas were lost meanwhile that those left cannot agree on an executor.
+    // The kernel became unusable while the cell waited, as by losing its majority of replicas. Give
+    // back the GPUs and retry the cell.
     release(state, execution);
     retry(state, execution);
   } else if (chooseAgain(state, state.hosts[execution.host]!, execution)) {
@@ -166,7 +167,7 @@ function startOrWait(state: State, execution: Execution): void {
     awaitQuota(state, execution);
     return;
   }
-  // Before the attempt, which may change the state by moving a replica.
+  // Record why hosts refuse the cell before calling `serve`, which may move a replica.
   if (state.explain !== null) explainRefusals(state, execution);
   const isServed = !mustQueue(state, execution) && serve(state, execution, null) === 'served';
   if (isServed && waits) stopWaiting(state, execution);

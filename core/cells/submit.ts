@@ -17,7 +17,7 @@ import { removeFrom, type State } from '../state/state.ts';
 import { answer, noteReason, reject } from './answer.ts';
 import { stopWaiting } from './waiting.ts';
 
-/** A client's request to run a cell. */
+/** Handles a client's request to run a cell. If the kernel is busy, the cell queues behind it. */
 export function submit(state: State, event: CellSubmitted): void {
   const session = state.sessions[event.session];
   if (session === undefined || session.state === 'closed') {

@@ -13,15 +13,21 @@ import { noteReason } from './answer.ts';
 import { rateOf, updateRates } from './rates.ts';
 
 /**
- * Suspension in place: a running cell gives its GPUs back, waits in the queue, and goes on in the
- * same process and on the same GPUs. It keeps its ticket throughout.
+ * Suspension in place: a running cell gives its GPUs back, waits in the queue, and resumes in the
+ * same process and on the same GPUs. Its ticket (the id of its run) does not change.
  */
 
-/** Backoff after a refusal that may pass, as when the cell's code has not begun. */
+/**
+ * Delay before asking a host again to suspend a cell after a temporary refusal, such as when the
+ * cell's code has not started yet.
+ */
 const ASK_AGAIN_MS = 1_000;
-/** Backoff after a host has said that the cell cannot be parked. */
+/** Delay before asking again to suspend a cell whose process cannot be moved off its GPUs. */
 const REFUSED_MS = 600_000;
-/** An interrupted cell must run its handlers and record its variables, however short a slice is. */
+/**
+ * Minimum time for which an interrupted cell keeps its GPUs after resuming, even if time slices are
+ * shorter. The cell needs it to run its exception handlers and save its variables.
+ */
 const TO_STOP_MS = 20_000;
 
 /** Starts charging the cell's GPUs to its user's share. */
@@ -42,7 +48,8 @@ export function beginTurn(state: State, execution: Execution): void {
   if (isAnswered) delete turn.prompt;
   if (config.timeSliceMs === 0 || turn.isBackground) return;
   if (execution.suspensions > 0 && !isRescued && !isAnswered) return;
-  // A job that waited for its turn leaves the credit to its user's notebooks.
+  // A job that did not jump the queue does not use up its user's allowance for jumping the queue
+  // (`share.early`), which thus remains for the user's notebook cells.
   if (turn.isJob && turn.urgency === URGENCY.none) return;
   share.early += earlyOf(need.gpuMillis, 1);
   turn.earlyUntil = now + config.timeSliceMs;
@@ -144,7 +151,10 @@ function countRunning(state: State, host: Host, { need }: Execution, sign: 1 | -
   state.totals.runningGpuMillis += sign * need.gpuMillis;
 }
 
-/** All GPUs that a suspended cell needs back: its process may have more than the cell leases. */
+/**
+ * Bit set of the GPUs that a suspended cell needs in order to resume: those that the cell leased,
+ * and any others that its process uses.
+ */
 export function gpusToResume(state: State, { turn, ranOn, container }: Execution): number {
   const keeper = keeperOf(state.hosts[ranOn]!, container);
   return keeper?.isKnown ? keeper.devices | turn!.devices : turn!.devices;
@@ -159,7 +169,8 @@ export function resume(state: State, execution: Execution): Served {
   if (host.isSuspect || (host.reservedFor !== -1 && host.reservedFor !== id)) return 'blocked-self';
   const keeper = keeperOf(host, container);
   if (keeper !== undefined && keeper.held !== 0) {
-    // A heartbeat reported the process as still on its GPUs. Release the hold, to lease them below.
+    // GPUs are still booked for the paused process, because a heartbeat reported it on them. Free
+    // them, so that they can be allocated to the cell below.
     holdDevices(state, host, host.heldDevices & ~keeper.held);
     markHost(state, host.id);
   }
@@ -181,7 +192,7 @@ export function resume(state: State, execution: Execution): Served {
   return 'served';
 }
 
-/** The cell's code runs again. */
+/** Handles the report that a suspended cell runs again, and records how long it was paused. */
 export function resumed(state: State, event: ExecutionResumed): void {
   const execution = asked(state, event, 'running');
   if (execution === undefined) return;

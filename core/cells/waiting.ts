@@ -17,7 +17,7 @@ import { reserveForGang, withdrawRivalReservations } from './gang-waiting.ts';
 
 /** The bounded queue of cells that no host can serve now. */
 
-/** Lets an execution wait for GPUs and asks for a host that could serve it. */
+/** Puts an execution in the GPU queue, and requests a new host that could run the execution. */
 export function startWaiting(state: State, execution: Execution): void {
   if (state.queue.size >= state.config.queueLimit) {
     reject(state, execution, 'rejected-queue-full');
@@ -83,7 +83,7 @@ export function stopWaiting(state: State, execution: Execution): void {
   execution.firstSince = -1;
   endNomination(state, execution);
   endExecutionReservations(state, execution);
-  // The next gang may ask for hosts now.
+  // A multi-host job has left the queue, so let the next such job request hosts.
   if (execution.parts !== undefined) markFleet(state);
 }
 
@@ -113,7 +113,10 @@ export function reserveForOldest(state: State, hosts: readonly number[]): void {
   }
 }
 
-/** Ends a reservation if stuck processes now keep the host from ever serving the cell. */
+/**
+ * Cancels the host's reservation for a waiting cell if the host can no longer serve that cell,
+ * because processes that can be neither parked nor restarted occupy its GPUs.
+ */
 export function endVainReservation(state: State, host: Host): void {
   if (host.reservedFor === -1 || host.heldDevices === 0) return;
   const execution = state.executions.slots.find(({ reserved }) => reserved.includes(host.id))!;
@@ -137,7 +140,7 @@ function couldSuit(state: State, host: Host, execution: Execution): boolean {
   return state.policy.migrates && couldHold(state, host, session);
 }
 
-/** Matches waiting executions that have no pending host to one, in queue order. */
+/** Assigns a starting host to each waiting execution that has none yet, in queue order. */
 export function countOnHostsAgain(state: State): void {
   if (state.queue.size === 0 || state.config.scaling === 'none') return;
   if (state.pending.length === 0 && !mayProvision(state)) return;

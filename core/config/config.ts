@@ -64,8 +64,8 @@ export interface HostBounds {
 }
 
 /**
- * How many hosts there may be: min and initial (min + buffer) are lowered to the maximum, which is
- * `hosts` or, if fewer, what all host types allow together.
+ * The minimum, initial and maximum number of hosts. The maximum is `config.hosts`, or the sum of
+ * the host types' limits if that is lower. It also caps the other two numbers.
  */
 export function hostBoundsOf(config: Config): HostBounds {
   const allowed = hostTypesOf(config).reduce((sum, type) => sum + type.maxHosts, 0);

@@ -10,11 +10,13 @@ const UNIT_MS: Record<string, number> = {
 
 export const DURATION_FORM = 'a duration such as 250ms, 30s, 5min, 17.5h or 30d';
 
-/** Milliseconds of `17.5h`, `5min`, `30s`, `250ms`, `30d`; undefined when it is no such text. */
+/**
+ * Parses a duration such as `17.5h`, `5min`, `30s`, `250ms` or `30d` into ms; undefined if invalid.
+ */
 export function parseDuration(text: string): number | undefined {
   const parts = /^(\d+(?:\.\d+)?)\s*(ms|s|min|h|d)$/.exec(text.trim());
   if (parts === null) return undefined;
-  // Rounded, because 0.1 s × 1,000 and its like are not whole in binary.
+  // Round, because multiplying a decimal fraction in floating point may not give a whole number.
   return Math.round(Number(parts[1]) * UNIT_MS[parts[2]!]!);
 }
 

@@ -19,7 +19,7 @@ export type OptionGroup =
   | 'money'
   | 'replay'
   | 'output'
-  // Of live systems only.
+  // The groups from here on apply only to the live system, not to the simulator.
   | 'sleep'
   | 'gateway'
   | 'http'
@@ -28,7 +28,7 @@ export type OptionGroup =
 
 interface Described {
   readonly group: OptionGroup;
-  /** '' where the value is a plain word or count */
+  /** unit of the option's value, such as 'ms'; '' for a plain word or count */
   readonly unit: string;
   readonly source: OptionSource;
   readonly meaning: string;
@@ -58,7 +58,7 @@ export interface NameOption extends Described {
   readonly default: string;
 }
 
-/** Structured values; `sim` and `core` document their members beside the type. */
+/** An option whose value is a list or an object. The fields are documented on the value's type. */
 export interface StructureOption<T> extends Described {
   readonly type: 'quantiles' | 'sizes' | 'numbers' | 'host-types' | 'faults';
   readonly default: T;
@@ -78,7 +78,7 @@ export type Option =
 interface Written {
   readonly default: unknown;
   readonly type?: StructureOption<unknown>['type'];
-  /** numbers need not be whole */
+  /** set if the option accepts fractions as well as integers */
   readonly fraction?: true;
   readonly min?: number;
   readonly max?: number;
@@ -115,7 +115,7 @@ export type ValueOf<O> = O extends { readonly type: 'choice'; readonly default: 
           ? T
           : never;
 
-/** The options of one group, complete: with type, unit and bounds. */
+/** Expands the short declarations of one group's options by filling in type, unit and bounds. */
 export function inGroup<const W extends Readonly<Record<string, Written>>>(
   group: OptionGroup,
   written: W,

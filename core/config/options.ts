@@ -5,7 +5,8 @@ import { inGroup, type ValueOf } from './option.ts';
 const DAY_MS = 86_400_000;
 
 /**
- * A kind of host that can be provisioned; the first that fits and is below its maximum is added.
+ * A kind of host. Scale-out adds a host of the first type that fits the waiting work and has not
+ * reached its `maxHosts`.
  */
 export interface HostType {
   readonly name: string;
@@ -15,19 +16,25 @@ export interface HostType {
   readonly vramMb: number;
   /** GPU model that sessions can ask for; '' matches only sessions that ask for none */
   readonly gpuType: string;
-  /** work per wall time against the machine the trace was recorded on */
+  /**
+   * speed relative to the machine on which the trace was recorded; at 2, cells take half as long
+   */
   readonly speed: number;
   /** most hosts of this type at once */
   readonly maxHosts: number;
   readonly pricePerHour: number;
-  /** power of the whole host with no GPU bound to a cell, and with all of them; linear between */
+  /** power draw of the whole host while no cell uses a GPU */
   readonly idleWatts?: number | undefined;
+  /** power draw while cells use all GPUs; partial use is interpolated linearly from `idleWatts` */
   readonly busyWatts?: number | undefined;
-  /** random losses of a host per day, as of spot instances; default: `hostLossPerDay` */
+  /**
+   * mean number of random failures per host and day, as for spot instances; default:
+   * `hostLossPerDay`
+   */
   readonly lossPerDay?: number | undefined;
 }
 
-/** A fault at a given moment; `target` is a host, device or session ordinal, as the kind says. */
+/** A fault that the simulator injects into a run at the time `atMs`. */
 export interface ScheduledFault {
   readonly atMs: number;
   readonly kind:
@@ -43,7 +50,10 @@ export interface ScheduledFault {
    * ordinal of the host (host and device faults) or of the session (container-crash, yield-next)
    */
   readonly target: number;
-  /** device id for device faults; how many replicas to hit for yield-next; else unused */
+  /**
+   * For device faults, the device id. For container-crash, the index among the session's
+   * containers. For yield-next, how many times a chosen replica declines to run a cell.
+   */
   readonly detail?: number;
   /** how long slow-start, store-failure and scale-out-failure last, ms */
   readonly forMs?: number;

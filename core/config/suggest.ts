@@ -20,7 +20,10 @@ export function editDistance(a: string, b: string): number {
   return last[b.length]!;
 }
 
-/** The word that was probably meant, undefined when none is near (a third of its length). */
+/**
+ * The entry of `words` that a mistyped `word` probably means. Undefined if every entry needs edits
+ * to more than about a third of the characters.
+ */
 export function nearestWord(word: string, words: Iterable<string>): string | undefined {
   const plain = (text: string): string => text.toLowerCase().replaceAll(/[-_]/g, '');
   const typed = plain(word);
@@ -39,7 +42,10 @@ export function nearestWord(word: string, words: Iterable<string>): string | und
   return nearest;
 }
 
-/** The hint of an error about an unknown word: the nearest one, else the whole list. */
+/**
+ * The hint for an error about an unknown word. Suggests the most similar valid word; if none is
+ * close, returns `seeAlso` or lists all valid words.
+ */
 export function suggestion(word: string, words: readonly string[], seeAlso = ''): string {
   const nearest = nearestWord(word, words);
   if (nearest !== undefined) return `Did you mean ${nearest}?`;

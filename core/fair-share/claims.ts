@@ -22,7 +22,9 @@ import { givesWayAtOnce, mostMbOf, servedMs, type Verdict, verdictOn } from './v
  * are recomputed on every pass, so none goes stale.
  */
 
-/** Only so many waiting cells are looked at, which bounds the work for each event. */
+/**
+ * Maximum number of waiting cells that may preempt others in one pass. Bounds the work per event.
+ */
 const MOST_CLAIMANTS = 64;
 /** A cell waits this many time slices for a host that is starting, before it suspends others. */
 const SCALE_OUT_SLICES = 10;
@@ -38,7 +40,7 @@ interface Place {
 
 interface Claim extends Place {
   readonly victims: readonly Execution[];
-  /** the victims can all be suspended now */
+  /** true if all running cells in `victims` may be suspended now, without further waiting */
   readonly isDue: boolean;
 }
 
@@ -71,7 +73,8 @@ export function makeWay(state: State): void {
     )
       continue;
     if (!isDue && !(mayAwait && hasWaitedTooLong(state, execution))) continue;
-    // A reserved host would let a job overtake its user's other work.
+    // Only a job that is first among its user's waiting work may reserve a host in advance.
+    // Otherwise the reservation would let the job overtake that work.
     if (!isDue && isJobInLine(execution))
       if (waiting.find((each) => haveSameUser(state, each, execution)) !== execution) continue;
     mayAwait &&= isDue;
@@ -148,7 +151,10 @@ function bestClaim(state: State, claimant: Execution, places: readonly Place[]):
   return best?.claim;
 }
 
-/** A lower bound on the harm in a claim's cost, which spares most hosts a search for victims. */
+/**
+ * A cheap lower bound on the harm (see `harmOf`) to the cells that would be suspended on this host.
+ * It lets `bestClaim` skip most hosts without working out which cells to suspend.
+ */
 function leastHarmAt(state: State, { need }: Execution, { host, effort }: Place): number {
   const lacking = need.gpuMillis - host.idle.gpuMillis - 1000 * countBits(host.heldDevices);
   if (lacking <= 0) return 0;
@@ -158,10 +164,13 @@ function leastHarmAt(state: State, { need }: Execution, { host, effort }: Place)
   return least * (1 + effort / 2);
 }
 
-/** The position of the harm in the result of `costOf`. */
+/** Index, in the array that `costOf` returns, of the estimated time loss of the suspended cells. */
 const HARM = 3;
 
-/** A claim's cost, compared element by element. Lower is better. */
+/**
+ * The cost of making room for a waiting cell on one host, as a list that is compared
+ * lexicographically. Lower is better.
+ */
 function costOf(state: State, claimant: Execution, claim: Claim): number[] {
   const { host, victims, isDue, effort } = claim;
   const ordinary = victims.filter((each) => !givesWayAtOnce(each));
@@ -185,9 +194,9 @@ function costOf(state: State, claimant: Execution, claim: Claim): number[] {
 }
 
 /**
- * A measure of the time that the victims will lose. Each takes turns with the claimant until one of
- * the two ends, and the longer a cell has run, the longer it is likely to go on. So each victim
- * counts with the binary logarithm of its minutes so far.
+ * Scores the time that a running cell would lose by being suspended: about log2 of the minutes that
+ * it has run. The cell would alternate with the waiting cell until either ends, and the longer a
+ * cell has run, the longer it is likely to go on.
  */
 function harmOf(state: State, victim: Execution): number {
   return 31 - Math.clz32(2 + servedMs(state, victim) / 60_000);
@@ -234,8 +243,9 @@ function verdictFor(state: State, victim: Execution, claimant: Execution): Verdi
   const verdict = verdictOn(state, victim, claimant);
   // A starved claimant may reserve the host and wait for a cell that cannot be suspended to end.
   if (verdict === 'never') return claimant.turn!.urgency === URGENCY.starved ? 'later' : verdict;
-  // If the claimant's own process cannot be parked, the victim could not resume until the claimant
-  // ends. Allow that only for a background victim or a starved claimant.
+  // If the waiting cell's process cannot be parked, a cell suspended for it could not resume until
+  // it ends. Allow that only if the running cell is background work or the waiting cell is
+  // starving.
   const { lastReplica, lastContainer, replicas } = state.sessions[claimant.session]!;
   const host = state.hosts[replicas[lastReplica]?.host ?? -1];
   const own = claimant.state === 'suspended' ? undefined : host && keeperOf(host, lastContainer);

@@ -9,12 +9,18 @@ export function haveSameUser({ sessions }: State, a: Execution, b: Execution): b
   return userOf(sessions[a.session]!) === userOf(sessions[b.session]!);
 }
 
-/** An interrupted job needs GPUs in order to stop, so it is exempt from its user's order. */
+/**
+ * Whether the execution is a job that must wait behind its user's cells and earlier jobs. An
+ * interrupted job is exempt, because it needs GPUs in order to stop.
+ */
 export function isJobInLine({ turn }: Execution): boolean {
   return turn!.isJob === true && turn!.interrupt !== 'waits' && turn!.interrupt !== 'waits-again';
 }
 
-/** Makes no waiting job more urgent than its user's waiting cells and earlier jobs. */
+/**
+ * Lowers each waiting job's urgency, so that the job cannot overtake its user's waiting notebook
+ * cells and earlier jobs.
+ */
 export function rankJobs(state: State, active: readonly Execution[]): void {
   const waiting = active
     .filter(({ host, state: at, need }) => host === -1 && at !== 'replying' && need.gpuMillis > 0)

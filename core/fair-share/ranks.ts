@@ -12,10 +12,14 @@ import { rankJobs } from './jobs.ts';
  * user's fair share.
  */
 const EARLY_SHARE = 0.75;
-/** Jobs stop sooner, so that a sweep cannot use up the credit of its user's notebooks. */
+/**
+ * `EARLY_SHARE` for jobs. It is lower, so that a user who submits many jobs can still jump the
+ * queue with notebook cells.
+ */
 const JOB_EARLY_SHARE = EARLY_SHARE / 2;
 /**
- * Suspended cells fill host memory, so a user with this many cannot jump the queue with another.
+ * A user with this many suspended cells cannot jump the queue with a new cell, because suspended
+ * cells fill host memory.
  */
 const MOST_SUSPENDED = 2;
 const RANKINGS_PER_SLICE = 8;
@@ -74,7 +78,10 @@ export function rankCells(state: State): void {
   state.queue.sortAgain();
 }
 
-/** `hasCredit` limits how much a user can jump the queue, however many notebooks they have. */
+/**
+ * The `URGENCY` level of a waiting cell. `hasCredit` says whether its user may still jump the
+ * queue; that allowance is per user, so opening more notebooks does not raise it.
+ */
 function urgencyOf({ config, now }: State, execution: Execution, hasCredit: boolean): number {
   const { turn, waitingSince, state: at } = execution;
   if (turn!.interrupt === 'waits') return URGENCY.interrupted;
@@ -87,7 +94,10 @@ function urgencyOf({ config, now }: State, execution: Execution, hasCredit: bool
   return hadItsTurn || config.timeSliceMs === 0 ? URGENCY.none : URGENCY.fresh;
 }
 
-/** Sets a timer while cells wait for running ones: usage and time slices change without events. */
+/**
+ * Sets a timer to rank the queue again while cells wait for running ones, because usage averages
+ * change and time slices end without any event.
+ */
 export function armTurnTimer(state: State): void {
   if (state.turnTimerArmed || state.queue.size === 0 || state.totals.running === 0) return;
   state.turnTimerArmed = true;

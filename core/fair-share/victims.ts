@@ -12,7 +12,10 @@ import { priorityOf, shareOfCell, standingOf } from './ranks.ts';
 /** Users who compete for the same GPUs swap about once in this many time slices. */
 const TURN_SLICES = 10;
 
-/** `later`: the claimant outranks the victim, but must wait, usually for its time slice to end. */
+/**
+ * When a running cell may be suspended for a waiting cell. `later` means that the waiting cell has
+ * precedence but must wait, usually until the running cell's time slice ends.
+ */
 export type Verdict = 'now' | 'later' | 'never';
 
 export function verdictOn(state: State, victim: Execution, claimant: Execution): Verdict {
@@ -30,7 +33,8 @@ export function verdictOn(state: State, victim: Execution, claimant: Execution):
     own.stoppedAt !== -1 || own.refusedUntil > now || (own.protectedUntil > now && !isIdle);
   if (isBusy) return 'later';
   if (givesWay || other.urgency === URGENCY.interrupted) return 'now';
-  // A claimant without urgency waits until the victim has run a whole slice since it last resumed.
+  // A new or starving cell may preempt a cell that has run one time slice in total. Other waiting
+  // cells must let it run a whole slice since it last resumed.
   const ranMs = other.urgency > URGENCY.fresh ? now - own.runsSince : servedMs(state, victim);
   return ranMs >= config.timeSliceMs && own.usedMb <= worthMb(state, victim) ? 'now' : 'later';
 }
@@ -50,7 +54,10 @@ export function outranks(state: State, claimant: Execution, victim: Execution): 
   return standing + turnGpuMillis / shareOfCell(state, claimant).weight < standingOf(state, victim);
 }
 
-/** True for a background cell, and for a cell that waits for its user. */
+/**
+ * Whether the cell may be suspended before its time slice ends: it is a background cell, or it
+ * waits for input from its user.
+ */
 export function givesWayAtOnce({ turn }: Execution): boolean {
   return turn!.isBackground || turn!.prompt === 'open';
 }
@@ -59,7 +66,10 @@ export function servedMs({ now }: State, execution: Execution): number {
   return now - execution.executedAt - stoodStillMs(execution, now);
 }
 
-/** The most GPU memory for which one more suspension stays within `suspendShare`. */
+/**
+ * The most GPU memory that the running cell may have for another suspension to be worthwhile. Its
+ * total time for parking and restoring must stay within `suspendShare` of its run time.
+ */
 function worthMb(state: State, victim: Execution): number {
   const { suspendShare, parkMs, unparkMs, parkGbPerS, unparkGbPerS } = state.config;
   const leftMs = suspendShare * servedMs(state, victim) - victim.turn!.overheadMs;
@@ -74,7 +84,8 @@ function roomMb(state: State, victim: Execution, claimant: Execution): number {
   const host = state.hosts[victim.host]!;
   const own = claimant.state === 'suspended' ? keeperOf(host, claimant.container) : undefined;
   const contextsMb = gpusFor(victim.need.gpuMillis) * state.config.gpuContextMb;
-  // At least 1, so that the host is asked once: only it knows whether the cell has GPU memory.
+  // Return at least 1 MB, so that a cell of unknown size is still offered for suspension: only its
+  // host knows whether the cell uses any GPU memory.
   return Math.max(1, Math.floor(roomToSuspendMb(state, host) + (own?.keptMb ?? 0) - contextsMb));
 }
 

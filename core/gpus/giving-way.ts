@@ -46,8 +46,8 @@ export function wayOut(keeper: Keeper, fits: boolean): WayOut | undefined {
 }
 
 /**
- * For each GPU of a host: the `EFFORT` to free it, and the highest `turn` among the processes that
- * would lose it.
+ * For each GPU of a host: the `EFFORT` to free the GPU, and in `turn` the sequence number of the
+ * latest lease among the processes that would lose it (higher means more recently used).
  */
 export interface Survey {
   readonly effort: number[];
@@ -55,8 +55,8 @@ export interface Survey {
 }
 
 /**
- * Computes the cost of freeing each GPU of a host. A GPU that parked processes will want back takes
- * no effort, but gets their `turn`, so it ranks after a GPU that nobody uses.
+ * Computes the cost of freeing each GPU of a host. A GPU to which a parked process will return
+ * costs no effort, but counts as recently used, so that a wholly unused GPU is preferred.
  * @param wayOf how a process would free the GPU; 'stays' if it need not
  */
 export function survey<K extends Keeper>(

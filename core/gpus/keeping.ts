@@ -43,7 +43,10 @@ export function suits(
   return keeper !== undefined && gpuMillis > 0 && keeper.cards.length >= gpusFor(gpuMillis);
 }
 
-/** The process's own GPUs that a cell needs but others occupy, as a bit set. Requires `suits`. */
+/**
+ * Bit set of the process's GPUs that a cell of this size needs, but that are unavailable now. The
+ * caller must have checked with `suits` that the process has enough GPUs.
+ */
 export function takenGpus(host: Host, keeper: TrackedKeeper, gpuMillis: number): number {
   const usable = host.freeDevices | host.heldDevices;
   // A parked process returns to all its GPUs, also when the cell asks for fewer.
@@ -67,7 +70,8 @@ export function chooseGpus(state: State, host: Host, container: number, gpuMilli
   if (!state.keepsGpus || gpuMillis === 0) return 0;
   const own = keeperOf(host, container);
   if (own !== undefined && own.held !== 0) {
-    // Also release a GPU that this process shares with other stuck processes.
+    // Free the GPUs booked for this process, including any that are booked for another immovable
+    // process on the same GPU.
     const held = own.held | (host.heldDevices & own.devices);
     holdDevices(state, host, host.heldDevices & ~held);
     markHost(state, host.id);
@@ -155,8 +159,8 @@ export function takeGpus(state: State, host: Host, execution: Execution): GpuPla
   const own = keeperOf(host, execution.container);
   const hasMore = own !== undefined && own.devices !== devicesOf(execution);
   const plan = enterRun(state, host, own, execution);
-  // Update the held GPUs now, because the next cell may start in the same pass. Parking has used up
-  // host memory, so a process that cannot restart may have become stuck.
+  // Recompute now which GPUs processes cannot give up, because the next cell may start in the same
+  // pass. Parking has used host memory, so another process may no longer be parkable.
   if (hasMore || plan.parked !== NOBODY) {
     holdGpus(state, host);
     markHost(state, host.id);
@@ -189,7 +193,8 @@ function enterRun(
   if (!stays || start === 'new') setGpus(own, devicesIn(leased));
   own.hasEnded = false;
   own.turn = ++host.turns;
-  // A fractional cell evicts nobody here: the host's agent checks whether its memory fits.
+  // A cell that needs a fraction of a GPU displaces no process here. The host's agent checks
+  // whether the cell's memory fits beside the others.
   const plan = need.gpuMillis < 1000 ? undefined : clearGpus(state, host, own);
   own.isParked = false;
   if (plan !== undefined) return { start, ...plan };
@@ -330,15 +335,16 @@ export function restartLastExecutor(state: State, { replicas, lastReplica }: Ses
 }
 
 /**
- * Allocates the GPUs that processes cannot give up: those of a stuck one, and those that a process
- * has beyond the lease of its running cell.
+ * Books as allocated the GPUs that processes cannot give up: those of a process that can be neither
+ * parked nor restarted, and those that a process uses beyond its running cell's lease.
  */
 export function holdGpus(state: State, host: Host): void {
   if (host.heldDevices === 0 && !mayHold(host)) return;
   const usable = host.freeDevices | host.heldDevices;
   let held = 0;
   let misbooked = 0;
-  // Processes that cannot restart get the parking budget first, but may not all fit into it.
+  // Sum the host memory needed to park the processes that cannot be restarted. They get that memory
+  // before other processes, but may not all fit.
   let pinnedMb = 0;
   for (const keeper of host.keepers)
     if (keeper.isParked && !keeper.canRestart) pinnedMb += keeper.keptMb;
@@ -357,11 +363,13 @@ export function holdGpus(state: State, host: Host): void {
     if (keeper.isBusy) continue;
     for (const gpu of devicesIn(keeper.devices & ~usable & ~host.excludedDevices))
       if ((host.sharedMillis[gpu] ?? 0) === 0) misbooked++;
-    // Mark this process's waiting cell: the queue checks only idle GPUs, and would skip it.
+    // Retry this process's waiting cell explicitly. The cell can use the GPUs booked for its
+    // process, but the queue looks only at idle GPUs and would skip it.
     const active = state.executions.slots[state.sessions[keeper.session]!.active];
     if (active?.state === 'gpu-wait') markCell(state, active.slot);
   }
-  // If a cell was assigned a stuck GPU, the agent gave it another one. Hold that many more.
+  // If the scheduler gave a cell a GPU that an immovable process occupies, the host's agent used
+  // another GPU instead. Book one more GPU for each such case, to keep the idle count right.
   if (misbooked > 0) held |= bitsOf(devicesIn(usable & ~held), misbooked);
   holdDevices(state, host, held);
 }

@@ -8,11 +8,13 @@
  */
 export interface KeptGpus {
   readonly state: 'resident' | 'parked' | 'stuck';
-  /** in the order in which the process sees them */
+  /** ids of the process's GPUs, in the order in which the process sees them */
   readonly cards: readonly number[];
-  /** memory on all its GPUs, contexts included; a parked process has it in host memory */
+  /**
+   * the process's memory on all its GPUs, CUDA contexts included; in host memory while it is parked
+   */
   readonly keptMb: number;
-  /** the driver can park the process, and nothing in it forbids that */
+  /** true if both the GPU driver and the process allow moving its GPU state to host memory */
   readonly canPark: boolean;
   /** a new process that loads the saved state would lose nothing */
   readonly canRestart: boolean;
@@ -20,15 +22,19 @@ export interface KeptGpus {
 
 /** The work that a host did to start a cell, for reports. */
 export interface GpuWork {
-  /** `restored` from host memory, or `rebuilt` from saved state after its process gave way */
+  /**
+   * whether the cell's process `kept` its GPUs, was `restored` from host memory, or was `rebuilt`
+   * from saved state
+   */
   readonly process: 'kept' | 'restored' | 'rebuilt';
-  /** other kernels' processes that were parked or restarted to free the cell's GPUs */
+  /** number of other kernels' processes that were parked to free the cell's GPUs */
   readonly parkings: number;
+  /** number of other kernels' processes that were restarted to make room for the cell */
   readonly restarts: number;
 }
 
 /** A process's GPU memory use, and whether it can be parked or restarted. */
 export interface ProcessFacts extends Pick<KeptGpus, 'canPark' | 'canRestart'> {
-  /** tensors and caches on all its GPUs, without the contexts */
+  /** memory of the process's tensors and caches on all its GPUs, excluding CUDA contexts */
   readonly usedMb: number;
 }

@@ -26,7 +26,10 @@ export function hasRoomFor(state: State, replica: Replica, execution: Execution)
   return fitsIn(rest, host.idle) && isOpen && !host.isSuspect;
 }
 
-/** A replica that cannot leave a draining host still runs cells: its user must rescue the values. */
+/**
+ * Whether the replica is on a draining host and holds variables that cannot move. Such a replica
+ * may still run cells, so that its user can save those variables.
+ */
 function blocksDrain(state: State, { session }: Execution, replica: Replica): boolean {
   const { stays, replicas, lastReplica } = state.sessions[session]!;
   const isDraining = state.hosts[replica.host]!.state === 'draining';
@@ -52,7 +55,10 @@ export function homeOf(state: State, session: Session, execution: Execution) {
   return fits && canAllocate(state, host, need, id) ? keeper : undefined;
 }
 
-/** The replica's process, if others have GPUs that it needs for this cell. */
+/**
+ * Returns the replica's process if GPUs that the process is bound to, and needs for a cell of this
+ * size, are in use by others. Otherwise returns undefined.
+ */
 export function shutOut(state: State, replica: Replica, gpuMillis: number) {
   const host = state.hosts[replica.host]!;
   const keeper = keeperOf(host, replica.container);
@@ -115,7 +121,9 @@ function savedMs(state: State, session: Session, execution: Execution, keeper: T
   return Math.max(0, Math.round(loadMs - config.unparkMs - usedMb / config.unparkGbPerS));
 }
 
-/** How long the cell may wait for the GPUs of the last executor; 0 when it should not. */
+/**
+ * How long the cell may wait for the GPUs on which its kernel ran the previous cell; 0 for no wait.
+ */
 export function ownGpuWaitMs(state: State, session: Session, execution: Execution): number {
   const replica = session.replicas[session.lastReplica];
   if (!state.keepsGpus || replica?.state !== 'ready') return 0;
@@ -130,15 +138,16 @@ export function ownGpuWaitMs(state: State, session: Session, execution: Executio
     config.ownCardWaitMs === -1 ? savedMs(state, session, execution, keeper) : config.ownCardWaitMs;
   const since = execution.waitingSince === -1 ? state.now : execution.waitingSince;
   const usualMs = isTakenForLong(state, host, keeper, since - mostMs) ? 0 : mostMs;
-  // A suspended neighbour could not move to idle GPUs, so this cell moves there instead.
+  // Wait to preempt the cell on this process's GPUs only if no host has room. A suspended cell
+  // cannot move to idle GPUs, whereas this cell can.
   const claimsOwn = state.isFairShare && !state.index.mayFit(execution.need);
   return claimsOwn ? Math.max(usualMs, unsavedMs(state, execution, keeper)) : usualMs;
 }
 
 /**
- * The time left until the last cell's changes are saved, before which no other process could run
- * the cell. If suspending a neighbour is much faster, the cell spends this time claiming its own
- * GPUs; otherwise the result is 0.
+ * The time until the kernel's state from its previous cell is saved; no other process could run the
+ * new cell earlier. Returns 0 unless that is over three times the estimated time to get the
+ * kernel's own GPUs back by suspending another cell.
  */
 function unsavedMs(state: State, { idleMs }: Execution, keeper: TrackedKeeper): number {
   const { storeWriteMbPerS, parkMs, unparkMs, parkGbPerS, unparkGbPerS } = state.config;
@@ -163,7 +172,7 @@ function isTakenForLong(state: State, host: Host, own: TrackedKeeper, since: num
   return false;
 }
 
-/** Whether the cell is still within its time to wait for the GPUs of the last executor. */
+/** Whether the cell should still wait for the GPUs on which its kernel ran the previous cell. */
 export function awaitsOwnGpu(state: State, session: Session, execution: Execution): boolean {
   const waitedMs = execution.waitingSince === -1 ? 0 : state.now - execution.waitingSince;
   return waitedMs < ownGpuWaitMs(state, session, execution);

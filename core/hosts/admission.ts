@@ -9,7 +9,7 @@ import { isAvoided, type Session } from '../state/session.ts';
 import type { State } from '../state/state.ts';
 import { exceedsLimit } from './subscription.ts';
 
-/** Whether a replica of the session, or one on its way, is on the host. */
+/** Whether the host has a replica of the session, or is the target of one that is migrating. */
 export function holdsReplica(session: Session, host: number): boolean {
   for (const replica of session.replicas) {
     if (replica.host === host && replica.state !== 'missing') return true;

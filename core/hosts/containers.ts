@@ -14,7 +14,10 @@ export function createContainer(state: State, host: Host, role: Container['role'
   return container;
 }
 
-/** Emits the start of a container. `cell` and `attempt` key the simulator's random draws. */
+/**
+ * Emits the effect that starts a container. The simulator derives the random start time from `cell`
+ * and `attempt`.
+ */
 export function startContainer(
   state: State,
   container: Container,
@@ -50,7 +53,7 @@ export function stopContainer(state: State, container: Container): void {
   forgetContainer(state, container);
 }
 
-/** Stops a gang's other containers, because it cannot run without the container `gone`. */
+/** Stops all containers of a multi-host job except `gone`, without which the job cannot run. */
 export function stopOtherParts(state: State, { parts = [] }: Execution, gone: number): void {
   for (const { container: id } of parts)
     if (id !== gone) stopContainer(state, state.containers.get(id)!);
@@ -63,7 +66,7 @@ export function forgetContainer(state: State, container: Container): void {
   unplaceContainer(state, container);
 }
 
-/** Takes a container off its host's list of placed ones. */
+/** Removes a container from `host.containers`, the list of those that serve replicas and cells. */
 export function unplaceContainer(state: State, container: Container): void {
   const host = state.hosts[container.host]!;
   if (!removeFrom(host.containers, container.id)) return;
@@ -72,7 +75,9 @@ export function unplaceContainer(state: State, container: Container): void {
   state.index.touch(host);
 }
 
-/** A host became empty: where hosts come on demand, it is released after a while. */
+/**
+ * Records that a host has no containers. With on-demand scaling, sets the timer for its release.
+ */
 export function noteEmpty(state: State, host: Host): void {
   host.emptySince = state.now;
   if (state.config.scaling !== 'on-demand') return;

@@ -42,7 +42,10 @@ export function provision(
   return type === -1 ? undefined : provisionType(state, type);
 }
 
-/** Asks for one host of a type. Returns undefined at either host limit, or during backoff. */
+/**
+ * Requests one host of a type. Returns undefined if the type or the cluster is at its maximum, or
+ * during the backoff after a failed request.
+ */
 export function provisionType(state: State, type: number): Host | undefined {
   const isFull = state.hostsOfType[type]! >= state.hostTypes[type]!.maxHosts;
   if (isFull || !mayProvision(state)) return undefined;
@@ -70,7 +73,7 @@ function hasRoom(host: Host, need: Readonly<ResourceVector>, gpuType: string): b
 export interface Claimant {
   readonly need: Readonly<ResourceVector>;
   readonly gpuType: string;
-  /** the pending host that it counts on; -1 for none */
+  /** id of the starting host that is expected to serve this work; -1 for none */
   nominated: number;
 }
 
@@ -98,7 +101,9 @@ export function endNomination(state: State, claimant: Claimant): void {
   claimant.nominated = -1;
 }
 
-/** GPU-millis of waiting executions that no pending host will serve. */
+/**
+ * The GPUs, in thousandths, that waiting executions need beyond those promised on starting hosts.
+ */
 export function unmatchedGpuMillis(state: State): number {
   // Skip the loop if nothing waits: this runs often, and thousands of hosts may be pending.
   if (state.queue.gpuMillis === 0) return 0;
@@ -107,7 +112,7 @@ export function unmatchedGpuMillis(state: State): number {
   return Math.max(0, state.queue.gpuMillis - matched);
 }
 
-/** Asks for the hosts that `lacking` replicas need beyond those that are pending already. */
+/** Requests hosts until one is starting for each of the `lacking` replicas that found no host. */
 export function askForHosts(
   state: State,
   lacking: number,

@@ -8,9 +8,12 @@ import { backOff, endNomination } from './demand.ts';
 import { emptyPool, forgetPool } from './pool.ts';
 import { endReservation } from './reservations.ts';
 
-/** Hosts' state transitions. The consequences for kernels and cells are marked for `settle`. */
+/**
+ * State transitions of hosts. They only flag the affected kernels and cells; `settle` handles
+ * those.
+ */
 
-/** A provisioned host is up: what waits may be served there. */
+/** Puts a host that has finished booting into service, and lets waiting work try the host. */
 export function hostUp(state: State, id: number): void {
   const host = state.hosts[id];
   if (host === undefined || host.state !== 'pending') return;
@@ -38,7 +41,9 @@ export function suspectHost(state: State, id: number, on: boolean): void {
   markPool(state, id);
 }
 
-/** The host has become available: retries waiting replicas and cells, and their nominations. */
+/**
+ * Flags waiting replicas and cells for another scheduling attempt, now that the host is available.
+ */
 function markRoom(state: State, host: Host): void {
   markClaims(state);
   markHost(state, host.id);
@@ -54,7 +59,10 @@ function countHost(state: State, host: Host, sign: 1 | -1): void {
   if (totals.hosts > totals.hostsPeak) totals.hostsPeak = totals.hosts;
 }
 
-/** Ends all nominations of this host. Its cells' further waiting is charged to the queue. */
+/**
+ * Detaches the waiting work that was assigned to this host while it was starting. From now on,
+ * those cells' waiting counts as queue time instead of provisioning time.
+ */
 function endNominations(state: State, host: Host): void {
   if (equalVectors(host.nominated, ZERO)) return;
   for (const execution of state.executions.slots) {
@@ -78,14 +86,14 @@ export function hostFailed(state: State, id: number): void {
   endNominations(state, host);
 }
 
-/** The host is gone for good. */
+/** Records that the host has left the cluster permanently; `end` says why. */
 function retire(state: State, host: Host, end: Host['end']): void {
   host.state = 'gone';
   state.index.retire(host);
   host.end = end;
   host.endAt = state.now;
   state.hostsOfType[host.type]!--;
-  // There may be room below the maximum for another.
+  // The cluster may now be below its maximum size, so let waiting work request another host.
   markClaims(state);
   markFleet(state);
 }
@@ -136,7 +144,7 @@ export function startDrain(state: State, host: Host): void {
   emptyPool(state, host);
 }
 
-/** The host stays in service after all, unless an operator wants it out. */
+/** Returns a draining host to service, unless an operator ordered the drain. */
 export function cancelDrain(state: State, host: Host): void {
   if (host.state !== 'draining' || host.drainOrdered) return;
   removeFrom(state.draining, host.id);

@@ -5,9 +5,10 @@ import { removeFrom, type State } from '../state/state.ts';
 import { createContainer, forgetContainer, startContainer, stopContainer } from './containers.ts';
 
 /**
- * Pools of started containers. `minimum` keeps n on each host, `fixed` n in the cluster,
- * `littles-law` arrivals per time x mean holding time, less those in use. A container that is taken
- * is replaced at once, except where it comes back after the execution (policies with a pool).
+ * Pools of prewarmed containers. The option `prewarmPool` sets their size: `minimum` keeps a number
+ * on each host, `fixed` a number in the cluster, and `littles-law` the arrival rate of cells times
+ * the mean time that a cell holds a container, less the containers in use. A container that is
+ * taken is replaced at once, unless the policy returns it to the pool after the cell.
  */
 
 function perHost(setting: number, host: Host): number {
@@ -22,7 +23,7 @@ function pooled(state: State, host: Host): number {
   return host.pool.length + host.poolStarting + (countsTaken(state) ? host.poolTaken : 0);
 }
 
-/** Refills the prewarm pools of the marked hosts, or the cluster-wide pool. */
+/** Refills the prewarm pools of the hosts listed in `marks.pools`, or the cluster-wide pool. */
 export function fillPools(state: State): void {
   const marked = takeMarks(state.marks.pools);
   const { prewarmPool, prewarmPerHost, prewarmMaxPerHost } = state.config;
@@ -121,7 +122,7 @@ function startPoolContainer(state: State, host: Host): void {
 export function poolContainerStarted(state: State, container: Container): void {
   const host = state.hosts[container.host]!;
   host.poolStarting--;
-  // A host that is about to go keeps no pool.
+  // A host that is draining or being released needs no prewarmed containers.
   if (host.state === 'up') returnToPool(state, host, container);
   else stopContainer(state, container);
 }
@@ -193,7 +194,9 @@ function takeFromPool(state: State, host: Host, session: number): Container | un
   return chosen;
 }
 
-/** Forgets the pool of a host that is gone, with what is still starting for it. */
+/**
+ * Removes a departed host's prewarmed containers from the state, including those still starting.
+ */
 export function forgetPool(state: State, host: Host): void {
   while (host.pool.length > 0) {
     const container = state.containers.get(host.pool[0]!)!;

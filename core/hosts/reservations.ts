@@ -5,8 +5,8 @@ import type { Session } from '../state/session.ts';
 import { removeFrom, type State } from '../state/state.ts';
 
 /**
- * A second host may be reserved after this many periods of `starvationMs`. Each further host takes
- * twice as long as the one before.
+ * Work that stays first in its queue may reserve a second host after this many periods of
+ * `starvationMs`. The wait for each further host is twice the previous wait.
  */
 const PERIODS = 12;
 

@@ -13,19 +13,19 @@ import type { State } from '../state/state.ts';
 
 type Need = Readonly<ResourceVector>;
 
-/** A number of GPUs for a gang on one host. */
+/** The number of GPUs that one host can contribute to a multi-host job. */
 export interface Room {
   readonly host: Host;
   readonly gpus: number;
 }
 
-/** The resources of `gpus` of a gang's GPUs. */
+/** The part of a multi-host job's resources, `need`, that goes with `gpus` of its GPUs. */
 export function shareOf(need: Need, gpus: number): ResourceVector {
   const part = (amount: number): number => Math.floor((amount * gpus * 1000) / need.gpuMillis);
   return vector(part(need.cpuMillis), part(need.memoryMb), gpus * 1000, part(need.vramMb));
 }
 
-/** How many of a gang's GPUs fit into `free`, with their cores and memory. */
+/** How many of a multi-host job's GPUs fit into `free`, each with its share of CPU and memory. */
 function gpusIn(free: Need, need: Need): number {
   const by = (have: number, wanted: number): number =>
     wanted === 0 ? Number.POSITIVE_INFINITY : (have * need.gpuMillis) / wanted / 1000;
@@ -51,7 +51,8 @@ export function fewestHosts(config: Config, need: Need, gpuType: string): number
   const rooms: { type: number; gpus: number; hosts: number }[] = [];
   let unfilled = config.hosts;
   for (const [type, spec] of hostTypesOf(config).entries()) {
-    // A fixed cluster is filled with the first types.
+    // A fixed-size cluster takes hosts of each type in the listed order, until it has
+    // `config.hosts`.
     const hosts = config.fixed ? Math.min(unfilled, spec.maxHosts) : spec.maxHosts;
     unfilled -= hosts;
     if (!isOfType(spec.gpuType, gpuType)) continue;
@@ -74,7 +75,10 @@ export function fewestHostsOf(state: State, { need, gpuType }: Execution): numbe
   return fewestHosts(state.config, need, gpuType);
 }
 
-/** How many hosts of a type a gang can use. Unlimited if its plan has only that type. */
+/**
+ * How many hosts of a type a multi-host job can use, given `plan`, the host types that
+ * `fewestHosts` chose for the job. Unlimited if the plan has no other type.
+ */
 export function hostsWanted(plan: readonly number[], type: number): number {
   const count = plan.filter((each) => each === type).length;
   return count === plan.length ? Number.POSITIVE_INFINITY : count;
@@ -129,7 +133,10 @@ export function wholeRoom(gang: Execution, host: Host): Room {
   return { host, gpus: gpusIn(free, gang.need) };
 }
 
-/** An empty host to release from a full cluster, so that the oldest gang can get another type. */
+/**
+ * Finds an empty host to release from a cluster at its maximum size, so that a host of the type
+ * that the oldest waiting multi-host job lacks can be added.
+ */
 export function hostInGangsWay(state: State): Host | undefined {
   const gang = state.queue.gangs[0];
   if (gang === undefined) return undefined;

@@ -28,7 +28,10 @@ export function isOverLimit(state: State, { active }: Session): boolean {
   return active !== -1 && state.executions.slots[active]!.isOverLimit;
 }
 
-/** Whether a replica of the session would put the host above the limit that holds for it. */
+/**
+ * Whether another replica of the session would put the host above the subscription limit. Always
+ * false while the limit is waived for the session's cell.
+ */
 export function exceedsLimit(state: State, host: Host, session: Session): boolean {
   return ratioWith(state, host, session.need) > state.scaling.limit && !isOverLimit(state, session);
 }
@@ -41,19 +44,26 @@ export function mostClaimed(state: State, session: Session): number {
   return state.scaling.limit * state.config.replicas;
 }
 
-/** Demanded / busy GPUs now; the configured maximum while nothing is busy. */
+/**
+ * The ratio of the GPUs that open sessions ask for to the GPUs in use. Returns
+ * `maxSubscriptionRatio` while no GPU is in use.
+ */
 export function currentSample(state: State): number {
   const { demandedGpuMillis, runningGpuMillis, allocatedGpuMillis } = state.totals;
   const busy = Math.max(runningGpuMillis, allocatedGpuMillis);
   return busy === 0 ? state.config.maxSubscriptionRatio : demandedGpuMillis / busy;
 }
 
-/** Takes the sample of a scaling round. True when the limit rose, so that more may be placed. */
+/**
+ * Adds the current ratio of demanded to busy GPUs to the moving average that sets the subscription
+ * limit. Returns true if the limit rose, so that more replicas may fit.
+ */
 export function takeSample(state: State): boolean {
   const { scaling, config } = state;
   const { samples, limit } = scaling;
   if (config.subscriptionSamples === 0) return false;
-  // Shifted by hand: this runs at every round, and the list is a handful of numbers.
+  // Drop the oldest sample. A plain loop is cheap for this short list, and runs every scaling
+  // round.
   if (samples.length >= config.subscriptionSamples) {
     for (let i = 1; i < samples.length; i++) samples[i - 1] = samples[i]!;
     samples.pop();
@@ -63,7 +73,10 @@ export function takeSample(state: State): boolean {
   return scaling.limit > limit;
 }
 
-/** clamp(mean of the samples, 1, maximum); the maximum before the first sample. */
+/**
+ * The subscription limit: the mean of the sampled ratios of demanded to busy GPUs, clamped between
+ * 1 and `maximum`. Without samples, the limit is `maximum`.
+ */
 export function limitOf(samples: readonly number[], maximum: number): number {
   if (samples.length === 0) return maximum;
   let sum = 0;

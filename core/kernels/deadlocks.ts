@@ -36,9 +36,9 @@ export function waiveLimit(state: State): void {
 }
 
 /**
- * Stuck processes that each wait for more GPUs than they have can block each other for ever. If no
- * cell runs and no host is pending, treats the first such process as ended: its cell needs a new
- * process anyway.
+ * Breaks a deadlock among processes that cannot give up their GPUs while their cells wait for more
+ * GPUs. If no cell runs and no host is starting, treats the first such process as ended, because
+ * its cell needs a new process anyway.
  */
 export function freeStuckGpus(state: State): void {
   if (!state.keepsGpus || state.queue.size === 0) return;
@@ -48,8 +48,8 @@ export function freeStuckGpus(state: State): void {
     for (const { host, container } of state.sessions[session]!.replicas) {
       const keeper = host === -1 ? undefined : keeperOf(state.hosts[host]!, container);
       if (keeper === undefined || keeper.held === 0) continue;
-      // Mark the cell: the queue skips it if its process already holds enough GPUs, as after a
-      // yield.
+      // Retry the cell explicitly. Its process may already hold enough GPUs, but the queue looks
+      // only at idle GPUs and would skip it.
       markCell(state, slot);
       if (keeper.cards.length * 1000 >= need.gpuMillis) continue;
       endProcess(keeper);

@@ -93,7 +93,8 @@ export function drainWhole(state: State, host: Host): boolean {
       for (const move of moves) unsubscribe(state, move.target, move.session.need);
       return false;
     }
-    // Subscribe tentatively, so that the next replica's search sees this load.
+    // Count the replica against the target for now, so that the search for the next replica's
+    // target sees this load.
     subscribe(state, target, placed!.session.need);
     moves.push({ ...placed!, target });
   }

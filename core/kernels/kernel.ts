@@ -37,7 +37,10 @@ export function claim(state: State, session: Session, replica: Replica, host: Ho
   if (state.policy.replicated) state.totals.standbyReplicas++;
 }
 
-/** Undoes `claim`, without marking anything for `settle`. */
+/**
+ * Gives back a replica's subscription and reserved GPUs, and sets the replica to `missing`. Unlike
+ * `leaveHost`, does not make waiting work retry.
+ */
 export function unclaim(state: State, session: Session, replica: Replica): void {
   const host = state.hosts[replica.host]!;
   if (state.reserves) unreserve(state, session, replica, host);
@@ -48,7 +51,7 @@ export function unclaim(state: State, session: Session, replica: Replica): void 
   replica.state = 'missing';
 }
 
-/** Removes a replica from its host, and marks the freed room for waiting work. */
+/** Removes a replica from its host, and lets waiting work try the freed capacity. */
 export function leaveHost(state: State, session: Session, replica: Replica): void {
   const { host } = replica;
   unclaim(state, session, replica);
@@ -62,7 +65,8 @@ export function activeCell(state: State, session: Session): Execution | undefine
 }
 
 /**
- * Marks the kernel's current cell for `settle`, after a change that the cell may be waiting for.
+ * Makes `settle` examine the kernel's current cell, after a change that the cell may be waiting
+ * for.
  */
 export function markActive(state: State, session: Session): void {
   if (session.active !== -1) markCell(state, session.active);
@@ -118,7 +122,7 @@ export function stopAwaitingHosts(state: State, session: Session): void {
   endSessionReservations(state, session);
 }
 
-/** Stops all containers of the session's kernel and gives back what they claim. */
+/** Stops all containers of the session's kernel, and releases their resources on the hosts. */
 export function stopKernel(state: State, session: Session): void {
   if (session.kernel === 'idle') return;
   for (const migration of session.migrations.splice(0)) {
@@ -140,7 +144,7 @@ export function stopKernel(state: State, session: Session): void {
   session.lastReplica = -1;
 }
 
-/** Ends a session of which nothing runs or waits any more. */
+/** Closes a session that has no running or waiting cells left. */
 export function closeSession(state: State, session: Session): void {
   stopKernel(state, session);
   session.state = 'closed';
@@ -149,7 +153,8 @@ export function closeSession(state: State, session: Session): void {
   state.totals.sessionsOpen--;
   state.totals.demandedGpuMillis -= session.need.gpuMillis;
   if (state.totals.sessionsOpen > 0) return;
-  // Reset the limit: scaling rounds may stop now, and old samples say nothing about later sessions.
+  // The last session has closed, so reset the subscription limit and the load samples behind it.
+  // Scaling rounds may stop now, and old samples say nothing about later sessions.
   state.scaling.samples.length = 0;
   state.scaling.limit = state.config.maxSubscriptionRatio;
 }

@@ -68,7 +68,10 @@ export function moveStarted(state: State, session: Session, migration: Migration
   });
 }
 
-/** The new replica has joined: the old one goes, and the cell that it was moved for may start. */
+/**
+ * Completes a migration once the new replica has joined: stops the old replica, and lets the cell
+ * that waited for the migration start.
+ */
 export function moveJoined(
   state: State,
   session: Session,
@@ -118,7 +121,7 @@ export function moveFailed(state: State, session: Session, migration: Migration)
   markClaims(state);
   state.totals.failedMigrations++;
   const from = session.replicas[migration.replica]!;
-  // The old replica may have been lost meanwhile.
+  // If the old replica was lost during the migration, the kernel now needs a replacement.
   if (from.state === 'missing') markKernel(state, session.id);
   else if (migration.execution === -1) cancelDrain(state, state.hosts[from.host]!);
   markActive(state, session);

@@ -23,8 +23,8 @@ import {
 } from './kernel.ts';
 
 /**
- * Gives kernels the replicas that they lack. Where hosts have room again, kernels that wait for
- * hosts come first, oldest first; then those that were marked.
+ * Places missing replicas on hosts. If capacity was freed, the kernels in the placement queue come
+ * first, oldest first. The kernels that event handlers listed in `marks.kernels` follow.
  */
 export function placeReplicas(state: State): void {
   const { marks } = state;
@@ -47,8 +47,8 @@ function lacksReplicas(session: Session): boolean {
 /** Places the kernel's missing replicas. Failing that, queues the kernel or gives up on it. */
 function place(state: State, session: Session): void {
   if (isFailing(state, session)) {
-    // A kernel that is usable, migrating or running a cell keeps its replicas. Its next cell
-    // retries.
+    // Despite repeated start failures, do not stop a kernel that is usable, migrating or running a
+    // cell. Its next cell triggers another attempt to place the missing replicas.
     const goesOn = isUsable(session) || session.migrations.length > 0 || isRunning(state, session);
     if (!goesOn) giveUp(state, session, 'rejected-attempts');
     return;
@@ -73,21 +73,27 @@ function giveUp(state: State, session: Session, reason: Reason): void {
   markActive(state, session);
 }
 
-/** Tries to place the waiting kernels, oldest first. Skips those whose need has just failed. */
+/**
+ * Tries to place the waiting kernels, oldest first. Skips a kernel if another with the same or
+ * smaller resource needs found no host in this pass.
+ */
 function placeWaiting(state: State): void {
   const { placementQueue, placementNeeds } = state;
   if (placementQueue.length === 0) return;
   reserveForOldest(state);
-  // If the set of hosts changed, sessions that reserve GPUs need a pending host even when skipped.
+  // After the set of hosts has changed, a session that reserves GPUs must be assigned a starting
+  // host again, even if the loop below skips its placement.
   const renews = state.reserves && state.marks.fleet;
   const refused = new Set<string>();
-  // Needs for which no pending host has room, until a placed kernel gives up its nomination.
+  // Resource needs (`waitingAs` keys) for which no starting host has room. Cleared when a kernel is
+  // placed, because that may free room on a starting host.
   const unmatched = new Set<string>();
   const smallest: Session[] = [];
   for (let at = 0; at < placementQueue.length; ) {
     if (refused.size === placementNeeds.size && !renews && !state.marks.round) return;
     const session = state.sessions[placementQueue[at]!]!;
-    // Try a kernel individually if it has reserved hosts, avoided hosts or a waived limit.
+    // Other kernels' failures say nothing about a kernel that has reserved hosts, avoids hosts or
+    // may exceed the subscription limit, so always try such a kernel.
     const isAlone =
       session.reserved.length > 0 || session.avoided.length > 0 || isOverLimit(state, session);
     if (!isAlone && (refused.has(session.waitingAs) || smallest.some(isWithin(session)))) {
@@ -158,7 +164,8 @@ function tryPlace(state: State, session: Session): boolean {
     for (const index of placed) unclaim(state, session, session.replicas[index]!);
     placed.length = 0;
   }
-  // Do not count an attempt that placed nothing, so that random draws do not depend on retries.
+  // Do not count an attempt that placed nothing: the count seeds random choices, which must not
+  // depend on how often placement was retried.
   if (placed.length === 0) session.placements--;
   for (const index of placed) {
     const host = state.hosts[session.replicas[index]!.host]!;
@@ -173,7 +180,8 @@ function tryPlace(state: State, session: Session): boolean {
 
 function hostFor(state: State, session: Session, replica: number): Host | undefined {
   const accept = (candidate: Host) => admitsReplica(state, candidate, session);
-  // Hosts that have failed the kernel come last, whatever the policy would choose.
+  // Skip the policy's choice if this kernel has failed to start on some hosts, so that `chooseHost`
+  // can try those hosts last.
   const chosen = session.avoided.length === 0 && askTarget(state, session, 'kernel', accept);
   if (chosen) return chosen;
   return chooseHost(state, session, {
@@ -192,8 +200,8 @@ function hostFor(state: State, session: Session, replica: number): Host | undefi
 }
 
 /**
- * Starts a container for a replica and returns its id. `cell` and `attempt` key the random draws;
- * `cell` is -1 if no cell waits for the replica.
+ * Starts a container for a replica and returns the container's id. `cell` is the cell that waits
+ * for the replica, or -1. The simulator derives the random start time from `cell` and `attempt`.
  */
 export function startReplica(
   state: State,

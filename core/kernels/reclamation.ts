@@ -6,7 +6,7 @@ import { stopKernel } from './kernel.ts';
 
 const ADOBE_MS = 1_800_000;
 const COLAB_MS = 5_400_000;
-/** A session in which nothing was ever executed is given this much longer. */
+/** Multiplies the idle timeout of a session that has never run a cell. */
 const NEVER_EXECUTED_FACTOR = 1.5;
 
 function idleLimit(state: State, session: Session): number {

@@ -6,7 +6,7 @@ import { isUsable, type Replica, readyReplicas, type Session } from '../state/se
 import { fact, type State } from '../state/state.ts';
 import { leaveHost, markActive } from './kernel.ts';
 
-/** What happens to the replicas of a kernel once they are placed. */
+/** Handles the start, recovery and loss of replicas that have been placed on hosts. */
 
 /** The backoff after failed starts on one host doubles at most this many times. */
 const MOST_DOUBLINGS = 6;
@@ -42,7 +42,8 @@ function hasState(session: Session): boolean {
 export function replicaReady(state: State, session: Session, replica: Replica): void {
   replica.state = 'ready';
   if (session.failedStarts > 0) {
-    // Replicas that failed too often were left missing: they are worth another try.
+    // A start has succeeded, so retry any replicas that were left missing after too many failed
+    // starts.
     session.failedStarts = 0;
     markKernel(state, session.id);
   }

@@ -15,7 +15,10 @@ import { drainWhole } from './drains.ts';
  * `scaleIntervalMs`, after all other events of that millisecond.
  */
 
-/** The load in GPU-millis: allocated GPUs, plus waiting cells that have no pending host. */
+/**
+ * The load in thousandths of a GPU: allocated GPUs, plus the needs of waiting cells that no
+ * starting host will serve.
+ */
 function load(state: State): number {
   return state.totals.allocatedGpuMillis + unmatchedGpuMillis(state);
 }
@@ -25,13 +28,17 @@ function hostsFor(state: State, factor: number): number {
   const { bufferHosts, loadBufferHosts, idleBufferHosts } = state.config;
   const buffer = loadBufferHosts === -1 ? bufferHosts : loadBufferHosts;
   const byLoad = Math.ceil((factor * load(state)) / gpuMillis) + buffer;
-  // Idle GPUs that are scattered over busy hosts cannot serve a large cell.
+  // Keep some hosts wholly idle: idle GPUs scattered over busy hosts cannot serve a large cell.
   const idle = Math.min(buffer, idleBufferHosts);
   const busy = Math.ceil(state.totals.usedHostGpuMillis / gpuMillis);
   return idle === 0 ? byLoad : Math.max(byLoad, busy + idle);
 }
 
-/** Hosts wanted: clamp(ceil(f x load / g) + buffer, min, max); on demand, the minimum. */
+/**
+ * The number of hosts to scale out to, within the cluster's bounds. Predictive scaling takes the
+ * policy's number, or else enough hosts for `scaleOutFactor` times the load plus a buffer.
+ * On-demand scaling takes the minimum.
+ */
 function target(state: State): number {
   const { min, max } = state.bounds;
   if (state.config.scaling === 'none') return 0;
@@ -40,7 +47,10 @@ function target(state: State): number {
   return Math.min(max, Math.max(min, wanted));
 }
 
-/** Hosts above which some are released: ceil(l x load / g) + buffer, at least the minimum. */
+/**
+ * The number of hosts above which the cluster scales in: the policy's number, or else enough hosts
+ * for `scaleInFactor` times the load plus a buffer. Never below the cluster's minimum.
+ */
 function upperLimit(state: State): number {
   const most = state.scaling.wanted?.[1] ?? hostsFor(state, state.config.scaleInFactor);
   return Math.max(state.bounds.min, most);
@@ -50,7 +60,10 @@ function active(state: State): number {
   return state.up.length + state.pending.length;
 }
 
-/** The timer of a scaling round: takes the sample, and leaves the rest to `scale`. */
+/**
+ * Handles the scaling timer: updates the subscription limit and breaks deadlocks. Hosts are
+ * requested or released afterwards, by `scale`.
+ */
 export function beginRound(state: State): void {
   const { scaling, now } = state;
   scaling.armed = false;
@@ -76,7 +89,7 @@ export function scale(state: State): void {
     if (config.scaling === 'predictive') scaling.wanted = askHosts(state) ?? null;
     for (let more = target(state) - active(state); more > 0; more--) {
       if (provision(state, ZERO, '') === undefined) break;
-      // Waiting work may count on it.
+      // Let waiting work be assigned to the host that was just requested.
       markFleet(state);
     }
     if (isRound && config.scaling === 'predictive' && !isGangWaiting(state)) scaleIn(state);
@@ -91,7 +104,7 @@ export function scale(state: State): void {
   state.effects.push({ kind: 'set-timer', timer: 'scaling', key: tick, at });
 }
 
-/** Whether the next round may find something to do. */
+/** Whether another scaling round must be scheduled, because it may have work to do. */
 function wantsRound(state: State): boolean {
   const isPredictive = state.config.scaling === 'predictive';
   const hasLimit = state.keepsKernels && !state.reserves;
@@ -101,9 +114,9 @@ function wantsRound(state: State): boolean {
 }
 
 /**
- * Once more hosts than needed have been up for long enough, releases up to `scaleInMax` that have
- * given no GPUs away: those with fewest replicas first, then by id, each only if all its replicas
- * have somewhere to go.
+ * After the cluster has had too many hosts for `scaleInHoldMs`, releases up to `scaleInMax` hosts
+ * without allocated GPUs, those with the fewest replicas first. A host is released only if all its
+ * replicas can migrate.
  */
 function scaleIn(state: State): void {
   const { scaling, config, now } = state;
@@ -112,8 +125,8 @@ function scaleIn(state: State): void {
   if (excess <= 0) scaling.excessSince = -1;
   else if (scaling.excessSince === -1) scaling.excessSince = now;
   if (excess <= 0 || now - scaling.excessSince < config.scaleInHoldMs) return;
-  // Keep the hosts while replicated kernels wait. Those would request them again at once, and
-  // enough hosts might never be up at the same time.
+  // Do not scale in while replicated kernels wait for hosts. The kernels would request the hosts
+  // again at once, and might never have enough hosts up at the same time.
   if (config.replicas > 1 && state.placementQueue.length > 0) return;
   let left = Math.min(config.scaleInMax, excess);
   for (const host of emptiest(state)) {
@@ -182,8 +195,9 @@ function isGangWaiting(state: State): boolean {
 }
 
 function emptyMayGo(state: State): boolean {
-  // A kernel that lacks hosts for some of its replicas may need an empty one for the others.
-  // So may a cell behind the head of a strict queue, which would ask for the host again at once.
+  // Keep empty hosts while a replicated kernel waits, because it needs several hosts at once. Also
+  // keep them while cells wait under `strictOrder`: a cell behind the head of the queue would
+  // request the host again at once.
   const isWanted =
     (state.config.replicas > 1 && state.placementQueue.length > 0) ||
     (state.config.strictOrder && state.queue.size > 0);

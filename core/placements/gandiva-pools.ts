@@ -1,4 +1,5 @@
-// Gandiva (Xiao et al., OSDI 2018): hosts are pooled by GPU count, so that jobs of one size share.
+// Gandiva (Xiao et al., OSDI 2018): groups hosts into pools by their jobs' GPU count, so that jobs
+// of the same size share hosts.
 import type { Placement } from '../state/placement.ts';
 
 /** Pools for executions of at most 1, 2, 4 and 8 GPUs; larger ones share the last. */

@@ -5,7 +5,7 @@ import { mostLoaded } from './most-loaded.ts';
 import { random } from './random.ts';
 import { warmFirst } from './warm-first.ts';
 
-/** Every placement by name; a new one is its file and a line here. */
+/** All placement strategies by name. To add one, write its file and list it here. */
 export const PLACEMENTS: Readonly<Record<string, Placement>> = {
   [leastLoaded.name]: leastLoaded,
   [mostLoaded.name]: mostLoaded,

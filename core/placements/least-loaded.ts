@@ -1,5 +1,5 @@
-// Spreads: the host with the lowest subscribed / spec GPUs; where GPUs are committed with the
-// placement, the host with most idle GPUs.
+// Spreads the load: chooses the host with the lowest ratio of subscribed to total GPUs. If the
+// placement also allocates GPUs, chooses the host with the most idle GPUs.
 import type { Placement } from '../state/placement.ts';
 
 export const leastLoaded = {

@@ -1,4 +1,5 @@
-// Packs: the fullest host that still takes it, so that others stay empty and can be released.
+// Packs the load: chooses the fullest host that fits the container, so that other hosts stay empty
+// and can be released.
 import type { Placement } from '../state/placement.ts';
 
 export const mostLoaded = {

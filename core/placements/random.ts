@@ -1,4 +1,4 @@
-// Uniform over the hosts that fit, by a hash of (seed, session, replica, attempt).
+// Chooses uniformly among the hosts that fit, by a hash of (seed, session, replica, attempt).
 
 import { hash4 } from '../hash.ts';
 import type { Hosts, Placement, PlacementRequest } from '../state/placement.ts';

@@ -1,4 +1,4 @@
-// For pools of containers: best fit among hosts with an idle pool container, else best fit, cold.
+// Chooses the fitting host with the fewest idle GPUs, preferring hosts with a prewarmed container.
 import type { Placement } from '../state/placement.ts';
 
 export const warmFirst = {

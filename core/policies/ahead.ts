@@ -16,9 +16,14 @@ import type {
 const HOUR_MS = 3_600_000;
 const EVERY_MS = 15_000;
 const TARGET_DELAY_MS = 5_000;
-/** Number of idle-time buckets, each twice as wide as the last. First cells have a separate set. */
+/**
+ * Number of buckets into which the forecast sorts notebooks by idle time, each twice as wide as the
+ * previous one. Notebooks that have not run a cell yet have a second set of buckets.
+ */
 const CLASSES = 10;
-/** The first class is wider than the minute to which published traces are rounded. */
+/**
+ * Width of the first idle-time bucket. It exceeds the minute to which published traces are rounded.
+ */
 const CLASS_MS = 150_000;
 /**
  * A cell sent this soon after the previous one reuses its GPUs, and is left out of the forecast.
@@ -32,32 +37,45 @@ const WARM_UP_MS = 30_000;
  */
 const PRICE = 3;
 const KEPT_PRICE_SHARE = 1 / 16;
-/** The prices and the gain are for hosts that serve within this time: see `slownessOf`. */
+/**
+ * `PRICE` and `GAIN` are meant for new hosts that are ready within this time. For slower hosts they
+ * are scaled, using `slownessOf`.
+ */
 const QUICK_LEAD_MS = 60_000;
 /**
- * The price controller: target share of late cells, gain, and the bound on the log of the factor.
+ * Target share of cells that start late for lack of GPUs. The price of idle hosts adapts to meet
+ * it.
  */
 const LATE_SHARE = 0.007;
+/** Step size by which a completed cell adjusts the logarithm of the price of idle hosts. */
 const GAIN = 0.3;
+/** Bound on the total adjustment to the logarithm of that price, in either direction. */
 const MOST_LOG_PRICE = 4;
 /**
  * Standbys are moved in advance only for notebooks whose next cell is expected within this time.
  */
 const SOON_MS = 24 * HOUR_MS;
-/** Target fraction of the subscription limit. The rest is headroom for migrations. */
+/**
+ * Scale-in keeps enough hosts for replicas to fill only this fraction of the subscription limit.
+ * The rest is headroom for migrations.
+ */
 const SUBSCRIBED_SHARE = 0.85;
-/** Prewarmed containers of each host that moves leave to cells that cannot wait. */
+/** Prewarmed containers per host that proactive migrations must leave for waiting cells. */
 const KEPT_PREWARMED = 1;
-/** A rank that is worse than that of any host in use. */
+/** A score that sorts a host after every busy host; lower scores are preferred. */
 const LAST = 1_000;
 
 interface Learnt extends PolicyState {
-  /** for each idle-time bucket: the cells that arrived, and the time that notebooks spent in it */
+  /** for each idle-time bucket: the number of cells that arrived after such an idle time */
   cells: number[];
+  /** for each idle-time bucket: the total time that notebooks have spent in the bucket */
   idleMs: number[];
   /** logarithm of the factor by which late cells have changed the price of an idle host */
   logPrice: number;
-  /** the latest result of `slownessOf`; absent in the snapshots of release 0.2.0 */
+  /**
+   * a new host's start time as a multiple of `QUICK_LEAD_MS`, at least 1; absent in snapshots of
+   * 0.2.0
+   */
   slowness?: number;
 }
 
@@ -76,7 +94,10 @@ function isIdle(host: HostView): boolean {
   return host.idleGpuMillis === host.gpuMillis;
 }
 
-/** Lower is better: busy hosts before idle ones, preferring full hosts and long-running cells. */
+/**
+ * Scores a host for packing cells; lower is better. Busy hosts come before idle ones, above all
+ * those with few idle GPUs and long-running cells.
+ */
 function packingRank(host: HostView, nowMs: number): number {
   if (isIdle(host)) return LAST;
   const minutes = host.busySinceMs === -1 ? 0 : (nowMs - host.busySinceMs) / 60_000;
@@ -167,7 +188,10 @@ function slownessOf(leadMs: number): number {
   return Math.max(1, leadMs / QUICK_LEAD_MS);
 }
 
-/** The hosts that could take a standby of one size and run its cell, best first. */
+/**
+ * The hosts that could take a standby replica with a given GPU need and run its next cell, best
+ * first.
+ */
 interface Destinations {
   readonly all: readonly HostView[];
   readonly busy: readonly HostView[];
@@ -195,7 +219,7 @@ function destinationsFor(
 interface Misplaced {
   readonly notebook: NotebookView;
   readonly rate: number;
-  /** the hosts of its replicas that are up */
+  /** the hosts that are up and hold a replica of the notebook */
   readonly own: readonly HostView[];
   readonly open: readonly HostView[];
 }
@@ -203,7 +227,7 @@ interface Misplaced {
 function misplacedNotebooks(view: ClusterView, learnt: Learnt): Misplaced[] {
   const { nowMs, config, hosts } = view;
   const bySize = new Map<number, Destinations>();
-  // Most hosts of a packed cluster are full, and matter only to notebooks without GPUs.
+  // Filter out full hosts once: most hosts are full, and can take only notebooks that need no GPUs.
   const roomy = hosts.filter((host) => host.idleGpuMillis > 0);
   const up = new Map<number, HostView>();
   for (const host of hosts) if (host.state === 'up') up.set(host.id, host);
@@ -223,7 +247,8 @@ function misplacedNotebooks(view: ClusterView, learnt: Learnt): Misplaced[] {
     const ids = notebook.hosts;
     for (let at = 0; at < ids.length && open.length > 0; at++) {
       const host = up.get(ids[at]!);
-      // If the cell fits on an idle host of its own, only a busy host would be better.
+      // If the next cell already fits on a replica's host, a move helps only if that host is idle
+      // and the destination is busy, which packs cells more tightly.
       if (host !== undefined && host.idleGpuMillis >= gpuMillis)
         open = isIdle(host) ? destinations.busy : [];
     }
@@ -272,8 +297,8 @@ export const ahead = {
     bufferHosts: 2,
     scaleIntervalMs: EVERY_MS,
     scaleInHoldMs: 30_000,
-    // Use a fixed limit: a well-filled cluster cannot stay under one that tracks demanded / busy
-    // GPUs.
+    // Keep the subscription limit fixed. A tightly packed cluster would exceed a limit that follows
+    // the ratio of demanded to busy GPUs.
     subscriptionSamples: 0,
   },
   options: {
@@ -297,16 +322,17 @@ export const ahead = {
     // raises it. More hosts would not shorten the time to load or move a model.
     const lackedGpus = reason === 'scaled-out' || reason === 'waited-for-gpus';
     const isLate = lackedGpus && delayMs - ownDelayMs > targetDelayMs!;
-    // While a slow host boots, one shortage delays many cells, so each moves the price less.
+    // While a slow host boots, one GPU shortage delays many cells. So with slow hosts, each cell
+    // adjusts the price of idle hosts by less.
     const gain = GAIN / Math.sqrt(learnt.slowness ?? 1);
     const moved = learnt.logPrice + gain * (LATE_SHARE - Number(isLate));
-    // Bounded, since hosts do not cure every delay.
+    // Clamp the price of idle hosts, because more hosts cannot prevent every late cell.
     learnt.logPrice = Math.max(-MOST_LOG_PRICE, Math.min(MOST_LOG_PRICE, moved));
   },
 
   executor: (candidates, _cell, { nowMs, options }) => {
-    // Packing may delay a cell by up to half the target. That much delay ranks a host as if it had
-    // two more idle GPUs.
+    // Trade start time against packing: a start time of half of `targetDelayMs` costs a host as
+    // much as two more idle GPUs. Hosts with longer start times rank last.
     const rank = (host: ExecutorView): number => {
       const spent = host.startMs / Math.max(1, options['targetDelayMs']! / 2);
       return spent > 1 ? 2 * LAST + spent : packingRank(host, nowMs) + 2 * spent;
@@ -328,7 +354,7 @@ export const ahead = {
     const leadMs = leadMsOf(view);
     const expected = expectedHosts(view, learnt, leadMs);
     const slowness = slownessOf(leadMs);
-    // A shorter target than the default buys more idle hosts from the start.
+    // A `targetDelayMs` below the default lowers the price of idle hosts, so that more are kept.
     const delayTolerance = Math.max(
       0.1,
       Math.min(1, view.options['targetDelayMs']! / TARGET_DELAY_MS),

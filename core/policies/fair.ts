@@ -10,11 +10,13 @@ export const fair = {
     ...notebookos.defaults,
     queueOrder: 'fair',
     starvationMs: 3_600_000,
-    // The subscription limit only triggers scale-out. Here it would keep notebooks from opening.
+    // Set the subscription limit very high. Its purpose is to trigger scale-out, and in a cluster
+    // that cannot grow it would only keep notebooks from opening.
     maxSubscriptionRatio: 100,
     subscriptionSamples: 0,
   },
-  // A cell that has to load its model anyway goes to the fullest host, so that others stay whole.
+  // Stay on the previous cell's replica if it starts fastest. Otherwise choose the fullest host, so
+  // that other hosts keep their GPUs free for large cells.
   executor: (candidates) => {
     const last = candidates.find(({ isLast }) => isLast);
     if (last !== undefined && candidates.every(({ startMs }) => last.startMs <= startMs))

@@ -9,7 +9,7 @@ import { notebookos } from './notebookos.ts';
 import type { Policy } from './policy.ts';
 import { reservation } from './reservation.ts';
 
-/** Every built-in policy by name; a new one is its file and a line here. */
+/** All built-in policies by name. To add one, write its file and list it here. */
 export const POLICIES: Readonly<Record<string, Policy>> = {
   [reservation.name]: reservation,
   [batchFcfs.name]: batchFcfs,

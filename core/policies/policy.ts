@@ -53,7 +53,7 @@ export const SHAPES = {
     dynamicRequests: [false],
     billing: ['reserved', 'committed'],
   },
-  /** A container for each cell, which brings its state along. */
+  /** Each cell gets a new container, which reads the kernel's state from the store. */
   'container-per-cell': {
     container: ['execution'],
     commit: ['placement'],
@@ -94,7 +94,9 @@ type Traits = {
  */
 export type Policy = Traits & PolicyParts;
 
-/** What every policy has beside the traits of its shape. */
+/**
+ * The fields common to all policies: name, defaults and hooks. `SHAPES` defines the other fields.
+ */
 export interface PolicyParts {
   /** lower-case words joined by hyphens; what `--policy` takes */
   readonly name: string;
@@ -103,7 +105,7 @@ export interface PolicyParts {
   /** Defaults that differ from `OPTIONS`. A configuration file or `--set` overrides them. */
   readonly defaults: PartialConfig;
 
-  /** Numbers of its own, which users change with `--set policyOptions.NAME=VALUE`. */
+  /** The policy's own numeric options, which users change with `--set policyOptions.NAME=VALUE`. */
   readonly options?: Readonly<
     Record<string, { readonly default: number; readonly meaning: string }>
   >;
@@ -135,8 +137,8 @@ export interface PolicyParts {
     state: PolicyState,
   ) => Place | 'wait' | undefined;
   /**
-   * With `scaling` 'predictive': the number of hosts, or the fewest and the most. Asked at every
-   * scaling round, and when an idle host has got work.
+   * Returns the wanted number of hosts, or a minimum and maximum. Used only with predictive
+   * scaling, and called at every scaling round and whenever an idle host gets work.
    */
   readonly hosts?: (
     view: ClusterView,
@@ -152,7 +154,10 @@ export interface PolicyParts {
   readonly onTimer?: (view: ClusterView, state: PolicyState) => readonly PolicyAction[];
   /** Whether `onTimer` is also called while notebooks are open and all idle. */
   readonly whileIdle?: boolean;
-  /** Plain data that the policy owns: inside snapshots, handed to every function, mutable there. */
+  /**
+   * Creates the policy's private state: plain data that is passed to every hook, may be changed by
+   * the hooks, and is saved in snapshots.
+   */
   readonly state?: (options: PolicyOptions) => PolicyState;
   /** Work done per unit of wall time, multiplied with the host type's speed; default 1. */
   readonly rate?: (run: RateView, state: PolicyState) => number;
@@ -162,11 +167,13 @@ export interface PolicyParts {
 
 export interface Place {
   readonly host: number;
-  /** indexes into the host's `freeGpuMillis`; default: the fullest GPUs that fit */
+  /**
+   * the GPUs to use, as indexes into the host's `freeGpuMillis`; default: the fullest GPUs that fit
+   */
   readonly gpus?: readonly number[];
 }
 
-/** Plain JSON data. */
+/** A policy's private state. It must be plain JSON data, because snapshots include it. */
 export type PolicyState = Record<string, unknown>;
 
 /** An action from `onTimer`. A move, hibernation or drain that is not allowed now is ignored. */

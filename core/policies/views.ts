@@ -9,9 +9,9 @@ import type { Reason } from '../reasons.ts';
 
 export interface ClusterView {
   readonly nowMs: number;
-  /** in submission order */
+  /** the running cells, in submission order */
   readonly running: readonly ExecutionView[];
-  /** in queue order */
+  /** the cells that wait for GPUs, in queue order */
   readonly waiting: readonly ExecutionView[];
   /** GPUs of all hosts that are up */
   readonly gpuMillis: number;
@@ -30,23 +30,28 @@ export type PolicyOptions = Readonly<Record<string, number>>;
 export interface HostView {
   readonly id: number;
   readonly state: 'starting' | 'up' | 'draining';
-  /** its size, speed, price, power and rate of loss */
+  /** the host's configured type, with its size, speed, price, power draw and failure rate */
   readonly type: HostType;
   readonly gpuType: string;
   readonly gpuMillis: number;
-  /** for a starting host: the GPUs not yet promised to waiting cells */
+  /**
+   * unallocated GPUs, in thousandths; on a starting host, those not yet promised to waiting cells
+   */
   readonly idleGpuMillis: number;
   /** the free share of each GPU, 0 to 1,000; empty with `deviceIds=false` */
   readonly freeGpuMillis: readonly number[];
   readonly idleCpuMillis: number;
   readonly idleMemoryMb: number;
   readonly idleVramMb: number;
-  /** the largest ratio over GPUs, GPU memory, cores and memory */
+  /**
+   * the needs of the host's replicas, divided by its capacity and by the replicas per kernel; the
+   * largest such ratio over GPUs, GPU memory, cores and memory
+   */
   readonly subscriptionRatio: number;
   readonly replicas: number;
   /** started containers that a replica or a cell can take */
   readonly prewarmed: number;
-  /** start of the oldest cell that runs there */
+  /** when the longest-running cell on this host started; -1 if no cell runs */
   readonly busySinceMs: number;
   readonly requestedAtMs: number;
   readonly upAtMs: number;
@@ -56,29 +61,31 @@ export interface NotebookView {
   readonly session: number;
   /** notebooks of one user have the same number; -1 where users are not known */
   readonly user: number;
-  /** `idle`: no cell runs or waits; `hibernated`: and its kernel has no process */
+  /** `busy` while a cell runs or waits; `hibernated` if the kernel has no process; else `idle` */
   readonly state: 'busy' | 'idle' | 'hibernated';
-  /** when it was opened, or its last cell was answered */
+  /** when the notebook's last cell was answered, or when it was opened if it has had no cell */
   readonly idleSinceMs: number;
-  /** cells that it has run */
+  /** number of cells that the notebook has run */
   readonly cells: number;
   /** GPUs that the latest cell asked for; before the first cell, the session's request */
   readonly gpuMillis: number;
-  /** GPU memory that its executor's process uses, without contexts; 0 until that is known */
+  /** GPU memory of the process that ran the latest cell, excluding CUDA contexts; 0 until known */
   readonly modelMb: number;
-  /** the executor holds a value that cannot move to another replica */
+  /**
+   * true if the replica that ran the latest cell holds a value that cannot move to another replica
+   */
   readonly isPinned: boolean;
-  /** one of its replicas is on its way to another host */
+  /** true while one of the notebook's replicas is migrating to another host */
   readonly isMoving: boolean;
-  /** hosts of its replicas */
+  /** ids of the hosts that hold the notebook's replicas */
   readonly hosts: readonly number[];
-  /** host of the replica that ran its last cell, or -1 */
+  /** id of the host whose replica ran the notebook's latest cell; -1 if there is no such replica */
   readonly executor: number;
 }
 
 /** What a policy sees of an execution that waits or runs. */
 export interface ExecutionView extends JobFacts {
-  /** unique, grows with submission order */
+  /** unique id of the execution; later submissions have higher ids */
   readonly id: number;
   readonly session: number;
   readonly cell: number;
@@ -89,11 +96,11 @@ export interface ExecutionView extends JobFacts {
   readonly cpuMillis: number;
   readonly memoryMb: number;
   readonly vramMb: number;
-  /** the GPU type that it asks for; '' for any */
+  /** the GPU type that the cell asks for; '' for any */
   readonly gpuType: string;
-  /** run time received so far, ms of wall time on its devices */
+  /** wall time for which the cell has run on its GPUs so far */
   readonly servedMs: number;
-  /** host it runs on, -1 while it waits */
+  /** id of the host on which the cell runs; -1 while the cell waits */
   readonly host: number;
 }
 
@@ -120,9 +127,9 @@ export interface CellOutcome {
   readonly session: number;
   readonly cell: number;
   readonly gpuMillis: number;
-  /** from its submission until its code started */
+  /** time from the cell's submission until its code started */
   readonly delayMs: number;
-  /** the part of the delay in which it waited for an earlier cell of its own notebook */
+  /** the part of `delayMs` that the cell spent waiting for an earlier cell of the same notebook */
   readonly ownDelayMs: number;
   readonly reason: Reason;
   /** how long the notebook had been idle when the cell came */
@@ -134,10 +141,13 @@ export interface RateView extends JobFacts {
   readonly session: number;
   readonly cell: number;
   readonly gpuMillis: number;
-  /** hosts that it runs on: more than 1 for a job that is spread */
+  /** number of hosts on which the job runs; above 1 only for a job too large for one host */
   readonly hosts: number;
-  /** of a job that is spread: the type of its first host */
+  /** name of the host's type; for a job on several hosts, the type of the first host */
   readonly hostType: string;
-  /** other executions that run on the same host; of a job that is spread, on its fullest one */
+  /**
+   * number of other executions on the same host; for a job on several hosts, the highest such
+   * number
+   */
   readonly coRunners: number;
 }

@@ -33,7 +33,7 @@ export function campaignForTransfer(m: Member): void {
 function askForVotes(m: Member, pre: boolean, transfer: boolean): void {
   if (pre) becomePreCandidate(m);
   else becomeCandidate(m);
-  // A real vote for itself counts only once it is durable. A pre-vote counts immediately.
+  // A candidate's vote for itself counts only once it is on disk. Its pre-vote counts immediately.
   if (pre) m.votes.set(m.id, true);
   if (pre && decide(m)) return;
   const term = pre ? m.term + 1 : m.term;
@@ -51,7 +51,9 @@ export function onOwnVoteDurable(m: Member): void {
   decide(m);
 }
 
-/** Ends the campaign when its outcome is certain. */
+/**
+ * Counts the votes, and changes role if the election is won or lost. Returns false if still open.
+ */
 function decide(m: Member): boolean {
   switch (tally(m.config, m.votes)) {
     case 'won':
@@ -76,7 +78,8 @@ export function onVoteRequest(m: Member, { from, term, pre, ...asks }: VoteReque
     m.vote === from || (m.vote === NOBODY && m.leader === NOBODY) || (pre && term > m.term);
   const granted = free && m.log.isCurrent(asks.lastIndex, asks.lastTerm);
   if (granted && !pre) giveVote(m, from);
-  // A grant carries the requested term; a refusal carries this member's own term.
+  // A reply that grants the vote carries the candidate's term; a refusal carries this member's
+  // term.
   m.send({
     type: 'vote-reply',
     from: m.id,

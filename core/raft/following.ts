@@ -24,7 +24,10 @@ export function onAppend(m: Member, append: Append): void {
   acknowledge(m, append.from, last);
 }
 
-/** Returns false if the commit index is beyond this log: the disk lost acknowledged entries. */
+/**
+ * Handles the leader's heartbeat. Returns false if its commit index is beyond the end of this log,
+ * which means that the disk has lost acknowledged entries.
+ */
 export function onHeartbeat(m: Member, { from, commit, round, rest }: Heartbeat): boolean {
   followLeader(m, from);
   if (commit > m.log.last) return false;

@@ -40,7 +40,7 @@ export class Inflights {
     if (freed > 0) this.#sent.splice(0, freed);
   }
 
-  /** Frees one slot of a full window, in case the replies were lost. */
+  /** Forgets the oldest unacknowledged append, so that another can be sent if replies were lost. */
   freeFirst(): void {
     const first = this.#sent[0];
     if (first !== undefined) this.freeTo(first.index);

@@ -8,7 +8,7 @@ import { Progress } from './progress.ts';
 import type { ReadGrant, Role } from './ready.ts';
 
 export interface WaitingRead extends ReadGrant {
-  /** the heartbeat round that a quorum must answer first */
+  /** sequence number of the heartbeat that a majority must answer before the read is allowed */
   readonly round: number;
 }
 
@@ -29,7 +29,9 @@ export class Member {
 
   /** ticks since the leader was heard from; on a leader, ticks since the last quorum check */
   electionElapsed = 0;
-  /** randomized again for each term and campaign */
+  /**
+   * ticks without a leader after which this member campaigns; randomized for each term and campaign
+   */
   electionTimeout = 0;
   heartbeatElapsed = 0;
 
@@ -43,7 +45,7 @@ export class Member {
   transferTicks = 0;
   /** leader only: size of the proposals not yet handed out to be applied */
   uncommittedBytes = 0;
-  /** leader only: the latest heartbeat round sent */
+  /** leader only: sequence number of the latest heartbeat broadcast in this term */
   round = 0;
   /** leader only: send a heartbeat with the next Ready */
   heartbeatDue = false;
@@ -54,7 +56,9 @@ export class Member {
   grantedReads: ReadGrant[] = [];
   lostReads: number[] = [];
 
-  /** ticks are ignored until the next message or request */
+  /**
+   * true while the group is idle; this member then ignores ticks until the next message or request
+   */
   resting = false;
   idleTicks = 0;
 

@@ -4,7 +4,9 @@ import type { Entry, MemberId, Snapshot } from './log/entry.ts';
 interface Envelope {
   readonly from: MemberId;
   readonly to: MemberId;
-  /** the sender's term; in a pre-vote and its grant, the term that the candidate would start */
+  /**
+   * the sender's term; in a pre-vote request or approval, the term that the candidate would start
+   */
   readonly term: number;
 }
 
@@ -29,9 +31,12 @@ export interface AppendReply extends Envelope {
 
 export interface Heartbeat extends Envelope {
   readonly type: 'heartbeat';
-  /** never above what the receiver is known to have */
+  /** the leader's commit index, capped at the last entry that the receiver is known to have */
   readonly commit: number;
-  /** increases within a term; the reply echoes it, which proves contact after it was sent */
+  /**
+   * Sequence number of this heartbeat within the term. The reply echoes the number, which tells the
+   * leader that the follower was reachable after this heartbeat was sent.
+   */
   readonly round: number;
   /** the group is idle: stop ticking until the next message or request */
   readonly rest: boolean;

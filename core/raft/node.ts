@@ -268,12 +268,14 @@ export class RaftNode {
     return statusOf(this.#m);
   }
 
-  /** Term of an entry of the log as it stands, durable or not; undefined when it is not there. */
+  /**
+   * The term of the log entry at `index`, durable or not; undefined if the log has no such entry.
+   */
   termAt(index: number): number | undefined {
     return this.#m.log.term(index);
   }
 
-  /** Entries of the log as it stands, from ≤ index ≤ to, all of them there. */
+  /** The log entries with from ≤ index ≤ to, durable or not. All of them must exist. */
   entriesAt(from: number, to: number): readonly Entry[] {
     return this.#m.log.slice(from, to, Number.POSITIVE_INFINITY);
   }

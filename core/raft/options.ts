@@ -2,7 +2,10 @@ import { NbosError } from '../errors.ts';
 import type { MemberId } from './log/entry.ts';
 import type { RaftStorage } from './log/storage.ts';
 
-/** Times are in ticks, whose length the caller chooses. For sizes, see payloadBytes. */
+/**
+ * Timeouts and limits of a Raft member. Times are in ticks, whose length the caller chooses. Sizes
+ * are in bytes, as counted by `payloadBytes`.
+ */
 export interface RaftLimits {
   /** a follower waits this long for a leader, and up to twice as long, before it campaigns */
   readonly electionTicks: number;
@@ -21,20 +24,27 @@ export interface RaftLimits {
   readonly lazyCommit: boolean;
   /** an idle group stops ticking after this many ticks; 0: never */
   readonly restAfterTicks: number;
-  /** a larger payload is refused */
+  /** maximum size of one entry's payload; a larger proposal is refused */
   readonly maxEntryBytes: number;
   /** size of the entries in one append; a single entry may exceed it */
   readonly maxMessageBytes: number;
-  /** limits on unacknowledged appends to one member, in count and bytes */
+  /** maximum number of unacknowledged append messages to one member */
   readonly maxInflight: number;
+  /** total size of unacknowledged appends to one member at which sending pauses */
   readonly maxInflightBytes: number;
-  /** size of the proposals not yet committed and handed out; further ones are refused */
+  /**
+   * maximum total size of the proposals not yet handed to the state machine; further ones are
+   * refused
+   */
   readonly maxUncommittedBytes: number;
   /** size of the committed entries in one Ready; a single entry may exceed it */
   readonly maxApplyBytes: number;
-  /** messages between two Readies; more are dropped, which Raft allows */
+  /**
+   * maximum number of messages queued between calls of `ready`; more are dropped, which Raft
+   * tolerates
+   */
   readonly maxOutbox: number;
-  /** reads that wait for a quorum; more are refused */
+  /** maximum number of reads that wait for confirmation by a majority; more are refused */
   readonly maxReads: number;
   readonly maxMembers: number;
   /** timeout for the acknowledgement of a snapshot, which is then sent again if needed */

@@ -21,11 +21,11 @@ export class Progress {
   probing = false;
   /** in `snapshot`: index of the snapshot in flight */
   pendingSnapshot = 0;
-  /** in `snapshot`: ticks since it was sent */
+  /** in the state `snapshot`: ticks since the snapshot was sent to the member */
   snapshotTicks = 0;
   /** the member has responded since the last quorum check */
   active = false;
-  /** the latest heartbeat round it answered */
+  /** sequence number of the latest heartbeat that the member has answered */
   round = 0;
   /** the highest commit index sent to the member in an append */
   sentCommit = 0;
@@ -37,7 +37,7 @@ export class Progress {
   }
 
   becomeProbe(): void {
-    // `match` covers a snapshot only if the member has acknowledged it.
+    // Continue after the last acknowledged entry, because an unacknowledged snapshot may be lost.
     this.next = this.match + 1;
     this.#become('probe');
   }

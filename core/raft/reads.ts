@@ -17,7 +17,9 @@ export function askRead(m: Member, id: number): Refusal | undefined {
   return undefined;
 }
 
-/** Grants the reads whose heartbeat round a quorum has answered. */
+/**
+ * Releases the waiting reads for which a majority has answered a heartbeat sent after the request.
+ */
 export function confirmReads(m: Member): void {
   if (m.waitingReads.length === 0) return;
   const round = reachedByQuorum(m.config, (id) =>

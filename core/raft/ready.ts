@@ -28,11 +28,13 @@ export interface ReadGrant {
 export interface Ready {
   /** role, leader and term, if any of them changed; informational, not to be persisted */
   readonly status: RoleStatus | undefined;
-  /** present when it changed */
+  /** the term, vote and commit index to persist; undefined if none changed since the last Ready */
   readonly hardState: HardState | undefined;
   readonly snapshot: Snapshot | undefined;
   readonly entries: readonly Entry[];
-  /** the term, the vote, entries or a snapshot changed: not only the commit index */
+  /**
+   * true if the write must be synced to disk, because the term, vote, entries or snapshot changed
+   */
   readonly mustSync: boolean;
   /** a leader's messages that need not wait for its disk write (thesis, section 10.2.1) */
   readonly early: readonly Message[];
@@ -47,6 +49,6 @@ export interface Ready {
 export interface RoleStatus {
   readonly role: Role;
   readonly term: number;
-  /** NOBODY when not known */
+  /** id of the current leader; NOBODY if this member knows of none */
   readonly leader: MemberId;
 }

@@ -101,7 +101,8 @@ export function onAppendReply(m: Member, reply: AppendReply): boolean {
 
 function onRefusal(m: Member, progress: Progress, reply: AppendReply): void {
   const { hintIndex, hintTerm } = reply;
-  // Compacted entries cannot be compared; a snapshot will follow.
+  // If the follower's hint points into compacted entries, terms cannot be compared. Use the hint
+  // unchanged; the follower will then get a snapshot.
   const known = hintIndex >= m.log.first - 1;
   const hint = known ? m.log.conflictHint(hintIndex, hintTerm).index : hintIndex;
   if (!progress.refused(reply.index, hint)) return;

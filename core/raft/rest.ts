@@ -28,7 +28,9 @@ function isIdle(m: Member): boolean {
   return true;
 }
 
-/** Whether this follower has committed everything the leader had when it asked for rest. */
+/**
+ * Whether this follower may stop ticking: its log ends at the leader's last index, all committed.
+ */
 export function mayRest(m: Member, leaderLast: number): boolean {
   return m.log.last === leaderLast && m.log.committed === leaderLast;
 }

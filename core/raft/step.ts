@@ -7,18 +7,21 @@ import type { Message, MessageOf, MessageType } from './messages.ts';
 import { onAppendReply, onHeartbeatReply } from './replication.ts';
 import { wake } from './rest.ts';
 
-/** The result of handling a message. Messages other than `taken` cause at most a reply. */
+/**
+ * The result of handling a message. Any result other than `taken` says why the message was
+ * rejected.
+ */
 export type StepOutcome =
   | 'taken'
   /** addressed to another member */
   | 'not-for-me'
   /** from an earlier term; stale leaders and candidates are sent the current term */
   | 'stale-term'
-  /** a vote request while the current leader's lease holds */
+  /** a vote request that was ignored, because this member has recently heard from its leader */
   | 'lease'
   /** holds entries or a snapshot in a format that this build cannot read */
   | 'newer-format'
-  /** refers to entries beyond the end of this log */
+  /** the message refers to entries beyond the end of this member's log */
   | 'senseless';
 
 type Handlers = {
@@ -48,7 +51,10 @@ export function step(m: Member, message: Message): StepOutcome {
   return handler(m, message) === false ? 'senseless' : 'taken';
 }
 
-/** Compares terms before anything else (section 5.1). */
+/**
+ * Compares the message's term with this member's, and steps down for a newer term where required
+ * (section 5.1). Returns 'taken' if the message should be processed further.
+ */
 function settleTerm(m: Member, message: Message): StepOutcome {
   const { type, from, term } = message;
   if (term > m.term) {

@@ -21,20 +21,20 @@ export interface FinishedExecution
     'cell' | 'submittedAt' | 'immediate' | 'reused' | 'attempt' | 'migrations' | 'ranOn' | 'replica'
   > {
   reason: string;
-  /** ms by step, in the order of `STEPS` */
+  /** time in ms that the cell spent in each step (queue, run and so on), in the order of `STEPS` */
   readonly steps: number[];
 }
 
 export type Field = string | number | null;
 
-/** Time from submission to reply, ms, of an execution that is closed. */
+/** Task completion time of a finished execution: ms from submission to reply. */
 export function tctOf(execution: Readonly<FinishedExecution>): number {
   let sum = 0;
   for (let step = 0; step < STEPS.length; step++) sum += execution.steps[step]!;
   return sum;
 }
 
-/** Fills `row` with the columns of cells.csv; the array is used again and again. */
+/** Writes one execution's values for cells.csv into `row`, so that callers can reuse one array. */
 export function cellRow(
   row: Field[],
   execution: Readonly<FinishedExecution>,

@@ -21,7 +21,10 @@ export interface History {
   readonly sessions: readonly PastSession[];
   /** an iterable, because a reader that wants one of a million cells need not hold them all */
   readonly cells: Iterable<PastCell>;
-  /** samples of the cluster's totals; only for a run that did not keep both cells and hosts */
+  /**
+   * cluster-wide counts of hosts, GPUs and cells over time; only if the run lacks cell or host
+   * records
+   */
   readonly levels: readonly Level[];
   /** a sentence that tells the user which information this record lacks */
   readonly missing: string;
@@ -32,7 +35,9 @@ export interface History {
  */
 export interface RecordLine {
   readonly t: 'record';
-  /** the result of `fromRecordText` */
+  /**
+   * a notice that tells the user why stored history is shown instead of a replay, and what it lacks
+   */
   readonly note: string;
   readonly history: History & { readonly cells: readonly PastCell[] };
 }
@@ -46,17 +51,19 @@ export interface PastHost {
   readonly requestedAt: number;
   upAt: number;
   endAt: number;
-  /** up, released, lost or failed */
+  /** the host's final state: 'up', 'released', 'lost' or 'failed' */
   end: string;
 }
 
 export interface PastSession {
   readonly session: number;
-  /** id of its kernel, or of the session in a trace */
+  /** the kernel's id in a live system, or the session's id in a trace */
   readonly id: string;
   readonly path: string;
   readonly user: string;
-  /** false for another user's notebook, whose names the reader was not given */
+  /**
+   * false if the session's kernel id, path and user were withheld, as for another user's notebook
+   */
   readonly isKnown: boolean;
   readonly openedAt: number;
   closedAt: number;
@@ -64,13 +71,18 @@ export interface PastSession {
   readonly gpuType: string;
 }
 
-/** `reason` is '' and `ranOn` is -1 where the record does not hold them. */
+/**
+ * A cell of a recorded run. `reason` is '' and the host `ranOn` is -1 if they were not recorded.
+ */
 export interface PastCell extends FinishedExecution {
   readonly session: number;
   readonly need: Readonly<ResourceVector>;
-  /** unknown: the record has the submission and no outcome, and cannot tell whether it ran */
+  /**
+   * how the cell ended; 'unknown' if only its submission was recorded, so it may or may not have
+   * run
+   */
   status: 'completed' | 'aborted' | 'rejected' | 'unfinished' | 'unknown';
-  /** when it was answered */
+  /** when the cell was answered, in ms on the run's clock; -1 if no answer was recorded */
   endedAt: number;
 }
 

@@ -71,11 +71,16 @@ const STORED_STEPS = [
 
 export interface JournalHistory extends History {
   readonly cells: readonly PastCell[];
-  /** number of runs that could not be matched to a cell for certain; 0 if decisions are recorded */
+  /**
+   * Number of runs that could not be attributed to a cell with certainty. Always 0 if the journal
+   * includes the scheduler's decisions.
+   */
   readonly uncertain: number;
 }
 
-/** What one part of a journal says happened. `lines` are those after its `start`. */
+/**
+ * Reconstructs hosts, sessions and cells from one journal part: its `start` line and later `lines`.
+ */
 export function historyOfPart(start: JournalStart, lines: readonly JournalLine[]): JournalHistory {
   const reader = new PartReader(start, lines);
   for (const line of lines) if (line.t === 'event') reader.take(line.event, line.decided ?? []);
@@ -91,9 +96,12 @@ class PartReader {
   readonly #hosts = new Map<number, PastHost>();
   readonly #sessions = new Map<number, PastSession>();
   readonly #cells: PastCell[] = [];
-  /** cells without a recorded reply, by session and cell, and since when they run */
+  /** unanswered cells, keyed by session and cell number; `startedAt` is -1 until the cell runs */
   readonly #open = new Map<string, { readonly cell: PastCell; startedAt: number }>();
-  /** only for journal parts without recorded decisions */
+  /**
+   * infers which cell each run belongs to; only needed if the journal lacks the scheduler's
+   * decisions
+   */
   readonly #matcher: RunMatcher | undefined;
   #at: number;
 

@@ -6,7 +6,7 @@ import type { Snapshot } from '../state/snapshot.ts';
 
 /** Name of an exported journal in a run folder. */
 export const JOURNAL_FILE = 'journal.ndjson';
-/** 2: hosts are named */
+/** Version of the journal format. Version 2 added the names of hosts. */
 export const JOURNAL_VERSION = 2;
 
 /**
@@ -29,11 +29,14 @@ export interface JournalStart {
   policy: string;
   /** the complete configuration, including defaults */
   config: Config;
-  /** ms since the epoch at which `at` is 0 */
+  /** Unix time in ms that corresponds to 0 in the events' `at` timestamps */
   epochMs: number;
   /** the scheduler's state at the start of this part; absent if the scheduler started empty */
   snapshot?: Snapshot;
-  /** the events of this part have `decided`; version 0.1.0 wrote only a hash of the effects */
+  /**
+   * Set if this part's event lines include the scheduler's decisions, in `decided`. Version 0.1.0
+   * wrote only a hash of the effects.
+   */
   hasDecisions?: true;
 }
 
@@ -41,9 +44,14 @@ export interface JournalStart {
 export interface JournalEvent {
   t: 'event';
   event: Event;
-  /** nothing was decided after it: another event of its batch follows (simulated runs only) */
+  /**
+   * set if another event of the same batch follows, so that scheduling was deferred (simulator
+   * only)
+   */
   more?: true;
-  /** left out when the event led to no such decision */
+  /**
+   * the host requests, cell starts and replies that the event caused; omitted if there were none
+   */
   decided?: Decision[];
 }
 
@@ -57,7 +65,9 @@ export type Decision =
   | { kind: 'run'; session: number; cell: number; host: number }
   | ReplyDecision;
 
-/** The members mean what the columns of cells.csv with these names mean. */
+/**
+ * The recorded outcome of a cell. Each field means the same as the matching column of cells.csv.
+ */
 export interface ReplyDecision {
   kind: 'reply';
   session: number;
@@ -70,7 +80,9 @@ export interface ReplyDecision {
   migrations: number;
   immediate: boolean;
   reused: boolean;
-  /** ms by the name of the step, without steps that took no time */
+  /**
+   * time in ms that the cell spent in each step, by step name; steps that took no time are omitted
+   */
   steps: Record<string, number>;
 }
 
@@ -87,7 +99,7 @@ export interface JournalSession {
   session: number;
   kernel: string;
   user: string;
-  /** of its notebook, '' when it has none */
+  /** path of the session's notebook; '' if the session has no notebook */
   path: string;
   name: string;
 }
@@ -98,7 +110,7 @@ export interface JournalSession {
  */
 export interface JournalEffects {
   t: 'effects';
-  /** events of this part so far */
+  /** number of events that the hash covers, counted from the start of this journal part */
   events: number;
   hash: string;
 }
@@ -108,7 +120,9 @@ export function hashedText(effects: readonly Effect[]): string {
   return `${JSON.stringify(effects.filter(({ kind }) => kind !== 'fact'))}\n`;
 }
 
-/** The line of an event, with the decisions among its effects. */
+/**
+ * Builds the journal line for an event, with the host requests, cell starts and replies it caused.
+ */
 export function eventLine(event: Event, effects: readonly Effect[]): JournalEvent {
   const decided = decisionsIn(effects);
   return decided.length === 0 ? { t: 'event', event } : { t: 'event', event, decided };

@@ -6,7 +6,10 @@ export const DECIDES_OTHERWISE = "this version's scheduler does not reproduce th
 /** A hash check that is left to the caller, because core cannot compute SHA-256. */
 export interface Hashed {
   readonly text: string;
-  /** hex SHA-256 that `text` has when the scheduler has decided as recorded */
+  /**
+   * the recorded SHA-256, in hex; `text` has this hash if the replay reproduced the original
+   * effects
+   */
   readonly hash: string;
 }
 

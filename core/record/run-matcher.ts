@@ -11,10 +11,10 @@ export const START_SLACK_MS = 20;
 /** A cell that has no outcome yet. */
 interface Open {
   readonly cell: PastCell;
-  /** when the scheduler took it */
+  /** when the cell reached the scheduler */
   readonly arrivedAt: number;
   slot: number;
-  /** its run has ended, and its reply is under way */
+  /** true once the cell has finished running and only its reply is outstanding */
   isReleased: boolean;
 }
 
@@ -27,18 +27,21 @@ interface Open {
  * have happened, the matcher also compares times, and counts the matches that they do not confirm.
  */
 export class RunMatcher {
-  /** runs whose cell could not be told for certain */
+  /** number of runs that could not be attributed to a cell with certainty */
   uncertain = 0;
   readonly #open = new Map<number, Open>();
   readonly #free: number[];
-  /** by slot */
+  /** for each slot of the scheduler's execution table: when the slot was last freed */
   readonly #freedAt = new Map<number, number>();
-  /** by session */
+  /** for each session: when its latest cell was answered */
   readonly #answeredAt = new Map<number, number>();
   #slots: number;
   #isInDoubt = false;
 
-  /** `slots` and `free` are those of the snapshot with which the part begins. */
+  /**
+   * Takes the size of the scheduler's execution table and its free slots, both from the snapshot at
+   * the start of the journal part.
+   */
   constructor(slots = 0, free: readonly number[] = []) {
     this.#slots = slots;
     this.#free = [...free];
@@ -57,7 +60,8 @@ export class RunMatcher {
   }
 
   /**
-   * Notes that a cell may have ended without an event, so that slots alone are no longer reliable.
+   * Notes that a cell may have freed its execution slot without an event. From then on, a slot
+   * number alone no longer identifies a cell.
    */
   doubt(): void {
     this.#isInDoubt ||= this.#open.size > 0;
@@ -101,7 +105,7 @@ export class RunMatcher {
       case 'execution-yielded':
         this.doubt();
         break;
-      default: // ends no cell
+      default: // Other events do not end a cell, so they do not affect the matching.
     }
   }
 
@@ -129,7 +133,7 @@ export class RunMatcher {
     steps[STEP.state_commit] = stateCommitMs;
   }
 
-  /** The cell whose run began in this slot at that moment. */
+  /** Finds the cell that most likely began to run in this execution slot at `startedAt`. */
   #runIn(slot: number, startedAt: number): Open | undefined {
     const expected = this.#open.get(slot);
     const isPossible = expected?.isReleased === false && expected.arrivedAt <= startedAt;
@@ -173,7 +177,10 @@ export class RunMatcher {
     this.#open.set(slot, open);
   }
 
-  /** The journal does not say how the time of an aborted cell divides, so one step gets it all. */
+  /**
+   * Records an aborted cell. The journal has no breakdown of its time, so all time after the
+   * gateway hop is charged to `step`.
+   */
   #abort(open: Open, step: number, reason: string, at: number): void {
     const { steps, submittedAt } = open.cell;
     steps.fill(0, STEP.gateway + 1);

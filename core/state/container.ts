@@ -8,13 +8,15 @@ export interface Container {
   readonly host: number;
   role: ContainerRole;
   state: 'starting' | 'ready';
-  /** session it serves; -1 while it belongs to nobody */
+  /** id of the session that the container serves; -1 while the container is in the prewarm pool */
   session: number;
-  /** execution it was started for, by slot; -1 for none */
+  /**
+   * index in `executions.slots` of the execution that the container was started for; -1 for none
+   */
   execution: number;
-  /** replica it is or will become; -1 for none */
+  /** index of the kernel replica that the container holds or will hold; -1 for none */
   replica: number;
-  /** the session it last ran; -1 for none */
+  /** id of the session whose cell last ran in this container; -1 for none */
   lastSession: number;
 }
 

@@ -3,14 +3,18 @@ import type { Session } from './session.ts';
 import { type Share, userOf } from './share.ts';
 
 /**
- * Running sums over each kernel's current cell, so that ranking need not visit the cells that run.
- * They are rebuilt from a snapshot, so no result may depend on the order of insertion.
+ * Tracks which users have a cell in progress and which of those cells are not running, so that
+ * fair-share ranking need not visit running cells. The data is rebuilt when a snapshot is restored,
+ * so no result may depend on the order of insertion.
  */
 export class Contenders {
   /** the current cells that are neither `running` nor `suspending` */
   readonly notRunning = new Set<Execution>();
   private readonly cellsByUser = new Map<number, number>();
-  /** Counts instead of one sum, in which fractional weights would leave rounding errors. */
+  /**
+   * Number of active users with each fair-share weight. A single running sum of fractional weights
+   * would accumulate rounding errors.
+   */
   private readonly usersByWeight = new Map<number, number>();
   private readonly shares: ReadonlyMap<number, Share>;
 
@@ -32,7 +36,10 @@ export class Contenders {
     if (count(this.cellsByUser, user, -1) === 0) count(this.usersByWeight, this.weightOf(user), -1);
   }
 
-  /** Call this before the user's share gets the new weight. */
+  /**
+   * Updates the total weight for a user's new weight. Call this while `shares` still has the old
+   * one.
+   */
   changeWeight(user: number, weight: number): void {
     if (!this.cellsByUser.has(user)) return;
     count(this.usersByWeight, this.weightOf(user), -1);

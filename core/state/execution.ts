@@ -6,7 +6,7 @@ import type { Lease } from './host.ts';
 import { type ResourceVector, ZERO } from './resources.ts';
 import type { Turn } from './share.ts';
 
-/** Indexes into `Execution.steps`, in the order of the columns of cells.csv. */
+/** Names of the steps that `Execution.steps` times, in the order of the columns of cells.csv. */
 export const STEPS = [...DELAY_STEPS, ...RUN_STEPS] as const;
 export const STEP = Object.fromEntries(STEPS.map((step, index) => [step, index])) as {
   readonly [K in (typeof STEPS)[number]]: number;
@@ -47,7 +47,7 @@ export interface Part extends Lease {
 export interface Execution extends Lease {
   /** index in `ExecutionTable.slots`; effects and events call this number `execution` */
   readonly slot: number;
-  /** grows with arrival; the tie-break of queue orders */
+  /** unique id, higher for later arrivals; breaks ties in the wait queue */
   id: number;
   session: number;
   cell: number;
@@ -63,43 +63,52 @@ export interface Execution extends Lease {
    * behind the previous one
    */
   idleMs: number;
-  /** ms charged to each step so far */
+  /** time in ms that the cell has spent in each step so far, in the order of `STEPS` */
   readonly steps: number[];
-  /** step that time is charged to since `stepSince` */
+  /** index in `STEPS` of the step that the cell has been in since `stepSince` */
   step: number;
   stepSince: number;
   attempt: number;
-  /** how often the policy suspended the cell; with `attempt`, keys the random draws */
+  /**
+   * number of times the cell was suspended; added to `attempt` to seed the simulator's latencies
+   */
   suspensions: number;
   migrations: number;
-  /** GPUs are committed on this host; -1 when none are */
+  /** id of the host on which the cell holds GPUs now; -1 if it holds none */
   host: number;
-  /** host of the latest run; -1 when it never ran */
+  /** id of the host of the cell's latest run; -1 if the cell has never run */
   ranOn: number;
   replica: number;
   container: number;
   reason: Reason;
   immediate: boolean;
   reused: boolean;
-  /** whether user code has run: from then on waiting is charged to `suspended` */
+  /**
+   * set once the policy has suspended a run of the cell; later waits count as the step `suspended`
+   */
   started: boolean;
   executedAt: number;
   servedMs: number;
-  /** run on a replica other than the last executor, if possible */
+  /** true if the cell should run on a different replica than the previous cell, to test failover */
   moves: boolean;
   /** the cell has waited for the GPUs that its kernel's process is bound to */
   awaitedOwnCard: boolean;
-  /** replicas may be placed or moved for it above the subscription limit */
+  /** true if replicas may exceed a host's subscription limit in order to run this cell */
   isOverLimit: boolean;
   /** the cell may not take GPUs now, because of its user's quota; set by `applyQuotas` */
   isOverQuota?: boolean;
-  /** replicas that yielded this attempt, as a bit set */
+  /**
+   * bit set of the replicas that were chosen for the cell but reported that they could not run it
+   */
   yielded: number;
   /** the pending host that is expected to serve this execution; -1 for none */
   nominated: number;
   /** when the execution began to wait for GPUs; -1 if it is not waiting */
   waitingSince: number;
-  /** when the execution was first found starving as the longest waiter; -1 otherwise */
+  /**
+   * when the execution was first seen as the oldest in the queue with a wait beyond `starvationMs`;
+   * -1 until then
+   */
   firstSince: number;
   rate: number;
   /** hosts whose next free GPUs are reserved for this execution */
@@ -114,7 +123,9 @@ export interface Execution extends Lease {
   turn: Turn | undefined;
 }
 
-/** The parts of an execution that has a host; an execution that is no gang is its own only part. */
+/**
+ * The execution's allocation on each of its hosts. A single-host execution is its own only part.
+ */
 export function partsOf(execution: Execution): readonly Part[] {
   return execution.parts ?? [execution];
 }
@@ -124,7 +135,7 @@ export function isUnderWay({ state }: Execution): boolean {
   return state === 'running' || state === 'suspending' || state === 'suspended';
 }
 
-/** Whether the container is the execution's, or that of one of its parts. */
+/** Whether the execution uses this container, on any of its hosts. */
 export function usesContainer(execution: Execution, id: number): boolean {
   if (execution.container === id) return true;
   return execution.host !== -1 && (execution.parts?.some((part) => part.container === id) ?? false);
@@ -176,7 +187,7 @@ function newExecution(slot: number): Execution {
   };
 }
 
-/** All executions under way, by slot. */
+/** The records of executions, indexed by slot. `free` lists the slots that can be reused. */
 export interface ExecutionTable {
   readonly slots: Execution[];
   readonly free: number[];
@@ -188,7 +199,10 @@ export function newExecutionTable(): ExecutionTable {
   return { slots: [], free: [], nextId: 0, nextTicket: 1 };
 }
 
-/** A fresh record; the caller sets need, session and cell. */
+/**
+ * Returns a reset execution record, reusing a free slot if any. The caller sets need, session and
+ * cell.
+ */
 export function allocateExecution(table: ExecutionTable): Execution {
   const slot = table.free.pop();
   let execution: Execution;
@@ -240,7 +254,7 @@ export function freeExecution(table: ExecutionTable, execution: Execution): void
 export function enterStep(execution: Execution, step: number, at: number): void {
   execution.steps[execution.step]! += at - execution.stepSince;
   execution.stepSince = at;
-  // Once user code has run, whatever it waits for is part of its suspension.
+  // After a cell's first suspension, all its waiting counts as time in suspension.
   execution.step = execution.started ? STEP.suspended : step;
 }
 

@@ -4,29 +4,37 @@ import type { ResourceVector } from './resources.ts';
 /** Less than 0 when `a` comes before `b`; total, with the id as the last tie-break. */
 export type HostComparator = (a: Host, b: Host) => number;
 
-/** What a search asks for. */
+/** The conditions that a host must meet in a search of the host index. */
 export interface HostQuery {
   /** only hosts with at least these idle resources match; null for no minimum */
   readonly need: Readonly<ResourceVector> | null;
   /** the caller's own filter, called for each candidate host */
   readonly accept: (host: Host) => boolean;
-  /** GPU-millis that the new replica would subscribe to */
+  /** thousandths of a GPU that the new replica would add to the host's subscriptions */
   readonly claim: number;
-  /** a host matches only if (subscribed + `claim`) / its GPU-millis is at most this */
+  /** highest allowed ratio of a host's subscribed GPUs, including `claim`, to its total GPUs */
   readonly mostClaimed: number;
 }
 
-/** Numbers kept for each node: the largest idle of its subtree by dimension, … */
+/**
+ * Offsets into a tree node's entries in `bounds`. The first four entries hold the largest idle
+ * amount of each resource among the hosts below the node.
+ */
 const IDLE_GPU = 0;
 const IDLE_CPU = 1;
 const IDLE_MEMORY = 2;
 const IDLE_VRAM = 3;
-/** … and what bounds the subscription ratio from below: least subscribed, largest spec GPUs. */
+/**
+ * Offsets of the fewest subscribed GPUs and the most total GPUs among the hosts below a tree node.
+ * Their quotient is a lower bound on those hosts' subscription ratios.
+ */
 const LEAST_SUBSCRIBED = 4;
 const LARGEST_SPEC = 5;
 const BOUNDS = 6;
 
-/** Hosts with this many idle GPUs or more share a level. */
+/**
+ * The index groups hosts by their count of idle GPUs. Counts from this one up form a single group.
+ */
 const TOP_LEVEL = 31;
 
 /**
@@ -42,9 +50,9 @@ const TOP_LEVEL = 31;
 export class HostIndex {
   private readonly comparators: readonly HostComparator[];
   private capacity = 16;
-  /** owner of each leaf, up or not; undefined once it is gone */
+  /** the host assigned to each leaf of the tree, up or not; undefined once the host is gone */
   private owners: (Host | undefined)[] = [];
-  /** owner of each leaf while it is up */
+  /** the searchable host at each leaf of the tree; undefined while that host is not up */
   private leaves: (Host | undefined)[] = [];
   private winners: (Host | undefined)[][] = [];
   private bounds = new Float64Array(0);
@@ -58,26 +66,28 @@ export class HostIndex {
     this.clear();
   }
 
-  /** Gives a host its leaf; hosts must come in the order of their ids. */
+  /**
+   * Assigns a leaf of the tree to a new host. Hosts must be registered in ascending order of id.
+   */
   expect(host: Host): void {
     if (this.owners.length === this.capacity) this.compact();
     host.leaf = this.owners.length;
     this.owners.push(host);
   }
 
-  /** The host is up: searches find it. */
+  /** Makes a host that is up visible to searches. */
   add(host: Host): void {
     this.leaves[host.leaf] = host;
     this.mark(host.leaf);
   }
 
-  /** The host takes no work any more, for now or for good. */
+  /** Hides a host from searches. The host keeps its leaf, so that `add` can bring it back. */
   remove(host: Host): void {
     this.leaves[host.leaf] = undefined;
     this.mark(host.leaf);
   }
 
-  /** The host is gone: its leaf may go to another. */
+  /** Removes a host permanently, so that its leaf of the tree can be reused. */
   retire(host: Host): void {
     this.remove(host);
     this.owners[host.leaf] = undefined;
@@ -89,7 +99,10 @@ export class HostIndex {
     if (host.leaf !== -1) this.mark(host.leaf);
   }
 
-  /** Whether some host has `need` idle in each dimension, though perhaps not in all at once. */
+  /**
+   * A quick test that is false only if no host has `need` idle. Each resource is checked
+   * separately, so true does not guarantee that a single host has them all.
+   */
   mayFit(need: Readonly<ResourceVector>): boolean {
     this.settle();
     return this.covers(1, need);
@@ -139,7 +152,10 @@ export class HostIndex {
     return this.search(order, query, first === left ? left + 1 : left, found);
   }
 
-  /** Searches the hosts of one level in id order. If `warm` is undefined, any host may match. */
+  /**
+   * Finds the best fit among the hosts with `level` whole idle GPUs. `warm` selects hosts with
+   * (true) or without (false) a prewarmed container, or both (undefined).
+   */
   private searchLevel(
     query: HostQuery,
     level: number,
@@ -148,7 +164,7 @@ export class HostIndex {
     best: Host | undefined,
   ): Host | undefined {
     if ((this.levelsOf(node, warm) & (1 << level)) === 0) return best;
-    // No host of this level has fewer idle GPUs, and the remaining hosts have higher ids.
+    // `best` cannot be beaten: no remaining host has fewer idle GPUs, and ties go to the lower id.
     if (best !== undefined && best.idle.gpuMillis === level * 1000) return best;
     if (!this.mayHold(node, query)) return best;
     if (node >= this.capacity) {
@@ -201,7 +217,9 @@ export class HostIndex {
     this.dirty = [];
   }
 
-  /** Carries a changed leaf towards the root, as far as anything above changes. */
+  /**
+   * Updates a changed leaf and its ancestors, stopping at the first ancestor that is unaffected.
+   */
   private replay(leaf: number): void {
     const host = this.leaves[leaf];
     const owner = this.owners[leaf];
@@ -251,7 +269,10 @@ export class HostIndex {
     return differs;
   }
 
-  /** Whether a bound or a set of levels of the node has changed. */
+  /**
+   * Recomputes a node's resource bounds and sets of idle-GPU counts from its children. Returns true
+   * if any changed.
+   */
   private combineBounds(node: number): boolean {
     const left = 2 * node;
     const { bounds, warmLevels, coldLevels } = this;

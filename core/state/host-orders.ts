@@ -11,12 +11,16 @@ function subscribedRatioDifference(a: Host, b: Host): number {
 
 /** The orders in which hosts can be searched. The host id breaks ties, so each is total. */
 export const HOST_ORDERS = {
-  /** lowest subscribed / spec GPUs, then most idle GPUs */
+  /**
+   * hosts with the lowest ratio of subscribed to total GPUs first, then those with most idle GPUs
+   */
   'least-subscribed': (a, b) =>
     subscribedRatioDifference(a, b) || b.idle.gpuMillis - a.idle.gpuMillis || a.id - b.id,
-  /** most idle GPUs */
   'most-idle': (a, b) => b.idle.gpuMillis - a.idle.gpuMillis || a.id - b.id,
-  /** highest subscribed / spec GPUs, then fewest idle GPUs */
+  /**
+   * hosts with the highest ratio of subscribed to total GPUs first, then those with fewest idle
+   * GPUs
+   */
   'most-subscribed': (a, b) =>
     subscribedRatioDifference(b, a) || a.idle.gpuMillis - b.idle.gpuMillis || a.id - b.id,
 } as const satisfies Record<string, HostComparator>;

@@ -3,12 +3,14 @@ import { assert } from '../errors.ts';
 import type { TrackedKeeper } from './keeper.ts';
 import { addInto, copyVector, type ResourceVector, subtractFrom, vector } from './resources.ts';
 
-/** Most devices that a bit set of leases can name. */
+/**
+ * Maximum number of GPUs per host that can be tracked individually, as bits of a 32-bit integer.
+ */
 export const MAX_DEVICES = 31;
 
 export type HostState = 'pending' | 'up' | 'draining' | 'releasing' | 'gone';
 
-/** One GPU server: its vectors, its devices and what is on it. Plain data. */
+/** One GPU server: its resources, GPU devices and containers. Plain data. */
 export interface Host {
   readonly id: number;
   readonly type: number;
@@ -19,26 +21,33 @@ export interface Host {
   /** an operator ordered the drain, so a failed migration does not cancel it */
   drainOrdered: boolean;
   readonly spec: ResourceVector;
-  /** spec - allocated - excluded */
+  /** free resources: the capacity `spec`, less `allocated` and less the excluded GPUs */
   idle: ResourceVector;
   allocated: ResourceVector;
-  /** sum over the replicas and containers placed here; may exceed spec */
+  /** total needs of the replicas on this host or migrating to it; may exceed the capacity `spec` */
   subscribed: ResourceVector;
-  /** bit d: device d is whole, idle and not excluded */
+  /** bit set of the GPUs that are entirely unallocated and not excluded from use */
   freeDevices: number;
-  /** bit d: device d must not be used */
+  /** bit set of the GPUs that must not be used */
   excludedDevices: number;
   /** the excluded devices that do not exist, on a live host with fewer GPUs than its type */
   missingDevices?: number;
-  /** bit d: no cell leases device d, but a process holds it and cannot free it */
+  /** bit set of the GPUs that no cell leases, but that a process occupies and cannot free */
   heldDevices: number;
-  /** processes of replicas that have had GPUs here */
+  /** records of the replica processes that have used this host's GPUs */
   readonly keepers: TrackedKeeper[];
-  /** count of leases so far; the source of `Keeper.turn` */
+  /**
+   * number of GPU leases on this host so far; copied to `Keeper.turn` to order processes by last
+   * use
+   */
   turns: number;
-  /** GPU-millis of each device that are in use by shares; 0 where it is whole or idle */
+  /**
+   * for each GPU: the thousandths leased as fractions; 0 if the GPU is idle or leased as a whole
+   */
   readonly sharedMillis: number[];
-  /** containers placed here, ready or starting, of kernels and executions; not the pool */
+  /**
+   * ids of this host's ready or starting containers that serve replicas or cells; excludes `pool`
+   */
   readonly containers: number[];
   /** idle containers of the prewarm pool, least recently used first */
   readonly pool: number[];
@@ -46,9 +55,11 @@ export interface Host {
   poolStarting: number;
   /** pool containers that serve an execution and will come back */
   poolTaken: number;
-  /** executions that run here */
+  /** number of executions that are running on this host */
   running: number;
-  /** GPU size class of the placement pool it belongs to; 0 for none */
+  /**
+   * the job size class that this host serves under a placement such as `gandiva-pools`; 0 for none
+   */
   poolClass: number;
   /** id of the waiting execution that gets the next free GPUs here; -1 for none */
   reservedFor: number;
@@ -56,7 +67,7 @@ export interface Host {
   reservedForSession: number;
   /** for a pending host: the resources promised to waiting work */
   nominated: ResourceVector;
-  /** place in the host index; -1 once gone */
+  /** position of this host's leaf in the `HostIndex` tree; -1 once the host is gone */
   leaf: number;
   requestedAt: number;
   upAt: number;
@@ -64,9 +75,12 @@ export interface Host {
   end: 'up' | 'released' | 'lost' | 'failed';
   /** when the host's last container left; -1 while it has containers */
   emptySince: number;
-  /** GPU-millis bound to executions: `allocated` holds those of whole sessions too */
+  /**
+   * thousandths of a GPU that cells hold now; unlike `allocated`, excludes GPUs held by idle
+   * kernels
+   */
   boundGpuMillis: number;
-  /** totals for hosts.csv; GPU-ms bound to executions up to `boundSince` */
+  /** integral of `boundGpuMillis` over time in ms, up to `boundSince`; reported in hosts.csv */
   boundGpuMs: number;
   boundSince: number;
   executions: number;
@@ -117,9 +131,9 @@ export function newHost(id: number, typeIndex: number, type: HostType, at: numbe
 
 /** The GPU devices that an execution or replica holds on a host, if device ids are tracked. */
 export interface Lease {
-  /** whole devices, as a bit set */
+  /** bit set of the GPUs that are leased as a whole */
   devices: number;
-  /** device of which a share is held; -1 for none */
+  /** id of the GPU of which a fraction is leased; -1 for none */
   sharedDevice: number;
 }
 
@@ -189,7 +203,10 @@ function lowestOf(devices: number): number {
   return 31 - Math.clz32(devices & -devices);
 }
 
-/** `wanted` is a bit set of specific devices to take, or 0 for any. */
+/**
+ * Takes GPUs from the host and records them in `lease`. `wanted` is a bit set of specific GPUs to
+ * take, or 0 for any.
+ */
 function takeDevices(host: Host, gpuMillis: number, lease: Lease, wanted: number): void {
   lease.devices = 0;
   lease.sharedDevice = -1;
@@ -281,14 +298,20 @@ export function excludedGpuMillis(host: Host): number {
   return 1000 * countBits(host.excludedDevices);
 }
 
-/** Counts GPUs that an execution binds (above 0) or gives back. */
+/**
+ * Updates the host's GPU-time accounting when a cell takes GPUs or, if `gpuMillis` is negative,
+ * gives them back.
+ */
 export function countBound(host: Host, gpuMillis: number, at: number): void {
   host.boundGpuMs += host.boundGpuMillis * (at - host.boundSince);
   host.boundSince = at;
   host.boundGpuMillis += gpuMillis;
 }
 
-/** Builds the message only on failure, because the callers run for every cell. */
+/**
+ * Throws an assertion error about the host. Callers run for every cell, so they use this instead of
+ * `assert` to avoid building the message each time.
+ */
 function fail(host: Host, what: string): void {
   assert(false, `host ${host.id} ${what}`);
 }

@@ -3,7 +3,7 @@ export interface Keeper {
   /** the process's GPUs, in the order in which it sees them */
   cards: readonly number[];
   isParked: boolean;
-  /** memory on all its GPUs, contexts included */
+  /** the process's memory on all its GPUs, including CUDA contexts */
   keptMb: number;
   canPark: boolean;
   canRestart: boolean;
@@ -18,9 +18,12 @@ export interface Keeper {
 export interface TrackedKeeper extends Keeper {
   readonly container: number;
   readonly session: number;
-  /** `cards` as a bit set */
+  /** the ids of the process's GPUs (`cards`), as a bit set */
   devices: number;
-  /** true once CUDA is known to have started; until then `cards` is just the last lease */
+  /**
+   * true once CUDA is known to have started in the process; until then, `cards` only lists the GPUs
+   * that its latest cell leased
+   */
   isKnown: boolean;
   /** the host reports that the process can be neither parked nor restarted */
   isStuck: boolean;

@@ -14,9 +14,9 @@ import type { Replica, Session } from './session.ts';
 import { fact, type State } from './state.ts';
 
 /**
- * The only place where vectors of hosts change. Each function changes the host, the totals and the
- * host index together, so that they cannot drift apart. *Allocated* is what a host has given away,
- * to runs of cells or to whole sessions; *bound* is what running cells use.
+ * Allocates and releases the resources of hosts. Each function changes the host, the cluster's
+ * totals and the host index together, so that they cannot drift apart. *Allocated* GPUs are those
+ * given to cells or to whole sessions; *bound* GPUs are those that cells use.
  */
 
 /**
@@ -39,13 +39,16 @@ export function canAllocate(
   );
 }
 
-/** Allocates the execution's vector on a host, on the devices `wanted` if not 0, and binds it. */
+/**
+ * Allocates the execution's resources on a host, and counts its GPUs as in use by a cell. `wanted`
+ * is a bit set of specific GPUs, or 0 for any.
+ */
 export function allocate(state: State, execution: Execution, host: Host, wanted = 0): void {
   execution.host = host.id;
   allocatePart(state, execution, execution, wanted);
 }
 
-/** As `allocate`, for all parts of a gang. */
+/** Allocates the resources of a multi-host job on each of its hosts. */
 export function allocateParts(state: State, gang: Execution, parts: readonly Part[]): void {
   gang.parts = parts;
   gang.host = parts[0]!.host;
@@ -118,7 +121,7 @@ function bill(state: State, host: Host, gpuMillis: number): void {
   if (gpus > 0) state.totals.billedPricePerHour += (gpuMillis / 1000 / gpus) * pricePerHour;
 }
 
-/** Binds GPUs that are allocated to the execution, or to its session. */
+/** Counts GPUs that are already allocated as in use by this cell, for reports and billing. */
 export function bind(state: State, execution: Execution, host: number): void {
   countBinding(state, execution, state.hosts[host]!, execution.need.gpuMillis, 1);
 }
@@ -140,7 +143,9 @@ function countBinding(
   fact(state, sign === 1 ? 'bind' : 'unbind', host.id, session, cell, gpuMillis, '');
 }
 
-/** Allocates a whole session on the host of its replica, until the replica goes. */
+/**
+ * Allocates all of a session's resources on its replica's host, for the lifetime of the replica.
+ */
 export function reserve(state: State, session: Session, replica: Replica, host: Host): void {
   const { need } = session;
   allocateOn(host, need, replica, state.config.deviceIds);

@@ -3,13 +3,15 @@
  * is only a hint, so `settle` checks the state again before it acts. Plain data.
  */
 export interface Marks {
-  /** a mark was set since the current round of `settle` began */
+  /**
+   * true if work was flagged during the current iteration of `settle`, so that another must follow
+   */
   any: boolean;
   /** kernels that lack replicas, by session */
   readonly kernels: number[];
   /** slots of executions that may be able to start, or whose reason for waiting has changed */
   readonly cells: number[];
-  /** hosts on which GPUs came back */
+  /** ids of the hosts on which GPUs may have become free */
   readonly hosts: number[];
   /** hosts whose pool of prewarmed containers may be too small */
   readonly pools: number[];
@@ -21,7 +23,7 @@ export interface Marks {
   fleet: boolean;
   /** a scaling round is due */
   round: boolean;
-  /** an idle host has got work, so the policy may want another */
+  /** true if an idle host has just got work, so that the policy may want to add a spare host */
   load: boolean;
 }
 
@@ -54,7 +56,7 @@ export function markCell({ marks }: Marked, execution: number): void {
   marks.cells.push(execution);
 }
 
-/** GPUs came back on the host. */
+/** Tells `settle` that GPUs may have become free on the host, so that it retries waiting cells. */
 export function markHost({ marks }: Marked, host: number): void {
   marks.any = true;
   if (!marks.hosts.includes(host)) marks.hosts.push(host);

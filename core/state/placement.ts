@@ -5,7 +5,7 @@ import type { HostOrder } from './host-orders.ts';
 /** A request for a host for one container: the filter, and the inputs to the choice. */
 export interface PlacementRequest {
   readonly query: HostQuery;
-  /** whether GPUs are allocated with the placement */
+  /** true if placing the container also allocates its GPUs, instead of only subscribing to them */
   readonly commits: boolean;
   readonly gpuMillis: number;
   readonly session: number;
@@ -28,12 +28,14 @@ export interface Hosts {
 export interface Placement {
   readonly name: string;
   readonly summary: string;
-  /**
-   * the host orders that `choose` searches when a replica only subscribes, and when it allocates
-   */
+  /** the order in which `choose` searches hosts if the placement allocates no GPUs */
   readonly claimOrder?: HostOrder;
+  /** the order in which `choose` searches hosts if the placement allocates GPUs */
   readonly commitOrder?: HostOrder;
-  /** the pool that an idle host joins with its first execution, until it is idle again */
+  /**
+   * Maps an execution's GPU need to a host pool. An idle host joins the pool of its first
+   * execution, and leaves the pool when it is idle again.
+   */
   readonly poolOf?: (gpuMillis: number) => number;
   readonly choose: (hosts: Hosts, request: PlacementRequest) => Host | undefined;
 }

@@ -37,23 +37,29 @@ export interface Session {
   state: 'open' | 'closing' | 'closed';
   need: Readonly<ResourceVector>;
   gpuType: string;
-  /** sessions of one user have the same number; -1 where it is not known */
+  /** id of the session's user; -1 if the user is not known */
   user: number;
   /** GPUs that the latest cell asked for; before the first cell, the session's request */
   lastGpuMillis: number;
   openedAt: number;
-  /** `idle`: no containers, by policy or reclaimed; `placed`: its replicas have or await hosts */
+  /**
+   * `idle`: the kernel has no replicas, because it was stopped or the policy keeps none. `placed`:
+   * its replicas are on hosts or wait for hosts.
+   */
   kernel: 'idle' | 'placed';
   replicas: Replica[];
   /** number of replicas that the kernel should have while it is placed */
   readonly replicaCount: number;
   migrations: Migration[];
-  /** execution under way, by slot; -1 for none */
+  /** index in `executions.slots` of the kernel's current cell, running or waiting; -1 for none */
   active: number;
   /** slots of the executions queued behind `active`, oldest first */
   queue: number[];
-  /** replica and container of the last execution; -1 before the first */
+  /**
+   * index of the replica that ran the latest cell; -1 if none has, or after it was moved or stopped
+   */
   lastReplica: number;
+  /** id of the container that ran the latest cell; -1 before the first cell */
   lastContainer: number;
   executed: number;
   deviceLoaded: boolean;
@@ -61,15 +67,25 @@ export interface Session {
   checkpointed: boolean;
   /** when the session was opened, or a cell was last submitted, started or ended */
   lastActiveAt: number;
-  /** the last executor holds a value that cannot move to another replica */
+  /**
+   * true if the replica that ran the latest cell holds a value that cannot move to another replica
+   */
   pinned: boolean;
-  /** see SessionPinned; only the live system sets it */
+  /**
+   * how firmly the replica that ran the latest cell must stay on its host (see `SessionPinned`);
+   * only the live system sets this
+   */
   stays?: 'preferred' | 'required' | undefined;
-  /** see SessionLimited; only the live system sets it */
+  /**
+   * the user's limit on GPUs held at once (see `SessionLimited`); only the live system sets this
+   */
   quota?: { readonly user: number; readonly gpuMillis: number };
-  /** attempt number of placements, a key of random choices */
+  /**
+   * number of times the kernel's replicas were placed or moved; seeds random host choices and
+   * latencies
+   */
   placements: number;
-  /** since when its replicas wait for hosts; -1 when they do not */
+  /** when the kernel began to wait for hosts for its replicas; -1 if it is not waiting */
   waitingSince: number;
   /** when the session was first found starving at the head of the placement queue; -1 otherwise */
   firstSince: number;
@@ -148,7 +164,7 @@ export function isBeingMoved(session: Session, replica: number): boolean {
   return false;
 }
 
-/** Replicas that take part in its log, whether or not their processes run. */
+/** The number of replicas that vote in the kernel's Raft group, even if their process is down. */
 export function votingReplicas(session: Session): number {
   let voting = readyReplicas(session);
   for (const replica of session.replicas) if (replica.state === 'recovering') voting++;

@@ -6,13 +6,19 @@ export interface Share {
   readonly user: number;
   weight: number;
   priority: number;
-  /** GPUs of the user's running cells; background cells count in part */
+  /**
+   * thousandths of a GPU that the user's running cells hold; background cells are weighted by the
+   * option `backgroundCharge`
+   */
   charged: number;
-  /** moving average of `charged` */
+  /** the user's recent GPU usage, in thousandths of a GPU: a moving average of `charged` */
   lately: number;
-  /** moving average of the GPUs used in first time slices, which may jump the queue */
+  /**
+   * moving average of the thousandths of a GPU that the user's cells got for first time slices,
+   * which may jump the queue; limits further jumping
+   */
   early: number;
-  /** when the averages were last updated */
+  /** when the moving averages `lately` and `early` were last updated */
   at: number;
 }
 
@@ -25,16 +31,21 @@ export interface Turn {
   /** Set for a job of `nbos run`, which comes after its user's cells and earlier jobs. */
   isJob?: true;
   /**
-   * The cell's place in the queue. These three change only when the queue is sorted again, and are
-   * not kept up to date while the cell runs.
+   * The cell's `URGENCY` level. With `priority` and `standing`, it sets the cell's place in the
+   * queue. The three fields are updated only when the queue is sorted, and not while the cell runs.
    */
   urgency: number;
   priority: number;
-  /** the user's `lately` divided by the user's weight; lower comes first */
+  /**
+   * the user's recent GPU usage divided by the user's weight; cells with lower values come first
+   */
   standing: number;
-  /** the cell's part of its user's `charged` */
+  /** thousandths of a GPU that this cell now adds to its user's usage, `Share.charged` */
   charged: number;
-  /** end of the slice that was added to its user's `early`; -1 for none */
+  /**
+   * End of the time slice that was charged in advance to the user's allowance for jumping the queue
+   * (`Share.early`); -1 for none. A cell that stops sooner is refunded the rest.
+   */
   earlyUntil: number;
   /** when the cell last got its GPUs */
   runsSince: number;
@@ -42,17 +53,24 @@ export interface Turn {
   stoppedAt: number;
   /** total length of the cell's earlier suspensions */
   suspendedMs: number;
-  /** time that the cell has held GPUs for parking and restoring */
+  /** total time spent moving the cell's GPU memory to host memory and back, for suspensions */
   overheadMs: number;
   /** the cell's GPU memory without CUDA contexts, as last reported by its host */
   usedMb: number;
-  /** the GPUs that its process returns to, as a bit set */
+  /** bit set of the GPUs that the suspended cell held, and needs again in order to resume */
   devices: number;
-  /** no suspension or resumption before this moment: set after a refusal and after adoption */
+  /**
+   * The cell is neither suspended nor resumed before this time. Set when its host refuses a
+   * suspension, and when a restarted scheduler takes over the suspended cell.
+   */
   refusedUntil: number;
   /** a cell that starved or was interrupted is not suspended again before this moment */
   protectedUntil: number;
-  /** A paused process cannot handle an interrupt, so the first one resumes the cell at once. */
+  /**
+   * Progress of a user's interrupt, which a paused process cannot handle. `waits`: the first
+   * interrupt, which resumes the cell with top urgency. `served`: the cell has resumed.
+   * `waits-again`: the cell was interrupted during a later suspension.
+   */
   interrupt: 'none' | 'waits' | 'served' | 'waits-again';
   /**
    * `open`: the cell waits for its user, so it gives way to any other cell. `answered`: the user
@@ -89,10 +107,12 @@ interface ShareContext {
   readonly shares: Map<number, Share>;
 }
 
-/** Time constant of `early`, in slices. */
+/** Time constant of the moving average `Share.early`, as a number of time slices. */
 const EARLY_SLICES = 30;
 
-/** The key of the session's share. A session without a known user counts as its own user. */
+/**
+ * The session's user id for fair sharing. A session without a known user gets its own negative id.
+ */
 export function userOf({ id, user }: { readonly id: number; readonly user: number }): number {
   return user === -1 ? -1 - id : user;
 }
@@ -119,7 +139,10 @@ export function shareToChange(state: ShareContext, user: number): Share {
   return share;
 }
 
-/** The amount that running for `slices` time slices on these GPUs adds to `early`. */
+/**
+ * How much of a user's allowance for jumping the queue (`Share.early`) is used by running on these
+ * GPUs for `slices` time slices.
+ */
 export function earlyOf(gpuMillis: number, slices: number): number {
   return (gpuMillis * slices) / EARLY_SLICES;
 }

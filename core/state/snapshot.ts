@@ -9,7 +9,10 @@ import type { Share } from './share.ts';
 import { type PoolEstimate, type Scaling, type State, seesCluster } from './state.ts';
 import type { Totals } from './totals.ts';
 
-/** Version of the snapshot's form; a newer one is refused. 3: hosts have keepers. */
+/**
+ * Version of the snapshot format; newer snapshots are refused. Version 3 added `Host.keepers`, the
+ * processes that keep GPU memory.
+ */
 export const SNAPSHOT_VERSION = 3;
 const OLDEST_VERSION = 2;
 
@@ -41,7 +44,7 @@ export interface Snapshot {
   readonly inBatch: boolean;
   readonly policyState: PolicyState;
   readonly reservations: number;
-  /** only where users take turns */
+  /** the users' fair-share state; present only with `queueOrder=fair` */
   readonly turns?: { readonly shares: readonly Share[]; readonly isTimerArmed: boolean };
 }
 
@@ -51,7 +54,7 @@ export function takeSnapshot(state: State): Snapshot {
     version: SNAPSHOT_VERSION,
     policy: state.policy.name,
     now: state.now,
-    // Index leaves are not saved: `restoreState` assigns new ones.
+    // Do not save the hosts' positions in the search index: `restoreState` assigns new ones.
     hosts: state.hosts.map((host) => ({ ...host, leaf: -1 })),
     up: state.up,
     pending: state.pending,
@@ -139,7 +142,10 @@ export function restoreState(state: State, source: Snapshot): void {
   }
 }
 
-/** Members of totals, marks and scaling that version 2 lacks keep the values of a new state. */
+/**
+ * Adds the fields that a version 2 snapshot lacks, in place. Fields of `totals`, `marks` and
+ * `scaling` that are not set here keep their initial values when the snapshot is restored.
+ */
 function upgradeFrom2({ hosts, sessions, executions, totals }: Snapshot): void {
   const used = hosts.filter(({ allocated }) => allocated.gpuMillis > 0);
   totals.usedHostGpuMillis = used.reduce((sum, { spec }) => sum + spec.gpuMillis, 0);

@@ -25,15 +25,21 @@ import {
 
 /** The autoscaler's state between scaling rounds. Plain data. */
 export interface Scaling {
-  /** demanded / busy GPUs at the last rounds, newest last */
+  /**
+   * the ratio of GPUs that open sessions ask for to GPUs in use, at recent scaling rounds; newest
+   * last
+   */
   samples: number[];
-  /** highest subscription ratio that a host may have: the mean of the samples, within bounds */
+  /**
+   * highest subscription ratio that a host may have: the recent mean ratio of demanded to busy
+   * GPUs, clamped between 1 and `maxSubscriptionRatio`
+   */
   limit: number;
   /** since when the cluster has had more hosts than the load needs; -1 if it has no excess */
   excessSince: number;
-  /** whether the timer of the next round is set */
+  /** whether the timer for the next scaling round is set */
   armed: boolean;
-  /** hosts that are being given back but count until they are gone */
+  /** number of hosts being released; they count toward the cluster's maximum until they are gone */
   releasing: number;
   /** no host is asked for before this moment, because the last request failed */
   backOffUntil: number;
@@ -43,7 +49,10 @@ export interface Scaling {
   wanted: readonly [least: number, most: number] | null;
 }
 
-/** Arrivals and holding times, for pools sized by Little's law. Two half-windows. Plain data. */
+/**
+ * Counts cell arrivals and the time that cells held containers, to size the prewarm pool by
+ * Little's law. Covers the current and the previous half of `prewarmWindowMs`. Plain data.
+ */
 export interface PoolEstimate {
   windowStart: number;
   arrivals: number;
@@ -65,11 +74,13 @@ export interface State {
   readonly placement: Placement;
   readonly hostTypes: readonly HostType[];
   readonly bounds: HostBounds;
-  /** whether `fact` effects are wanted, and for which cell refusals are explained */
+  /** whether to emit `fact` effects, which describe the scheduler's decisions for reports */
   readonly facts: boolean;
+  /** the cell for which to report why each host refused it; null for none */
   readonly explain: { readonly session: number; readonly cell: number } | null;
-  /** whether kernels live as long as their sessions, and whether they reserve their GPUs */
+  /** true if a kernel's containers last for the session, false if each cell gets a container */
   readonly keepsKernels: boolean;
+  /** true if a kernel holds its GPUs even between cells */
   readonly reserves: boolean;
   /** whether the scheduler tracks the GPU memory that idle processes keep */
   readonly keepsGpus: boolean;
@@ -82,8 +93,9 @@ export interface State {
   effects: Effect[];
 
   readonly hosts: Host[];
-  /** ids of hosts that are up (not draining), pending ones, draining ones, in order of arrival */
+  /** ids of the hosts that are up and not draining, in the order in which they entered service */
   readonly up: number[];
+  /** ids of the hosts that were requested and are not up yet */
   readonly pending: number[];
   readonly draining: number[];
   readonly hostsOfType: number[];
@@ -103,7 +115,7 @@ export interface State {
   /** number of sessions in `placementQueue` for each `waitingAs` key */
   readonly placementNeeds: Map<string, number>;
   policyTimerArmed: boolean;
-  /** by user; kept only where users take turns */
+  /** each user's fair-share weight and GPU usage, by user id; used with `queueOrder=fair` */
   readonly shares: Map<number, Share>;
   turnTimerArmed: boolean;
   /** whether any session has had a `quota` */
@@ -115,9 +127,12 @@ export interface State {
   readonly index: HostIndex;
   readonly orders: Readonly<Record<HostOrder, number>>;
   readonly queue: WaitQueue;
-  /** kept only if `knowsUsers` */
+  /**
+   * the cells in progress on each host; only with fair sharing or a policy that inspects the
+   * cluster
+   */
   readonly runs: RunIndex | undefined;
-  /** kept only where users take turns */
+  /** the users and cells that compete for GPUs; only with `queueOrder=fair` */
   readonly contenders: Contenders | undefined;
   /** number of hosts that are reserved for waiting executions */
   reservations: number;
@@ -215,7 +230,7 @@ function ordersUsed(policy: Policy, placement: Placement): readonly HostOrder[] 
   const commits = policy.commit === 'placement';
   const own = commits ? placement.commitOrder : placement.claimOrder;
   const used = new Set<HostOrder>(own === undefined ? [] : [own]);
-  // Replicas on hosts that are released move to the least subscribed one.
+  // Draining a host needs this order, because its replicas move to the least subscribed hosts.
   if (policy.container === 'session') used.add('least-subscribed');
   return [...used];
 }
@@ -232,7 +247,9 @@ function queueComparator(
   return (a, b) => order(viewOf(a), viewOf(b), policyState) || bySubmission(a, b);
 }
 
-/** What a policy sees of an execution; `now` adds the run time under way. */
+/**
+ * Builds a policy's view of an execution. If `now` is given, `servedMs` includes the current run.
+ */
 export function viewOf(execution: Execution, now = -1): ExecutionView {
   const { model, user, priority, deadlineMs } = execution.job ?? NO_JOB_FACTS;
   const running = execution.state === 'running' && now >= 0;
@@ -248,7 +265,8 @@ export function viewOf(execution: Execution, now = -1): ExecutionView {
     vramMb: execution.need.vramMb,
     gpuType: execution.gpuType,
     servedMs: execution.servedMs + (running ? now - execution.executedAt : 0),
-    // Comparators see -1 even after allocation, so that the queue can still find the entry.
+    // Queue comparators pass no `now`, so they see host -1 even after allocation. That keeps the
+    // cell's sort position stable, which the queue needs in order to find and remove the cell.
     host: running ? execution.host : -1,
     model,
     user,
@@ -263,7 +281,7 @@ export function optionsOf({ options = {} }: Policy, given: PolicyOptions): Polic
   return Object.fromEntries(entries.map(([name, option]) => [name, given[name] ?? option.default]));
 }
 
-/** Whether the policy has a function that is shown the cluster. */
+/** Whether the policy defines any hook that receives a `ClusterView`. */
 export function seesCluster({ onTimer, executor, target, place, hosts }: Policy): boolean {
   return (onTimer ?? executor ?? target ?? place ?? hosts) !== undefined;
 }
@@ -284,7 +302,7 @@ export function addSession(state: State, session: Session): void {
   openSessions.splice(openSessions.findLastIndex((id) => id < session.id) + 1, 0, session.id);
 }
 
-/** Records a fact, when facts are wanted. */
+/** Emits a `fact` effect, an entry for reports, if the option `facts` is on. */
 export function fact(
   state: State,
   kind: FactKind,

@@ -1,21 +1,26 @@
 /**
- * Running counts of the cluster and their integrals over time: what GPU-hours, shares and money are
- * made of. Counts are GPU-millis, hosts, replicas; integrals are those times ms. Plain data.
+ * Cluster-wide counts and their integrals over time, from which reports compute GPU-hours and
+ * costs. GPUs are counted in thousandths, and integrals are counts times ms. Plain data.
  */
 export interface Totals {
   at: number;
-  // counts now
+  // number of hosts that have come up and are not gone yet
   hosts: number;
   provisionedGpuMillis: number;
-  /** the part of `provisionedGpuMillis` that hosts with fewer GPUs than their type lack */
+  /**
+   * thousandths of a GPU that `provisionedGpuMillis` counts but that do not exist, because some
+   * hosts have fewer GPUs than their host type
+   */
   missingGpuMillis: number;
   /** GPUs allocated to running cells, and to sessions that reserve their GPUs */
   allocatedGpuMillis: number;
-  /** what running cells use */
+  /** thousandths of a GPU that cells hold now */
   boundGpuMillis: number;
   /** all GPUs of the hosts that have any GPU allocated */
   usedHostGpuMillis: number;
-  /** the part of `usedHostGpuMillis` that those hosts lack */
+  /**
+   * thousandths of a GPU that `usedHostGpuMillis` counts but that are not installed in the hosts
+   */
   usedHostMissingGpuMillis: number;
   /** GPUs of the hosts that the last scaling round wanted to release and could not empty */
   surplusGpuMillis: number;
@@ -25,7 +30,8 @@ export interface Totals {
   pricePerHour: number;
   /** the part of `pricePerHour` that is for GPUs which the policy bills to users */
   billedPricePerHour: number;
-  // integrals from 0 to `at`
+  // integral of `hosts` over time, from 0 to `at`; the `…Ms` fields below integrate the other
+  // counts
   hostMs: number;
   provisionedGpuMs: number;
   allocatedGpuMs: number;
@@ -40,7 +46,6 @@ export interface Totals {
   /** integral of the subscription ratio while hosts are up */
   ratioMs: number;
   ratioMax: number;
-  // counters
   sessionsOpen: number;
   running: number;
   runningGpuMillis: number;

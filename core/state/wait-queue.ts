@@ -12,9 +12,15 @@ export interface WaitClass {
   readonly isGang: boolean;
   entries: Execution[];
   head: number;
-  /** position of the next candidate in the pass under way; -1 once the class is blocked */
+  /**
+   * index in `entries` of the next execution that `WaitQueue.pass` tries; -1 to skip the whole
+   * class
+   */
   cursor: number;
-  /** a session need for which this pass found no migration target; null if none is known */
+  /**
+   * Resource needs of a session for which the current pass over the queue found no migration
+   * target, so that sessions at least as large can skip the search. Null if no search has failed.
+   */
   unmovable: Readonly<ResourceVector> | null;
 }
 
@@ -70,7 +76,8 @@ export class WaitQueue {
     assert(group?.entries[at] === execution, 'a waiting execution is not where its order says');
     if (at === group.head) {
       group.head++;
-      // Amortised: the consumed prefix is cut once it is at least half of the list.
+      // Drop the removed entries before `head` once they fill half the array, for amortized O(1)
+      // cost.
       if (group.head * 2 >= group.entries.length) {
         group.entries = group.entries.slice(group.head);
         if (group.cursor !== -1) group.cursor = Math.max(0, group.cursor - group.head);
@@ -95,7 +102,7 @@ export class WaitQueue {
     return first;
   }
 
-  /** The one submitted earliest, whatever the order of the queue. */
+  /** The waiting execution that was submitted earliest, regardless of the queue's order. */
   oldest(): Execution | undefined {
     let oldest: Execution | undefined;
     for (const group of this.classes.values()) {
@@ -108,7 +115,7 @@ export class WaitQueue {
     return oldest;
   }
 
-  /** All, in queue order. */
+  /** All waiting executions, in queue order. */
   inOrder(): Execution[] {
     const all: Execution[] = [];
     for (const group of this.classes.values()) {

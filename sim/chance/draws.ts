@@ -44,13 +44,14 @@ export const STREAMS = {
 export type Stream = (typeof STREAMS)[keyof typeof STREAMS];
 
 const TWO_32 = 4_294_967_296;
-/** An odd multiplier (2^32 / golden ratio) that spreads small stream numbers over the word. */
+/** An odd multiplier (2^32 / golden ratio) that spreads small stream numbers over all 32 bits. */
 const SPREAD = 0x9e3779b1;
 
 /**
- * A uniform number in (0, 1), never 0 nor 1: a pure function of its arguments, so that the same
- * thing has the same draw whatever was drawn before it. 2^32 equally spaced values.
- * @param a, b, c the key, integers of 32 bits: (session, cell, attempt), or an ordinal and zeros
+ * A pseudo-random number, uniform over 2^32 values strictly between 0 and 1. It is a hash of the
+ * arguments, so the result does not depend on earlier calls.
+ * @param a, b, c 32-bit integers that identify what the number is for: (session, cell, attempt), or
+ * a host or session number and zeros
  */
 export function uniform(seed: number, stream: Stream, a: number, b: number, c: number): number {
   return (hash4(seed ^ Math.imul(stream, SPREAD), a, b, c) + 0.5) / TWO_32;
@@ -66,12 +67,15 @@ export function pick(u: number, count: number): number {
   return Math.floor(u * count);
 }
 
-/** Exponential by inversion. */
+/** Converts a uniform random number `u` in (0, 1) to an exponentially distributed one. */
 export function exponential(u: number, mean: number): number {
   return -Math.log(u) * mean;
 }
 
-/** Log-normal by inversion: `sigma` is the standard deviation of the logarithm. */
+/**
+ * Converts a uniform random number `u` in (0, 1) to a log-normal one. `sigma` is the standard
+ * deviation of the logarithm.
+ */
 export function logNormal(u: number, median: number, sigma: number): number {
   return median * Math.exp(sigma * normal(u));
 }
@@ -83,7 +87,10 @@ export function logNormal(u: number, median: number, sigma: number): number {
 export class QuantileTable {
   readonly #shares: Float64Array;
   readonly #values: Float64Array;
-  /** ln(next value / value) per share; 0 where there is no next or the value is 0 */
+  /**
+   * slope of ln(value) over probability from each point to the next; 0 at the last point or a zero
+   * value
+   */
   readonly #growths: Float64Array;
 
   /**
@@ -102,7 +109,7 @@ export class QuantileTable {
     });
   }
 
-  /** The value at share `u` in (0, 1). */
+  /** The quantile at the cumulative probability `u`, between 0 and 1. */
   at(u: number): number {
     const shares = this.#shares;
     const values = this.#values;

@@ -23,7 +23,9 @@ export type PointFault = ScheduledFault & {
  * each operation that may fail.
  */
 export class FaultPlan {
-  /** Scheduled faults of one moment, by time, equal ones in the order given. */
+  /**
+   * The configured faults that have no duration, sorted by time; ties keep their configured order.
+   */
   readonly scheduled: readonly PointFault[];
 
   readonly #seed: number;
@@ -32,7 +34,9 @@ export class FaultPlan {
   readonly #storeFailures: Windows;
   readonly #scaleOutFailures: Windows;
 
-  /** @throws NbosError config-bad-value, with the fault's place in the list, for a bad one */
+  /**
+   * @throws NbosError config-bad-value for an invalid entry of `config.faults`, naming its index
+   */
   constructor(config: Config) {
     config.faults.forEach(checkFault);
     this.#seed = config.seed;
@@ -61,9 +65,8 @@ export class FaultPlan {
   }
 
   /**
-   * Moment of the k-th (from 0) random exclusion of one of a host's devices, for
-   * DEVICE_EXCLUDED_MS.
-   * @param afterMs moment of the one before, or at which the host came up
+   * Time of a host's k-th random GPU fault (from 0), which excludes a GPU for DEVICE_EXCLUDED_MS.
+   * @param afterMs time of the previous such fault, or at which the host came up
    */
   nextDeviceExclusionMs(host: number, k: number, afterMs: number): number {
     return this.#next(STREAMS.deviceExclusion, this.#rates.deviceExcludedPerDay, host, k, afterMs);
@@ -101,13 +104,13 @@ export class FaultPlan {
     return this.#strikes(STREAMS.scaleOutFailure, this.#rates.scaleOutFailureShare, host, 0, 0);
   }
 
-  /** Whether the start of a container fails; keyed like its duration (latency.ts). */
+  /** Whether a container start fails. The arguments identify the start, as for `coldStartMs`. */
   containerStartFails(session: number, item: number, attempt: number): boolean {
     const share = this.#rates.containerFailureShare;
     return this.#strikes(STREAMS.containerFailure, share, session, item, attempt);
   }
 
-  /** Whether the chosen replica yields in this election although it could lead. */
+  /** Whether an injected fault makes the chosen replica decline to run this cell. */
   yields(session: number, cell: number, attempt: number): boolean {
     return this.#strikes(STREAMS.yield, this.#rates.yieldShare, session, cell, attempt);
   }
@@ -116,7 +119,9 @@ export class FaultPlan {
     return share > 0 && uniform(this.#seed, stream, a, b, c) < share;
   }
 
-  /** How many times as long a container start takes that begins at `atMs`, by scheduled faults. */
+  /**
+   * The factor by which scheduled faults slow a container start that begins at `atMs`; 1 for none.
+   */
   slowStartFactorAt(atMs: number): number {
     return this.#slowStarts.levelAt(atMs, 1);
   }
@@ -132,16 +137,18 @@ export class FaultPlan {
 
 interface Window {
   readonly fromMs: number;
-  /** exclusive */
+  /** end of the period in which the fault is active, exclusive */
   readonly untilMs: number;
   readonly level: number;
 }
 
-/** A step function of time: the highest level of the windows that hold at a moment. */
+/**
+ * The severity (`level`) of a fault over time. Where fault periods overlap, the highest applies.
+ */
 class Windows {
-  /** Where the level changes, ascending. */
+  /** The times at which a fault period begins or ends, ascending. */
   readonly #startsMs: readonly number[];
-  /** Level from each start to the next; 0 where no window holds. */
+  /** The fault's severity from each time in `#startsMs` to the next; 0 where no fault is active. */
   readonly #levels: readonly number[];
 
   constructor(windows: readonly Window[]) {
@@ -157,13 +164,13 @@ class Windows {
     );
   }
 
-  /** The level at a moment, `none` where no window holds. */
+  /** The fault's severity at `atMs`, or the value `none` if no fault is active then. */
   levelAt(atMs: number, none: number): number {
     const level = this.#levels[this.#stepAt(atMs)] ?? 0;
     return level > 0 ? level : none;
   }
 
-  /** The end of the unbroken run of windows around `atMs`; `atMs` itself outside of any. */
+  /** The first time, from `atMs` on, at which no fault period is active. */
   endMs(atMs: number): number {
     let step = this.#stepAt(atMs);
     if ((this.#levels[step] ?? 0) === 0) return atMs;
@@ -171,7 +178,7 @@ class Windows {
     return this.#startsMs[step]!;
   }
 
-  /** The last step that starts at or before `atMs`; -1 before the first. */
+  /** Index of the last time in `#startsMs` that is at or before `atMs`; -1 if there is none. */
   #stepAt(atMs: number): number {
     let low = 0;
     let high = this.#startsMs.length;
@@ -184,7 +191,7 @@ class Windows {
   }
 }
 
-/** As a literal: a configuration, built key by key, is slow to read (see latency.ts). */
+/** Copies the fault rates from the configuration into a small object that is fast to read. */
 function ratesOf(config: Config) {
   return {
     hostLossPerDay: config.hostLossPerDay,

@@ -1,12 +1,12 @@
 import type { PartialConfig } from '../../core/config/options.ts';
 
-/** Moves the state of any kernel in less than a millisecond. */
+/** A transfer rate so high that reading or writing a kernel's state takes practically no time. */
 const AT_ONCE_MB_PER_S = 1e9;
 
 /**
- * Options under which nothing takes time but cells and waiting for GPUs: a cell starts when it is
- * submitted, if there is room. Results can then be checked against those of textbooks. A layer over
- * it can switch single latencies on again.
+ * Options that remove all overheads, so that only running cells and waiting for GPUs take time.
+ * Results can then be checked against queueing theory. Options applied on top of these can switch
+ * individual latencies on again.
  */
 export const IDEAL: PartialConfig = {
   gatewayMinMs: 0,

@@ -6,7 +6,8 @@ import { normal } from './normal.ts';
 const BYTES_PER_MB = 1e6;
 const MS_PER_S = 1000;
 /**
- * Upper bound on a migration's commits, so that attempt and commit number fit into one draw key.
+ * Upper bound on the Raft commits of one migration. Used to combine the attempt number and the
+ * commit number into one integer, which seeds that commit's random latency.
  */
 const COMMITS_PER_ATTEMPT = 128;
 
@@ -37,7 +38,7 @@ const CATEGORIES: readonly Category[] = [
 export class Latencies {
   /** Model names. `modelOf` returns an index into this list, and `deviceLoadMs` takes one. */
   readonly models: readonly string[];
-  /** Data set names, indexed like `models`. */
+  /** Data set names. `datasetOf` returns an index into this list. */
   readonly datasets: readonly string[];
 
   readonly #options: ReturnType<typeof numbersOf>;
@@ -49,7 +50,10 @@ export class Latencies {
   readonly #datasetMb: Float64Array;
   readonly #categories: readonly CompiledCategory[];
 
-  /** @throws NbosError config-bad-value for a range or table that contradicts itself */
+  /**
+   * @throws NbosError config-bad-value if a minimum exceeds its maximum, or a table of quantiles or
+   * sizes is invalid
+   */
   constructor(config: Config) {
     checkRange(config.gatewayMinMs, config.gatewayMaxMs, 'gatewayMinMs', 'gatewayMaxMs');
     checkRange(config.prewarmedMinMs, config.prewarmedMaxMs, 'prewarmedMinMs', 'prewarmedMaxMs');
@@ -68,7 +72,7 @@ export class Latencies {
     this.#categories = compileCategories(this.models, this.datasets);
   }
 
-  /** One hop of a request from the client to the executor's agent. */
+  /** Time for a cell's request to travel from the client to the scheduler. */
   gatewayHopMs(session: number, cell: number, attempt: number): number {
     return this.#hopMs(
       uniform(this.#seed, STREAMS.gatewayHop, session, cell, attempt),
@@ -76,7 +80,7 @@ export class Latencies {
     );
   }
 
-  /** One hop of a reply to the client. */
+  /** Time for a cell's reply to travel back to the client. */
   replyHopMs(session: number, cell: number, attempt: number): number {
     const { replyHopMs, requestHopMs } = this.#measured;
     return this.#hopMs(
@@ -90,7 +94,10 @@ export class Latencies {
     return Math.round(table?.at(u) ?? uniformBetween(u, gatewayMinMs, gatewayMaxMs));
   }
 
-  /** The commit of a cell's small state; for one replica 0 unless it was measured. */
+  /**
+   * Time to commit a cell's small variables to the Raft log. With one replica it is 0, unless the
+   * option `soloCommitMs` gives measurements.
+   */
   raftCommitMs(replicas: number, session: number, cell: number, attempt: number): number {
     const table = replicas > 1 ? this.#stateCommit : this.#measured.soloCommitMs;
     if (table === undefined) return 0;
@@ -117,10 +124,10 @@ export class Latencies {
   }
 
   /**
-   * The `migrationCommits` commits that move a replica, one after the other, or their sum as it was
-   * measured; 0 for one replica.
-   * @param attempt below 2^24; a move without a cell (off a draining host) takes cell -1 and counts
-   *   the moves of its session here
+   * Total time of the Raft commits that move a replica: from the measurements in `migrationMs` if
+   * given, else the sum of `migrationCommits` commit times. 0 for a kernel with one replica.
+   * @param attempt must be below 2^24; for a move that no cell waits for, `cell` is -1 and this
+   * number distinguishes the session's moves
    */
   migrationCommitsMs(replicas: number, session: number, cell: number, attempt: number): number {
     if (replicas <= 1) return 0;
@@ -136,7 +143,7 @@ export class Latencies {
     return Math.round(sumMs);
   }
 
-  /** Start of a container from nothing, a slow start included. */
+  /** Time to start a new container, including any random slow-start fault. */
   coldStartMs(session: number, item: number, attempt: number): number {
     const { coldStartMedianMs, coldStartSigma } = this.#options;
     const u = uniform(this.#seed, STREAMS.coldStart, session, item, attempt);
@@ -146,7 +153,7 @@ export class Latencies {
     return Math.round(ms * this.#startFactor(session, item, attempt));
   }
 
-  /** Handing a started container to a kernel, a slow start included. */
+  /** Time to hand a prewarmed container to a kernel, including any random slow-start fault. */
   prewarmedStartMs(session: number, item: number, attempt: number): number {
     const { prewarmedMinMs, prewarmedMaxMs } = this.#options;
     const u = uniform(this.#seed, STREAMS.prewarmedStart, session, item, attempt);
@@ -184,26 +191,26 @@ export class Latencies {
     return u < slowStartShare ? slowStartFactor : 1;
   }
 
-  /** Provisioning of a host: normal, cut at 0. */
+  /** Time to provision a host: normally distributed, but never below 0. */
   hostStartMs(host: number): number {
     const z = normal(uniform(this.#seed, STREAMS.hostStart, host, 0, 0));
     return Math.max(0, Math.round(this.#options.hostStartMeanMs + z * this.#options.hostStartSdMs));
   }
 
-  /** Release of a host: normal, cut at 0. */
+  /** Time to release a host: normally distributed, but never below 0. */
   hostStopMs(host: number): number {
     const z = normal(uniform(this.#seed, STREAMS.hostStop, host, 0, 0));
     return Math.max(0, Math.round(this.#options.hostStopMeanMs + z * this.#options.hostStopSdMs));
   }
 
-  /** Bytes of large state of a session whose trace gives none. */
+  /** A random size for a session's large variables, used if the trace gives no size. */
   stateBytes(session: number): number {
     const { stateMedianMb, stateSigma } = this.#options;
     const u = uniform(this.#seed, STREAMS.stateBytes, session, 0, 0);
     return Math.round(logNormal(u, stateMedianMb * BYTES_PER_MB, stateSigma));
   }
 
-  /** Reading `bytes` from the store; twice as long when the first try fails. */
+  /** Time to read `bytes` from the store; doubled if a random fault fails the first try. */
   stateReadMs(bytes: number, session: number, cell: number, attempt: number): number {
     const u = uniform(this.#seed, STREAMS.stateRead, session, cell, attempt);
     const ms =
@@ -215,7 +222,7 @@ export class Latencies {
     return Math.round(failure < share ? 2 * ms : ms);
   }
 
-  /** Writing `bytes` to the store; twice as long when the first try fails. */
+  /** Time to write `bytes` to the store; doubled if a random fault fails the first try. */
   stateWriteMs(bytes: number, session: number, cell: number, attempt: number): number {
     const u = uniform(this.#seed, STREAMS.stateWrite, session, cell, attempt);
     const ms =
@@ -227,13 +234,16 @@ export class Latencies {
     return Math.round(failure < share ? 2 * ms : ms);
   }
 
-  /** At a rate that varies uniformly by `storeVariationPct` about its mean; not rounded. */
+  /**
+   * Time to transfer `mb`, not rounded. The uniform random number `u` varies the rate by up to
+   * `storeVariationPct` percent around `mbPerS`.
+   */
   #transferMs(mb: number, mbPerS: number, u: number): number {
     const variation = this.#options.storeVariationPct / 100;
     return ((mb / mbPerS) * MS_PER_S) / uniformBetween(u, 1 - variation, 1 + variation);
   }
 
-  /** Download of a data set to a host for a session; 0 for data set -1. */
+  /** Time to download a session's data set to a host; 0 if `dataset` is -1, meaning none. */
   datasetDownloadMs(dataset: number, session: number, host: number): number {
     if (dataset < 0) return 0;
     const u = uniform(this.#seed, STREAMS.datasetDownload, session, host, 0);
@@ -242,7 +252,9 @@ export class Latencies {
     );
   }
 
-  /** The model that a session trains when its trace names none; -1 when there is none. */
+  /**
+   * Index of a random model for a session whose trace names none; -1 if no models are configured.
+   */
   modelOf(session: number): number {
     const category = this.#categoryOf(session);
     if (category === undefined) return -1;
@@ -250,7 +262,10 @@ export class Latencies {
     return category.models[pick(u, category.models.length)]!;
   }
 
-  /** The data set, of the model's category; -1 when there is none. */
+  /**
+   * Index of a random data set from the same category as the session's random model; -1 if the
+   * category has none.
+   */
   datasetOf(session: number): number {
     const category = this.#categoryOf(session);
     if (category === undefined || category.datasets.length === 0) return -1;
@@ -265,7 +280,7 @@ export class Latencies {
     return categories[pick(u, categories.length)]!;
   }
 
-  /** Position of the model of this name; -1 when the option modelSizesMb has none (then draw). */
+  /** Index of the named model in `models`; -1 if the option `modelSizesMb` does not list it. */
   modelNamed(name: string): number {
     return this.models.indexOf(name);
   }
@@ -275,40 +290,50 @@ export class Latencies {
     return this.datasets.indexOf(name);
   }
 
-  /** Whether the session's process holds what a restart would lose. */
+  /**
+   * Whether the session's process has state that a restart would lose. True for a random fraction
+   * `pinnedShare` of the sessions.
+   */
   isPinned(session: number): boolean {
     const share = this.#options.pinnedShare;
     return share > 0 && uniform(this.#seed, STREAMS.pinned, session, 0, 0) < share;
   }
 
-  /** Whether nothing in the session's process forbids parking it. */
+  /**
+   * Whether the session's GPU state can be moved to host memory. False for a random fraction
+   * `unparkableShare` of the sessions.
+   */
   canPark(session: number): boolean {
     const share = this.#options.unparkableShare;
     return share === 0 || uniform(this.#seed, STREAMS.unparkable, session, 0, 0) >= share;
   }
 
-  /** Size of the model's parameters; 0 for model -1. */
+  /** Size of the model's parameters; 0 if `model` is -1, meaning none. */
   modelMb(model: number): number {
     return model < 0 ? 0 : this.#modelMb[model]!;
   }
 
-  /** Start of CUDA and the model's parameters to the device; only the start for model -1. */
+  /**
+   * Time to start CUDA and copy the model's parameters to the GPU. A `model` of -1 means no model.
+   */
   deviceLoadMs(model: number): number {
     const mb = this.modelMb(model);
     return Math.round(this.#options.deviceStartMs + mb / this.#options.hostToDeviceGbPerS);
   }
 
-  /** The model's parameters back to the host; 0 for model -1. */
+  /**
+   * Time to copy the model's parameters from the GPU to the host; 0 if `model` is -1, meaning none.
+   */
   deviceUnloadMs(model: number): number {
     const mb = this.modelMb(model);
     return Math.round(mb / this.#options.deviceToHostGbPerS);
   }
 }
 
-/** Stands in for the session in the draw key of a pool container. */
+/** Session number that seeds the random latencies of a pool container, which has no session. */
 export const POOL = -1;
 
-/** Positions in the lists of names. */
+/** A workload category, as indexes into `Latencies.models` and `Latencies.datasets`. */
 interface CompiledCategory {
   readonly models: readonly number[];
   readonly datasets: readonly number[];
@@ -366,7 +391,9 @@ type NameOfQuantiles = {
   [Name in keyof Config]: Config[Name] extends Quantiles ? Name : never;
 }[keyof Config];
 
-/** The tables of steps that were measured; undefined where none is given. */
+/**
+ * Builds a quantile table from each option that holds measured latencies; undefined if it is empty.
+ */
 function measuredOf(config: Config) {
   const tableOf = (name: NameOfQuantiles): QuantileTable | undefined =>
     config[name].length === 0 ? undefined : new QuantileTable(config[name], name);
@@ -388,8 +415,8 @@ function measuredOf(config: Config) {
 }
 
 /**
- * The numbers that the methods read. A configuration is built key by key, which makes it slow to
- * read on a path taken several times a cell; an object literal is not.
+ * Copies the numeric options that `Latencies` needs into a small object that is fast to read,
+ * because they are read several times for each cell.
  */
 function numbersOf(config: Config) {
   return {

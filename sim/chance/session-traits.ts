@@ -6,8 +6,15 @@ import type { Latencies } from './latency.ts';
  */
 export class SessionTraits {
   private readonly trace: Trace;
-  /** model and data set of each name in the trace, as numbers of the latency model */
+  /**
+   * maps a model's index in the trace to its index in `Latencies.models`; -1 if it is not listed
+   * there
+   */
   private readonly modelOfName: Int32Array;
+  /**
+   * maps a data set's index in the trace to its index in `Latencies.datasets`; -1 if not listed
+   * there
+   */
   private readonly datasetOfName: Int32Array;
   private readonly drawnModel: Int32Array;
   private readonly drawnDataset: Int32Array;
@@ -28,19 +35,22 @@ export class SessionTraits {
     }
   }
 
-  /** Number of the model that a cell runs. */
+  /** Index in `Latencies.models` of the model that a cell runs; -1 for none. */
   model(session: number, cell: number): number {
     const named = this.modelOfName[this.trace.cells.model[this.at(session, cell)]!]!;
     return named === -1 ? this.drawnModel[session]! : named;
   }
 
-  /** Number of the data set that a cell reads. */
+  /** Index in `Latencies.datasets` of the data set that a cell reads; -1 for none. */
   dataset(session: number, cell: number): number {
     const named = this.datasetOfName[this.trace.cells.dataset[this.at(session, cell)]!]!;
     return named === -1 ? this.drawnDataset[session]! : named;
   }
 
-  /** Bytes of large state after this cell; of the session's draw where the trace gives none. */
+  /**
+   * Size of the kernel's large variables after this cell. If the trace gives no size, returns the
+   * size that was chosen at random for the session.
+   */
   stateBytes(session: number, cell: number): number {
     if (cell < 0) return this.drawnBytes[session]!;
     const given = this.trace.cells.stateBytes[this.at(session, cell)]!;

@@ -7,12 +7,13 @@ import { quantileSorted } from '../../traces/native/quantiles.ts';
 const SIZE_BOUNDS = [1000, 4000] as const;
 const NOTICED_DELAY_MS = 5_000;
 
-/** What summary.csv says of completed cells: exact, from one column per measure. */
+/** Statistics of completed cells for summary.csv. Every value is kept, so percentiles are exact. */
 export class CellStatistics {
   completed = 0;
   immediate = 0;
-  /** completed cells after the first of their session, and how many of those reused the executor */
+  /** number of completed cells that were not the first of their session */
   repeated = 0;
+  /** number of completed cells that ran in the same container as their session's previous cell */
   reused = 0;
   readonly stepSums = new Float64Array(STEPS.length);
   private readonly delay = floats();

@@ -6,8 +6,8 @@ const MS_PER_HOUR = 3_600_000;
 const GPU_MS_PER_HOUR = 1000 * MS_PER_HOUR;
 
 /**
- * What hosts cost before they were up, until `untilMs`. A host that never came up costs nothing,
- * and the hosts of a fixed cluster do not boot on demand.
+ * The GPU time and cost of hosts while they were booting, up to `untilMs`. Hosts that never came
+ * up, and the hosts of a fixed cluster, are not counted.
  */
 function bootingOf(state: State, untilMs: number): { gpuMs: number; priceMs: number } {
   const booting = { gpuMs: 0, priceMs: 0 };
@@ -21,7 +21,10 @@ function bootingOf(state: State, untilMs: number): { gpuMs: number; priceMs: num
   return booting;
 }
 
-/** Where the GPU-hours go. With `allocated_gpu_hours`, the parts add up to `paid_gpu_hours`. */
+/**
+ * The summary.csv columns for paid GPU-hours and their unallocated parts. Those parts and
+ * `allocated_gpu_hours` add up to `paid_gpu_hours`.
+ */
 export function hourColumns(state: State, totals: Totals): Record<string, number> {
   const { provisionedGpuMs, usedHostGpuMs, allocatedGpuMs, surplusGpuMs } = totals;
   const { gpuMs } = bootingOf(state, totals.at);
@@ -39,7 +42,7 @@ export function costOf(state: State, totals: Totals): number {
   return (totals.priceMs + bootingOf(state, totals.at).priceMs) / MS_PER_HOUR;
 }
 
-/** The energy of the paid host-hours until the run's end, kWh; null if hosts have no power. */
+/** Energy in kWh that the hosts used until `endMs`; null if a host type has no `idleWatts`. */
 export function energyOf({ hosts, hostTypes, config }: State, endMs: number): number | null {
   if (hostTypes.some(({ idleWatts }) => idleWatts === undefined)) return null;
   let wattMs = 0;

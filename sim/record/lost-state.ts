@@ -4,7 +4,7 @@
  */
 export class LostState {
   losses = 0;
-  /** thousandths of a GPU times ms */
+  /** GPU time needed to recompute the lost variables, in thousandths of a GPU times ms */
   rerunGpuMs = 0;
   readonly #longestMs: number;
   /** by session: the GPU time that produced the current kernel's variables */
@@ -25,7 +25,10 @@ export class LostState {
     if (this.#work.has(session)) this.#stopped.add(session);
   }
 
-  /** Variables count as lost only when their user comes back for them. */
+  /**
+   * Counts a loss if a cell is submitted to a stopped kernel. Variables that the user never comes
+   * back for do not count as lost.
+   */
   submitted(session: number): void {
     if (!this.#stopped.delete(session)) return;
     this.losses++;

@@ -7,14 +7,18 @@ import type { Summary } from './summary.ts';
  * A metric of a run, either on its own or relative to a baseline run with the same trace and seed.
  */
 export interface Measure {
-  /** a column of summary.csv, or a name of its own; the name tells the unit, as for columns */
+  /**
+   * name of a summary.csv column or of a derived metric; `unitOf` infers the unit from this name
+   */
   readonly name: string;
   readonly label: string;
-  /** NaN where it cannot be told */
+  /** computes the metric from a run's summary; NaN if the required values are missing */
   readonly of: (run: Summary, baseline?: Summary) => number;
   /** a comparison with the baseline, valid only if both runs did the same work */
   readonly needsSameWork?: true;
-  /** 0 under many policies, so tables show it only when it is not 0 */
+  /**
+   * set for a metric that is 0 under many policies, so that tables show it only when it is not 0
+   */
   readonly isRare?: true;
 }
 
@@ -41,7 +45,9 @@ export function workGpuHours(summary: Summary | undefined, prefix: '' | 'trace_e
   return Number.isNaN(work) ? summaryValue(summary, `${prefix}busy_gpu_hours`) : work;
 }
 
-/** (baseline - run) / baseline */
+/**
+ * Defines a metric for the fraction saved against the baseline run: (baseline - run) / baseline.
+ */
 function savedShare(of: (run?: Summary) => number, name: string, label: string): Measure {
   return {
     name,
@@ -54,7 +60,7 @@ function savedShare(of: (run?: Summary) => number, name: string, label: string):
   };
 }
 
-/** The parts of the GPU-hours that are paid for, beside those bound to running cells. */
+/** Metrics that break down the paid GPU-hours in which no cell used the GPUs. */
 const IDLE_HOURS: readonly Measure[] = [
   {
     name: 'held_idle_gpu_hours',
@@ -68,7 +74,7 @@ const IDLE_HOURS: readonly Measure[] = [
   column('booting_gpu_hours', 'GPU-hours of booting hosts'),
 ].map((measure) => ({ ...measure, isRare: true }));
 
-/** What tables and reports of runs show, in this order. */
+/** The metrics that tables and reports show for a run, in display order. */
 export const MEASURES: readonly Measure[] = [
   column('provisioned_gpu_hours', 'GPU-hours provisioned'),
   { name: 'paid_gpu_hours', label: 'GPU-hours paid, with booting', of: paidGpuHours },
@@ -138,7 +144,7 @@ export function measureNamed(name: string): Measure {
   return MEASURES.find((measure) => measure.name === name)!;
 }
 
-/** A value for people, in the unit of `name`; a dash where there is none. */
+/** Formats a value in the unit that the column `name` implies. A missing value becomes a dash. */
 export function shownValue(value: string | number | undefined, name: string): string {
   return shownInUnit(value, unitOf(name));
 }

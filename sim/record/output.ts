@@ -19,22 +19,22 @@ export const DEFAULT_REPORTS: readonly ReportName[] = [
   'summary.csv',
 ];
 
-/** What a run is, and where its reports go. */
+/** The inputs of a simulation run, and where its reports are written. */
 export interface OutputOptions {
   readonly trace: Trace;
   readonly policy: Policy;
-  /** complete: the policy's defaults are layered in by the caller (`resolveConfig`) */
+  /** the full configuration; the caller must already have applied the policy's defaults */
   readonly config: Config;
   /** folder that becomes the run folder; without it nothing is written */
   readonly out?: string | undefined;
   readonly reports?: readonly ReportName[] | undefined;
-  /** take the place of a finished run in `out` */
+  /** whether to overwrite a finished run that is already in the folder `out` */
   readonly replace?: boolean;
   /** members to add to run.json: how to repeat the run */
   readonly provenance?: Readonly<Record<string, unknown>>;
 }
 
-/** The run folder of one run, or nothing when none is asked for. */
+/** Writes one run's reports to its output folder. Does nothing if the option `out` is not set. */
 export class Output {
   private readonly options: OutputOptions;
   private readonly wanted: ReadonlySet<ReportName>;
@@ -90,7 +90,7 @@ export class Output {
     });
   }
 
-  /** Removes what is half-written. */
+  /** Deletes the partial output of a run that failed or was interrupted. */
   abort(): void {
     this.folder?.abort();
   }

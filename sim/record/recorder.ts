@@ -22,7 +22,7 @@ export interface RecorderTargets {
   readonly counts?: ((session: number) => boolean) | undefined;
 }
 
-/** One entry of the explanation of a cell. */
+/** A timestamped scheduler decision about the cell that the option `explain` names. */
 export interface Explained extends Fact {
   readonly at: number;
 }
@@ -40,28 +40,34 @@ export class Recorder implements Observer {
   busyGpuMs = 0;
   /** the part of `busyGpuMs` before the trace ends */
   busyGpuMsAtTraceEnd = 0;
-  /** as the two sums above, with run times at speed 1 */
+  /**
+   * like `busyGpuMs` (thousandths of a GPU times ms), but with the cells' run times at host speed 1
+   */
   workGpuMs = 0;
+  /** the part of `workGpuMs` that was done before the trace ended */
   workGpuMsAtTraceEnd = 0;
-  /** totals when the trace ends; undefined until then */
+  /** the cluster's totals at the time when the trace ends; undefined until then */
   atTraceEnd: Totals | undefined;
-  /** for deprecated columns: a moment at or before the end of the trace, and the totals then */
+  /**
+   * the time up to which the deprecated columns of summary.csv count; at or before the trace's end
+   */
   readonly horizonMs: number;
+  /** the cluster's totals at `horizonMs`; undefined until then */
   atHorizon: Totals | undefined;
   /** totals when every cell is answered and every session closed; undefined until then */
   atDone: Totals | undefined;
-  /** submission of the first cell; infinite without one */
+  /** earliest submission time among the answered cells; Infinity until a cell is answered */
   firstSubmittedAt = Number.POSITIVE_INFINITY;
   lastRepliedAt = 0;
   readonly completedCells: Uint32Array;
   readonly submittedCells: Uint32Array;
   readonly busyGpuMsOf: Float64Array;
   readonly delaySum: Float64Array;
-  /** delays of the cells that did not complete */
+  /** by session: total start delay, in ms, of the cells that did not complete */
   readonly vainDelaySum: Float64Array;
-  /** time in suspension, of completed and other cells */
+  /** by session: total time, in ms, that its cells were suspended, whether or not they completed */
   readonly suspendedSum: Float64Array;
-  /** undefined where no kernel loses its variables by being stopped */
+  /** counts variables lost to idle timeouts; undefined if stopped kernels keep their variables */
   readonly lostState: LostState | undefined;
   readonly delayMax: Float64Array;
   readonly tctSum: Float64Array;
@@ -145,7 +151,7 @@ export class Recorder implements Observer {
     if (this.state!.sessions[event.key]?.kernel === 'idle') lost.stopped(event.key);
   }
 
-  /** Counts what was under way when a run was cut at `at`. */
+  /** Records the cells that were still running or waiting when the simulation stopped at `at`. */
   cut(at: number, runMsOf: (execution: Execution) => number): void {
     for (const execution of this.state!.executions.slots) {
       if (execution.state === 'done') continue;
@@ -167,14 +173,16 @@ export class Recorder implements Observer {
     }
   }
 
-  /** Takes the totals at the end of the trace, if the run ended before it. */
+  /**
+   * Extends the cluster's totals and timeline to the end of the trace, if the run ended earlier.
+   */
   finish(): void {
     this.atHorizon ??= this.totalsAt(this.horizonMs);
     this.atTraceEnd ??= this.totalsAt(this.traceEndMs);
     this.targets.timeline?.finish(this.state);
   }
 
-  /** The totals as they are now, integrated up to `at`. */
+  /** A copy of the cluster's totals, with their time integrals advanced to `at`. */
   totalsAt(at: number): Totals {
     const totals = { ...this.state!.totals };
     advanceTotals(totals, at, this.config.replicas);

@@ -14,7 +14,9 @@ export interface EndedRun {
   readonly trace: Trace;
   readonly recorder: Recorder;
   readonly state: State;
-  /** when it ended or was cut: what is open or up counts until then */
+  /**
+   * when the simulation stopped; sessions still open and hosts still up are counted until this time
+   */
   readonly endMs: number;
 }
 
@@ -25,7 +27,7 @@ export function writeSessions(writer: CsvWriter | undefined, run: EndedRun): voi
   const { sessions, shapes, users } = trace;
   for (let id = 0; id < sessions.count; id++) {
     const session = state.sessions[id];
-    if (session === undefined) continue; // never opened before the cut
+    if (session === undefined) continue; // the simulation stopped before this session opened
     const closed = recorder.closedAt[id]!;
     const openMs = (closed === -1 ? endMs : closed) - session.openedAt;
     const gpuMillis = shapes[sessions.shape[id]!]!.gpuMillis;

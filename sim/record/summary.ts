@@ -22,13 +22,16 @@ export interface SummaryInput {
   readonly policy: Policy;
   readonly config: Config;
   readonly oracle: Oracle;
-  /** the oracle at the speed of the fastest hosts, where that is not 1 */
+  /**
+   * GPU demand over time if no cell waited and all ran on the fastest host type; omitted if all GPU
+   * hosts have speed 1
+   */
   readonly fastest?: Oracle | undefined;
   readonly recorder: Recorder;
   readonly state: State;
-  /** end of the trace, or of the cut */
+  /** when the trace ends, or the time limit `untilMs` if that comes first */
   readonly traceEndMs: number;
-  /** when the run ended or was cut */
+  /** when the simulation finished or reached its time limit */
   readonly endMs: number;
   readonly submitted: number;
 }
@@ -100,11 +103,12 @@ export function summarize(input: SummaryInput): Summary {
 }
 
 function lowerBoundGpuMs({ oracle, fastest, state, config, traceEndMs }: SummaryInput): number {
-  // Any mix of hosts has a multiple of the greatest common divisor of their GPUs.
+  // The GPU count of any set of hosts is a multiple of the greatest common divisor of the host
+  // sizes, so the lower bound may round demand up to such a multiple.
   const divisor = (a: number, b: number): number => (b === 0 ? a : divisor(b, a % b));
   const step = state.hostTypes.reduce((all, { gpus }) => divisor(all, gpus), 0) || 1;
   if (fastest === undefined) return oracleHostGpuMs(oracle, traceEndMs, step);
-  // On slow hosts the work outlasts the trace.
+  // Do not stop counting at the end of the trace, because on slow hosts the work ends later.
   return oracleHostGpuMs(fastest, config.untilMs || Number.POSITIVE_INFINITY, step);
 }
 
@@ -144,14 +148,14 @@ function makespanOf({ firstSubmittedAt, lastRepliedAt }: Recorder): number | nul
   return Number.isFinite(firstSubmittedAt) ? lastRepliedAt - firstSubmittedAt : null;
 }
 
-/** Sessions that were opened before the run ended or was cut; all of them, when it was not. */
+/** The number of sessions that were opened before the simulation stopped. */
 function openedSessions({ sessions }: State): number {
   return sessions.reduce((opened, session) => opened + (session === undefined ? 0 : 1), 0);
 }
 
 /**
- * Cost, revenue and margin, in dollars. Users pay a multiple of what the GPUs that they are billed
- * for cost the provider, and a small rate for each standby at the mean cost of a GPU.
+ * Cost and revenue in dollars, and the margin. Users pay `userPriceFactor` times the provider's
+ * cost of their GPUs. For each standby replica they pay `standbyRate` times the mean cost of a GPU.
  */
 function money(state: State, totals: Totals): Record<string, number | null> {
   const { policy, config } = state;

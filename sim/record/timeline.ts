@@ -5,7 +5,9 @@ import type { CsvWriter } from '../../traces/files/csv.ts';
 import { type Oracle, wholeHostGpus } from '../../traces/inspect/oracle.ts';
 import { withDeprecated } from './deprecated.ts';
 
-/** Writes timeline.csv: a row at each multiple of the interval, the state before that moment. */
+/**
+ * Writes timeline.csv at regular intervals. Each row shows the cluster just before the row's time.
+ */
 export class Timeline {
   private next = 0;
   private readonly writer: CsvWriter;
@@ -47,7 +49,7 @@ export class Timeline {
     }
   }
 
-  /** Says so if the rows lie further apart than was asked for. */
+  /** Returns a warning if the interval between rows had to be made longer than requested. */
   warnings(): string[] {
     if (this.intervalMs === this.askedMs) return [];
     return [

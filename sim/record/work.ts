@@ -22,9 +22,11 @@ export function isSameWork(run: Summary, baseline: Summary): boolean {
 
 export interface WorkRemark {
   readonly kind: 'late' | 'undone';
-  /** for a table: whether the policy kept up with the trace */
+  /** short answer, for a table cell, to whether the policy kept up with the trace */
   readonly short: string;
-  /** a sentence without its subject, the policy */
+  /**
+   * the full remark, worded to follow the policy's name, as in "could not keep up with the trace"
+   */
   readonly text: string;
 }
 
@@ -54,7 +56,7 @@ export function workRemarks(run: Summary): WorkRemark[] {
         `could not keep up with the trace: after ${formatDuration(endMs)}, ` +
         `${share} of the work due by then was left`,
     });
-  // What ran when the user cut the run is no fault of the policy.
+  // If the user's time limit stopped the run, do not blame the policy for unfinished cells.
   const wasCut = lateMs === 0;
   const states = ['aborted', 'rejected', ...(wasCut ? [] : ['unfinished'])];
   const parts = states.filter((state) => of(state) > 0).map((state) => `${run[state]} ${state}`);

@@ -49,7 +49,7 @@ export function isMember(config: Configuration, member: MemberId): boolean {
   return config.voters.includes(member) || config.learners.includes(member);
 }
 
-/** Voters, then learners. */
+/** The ids of all members of the group: first the voters, then the learners. */
 export function membersOf(config: Configuration): readonly MemberId[] {
   return config.learners.length === 0 ? config.voters : [...config.voters, ...config.learners];
 }

@@ -49,7 +49,10 @@ export const NO_HARD_STATE: HardState = { term: 0, vote: NOBODY, commit: 0 };
 /** Fixed size charged per entry, so that empty payloads also count against limits. */
 export const ENTRY_OVERHEAD_BYTES = 32;
 
-/** Size for limits: bytes, or UTF-16 units of a string (exact for ASCII, cheap for all). */
+/**
+ * A payload's size for checking limits. Strings count in UTF-16 units, which is cheap to compute
+ * and equals their bytes for ASCII.
+ */
 export function payloadBytes(data: Payload): number {
   return data.length;
 }

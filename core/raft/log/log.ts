@@ -74,7 +74,10 @@ export class RaftLog {
     return this.#unstable.entries;
   }
 
-  /** Undefined for entries that are compacted away or not there yet. */
+  /**
+   * The term of the entry at `index`; undefined if that entry is compacted away or not yet
+   * appended.
+   */
   term(index: number): number | undefined {
     if (index > this.last || index < this.first - 1) return undefined;
     const unstable = this.#unstable.term(index);

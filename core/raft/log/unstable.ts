@@ -3,7 +3,7 @@ import type { Entry, Snapshot } from './entry.ts';
 
 /** The tail of the log that is not durable yet, and a snapshot that waits to be written. */
 export class Unstable {
-  /** index of the first entry here; everything before it is in the storage */
+  /** index of the first entry that is not durable yet; all earlier entries are in the storage */
   offset: number;
   entries: Entry[] = [];
   snapshot: Snapshot | undefined;
@@ -17,7 +17,10 @@ export class Unstable {
     return this.offset + this.entries.length - 1;
   }
 
-  /** Term of an entry here or of the snapshot's end; undefined for all others. */
+  /**
+   * The term at `index`, if that is an unwritten entry or the pending snapshot's last; else
+   * undefined.
+   */
   term(index: number): number | undefined {
     if (this.snapshot?.index === index) return this.snapshot.term;
     return this.entries[index - this.offset]?.term;
