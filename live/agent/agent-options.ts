@@ -30,10 +30,10 @@ export interface Capacity {
 /** Where an agent listens for peers, and the address that it advertises to them. */
 export interface Reach {
   listen: string;
-  /** 0 reuses the previous port if it is free, and otherwise takes any. */
+  /** Port to listen on. 0 reuses the agent's previous port if it is free, or else picks any. */
   port: number;
   advertise: string;
-  /** 0 advertises the listening port. */
+  /** Port that peers are told to connect to. 0 means the listening port. */
   advertisePort: number;
 }
 
@@ -60,7 +60,10 @@ export interface ReplicaParts {
   outputs: string;
   devices: KernelDevices;
   saver: Saver | undefined;
-  /** Creates a runtime without starting it. The `first` one may use a prewarmed process. */
+  /**
+   * Creates the runtime of a kernel process without starting it. A replica's first runtime
+   * (`first`) may use a prewarmed process.
+   */
   makeRuntime(
     meta: KernelMeta,
     niced: boolean,
@@ -70,7 +73,7 @@ export interface ReplicaParts {
   ): KernelRuntime;
 }
 
-/** A replica that is new on its host. */
+/** Parameters for creating a replica that has no log on this host yet. */
 export interface FreshReplica {
   meta: KernelMeta;
   member: number;
@@ -90,7 +93,7 @@ export type OpenReplica = (
 export interface AgentOptions {
   /** id of this host */
   host: string;
-  /** DATA/hosts/ID: log, blobs, outputs */
+  /** This host's data directory, DATA/hosts/ID, which holds its Raft logs, blobs and outputs. */
   folder: string;
   /** Holds each process's directory and sockets. Must have mode 0700 and a short path. */
   runtimeDir: string;
@@ -102,7 +105,7 @@ export interface AgentOptions {
   allowed: Gatekeeper;
   /** The kernels' workspace directory, if the gateway should compare it across hosts. */
   workspace?: string;
-  /** Defaults to the loopback interface. */
+  /** Where the agent listens for other agents. Defaults to the loopback interface. */
   reach?: Reach | undefined;
   /** Receives the list of hosts: first the copy on disk, then each update from the gateway. */
   onHosts?: ((known: HostsKnown, from: 'memory' | 'gateway') => void) | undefined;
@@ -114,7 +117,10 @@ export interface AgentOptions {
   /** Controls access to the GPUs of `capacity`. Undefined if access is not controlled. */
   gpuAccess?: GpuAccess | undefined;
   runtimes: RuntimeFactory;
-  /** Ask the gateway for each process's grant. Otherwise processes get an empty one. */
+  /**
+   * Whether to ask the gateway for a grant (the user's account, environment and secrets) before
+   * starting each kernel process. Otherwise processes get an empty grant.
+   */
   asksGrants?: boolean;
   openReplica: OpenReplica;
   /** The store in which kernel state survives the loss of its hosts, if there is one. */

@@ -91,7 +91,10 @@ class RunningAgent implements Agent {
   #restarts: Restarts | undefined;
   #vitals: Vitals | undefined;
   #gpuHealth: GpuHealth | undefined;
-  /** Silent peers are not reported before this time, so that they can connect first. */
+  /**
+   * performance.now() before which no peer is reported as silent, so that peers have time to
+   * connect after this agent starts.
+   */
   #watchesFrom = 0;
 
   constructor(options: AgentOptions, limits: AgentLimits, store: LevelStore) {
@@ -216,7 +219,9 @@ class RunningAgent implements Agent {
     this.#faults.close();
   }
 
-  /** Reuses the endpoint that peers already know, if it is still free. */
+  /**
+   * Listens for other agents, on the endpoint that they already know (`known`) if it is still free.
+   */
   async #listen(known: string): Promise<PeerLinks> {
     const { host, keys, allowed, log, nearby, reach = LOOPBACK } = this.#options;
     const on = `tcp://${bracketed(reach.listen)}:`;
@@ -242,7 +247,10 @@ class RunningAgent implements Agent {
     }
   }
 
-  /** Finds the replica for a peer's message, and resumes the ticks that the message may need. */
+  /**
+   * Finds the replica that a peer's message is for. Also wakes the ticker, because the message may
+   * start work that depends on frequent ticks.
+   */
   #addressed(kernel: string): Replica | undefined {
     this.#ticker?.wake();
     return this.#replicas?.find(kernel);

@@ -68,7 +68,8 @@ export class Dispatcher {
       this.#deps.replicas.get(kernel, member).suspend(attempt, mostMb),
     'resume-cell': ({ kernel, member, attempt }) =>
       this.#deps.replicas.get(kernel, member).resume(attempt),
-    // Answered at once: `pooled-ready` or `pooled-failed` follows.
+    // Answer without waiting for the prewarmed process. A `pooled-ready` or `pooled-failed` message
+    // reports the outcome later.
     'start-pooled': ({ pooled, spec, argv }) => {
       void this.#deps.processes.start(pooled, spec, argv);
     },
@@ -94,7 +95,10 @@ export class Dispatcher {
     return this.#isMovedFrom;
   }
 
-  /** Throws on a malformed notice, which the link logs. A bad request gets an error answer. */
+  /**
+   * Handles a message from the gateway. A bad request gets an error answer. A malformed notice (a
+   * message that expects no answer) throws, and the link logs the error.
+   */
   take(head: Head, frames: readonly Buffer[]): void {
     const { rq } = head;
     if (rq === undefined) {
@@ -166,7 +170,8 @@ export class Dispatcher {
     log.warn({ fault }, 'a fault was asked for');
     switch (fault.kind) {
       case 'disconnect':
-        // Delay the cut, so that the answer is sent first.
+        // Delay the simulated disconnect, so that the gateway gets the answer to this request
+        // first.
         setTimeout(() => faults.cut(boundedMs(fault.forMs)), 20);
         return;
       case 'slow':

@@ -40,7 +40,8 @@ const HOST = {
     'how long a blob that no log entry names is kept after its cell',
     { min: 10_000 },
   ],
-  // Below a link's limit, so that one kernel with thousands of files leaves room for others.
+  // The maximum is below the 16 concurrent transfers allowed per peer, so that one kernel with
+  // thousands of files cannot take all of them.
   blobsAtOnce: [8, 'concurrent blob transfers per kernel and host', { max: 15 }],
   blobRefusals: [3, 'refusals of a blob after which a host is skipped'],
   storeReadsAtOnce: [4, 'concurrent reads from the store per kernel'],

@@ -19,8 +19,9 @@ import { type KernelUser, OPERATOR, userOf } from './kernel/user-place.ts';
 /** Interval of checking whether prewarmed processes predate newly installed packages. */
 const REFRESH_MS = 2_000;
 /**
- * After this many checks the agent reports its prewarmed processes again. The gateway then ends
- * those whose replica never started, as when the disk was full or the request was lost.
+ * Number of refresh intervals between reminders to the gateway of the unassigned prewarmed
+ * processes. The gateway then ends those whose replica never started, as when the disk was full or
+ * the request was lost.
  */
 const POLLS_PER_REMINDER = 10;
 
@@ -87,7 +88,10 @@ export class Processes {
     return [...this.#pooled.keys()];
   }
 
-  /** Keeps a pooled process until the replica has started: fetching state may take long. */
+  /**
+   * Keeps a prewarmed process out of the periodic reminders while its replica starts, which may
+   * take long. A reminder would make the gateway end the process as unused.
+   */
   keepFor<Result>(pooled: string, start: Promise<Result>): Promise<Result> {
     this.#promised.add(pooled);
     return start.finally(() => this.#promised.delete(pooled));
@@ -102,7 +106,8 @@ export class Processes {
     const { userId: user, kernel, spec, isEnvironment = false } = options.meta;
     const own = this.environments.take(options.meta);
     const taken = own ?? this.#pooled.get(pooled);
-    // The scheduler counts `pooled` as used and will start a replacement, so end it.
+    // If the environment's own pool supplied the process, end the unused process `pooled`: the
+    // scheduler counts it as taken, and will start a replacement.
     if (own !== undefined) inBackground(this.#log, 'a process did not end', this.stop(pooled));
     this.#pooled.delete(pooled);
     this.#user = userOf(options.meta);
@@ -158,7 +163,7 @@ export class Processes {
     } catch (error) {
       this.#starting.delete(pooled);
       if (this.#closed.signal.aborted) return;
-      // This user may have lost their account.
+      // Prewarm for the default user next time, in case this user's account no longer exists.
       this.#user = OPERATOR;
       this.#log.warn({ err: error, pooled }, 'a pooled process did not start');
       this.#tell({ t: 'pooled-failed', pooled, message: (error as Error).message });
@@ -177,7 +182,8 @@ export class Processes {
     this.#starting.clear();
     this.#closed.abort();
     await this.environments.set([]);
-    // The abort above has ended any start in progress, which could take long on a busy host.
+    // Wait for the start queue to drain. That is quick, because the abort above cancels slow
+    // starts.
     const drained = this.#startQueue(() => undefined);
     await Promise.all([drained, ...this.names().map((pooled) => this.stop(pooled))]);
   }

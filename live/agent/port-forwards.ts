@@ -7,14 +7,16 @@ import type { PortBridge } from './kernel/runtime.ts';
 const PER_KERNEL = 32;
 /** How long a `read` waits for data. */
 const POLL_MS = 5_000;
-/** A connection closes when its client has sent no step for this time. */
+/** A forwarded connection is closed after this long without a request from its client. */
 const SILENT_MS = 60_000;
 
 interface Connection {
   readonly kernel: string;
   readonly expiry: NodeJS.Timeout;
   readonly bridge: Promise<PortBridge>;
-  /** the next chunk of the bridge's output, or undefined at its end */
+  /**
+   * Pending read of the next bytes from the kernel's port. Yields undefined at the end of stream.
+   */
   next: Promise<Buffer | undefined> | undefined;
   isWriting: boolean;
 }
@@ -72,12 +74,12 @@ export class PortForwards {
     const connection = this.#connections.get(id);
     this.#connections.delete(id);
     clearTimeout(connection?.expiry);
-    // `open` has reported a bridge that failed.
+    // Ignore a bridge process that failed to start: `#open` has already reported that error.
     connection?.bridge.then((bridge) => bridge.close()).catch(() => undefined);
   }
 }
 
-/** The next chunk; an empty one after `ms`, and undefined at the end. */
+/** Reads from a forwarded port. Returns an empty buffer after `ms`, undefined at end of stream. */
 async function read(connection: Connection, ms: number): Promise<Buffer | undefined> {
   connection.next ??= connection.bridge.then(async ({ output }) => (await output.next()).value);
   const nothing = Buffer.alloc(0);

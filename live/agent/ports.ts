@@ -49,9 +49,9 @@ export interface StoredUpdate {
   snapshot?: Snapshot;
   /** `snapshot` came from the leader: it replaces the whole log, entries after it too */
   restored?: boolean;
-  /** Replace the stored entries from the first one's index on. */
+  /** Log entries to write. They replace all stored entries at or after the first one's index. */
   entries?: readonly Entry[];
-  /** entries up to here are not needed any more */
+  /** Delete the log entries up to and including this index, which a snapshot covers. */
   compactTo?: number;
   mustSync: boolean;
 }
@@ -60,10 +60,11 @@ export interface StoredUpdate {
 export interface Peers {
   readonly host: string;
   sendRaft(to: string, kernel: string, messages: readonly Message[]): void;
-  /** Asks another agent to propose; rejects `peer-unreachable` after a time limit. */
+  /** Asks the agent on host `to` to propose log entries. Rejects `peer-unreachable` on timeout. */
   forward(to: string, kernel: string, entries: readonly LogEntry[]): Promise<ForwardAnswer>;
   /**
-   * Calls `Replica.describe` on another agent. Undefined also if that is too old or unreachable.
+   * Asks the standby on host `to` for fingerprints of its variables. Undefined if the standby has
+   * no usable process, or if its agent is unreachable or too old to support the request.
    */
   describe(to: string, request: DescribeRequest, ms: number): Promise<string | undefined>;
   /** performance.now() of the last message from the host, or -Infinity. */
@@ -118,7 +119,10 @@ export interface Replica {
   readonly isBusy: boolean;
   /** Reports a host as down. If the leader was there, an election starts at once. */
   hostGone(host: string): void;
-  /** Resolves when committed here; forwards to the leader. Refusals are NbosErrors. */
+  /**
+   * Appends entries to the kernel's Raft log, through the leader if that is another replica.
+   * Resolves once they are committed. Rejects with an NbosError if they are refused.
+   */
   propose(entries: readonly LogEntry[]): Promise<void>;
   /** Handles a proposal forwarded by a peer. Refuses it unless this member leads. */
   proposeHere(entries: readonly LogEntry[]): Promise<ForwardAnswer>;
@@ -127,14 +131,15 @@ export interface Replica {
   interrupt(): Promise<void>;
   /** Connects to a port of the kernel's processes. */
   bridge(port: number): Promise<PortBridge>;
-  /** Suspends the cell that runs here with this attempt; see Suspension. */
+  /** Pauses the cell with this attempt number and frees its GPUs, unless it uses over `mostMb`. */
   suspend(attempt: number, mostMb: number): Promise<SuspendAnswer>;
   resume(attempt: number): Promise<ResumeAnswer>;
   /** Resolves when all outputs from number `from` on have been sent. */
   resendOutputs(from: number): Promise<void>;
   outputsSeen(upTo: number): void;
   /**
-   * Starts the process if there is none. A per-cell kernel also reclaims its state in the store.
+   * Starts the kernel's process if there is none. For a per-cell kernel, also takes back the right
+   * to save the kernel to the store.
    */
   wake(): void;
   /**
@@ -146,7 +151,10 @@ export interface Replica {
   flush(): Promise<StateReport>;
   /** The state for a fork of this kernel. Its blobs are on this host when this resolves. */
   fork(source: ForkSource): Promise<ForkedState>;
-  /** Fingerprints of a standby's copies; undefined when it has no process that could load them. */
+  /**
+   * Loads this standby's copies of variables and returns their fingerprints, for comparison with
+   * the originals. Undefined if the replica has no process that could load them.
+   */
   describe(request: DescribeRequest): Promise<string | undefined>;
   /** Resolves once the log's current state is in the store and has been checked there. */
   save(): Promise<SaveAnswer>;
@@ -164,5 +172,7 @@ export interface Replica {
  */
 export type Tell = (notice: AgentNotice, frames?: readonly Uint8Array[]) => void;
 
-/** Undefined while the link to the gateway has room for outputs; else resolves when it has. */
+/**
+ * Flow control for outputs to the gateway: undefined to send now, or else a promise to wait for.
+ */
 export type Room = () => Promise<void> | undefined;

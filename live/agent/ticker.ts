@@ -31,7 +31,10 @@ export class Ticker {
     this.#timer = setInterval(() => this.#tick(tickMs), tickMs);
   }
 
-  /** Call on each heartbeat. Raft counts ticks, so a busy host gets no additional one. */
+  /**
+   * Call on each heartbeat, to tick an idle host. A busy host already ticks on its timer, and extra
+   * ticks would shorten Raft's timeouts, which are counted in ticks.
+   */
   heartbeat(): void {
     if (this.#timer === undefined) this.#tick(this.#deps.limits.hostBeatMs);
   }
@@ -45,7 +48,8 @@ export class Ticker {
     const now = performance.now();
     const lateMs = now - this.#waitsSince - plannedMs;
     this.#waitsSince = now;
-    // A tick resolves promises whose work begins after it, so one more tick follows a busy one.
+    // Keep the timer for one more tick after a busy one: a tick resolves promises whose work starts
+    // only afterwards, so `isBusy` cannot see that work yet.
     const wasBusy = this.#timer !== undefined && this.#deps.isBusy();
     this.#deps.tick(lateMs);
     if (wasBusy || this.#deps.isBusy()) this.wake();

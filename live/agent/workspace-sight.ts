@@ -12,7 +12,8 @@ const SEEN_MS = 3_000;
 const POLL_MS = 100;
 
 /**
- * Whether a marker file is visible in this host's workspace.
+ * Whether the file `mark`, which `nbos doctor` creates to test that hosts share their workspace, is
+ * visible on this host.
  * @throws NbosError request-invalid
  */
 export async function seesMark(

@@ -1,11 +1,11 @@
 import { filesOf, inlineBytes } from './delta.ts';
 import type { Unit } from './entries.ts';
 
-/** Counts the references to blob files, to know at any time how much only past states take. */
+/** Counts references to blob files, to track the bytes that only the undo history uses. */
 export class BlobCounts {
-  /** Size of the files that past units use and current units do not. */
+  /** Total size of the blob files that the undo history uses and the current state does not. */
   pastFileBytes = 0;
-  /** Approximate size of the past units in a snapshot. */
+  /** Approximate bytes that the undo history's units (groups of variables) add to a snapshot. */
   pastTableBytes = 0;
   readonly #counts = new Map<string, { current: number; past: number }>();
 

@@ -4,11 +4,14 @@
  */
 import { setImmediate as yieldToLoop } from 'node:timers/promises';
 
-/** Characters of one piece. */
+/** Characters of JSON to process between two yields to the event loop. */
 export const PIECE_CHARS = 256 * 1024;
 /** Estimated cost of writing one value, in characters. */
 const CHARS_A_VALUE = 16;
-/** Each nesting level rescans its text, so deeper values are handled in one piece. */
+/**
+ * Deepest level of JSON nesting that is split into pieces. Each level scans the same text again, so
+ * deeper values are handled in one piece.
+ */
 const MOST_LEVELS = 6;
 
 const [QUOTE, BACKSLASH, COMMA, OPEN_LIST, CLOSE_LIST, OPEN_OBJECT, CLOSE_OBJECT] =
@@ -45,7 +48,10 @@ async function entriesIn(piece: string, level: number): Promise<[string, unknown
   return [[JSON.parse(key), await parseInChunks(piece.slice(head.length), level)]];
 }
 
-/** Splits members at top-level commas. A piece longer than `PIECE_CHARS` is a single member. */
+/**
+ * Splits the contents of a JSON array or object into pieces at top-level commas. A piece is longer
+ * than `PIECE_CHARS` only if it is a single element or property.
+ */
 async function piecesOf(members: string): Promise<string[]> {
   const pieces: string[] = [];
   let [from, lastComma, depth, inString, yieldAt] = [0, -1, 0, false, PIECE_CHARS];
@@ -73,7 +79,7 @@ function depthChange(code: number): number {
   return code === CLOSE_LIST || code === CLOSE_OBJECT ? -1 : 0;
 }
 
-/** Whether the value's JSON would be longer than one piece. */
+/** Whether the value's JSON is estimated to be longer than `PIECE_CHARS` characters. */
 export function isLarge(value: unknown): boolean {
   return roomAfter(value, PIECE_CHARS) < 0;
 }

@@ -1,9 +1,12 @@
 import type { Blob, Delta, Unit, Unreplicated } from './entries.ts';
 import { pinFields } from './pins.ts';
 
-/** Operations on the state table (unit id → version) and on its deltas. */
+/**
+ * Operations on a kernel's state table, which maps ids to units (saved groups of variables), and on
+ * deltas, which are changes to that table.
+ */
 
-/** The units that a process must load or drop to match the state table. */
+/** The units (groups of variables) that a process must load or drop to match the kernel's log. */
 export interface Difference {
   readonly units: Unit[];
   readonly dropped: string[];
@@ -64,7 +67,10 @@ function entryBytesOf({ inline }: Blob): number {
   return (inline?.length ?? 0) + 200;
 }
 
-/** Smaller blobs stay inline regardless of the limit, because a file would cost more. */
+/**
+ * Blobs of up to this many base64 characters stay inline even in an oversized log entry, because a
+ * separate file would cost more than it saves.
+ */
 const SMALL_CHARS = 400;
 
 /**
@@ -107,7 +113,10 @@ export function inLoadingOrder(units: readonly Unit[]): Unit[] {
   return [...units].sort((a, b) => KINDS.indexOf(a.kind) - KINDS.indexOf(b.kind));
 }
 
-/** Adds the names that this process failed to load to the unreplicated names, for the user. */
+/**
+ * Lists the variables to report to the user as not replicated: `names`, plus the variables that the
+ * kernel's process failed to load.
+ */
 export function unreplicatedWith(
   names: readonly Unreplicated[],
   failed: Iterable<{ readonly names: readonly string[]; readonly message: string }>,

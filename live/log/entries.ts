@@ -35,7 +35,10 @@ export interface KernelMeta {
   /** argv with {connection_file} */
   argv: readonly string[];
   userId: string;
-  /** From POST /api/sessions or KERNEL_*. An ANNOTATE entry may change it. */
+  /**
+   * Path of the notebook, from POST /api/sessions or a KERNEL_* variable. An ANNOTATE entry may
+   * change the path.
+   */
   path: string;
   name: string;
   sessionType: string;
@@ -48,13 +51,21 @@ export interface KernelMeta {
   file?: string;
   /** When the kernel was shut down, in ms since the epoch. 0 or absent while it is in use. */
   removedAt?: number;
-  /** When its client left while cells continued. 0 or absent once a client has it back. */
+  /**
+   * When the kernel's client left while cells kept running, in ms since the epoch. 0 or absent once
+   * a client has reattached.
+   */
   detachedAt?: number;
-  /** Cells continue after a shutdown. Set in the toolbar. */
+  /**
+   * True if cells keep running after a client shuts the kernel down. Users set it in the toolbar.
+   */
   keepsRunning?: boolean;
   /** Tells the user which cells the last shutdown ended. '' or absent after the next cell. */
   loss?: string;
-  /** Grows with each change of names or `removedAt`, because entries may commit out of order. */
+  /**
+   * Version of the session's names and `removedAt`, which grows with each change. It identifies the
+   * newest values, because ANNOTATE entries may commit out of order.
+   */
   annotatedAt?: number;
   /** KERNEL_* and kernelspec variables for the process, already validated */
   env: Readonly<Record<string, string>>;
@@ -88,19 +99,28 @@ export interface CreateEntry {
   meta: KernelMeta;
 }
 
-/** The client's request, accepted once committed. Duplicates of (session, msgId) are dropped. */
+/**
+ * A client's request to run a cell, which is accepted once this entry commits. A second entry with
+ * the same `session` and `msgId` is ignored.
+ */
 export interface SubmitEntry {
   v: 1;
   type: 'submit';
-  /** Increases within a kernel. The gateway allocates it; a new gateway skips some numbers. */
+  /**
+   * Cell number, increasing within a kernel. The gateway allocates it, and a new gateway skips some
+   * numbers.
+   */
   cell: number;
   session: string;
   msgId: string;
   userId: string;
-  /** ms since the epoch at the gateway */
+  /** When the cell was submitted, in ms since the epoch on the gateway's clock. */
   submittedAt: number;
   need: Readonly<ResourceVector>;
-  /** the parts of the execute_request as JSON text; binary buffers in base64 */
+  /**
+   * Header of the execute_request. Like `metadata` and `content` it is JSON text, whereas `buffers`
+   * are base64.
+   */
   header: string;
   metadata: string;
   content: string;
@@ -118,21 +138,29 @@ export interface StartEntry {
   cell: number;
   attempt: number;
   epoch: number;
-  /** member id of the replica that runs it */
+  /** Raft member id of the replica that runs the cell. */
   executor: number;
   /** execution count that the cell gets */
   count: number;
-  /** leased device ids of the executor's host */
+  /** Ids of the GPUs on the executor's host that are leased to the cell. */
   devices: readonly number[];
-  /** Lowest number for the executor's next output: one past the latest that clients have. */
+  /**
+   * Lowest sequence number that the executor may give its next output message: one more than the
+   * highest that clients have received.
+   */
   firstOutput?: number;
-  /** ms since the epoch at the gateway */
+  /** When the cell was started, in ms since the epoch on the gateway's clock. */
   startedAt?: number;
-  /** The gateway's grace period if the executor's host stops responding. */
+  /**
+   * How long the gateway waits for the executor's unresponsive host before giving up on the cell.
+   */
   patience?: GracePeriod;
 }
 
-/** The executor gives the cell back without having run any of it. It needs a new START. */
+/**
+ * The replica chosen to run a cell declines it before any of its code has run. The cell then waits
+ * for a new START entry.
+ */
 export interface YieldEntry {
   v: 1;
   type: 'yield';
@@ -148,20 +176,29 @@ export interface StateEntry {
   v: 1;
   type: 'state';
   epoch: number;
-  /** The proposing member. The entry is ignored unless it is still the executor. */
+  /**
+   * Raft member id of the proposing replica. The entry is ignored unless that replica is still the
+   * executor, which is the replica that started the latest cell.
+   */
   executor?: number;
-  /** Increases within an epoch, so that duplicates are ignored. */
+  /** Sequence number of this entry within its epoch, by which the log ignores duplicates. */
   n?: number;
   delta: Delta;
-  /** Present if the running cell made the change. Other changes belong to the previous cell. */
+  /**
+   * Limits of the undo history, present if the running cell made this change. Without them, `%undo`
+   * attributes the change to the previous cell.
+   */
   history?: HistoryLimits;
-  /** In the entry that gives a fork its variables: the execution count to continue from. */
+  /**
+   * Execution count from which a forked kernel continues. Set only in the entry that gives the fork
+   * its variables.
+   */
   count?: number;
 }
 
 /** Bounds of the undo history. Entries carry them, so that all replicas evict the same states. */
 export interface HistoryLimits {
-  /** Most unnamed states; 0 switches the history off. */
+  /** Most past states to keep, apart from those named by `%keep`. 0 switches undo off. */
   readonly states: number;
   /** Most bytes of the blob files that only unnamed past states use. */
   readonly bytes: number;
@@ -182,28 +219,37 @@ export interface EndEntry {
   epoch: number;
   /** content, metadata of the execute_reply as JSON text */
   reply: { content: string; metadata: string };
-  /** number of the last output of this cell, -1 for none; see `output` on the wire */
+  /** Sequence number of the cell's last output message, or -1 for none. */
   lastOutput: number;
-  /** `n` of the last STATE included in `delta`. That STATE is ignored if it commits later. */
+  /**
+   * Sequence number (`n`) of the last STATE entry whose changes are included in `delta`. If that
+   * entry commits after this one, the log ignores it.
+   */
   n?: number;
   delta: Delta;
   timings: CellTimings;
   history?: HistoryLimits;
-  /** Present if the cell was a history command. An undo is an ordinary `delta` to older agents. */
+  /**
+   * Present if the cell was `%undo`, `%keep` or `%states`. Older agents ignore this field, and
+   * apply an undo as an ordinary `delta`.
+   */
   command?: HistoryChange;
 }
 
-/** ms, measured on the executor's host. */
+/** Durations of the phases of a cell in ms, measured on the host that ran the cell. */
 export interface CellTimings {
-  /** START applied → execute_request sent (state brought up to date, devices leased) */
+  /** From applying the START entry to sending the execute_request: loading state, leasing GPUs. */
   prepareMs: number;
-  /** execute_request sent → reply and idle */
+  /** From sending the execute_request until the kernel has replied and is idle. */
   runMs: number;
   /** The part of `runMs` spent collecting the changed state. */
   captureMs: number;
-  /** Copying blobs to a quorum of hosts. */
+  /** Time spent copying the changed variables' blobs to a quorum of hosts. */
   saveMs: number;
-  /** left out when no process was parked, restored or rebuilt for the cell */
+  /**
+   * Work needed to give the cell its GPUs. Absent if no process was parked (moved off its GPUs),
+   * restored or rebuilt.
+   */
   cards?: GpuWork;
 }
 
@@ -236,7 +282,10 @@ export interface SavedEntry {
   v: 1;
   type: 'saved';
   index: number;
-  /** A store generation that this group has claimed (see Claims). Earlier saves no longer count. */
+  /**
+   * Generation number under which this Raft group now saves the kernel to the store (see Claims). A
+   * higher number than before means that the state must be saved again.
+   */
   generation?: number;
   /** Blobs of past states that neither a host nor the store has. Those states are dropped. */
   lost?: readonly string[];
@@ -293,7 +342,7 @@ export function usualNeed({ need, cellNeed }: KernelMeta): Readonly<ResourceVect
  * never look inside a blob.
  */
 export interface Delta {
-  /** units that are new or changed, whole */
+  /** The complete contents of each unit (group of variables) that is new or changed. */
   units: readonly Unit[];
   /** Ids of deleted units. */
   dropped: readonly string[];
@@ -301,7 +350,7 @@ export interface Delta {
   unreplicated: readonly Unreplicated[];
   /** Why the kernel is pinned to its executor (live threads, open files…); empty if it is not. */
   pinned: readonly string[];
-  /** the `PinKind` of each of `pinned`; left out by 0.2 */
+  /** The `PinKind` of each reason in `pinned`, in the same order. Release 0.2 omits this field. */
   pinKinds?: readonly string[] | undefined;
   /** bytes of state after this delta, as the helper counts them */
   stateBytes: number;
@@ -323,7 +372,7 @@ export interface Unit {
   id: string;
   version: number;
   kind: string;
-  /** names it binds; the helper removes a name that no unit binds any more */
+  /** Names of the unit's variables. The Python helper deletes a variable that no unit lists. */
   names: readonly string[];
   skeleton: Blob;
   buffers: readonly Blob[];
@@ -338,6 +387,6 @@ export interface Blob {
   bytes: number;
   /** hex HMAC-SHA256 of `hash` under the kernel's state key */
   mac: string;
-  /** base64, when inline */
+  /** The content in base64. Absent if the blob is stored in a file. */
   inline?: string;
 }

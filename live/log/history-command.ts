@@ -11,7 +11,7 @@ export const HISTORY_MAGIC = /^%(undo|states|keep)(?=$|[\s?])([^#]*)/;
 /** A quick test that rules out nearly all other cells, also on the JSON text of a request. */
 export const MAY_BE_COMMAND = /%(undo|states|keep)/;
 
-/** Undefined unless the cell has nothing but comments beside one of these magics. */
+/** Parses a cell that has only `%undo`, `%states` or `%keep` and comments. Undefined for others. */
 export function historyCommandOf(code: string): HistoryCommand | undefined {
   if (!MAY_BE_COMMAND.test(code)) return undefined;
   const lines = code

@@ -9,7 +9,7 @@ import { areAll, hasShape, isCount, isText, optional } from './value-checks.ts';
  */
 export const HISTORY_FORMAT = 1;
 
-/** The cell that led to a state. */
+/** Describes the cell that produced a state in the undo history. */
 export interface Origin {
   /** Execution count, or 0 for the empty state before the first cell. */
   readonly count: number;
@@ -19,15 +19,20 @@ export interface Origin {
   readonly changed: readonly string[];
 }
 
-/** What a state says about its variables, apart from their units. */
+/**
+ * Metadata of a kernel's state: its size, unreplicated variables and reasons to keep its process.
+ */
 export type Condition = Omit<Delta, 'units' | 'dropped'>;
 
 export interface StateLabel extends Origin {
-  /** Execution count of the last cell after which this state held; -1 after a restart. */
+  /**
+   * Execution count of the last cell after which the variables were in this state, or -1 if the
+   * kernel has restarted since.
+   */
   readonly last: number;
   /** The notebook's id of the cell that ran next, or ''. */
   readonly nextCellId: string;
-  /** Set by `%keep`. A named state is never evicted. */
+  /** The name that the user gave this state with `%keep`. A named state is never evicted. */
   readonly name?: string;
 }
 
@@ -35,7 +40,7 @@ export interface StoredHistory {
   readonly v: number;
   readonly limits: HistoryLimits;
   readonly head: Origin;
-  /** Oldest first. `back` turns the following state into this one. */
+  /** Past states, oldest first. Applying a state's `back` to the next newer state recreates it. */
   readonly states: readonly (StateLabel & { readonly back: Delta })[];
 }
 

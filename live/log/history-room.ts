@@ -3,10 +3,16 @@ import type { HistoryLimits, Unit } from './entries.ts';
 
 type Table = ReadonlyMap<string, Unit>;
 
-/** Snapshots hold the history's inline blobs and lists of files, and are written in one piece. */
+/**
+ * Most bytes that the undo history's inline blobs and file lists may add to a Raft snapshot. They
+ * are limited because a snapshot is written in one piece.
+ */
 export const HISTORY_TABLE_BYTES = 8 * 2 ** 20;
 
-/** The space for past states. What a state shares with one that is kept anyway costs nothing. */
+/**
+ * The byte budget for the undo history's past states. Data that a state shares with a state that is
+ * already kept does not count against the budget.
+ */
 export class Room {
   readonly #units: Set<Unit>;
   readonly #hashes: Set<string>;
@@ -19,7 +25,7 @@ export class Room {
     this.#hashes = new Set(filesOf([...this.#units]).map(({ hash }) => hash));
   }
 
-  /** Takes the space for a state, or returns false if too little is left. */
+  /** Deducts a past state's size from the budget, or returns false if the state does not fit. */
   admits(table: Table): boolean {
     const units = [...table.values()].filter((unit) => !this.#units.has(unit));
     const files = filesOf(units).filter(({ hash }) => !this.#hashes.has(hash));

@@ -15,7 +15,10 @@ import { pinFields } from './pins.ts';
 export interface PastState {
   label: StateLabel;
   readonly condition: Condition;
-  /** The units in which this state differs from the next one; undefined for those that it lacks. */
+  /**
+   * By unit id: this state's version of each unit that differs in the next newer state. The value
+   * is undefined if this state does not have the unit.
+   */
   readonly back: Map<string, Unit | undefined>;
 }
 
@@ -30,9 +33,9 @@ const EMPTY: Origin = { count: 0, code: '', changed: [] };
  * part of the log's state machine, and therefore gets its limits from entries.
  */
 export class History {
-  /** The current table. Only `change` may write it. */
+  /** The kernel's current units (groups of variables) by id. Modify them only through `change`. */
   readonly units = new Map<string, Unit>();
-  /** Oldest first. */
+  /** The past states that `%undo` can return to, oldest first. */
   readonly states: PastState[] = [];
   /** The cell that led to the current state. */
   head = EMPTY;
@@ -52,7 +55,7 @@ export class History {
     return this.states.flatMap(({ back }) => present(back));
   }
 
-  /** The whole table of a past state. */
+  /** Reconstructs all units of a past state by reverting the later changes, newest first. */
   tableOf(state: PastState): Map<string, Unit> {
     const table = new Map(this.units);
     for (const { back } of this.states.slice(this.states.indexOf(state)).reverse())
@@ -60,7 +63,10 @@ export class History {
     return table;
   }
 
-  /** `count`: the last cell whose changes are in the table. Zero states delete named ones too. */
+  /**
+   * Sets the limits of the undo history. A limit of 0 states deletes all states, even named ones.
+   * `count` is the execution count of the last cell whose changes are in `units`.
+   */
   setLimits(limits: HistoryLimits, count: number): void {
     if (this.limits.states === 0) this.head = this.units.size === 0 ? EMPTY : { ...EMPTY, count };
     this.limits = limits;
@@ -106,7 +112,10 @@ export class History {
     return this.states.filter(({ label }) => label.name === undefined);
   }
 
-  /** Newer states get room first. One that does not fit takes no smaller, older state with it. */
+  /**
+   * Evicts the unnamed states that exceed the byte limit, giving newer states priority. An older
+   * state stays if it fits, even when a larger, newer state is evicted.
+   */
   #evictBySize(): void {
     const room = new Room(this.limits, [
       this.units,
@@ -116,7 +125,10 @@ export class History {
       if (!room.admits(this.tableOf(state))) this.#remove(state);
   }
 
-  /** The oldest go first, after those between two cells that both changed no variable. */
+  /**
+   * Evicts unnamed states until their number is within the limit: first the states between two
+   * cells that both changed no variable, then the oldest.
+   */
   #evictByNumber(): void {
     const all = this.#unnamed;
     const isQuiet = (at: number): boolean => all[at]?.label.changed.length === 0;
@@ -151,7 +163,10 @@ export class History {
     this.drop((state) => filesOf(present(this.tableOf(state))).some(({ hash }) => lost.has(hash)));
   }
 
-  /** The previous state is stored relative to this one, and so inherits its differences. */
+  /**
+   * Removes a past state. The next older state is stored as a difference from the removed state,
+   * and so must take over its differences.
+   */
   #remove(state: PastState): void {
     const at = this.states.indexOf(state);
     this.states.splice(at, 1);
@@ -159,13 +174,14 @@ export class History {
     for (const [id, unit] of state.back) {
       this.#remember(previous, id, unit);
       this.#counts.add(unit, 'past', -1);
-      // Otherwise a named state would list every unit that has come and gone since.
+      // Forget a unit that neither `previous` nor its new successor has. Otherwise a long-lived
+      // named state would list every unit that was created and deleted after it.
       if (previous && previous.back.get(id) === undefined && !this.#has(at, id))
         previous.back.delete(id);
     }
   }
 
-  /** Whether the state at this position, or the current one beyond the last, has the unit. */
+  /** Whether `states[at]` has the unit. An index past the end stands for the current state. */
   #has(at: number, id: string): boolean {
     const source = this.states.slice(at).find(({ back }) => back.has(id))?.back ?? this.units;
     return source.get(id) !== undefined;
@@ -179,7 +195,7 @@ export class History {
     this.head = EMPTY;
   }
 
-  /** Undefined while undo is switched off. */
+  /** The undo history as plain data for a snapshot, or undefined while undo is switched off. */
   stored(): StoredHistory | undefined {
     if (this.limits.states === 0) return undefined;
     const states = this.states.map(({ label, condition, back }) => {
@@ -203,7 +219,10 @@ export class History {
   }
 }
 
-/** The variables to show for replacing these units. A module that is imported again is no change. */
+/**
+ * Names of the user's variables that are deleted or written when the units `after` replace the
+ * units `before`. Importing a module again does not count as a write.
+ */
 export function changedNames(before: readonly Unit[], after: readonly Unit[]) {
   const namesOf = (units: readonly Unit[]): string[] =>
     units
@@ -232,7 +251,8 @@ function textField(json: string, name: string): string {
 
 function firstLine(code: string): string {
   const [line = '', ...others] = code.match(/^[^#\s].*/gm) ?? [];
-  // Splitting into characters also keeps V8 from holding on to the whole of a large cell.
+  // Splitting and joining copies the text. A plain slice would make V8 keep the whole code of a
+  // large cell in memory.
   const start = [...line.slice(0, 2 * CODE_CHARS)].slice(0, CODE_CHARS).join('');
   return others.length > 0 || start !== line ? `${start} …` : start;
 }

@@ -20,20 +20,24 @@ import { pinFields } from './pins.ts';
 import { RecentRequests } from './recent-requests.ts';
 import type { AppliedEntry, DecidedCell, OpenCell } from './summaries.ts';
 
-/** How many decided cells are remembered, and how many requests for detecting duplicates. */
+/** How many finished or aborted cells the log remembers. */
 export const DECIDED_KEPT = 64;
+/** How many recent requests the log remembers, to detect duplicates. */
 export const REQUESTS_KEPT = 4096;
 
-/** Matches a request's JSON text. The cell's code cannot match, because its quotes are escaped. */
+/**
+ * Finds `stop_on_error: false` in an execute_request's JSON text. The same text in the cell's code
+ * cannot match, because quotes are escaped there.
+ */
 const GOES_ON = /"stop_on_error"\s*:\s*false/;
 const UNCOUNTED = /"silent"\s*:\s*true|"store_history"\s*:\s*false/;
 
 /** An accepted cell without an END or ABORT yet. */
 export interface LoggedCell {
   readonly submit: SubmitEntry;
-  /** The START that currently applies, if any. */
+  /** The START entry under which the cell is running, or undefined while the cell waits. */
   start: StartEntry | undefined;
-  /** How often an executor has yielded the cell. */
+  /** How many times a replica has declined to run the cell, with a YIELD entry. */
   yields: number;
 }
 
@@ -43,7 +47,7 @@ export interface Applied {
   readonly entry: LogEntry;
   /** False if the entry was ignored as conflicting, stale or duplicate. */
   readonly changed: boolean;
-  /** The summary for the gateway. */
+  /** Summary of the applied entry, to be sent to the gateway. */
   readonly notice: AppliedEntry;
 }
 
@@ -56,19 +60,19 @@ export class KernelLog {
   /** index of the last entry applied */
   applied = 0;
   epoch = 0;
-  /** Executor of the last START that took effect, or 0 before the first. */
+  /** Raft member id of the replica chosen to run the latest cell, or 0 before the first cell. */
   executor = 0;
   /** Latest execution count. */
   count = 0;
   nextCell = 0;
   nextAttempt = 1;
-  /** Highest output number recorded by an END, or -1. */
+  /** Highest sequence number of an output message in any END entry, or -1 if there is none yet. */
   lastOutput = -1;
   /** The started cell, if any. */
   running: LoggedCell | undefined;
-  /** by cell number, in the order they were accepted */
+  /** Waiting and running cells by cell number, in the order in which they were accepted. */
   readonly open = new Map<number, LoggedCell>();
-  /** oldest first */
+  /** The most recently finished or aborted cells, oldest first. */
   decided: DecidedCell[] = [];
   readonly history = new History();
   readonly units: ReadonlyMap<string, Unit> = this.history.units;
@@ -76,21 +80,25 @@ export class KernelLog {
   pinned: readonly string[] = [];
   pinKinds: readonly string[] | undefined;
   stateBytes = 0;
-  /** Changes whenever `units` changes. Local to this member. */
+  /** Counter that grows whenever `units` changes. It is not replicated, so replicas may differ. */
   revision = 0;
   /** Log index up to which the state is in the store. */
   saved = 0;
   /** Index of the last entry whose changes must be saved to the store. */
   changedAt = 0;
-  /** The kernel's generation in the store; see Claims. */
+  /** Generation number under which this Raft group saves the kernel to the store; see Claims. */
   generation = 0;
   /** index of the last RESET, 0 for none */
   resetAt = 0;
   /** when the last cell was started, ms since the epoch at the gateway; 0 where it is not known */
   activeAt = 0;
-  /** Number of RESETs so far. A process from before the last one is obsolete. */
+  /**
+   * Number of kernel restarts (RESET entries). A process from before the latest one is obsolete.
+   */
   resets = 0;
-  /** Index of the last undo that made all earlier processes obsolete, or 0. */
+  /**
+   * Log index of the last `%undo` that required replacing the kernel's processes, or 0 for none.
+   */
   replacedAt = 0;
   #stateSeq = -1;
   readonly #requests = new RecentRequests(REQUESTS_KEPT);
@@ -161,7 +169,7 @@ export class KernelLog {
     }
   }
 
-  /** Ignores a repeated request, and a cell number that is not new. */
+  /** Queues a cell. Returns false if the request is a duplicate or its cell number is not new. */
   #submit(entry: SubmitEntry): boolean {
     const key = requestKey(entry);
     if (this.#requests.get(key) !== undefined || entry.cell < this.nextCell) return false;
@@ -171,7 +179,10 @@ export class KernelLog {
     return true;
   }
 
-  /** Each attempt counts once, so a repeated proposal cannot revive a yielded attempt. */
+  /**
+   * Applies a START entry. Each attempt number is accepted only once, so a duplicate entry cannot
+   * start a cell again after its replica has declined it.
+   */
   #start(entry: StartEntry): boolean {
     if (entry.attempt < this.nextAttempt) return false;
     this.nextAttempt = entry.attempt + 1;
@@ -201,7 +212,10 @@ export class KernelLog {
     return start !== undefined && start.attempt === attempt && start.epoch === epoch;
   }
 
-  /** A started cell is aborted only by an entry with its attempt; a waiting cell by any attempt. */
+  /**
+   * Whether an ABORT entry takes effect. Its attempt number must match only if the cell has
+   * started.
+   */
   #mayAbort({ cell, attempt, epoch }: AbortEntry): boolean {
     const found = this.open.get(cell);
     if (found === undefined) return false;
@@ -225,7 +239,7 @@ export class KernelLog {
       this.#stateSeq = Math.max(this.#stateSeq, entry.n ?? -1);
       this.lastOutput = Math.max(this.lastOutput, entry.lastOutput);
     } else {
-      // A cell that has crashed is still "the last cell" to `%undo`.
+      // Record an undo point for an aborted cell too, so that `%undo` treats it as the last cell.
       if (start !== undefined) this.#beginCell(undefined);
       this.#enterEpoch(entry.epoch);
     }
@@ -246,13 +260,14 @@ export class KernelLog {
       if (limits !== undefined) history.setLimits(limits, this.count - 1);
       if (is === 'keep') history.keep(name ?? '', this.count, this.condition);
       else history.drop(({ label }) => name === undefined || label.name === name);
-      // Blobs that a named state has held may now count against the unnamed states.
+      // An empty change enforces the history's limits again: after a named state is dropped, the
+      // blobs that it shared with unnamed states count against the byte limit.
       history.change({ units: [], dropped: [] });
       this.changedAt = this.applied;
     }
   }
 
-  /** Keeps the state from before the running cell, unless an earlier entry of the cell has. */
+  /** Adds the state from before the running cell to the undo history, at most once per cell. */
   #beginCell(limits: HistoryLimits | undefined): void {
     const { history, running, count } = this;
     if (running === undefined || UNCOUNTED.test(running.submit.content)) return;
@@ -403,7 +418,10 @@ function sameStart(a: StartEntry | undefined, b: StartEntry): boolean {
   return a?.attempt === b.attempt && a.epoch === b.epoch && a.executor === b.executor;
 }
 
-/** Whether the entry is a retry of the one that decided the cell, and so counts as successful. */
+/**
+ * Whether `entry` is a retry of the END or ABORT that already ended the cell (`before`). Such a
+ * retry is reported as successful.
+ */
 function isRepeat(entry: EndEntry | AbortEntry, before: DecidedCell['entry'] | undefined): boolean {
   if (before === undefined || before.type !== entry.type) return false;
   if (before.type === 'end') return before.attempt === entry.attempt;

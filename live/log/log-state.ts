@@ -23,12 +23,12 @@ export interface KernelLogState {
   saved: number;
   changedAt: number;
   resets: number;
-  /** Absent means 0. */
+  /** Log index of the last RESET entry. Absent if the kernel was never restarted. */
   resetAt?: number;
   activeAt?: number;
   generation?: number;
   stateSeq: number;
-  /** Absent `yields` means 0. */
+  /** The waiting and running cells. An absent `yields` means 0. */
   open: readonly { submit: SubmitEntry; start: StartEntry | null; yields?: number }[];
   decided: readonly DecidedCell[];
   requests: readonly (readonly [string, number])[];

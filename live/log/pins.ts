@@ -47,14 +47,14 @@ export function pinFieldsOf(pins: readonly Pin[]): PinFields {
   return pins.length === 0 ? { pinned } : { pinned, pinKinds: pins.map(({ kind }) => kind) };
 }
 
-/** Picks the pins out of a larger object. */
+/** Copies only `pinned` and `pinKinds` from a larger object, omitting an empty `pinKinds`. */
 export function pinFields({ pinned, pinKinds = [] }: PinFields): PinFields {
   return pinKinds.length === 0 ? { pinned } : { pinned, pinKinds };
 }
 
 const LAG_PREFIX = 'the saved state lags: ';
 
-/** Logs and agents of 0.2 give no kinds, only these wordings. */
+/** Infers a pin's kind from its reason text, because release 0.2 does not record kinds. */
 function kindOfOldPin(reason: string): PinKind {
   if (reason.startsWith(LAG_PREFIX)) return 'lag';
   if (reason.startsWith('what the last cell changed could not be read')) return 'unrecorded';

@@ -3,11 +3,14 @@ const A_BLOCK = 64;
 
 /** Consecutive requests from one client. */
 interface Block {
-  /** the part of their keys that names the client */
+  /** The prefix that the keys of these requests share: the client's session id and a newline. */
   readonly client: string;
-  /** for each request: a newline, the rest of its key as JSON, a tab, and its cell */
+  /** For each request: a newline, its message id as JSON, a tab, and its cell number. */
   lines: string;
-  /** one character for each request, a hash of its key: searching these first saves most time */
+  /**
+   * One character per request: a hash of its message id. A lookup searches this short string first,
+   * and so skips `lines` in most blocks.
+   */
   marks: string;
 }
 
@@ -51,7 +54,7 @@ export class RecentRequests {
     else first.lines = first.lines.slice(first.lines.indexOf('\n', 1));
   }
 
-  /** Keys with their cells, oldest first. */
+  /** All remembered request keys with their cell numbers, oldest first. */
   entries(): [string, number][] {
     return this.#blocks.flatMap(({ client, lines }) => {
       const pairs = lines.slice(1).replaceAll('\n', '],[').replaceAll('\t', ',');
@@ -61,7 +64,10 @@ export class RecentRequests {
   }
 }
 
-/** JSON escapes newlines and tabs, so a head is found only at the start of its own line. */
+/**
+ * Splits a request key into its client prefix, the start of its line in a block (`head`) and its
+ * hash (`mark`). JSON escapes newlines and tabs, so `head` cannot match in the middle of a line.
+ */
 function partsOf(key: string): { client: string; head: string; mark: string } {
   const cut = key.indexOf('\n') + 1;
   let hash = 0;

@@ -2,7 +2,7 @@ import type { AbortEntry, CellTimings, KernelMeta, SubmitEntry } from './entries
 
 /** A log entry summarized for the gateway, without state and request bodies. */
 export type AppliedEntry =
-  /** the first entry, or one that annotates the kernel */
+  /** Summarizes a CREATE or ANNOTATE entry, with the kernel's resulting metadata. */
   | { type: 'create'; meta: KernelMeta }
   | { type: 'submit'; cell: number; session: string; msgId: string; duplicate: boolean }
   | {
@@ -19,7 +19,9 @@ export type AppliedEntry =
       type: 'end';
       cell: number;
       attempt: number;
-      /** False if the END was ignored, as when another entry had already decided the cell. */
+      /**
+       * False if the log ignored this END entry, as when another entry had already ended the cell.
+       */
       won: boolean;
       executor: number;
       reply: { content: string; metadata: string };
@@ -32,12 +34,12 @@ export type AppliedEntry =
 
 export interface OpenCell {
   submit: SubmitEntry;
-  /** 0 until a START is committed */
+  /** Attempt number in the cell's START entry, or 0 while the cell waits. */
   attempt: number;
   executor: number;
   devices: readonly number[];
   count: number;
-  /** From the cell's START. */
+  /** When the cell was started, in ms since the epoch on the gateway's clock. */
   startedAt?: number;
 }
 
@@ -45,12 +47,14 @@ export interface DecidedCell {
   cell: number;
   session: string;
   msgId: string;
-  /** header of the request as JSON text, the parent of a late reply */
+  /**
+   * Header of the execute_request as JSON text. A reply sent later needs it as its parent header.
+   */
   header: string;
   count: number;
   /** The request had `stop_on_error: false`, so later cells run even if it failed. */
   goesOn?: boolean;
-  /** index in the log at which it was decided */
+  /** Log index of the entry that finished or aborted the cell. */
   at?: number;
   entry: Extract<AppliedEntry, { type: 'end' | 'abort' }>;
 }

@@ -24,8 +24,8 @@ const RETRY_MS = 200;
 const FAR_MS = 60_000;
 const MOST_OFFERED_AT_ONCE = 2_000;
 /**
- * A host on this machine links and checks each offered file before it answers. An offer that times
- * out is repeated, which only adds to that work, so such offers are kept small.
+ * Most blobs in one offer to a host on the same machine. That host hard-links and hashes each file
+ * before it answers, so a large offer could time out and be repeated, adding more work.
  */
 const MOST_LINKED_AT_ONCE = 64;
 
@@ -128,8 +128,8 @@ export class PeerBlobs implements Blobs {
   }
 
   /**
-   * Gives the kernel `to` blobs of `origin`, on a majority of `hosts`. A host that has a blob makes
-   * a hard link, so both kernels share its disk space and either can delete its own name.
+   * Shares blobs of the kernel `origin` with the kernel `to`, on a majority of `hosts`. A host that
+   * has a blob hard-links it, so the kernels share disk space and can delete it independently.
    */
   async share(
     origin: string,
@@ -149,7 +149,8 @@ export class PeerBlobs implements Blobs {
     }
     const quorum = Math.floor(hosts.length / 2) + (hosts.includes(this.#host) ? 1 : 2);
     await this.replicate(to, blobs, hosts, quorum);
-    // Hosts keep unreferenced blobs only for `blobKeepMs`, so renew them after a slow copy.
+    // Replicate again to restart the blobs' grace period. Hosts delete unreferenced blobs after
+    // `blobKeepMs`, and the first copy may have used up much of that time.
     await this.replicate(to, blobs, hosts, quorum);
   }
 

@@ -2,7 +2,7 @@ import type { Stats } from 'node:fs';
 import { lstat, readFile } from 'node:fs/promises';
 import { FileHash, hashOf } from './hash-worker.ts';
 
-/** A larger file is hashed off the event loop. */
+/** Files up to this size are hashed on the main thread, larger files in a worker thread. */
 const AT_ONCE_BYTES = 2 ** 20;
 const MOST_CHECKED = 10_000;
 /** How long a computed hash is trusted. After that the disk may have corrupted the file. */

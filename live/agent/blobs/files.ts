@@ -19,7 +19,7 @@ import { noteChecked } from './checked.ts';
 /** In-memory metadata of a blob file. */
 interface Known {
   bytes: number;
-  /** its content has been synced */
+  /** Whether the blob's file has been synced to disk. */
   durable: boolean;
   /** The blob was in use at the last garbage collection. */
   kept: boolean;
@@ -31,13 +31,18 @@ interface Known {
 export interface Part {
   path: string;
   file: FileHandle;
-  /** Appends a piece. */
+  /** Appends bytes to the temporary file. */
   write(piece: Uint8Array): Promise<void>;
 }
 
-/** Grace period for a blob in use that is offered again: it may be dropped and reused at once. */
+/**
+ * How long garbage collection spares a blob that is offered again while in use. One log entry may
+ * drop the blob just before the next entry refers to it again.
+ */
 const AGAIN_MS = 5_000;
-/** Concurrency lets some files be opened and closed while others sync. */
+/**
+ * Blob files synced concurrently, so that some are opened and closed while others wait for disk.
+ */
 const SETTLED_AT_ONCE = 4;
 
 export const HASH = /^[0-9a-f]{64}$/;
@@ -55,7 +60,10 @@ export class BlobFiles {
   #parts = 0;
   #full = false;
 
-  /** A new blob is kept for `freshMs`, plus its cell's running time, until an entry names it. */
+  /**
+   * `freshMs`: how long garbage collection spares a new blob that no log entry refers to yet, in
+   * addition to the running time of the current cell.
+   */
   constructor(root: string, freshMs: number) {
     this.#freshMs = freshMs;
     this.#root = root;
@@ -74,7 +82,7 @@ export class BlobFiles {
     return KERNEL.test(kernel) && HASH.test(hash);
   }
 
-  /** Kernels that have a folder here. */
+  /** Ids of the kernels that have a blob directory on this host. */
   async kernels(): Promise<string[]> {
     const names = await readdir(this.#root).catch(() => []);
     return names.filter((name) => KERNEL.test(name));
@@ -194,7 +202,9 @@ export class BlobFiles {
       this.#forKernel(kernel).set(hash, { bytes, durable: true, kept: false, until });
   }
 
-  /** Hard-links those of the blobs that the kernel `origin` has on this host. */
+  /**
+   * Hard-links blobs from the directory of the kernel `origin` to `kernel`'s. Skips missing blobs.
+   */
   async linkFrom(origin: string, kernel: string, hashes: readonly string[]): Promise<void> {
     const parts: { hash: string; path: string; bytes: number }[] = [];
     for (const hash of hashes) {

@@ -46,11 +46,17 @@ interface Waiting {
 
 interface Thread {
   readonly worker: Worker;
-  /** Unfinished files by id. The value is undefined until the hash is awaited. */
+  /**
+   * The files that this thread is hashing, by id, each with the callbacks of the promise for its
+   * hash. The value is undefined until `finish` is called.
+   */
   readonly files: Map<number, Waiting | undefined>;
 }
 
-/** A cell's reply waits for these hashes. Each thread costs memory, so they start when needed. */
+/**
+ * Most hashing threads. Hashing runs in parallel because a cell's reply waits for it, but threads
+ * start only on demand because each costs memory.
+ */
 const MOST_THREADS = Math.min(4, availableParallelism());
 
 const threads = new Set<Thread>();

@@ -1,10 +1,10 @@
 import { OpenQuestions } from '../../async/open-questions.ts';
 import { type Carry, unreachable } from './sender.ts';
 
-/** What another host answers to an offer. */
+/** A host's answer to an offer of blobs: the hashes that it does not have. */
 export interface Lacks {
   missing: readonly string[];
-  /** The host cannot reach the offered files on its own disk. */
+  /** True if the host could not hard-link any offered file, as when it is on another machine. */
   far?: boolean;
 }
 

@@ -124,7 +124,10 @@ export class BlobReceiver {
     }
   }
 
-  /** Small blobs are sent without an offer, so this host may already have them. */
+  /**
+   * Acknowledges an incoming blob and returns true if this host already has it. That can happen
+   * because senders push small blobs without asking first.
+   */
   async #already(key: string, arrival: Arrival): Promise<boolean> {
     if (!(await this.#files.has(arrival.kernel, arrival.hash))) return false;
     this.#stored(key, arrival);

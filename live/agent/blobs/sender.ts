@@ -4,7 +4,7 @@ import { NbosError } from '../../../core/errors.ts';
 import type { PeerMessage } from '../../wire/messages.ts';
 import type { BlobFiles } from './files.ts';
 
-/** Bytes of one frame of a blob. */
+/** Size of the chunks in which a blob is sent to another host. */
 export const CHUNK_BYTES = 2 ** 20;
 /** Most unacknowledged bytes per host. This bounds the memory that transfers use. */
 const WINDOW_BYTES = 8 * CHUNK_BYTES;
@@ -19,7 +19,9 @@ interface Transfer {
   kernel: string;
   hash: string;
   total: number;
-  /** offset → bytes of chunks that are not acknowledged */
+  /**
+   * Size in bytes of each chunk that the receiver has not acknowledged yet, by offset in the blob.
+   */
   unwritten: Map<number, number>;
   failed: NbosError | undefined;
   progressAt: number;
@@ -30,9 +32,9 @@ interface Transfer {
 interface Lane {
   active: Map<string, Transfer>;
   queue: Transfer[];
-  /** bytes that are not acknowledged */
+  /** Bytes in flight to this host: sent or about to be sent, and not yet acknowledged. */
   under: number;
-  /** transfers that wait for room in the window */
+  /** Callbacks that wake the transfers waiting for space in the flow control window. */
   room: (() => void)[];
 }
 

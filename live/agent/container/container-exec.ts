@@ -4,7 +4,7 @@ import { BESIDE_BYTES, BESIDE_GRACE_MS } from '../kernel/place.ts';
 import type { PortBridge } from '../kernel/runtime.ts';
 import type { Engine } from './engine.ts';
 
-/** StartedProcess.runBeside for a container, which must not be paused. */
+/** Runs a command in a container and returns its stdout. The container must not be paused. */
 export async function runInContainer(
   engine: Engine,
   id: string,
@@ -31,7 +31,10 @@ export async function runInContainer(
   return output;
 }
 
-/** StartedProcess.startBridge for a container, which must not be paused. */
+/**
+ * Starts a port forwarding process in a container, and returns its stdin and stdout. The container
+ * must not be paused.
+ */
 export async function bridgeInContainer(
   engine: Engine,
   id: string,
@@ -49,7 +52,10 @@ export async function bridgeInContainer(
 
 const FRAME_HEAD_BYTES = 8;
 
-/** Unwraps the engine's frames. Unlike dockerode's demuxStream, it reads only on demand. */
+/**
+ * Strips the frame headers from Docker's output stream. Unlike dockerode's demuxStream, this reads
+ * only on demand, and so preserves backpressure.
+ */
 async function* payloads(stream: AsyncIterable<Buffer>): AsyncGenerator<Buffer, undefined> {
   let rest = Buffer.alloc(0);
   for await (const chunk of stream) {

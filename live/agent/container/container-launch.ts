@@ -13,7 +13,10 @@ import { placeOfDataset } from './dataset-mounts.ts';
 import { ENGINE_LIMITS } from './limits.ts';
 import { entriesAt } from './path-probe.ts';
 
-/** Default user name. Libraries ask for one, and the image does not know the uid. */
+/**
+ * Default value of USER and LOGNAME in a container. Libraries need a user name, and the image's
+ * /etc/passwd has none for the kernel's uid.
+ */
 const USER = 'kernel';
 
 export interface InsideOptions {
@@ -55,7 +58,8 @@ export async function launchInside(
   const isInside =
     workspace !== '' && reached.some((each) => `${cwd}${sep}`.startsWith(each + sep));
   const whole = { argv: [...argv, ...historyOf(argv)], env, reached, rights };
-  // The engine would enter `cwd` as root, whom NFS may refuse. The helper changes to it later.
+  // Start in HOME: Docker would enter `cwd` as root, whom NFS may refuse. The Python helper in the
+  // kernel changes to `cwd` later.
   if (account !== undefined) return { ...whole, cwd: HOME };
   // A folder that was removed since the kernel was made must not keep a replica from starting.
   const found = isInside && isHere ? await entriesAt([`${cwd}/.`], mountCheckMs) : [];

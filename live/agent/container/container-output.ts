@@ -8,7 +8,7 @@ import type { Engine } from './engine.ts';
 export interface OutputLimits {
   /** Most lines logged per container and window. Further lines are only counted. */
   readonly lines: number;
-  /** Most bytes read per window. The rest is skipped. */
+  /** Most bytes of a container's output read per `windowMs`. Further output is skipped. */
   readonly bytes: number;
   /** Most characters logged per line. */
   readonly characters: number;

@@ -46,7 +46,7 @@ export class ContainerProcess implements StartedProcess {
   #niced: boolean;
   #wantsNormal = false;
   #wantsPause = false;
-  /** As last confirmed by the engine. */
+  /** Whether the container is paused, as last confirmed by the container engine. */
   #isPaused = false;
   /** Pending until the container is paused or running as requested. */
   #settling: Promise<void> | undefined;
@@ -75,11 +75,13 @@ export class ContainerProcess implements StartedProcess {
   }
 
   /**
-   * Leaves out the container's init, which must keep running to report the kernel's end, and the
-   * processes that the engine has added, such as the bridges of `nbos forward`.
+   * Host pids of the kernel's processes. Excludes the container's init, which must keep running to
+   * report the kernel's exit, and processes added by `docker exec`, such as those of
+   * `nbos forward`.
    */
   members(): number[] {
-    // In another pid namespace, the pid is a stranger's, whose cgroup lacks the container's id.
+    // If the agent is in another pid namespace than the engine, this pid may belong to an unrelated
+    // process. So check that the process is in the container's cgroup.
     return procFile(this.pid, 'cgroup').includes(this.#parts.id) ? descendantsOf(this.pid) : [];
   }
 
@@ -102,7 +104,8 @@ export class ContainerProcess implements StartedProcess {
   }
 
   prioritize(): void {
-    // Asked in every tick while a cell waits. `attend` repeats a request that has failed.
+    // This is called on every tick while a cell waits, so ask the engine only the first time. If
+    // that request fails, `attend` retries it.
     if (this.#wantsNormal) return;
     this.#wantsNormal = true;
     void this.#raise();
@@ -184,7 +187,10 @@ export class ContainerProcess implements StartedProcess {
     });
   }
 
-  /** Pauses or resumes until confirmed. An unanswered request may take effect late, or never. */
+  /**
+   * Repeats the pause or resume request until the engine confirms the wanted state, because a
+   * request that timed out may take effect late, or never.
+   */
   async #settle(): Promise<void> {
     while (this.#isOurs && this.#wantsPause !== this.#isPaused) {
       const paused = this.#wantsPause;
@@ -215,7 +221,10 @@ export class ContainerProcess implements StartedProcess {
     if (done === true) this.#niced = false;
   }
 
-  /** Makes a short request; undefined on failure. `#watch` reports a container that is gone. */
+  /**
+   * Calls the container engine with a short timeout, and returns undefined on failure. Reporting
+   * that the container is gone is left to `#watch`.
+   */
   async #try<T>(
     what: string,
     call: (container: Docker.Container) => Promise<T>,
@@ -234,7 +243,7 @@ export class ContainerProcess implements StartedProcess {
 
   async #remove(): Promise<void> {
     const { engine, id, log } = this.#parts;
-    // A hanging engine must not keep the container alive.
+    // Kill the container's process directly if the engine does not remove the container in time.
     const late = setTimeout(() => void this.#killDirectly(), engine.limits.engineQuickMs);
     try {
       await this.#settling;
@@ -276,8 +285,8 @@ export class ContainerProcess implements StartedProcess {
         return await this.#ended(await engine.exitCode(id));
       } catch (error) {
         if (statusOf(error) === 404) return this.#end(REMOVED);
-        // A request that failed only after a long wait had reached the engine, so restart the
-        // clock.
+        // A request that failed only after a long wait had reached the engine, so the engine's
+        // outage begins only now.
         if (performance.now() - askedAt > RETRY_MS) silentSince = performance.now();
         if (await this.#lives()) silentSince = performance.now();
         else if ((await this.#startedAt) !== '')

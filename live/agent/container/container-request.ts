@@ -3,7 +3,10 @@ import type { GpuCreation } from '../gpu/access.ts';
 import { type ContainerKind, LABELS } from './names.ts';
 import { seccompProfile } from './seccomp.ts';
 
-/** Resource limits of a container. 0 means the default before `limitsOn`, and no limit after. */
+/**
+ * Resource limits of a container. `limitsOn` replaces a CPU or memory limit of 0 by the machine's
+ * default. A limit that is still 0 afterwards is not set.
+ */
 export interface ContainerLimits {
   cpus: number;
   memoryMb: number;
@@ -67,7 +70,7 @@ export function creationOf(
     Image: image,
     User: user,
     WorkingDir: cwd,
-    // The image's own entry point would start something else first.
+    // Override the image's entry point, which would run its own program before the kernel.
     Entrypoint: [argv[0]!],
     Cmd: argv.slice(1),
     Env: Object.entries({ ...env, ...gpus.env }).map(([key, value]) => `${key}=${value}`),

@@ -51,7 +51,7 @@ export interface ContainerHost extends SharedWorkspace {
   host: string;
   /** uid:gid of kernels. '' means the agent's user, or 1000:1000 if that is root. */
   user: string;
-  /** none, or a network of the engine */
+  /** The Docker network that kernel containers join, or 'none'. */
   network: string;
   /** Environment variables of the agent that the operator passes to kernels. */
   named?: readonly string[];
@@ -100,8 +100,9 @@ function searchedIn({ Config }: Docker.ImageInspectInfo): string {
 }
 
 /**
- * No image knows a site's accounts, and `whoami` and `pwd.getpwuid` fail for an unknown uid. This
- * file hides the image's other users, whom a kernel cannot become anyway.
+ * Mounts an /etc/passwd with the user's Unix account, which the image lacks: `whoami` and
+ * `pwd.getpwuid` fail for an unknown uid. The file hides the image's other users, whom a kernel
+ * cannot become anyway.
  */
 async function passwdMountOf(
   { rights, env }: ProcessOptions,
@@ -119,7 +120,7 @@ interface PlaceParts {
   engine: Engine;
   host: ContainerHost;
   settings: Omit<ContainerSettings, 'gpus'>;
-  /** the devices that the engine knows by CDI */
+  /** Names of the GPUs that the engine knows through the Container Device Interface (CDI). */
   cdi: ReadonlySet<string>;
   owner: Owner;
   /** PATH of the image */
@@ -131,7 +132,10 @@ class ContainerPlace implements KernelPlace {
   readonly advice =
     'Use an image whose python3 has ipykernel (`nbos image build` makes one); nbos doctor looks.';
   readonly #parts: PlaceParts;
-  /** All containers, including starting ones: an engine completes even an abandoned start. */
+  /**
+   * The containers that `close` must kill. Includes those still starting, because the engine
+   * completes a start even if the agent stops waiting for it.
+   */
   readonly #started = new Set<Promise<ContainerProcess>>();
   #isClosed = false;
 
@@ -246,7 +250,7 @@ class ContainerPlace implements KernelPlace {
     return found?.State.Pid ?? 0;
   }
 
-  /** The parent directory of the containers' StateShares. */
+  /** The directory under which each container gets a folder for exchanging state with the agent. */
   #shares(root: string): string {
     const { data } = this.#parts.host;
     return data === undefined ? join(root, '.state') : join(data, 'processes');

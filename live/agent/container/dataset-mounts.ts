@@ -23,7 +23,8 @@ export async function datasetMountsOf(
   ms: number,
 ): Promise<ContainerRequest['mounts']> {
   if (datasets.length === 0) return [];
-  // An outage of the store, which is one of the hidden folders, must not stop kernels.
+  // Fall back to the unresolved path if its file system does not answer. The store is one of the
+  // hidden folders, and its outage must not keep kernels from starting.
   const real = async (path: string): Promise<string> =>
     (await resolved(path, ms).catch(() => ({ path }))).path;
   const [sources, secret, shared] = await Promise.all([
@@ -65,7 +66,8 @@ function faultOf(
 ): string | undefined {
   const exposed = secret.find((each) => contains(each, path) || contains(path, each));
   if (exposed !== undefined) return `overlaps ${exposed}, where this host keeps secrets`;
-  // The engine resolves the path again, so a check that it is no link now would not be enough.
+  // Also refuse a replaceable path component that is no link yet but lies where kernels write: a
+  // user could swap it for a symlink before the engine resolves the path again.
   const open = replaceable.find(
     (entry) => entry.isLink || written.some((folder) => contains(folder, dirname(entry.path))),
   );

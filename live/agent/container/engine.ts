@@ -60,7 +60,8 @@ export class Engine {
     const request = {
       path: `/containers/${id}/wait?`,
       method: 'POST',
-      // The response starts at once and stays open. Only a stream reveals that it has broken off.
+      // The engine sends the response headers at once, and the body when the container exits. Only
+      // reading the response as a stream reveals a connection that breaks in between.
       isStream: true,
       statusCodes: { 200: true, 404: 'no such container', 500: 'server error' },
     };

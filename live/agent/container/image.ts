@@ -10,7 +10,7 @@ const OF_THIS_PROJECT = /^notebookos\//;
 
 /** Matches a registry's authentication errors. */
 const UNKNOWN_USER = /no basic auth credentials|unauthorized|denied|authentication required/i;
-/** Hosts of one process that want the same image of the same engine wait for one pull. */
+/** Image pulls in progress, by engine and image, so that agents in one process share a pull. */
 const pulls = new Map<string, Promise<void>>();
 
 interface Progress {

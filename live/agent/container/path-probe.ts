@@ -17,14 +17,20 @@ export interface Entry {
   mode: number;
 }
 
-/** A blocked process is replaced after this many timeouts, in case the path was mounted anew. */
+/**
+ * A blocked `stat` or `readlink` process is killed after this multiple of its timeout, so that a
+ * new one can try the path, which may have been remounted.
+ */
 const TIMEOUTS_UNTIL_KILLED = 6;
 const KINDS: Readonly<Record<number, Entry['kind']>> = {
   [constants.S_IFDIR]: 'directory',
   [constants.S_IFLNK]: 'link',
 };
 
-/** Output by command. While a command is blocked, further callers get its timeout at once. */
+/**
+ * The pending output of each running command, by command line. Callers share the promise, so once a
+ * blocked command has timed out, further callers fail at once.
+ */
 const running = new Map<string, Promise<string>>();
 
 /**

@@ -9,7 +9,7 @@ export async function removed(container: Docker.Container): Promise<void> {
   try {
     await removedOnce(container);
   } catch {
-    // A container that was paused at that very moment cannot handle the kill.
+    // The kill fails if the container was being paused at that moment, so unpause it and retry.
     await container.unpause().catch(() => undefined);
     await removedOnce(container);
   }

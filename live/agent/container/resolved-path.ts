@@ -9,7 +9,7 @@ const STICKY = 0o1000;
 /** A path with its links resolved. */
 export interface Resolved {
   path: string;
-  /** Entries on the way that a user other than root could replace. */
+  /** Components of the path that a user other than root could replace. */
   replaceable: { path: string; isLink: boolean }[];
 }
 

@@ -1,7 +1,8 @@
 import type { ContainerLimits } from './container-request.ts';
 
-/** Default limits of one kernel, as fractions of the machine that it shares with others. */
+/** Default memory limit of one kernel's container, as a fraction of the machine's memory. */
 const MEMORY_SHARE = 1 / 2;
+/** Default CPU limit of one kernel's container, as a fraction of the machine's CPUs. */
 const CPU_SHARE = 3 / 4;
 const MB = 1024 * 1024;
 

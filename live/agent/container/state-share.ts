@@ -6,12 +6,12 @@ import { removeTree } from '../kernel/remove-tree.ts';
 import { filesOf } from '../kernel/state/state-exchange.ts';
 import type { ContainerRequest } from './container-request.ts';
 
-/** Shortest interval between searches for unused links. */
+/** Shortest interval between scans for hard links to blobs that the host has deleted. */
 const TIDY_EVERY_MS = 5_000;
 const HASH = /^[0-9a-f]{64}$/;
 /**
- * Where a container has its share. The host's own path would not do: the image may have a folder on
- * that path which the kernel's user cannot enter, such as /root above the default data directory.
+ * Path of the state exchange directory inside a container. The host's path cannot be reused: in the
+ * image it may pass through a folder that the kernel's user cannot enter, such as /root.
  */
 const CONTAINER_HOME = '/.nbos-state';
 
@@ -42,7 +42,8 @@ export class StateShare {
     await mkdir(share.spool, { recursive: true, mode: 0o700 });
     await chmod(home, 0o700);
     await own(share.spool, user);
-    // The kernel's user must be able to read it. The parent directory keeps other users out.
+    // The blob directory is world-readable so that the kernel's user can read it. The mode of its
+    // parent keeps the host's other users out.
     await mkdir(share.shown, { recursive: true });
     await chmod(share.shown, 0o755);
     return share;
@@ -107,7 +108,8 @@ export class StateShare {
         await link(from, to);
       } catch (error) {
         const { code } = error as NodeJS.ErrnoException;
-        // The helper reports a missing blob, with the variables that it affects.
+        // Skip a missing blob: the Python helper will report it, with the variables that it
+        // affects.
         if (code === 'EEXIST' || code === 'ENOENT') continue;
         if (code !== 'EXDEV' && code !== 'EPERM' && code !== 'EMLINK') throw error;
         await copyFile(from, to);

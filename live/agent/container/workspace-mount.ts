@@ -96,7 +96,10 @@ async function bindIn(
   );
 }
 
-/** Without NoCopy, an empty volume would get the owner of the image's directory, which is root. */
+/**
+ * Mounts a Docker volume. Without NoCopy, Docker would give an empty volume the owner of the
+ * image's directory, which is root.
+ */
 function volumeOf(name: string, target: string, driver?: object): Mounts[number] {
   const options = { NoCopy: true, Labels: {}, ...(driver && { DriverConfig: driver }) };
   return { Type: 'volume', Source: name, Target: target, VolumeOptions: options } as Mounts[number];
@@ -111,15 +114,15 @@ export function coversOf(
   const inside = hidden.filter((folder) => reached.some((each) => folder.startsWith(each + sep)));
   return inside.map((Target) => ({
     ...{ Type: 'tmpfs', Source: '', Target },
-    // Must stay traversable, because the kernel's socket directory may be below it.
+    // The masking tmpfs must be traversable, because the kernel's socket directory may be below it.
     TmpfsOptions: { SizeBytes: 65_536, Mode: 0o711 },
   }));
 }
 
 /**
- * The user of a container without a Unix account. A gateway that has a user of its own, as under
- * systemd, creates folders in which only that user can write, so the kernel runs as that user too.
- * `usual` is kept if the folder is anybody else's, or was opened to others.
+ * Chooses the uid and gid of a container whose user has no Unix account. Returns the gateway's user
+ * (a dedicated one, as under systemd) if only that user can write in `folder`, so that the kernel
+ * can write there too. Otherwise returns `usual`.
  */
 export async function writerOf(
   folder: string,

@@ -5,7 +5,7 @@ export type GpuFinding = Pick<UnfitGpu, 'cause' | 'reason'>;
 
 /** A kernel's container, or its process where there are no containers. */
 export interface GpuUser {
-  /** for messages only */
+  /** Names the container or kernel in log and error messages. */
   readonly id: string;
   /** Host pid of the process, or of the container's first process. */
   readonly pid: number;
@@ -13,7 +13,7 @@ export interface GpuUser {
 
 /** What a container needs at its creation so that it can be given devices later. */
 export interface GpuCreation {
-  /** host paths of device nodes, the same inside */
+  /** Paths of the device files to add. Each has the same path on the host and in the container. */
   readonly devices: string[];
   /** HostConfig.DeviceRequests of the engine's API. */
   readonly deviceRequests: object[];

@@ -59,12 +59,15 @@ export async function changePrograms(
 
 async function bpftool(cwd: string, commands: readonly string[]): Promise<string> {
   const running = promisify(execFile)('bpftool', ['batch', 'file', '-'], { ...RUN, cwd });
-  // A bpftool that ends before it has read its commands rejects `running`.
+  // Ignore write errors: if bpftool exits before reading its commands, `running` rejects anyway.
   running.child.stdin?.on('error', () => undefined).end(`${commands.join('\n')}\n`);
   return (await running).stdout;
 }
 
-/** Hexadecimal, because Linux keeps only 15 characters of a program's name. */
+/**
+ * Name of the eBPF program that denies a device. The device numbers are in hexadecimal because
+ * Linux keeps only 15 characters of the name.
+ */
 function nameOf(node: DeviceNode): string {
   const [major, minor] = numbersOf(node);
   return `nbos_${major.toString(16)}_${minor.toString(16)}`;

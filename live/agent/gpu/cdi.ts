@@ -3,9 +3,9 @@ import { join } from 'node:path';
 
 /** An engine's Container Device Interface (CDI) information. Absent before Docker 25. */
 export interface EngineCdi {
-  /** empty while CDI is off, as it is by default before Docker 28.2 */
+  /** Directories of CDI specifications. Empty while CDI is off, the default before Docker 28.2. */
   readonly CDISpecDirs?: readonly string[] | null | undefined;
-  /** from Docker 28.2 */
+  /** The CDI devices that the engine has found. Reported by Docker 28.2 and later. */
   readonly DiscoveredDevices?: readonly { readonly ID: string }[] | null | undefined;
 }
 
@@ -20,12 +20,15 @@ export async function cdiDevices(engine: EngineCdi): Promise<ReadonlySet<string>
   return new Set((await Promise.all(folders.map(devicesIn))).flat());
 }
 
-/** CDI names of the GPUs, by UUID since indexes shift. Undefined unless the engine knows all. */
+/**
+ * CDI names of the GPUs, preferably by UUID because indexes can change. Undefined if any of the
+ * GPUs is missing from `known`, the engine's CDI devices.
+ */
 export function cdiNames(
   gpus: readonly { readonly uuid: string; readonly index: number }[],
   known: ReadonlySet<string>,
 ): string[] | undefined {
-  // Older toolkits list indexes only.
+  // Older versions of the NVIDIA Container Toolkit name GPUs only by index, not by UUID.
   const hasUuids = [...known].some((name) => name.startsWith('GPU-'));
   const names = gpus.map(({ uuid, index }) => (hasUuids ? uuid : String(index)));
   return names.every((name) => known.has(name))

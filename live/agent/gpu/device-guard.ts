@@ -10,9 +10,11 @@ import { type Asked, HostGpus, type Taken, type WayOut } from './host-gpus.ts';
 
 /** Demands that a kernel's process release devices for which it has no lease. */
 export interface DeviceClaim {
-  /** True if a process that would lose nothing may simply be restarted. */
+  /**
+   * True if the process may be restarted instead of killed, provided that no state would be lost.
+   */
   readonly letsGo: boolean;
-  /** The reason shown to the user if the process is killed instead. */
+  /** The reason shown to the user if the process is killed for using the GPUs. */
   readonly exit: string;
 }
 
@@ -26,7 +28,10 @@ export interface KernelDevices {
   /** The parking, restoring and restarting that the cell's lease needed, if any. */
   work(): GpuWork | undefined;
   shown(devices: readonly number[]): ShownDevices;
-  /** UUID pairs that move the parked process to these devices. Empty if they are its own. */
+  /**
+   * The [old, new] GPU UUID pairs with which the driver restores the parked process on `devices`.
+   * Empty if the process stays on the GPUs that it had.
+   */
   pairs(devices: readonly number[]): string[][];
   /** Whether the parked process fits on these devices. A restore without enough memory is fatal. */
   fits(devices: readonly number[]): Promise<boolean>;
@@ -40,11 +45,17 @@ export interface KernelDevices {
    * Undefined if the GPUs are only simulated.
    */
   readonly open?: ((pid: number, devices: readonly number[]) => Promise<void>) | undefined;
-  /** Lets a process open the GPUs with its state during `work`. `parked`: even if it is parked. */
+  /**
+   * While `work` runs, lets the process open the GPUs that hold its state. A parked process (whose
+   * GPU state is in host memory) gets this access only if `parked` is true.
+   */
   withAccess<Result>(pid: number, work: () => Promise<Result>, parked?: boolean): Promise<Result>;
   bind(devices: readonly number[], isObserved?: boolean): void;
   describe(facts: Parameters<HostGpus['describe']>[1]): void;
-  /** The driver's figure for the GPU memory of the kernel's processes, without contexts; or 0. */
+  /**
+   * GPU memory of the kernel's processes in MB as the driver reports it, minus their CUDA contexts.
+   * 0 if unknown.
+   */
   measureMb(): Promise<number>;
   kept(): KeptGpus | undefined;
   /** Whether the running cell has leased all GPUs on which the process keeps state. */
@@ -55,25 +66,31 @@ export interface KernelDevices {
   dropWish(): void;
   parked(): void;
   restored(devices: readonly number[]): void;
-  /** Failures in `parkingFailures` kernels in a row switch parking off on this host. */
+  /**
+   * Reports a failed CUDA checkpoint. After failures in `parkingFailures` kernels in a row, this
+   * host stops parking processes for `parkingOffMs`.
+   */
   checkpointFailed(): void;
   /** For a process without CUDA: frees its GPUs if a poll has found no child process on them. */
   vacate(): void;
-  /** As `vacate`, but asks the driver first. */
+  /** Asks the driver now, and marks the kernel's GPUs as free if its processes use none of them. */
   vacateNow(): Promise<void>;
   /** The process is ending. Its GPUs can be leased at once, but opened only after `ended`. */
   unbind(ended?: Promise<unknown>): void;
-  /** Call on each tick with the kernel's pid, or 0. Returns each DeviceClaim once. */
+  /**
+   * Call on each tick with the pid of the kernel's process, or 0 if there is none. Returns, once,
+   * any demand that the process release GPUs that it uses without a lease.
+   */
   watch(pid: number, now: number): DeviceClaim | undefined;
   /** How long all of the kernel's unshared devices have been idle. */
   idleMs?(): number;
   /** Memory of the running cell's unshared devices at the last poll. */
   memory?(): { usedMb: number; totalMb: number } | undefined;
-  /** The replica is gone from this host. */
+  /** Drops the kernel's leases and other GPU records when its replica leaves this host. */
   forget(ended?: Promise<unknown>): void;
 }
 
-/** The part of KernelDevices that answers at once, and that the supervisor's state machine uses. */
+/** The synchronous methods of KernelDevices that the supervisor's state machine uses. */
 export type GpuLedger = Omit<
   KernelDevices,
   'open' | 'withAccess' | 'fits' | 'measureMb' | 'vacateNow' | 'watch' | 'forget'
@@ -94,11 +111,14 @@ export class DeviceGuard {
   readonly #accesses = new Set<{ kernel: string; ids: readonly number[] }>();
   /** Counts parkings and restores, so that a poll that overlapped one is discarded as stale. */
   #changes = 0;
-  /** Leases that ended during the current poll, whose answer may still show their use. */
+  /**
+   * Leases that ended during the current poll of GPU use. The poll may still show these GPUs in
+   * use, which must not count as use without a lease.
+   */
   #released: { kernel: string; ids: readonly number[] }[] | undefined;
-  /** Kernels that a poll after their last lease found on no GPU. */
+  /** Kernels whose processes used no GPU in a poll made after their last lease ended. */
   readonly #unused = new Set<string>();
-  /** By kernel: the result of `measureMb`, until its next lease ends. */
+  /** Measured GPU memory of each kernel in MB, cached until the kernel's next lease ends. */
   readonly #measuredMb = new Map<string, number>();
   readonly #log: Logger;
   readonly #claims = new Map<string, DeviceClaim>();
@@ -205,7 +225,8 @@ export class DeviceGuard {
       describe: (facts) =>
         gpus.describe(kernel, {
           ...facts,
-          // The helper misses what other libraries allocate beside PyTorch.
+          // Take the driver's measurement if it is larger: the Python helper does not see GPU
+          // memory that libraries other than PyTorch allocate.
           usedMb: Math.max(facts.usedMb ?? 0, this.#measuredMb.get(kernel) ?? 0),
           ...(!this.#parks && { canPark: false }),
         }),
@@ -249,7 +270,7 @@ export class DeviceGuard {
     };
   }
 
-  /** Whether a poll is running, or its result waits for a replica's tick. */
+  /** Whether GPU use is being polled, or a replica has yet to pick up a lease violation. */
   get isBusy(): boolean {
     return this.#isPolling || this.#claims.size > 0;
   }
@@ -279,7 +300,10 @@ export class DeviceGuard {
     return { devices, spare: numbers.filter((each) => !devices.includes(each)) };
   }
 
-  /** The driver wants a permutation of all visible GPUs. */
+  /**
+   * Builds the [old, new] UUID pairs that move a process between GPUs. The driver requires a
+   * permutation of all visible GPUs, so unused GPUs are paired too.
+   */
   #pairs(from: readonly number[], to: readonly number[]): string[][] {
     if (!this.#moves || to.every((id, at) => from[at] === id)) return [];
     const uuids = this.#access?.uuids ?? [];
@@ -321,7 +345,7 @@ export class DeviceGuard {
     try {
       await this.#seen(kernel, pid);
     } catch (error) {
-      // The process may still have all devices, so the next call must try again.
+      // Denying the GPUs to the new process failed. Forget its pid, so that the next call retries.
       this.#pids.delete(kernel);
       throw error;
     }
@@ -364,7 +388,10 @@ export class DeviceGuard {
     this.#memory.delete(kernel);
   }
 
-  /** Called on every replica's tick. Starts a poll when one is due and none is running. */
+  /**
+   * Called on every replica's tick. Starts a poll of GPU use if one is due, and returns any pending
+   * demand that the kernel release GPUs.
+   */
   #watch(kernel: string, pid: number, now: number): DeviceClaim | undefined {
     if (this.#access !== undefined) this.#attend(kernel, pid, now);
     const claim = this.#claims.get(kernel);
@@ -416,7 +443,8 @@ export class DeviceGuard {
     });
     if (changes !== this.#changes) return;
     for (const [index, { id, pid }] of users.entries()) {
-      // The paused workers of a suspended cell still have the device files that they inherited.
+      // Skip replaced processes, and suspended cells: their paused workers still have inherited GPU
+      // device files open, which would look like use without a lease.
       if (this.#pids.get(id) !== pid || this.gpus.isSuspended(id)) continue;
       const stale = released.flatMap(({ kernel, ids }) => (kernel === id ? ids : []));
       const ids = (used?.[index] ?? []).filter((each) => !stale.includes(each));
@@ -435,7 +463,8 @@ export class DeviceGuard {
     const heldMb = (await this.#access?.heldMb?.({ id: kernel, pid }).catch(() => 0)) ?? 0;
     const contexts = this.gpus.keptBy(kernel)?.cards.length ?? 1;
     const mb = Math.max(0, heldMb - contexts * this.#limits.gpuContextMb);
-    // The driver shows nothing of a process that was parked meanwhile.
+    // Do not cache the result if the process was replaced during the query, or may have been
+    // parked: the driver reports 0 MB for a parked process.
     const isStale = this.#pids.get(kernel) !== pid || (heldMb === 0 && changes !== this.#changes);
     if (!isStale) this.#measuredMb.set(kernel, mb);
     return mb;

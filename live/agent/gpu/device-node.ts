@@ -19,12 +19,12 @@ export function numberOf({ rdev }: Pick<BigIntStats, 'rdev'>): string {
 
 /** The device at `path`. @throws NbosError gpu-device-invalid */
 export async function deviceNode(path: string): Promise<DeviceNode> {
-  // Other file systems in a container do not allow opening devices.
+  // Require a path below /dev: a container's other file systems do not allow opening devices.
   if (!path.startsWith('/dev/') || normalize(path) !== path || path.includes(':'))
     throw invalid(path, 'it must be a path below /dev, without colons');
   let found: BigIntStats;
   try {
-    // The same path must name the device itself inside a container.
+    // Refuse symlinks, because the container must have the device itself at this same path.
     if ((await lstat(path)).isSymbolicLink()) throw invalid(path, 'it is a link');
     found = await stat(path, { bigint: true });
   } catch (error) {
@@ -35,7 +35,10 @@ export async function deviceNode(path: string): Promise<DeviceNode> {
   return { path, number: numberOf(found) };
 }
 
-/** Devices that stand in for GPUs. @throws NbosError gpu-device-invalid, also for one given twice */
+/**
+ * Looks up the character devices that stand in for GPUs.
+ * @throws NbosError gpu-device-invalid, also if a device is given twice
+ */
 export async function deviceNodes(paths: readonly string[]): Promise<DeviceNode[]> {
   const nodes: DeviceNode[] = [];
   for (const path of paths) {

@@ -53,7 +53,9 @@ export function devicesCgroup(pid: number, files = KERNEL_FILES): FoundCgroup {
   return { reason: `${folder} cannot be seen from here: the agent is in a container of its own` };
 }
 
-/** All processes of the container whose first one is `pid`; undefined when it is in none. */
+/**
+ * Pids of all processes in the container of process `pid`; undefined if `pid` is in no container.
+ */
 export async function containerProcesses(
   pid: number,
   files = KERNEL_FILES,
@@ -88,7 +90,7 @@ export async function changeAccess(
     writeFileSync(join(folder, `devices.${change}`), `c ${number} rwm`, { flag: 'w' });
 }
 
-/** Linux has /sys/fs/bpf beside /sys/fs/cgroup. */
+/** The directory in which eBPF programs are pinned: /sys/fs/bpf, a sibling of /sys/fs/cgroup. */
 function pinsOf({ cgroups }: KernelFiles): string {
   return join(cgroups, '..', 'bpf');
 }

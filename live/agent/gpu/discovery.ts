@@ -10,7 +10,7 @@ export interface Gpu {
   readonly index: number;
   /** NVIDIA UUID, or '' for a simulated GPU. */
   readonly uuid: string;
-  /** MB, 0 where it is not known */
+  /** Total memory of the GPU in MB, or 0 if unknown. */
   readonly memoryMb: number;
   /** The device file. Undefined for a simulated GPU without one, and on WSL2. */
   readonly node: DeviceNode | undefined;
@@ -73,7 +73,8 @@ async function nvidiaInventory(places: NvidiaPlaces): Promise<GpuInventory> {
  * @throws NbosError gpu-device-invalid
  */
 function chosen(found: GpuInventory, uuids: readonly string[]): GpuInventory {
-  // A GPU that fails must not keep the agent from starting with the same command line.
+  // Accept the UUID of a GPU that exists but is unusable, so that the agent can restart with the
+  // same --gpu-device options after a GPU has failed.
   const isLeftOut = (uuid: string): boolean =>
     (found.leftOut ?? []).some((why) => why.startsWith(`${uuid} `));
   const missing = uuids.find(

@@ -12,9 +12,11 @@ const POLL_MS = 50;
 export class FreedMemory {
   readonly #access: GpuAccess | undefined;
   readonly #limits: Limits;
-  /** by device: resolves when the process that was on it has ended or is parked */
+  /**
+   * By GPU id: resolves when the GPU's previous process has ended or moved its state off the GPU.
+   */
   readonly #leaving = new Map<number, Promise<unknown>>();
-  /** by device: resolves when the processes that may have used it have ended */
+  /** By GPU id: resolves when the exiting processes that may have used the GPU have ended. */
   readonly #exits = new Map<number, Promise<unknown>>();
   /** Lowest memory use seen on each device: the baseline of a display or the driver itself. */
   readonly #emptyMb: number[] = [];
@@ -30,7 +32,10 @@ export class FreedMemory {
       this.#leaving.set(id, Promise.allSettled([this.#leaving.get(id), ended]));
   }
 
-  /** For a process that may not have used the devices: leases wait for its exit, not for memory. */
+  /**
+   * Makes the next lease of these GPUs wait for a process to exit (`ended`), but not for memory use
+   * to fall, because the process may never have used them.
+   */
   expectExit(devices: readonly number[], ended?: Promise<unknown>): void {
     for (const id of devices) {
       const exit = Promise.allSettled([this.#exits.get(id), ended]).then(() => {
@@ -41,8 +46,8 @@ export class FreedMemory {
   }
 
   /**
-   * Waits until the devices are free. Checks memory only where the kernel `isAlone`, allowing for
-   * its `ownMb`.
+   * Waits until the previous processes have left the GPUs. On a GPU that the kernel does not share
+   * (`isAlone`), also waits until memory beyond the kernel's `ownMb` is freed.
    * @throws NbosError gpu-lease-failed
    */
   async wait(devices: readonly number[], isAlone: (id: number) => boolean, ownMb: number) {

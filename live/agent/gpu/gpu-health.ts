@@ -69,7 +69,7 @@ export class GpuHealth {
     try {
       const found = await this.#access?.check?.(this.#guard.users(), this.#limits.gpuForeignMb);
       found?.forEach((finding, gpu) => {
-        // While a cell of ours has the GPU, the program may be one that the cell has started.
+        // Ignore a seemingly foreign process on a leased GPU, because the cell may have started it.
         const isOurs = typeof finding === 'object' && finding.cause === 'foreign';
         if (finding === 'unknown' || (isOurs && gpus.cellsOn(gpu).length > 0)) return;
         this.#judge(gpu, finding === 'nothing' ? undefined : finding);

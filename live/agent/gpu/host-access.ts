@@ -38,7 +38,9 @@ const UNSEEN = "processes of containers are not seen: the agent needs the host's
 const FIRST_PID_NAMESPACE = 'pid:[4026531836]';
 
 export interface AccessSetting {
-  /** kernels run in containers, which have the devices of the inventory only */
+  /**
+   * Whether kernels run in containers, and so see only the GPUs in the inventory. Default: true.
+   */
   contained?: boolean;
   files?: KernelFiles;
   nvidia?: NvidiaPlaces;
@@ -58,7 +60,10 @@ export class HostGpuAccess implements GpuAccess {
   readonly #files: KernelFiles;
   readonly #nvidia: NvidiaPlaces;
   #health: NvidiaHealth | undefined;
-  /** Cgroups by the container's first pid. Remembered because the pid may be reused. */
+  /**
+   * Each container's cgroup directory, by the pid of its first process. It is cached because the
+   * pid may belong to another process by the time a lease ends.
+   */
   readonly #cgroups = new Map<number, string>();
   /** Serializes the changes of each cgroup. */
   readonly #changes = new KeyedQueue<string>();
@@ -90,7 +95,10 @@ export class HostGpuAccess implements GpuAccess {
     return this.#reason;
   }
 
-  /** A container numbers only the GPUs that it has, which excludes lost ones. */
+  /**
+   * The CUDA device number of each GPU as kernels see it. Containers are not given GPUs that the
+   * driver has lost, so those are skipped in the numbering.
+   */
   get numbers(): readonly number[] {
     const { kind, gpus } = this.#inventory;
     if (!this.#isContained && kind === 'nvidia') return gpus.map(({ index }) => index);
@@ -130,7 +138,8 @@ export class HostGpuAccess implements GpuAccess {
 
   async started(container: GpuUser): Promise<void> {
     this.#forgetGone();
-    // An invisible process has ended, or is in another pid namespace. The first lease finds out.
+    // A pid missing from /proc means that the process has ended or is in another pid namespace.
+    // Unless cgroup changes are known to work here, leave that case to the first lease.
     if (this.#isSeen(container) || this.#proven) await this.#change(container, 'deny', this.#nodes);
   }
 
@@ -193,7 +202,10 @@ export class HostGpuAccess implements GpuAccess {
     return programs.reduce((sum, each) => sum + (pids.includes(each.pid) ? each.memoryMb : 0), 0);
   }
 
-  /** Whether the driver reports pids of another namespace, which may equal a kernel's by chance. */
+  /**
+   * Whether the driver reports pids from another namespace than the agent's. Such pids are
+   * unusable, because one could equal a kernel's pid by chance.
+   */
   async #hasForeignPids(): Promise<boolean> {
     return !seesAllProcesses(this.#files) && (await tellsHostPids(this.#nvidia));
   }
@@ -213,7 +225,10 @@ export class HostGpuAccess implements GpuAccess {
     );
   }
 
-  /** Foreign processes by GPU UUID. Empty outside the root pid namespace, where pids differ. */
+  /**
+   * Finds processes that hold GPU memory but belong to no kernel, by GPU UUID. Empty if the agent
+   * is outside the root pid namespace, where its pids may not match the driver's.
+   */
   async #foreign(ours: readonly GpuUser[], foreignMb: number): Promise<Map<string, GpuFinding>> {
     if (!seesAllProcesses(this.#files)) return new Map();
     const programs = await nvidiaPrograms(this.#nvidia);
@@ -245,7 +260,7 @@ export class HostGpuAccess implements GpuAccess {
     if (this.#reason !== '') return;
     const cgroup = devicesCgroup(container.pid, this.#files);
     if ('reason' in cgroup) {
-      // A process that is about to end is in no cgroup any more.
+      // Cgroup changes have worked on this host, so a missing cgroup means the process is exiting.
       if (this.#proven) throw gone(container);
       this.#giveUp(this.#isSeen(container) ? cgroup.reason : UNSEEN);
       return;
@@ -262,7 +277,10 @@ export class HostGpuAccess implements GpuAccess {
     }
   }
 
-  /** Changes a cgroup in the order of the calls: a cell's end must not undo the next cell's lease. */
+  /**
+   * Changes a cgroup's GPU access in the order of the calls, so that denying GPUs after one cell
+   * cannot undo allowing them for the next.
+   */
   #queueChange(
     folder: string,
     change: 'allow' | 'deny',

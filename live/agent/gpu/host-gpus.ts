@@ -10,7 +10,7 @@ interface Lease {
   readonly allocated: readonly number[];
   /** the devices actually leased, in the order in which the process sees them */
   readonly devices: readonly number[];
-  /** a share of each device, which other kernels may share */
+  /** True if the cell has leased only a fraction of each GPU, so that others may use it too. */
   readonly shared: boolean;
   /** memory that the cell needs of each device, MB */
   readonly vramMb: number;
@@ -18,11 +18,12 @@ interface Lease {
 
 interface KernelKeeper extends Keeper {
   readonly kernel: string;
-  /** tensors and caches on all its GPUs, without the contexts */
+  /** MB that the process's tensors and caches take on all its GPUs, excluding CUDA contexts. */
   usedMb: number;
   /**
-   * How many of the first `cards` the kernel's own process sees. Only child processes are on the
-   * others. Undefined while all come from polls, which cannot tell the process from its children.
+   * Number of leading GPUs in `cards` that the kernel's main process sees; only its children use
+   * the rest. Undefined if the GPUs are known only from outside observation, which cannot tell the
+   * main process from its children.
    */
   visible: number | undefined;
 }
@@ -35,17 +36,17 @@ export type Taken = readonly number[] | 'restart-process' | 'busy' | 'unknown-de
 /** A cell's requirements for its devices, besides their ids. */
 export interface Asked {
   readonly shared: boolean;
-  /** MB of each device */
+  /** GPU memory that the cell needs on each device, in MB. */
   readonly vramMb: number;
 }
 
 /** The host's GPU memory sizes and parking settings. */
 export interface GpuMemory {
-  /** of each device, MB; 0 where it is not known, and then not counted */
+  /** Total memory of each GPU in MB. 0 if unknown, which turns off memory checks for that GPU. */
   readonly memoryMb: readonly number[];
   /** size of the CUDA context that a process has on each visible device, used or not, MB */
   readonly contextMb: number;
-  /** host memory for parked processes; left out, none is parked */
+  /** MB of host memory that may hold the GPU state of parked processes. Absent disables parking. */
   readonly parkedMb?: number;
   /** a parked process can be restored on other GPUs of the host */
   readonly moves?: boolean;
@@ -66,7 +67,7 @@ export class HostGpus {
   readonly count: number;
   readonly #memory: GpuMemory;
   readonly #leases = new Map<string, Lease>();
-  /** by kernel: the lease that its suspended cell had, and needs again */
+  /** By kernel id: the GPU lease that its cell gave up when suspended, and needs back to resume. */
   readonly #suspended = new Map<string, Lease>();
   readonly #keepers = new Map<string, KernelKeeper>();
   /** by kernel: all devices ever leased to its process, and those of the latest lease */
@@ -119,7 +120,7 @@ export class HostGpus {
     if (devices === 'restart-process') this.#note(kernel, { process: 'rebuilt' });
     if (typeof devices === 'string') return devices;
     const keeper = this.#keepers.get(kernel);
-    // A parked process returns to all its GPUs, also when this cell asks for fewer.
+    // Restoring a parked process needs as many GPUs as it had, even if this cell asks for fewer.
     const needed = keeper?.isParked && devices.length > 0 ? this.#target(keeper, devices) : devices;
     const inTheWay = new Set(needed.flatMap((id) => this.#inTheWay(id, kernel, asked)));
     for (const other of inTheWay) this.#ask(other, kernel);
@@ -142,7 +143,7 @@ export class HostGpus {
     const others = allowed.slice(0, allocated.length).sort((a, b) => a - b);
     const keeper = this.#keepers.get(kernel);
     if (keeper === undefined) return others;
-    // A process counts devices from the first that it sees.
+    // CUDA numbers the visible GPUs from 0, so a cell with n GPUs must get the process's first n.
     const own = keeper.cards.slice(0, keeper.visible).slice(0, allocated.length);
     const needed = keeper.isParked ? keeper.cards : own;
     if (own.length === allocated.length && needed.every((id) => allowed.includes(id))) return own;
@@ -167,7 +168,10 @@ export class HostGpus {
     return canWait && !keeper.canRestart ? 'busy' : 'restart-process';
   }
 
-  /** The actual devices of other kernels' shared leases that have the same allocated ids. */
+  /**
+   * Maps the scheduler's GPU ids to the physical GPUs that other kernels' fractional leases got for
+   * the same ids, so that cells meant to share a GPU do share one.
+   */
   #sharedAs(kernel: string, allocated: readonly number[]): number[] {
     const leases = [...this.#leases.values()].filter((each) => each.shared);
     return allocated.flatMap((id) => {
@@ -176,11 +180,11 @@ export class HostGpus {
     });
   }
 
-  /** Devices that a cell of this kernel could have, the cheapest first. */
+  /** The GPUs that a cell of this kernel could lease, the least disruptive choice first. */
   #freeFor(kernel: string, allocated: readonly number[], asked: Asked): number[] {
     const { effort, turn } = survey(this.count, this.#keepers.values(), (keeper, id) => {
       if (!this.#inTheWay(id, kernel, asked).includes(keeper.kernel)) return 'stays';
-      // A process cannot give way while a cell runs in it.
+      // A process cannot be made to free its GPUs while a cell runs in it.
       return this.#isLeasing(keeper.kernel) ? undefined : this.#wayOf(keeper);
     });
     const free: { id: number; cost: number[] }[] = [];
@@ -210,7 +214,10 @@ export class HostGpus {
     return this.#residents(id).filter((other) => other !== kernel && !leasing.includes(other));
   }
 
-  /** Whether a share fits beside what the other processes on the device hold or may take. */
+  /**
+   * Whether the GPU has enough memory for a fractional lease, beside the memory that other
+   * processes use or were promised. Always true for a whole GPU.
+   */
   #hasRoom(id: number, kernel: string, { shared, vramMb }: Asked): boolean {
     const memoryMb = this.#memory.memoryMb[id] ?? 0;
     if (memoryMb === 0 || !shared) return true;
@@ -307,7 +314,7 @@ export class HostGpus {
     return this.#wanted.delete(kernel);
   }
 
-  /** Returns and resets the work done to start the kernel's cell. */
+  /** Returns and resets the tally of parkings, restarts and restores done for the kernel's cell. */
   workFor(kernel: string): GpuWork {
     const work = this.#work.get(kernel) ?? NO_WORK;
     this.#work.delete(kernel);
@@ -322,7 +329,10 @@ export class HostGpus {
     return lease?.devices ?? [];
   }
 
-  /** The most GPU memory, without contexts, with which the kernel's running cell can be parked. */
+  /**
+   * The most MB of GPU state, excluding CUDA contexts, that host memory could hold if the kernel's
+   * running cell were suspended now. Undefined if parking is disabled.
+   */
   roomToSuspendMb(kernel: string, cell: number): number | undefined {
     const { parkedMb, contextMb } = this.#memory;
     if (parkedMb === undefined) return undefined;
@@ -355,7 +365,8 @@ export class HostGpus {
     this.release(kernel, cell);
     this.#suspended.set(kernel, lease);
     if (usedMb === undefined) return lease.devices;
-    // Perhaps only a script of the cell has started CUDA. The helper says so after the cell.
+    // Record the GPUs as merely observed: CUDA may have started only in a child process of the
+    // cell. The Python helper reports on the main process after the cell.
     this.bind(kernel, lease.devices, true);
     this.describe(kernel, { usedMb, canPark: true });
     const keeper = this.#keepers.get(kernel)!;
@@ -407,7 +418,7 @@ export class HostGpus {
     this.#wanted.delete(kernel);
   }
 
-  /** The processes that must give way before this kernel's cell can start. */
+  /** The kernels that were asked to free GPUs for this kernel's cell, and how each is to do so. */
   askedBy(kernel: string): { kernel: string; way: WayOut }[] {
     const asked = [...this.#wanted].filter(([, { by }]) => by === kernel);
     return asked.map(([other, { way }]) => ({ kernel: other, way }));
@@ -429,7 +440,9 @@ export class HostGpus {
     this.describe(kernel, {});
   }
 
-  /** Updates what is known of a bound process. */
+  /**
+   * Updates the GPU memory use of a kernel's process, and whether it can be parked or restarted.
+   */
   describe(kernel: string, facts: Partial<ProcessFacts>): void {
     const keeper = this.#keepers.get(kernel);
     if (keeper === undefined) return;
@@ -444,7 +457,9 @@ export class HostGpus {
     this.#gaveWay(kernel, 'parkings');
   }
 
-  /** The process is back on GPUs: on those that `take` has given its cell. */
+  /**
+   * Records that a parked process's GPU state was restored for a cell that has leased `devices`.
+   */
   restored(kernel: string, devices: readonly number[]): void {
     const keeper = this.#keepers.get(kernel);
     if (keeper === undefined) return;
@@ -453,9 +468,9 @@ export class HostGpus {
     this.#note(kernel, { process: 'restored' });
   }
 
-  /** A child process had bound the kernel to devices, and has left them. */
+  /** Marks a kernel's GPUs as free after the child processes that used them have left. */
   vacated(kernel: string): void {
-    // The driver does not list parked processes.
+    // Keep a parked process: it only seems to have left, because the driver does not list it.
     if (this.#keepers.get(kernel)?.isParked) return;
     this.#keepers.delete(kernel);
     this.#wanted.delete(kernel);
@@ -495,7 +510,8 @@ export class HostGpus {
     // A child process may still be on a device of an earlier lease.
     if (keeper?.isParked === false)
       keeper.cards = [...new Set([...keeper.cards.slice(0, keeper.visible), ...fair])];
-    // The GPUs of a parked kernel count as free, so a job that starts CUDA later must leave too.
+    // The GPUs of a parked kernel count as free for others. So if a background job of that kernel
+    // starts to use one, report the GPU as `taken`, which forces the job off it.
     if (keeper?.isParked && this.leasedTo(kernel).length === 0) {
       keeper.cards = [...new Set([...keeper.cards, ...fair])];
       return { never, taken: fair };

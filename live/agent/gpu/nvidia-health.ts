@@ -19,7 +19,9 @@ const DEADLY_XIDS: ReadonlyMap<number, string> = new Map([
 
 /** What nvidia-smi prints instead of a value when the GPU has failed. `[N/A]` is harmless. */
 const FAILED = /GPU is lost|requires reset/i;
-/** A single sensor may fail while the GPU works. */
+/**
+ * Matches nvidia-smi's text for an unreadable value. The GPU may work although one sensor fails.
+ */
 const UNKNOWN = /Unknown Error/i;
 
 /** Health fields to query, the most informative first. Older drivers reject unknown fields. */
@@ -63,7 +65,7 @@ export class NvidiaHealth {
       const finding = dead(`Xid ${number}, ${what}; reset the GPU and restart the agent`);
       this.#halted.set(uuid, { finding, isConfirmed: false });
     }
-    // A GPU that is lost can keep the driver from answering at all.
+    // A lost GPU can make the whole driver query fail. Ignore that if an Xid error explains it.
     const told = await this.#askDriver().catch((error: unknown) => {
       if (this.#halted.size === 0) throw error;
       return [];

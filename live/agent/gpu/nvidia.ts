@@ -5,13 +5,13 @@ import { NbosError } from '../../../core/errors.ts';
 
 /** A GPU as the driver reports it. */
 export interface NvidiaGpu {
-  /** in the order of the bus, which CUDA follows with CUDA_DEVICE_ORDER=PCI_BUS_ID */
+  /** The GPU's index in PCI bus order, which CUDA follows with CUDA_DEVICE_ORDER=PCI_BUS_ID. */
   readonly index: number;
   readonly uuid: string;
-  /** MB, 0 where the driver does not say */
+  /** Total memory of the GPU in MB, or 0 if the driver does not report it. */
   readonly memoryMb: number;
   readonly name: string;
-  /** /dev/nvidiaN */
+  /** Path of the GPU's device file, /dev/nvidiaN. */
   readonly path: string;
 }
 
@@ -40,7 +40,7 @@ const ONE_IS_LOST = /Unable to determine the device handle|GPU is lost/i;
 /** From this version on, the driver reports pids in the caller's namespace. */
 const OWN_PIDS_SINCE = 595;
 
-/** The usable GPUs, and one sentence for each of the others. */
+/** The usable GPUs, and for each unusable GPU a sentence that explains why it is left out. */
 export interface DetectedGpus {
   readonly gpus: NvidiaGpu[];
   readonly leftOut: string[];
@@ -84,7 +84,7 @@ async function gpuOf(places: NvidiaPlaces, line: string): Promise<NvidiaGpu> {
 /** UUIDs of GPUs in MIG mode: a process could use one instance, but not the GPU. */
 async function dividedGpus(places: NvidiaPlaces): Promise<string[]> {
   const answer = await askNvidia(places, '--query-gpu=uuid,mig.mode.current').catch((error) => {
-    // Drivers before 450 know no MIG.
+    // Drivers before version 450 have no Multi-Instance GPU (MIG) mode, and reject this field.
     if (!(error as Error).message.includes('not a valid field')) throw error;
   });
   const modes = linesOf(answer ?? '').map(fieldsOf);
@@ -120,7 +120,7 @@ export async function nvidiaNumbers(
   return new Map(told.map(([uuid, percent]) => [uuid!, Number(percent)]));
 }
 
-/** The number in /dev/nvidiaN is not always the index. */
+/** Finds the N in a GPU's /dev/nvidiaN, which can differ from the GPU's index in nvidia-smi. */
 async function minorOf({ cards }: NvidiaPlaces, bus: string, index: string): Promise<string> {
   const folder = bus.toLowerCase().replace(/^0000(?=[0-9a-f]{4}:)/, '');
   if (!/^[0-9a-f:.]+$/.test(folder)) return index;

@@ -6,7 +6,10 @@ import { writeWhole } from '../../files/write-whole.ts';
 /** Options that `nbos doctor --gpu` tries. A file `OPTION.off` says why one does not work here. */
 const TRIED = ['parking', 'parkedMoves'] as const;
 
-/** Records the options among `tried` for the agents of this data directory. */
+/**
+ * Saves the results of `nbos doctor --gpu` for the agents of this data directory: writes
+ * `OPTION.off` for each option that failed, and deletes that file for each that worked.
+ */
 export async function recordTrial(
   data: string,
   tried: Readonly<Record<string, unknown>>,

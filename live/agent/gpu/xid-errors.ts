@@ -3,7 +3,7 @@ import { promisify } from 'node:util';
 
 /** An error that the NVIDIA driver wrote to the Linux kernel log. */
 export interface Xid {
-  /** as `busOf` gives it */
+  /** PCI address of the GPU, normalized by `busOf`. */
   readonly bus: string;
   readonly number: number;
 }
@@ -30,7 +30,10 @@ export class KernelLog {
     this.#file = opened(path);
   }
 
-  /** The errors since the last call. The first call returns none, as older errors may be fixed. */
+  /**
+   * Returns the Xid errors logged since the last call. The first call returns none, because a GPU
+   * may have been repaired since an older error.
+   */
   async next(): Promise<Xid[]> {
     const text = this.#file === -1 ? '' : await this.#rest();
     const isNew = this.#isCaughtUp;
@@ -49,7 +52,7 @@ export class KernelLog {
       try {
         const { bytesRead } = await promisify(read)(this.#file, buffer, 0, MOST_BYTES, null);
         if (bytesRead === 0) return text;
-        // Other messages are of no use, and there may be many.
+        // Keep only the messages that mention an Xid error, because the Linux log may be large.
         const said = buffer.toString('utf8', 0, bytesRead);
         if (said.includes('Xid')) text += said;
       } catch (error) {

@@ -52,7 +52,8 @@ export function accountPlace(host: LaunchHost, data: string): KernelPlace {
       const account = options.rights?.account;
       if (account === undefined) return plain.launch(options);
       const outer = variablesOf(account, host);
-      // Python would import from a directory that others can write. The helper enters it later.
+      // Start Python in /, because it imports from its working directory, which other users may be
+      // able to write. The Python helper changes to the real directory later.
       const cwd = options.language === 'python' ? '/' : options.cwd;
       return launchOf({ ...host, outer, userSite: '' }, { ...options, cwd }, packagesAs(account));
     },
@@ -115,8 +116,9 @@ async function startAs(account: Account, options: ProcessOptions, data: string) 
 }
 
 /**
- * Node cannot give a child supplementary groups, so `setpriv` does. It runs as root, and must not
- * see the kernel's variables: they travel under other names, and a shell of the account sets them.
+ * Builds the command that runs a kernel as a Unix account. It uses `setpriv`, because Node cannot
+ * set a child's supplementary groups. `setpriv` starts as root, so the kernel's environment must
+ * not affect it: variables are passed as NBOS_n, and a shell of the account renames them.
  */
 function commandOf({ uid, gid, groups }: Account, { argv, env, cwd, reached }: ProcessOptions) {
   const names = Object.keys(env);

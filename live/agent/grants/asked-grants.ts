@@ -8,25 +8,29 @@ const AGAIN_MS = 1_000;
 
 interface Question {
   wish: GrantWish;
-  /** Keep asking after a refusal. */
+  /** Whether to repeat the request after the gateway has refused it. */
   persists: boolean;
   settle(answer: Grant | Error): void;
 }
 
 /**
- * Asks the gateway for each process's grant. Without a gateway the start waits, because a guess
- * could give one user's code another's rights. No cell can start meanwhile anyway.
+ * Asks the gateway for each process's grant: its Unix account, environment and secrets. Without a
+ * gateway the process waits, because a guess could give one user's code another's rights. No cell
+ * can start meanwhile anyway.
  */
 export class AskedGrants {
   readonly #tell: (notice: AgentNotice) => void;
   readonly #open = new Map<number, Question>();
   /** Whether the gateway supports grants. Undefined until its first message. */
   #isGiven: boolean | undefined;
-  /** Starts at the current time, so that answers meant for an earlier agent match no request. */
+  /**
+   * Last request id. Starts at the current time, so that answers meant for an earlier agent match
+   * no request of this one.
+   */
   #ids = Date.now();
   readonly #timer = new Periodic(AGAIN_MS, () => this.#askAll()).unref();
 
-  /** `tell` must drop what it cannot send now. */
+  /** `tell` sends a message to the gateway. It must not buffer, because this class retries. */
   constructor(tell: (notice: AgentNotice) => void) {
     this.#tell = tell;
   }
@@ -63,7 +67,9 @@ export class AskedGrants {
     for (const [id, question] of this.#open) this.#ask(id, question);
   }
 
-  /** The gateway has said whether it gives grants; those of 0.1 do not. */
+  /**
+   * Records whether the gateway supports grants (release 0.1 does not), and retries open requests.
+   */
   greeted(isGiven: boolean): void {
     this.#isGiven = isGiven;
     this.#askAll();

@@ -17,7 +17,8 @@ export function checkedPlace(
     ...place,
     launch: async (options) => {
       const [own] = placeOf(workspace, options, options.rights?.account).reached;
-      // The user's directory comes first, so that all of the user's kernels share one probe.
+      // Check the user's directory first: if its file server hangs, all of the user's kernels then
+      // wait on the same blocked child process.
       for (const folder of new Set([own, options.cwd]))
         if (folder) await entriesAt([`${folder}/.`], ms);
       return place.launch(options);

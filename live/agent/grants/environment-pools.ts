@@ -25,19 +25,22 @@ export interface PoolParts {
 }
 
 /**
- * Pulls the images of the site's environments, and keeps prewarmed processes of each. The scheduler
- * does not count these: its pool is that of the default kernelspec.
+ * Pulls the images of the site's environments, and keeps prewarmed processes for each. The
+ * scheduler does not count these processes: it manages only the default kernelspec's pool.
  */
 export class EnvironmentPools {
   readonly #parts: PoolParts;
-  /** by kernelspec */
+  /** The pool of prewarmed processes of each environment, by kernelspec name. */
   #pools = new Map<string, Pool>();
 
   constructor(parts: PoolParts) {
     this.#parts = parts;
   }
 
-  /** Resolves once the processes of environments that are gone or changed have ended. */
+  /**
+   * Replaces the list of environments. Resolves once the prewarmed processes of removed or changed
+   * environments have ended.
+   */
   async set(all: readonly HostEnvironment[]): Promise<void> {
     const before = this.#pools;
     const poolOf = (environment: HostEnvironment): Pool => {
@@ -76,7 +79,7 @@ export class EnvironmentPools {
     return this.#pools.get(pool.environment.spec) === pool;
   }
 
-  /** Never rejects. */
+  /** Starts prewarmed processes until the pool is full. Logs failures instead of rejecting. */
   async #fill(pool: Pool): Promise<void> {
     const { runtimes, start, log } = this.#parts;
     const { environment, ready } = pool;

@@ -20,7 +20,9 @@ import type { KernelPlace, Launch, Log, StartedProcess } from './place.ts';
 import { removeTree } from './remove-tree.ts';
 import { StartedFrom } from './started-from.ts';
 
-/** `argv` contains the placeholder {connection_file}. */
+/**
+ * Options for starting a kernel process. `argv` still contains the placeholder {connection_file}.
+ */
 export interface BareOptions extends Launch {
   place: KernelPlace;
   directory: string;
@@ -68,7 +70,7 @@ const TELLING: ReadonlySet<ErrorCode> = new Set([
 /** A kernel process with its sockets and the injected helper, not yet tied to a user's kernel. */
 export class BareKernel {
   readonly directory: string;
-  /** Distinguishes the agent's own requests from those of clients. */
+  /** Jupyter session id of the agent's own requests, which distinguishes them from clients'. */
   readonly session = randomUUID();
   #owner: KernelOwner;
   #helperError = '';
@@ -227,13 +229,16 @@ export class BareKernel {
   /** Tests iopub by sending a request, for which the kernel should publish `busy`. */
   async publishes(): Promise<boolean> {
     this.#iopubSeen = false;
-    // A kernel that is too busy to answer says nothing about the connection.
+    // If the kernel is too busy to answer, the test is inconclusive, so assume that iopub works.
     await this.ask('shell', 'kernel_info_request', {}).catch(() => (this.#iopubSeen = true));
     if (!this.#iopubSeen) await this.#wait(this.#options.limits.idleMs, () => this.#iopubSeen);
     return this.#iopubSeen;
   }
 
-  /** Time spent waiting for a CPU does not count: a new process would be just as slow. */
+  /**
+   * Whether the start deadline has passed. Time that the process spent waiting for a CPU extends
+   * the deadline by up to `coreWaitMs`, because a new process would be just as slow.
+   */
   async #isLate(until: number): Promise<boolean> {
     const lateMs = performance.now() - until;
     return (
@@ -268,8 +273,9 @@ export class BareKernel {
   }
 
   /**
-   * A kernel whose Python refuses the helper still runs, without replication. A late answer or a
-   * full disk fails the start instead: the next process may get the helper, and with it the state.
+   * Loads the Python helper into the kernel. If Python raises an error, the kernel runs without
+   * replication. A timeout or a full disk fails the start instead, because another attempt may
+   * succeed, and saved variables cannot be restored without the helper.
    */
   async #inject(process: StartedProcess): Promise<void> {
     const { limits, log } = this.#options;
@@ -415,7 +421,10 @@ function failed(error: unknown, program: string, advice: string): NbosError {
   return new NbosError('kernel-failed', `${program}: ${reason}`, advice);
 }
 
-/** These are for clients, but their parent is the last control request, often the agent's ping. */
+/**
+ * Debugger events must reach clients even if their parent is a request of the agent: the kernel
+ * gives them the last control request as parent, which is often the agent's ping.
+ */
 function isDebugEvent({ header }: JupyterMessage): boolean {
   return readField(header, 'msg_type') === 'debug_event';
 }

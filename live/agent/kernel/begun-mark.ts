@@ -12,7 +12,7 @@ const EMPTY_FILE = '.mark';
 export class BegunMark {
   #file = '';
 
-  /** Creates the marker for a cell that is about to be sent. */
+  /** Creates the file that the Python helper deletes when it begins the cell about to be sent. */
   set(spool: string, record: string): void {
     this.#file = '';
     const file = join(spool, `${record}.waiting`);
@@ -20,11 +20,11 @@ export class BegunMark {
       create(file, join(spool, EMPTY_FILE));
       this.#file = file;
     } catch {
-      // Probably a full disk. Without a marker the cell counts as begun.
+      // The disk is probably full. Without the file, the agent assumes that the cell has begun.
     }
   }
 
-  /** For a cell without a marker, which counts as begun. */
+  /** Forgets the previous cell's file, so that the next cell counts as begun from the start. */
   clear(): void {
     this.#file = '';
   }
@@ -40,7 +40,7 @@ export class BegunMark {
   }
 }
 
-/** Hard-links an empty file where possible, which is far cheaper than creating one. */
+/** Creates the empty `file`, if possible as a hard link to `empty`, which is far cheaper. */
 function create(file: string, empty: string): void {
   if (isLinked(empty, file)) return;
   closeSync(openSync(file, 'wx', 0o600));

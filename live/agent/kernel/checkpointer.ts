@@ -4,8 +4,9 @@ import { helperSource } from './injection.ts';
 import type { StartedProcess } from './place.ts';
 
 /**
- * Runs the checkpointer beside a kernel, and returns its unchecked answer. The state is `refused`
- * if the program did not begin, and `failed` if it did not finish.
+ * Runs the program that parks and restores GPU state, with a kernel's rights, and returns its
+ * unvalidated answer. The state is `refused` if the program did not start, and `failed` if it did
+ * not finish.
  */
 export async function runCheckpointer(
   kernel: Pick<StartedProcess, 'runBeside'>,

@@ -19,7 +19,7 @@ export class CpuShare {
   readonly #isRunning: () => boolean;
   #nice: number = SHARES.cells;
   #again: NodeJS.Timeout | undefined;
-  /** ends the head start of a cell */
+  /** Timer that ends the temporary CPU priority boost of a newly started cell. */
   #headStart: NodeJS.Timeout | undefined;
 
   constructor(pid: number, isRunning: () => boolean) {
@@ -38,7 +38,8 @@ export class CpuShare {
 
   /** Gives a cell that has just begun priority over long-running cells for `ms`. */
   headStart(ms: number): void {
-    // Linux lets only root change sessions often enough to end every head start in time.
+    // Skip the boost unless root: Linux rate-limits other users' changes of an autogroup's nice
+    // value, so the boost might not end in time. An active boost is only extended.
     if (ms === 0 || process.getuid?.() !== 0 || this.#headStart?.refresh()) return;
     this.#headStart = setTimeout(() => {
       this.#headStart = undefined;

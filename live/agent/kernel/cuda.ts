@@ -43,20 +43,27 @@ export interface ShownDevices {
 /** GPU requests to one process. They reject `kernel-died` and `kernel-timeout`. */
 export interface KernelCuda {
   readonly facts: CudaFacts;
-  /** How many GPUs are needed for the variables that this code can reach. */
+  /** How many GPUs are needed to load the variables that a cell's `code` can reach. */
   needs(code: string): Promise<number>;
-  /** False if CUDA has started without GPUs, and so cannot find these. */
+  /**
+   * Whether the process can use these GPUs. False if CUDA has already started with none visible.
+   */
   finds(shown: ShownDevices): Promise<boolean>;
   /**
-   * Parks all of the kernel's processes that use CUDA, or none. During a cell with GPUs it also
-   * stops the others. Neither this nor `restore`, which must follow `done`, works during a pause.
+   * Moves the GPU state of all of the kernel's CUDA processes to host memory, or of none. During a
+   * cell with GPUs, also stops the kernel's other processes. After `done`, the caller must later
+   * call `restore`. Neither method works while the kernel is paused.
    */
   park(limitMs: number): Promise<ParkAnswer>;
-  /** `pairs`: the old and the new UUID of every visible GPU; none for the same GPUs. */
+  /**
+   * Moves parked state back onto GPUs. `pairs` has the old and the new UUID of every visible GPU,
+   * or is empty to use the same GPUs as before.
+   */
   restore(shown: ShownDevices, pairs: readonly string[][], limitMs: number): Promise<ParkAnswer>;
   /**
-   * The GPU memory of the kernel's own process, and why the tree cannot be parked, or ''. `heldMb`:
-   * the driver's figure for the whole tree, which must fit into the free host memory.
+   * Returns the GPU memory of the kernel's main process, and why the kernel cannot be parked, or
+   * ''. `heldMb` is the driver's figure for all its processes, which must fit into free host
+   * memory.
    */
   measure(heldMb?: number): Promise<{ usedMb: number; reason: string }>;
 }
@@ -64,11 +71,17 @@ export interface KernelCuda {
 /** Timeout of `measure`. A cell that holds the GIL for longer is asked again later. */
 const MEASURE_MS = 5_000;
 const CHECK_MS = 30_000;
-/** Work that has begun may itself hold the GIL for a while. */
+/**
+ * Ping timeout after which a parked process counts as blocked during a request. It is long because
+ * handling the request may itself hold the GIL for a while.
+ */
 const BLOCKED_MS = 30_000;
 /** How long a restore waits for a helper that may be unable to get the GIL. */
 const LEND_MS = 1_000;
-/** A kernel that has not started CUDA may have children that have. */
+/**
+ * CUDA facts assumed until the Python helper reports any. Parking is worth trying, because child
+ * processes may use CUDA even if the kernel's main process does not.
+ */
 const UNTRIED: CudaFacts = { ...NO_CUDA, canPark: true };
 
 type Answer = Record<string, unknown>;
@@ -89,14 +102,17 @@ export interface CudaDependencies {
   isLeased(): boolean;
 }
 
-/** `parked` and `stopped` are the checkpointer's lists of processes. */
+/**
+ * The data needed to restore a parked kernel. `parked` and `stopped` are opaque lists of processes
+ * from the checkpointer program, which are passed back to it.
+ */
 interface ParkedTree {
   readonly python: string;
   readonly isInCell: boolean;
   readonly roots: unknown;
   readonly parked: unknown;
   readonly stopped: unknown;
-  /** The last search for latecomers found none. */
+  /** True if the last search for processes that started CUDA after the parking found none. */
   readonly foundNone?: boolean;
 }
 
@@ -116,18 +132,22 @@ export class HelperCuda implements KernelCuda {
     return this.#facts;
   }
 
-  /** Updates the facts from the `gpu` field of a record or reply. User code can forge it. */
+  /**
+   * Updates `facts` from the `gpu` field of a message from the Python helper. The field is
+   * validated, because user code can forge it.
+   */
   learn(told: unknown): void {
     const { state, usedMb, canPark, unsaved } = (told ?? {}) as CudaFacts;
     if (STATES.includes(state) && UNSAVED.includes(unsaved) && isCount(usedMb))
       this.#facts = { state, usedMb, canPark: canPark === true, unsaved };
-    // The cell may have ended the child that prevented parking.
+    // Allow parking again: the cell may have ended the child process that prevented it.
     else if (this.#facts.state === 'off') this.#facts = UNTRIED;
   }
 
   /**
-   * Does `work`, which waits for the helper. In a parked process, a thread may be waiting for CUDA
-   * with the GIL. The result is then that of `blocked`, so that `work` does not delay the restore.
+   * Runs `work`, a request to the Python helper. In a parked process, a thread may hold the GIL
+   * while it waits for CUDA, so that the helper cannot answer. Returns `blocked()` in that case, so
+   * that waiting for `work` does not delay the restore.
    */
   async unlessBlocked<T>(work: () => Promise<T>, blocked: () => T = refuseBlocked): Promise<T> {
     if (this.#tree === undefined) return work();
@@ -140,7 +160,7 @@ export class HelperCuda implements KernelCuda {
 
   async needs(code: string): Promise<number> {
     const ask = (): Promise<Answer> => this.#ask('shell', 'nbos_needs_request', { code });
-    // A blocked process can run no cell until it is restored.
+    // If the parked process is blocked, ask for one GPU: it can run no cell until it is restored.
     const { cards } = await this.unlessBlocked(ask, () => ({ cards: 1 }));
     return isCount(cards) ? (cards as number) : 0;
   }
@@ -167,7 +187,8 @@ export class HelperCuda implements KernelCuda {
 
   /** Parks the processes that have started CUDA since their kernel was parked. */
   async #parkLatecomers(tree: ParkedTree, limitMs: number): Promise<ParkAnswer> {
-    // As in a cell, the helper must make no CUDA call. It may also be unable to get the GIL.
+    // `isInCell` keeps the Python helper from calling CUDA in the parked process. The timeout is
+    // short because the helper may be unable to get the GIL.
     const plan = await this.#askBriefly('park', { isInCell: true }, MEASURE_MS);
     if (plan !== undefined && plan['state'] !== 'done') return answerOf(plan);
     const { roots } = plan ?? tree;
@@ -225,7 +246,7 @@ export class HelperCuda implements KernelCuda {
     return { usedMb, reason };
   }
 
-  /** Undefined if the helper does not answer in time. It then handles the request later. */
+  /** Sends the Python helper a request. Undefined on timeout; the helper still handles it later. */
   #askBriefly(what: string, content: object, ms: number): Promise<Answer | undefined> {
     return this.#ask('control', `nbos_${what}_request`, content, ms).catch((error) => {
       if (error.code !== 'kernel-timeout') throw error;

@@ -51,7 +51,7 @@ export interface LaunchOptions extends KernelUser {
   env: Readonly<Record<string, string>>;
   language: string;
   hashSeed: number;
-  /** '' for the user's own directory. */
+  /** The kernel's working directory, or '' for the user's own directory. */
   cwd: string;
   rights?: Rights | undefined;
 }
@@ -67,15 +67,18 @@ export interface Launch {
   hostPython?: string | undefined;
 }
 
-/** Most output of `runBeside`, and how long after its limit it gives up. */
+/** Most bytes of output that `runBeside` reads from a program. */
 export const BESIDE_BYTES = 2 ** 20;
+/** How long past its time limit `runBeside` waits for a program before giving up. */
 export const BESIDE_GRACE_MS = 1_000;
 
 /** A kernel's process together with its children. */
 export interface StartedProcess {
   readonly pid: number;
   readonly running: boolean;
-  /** How the process can recognize its own background jobs. Empty if nothing tracks them. */
+  /**
+   * The cgroup or subreaper by which the kernel finds its background jobs. Empty if it has neither.
+   */
   readonly anchor?: TreeAnchor;
   /** Signals only the kernel's process, not its children. */
   signal(name: NodeJS.Signals): void;
@@ -88,25 +91,29 @@ export interface StartedProcess {
    * the kernel may have chosen it. Resolves with its output, or with why it did not start.
    */
   runBeside(argv: readonly string[], limitMs: number): Promise<string>;
-  /** Starts the port bridge with the rights of `runBeside`. `words` are Python's arguments. */
+  /**
+   * Starts the Python program that forwards a port, with the kernel's user and namespaces. `words`
+   * are the interpreter's arguments.
+   */
   startBridge(words: readonly string[]): Promise<PortBridge>;
-  /** Normal priority from now on, where the system allows that. */
+  /** Gives the process normal CPU priority from now on, if the operating system permits it. */
   prioritize(): void;
-  /** More of a busy CPU for the first `ms` of a cell, where that can be changed cheaply. */
+  /** Raises the process's CPU priority for the first `ms` of a cell, where that is cheap to do. */
   headStart?(ms: number): void;
   /** Lowers the CPU priority to a standby's. `isNext` ranks it above other standbys. */
   standBy(isNext: boolean): void;
   /** Kills the process and its children, and resolves when they are gone. */
   kill(): Promise<void>;
   /**
-   * Waits for it to end by itself, sends SIGTERM after `gracePeriodMs` and SIGKILL a second later.
+   * Waits for the process to exit. Sends SIGTERM after `gracePeriodMs`, and SIGKILL a second later.
    */
   end(gracePeriodMs: number): Promise<void>;
   /**
-   * Called once the kernel answers. An isolated kernel may then no longer write beside its sockets.
+   * Call once the kernel responds. Revokes an isolated kernel's write access to its socket
+   * directory.
    */
   answers(): Promise<void>;
-  /** Periodic maintenance. */
+  /** Periodic maintenance, such as truncating the process's log or retrying Docker requests. */
   attend(): Promise<void>;
   /** Writes a file for the process to read. Returns its paths for the agent and for the process. */
   give(name: string, text: string): Promise<{ path: string; inside: string }>;
@@ -118,17 +125,22 @@ export interface StartedProcess {
 
 /** Where a process and its agent exchange state that is too large for a message. */
 export interface StateFolders {
-  /** holds `spool` */
+  /** The parent directory of `spool`. */
   readonly home: string;
-  /** where the process writes records, and buffers under their hash */
+  /** Directory in which the process writes its reports of changed variables, and new blobs. */
   readonly spool: string;
   /** where the process reads blobs */
   readonly shown: string;
-  /** the process's own paths of `home` and `shown`, where they differ */
+  /**
+   * Paths of `home` and `shown` as the kernel process sees them, if not the same as the agent's.
+   */
   readonly inside?: { home: string; shown: string };
   /** Makes an update's blobs readable for the process. Call before sending the update. */
   show(update: StateUpdate): Promise<void>;
-  /** Exposes these blobs and removes obsolete ones. Call between records. */
+  /**
+   * Makes these blobs readable for the process, and removes links to deleted blobs. Call only while
+   * the Python helper is not recording changes.
+   */
   refresh(hashes: readonly string[]): Promise<void>;
   remove(): Promise<void>;
 }

@@ -104,7 +104,7 @@ export class ProcessRuntime implements KernelRuntime {
   readonly #saveQueue = pLimit(1);
   #pings: Periodic | undefined;
   #setUpError = '';
-  /** The last recording error that was shown to the user. */
+  /** The last error in saving the kernel's variables that was shown to the user, or ''. */
   #toldError = '';
   diedRecording = false;
   hasUntested = false;
@@ -238,7 +238,8 @@ export class ProcessRuntime implements KernelRuntime {
 
   async run(cell: CellRun): Promise<CellResult> {
     const kernel = this.#usable('run a cell');
-    // Cells run one after the other anyway, and the helper records only those of the main shell.
+    // Run every cell on the main shell, because the Python helper records no changes of cells in
+    // subshells. Cells run one at a time anyway.
     const header = forMainShell(bytesOf(cell.request.header));
     const record = `cell-${cell.cell}-${cell.attempt}-${randomUUID().slice(0, 8)}`;
     const startedAt = performance.now();
@@ -322,7 +323,10 @@ export class ProcessRuntime implements KernelRuntime {
     return kernel;
   }
 
-  /** `text`: the record, where it came with the reply. */
+  /**
+   * Reads the Python helper's report of what a cell changed: from `text` if the reply carried the
+   * report, and otherwise from the file `name`.
+   */
   async #pick(
     name: string,
     text: string | undefined,
@@ -331,7 +335,7 @@ export class ProcessRuntime implements KernelRuntime {
       return { delta: NOTHING, helperError: '', captureMs: 0 };
     if (!this.#helper)
       return { delta: null, helperError: this.helperError || 'no helper', captureMs: 0 };
-    // Earlier saves must be reported before the cell's own record.
+    // Wait for saves made during the cell, which must be reported before its final changes.
     await this.#saveQueue(() => undefined);
     try {
       const record = await this.#exchange?.recordOfCell(name, text);
@@ -474,7 +478,8 @@ export class ProcessRuntime implements KernelRuntime {
   }
 
   /**
-   * Times out when only one of reply and idle has arrived. The other follows at once or is lost.
+   * Starts the timeout for a cell of which only the reply or only the idle status has arrived. The
+   * other message normally follows at once, so a long wait means that it is lost.
    */
   #interruptTimeout(running: Running): NodeJS.Timeout {
     return setTimeout(() => {
@@ -504,7 +509,8 @@ export class ProcessRuntime implements KernelRuntime {
   }
 
   /**
-   * Output of a user's thread can get the agent's request as its parent. Moves it to the last cell.
+   * Forwards output whose parent is a request of the agent, as output of the last cell. The kernel
+   * can give that parent to what a user's background thread prints.
    */
   #ownOutput(message: JupyterMessage): void {
     if (this.#applying || this.#state !== 'ready') return;
@@ -531,7 +537,7 @@ export class ProcessRuntime implements KernelRuntime {
   async interrupt(): Promise<void> {
     const kernel = this.#kernel;
     if (kernel === undefined || kernel.dead !== '') return;
-    // A kernel that has not begun the cell would ignore the interrupt.
+    // Wait until the cell's code has begun, because the kernel would ignore an earlier interrupt.
     if (this.#running !== undefined) await this.#mark.gone(this.#limits.interruptMs);
     try {
       await kernel.ask('control', 'interrupt_request', {}, this.#limits.interruptMs);
@@ -568,7 +574,7 @@ export class ProcessRuntime implements KernelRuntime {
     this.#hurry.abort();
     this.#pings?.stop();
     const kernel = this.#kernel ?? this.#taken;
-    // A job has had its grace period, and its GPUs go to the next cell now.
+    // Kill a batch job at once: it has had its grace period, and its GPUs go to the next cell now.
     const isJob = this.#options.meta.sessionType === JOB_SESSION;
     // After `exit()`, let Python flush files and run its exit handlers, as in plain Jupyter.
     if (isJob || (now && !this.#exits)) await kernel?.kill();

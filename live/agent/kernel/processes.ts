@@ -92,7 +92,7 @@ class PooledProcess implements PooledKernel {
     if (signal?.aborted) throw died('it was stopped before it started');
     let killed: Promise<void> | undefined;
     const kill = (): void => {
-      // A failed launch kills again, and reports what goes wrong.
+      // Ignore errors here: the aborted `launch` kills the process again, and reports any failure.
       killed = this.#kernel?.abortLaunch().catch(() => undefined);
     };
     signal?.addEventListener('abort', kill);
@@ -111,13 +111,13 @@ class PooledProcess implements PooledKernel {
   }
 
   #ended(exit: string): void {
-    // A launch that fails rejects, and cleans up by itself.
+    // Ignore an exit during the launch, because `launch` then rejects and cleans up by itself.
     if (!this.#isLaunched || this.#kernel === undefined) return;
     this.#options.onDeath?.(exit);
     void this.#kernel.kill();
   }
 
-  /** Whether the command, and all that is fixed at process start, match the kernel's. */
+  /** Whether this prewarmed process was started with the kernel's command, user and environment. */
   fits({ meta }: RuntimeOptions): boolean {
     const { argv, hashSeed, language, user, env = {} } = this.#options;
     const hasVariables = Object.entries(env).every(([name, value]) => meta.env[name] === value);

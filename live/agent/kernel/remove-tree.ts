@@ -28,7 +28,7 @@ export async function removeTree(path: string): Promise<void> {
   }
 }
 
-/** False if the directory has just gained an entry. */
+/** Removes an empty directory. Returns false if an entry was created in it meanwhile. */
 async function isRemoved(path: string): Promise<boolean> {
   try {
     await rmdir(path);
@@ -57,7 +57,7 @@ async function removeOne(top: OpenFolder, name: string, moved: number): Promise<
   return next;
 }
 
-/** False for a folder. */
+/** Deletes a file or link. Returns false if the entry is a directory. */
 async function isUnlinked(folder: OpenFolder, name: string): Promise<boolean> {
   try {
     await unlink(folder.at(name));

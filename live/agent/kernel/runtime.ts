@@ -20,30 +20,37 @@ export interface KernelRuntime {
   readonly diedRecording?: boolean;
   /** Whether the process has imported libraries whose replication is untested. */
   readonly hasUntested?: boolean;
-  /** Ids of the units that the latest cell may have changed without changing their pickle. */
+  /**
+   * Ids of the units (groups of variables) to verify again, because the latest cell may have
+   * changed their objects without changing their pickled bytes.
+   */
   readonly rechecks?: readonly string[];
   readonly state: 'starting' | 'ready' | 'busy' | 'dead';
   /** GPU operations. Undefined without the helper. */
   readonly cards?: KernelCuda | undefined;
   /** Resolves once kernel_info is answered and the helper is loaded. Rejects `kernel-failed`. */
   start(): Promise<void>;
-  /** Runs one cell; resolves after reply, idle and the helper's record of what changed. */
+  /** Runs one cell. Resolves once its reply, idle status and changed variables have arrived. */
   run(cell: CellRun): Promise<CellResult>;
   /** Loads a state update into the process, which must be idle. */
   apply(state: StateUpdate): Promise<ApplyResult>;
-  /** What the process is doing during `apply`; left out where it cannot say. */
+  /** Reports how loading state with `apply` is progressing. Absent if the runtime cannot tell. */
   progress?(): Promise<LoadProgress>;
   /**
-   * Collects the changes made between cells since the last record, or null for none. Checks all GPU
-   * state only with `flush`.
+   * Collects the changes to variables that have not been reported yet, or null for none. Call
+   * between cells. All GPU state is checked only with `flush`.
    */
   collect(flush?: boolean): Promise<Delta | null>;
   /**
-   * Fingerprints of the first units of `ids`, as text for `compare`; undefined without a helper.
-   * `waiting`: the units that are not loaded because they need GPUs.
+   * Fingerprints this process's copies of the units (groups of variables) in `ids`, or of only the
+   * first few, as text for `compare`. Undefined without the Python helper. `waiting` lists the
+   * units that are not loaded because they need GPUs.
    */
   describe?(ids: readonly string[], waiting: readonly Unit[]): Promise<string | undefined>;
-  /** Compares another process's fingerprints with the originals, which have these versions. */
+  /**
+   * Compares the fingerprints from another process's `describe` with the original variables in this
+   * process. `versions` gives the version of each fingerprinted unit.
+   */
   compare?(
     copies: string,
     versions: Readonly<Record<string, number>>,
@@ -54,18 +61,27 @@ export interface KernelRuntime {
   bridge?(port: number): Promise<PortBridge>;
   /** interrupt_request, then SIGINT when it is not answered within a second. */
   interrupt(): Promise<void>;
-  /** Pauses the kernel's processes. A suspension spares servers like TensorBoard; a fence none. */
+  /**
+   * Pauses the kernel's processes. With `sparesServers`, used when a cell is suspended, servers
+   * such as TensorBoard keep running.
+   */
   pause(sparesServers?: boolean): void;
   resume(): void;
-  /** Normal priority from now on. */
+  /** Gives the process normal CPU priority from now on. */
   prioritize(): void;
   /** Lowers the CPU priority to a standby's. `isNext` ranks it above other standbys. */
   standBy(isNext: boolean): void;
-  /** shutdown_request, 5 s, SIGTERM, SIGKILL; with `now` SIGKILL at once. Removes its folder. */
+  /**
+   * Ends the process and removes its directory. Sends shutdown_request, SIGTERM after `shutdownMs`,
+   * then SIGKILL. With `now`, sends SIGKILL at once unless the user has called `exit()`.
+   */
   stop(now?: boolean): Promise<void>;
 }
 
-/** `checked` says nothing of the result: a difference becomes a pin in the next record. */
+/**
+ * Whether a copy of variables was compared with the original. `checked` does not mean equal: the
+ * Python helper reports a difference with its next changes, as a reason to keep the process.
+ */
 export type CompareOutcome = 'checked' | 'skipped' | 'outdated';
 
 /** A running `port_bridge.py` of the helper. */
@@ -87,7 +103,10 @@ export interface KernelEvents {
 export interface RuntimeOptions {
   events: KernelEvents;
   meta: KernelMeta;
-  /** Fetches the process's grant; absent means an empty one. Rejects once `stop` is aborted. */
+  /**
+   * Fetches the process's account, environment and secrets from the gateway. If absent, the process
+   * gets none. Rejects once `stop` is aborted.
+   */
   grant?: ((stop: AbortSignal) => Promise<Grant>) | undefined;
   /** 0700 directory for connection file, sockets and helper; short enough for sockets */
   directory: string;
@@ -112,7 +131,7 @@ export interface CellRun {
 export interface CellResult {
   /** execute_reply as received */
   reply: JupyterMessage;
-  /** what changed; null when the helper could not say (its error is in `helperError`) */
+  /** The cell's changes to variables. Null if they could not be read; `helperError` says why. */
   delta: Delta | null;
   helperError: string;
   /** the cell has called `exit()`: the process ends by itself, and the kernel's state with it */
@@ -136,7 +155,10 @@ export interface StateUpdate extends Partial<ShownDevices> {
   units: readonly Unit[];
   dropped: readonly string[];
   lost?: readonly LostUnit[];
-  /** No cell has run in another process, so the variables of `nbos.exclude` are not stale. */
+  /**
+   * Keep the variables that `nbos.exclude` leaves out of replication. They are still current,
+   * because no cell has run in another process.
+   */
   keepsExcluded?: boolean;
   /** modules whose import has timed out twice: the variables that need them are left out */
   hungImports?: readonly string[];
@@ -180,7 +202,9 @@ export interface RuntimeFactory {
   prepare?(environment: HostEnvironment): Promise<void>;
   /** Kills the processes that an earlier agent left in `root`, the parent of all `directory`s. */
   endLeftovers(root: string): Promise<readonly number[]>;
-  /** The agent ends. Resolves when nothing that was started here can outlive it. */
+  /**
+   * Call when the agent shuts down. Resolves once no process started here can outlive the agent.
+   */
   close?(): Promise<void>;
 }
 

@@ -28,7 +28,7 @@ export class StartQueue {
       if (hurry.aborted || this.#starting.size < this.#most) begin();
       else hurry.addEventListener('abort', begin, { once: true });
     });
-    // A user's startup file may hang, and must not hold up the standbys of others.
+    // Free the slot after a timeout: a user's hanging startup file must not block other starts.
     const late = setTimeout(() => this.#end(slot), this.#slotMs);
     try {
       await start();

@@ -6,7 +6,10 @@ const PACKAGES = /^(site|dist)-packages$/;
 /** A folder that does not answer for this long counts as changed, so its process is replaced. */
 const SILENT_MS = 30_000;
 
-/** Checks under way, by folder. Each check of a silent file server blocks one of Node's threads. */
+/**
+ * Pending modification time checks by folder. Callers share a check, because each call to an
+ * unresponsive file server blocks one of Node's threads.
+ */
 const checks = new Map<string, Promise<number>>();
 
 /**
@@ -47,7 +50,7 @@ function checked(folder: string): Promise<number> {
 /** When packages or .pth files of the folder changed last, ms since the epoch. */
 async function latestOf(folder: string): Promise<number> {
   const names = await readdir(folder).catch(() => []);
-  // A user's first kernel creates the directory, and that installs nothing.
+  // An empty directory is no change: a user's first kernel creates it without installing anything.
   if (names.length === 0) return 0;
   const links = names.filter((name) => name.endsWith('.pth')).map((name) => join(folder, name));
   const found = await Promise.all(

@@ -18,7 +18,10 @@ export interface UserPlace {
   readonly reached: readonly string[];
   /** Where the user's kernels install packages. No other user's kernels load from here. */
   readonly packages: string;
-  /** The first release's package directory for all users. Set only if this user can access it. */
+  /**
+   * The package directory that all users shared in the first release of NotebookOS. Set only if
+   * this user can access it.
+   */
   readonly earlierPackages?: string;
 }
 
@@ -28,7 +31,8 @@ export function placeOf(
   account?: Account,
 ): UserPlace {
   if (workspace === '') return { reached: [''], packages: '' };
-  // The workspace root may be closed to this account, or open to all other accounts.
+  // Put a Unix account's packages in its own folder: the workspace root may be unwritable for this
+  // account, or writable for all others.
   if (folders === undefined && account !== undefined)
     return {
       reached: [workspace],

@@ -35,7 +35,7 @@ export class LinkFaults {
     return this.#cutUntil === 0 && this.#slowUntil === 0;
   }
 
-  /** Delivers now, later, or never. */
+  /** Calls `deliver` at once, or delays or drops the call if an injected fault is active. */
   pass(deliver: () => void): void {
     const now = performance.now();
     if (now < this.#cutUntil) return;

@@ -37,7 +37,8 @@ export class Following {
   #memory: Memory;
   #by = '';
   /**
-   * End of the promise to follow only `#by`. Undefined if none was made since the agent started.
+   * Time until which this host has promised to follow only the gateway `#by`. Undefined if it has
+   * made no promise since the agent started.
    */
   #until: number | undefined;
   readonly #queue = pLimit(1);
@@ -85,7 +86,7 @@ export class Following {
   }
 
   /**
-   * Resolves once the claim is on disk.
+   * Reserves a leadership term for a gateway, and resolves once that is on disk.
    * @throws NbosError change-refused if the term is already claimed
    */
   claim(term: number): Promise<void> {
@@ -95,7 +96,7 @@ export class Following {
     });
   }
 
-  /** Resolves once this state, or a newer one, is on disk. */
+  /** Stores a copy of the gateways' state. Resolves once it, or a newer state, is on disk. */
   keep({ term, change, sealed }: KeptState): Promise<void> {
     return this.#change((memory) =>
       isNewer({ term, change }, memory) ? { ...memory, term, change, sealed } : memory,

@@ -14,8 +14,9 @@ export interface GatewayLinkOptions {
   log: Logger;
   nearby?: Nearby | undefined;
   faults: LinkFaults;
-  /** Limits on the notices, and the bytes of their frames, that are buffered without a link. */
+  /** Most messages that are buffered while the link to the gateway is down. */
   heldNotices: number;
+  /** Most bytes of binary frames that are buffered while the link to the gateway is down. */
   heldBytes: number;
   outputWindowBytes: number;
   hello(): AgentHello;
@@ -52,8 +53,9 @@ export class GatewayLink {
   /** performance.now() of the last message from the gateway. */
   heardAt = Number.NEGATIVE_INFINITY;
   readonly #endpoints: readonly string[];
-  /** Index of the current endpoint, and when it was chosen. */
+  /** Index in `#endpoints` of the gateway currently in use. */
   #at = 0;
+  /** performance.now() at which the current gateway endpoint was chosen. */
   #since = performance.now();
 
   constructor(options: GatewayLinkOptions) {
@@ -89,11 +91,15 @@ export class GatewayLink {
     return this.#client.up;
   }
 
-  /** Never blocks; see Tell. Notices without frames are batched per event loop iteration. */
+  /**
+   * Sends the gateway a message without blocking. Messages without binary frames are batched per
+   * event loop iteration.
+   */
   tell(notice: AgentNotice, frames: readonly Uint8Array[] = []): void {
     if (notice.t === 'agent-beat') this.window.heartbeat();
     if (frames.length === 0) {
-      // A nextTick from a microtask runs after all microtasks, so an answer can carry the batch.
+      // Flush only after all pending microtasks (hence nextTick inside a microtask), so that an
+      // answer sent meanwhile can carry the batch in the same message.
       if (this.#batch.push(notice) === 1)
         queueMicrotask(() => process.nextTick(() => this.#flushBatch()));
       return;
@@ -176,7 +182,8 @@ export class GatewayLink {
     this.#heldBytes += bytes;
     const { heldNotices, heldBytes } = this.#options;
     while (this.#held.length > heldNotices || this.#heldBytes > heldBytes) {
-      // Drop the oldest. The reports in the next hello cover them, except for replies to clients.
+      // Drop the oldest buffered message. The kernel reports sent on reconnecting make up for it,
+      // unless it was a reply to a client.
       this.#heldBytes -= this.#held.shift()!.bytes;
     }
   }
@@ -184,7 +191,8 @@ export class GatewayLink {
   #hear(head: Head, frames: readonly Buffer[]): void {
     const { faults } = this.#options;
     const take = (): void => {
-      // A standby gateway echoes marks too, so they do not show that a leader is alive.
+      // A flow control acknowledgement does not update `heardAt`: a standby gateway sends those
+      // too, so they do not show that the leading gateway is alive.
       if (head.t === 'output-mark') this.window.confirm((head as OutputMark).bytes);
       else {
         this.heardAt = performance.now();

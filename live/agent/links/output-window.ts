@@ -13,7 +13,10 @@ export class OutputWindow {
   readonly #mark: (bytes: number) => void;
   #sent = 0;
   #marked = 0;
-  /** undefined until this connection has returned a mark: an older gateway returns none */
+  /**
+   * Total bytes of output that the gateway has acknowledged. Undefined, which turns flow control
+   * off, until this connection's first acknowledgement, because older gateways send none.
+   */
   #confirmed: number | undefined;
   #waiting: (() => void)[] = [];
 
@@ -22,7 +25,7 @@ export class OutputWindow {
     this.#mark = mark;
   }
 
-  /** Undefined while there is room; else resolves when there is. */
+  /** Undefined if outputs may be sent now; otherwise a promise that resolves once they may. */
   room(): Promise<void> | undefined {
     return this.#isFull ? new Promise((go) => this.#waiting.push(go)) : undefined;
   }
@@ -41,12 +44,16 @@ export class OutputWindow {
     this.#mark(this.#sent);
   }
 
-  /** Called on each heartbeat. A mark can get lost, so a full window sends another. */
+  /**
+   * While the window is full, asks the gateway again for an acknowledgement, in case one was lost.
+   */
   heartbeat(): void {
     if (this.#isFull) this.mark();
   }
 
-  /** The gateway has taken all outputs up to this mark. Undefined: the connection has ended. */
+  /**
+   * Records how many bytes of output the gateway has received. Undefined means the link is down.
+   */
   confirm(bytes: number | undefined): void {
     this.#confirmed = bytes;
     if (!this.#isFull) for (const go of this.#waiting.splice(0)) go();

@@ -39,7 +39,7 @@ export interface PeerOptions {
   /** Timeout of a forwarded proposal. */
   forwardMs: number;
   onRaft(kernel: string, messages: readonly Message[], from: string): void;
-  /** Proposes here, if this host leads the group. */
+  /** Handles log entries that a peer forwards: proposes them if this host is the Raft leader. */
   onForward(kernel: string, entries: readonly LogEntry[]): Promise<ForwardAnswer>;
   onDescribe(request: DescribeRequest): Promise<string | undefined> | undefined;
   onBlob(from: string, message: BlobMessage, frames: readonly Uint8Array[]): void;
@@ -51,20 +51,20 @@ export interface PeerOptions {
 
 interface Peer {
   address: HostAddress;
-  /** The link for everything but blob chunks, which would delay it. */
+  /** The link for all messages except blob chunks, which are large and would delay the others. */
   talk: LinkClient;
   /** The link for blob chunks. */
   bulk: LinkClient;
   /** Raft messages batched in this event loop iteration, by kernel. */
   raft: Map<string, Message[]>;
   lastContact: number;
-  /** `at` of the peer's last heartbeat, which is echoed back. */
+  /** Timestamp (`at`) of the peer's last heartbeat, which this host's heartbeats echo back. */
   lastHeartbeat: number;
   /** When the peer last heard from the gateway, on this host's clock. */
   gatewayHeardAt: number;
   /** The peer supports `forward-large`, which older agents drop. */
   takesLarge?: boolean;
-  /** The peer supports `describe`. */
+  /** Whether the peer supports `describe` requests for fingerprints of a standby's variables. */
   describes?: boolean;
 }
 
@@ -95,7 +95,7 @@ export class PeerLinks implements Peers {
     this.#heartbeats = new Periodic(options.beatMs, () => this.#heartbeat());
   }
 
-  /** Throws `port-taken`. */
+  /** Starts listening for other agents. Throws `port-taken`. */
   static async listen(options: PeerOptions): Promise<PeerLinks> {
     const speakers = new Map<string, Claim>();
     let links: PeerLinks | undefined;
@@ -232,7 +232,7 @@ export class PeerLinks implements Peers {
     return peer !== undefined && peer.lastContact > since && peer.gatewayHeardAt > since;
   }
 
-  /** False when there is no link. Chunks of blobs have a link of their own. */
+  /** Sends a message to the agent on host `to`. Returns false if the link to that host is down. */
   send(to: string, message: PeerMessage, frames: readonly Uint8Array[] = []): boolean {
     const peer = this.#peers.get(to);
     if (peer === undefined || !peer.talk.up) return false;
@@ -304,7 +304,8 @@ export class PeerLinks implements Peers {
     const more = { takesLarge: true, describes: true, ...heard };
     for (const [host, peer] of this.#peers) {
       this.send(host, { t: 'peer-beat', at, echo: peer.lastHeartbeat, resting: [], ...more });
-      // Loading may take minutes, so the time limit of `describe` cannot detect a dead host.
+      // Give up on a silent host's `describe` requests. Their own timeout allows minutes for
+      // loading variables, which is too long to wait for a dead host.
       if (at - peer.lastContact > this.#options.forwardMs)
         for (const { resolve } of this.#describing.takeAll(host)) resolve(undefined);
     }

@@ -117,7 +117,7 @@ export class Group {
     });
   }
 
-  /** '' while no leader is known. */
+  /** Host of the Raft leader, or '' while no leader is known. */
   get leaderHost(): string {
     return this.#addresses.get(this.node.leader) ?? '';
   }
@@ -131,7 +131,10 @@ export class Group {
     return this.node.config.voters.map((member) => this.#addresses.get(member) ?? '');
   }
 
-  /** Also learns the hosts of members that joined while this one was down. */
+  /**
+   * Passes a peer's messages to the Raft node. Also learns the host of an unknown sender, which may
+   * have joined the group while this member was down.
+   */
   step(messages: readonly Message[], from: string): void {
     this.#guard(() => {
       for (const message of messages) {
@@ -171,7 +174,10 @@ export class Group {
     this.#toldLostQuorum = starving;
   }
 
-  /** Reports a host as down. If it had the leader, drops that lease, and one member campaigns. */
+  /**
+   * Reports a host as down. If the Raft leader was on that host, forgets the leader, and the first
+   * remaining voter starts an election without waiting for a timeout.
+   */
   hostGone(host: string): void {
     this.#guard(() => {
       const { node } = this;
@@ -183,7 +189,7 @@ export class Group {
     });
   }
 
-  /** See Proposals.propose. */
+  /** Appends entries to the Raft log, and resolves once they commit; see Proposals.propose. */
   propose(entries: readonly LogEntry[]): Promise<void> {
     return this.#proposals.propose(entries, this.#options.limits.commitMs);
   }
@@ -201,7 +207,7 @@ export class Group {
   transferTo(member: number): void {
     if (this.node.role !== 'leader' || member === this.member) return;
     this.#guard(() => {
-      // The target has a cell to run, so it must learn of the commit before the next heartbeat.
+      // Send the commit index now: the new leader cannot run its cell until it knows of the commit.
       this.node.announceCommit();
       this.node.transferTo(member);
     });
@@ -247,7 +253,7 @@ export class Group {
     void this.#loop();
   }
 
-  /** Handles Readys, synchronously up to the first write. Never rejects. */
+  /** Handles the Raft node's batches of pending work (Readys) until none is left. Never rejects. */
   async #loop(): Promise<void> {
     const { now } = this.#options;
     let yieldedAt = now();
@@ -269,7 +275,7 @@ export class Group {
     }
   }
 
-  /** Handles one Ready. Returns true if it waited for the disk. */
+  /** Persists, sends and applies one batch of Raft work. Returns true if it waited for the disk. */
   async #handle(ready: Ready): Promise<boolean> {
     this.#send(ready.early);
     for (const entry of ready.entries) this.#learn(entry);
@@ -356,7 +362,10 @@ export class Group {
     this.#proposals.onRestored(snapshot.index);
   }
 
-  /** A large snapshot is rewritten only once the new entries amount to a good part of its size. */
+  /**
+   * Whether to compact the log now. The larger the last snapshot, the more new entries are
+   * required, so that a large snapshot is not rewritten for small changes.
+   */
   get #snapshotIsDue(): boolean {
     const { snapshotEntries, snapshotBytes } = this.#options.limits;
     const entries = this.#entriesSinceSnapshot;

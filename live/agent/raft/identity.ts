@@ -95,7 +95,7 @@ export function encodeSnapshot({ members, state }: SnapshotData): Promise<string
   return stringifyInChunks({ v: FORMAT, members, state });
 }
 
-/** Undefined for the empty snapshot that a group begins with. */
+/** Parses the data of a Raft snapshot. Undefined for the empty snapshot of a new group. */
 export async function parseSnapshot(
   kernel: string,
   data: Payload,

@@ -43,7 +43,9 @@ export function encodeSnapshot(snapshot: Snapshot): Buffer {
   return withPayload(head, data);
 }
 
-/** Throws `log-corrupt`, naming `where`. */
+/**
+ * Decodes a stored log entry. Throws `log-corrupt`, with `where` as the location in its message.
+ */
 export function decodeEntry(value: Buffer, key: string, where: string): Entry {
   const entry = parse<Entry>(value, where);
   const index = Number(key.slice(key.lastIndexOf('/') + 1));
@@ -51,14 +53,14 @@ export function decodeEntry(value: Buffer, key: string, where: string): Entry {
   throw corrupt(where, `entry ${index} is not one`);
 }
 
-/** Throws `log-corrupt`, naming `where`. */
+/** Decodes a stored snapshot. Throws `log-corrupt`, with `where` as the location in its message. */
 export function decodeSnapshot(value: Buffer, where: string): Snapshot {
   const snapshot = parse<Snapshot>(value, where);
   if (Number.isSafeInteger(snapshot.index) && Number.isSafeInteger(snapshot.term)) return snapshot;
   throw corrupt(where, 'its snapshot is not one');
 }
 
-/** Throws `log-corrupt`, naming `where`. */
+/** Decodes a stored term and vote. Throws `log-corrupt`, with `where` as the location. */
 export function decodeJson<Value>(value: Buffer | undefined, where: string): Value {
   if (value === undefined) throw corrupt(where, 'its term and vote are missing');
   try {
@@ -89,7 +91,7 @@ function parse<Value>(value: Buffer, where: string): Value {
     if (size === payload.byteLength)
       return { ...head, data: text ? payload.toString() : new Uint8Array(payload) } as Value;
   } catch {
-    // Falls through to the same error as a truncated value.
+    // Invalid JSON gets the same `log-corrupt` error below as a truncated value.
   }
   throw corrupt(where, 'a value in it is cut off or not ours');
 }

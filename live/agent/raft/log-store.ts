@@ -23,7 +23,7 @@ const CHAINED_VALUE_BYTES = 4096;
 
 /** The terms of a group's entries on disk, cached so that writes need no reads. */
 interface Known {
-  /** index of terms[0] */
+  /** Log index of the first entry on disk, whose term is `terms[0]`. */
   first: number;
   terms: number[];
   /** A write has failed. Further writes are refused until the group is reloaded. */
@@ -130,7 +130,7 @@ export class LevelStore implements LogStore {
     if (known === undefined || known.broken)
       return Promise.reject(failed(`the log of kernel ${kernel} was closed by a failed write`));
     this.#queue(kernel, known, update);
-    // A commit index alone may be lost safely, so it waits for the next batch.
+    // An update of only the commit index is safe to lose, so leave it for the next batch to write.
     if (!update.mustSync && onlyHardState(update)) return Promise.resolve();
     if (update.mustSync) this.#sync = true;
     return this.#wait(known);
@@ -274,7 +274,10 @@ export class LevelStore implements LogStore {
   }
 }
 
-/** A chained batch is faster, but holds a copy of its values until garbage collection. */
+/**
+ * Writes a LevelDB batch. The chained API is faster but holds copies of the values until garbage
+ * collection, so batches with large values use the array API.
+ */
 function writeBatch(db: Database, operations: Operation[], sync: boolean): Promise<void> {
   if (operations.some((each) => each.type === 'put' && each.value.length > CHAINED_VALUE_BYTES))
     return db.batch(operations, { sync });

@@ -61,7 +61,7 @@ export interface GroupOptions {
   readonly kernel: string;
   readonly store: LogStore;
   readonly peers: Peers;
-  /** 0 ≤ x < 1 */
+  /** Returns a random number in [0, 1), for Raft's election timeouts. */
   readonly random: () => number;
   /** Monotonic clock, in ms. */
   readonly now: () => number;

@@ -107,7 +107,7 @@ export class Proposals {
     try {
       const answer = await peers.forward(host, kernel, entries);
       if (answer.ok) return undefined;
-      // The leader's replica has stopped, so its lease no longer holds.
+      // The leader's replica has stopped, so forget it as leader to let an election happen sooner.
       if (answer.code === 'unknown-kernel') node.forgetLeader();
       return answer.code;
     } catch {
@@ -142,7 +142,7 @@ export class Proposals {
     const leader = this.#deps.hostOf(node.leader) ?? '';
     if (this.#stopped !== undefined) return { ok: false, code: 'unknown-kernel', leader: '' };
     if (node.role !== 'leader') {
-      // The sender may have lost the leader, which an idle group would not notice.
+      // Wake the election timer: the leader may be gone, which an idle Raft group would not notice.
       node.wake();
       return { ok: false, code: 'not-leader', leader };
     }

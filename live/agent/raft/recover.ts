@@ -7,7 +7,10 @@ import type { KernelLogState } from '../../log/log-state.ts';
 import type { LogStore, StoredGroup } from '../ports.ts';
 import { encodeIdentity, encodeSnapshot, parseIdentity, parseSnapshot } from './identity.ts';
 
-/** A recovered group skips this many indexes, so that its reports outrank any of the old group. */
+/**
+ * A recovered Raft group skips this many log indexes, so that its reports to the gateway look newer
+ * than any from the old group.
+ */
 export const BEYOND = 1_000_000;
 
 /**
@@ -42,8 +45,9 @@ export interface AloneGroup {
   meta: KernelMeta;
   member: number;
   host: string;
-  /** Index and term of the initial snapshot. */
+  /** Log index of the initial snapshot. */
   index: number;
+  /** Raft term of the initial snapshot. */
   term: number;
   /** The initial current term. The first election uses a higher one. */
   nextTerm: number;

@@ -42,14 +42,18 @@ export async function restoreGroup(
   try {
     return await beginAs(generation, ground, source, beginning);
   } catch (error) {
-    // Give up the claim, or the kernel's former hosts would wait for it.
+    // Release the claim on the kernel in the store. While it is pending, the kernel's former hosts
+    // cannot complete their saves.
     if (generation > 0)
       await source?.claims?.giveUp(beginning.meta.kernel, generation).catch(() => undefined);
     throw error;
   }
 }
 
-/** Claims the next generation. Returns 0 without a claim, which fences off no other saver. */
+/**
+ * Claims the kernel's next generation number in the store, the first step in shutting out saves by
+ * its former hosts. Returns that number, or 0 if no claim was made.
+ */
 async function claimed(
   source: TableSource | undefined,
   { meta, empty }: Beginning,
@@ -89,7 +93,7 @@ async function beginAs(
     );
   await clear();
   const index = Math.max(beyond, table?.index ?? 0) + BEYOND;
-  // Clear the pins: the process that they referred to is gone.
+  // Clear the pins (the reasons to keep the kernel's process), because that process is gone.
   const state = {
     ...{ ...log.state(), meta, applied: index, pinned: [], pinKinds: undefined },
     ...{ saved: table?.index ?? 0, generation },
@@ -99,8 +103,8 @@ async function beginAs(
 }
 
 /**
- * Named states outlast a restart, also of an archived kernel. A restart is the way out of a damaged
- * or missing copy in the store, so those do not stop it.
+ * Copies the states named by `%keep` from the store into a restarted kernel's log. A damaged or
+ * missing stored copy is ignored, because restarting is how users recover from that.
  */
 async function keepNamedStates(
   log: KernelLog,

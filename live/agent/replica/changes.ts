@@ -29,7 +29,10 @@ interface Change {
 
 /** Most doublings of the backoff after failures. */
 const MOST_DOUBLINGS = 6;
-/** Half of the minimum of `blobKeepMs`. */
+/**
+ * After a blob copy that took longer than this, the blobs' protection from garbage collection is
+ * renewed. The value is half of the smallest allowed `blobKeepMs`.
+ */
 const SLOW_COPY_MS = 5_000;
 
 /**
@@ -44,7 +47,7 @@ export class Changes {
   #failures = 0;
   #at: number | undefined;
   #asking = false;
-  /** One STATE is under way at a time, also when a cell saves faster than hosts can copy. */
+  /** Sends one STATE entry at a time, even if a cell saves faster than hosts can copy the blobs. */
   readonly #queue = pLimit(1);
 
   constructor(deps: ChangesDependencies) {
@@ -68,18 +71,24 @@ export class Changes {
     return filesOf(this.#pending().flatMap(({ delta }) => delta.units)).map(({ hash }) => hash);
   }
 
-  /** `n` of the latest STATE, for an END that supersedes it. */
+  /** Sequence number of the latest STATE entry. An END entry with this number supersedes it. */
   get n(): number {
     return this.#n;
   }
 
-  /** An END of this process was applied, with the changes up to STATE `n` in it. */
+  /**
+   * Call when a cell's END entry is applied. Forgets the changes up to sequence number `n`, which
+   * that entry contains, and schedules the next check for background changes.
+   */
   afterCell(n: number): void {
     this.#unconfirmed = this.#unconfirmed.filter((each) => each.n > n);
     this.#at = this.#deps.now() + this.#deps.limits.collectAfterMs;
   }
 
-  /** `isIdle`: this replica is the executor, and no cell runs. */
+  /**
+   * Collects background changes to variables when that is due. `isIdle` is true if this replica ran
+   * the latest cell, and no cell is running now.
+   */
   tick(isIdle: boolean): void {
     const { now, process, table, limits, log, kernel } = this.#deps;
     if (this.#at === undefined || now() < this.#at || this.#asking) return;
@@ -116,7 +125,7 @@ export class Changes {
       await (delta ? this.#propose(delta, false) : this.#send());
   }
 
-  /** A save that the user asked for inside a cell. */
+  /** Commits, in the background, the changes that a running cell has saved. */
   found(delta: Delta): void {
     const { log, kernel } = this.#deps;
     inBackground(log, 'a save was not kept', this.#propose(delta, true), { kernel });
@@ -145,7 +154,8 @@ export class Changes {
     const whole = pending.map((each) => each.delta).reduce(mergeDeltas);
     const from = now();
     const delta = await table.keep(whole, group.voterHosts);
-    // Between cells peers keep unreferenced blobs only for `blobKeepMs`, so renew a slow copy.
+    // Between cells, peers delete unreferenced blobs after `blobKeepMs`. After a slow copy, offer
+    // the blobs again to restart that period, so that they last until the entry commits.
     if (!table.log.running && now() - from > SLOW_COPY_MS)
       await table.keep(whole, group.voterHosts);
     const entry: StateEntry = { v: 1, type: 'state', epoch, executor: group.member, n, delta };

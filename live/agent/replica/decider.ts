@@ -35,7 +35,10 @@ export interface DeciderDependencies {
 }
 
 const RETRY_MS = 100;
-/** At one round per tick, this is long enough for an election. */
+/**
+ * Most times that the other replicas are asked to abort a cell. With one try per agent tick, this
+ * lasts long enough for them to elect a leader.
+ */
 const MOST_ROUNDS = 200;
 /** Errors that a retry cannot fix. */
 const FINAL: ReadonlySet<string> = new Set(['replica-stopped', 'entry-too-large', 'entry-invalid']);
@@ -50,12 +53,14 @@ export class Decider {
     this.#deps = deps;
   }
 
-  /** Stops retrying. The reopened replica or other members decide the remaining cells. */
+  /**
+   * Stops retrying. Unfinished cells are ended later by the reopened replica or by other replicas.
+   */
   stop(): void {
     this.#stopped = true;
   }
 
-  /** Resolves when the log has decided the cell, or another member was asked to. */
+  /** Commits a cell's outcome to the log. If this replica cannot, asks others to abort the cell. */
   async decide(start: StartEntry, outcome: Outcome): Promise<void> {
     const { cell, attempt, epoch } = start;
     if (outcome.type === 'abort') return this.#abort(start, outcome.reason, outcome.message);
@@ -98,12 +103,16 @@ export class Decider {
       history: table.historyLimits,
       timings: { prepareMs, runMs, captureMs, saveMs: now() - from, ...(cards && { cards }) },
     };
-    // The log ignores this RESET once a later cell has started, so it never clears newer state.
+    // After `exit()`, clear the kernel's state with a RESET entry. The log ignores that entry once
+    // a later cell has started, so it never clears newer state.
     const reset: LogEntry[] = result.exits ? [{ v: 1, type: 'reset', epoch: epoch + 1 }] : [];
     await this.#propose(start, entry, ...reset);
   }
 
-  /** A history command has not reached the process, so its outputs and reply are made here. */
+  /**
+   * Finishes `%undo`, `%keep` or `%states`. These never reach the kernel's process, so their
+   * outputs and reply are made here.
+   */
   async #endCommand(start: StartEntry, result: CommandResult): Promise<void> {
     const { kernel, group, table, changes, outputs } = this.#deps;
     const { cell, attempt, epoch, count } = start;
@@ -120,7 +129,7 @@ export class Decider {
       epoch,
       reply: { content: JSON.stringify(reply), metadata: '{}' },
       lastOutput: outputs.lastOfCell,
-      // A STATE that commits late must not bring back what was undone.
+      // Supersede pending STATE entries, which could commit late and bring back undone changes.
       ...(result.delta && { n: changes.n }),
       delta,
       history: table.historyLimits,
@@ -144,7 +153,7 @@ export class Decider {
     return this.#untilDecided(start, () => this.#deps.group.propose(entries));
   }
 
-  /** Retries `work` for as long as this START is current. */
+  /** Retries `work` until it succeeds, or the log no longer has the cell running under `start`. */
   async #untilDecided(start: StartEntry, work: () => Promise<void>): Promise<void> {
     const { table, group, ticks } = this.#deps;
     while (!this.#stopped && table.isInForce(start)) {

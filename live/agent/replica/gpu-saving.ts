@@ -25,11 +25,12 @@ export interface GpuSavingDependencies {
 
 const MB = 2 ** 20;
 
-/** Commits the variables on a kernel's GPUs to the log, and decides how often that is worthwhile. */
+/** Commits the variables on a kernel's GPUs to the log, and decides how often to do so. */
 export class GpuSaving {
   readonly #deps: GpuSavingDependencies;
-  /** How long the last save of a large state took, and how long cells have run since. */
+  /** Duration of the last save of a large GPU state. */
   #saveMs = 0;
+  /** Total running time of cells since the last save of a large GPU state began. */
   #ranMs = 0;
   /** How long the last cell spent copying its state to host memory. */
   #copyMs = 0;
@@ -51,7 +52,7 @@ export class GpuSaving {
     const { devices: shown, ...spare } = devices.shown(gpus);
     const notes = [...earlierNotes, ...this.#lostCells()];
     if (devices.open === undefined && notes.length === 0) return { devices: shown };
-    // A per-cell kernel's process ends with its cell.
+    // Defer no saving in a per-cell kernel, because its process ends with its cell.
     const later = table.log.meta?.visits ? {} : { syncBytes: limits.gpuSyncMb * MB };
     const copyBytes = devices.copyMb * Math.max(1, shown.length) * MB;
     const saveAfterMs = this.#saveAfterMs;
@@ -74,7 +75,10 @@ export class GpuSaving {
     return Math.max(0, earnedAfterMs - this.#ranMs);
   }
 
-  /** The END of a cell of this process was applied. */
+  /**
+   * Call when a cell's END entry is applied. Updates the timings, and starts saving the GPU state
+   * that the cell has copied to host memory.
+   */
   afterCell({ runMs, captureMs }: CellTimings): void {
     const { process, changes, log, kernel } = this.#deps;
     this.#ranMs += runMs - captureMs;

@@ -8,7 +8,9 @@ import { type GroupLimits, groupLimits } from '../raft/options.ts';
 import { REPLICA_LIMITS, type ReplicaLimits, type ReplicaOptions } from './options.ts';
 import { KernelReplica } from './replica.ts';
 
-/** Within the range of `randomInt`, and fine enough for election timeouts. */
+/**
+ * Number of distinct random values: within `randomInt`'s limit, and ample for election timeouts.
+ */
 const RANDOM_STEPS = 2 ** 47;
 
 /** Returns the agent's OpenReplica, which uses the real clock and randomness. */

@@ -54,7 +54,7 @@ export type ReplicaLimits = typeof DEFAULTS & { readonly group: GroupLimits };
 export const REPLICA_LIMITS: ReplicaLimits = { ...DEFAULTS, group: GROUP_LIMITS };
 export const REPLICA_OPTIONS = optionsOf('kernel', { ...SUPERVISOR, ...KERNEL });
 
-/** An output with its number; see `output` on the wire. */
+/** A kernel's output message with its sequence number, as sent to the gateway. */
 export interface Numbered {
   readonly seq: number;
   readonly after: number;
@@ -81,7 +81,7 @@ export interface ReplicaOutputs {
 export interface ReplicaOptions extends Omit<ReplicaParts, 'log' | 'outputs'> {
   readonly log: Logger;
   readonly outputs: ReplicaOutputs;
-  /** 0 ≤ x < 1 */
+  /** Returns a random number in [0, 1), for Raft's election timeouts. */
   readonly random: () => number;
   /** ms on the clock of Peers.lastContact */
   readonly now: () => number;

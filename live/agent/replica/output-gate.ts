@@ -97,7 +97,7 @@ export class OutputGate {
         await room();
         const from = this.#from;
         const batch = await outputs.read(from);
-        // The gateway has asked for other outputs meanwhile.
+        // Discard this batch if `sendFrom` has changed the position to send from during the read.
         if (from !== this.#from) continue;
         for (const output of batch) {
           this.#from = output.seq + 1;

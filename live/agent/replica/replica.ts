@@ -48,7 +48,10 @@ import { Verifier } from './verifier.ts';
 
 /** Log failures that are reported under their own code. Others become `replica-stopped`. */
 const LOG_FAILURES = ['disk-full', 'file-unwritable', 'log-corrupt', 'format-version'];
-/** Time enough for a replica whose process is ready to begin a cell. */
+/**
+ * After a cell has waited this long for a replica, the start of the local process is sped up. A
+ * replica whose process was ready would have begun the cell by then.
+ */
 const HURRY_AFTER_MS = 1_000;
 
 /**
@@ -152,14 +155,18 @@ export class KernelReplica implements Replica, GroupMachine {
         makeRuntime(table.log.meta ?? this.#meta, niced && !this.#isExecutor, first, events),
       tell: (event) => this.#hear(event),
       conclude: (start, outcome) => {
-        // An outcome can arise while an entry is applied, when nothing may be proposed yet.
+        // Defer the proposal: this may run while a log entry is applied, when proposing is not
+        // safe.
         const decided = Promise.resolve().then(() => this.#decider.decide(start, outcome));
         this.#inBackground('a cell was not decided', decided);
       },
     };
   }
 
-  /** Does not wait for the process. A reopened replica starts none if hibernated or per-cell. */
+  /**
+   * Starts the Raft member, and the kernel's process in the background. A reopened replica of a
+   * hibernated or per-cell kernel starts no process.
+   */
   start({ snapshot }: FoundGroup, isNew: boolean): void {
     this.#group.start(snapshot);
     if (isNew || !(this.#meta.visits || this.#options.rests))
@@ -261,7 +268,8 @@ export class KernelReplica implements Replica, GroupMachine {
 
   #recorded(delta: Delta, hasRun: boolean, rechecks: readonly string[] = []): void {
     this.#process.took(delta);
-    // Without a cell or a client's message, the process has only re-pickled what it loaded.
+    // Verify the changes only if user code may have made them. Without a cell or a client's
+    // message, the process has merely pickled again what it had loaded.
     if (hasRun || this.#addressed || this.#verifier.hasOriginals)
       this.#verifier.recorded(delta, rechecks);
   }
@@ -272,7 +280,8 @@ export class KernelReplica implements Replica, GroupMachine {
     this.#addressed = false;
     if (executor !== this.member) {
       this.#verifier.forget();
-      // A former executor's threads, unsaved changes and GPU state are obsolete, so restart it.
+      // The cell runs on another replica. Restart the local process if it has threads, unsaved
+      // changes or GPU state from earlier cells, because those are now obsolete.
       const lives = this.#log.pinned.length > 0 || this.#changes.isAhead;
       const hasGpus = this.#options.devices.kept() !== undefined;
       if (hasGpus || (former === this.member && lives)) this.#supervisor.send({ kind: 'outdated' });
@@ -283,7 +292,8 @@ export class KernelReplica implements Replica, GroupMachine {
       return;
     }
     if (former !== this.member) this.#reporter.tellAnew();
-    // The gateway must know that this agent verifies before it hears of the cell's end.
+    // Report now, so that the gateway knows that this agent verifies saved variables before it
+    // hears of the cell's end.
     if (this.#verifier.status !== undefined) this.#reporter.tellState();
     this.#options.outputs.advanceTo(firstOutput);
     // A START from before the log was reopened may already have run, and must not run twice.
@@ -468,14 +478,17 @@ export class KernelReplica implements Replica, GroupMachine {
         if (!force) throw error;
         this.#options.log.warn({ kernel: this.kernel, err: error }, 'a process ends regardless');
       });
-      // The gateway has stopped waiting, and uses the process again.
+      // Keep the process if the gateway has given up waiting and started another cell meanwhile.
       if (this.#log.nextAttempt !== nextAttempt)
         throw new NbosError('change-refused', 'a cell has started meanwhile');
     }
     await this.#supervisor.rest();
   }
 
-  /** Rejects when the process holds something that the log does not have. */
+  /**
+   * Saves and verifies the process's last changes before hibernation. Rejects if that reveals state
+   * that would be lost with the process.
+   */
   async #collectLast(): Promise<void> {
     const before = heldBy(this.#log);
     await this.#flush(true);
@@ -485,7 +498,8 @@ export class KernelReplica implements Replica, GroupMachine {
   }
 
   async flush(): Promise<StateReport> {
-    // Another replica may have told the gateway of the cell's end first.
+    // Wait until this replica has applied the cell's end: the gateway may have heard of the end
+    // from a faster replica.
     while (this.#cell?.phase.is === 'over') await this.#ticks.wait(0);
     await this.#flush(true);
     return this.#reporter.state();
@@ -499,7 +513,7 @@ export class KernelReplica implements Replica, GroupMachine {
 
   async fork(source: ForkSource): Promise<ForkedState> {
     while (this.#cell?.phase.is === 'over') await this.#ticks.wait(0);
-    // The original keeps its process, so nothing can be lost and there is no need to verify.
+    // Save without verifying: the source kernel keeps its process, so forking can lose nothing.
     await this.#flush(false);
     const state = forkedState(this.#log, source);
     await this.#options.blobs.ensure(this.kernel, filesOf(state.delta.units), this.#group.hosts);
@@ -566,7 +580,10 @@ export class KernelReplica implements Replica, GroupMachine {
     await blobs.remove(this.kernel);
   }
 
-  /** The other hosts may be shutting down too, so the flush has a timeout. */
+  /**
+   * Saves postponed GPU state before the agent stops. There is a timeout because the other hosts,
+   * which the commit needs, may be shutting down too.
+   */
   async #flushLast(): Promise<void> {
     const { log, limits } = this.#options;
     const late = sleep(limits.gpuParkMs, undefined, { ref: false });

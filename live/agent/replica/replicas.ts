@@ -44,7 +44,7 @@ interface Asked {
 
 /** Log errors that a retry cannot fix. */
 const LASTING = ['log-corrupt', 'format-version'];
-/** Every Nth heartbeat carries all positions. The others carry only those that changed. */
+/** Every Nth heartbeat reports the status of all replicas. Others report only changed replicas. */
 const FULL_REPORT_EVERY_HEARTBEATS = 20;
 
 /** The replicas on this host, by kernel. Starts and stops of one kernel run one at a time. */
@@ -157,13 +157,14 @@ export class Replicas {
   #wake(replica: Replica, pooled: string): void {
     this.#pooled.set(replica.kernel, pooled);
     replica.wake();
-    // The gateway is waiting for the position, so resend it even if it is unchanged.
+    // Resend the replica's status in the next heartbeat even if unchanged: the gateway waits for
+    // it.
     this.#told.delete(replica.kernel);
   }
 
   /**
-   * Removes process, log and files; `closed`: from the store too. Nothing happens when another
-   * member is here by now.
+   * Removes a replica's process, log and files, and if the kernel is `closed`, its copy in the
+   * store. Does nothing if this host now has a replica with a different Raft member id.
    */
   stop(kernel: string, member: number, closed: boolean): Promise<void> {
     return this.#asTold(kernel, { member, comes: false }, async () => {
@@ -227,7 +228,10 @@ export class Replicas {
     });
   }
 
-  /** Gives a fork's hosts the blobs of a state. This host need not be one of them. */
+  /**
+   * Copies the blobs of the state being forked to the new kernel's hosts, and returns that state.
+   * This host need not be one of those hosts.
+   */
   async fork(request: Extract<GatewayRequest, { t: 'fork-replica' }>): Promise<ForkedState> {
     const { blobs } = this.#deps;
     const { kernel, member, to, hosts } = request;
@@ -294,7 +298,7 @@ export class Replicas {
     if (replied !== undefined && this.#replicas.has(kernel)) this.#replied.set(kernel, replied);
   }
 
-  /** The positions for a heartbeat: those that changed, and periodically all. */
+  /** The replica statuses for a heartbeat: those that changed, and periodically all of them. */
   positions(): KernelPosition[] {
     const whole = this.#heartbeats++ % FULL_REPORT_EVERY_HEARTBEATS === 0;
     const found: KernelPosition[] = [];
@@ -394,7 +398,7 @@ export class Replicas {
     } catch (error) {
       this.#unremoved.add(kernel);
       this.failed(kernel);
-      // These files may be what fills the disk.
+      // Delete the blobs anyway: they may be filling the disk, which makes deleting the log fail.
       await blobs.remove(kernel);
       throw error;
     }

@@ -11,7 +11,7 @@ import type { KernelTable } from './state-table.ts';
 import type { Verifier } from './verifier.ts';
 
 export interface ReporterDependencies {
-  /** Used until the log has its CREATE entry. */
+  /** The kernel's metadata to report until the log's CREATE entry has been applied. */
   readonly meta: KernelMeta;
   readonly group: Group;
   readonly table: KernelTable;
@@ -22,12 +22,12 @@ export interface ReporterDependencies {
   readonly tell: Tell;
 }
 
-/** A smaller change in the time of saving is not worth a message after each cell. */
+/** Smallest change in the duration of a cell's save that is worth a new report to the gateway. */
 const SAVED_STEP_MS = 10;
 const MESSAGE_CHARS = 200;
 const FAILURE_CHARS = 600;
 
-/** Builds a replica's positions and reports for the gateway. */
+/** Builds a replica's heartbeat status and its full reports for the gateway. */
 export class Reporter {
   readonly #deps: ReporterDependencies;
   #told = '';

@@ -17,7 +17,10 @@ export class Resting {
     return existsSync(join(this.#folder, kernel));
   }
 
-  /** Ignores errors: a missing mark only costs a needless process after the next restart. */
+  /**
+   * Creates the file that marks a kernel as hibernated. Errors are ignored: without the file, the
+   * agent merely starts a needless process after its next restart.
+   */
   async add(kernel: string): Promise<void> {
     await writeFile(join(this.#folder, kernel), '', { mode: 0o600 }).catch(() => undefined);
   }

@@ -30,7 +30,7 @@ export class ReplicaSaving implements Savable {
   #hasOldFiles = false;
   #isRemoving = false;
   #historyBytes = 0;
-  /** Past units whose files this host has, or has tried to get. */
+  /** Units (groups of variables) of the undo history whose blobs this host has tried to fetch. */
   readonly #fetched = new WeakSet<Unit>();
 
   constructor(deps: SavingDependencies) {
@@ -53,8 +53,8 @@ export class ReplicaSaving implements Savable {
   }
 
   /**
-   * Fetches the history's files, which a new replica lacks. It waits for them only if the kernel
-   * has one replica, because a move then removes the only other copy on a host. Never rejects.
+   * Fetches the undo history's blobs, which a new replica lacks. Waits for them only while a
+   * single-replica kernel is moving, because the old host then deletes its copy. Never rejects.
    */
   async fetchHistory(): Promise<void> {
     const { kernel, table, blobs, group, log } = this.#deps;
@@ -82,7 +82,7 @@ export class ReplicaSaving implements Savable {
   }
 
   tick(): void {
-    // One removal at a time: an earlier one does not know the files that a later one has kept.
+    // Run one garbage collection at a time: an older run could delete blobs that a newer run keeps.
     if (!this.#hasOldFiles || this.#isRemoving) return;
     this.#hasOldFiles = false;
     this.#isRemoving = true;
@@ -117,9 +117,10 @@ export class ReplicaSaving implements Savable {
   }
 
   /**
-   * Saves what the log holds and checks the store's copy, because the gateway may drop the log
-   * next. A per-cell kernel's copy is only listed: its next host reads it before this log goes.
-   * Rejects `change-refused` without a store, else as the store says.
+   * Saves the log's state and checks the store's copy, because the gateway may drop the log next.
+   * For a per-cell kernel only names and sizes are checked, since its next host reads the copy
+   * before this log is deleted. Rejects `change-refused` without a store, or with the store's
+   * error.
    */
   async save(): Promise<SaveAnswer> {
     const { saver, kernel, table } = this.#deps;
@@ -152,7 +153,10 @@ export class ReplicaSaving implements Savable {
     return this.#deps.group.propose([{ v: 1, type: 'saved', index, ...claimed }]);
   }
 
-  /** Reclaims the kernel in the store from any other group, when the gateway resumes it here. */
+  /**
+   * Takes back the right to save the kernel to the store from any Raft group that has claimed it
+   * since. Called when the gateway resumes the kernel on this host.
+   */
   takeBack(): void {
     const { saver, kernel, table, log } = this.#deps;
     const asked = saver?.takeBack(kernel, this, table.log.generation);

@@ -10,11 +10,13 @@ import type { Blobs } from '../ports.ts';
 export interface StateTableDependencies {
   readonly kernel: string;
   readonly blobs: Blobs;
-  /** A larger delta has its largest blobs moved to files. */
+  /** Most inline bytes in one log entry. Beyond that, the entry's largest blobs move to files. */
   readonly entryBytes: number;
-  /** The same limit for the whole table, which snapshots write and read in one piece. */
+  /** Most inline bytes in the kernel's whole state, which snapshots write and read in one piece. */
   readonly tableBytes: number;
-  /** A delta is refused if the table would still exceed this size. */
+  /**
+   * Hard limit on the state's size in a snapshot, in bytes. A change that exceeds it is refused.
+   */
   readonly mostTableBytes: number;
   readonly undoStates: number;
   readonly undoMb: number;
@@ -85,7 +87,10 @@ export class KernelTable {
     return fitting;
   }
 
-  /** The helper keeps far below this limit, but user code can forge the helper's records. */
+  /**
+   * Throws if a delta would grow the table of variables beyond `mostTableBytes`. The Python helper
+   * stays far below that limit, but user code can forge the helper's reports.
+   */
   #checkRoom({ units, dropped }: Delta): void {
     if (units.length === 0) return;
     const { mostTableBytes } = this.#deps;
@@ -100,7 +105,9 @@ export class KernelTable {
     );
   }
 
-  /** Cached per revision of the table. */
+  /**
+   * Approximate bytes of the table of variables without blob files, cached until the table changes.
+   */
   #inlineBytes(): number {
     const { revision, units } = this.#log;
     if (this.#counted.revision !== revision)

@@ -9,9 +9,15 @@ export interface TellerDependencies {
   readonly now: () => number;
 }
 
-/** A member reports for this long after a gateway's request: the others may be unreachable. */
+/**
+ * After a request from the gateway, even a follower reports applied entries for this long, because
+ * the gateway may be unable to reach the other replicas.
+ */
 const ASKED_MS = 10_000;
-/** How long followers buffer notices. A lost leader is detected sooner than this. */
+/**
+ * How long a follower keeps its unsent reports of applied entries, in case the leader is lost.
+ * Detecting a lost leader takes less time than this.
+ */
 const KEPT_MS = 10_000;
 
 /**
@@ -28,7 +34,9 @@ export class Teller {
     this.#deps = deps;
   }
 
-  /** The gateway has proposed something to this member. */
+  /**
+   * Call when the gateway proposes entries here. This replica then reports applied entries itself.
+   */
   asked(): void {
     this.#askedAt = this.#deps.now();
     this.tick();

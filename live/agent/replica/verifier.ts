@@ -36,9 +36,9 @@ export interface VerifierDependencies {
   onChange(): void;
 }
 
-/** One verification of all pending units. */
+/** One attempt to verify that all recently changed variables can be loaded in another process. */
 interface Run {
-  /** The executor's process is about to end, and that waits for the result. */
+  /** True if a caller is waiting for the result, as before the kernel's process is ended. */
   isUrgent: boolean;
   readonly deadline: number;
   readonly abort: AbortController;
@@ -47,26 +47,32 @@ interface Run {
   temporary?: Supervisor;
 }
 
-/** Threads can change a unit while it is compared. After so many rounds it counts as skipped. */
+/**
+ * Most comparisons per verification of variables that background threads keep changing. After that,
+ * an urgent verification counts them as skipped.
+ */
 const MOST_ROUNDS = 3;
 const UNITS_PER_REQUEST = 200;
 const MOST_DOUBLINGS = 4;
 /** How long a standby waits for its log to reach the changes that it is asked about. */
 const CATCH_UP_MS = 5_000;
-/** Each temporary process holds a second copy of a kernel's variables in memory. */
+/**
+ * Limits concurrent verification processes, as each holds a second copy of a kernel's variables.
+ */
 const temporarySlots = pLimit(2);
 
 /**
- * Checks that what the executor's process has recorded can be loaded. Another process loads each
- * unit and describes its copy, and the executor's process compares that with the original. The
- * helper reports a difference as a pin in its next record.
+ * Checks that a kernel's saved variables can be loaded. Another process loads each unit (group of
+ * variables) and fingerprints its copy, and the process that ran the cells compares that with the
+ * original. The Python helper reports a difference as a pin: a reason to keep the process.
  */
 export class Verifier {
   readonly #deps: VerifierDependencies;
-  /** Generation of the process whose changes are tracked, or -1. */
+  /** Serial number of the process whose changes are being verified, or -1 if there is none. */
   #generation = -1;
-  /** ids of units whose latest version is not compared yet, or cannot be compared */
+  /** Ids of the units (groups of variables) whose latest version is not verified yet. */
   readonly #pending = new Set<string>();
+  /** Ids of the units (groups of variables) whose latest version could not be verified. */
   readonly #skipped = new Set<string>();
   #problem = '';
   #run: Run | undefined;
@@ -80,7 +86,10 @@ export class Verifier {
     this.#deps = deps;
   }
 
-  /** Undefined if verification is off, as for per-cell kernels, which have no idle process. */
+  /**
+   * How far the saved variables are verified. Undefined if verification is off, as for per-cell
+   * kernels, which have no idle process.
+   */
   get status(): Verification | undefined {
     const { process, table, limits } = this.#deps;
     const { language, visits } = table.log.meta ?? {};
@@ -120,7 +129,8 @@ export class Verifier {
       this.#pending.clear();
       this.#generation = process.generation;
     }
-    // Comparing a skipped unit again proves nothing: its original may have died with a process.
+    // Do not recheck units whose verification was skipped. Their original objects may have been
+    // lost with an earlier process, and comparing two loaded copies proves nothing.
     const again = rechecks.filter((id) => !this.#skipped.has(id));
     const units = [...changed, ...again.flatMap((id) => table.log.units.get(id) ?? [])];
     if (this.#pending.size === 0) this.#problem = '';
@@ -135,7 +145,9 @@ export class Verifier {
     this.#nextRunAt = now() + limits.collectAfterMs;
   }
 
-  /** Another replica has become the executor, or the kernel was restarted. */
+  /**
+   * Drops all verification results. Call when another replica runs a cell, or the kernel restarts.
+   */
   forget(): void {
     this.#generation = -1;
     this.#pending.clear();
@@ -153,7 +165,8 @@ export class Verifier {
       run.temporary?.tick();
       if (this.#isObsolete(run) || now() > run.deadline) run.abort.abort();
     } else if (this.#hasWork && now() >= this.#nextRunAt && cellPhase() === 'none') {
-      // While these pins last, the originals differ from what was recorded.
+      // Do not verify while background work runs or GPU state is unsaved: the live variables would
+      // differ from the saved ones.
       if (process.state !== 'ready' || this.#isPinnedBy('activity', 'lag')) return;
       inBackground(log, 'verification failed', this.#start(false), { kernel });
     }
@@ -169,7 +182,10 @@ export class Verifier {
     } else if (this.#hasWork && this.#deps.cellPhase() !== 'running') await this.#start(true);
   }
 
-  /** The standby's part. Undefined when this replica has no process that could load the units. */
+  /**
+   * On a standby: loads the requested variables and returns their fingerprints. Undefined if this
+   * replica has no process that could load them.
+   */
   async describe({ index, ids, isUrgent }: DescribeRequest): Promise<string | undefined> {
     const { process, table, group, ticks, now } = this.#deps;
     const until = now() + CATCH_UP_MS;
@@ -229,7 +245,7 @@ export class Verifier {
         this.#nextRunAt = now() + limits.collectEveryMs;
         return;
       }
-      // A unit counts as verified only after the pins for its differences are in the log.
+      // Commit any differences that the comparison found before counting the variables as verified.
       this.#throwIfOver(run);
       await changes.collect();
       this.#throwIfOver(run);
@@ -253,7 +269,10 @@ export class Verifier {
       throw new NbosError('change-refused', 'the process is busy, or has ended');
   }
 
-  /** Undefined when no standby can describe the units, and it is too early for a temporary process. */
+  /**
+   * Compares the given units (groups of variables) with their copies in another process. Undefined
+   * if no standby has copies, and the kernel has not been idle long enough for a temporary process.
+   */
   async #compareAll(run: Run, versions: ReadonlyMap<string, number>) {
     const outcomes = new Map<string, CompareOutcome>();
     while (outcomes.size < versions.size) {
@@ -293,7 +312,7 @@ export class Verifier {
     throw new NbosError('kernel-failed', 'the helper did not start in a second process');
   }
 
-  /** The process ends with the run. */
+  /** Creates a temporary process to load the saved variables. It is stopped when `run` ends. */
   #startTemporary(run: Run): Promise<Supervisor> {
     const { makeTemporary, log, kernel } = this.#deps;
     return new Promise((resolve) => {

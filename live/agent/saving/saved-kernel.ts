@@ -18,7 +18,7 @@ import { type CheckDepth, type Expected, lossIn } from './store-check.ts';
 import { SavingFence } from './store-claim.ts';
 
 export interface SaverLimits {
-  /** Delay after a change, to batch it with further changes. */
+  /** Delay between a change of a kernel's state and its save, so that one save covers several. */
   settleMs: number;
   /** After a save that took t ms, the kernel's next save waits for `restRatio` × t ms. */
   restRatio: number;
@@ -29,7 +29,9 @@ export interface SaverLimits {
   maxRetryMs: number;
   /** How long unreferenced objects are kept, for readers of an older table. */
   graceMs: number;
-  /** The grace period ends early when garbage exceeds both this size and the live data. */
+  /**
+   * Unused blobs are deleted before `graceMs` once they exceed both this size and the used blobs'.
+   */
   garbageBytes: number;
   /** ms between checks that the store still has a kernel that is saved */
   checkMs: number;
@@ -39,9 +41,12 @@ export interface SaverLimits {
 export interface Savable {
   /** The table to save. Undefined if everything is saved, or another member leads. */
   unsaved(): (SavedTable & { readonly hosts: readonly string[] }) | undefined;
-  /** What the store must have now; undefined while something is unsaved, or another member leads. */
+  /**
+   * What the store must hold of the kernel now. Undefined while changes are unsaved, or if another
+   * replica is the Raft leader.
+   */
   expected(): Expected | undefined;
-  /** Whether the store has this change, as the log says. */
+  /** Whether the log records that the change at index `changedAt` has been saved to the store. */
   isSaved(changedAt: number): boolean;
   /**
    * Records in the log that the table at `index` and its blobs are in the store, and any newly
@@ -52,7 +57,7 @@ export interface Savable {
   dropHistory(lost: readonly string[]): Promise<void>;
 }
 
-/** How far a kernel's state in the store is behind. */
+/** How far a kernel's copy in the store lags behind its Raft log. */
 export interface Standing {
   saved: boolean;
   /** When the store fell behind, in ms since the epoch, or 0. */
@@ -78,7 +83,10 @@ interface Kept {
   readonly key: string;
   readonly hash: string;
   readonly bytes: number;
-  /** When the last table that needed the blob was replaced (saver's clock), or 0 while in use. */
+  /**
+   * When the blob was found to be unused by the kernel's newest saved state, in ms on the monotonic
+   * clock. 0 while it is in use.
+   */
   unusedSince: number;
 }
 
@@ -113,12 +121,15 @@ export class SavedKernel {
   readonly #fence: SavingFence;
   /** Reusable blobs in the store, by hash. Undefined until the store has been listed. */
   #blobs: Map<string, Kept> | undefined;
-  /** Blobs that no valid table needs. Never reused: an older generation may be deleting them. */
+  /**
+   * Stored blobs that no valid saved state needs. They are never reused, because a host that saved
+   * the kernel earlier may be deleting them.
+   */
   #strays: Kept[] = [];
   #claims: readonly Claim[] = [];
-  /** keys of tables in the store, oldest first */
+  /** Store keys of the kernel's saved tables of variables, oldest first. */
   #tables: string[] = [];
-  /** blobs of the table before the newest one */
+  /** Hashes of the previous save's blobs. Garbage collection keeps them for the fallback table. */
   #before: ReadonlySet<string> = new Set();
 
   constructor(kernel: string, savable: Savable, deps: SaverDependencies, limits: SaverLimits) {
@@ -168,8 +179,9 @@ export class SavedKernel {
   }
 
   /**
-   * Compares the store with the log, while no save runs. A loss is repaired through a new
-   * generation: the log then counts the kernel as unsaved, also for a later leader.
+   * Checks that the store has what the log records as saved. No save may be running. After a loss,
+   * claims a new generation in the store, which makes the log count the kernel as unsaved, so that
+   * this leader or a later one saves it again.
    */
   check(depth: CheckDepth): Promise<'whole' | 'lost' | 'unsaved'> {
     const expected = this.savable.expected();
@@ -190,7 +202,8 @@ export class SavedKernel {
     const { kernel } = this;
     const lost = await lossIn(store, kernel, expected, depth);
     if (lost === '') return 'whole';
-    // Nothing is lost if another host has restored the kernel; the fence then throws.
+    // Objects may be missing only because another host has taken over the kernel. This throws if
+    // so.
     await this.#fence.check(expected.generation);
     this.#checkWanted();
     log.warn({ kernel, store: store.name, lost }, 'the store has lost state; it is saved again');
@@ -266,7 +279,7 @@ export class SavedKernel {
     this.#notBefore = now + (now - from) * this.#limits.restRatio;
   }
 
-  /** A past state whose blobs are gone must not keep the current state out of the store. */
+  /** Drops the undo states whose blobs are gone, so that they do not make every save fail. */
   async #dropLostHistory(known: Map<string, Kept>, files: readonly Blob[]): Promise<void> {
     const { kernel } = this;
     const folder = this.#deps.blobs.directory(kernel);
@@ -301,7 +314,7 @@ export class SavedKernel {
 
   failed(error: unknown, now: number): void {
     const { retryMs, maxRetryMs } = this.#limits;
-    // Another host may have changed the stored objects.
+    // List the store's blobs again next time, because another host may have changed them.
     this.#blobs = undefined;
     const code = error instanceof NbosError ? error.code : '';
     // Do not log these: the Saver reports outages, and leader changes are normal.
@@ -319,8 +332,8 @@ export class SavedKernel {
   }
 
   /**
-   * Lists the reusable blobs. A restored generation reuses only those that its newest table needs,
-   * because earlier savers may still be deleting the rest.
+   * Lists the blobs in the store that need not be uploaded again. After a restore, only the blobs
+   * of the newest saved table count, because the kernel's former hosts may be deleting the rest.
    */
   async #known(generation: number): Promise<Map<string, Kept>> {
     if (this.#blobs !== undefined) return this.#blobs;
@@ -369,7 +382,7 @@ export class SavedKernel {
     const { store, blobs } = this.#deps;
     const missing = files.filter(({ hash, bytes }) => known.get(hash)?.bytes !== bytes);
     this.#bytes = missing.reduce((sum, { bytes }) => sum + bytes, 0);
-    // The leader need not be in the majority that received the blobs.
+    // Fetch blobs that this host lacks: the leader need not be in the majority that received them.
     await blobs.ensure(this.kernel, missing, hosts);
     for (const blob of missing) {
       this.#checkWanted();
@@ -427,7 +440,7 @@ export class SavedKernel {
   }
 }
 
-/** The newest table, and the previous one as a fallback if the newest is unreadable. */
+/** Saved tables kept per kernel: the newest, and the previous in case the newest is unreadable. */
 const TABLES_KEPT = 2;
 
 const QUIET: ReadonlySet<string> = new Set([

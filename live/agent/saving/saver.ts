@@ -22,7 +22,9 @@ const SAVER_LIMITS: SaverLimits = {
 };
 
 interface Removal {
-  /** May still be saving the kernel, in which case the removal waits. */
+  /**
+   * The object that was saving the kernel. Removal from the store waits for its running operation.
+   */
   readonly saving: SavedKernel | undefined;
   readonly failures: number;
   /** Earliest time of the next attempt, on the saver's clock. */
@@ -119,7 +121,7 @@ export class Saver {
     this.#kernels.get(kernel)?.hurry(this.#deps.now());
   }
 
-  /** See SavedKernel.takeBack. */
+  /** Takes back the right to save a kernel from another Raft group; see SavedKernel.takeBack. */
   async takeBack(kernel: string, savable: Savable, generation: number): Promise<void> {
     this.changed(kernel, savable);
     await this.#kernels.get(kernel)?.takeBack(generation);
@@ -165,7 +167,8 @@ export class Saver {
       if (this.#running >= most) return;
       if (!removal.saving?.isRunning && removal.notBefore <= now) this.#remove(kernel, removal);
     }
-    // A check waits for all saves, and leaves room for the next one.
+    // Check stored kernels one at a time and only while nothing else runs, so that saves come
+    // first.
     for (const kernel of this.#kernels.values()) {
       if (this.#running > 0) return;
       if (!kernel.isCheckDue(now)) continue;

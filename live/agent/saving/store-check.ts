@@ -25,7 +25,8 @@ export async function lossIn(
 ): Promise<string> {
   const { blobs, tables, claims } = await store.objects(kernel);
   const begun = await store.claims.begun(kernel, claims);
-  // Without the claim, a restore would ignore every table that this generation writes.
+  // A missing generation claim is a loss too: without it, a restore would ignore this group's
+  // saves.
   if ((begun?.generation ?? 0) !== generation) return `the claim of generation ${generation}`;
   const table = depth === 'listed' ? counting(tables, begun).at(-1) : await readable(store, kernel);
   if (table === undefined || table.index < changedAt) return 'the newest table of variables';

@@ -2,7 +2,10 @@ import { NbosError } from '../../../core/errors.ts';
 import { counting, type KernelStore } from '../../stores/kernel-store.ts';
 import { readable } from './store-check.ts';
 
-/** A claim that stays unsettled for this long is given up on its claimant's behalf. */
+/**
+ * If another host has claimed a kernel in the store but not finished restoring it within this time,
+ * this host cancels the claim.
+ */
 const PENDING_MS = 60_000;
 
 /** Stops this host from saving a kernel once a newer generation owns it; see Claims. */
@@ -16,7 +19,10 @@ export class SavingFence {
     this.#store = store;
   }
 
-  /** Whether a newer generation has begun, so that this group saves nothing more. */
+  /**
+   * Whether another Raft group has taken over the kernel in the store, so that this one must not
+   * save.
+   */
   get isSuperseded(): boolean {
     return this.#superseded > 0;
   }
@@ -67,7 +73,8 @@ export class SavingFence {
   async renew(generation: number): Promise<number> {
     const { claims } = this.#store;
     const newest = (await claims.list(this.#kernel)).at(-1)?.generation ?? 0;
-    // After the listing, so that a later claim either fails this check or takes our number.
+    // Check only after listing the claims: a competing claim then either makes this check fail, or
+    // takes the same generation number, so that only one claim succeeds.
     await this.check(generation);
     const next = Math.max(newest, generation) + 1;
     const from = (await readable(this.#store, this.#kernel))?.key ?? '';

@@ -5,7 +5,9 @@ import { Fence } from './fence.ts';
 import type { Cell, Preparing, SuspensionRequest } from './state.ts';
 
 export const YIELD: Outcome = { type: 'yield' };
-/** A cell is yielded if more processes than this end while it acquires its GPUs. */
+/**
+ * If more processes than this end while a cell is prepared, the cell goes back to the scheduler.
+ */
 const MOST_REPLACEMENTS = 5;
 
 export function accept(context: Context, asked: Pick<Cell, 'start' | 'submit' | 'fault'>): void {
@@ -42,7 +44,9 @@ export function enter({ now, limits }: Context, phase: Preparing, stage: Prepari
   phase.giveUpAt = now + limits.devicesMs;
 }
 
-/** Proposes the cell's outcome, once. The cell keeps its lease until the log has decided. */
+/**
+ * Proposes the cell's outcome to the log, once. The cell keeps its GPUs until an outcome commits.
+ */
 export function conclude(context: Context, outcome: Outcome): void {
   const { cell } = context.state;
   if (cell === undefined || cell.phase.is === 'over') return;
@@ -67,7 +71,7 @@ export function drop(context: Context): void {
   if (cell === undefined) return;
   close(context, cell);
   state.cell = undefined;
-  // The ledger also remembers the GPUs that a suspended cell wants back.
+  // A suspended cell has no lease, but the host still records the GPUs that it wants back.
   if (state.lease === undefined) ledger.release(cell.start.cell);
 }
 
@@ -78,7 +82,7 @@ function close(context: Context, cell: Cell): void {
   cell.phase = { is: 'over', wasSuspended };
   ledger.withdraw();
   for (const request of cell.requests.splice(0)) refuse(context, request, !wasSuspended);
-  // These tasks only wait, possibly for long, and change nothing on the GPUs.
+  // Abandon the cell's task if it changes nothing on the GPUs, since it might wait for a long time.
   const to = state.task?.cell === cell ? state.task.to : undefined;
   if (to === 'count' || to === 'run' || (to === 'load' && !state.lease?.allowsLoading))
     state.task = undefined;
@@ -97,13 +101,17 @@ export function loseProcess(context: Context, why: string): void {
   const { phase } = cell;
   if (phase.is === 'preparing') {
     enter(context, phase, 'load');
-    // The loader has its own limits for processes that end during a load.
+    // Do not count a process that ended while loading variables: KernelProcess limits those
+    // retries.
     if (task?.to !== 'load' && ++phase.replacements > MOST_REPLACEMENTS) conclude(context, YIELD);
   } else if (cell.result !== undefined) concludeWithResult(context, cell);
   else if (phase.is !== 'over') conclude(context, outcomeOfLoss(context, cell, why));
 }
 
-/** Yields a cell that had not begun, but only `maxYields` times: user code can fake that. */
+/**
+ * The outcome of a cell whose process died. A cell that had not begun goes back to the scheduler,
+ * but at most `maxYields` times, because user code can make a cell look as if it had not begun.
+ */
 function outcomeOfLoss({ facts, replica, limits }: Context, cell: Cell, why: string): Outcome {
   const yields = replica.log().open.get(cell.start.cell)?.yields ?? 0;
   if (!facts.hasBegun && yields < limits.maxYields) return YIELD;

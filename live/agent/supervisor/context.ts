@@ -15,7 +15,10 @@ export interface ReplicaView {
   isSaved(): boolean;
   /** A sentence on which variables survive the death of the process. */
   survivors(): string;
-  /** Time without contact to those who can abort a cell; see `silenceOf`. */
+  /**
+   * How long this host has had no contact with a majority of the replicas, or with the gateway if
+   * there is only one replica; see `silenceOf`.
+   */
   silentMs(): number;
   gatewaySilentMs(): number;
 }
@@ -29,7 +32,9 @@ export interface ProcessView {
   readonly diedRecording: boolean;
 }
 
-/** Everything that one step may read or write. Nothing in it waits. */
+/**
+ * Everything that one step of the supervisor's state machine reads or writes, all synchronously.
+ */
 export interface Context {
   readonly state: Supervised;
   readonly ledger: GpuLedger;

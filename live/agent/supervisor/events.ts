@@ -8,9 +8,12 @@ import type { Cell, SuspensionRequest, Task } from './state.ts';
 
 export type SupervisorEvent =
   | { kind: 'tick'; claim: DeviceClaim | undefined }
-  /** `wake` skips any backoff. `needed` skips it only for a replica that counts as failed. */
+  /**
+   * `wake` starts a process at once. `needed` does so only if the replica is hibernated or has
+   * failed to start too often. `rest` ends the process until one is needed.
+   */
   | { kind: 'wake' | 'needed' | 'rest' }
-  /** A cell is waiting for this replica, so the backoff is capped. */
+  /** A cell is waiting for this replica, so cap the delay before its process is restarted. */
   | { kind: 'hurry' }
   | { kind: 'stop'; isGraceful: boolean }
   | { kind: 'started' }
@@ -20,12 +23,14 @@ export type SupervisorEvent =
   | { kind: 'failures-explained' }
   /** The process has state or modules that the log does not have. */
   | { kind: 'outdated' }
-  /** As `outdated`, and the log no longer has the cell either. */
+  /** The process is outdated and must be replaced, and its cell is no longer running in the log. */
   | { kind: 'reset' }
   | ({ kind: 'cell-started' } & Pick<Cell, 'start' | 'submit' | 'fault'>)
   | { kind: 'cell-ran'; cell: Cell; result: CellResult }
   | { kind: 'cell-failed'; message: string }
-  /** The log has decided the cell. `isCommitted`: with an END, which holds its changes. */
+  /**
+   * The log has ended this attempt at the cell. `isCommitted`: it has accepted the cell's result.
+   */
   | { kind: 'cell-decided'; isCommitted: boolean }
   | { kind: 'interrupt' }
   | { kind: 'suspension-asked'; attempt: number; request: SuspensionRequest }
@@ -33,7 +38,9 @@ export type SupervisorEvent =
 
 export interface Size {
   readonly usedMb: number;
-  /** Why the tree cannot be parked, or ''. */
+  /**
+   * Why the GPU state of the kernel's processes cannot be moved to host memory, or '' if it can.
+   */
   readonly reason: string;
 }
 
@@ -50,10 +57,15 @@ export type TaskResult =
   | { is: 'done' }
   | { is: 'failed'; message: string }
   | { is: 'counted'; gpus: number }
-  /** `fits`: a parked process has room on the GPUs. A restore without room is fatal. */
+  /**
+   * The process may now use its GPUs. `fits` is false if they lack the free memory for its parked
+   * state, in which case a restore would destroy the process.
+   */
   | { is: 'opened'; fits: boolean }
   | { is: 'probed'; findsGpus: boolean }
-  /** `size` is undefined if the helper did not answer. */
+  /**
+   * The process's GPU memory was measured. `size` is undefined if the Python helper did not answer.
+   */
   | { is: 'measured'; size: Size | undefined }
   | { is: 'parked' | 'restored'; answer: ParkAnswer };
 

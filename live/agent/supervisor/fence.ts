@@ -30,7 +30,10 @@ export class Fence {
     return this.#isPaused;
   }
 
-  /** `silentMs`: see `silenceOf`. `ranMs`: how long the cell has run. */
+  /**
+   * Says whether to pause or resume the cell now. `silentMs` is how long this host has been
+   * isolated (see `silenceOf`), and `ranMs` how long the cell has run.
+   */
   check(now: number, silentMs: number, ranMs: number): 'pause' | 'resume' | undefined {
     const { gracePeriod, marginMs, contactMs } = this.#limits;
     if (silentMs > gracePeriodMs(gracePeriod, ranMs - silentMs) - marginMs) {
@@ -54,8 +57,8 @@ export class Fence {
 }
 
 /**
- * Time without contact to those who can decide a cell without this host: a majority of `hosts`, or
- * the gateway if this host has the only replica.
+ * How long this host has had no contact with those who could abort its cell: a majority of `hosts`,
+ * or the gateway if this host has the only replica.
  */
 export function silenceOf(hosts: readonly string[], peers: Peers, now: number): number {
   if (hosts.length === 1) return peers.gatewaySilentMs();

@@ -6,7 +6,10 @@ import { measure, whyNotPark } from './park.ts';
 import { replaceProcess } from './process.ts';
 import { isCellInProcess, type Supervised, type Task } from './state.ts';
 
-/** A kernel whose cell still waits for a lease is idle too, or two such kernels could deadlock. */
+/**
+ * Whether the kernel may be made to free its GPUs. That includes a kernel whose cell still waits
+ * for GPUs, because two such kernels could otherwise wait for each other forever.
+ */
 function isIdle({ cell, lease }: Supervised): boolean {
   return lease === undefined && cell?.run === undefined;
 }
@@ -16,8 +19,8 @@ export function tickIdle(context: Context): void {
   const { state, ledger, facts, limits, now } = context;
   if (!isIdle(state)) state.idleSince = now;
   const kept = ledger.kept();
-  // Cancel a pending eviction. If the tree still uses a GPU without a lease, the next poll
-  // reports that again.
+  // Cancel a pending eviction if the kernel is busy or off its GPUs. If its processes still use a
+  // GPU without a lease, the next poll reports that again.
   if (state.process && (!kept || !isIdle(state))) state.process.eviction = undefined;
   if (kept === undefined) return;
   describe(context);
@@ -41,8 +44,8 @@ export function tickIdle(context: Context): void {
 }
 
 /**
- * Tells the ledger whether the process can be parked or replaced. A short cell without a lease only
- * delays that; a long one prevents it.
+ * Tells the host's GPU bookkeeping whether the process can be parked or restarted to free its GPUs.
+ * It cannot once a cell that has not leased those GPUs has run for over `devicesMs`.
  */
 export function describe({ state, ledger, facts, replica, limits, now }: Context): void {
   if (ledger.kept() === undefined) return;
@@ -52,14 +55,18 @@ export function describe({ state, ledger, facts, replica, limits, now }: Context
   ledger.describe({ usedMb, canPark: isFree && canPark, canRestart: isFree && !replica.held() });
 }
 
-/** A poll has found the tree on a GPU without a lease. It is killed only as a last resort. */
+/**
+ * Handles a kernel that was found using a GPU without a lease. Parks or restarts its processes
+ * where possible, and kills them as a last resort.
+ */
 export function claimed(context: Context, { letsGo, exit }: DeviceClaim): void {
   const { state, replica, facts, limits, now } = context;
   if (state.process === undefined) return;
   if (!letsGo || !facts.cuda.canPark) evict(context, exit, letsGo);
   else if (isIdle(state) && facts.isLoaded) state.process.eviction = exit;
   else {
-    // A background job can be parked once a short cell has ended. The next poll reports it again.
+    // If a background job uses the GPU, wait up to `gpuParkMs` for the cell to end, so that the job
+    // can be parked instead of killed. The next poll reports the GPU use again.
     const hasJob = pinReason(replica.log(), 'activity') !== '';
     if (!hasJob || now - (state.cell?.acceptedAt ?? state.idleSince) > limits.gpuParkMs)
       evict(context, exit, true);
@@ -84,13 +91,17 @@ function wayOut({ state, ledger }: Context): 'park' | 'restart' | undefined {
 
 function giveWay(context: Context): void {
   const way = context.ledger.kept() && wayOut(context);
-  // A parked process can be neither measured nor saved, but its job may have started CUDA since.
+  // Park an already parked kernel again, because a background job may have started CUDA since. Skip
+  // measuring and saving, which a parked process cannot do.
   if (way === 'park' && context.ledger.kept()?.state === 'parked') park(context);
   else if (way === 'park') measure(context);
   else if (way === 'restart') perform(context, { to: 'verify' });
 }
 
-/** Handles the result of a task between cells. The neighbour's request may have changed since. */
+/**
+ * Handles the result of a task between cells. Another kernel's request for the GPUs may have
+ * changed while the task ran.
+ */
 export function idleTaskEnded(context: Context, task: Task, result: TaskResult): void {
   const { state, ledger, limits, now } = context;
   if (result.is === 'failed') state.stuckUntil = now + limits.gpuParkMs;
@@ -98,7 +109,8 @@ export function idleTaskEnded(context: Context, task: Task, result: TaskResult):
   if (task.to === 'finish-save' || (task.to === 'save' && task.before === undefined)) return;
   if (result.is !== 'failed') goOn(context, task, result);
   if (state.task !== undefined) return;
-  // A neighbour that still needs the GPUs asks again, and the ledger decides with the new facts.
+  // Clear the request to free the GPUs. A kernel that still needs them asks again, and the choice
+  // between parking and restarting is then made with current data.
   ledger.dropWish();
   endEviction(context, result.is === 'parked' && result.answer.state === 'done');
 }
@@ -116,12 +128,13 @@ function goOn(context: Context, task: Task, result: TaskResult): void {
 
 function measured(context: Context, countedMb: number, size: Size | undefined): void {
   const { state, ledger, facts } = context;
-  // The ledger must decide again whether a larger process fits into `parkedMb`.
+  // Stop if the process is larger than assumed: the host must check again that it fits `parkedMb`.
   if (!state.process?.eviction && (ledger.kept()?.keptMb ?? 0) > countedMb) return;
   const reason = size === undefined ? '' : whyNotPark(context, size);
   if (reason !== '')
     context.effects.push({ kind: 'warn', message: 'a process was not parked', reason });
-  // If the state is already copied to host memory, parking need not wait for its hashing.
+  // Park without saving first if all GPU state is saved, or already copied to host memory for
+  // saving.
   else if (facts.cuda.unsaved === 'copied' || facts.cuda.unsaved === 'nothing') park(context);
   else perform(context, { to: 'save', before: 'park' });
 }

@@ -80,7 +80,9 @@ export class KernelProcess {
   readonly #spare: Spare;
   #oneByOne = false;
   #undoRevision = -1;
-  /** false until a process was made whose runtime can describe and compare units */
+  /**
+   * Whether the kernel's runtime can verify saved variables. False until the first process exists.
+   */
   canVerify = false;
   /** When to load pending changes, or 0 if no load is scheduled. */
   #syncAt = 0;
@@ -125,7 +127,10 @@ export class KernelProcess {
     return this.#units.lacksOnlyWaiting(this.#deps.table.log.units);
   }
 
-  /** Whether the process is a spare that postpones loading. It can still be given a cell. */
+  /**
+   * Whether this is a low-priority standby that postpones loading variables, to save memory. It can
+   * still be given a cell.
+   */
   get isSpared(): boolean {
     const isAsked = this.#waiting.length > 0 || this.#life?.loading !== undefined;
     return this.state === 'behind' && !isAsked && this.#spare.putsOff(this.#units.imports);
@@ -205,13 +210,17 @@ export class KernelProcess {
     this.#report({ kind: 'unusable', why });
   }
 
-  /** Rejects the work that is queued for the process. Callers of `inStep` wait for the next one. */
+  /**
+   * Rejects the work queued for the ending process. Callers of `inStep` wait for its replacement.
+   */
   detach(why: string): void {
     this.#life?.lane.end(new ProcessEnded(this.#deps.kernel, why));
     this.#life = undefined;
   }
 
-  /** No process will follow this one, so nothing may keep waiting. */
+  /**
+   * Drops queued messages and rejects all waiters, because the process ends without a replacement.
+   */
   retire(): void {
     this.#syncAt = 0;
     this.#queued = [];
@@ -237,7 +246,10 @@ export class KernelProcess {
     else if (this.#syncAt === 0) this.#syncAt = this.#deps.now() + waitMs;
   }
 
-  /** Loads an undo into the executor's process, whose excluded variables are still valid. */
+  /**
+   * Loads the result of `%undo` into the process that ran the cells. Variables that are excluded
+   * from replication stay, because they are still valid.
+   */
   loadUndo(): void {
     this.#undoRevision = this.#deps.table.log.revision;
     this.#sync();
@@ -248,7 +260,7 @@ export class KernelProcess {
     this.#units.took(delta);
   }
 
-  /** Resolves once the process matches the table. Rejects `kernel-failed`, `kernel-died`. */
+  /** Resolves once the process has the log's variables. Rejects `kernel-failed`, `kernel-died`. */
   inStep(): Promise<void> {
     if (this.state === 'ready') return Promise.resolve();
     const done = new Promise<void>((resolve, reject) => {
@@ -259,14 +271,17 @@ export class KernelProcess {
     return done;
   }
 
-  /** As `inStep`. Under a lease it also loads the variables that need GPUs. */
+  /** Loads the log's variables before a cell. With a GPU lease, that includes those on GPUs. */
   loadForCell(): Promise<void> {
     this.prioritize();
     if (this.#supervised.lease?.allowsLoading) this.#units.retryWaiting();
     return this.inStep();
   }
 
-  /** Loads the table, and returns fingerprints of the first units of `ids`. */
+  /**
+   * Loads the log's variables, and returns fingerprints of the units (groups of variables) in
+   * `ids`. The answer may cover only the first few of them.
+   */
   async describe(ids: readonly string[]): Promise<string | undefined> {
     await this.inStep();
     return this.use(async (runtime) => {
@@ -351,11 +366,13 @@ export class KernelProcess {
   }
 
   /**
-   * A fresh process tries again. A module whose import times out twice is left out. After other
-   * timeouts the units are loaded one at a time, and variables that time out again are left out.
+   * Handles a timeout while loading variables by replacing the process. A module whose import times
+   * out twice is left out. After other timeouts, variables are loaded one group at a time, and a
+   * group that times out again is left out.
    */
   #timedOut({ units, watch }: Loading, option: 'applyMs' | 'loadMs'): void {
-    // A standby that computes may only lack CPU time, until a cell waits for it.
+    // A load that is slow but progressing counts as hung only if a caller is waiting for it.
+    // Otherwise the standby may just be short of CPU time, because of its low priority.
     const hangs = !watch.isImporting && (option === 'applyMs' || this.#waiting.length > 0);
     if (hangs && this.#oneByOne && this.#timeouts > 0 && units[0]?.kind === 'names') {
       this.#units.putOff(
@@ -393,7 +410,7 @@ export class KernelProcess {
     this.#deps.tell({ type: 'ready' });
   }
 
-  /** Answers the callers of `inStep`. */
+  /** Resolves, or rejects with `error`, all promises that wait for the variables to be loaded. */
   settle(error: NbosError | undefined): void {
     const waiting = this.#waiting;
     this.#waiting = [];
@@ -422,7 +439,10 @@ export class KernelProcess {
     this.#life?.runtime.prioritize();
   }
 
-  /** A replica that is no voter yet may have been added for a cell, so it is no spare. */
+  /**
+   * Lowers the process to standby priority. Standbys after the first may postpone loading
+   * variables, but not one that is no Raft voter yet, because it may have been added to run a cell.
+   */
   standBy(isNext: boolean, isVoter: boolean): void {
     this.#beSpare(!isNext && isVoter);
     this.#life?.runtime.standBy(isNext);

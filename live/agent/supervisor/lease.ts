@@ -3,7 +3,10 @@ import type { Taken } from '../gpu/host-gpus.ts';
 import { type Context, hasCuda } from './context.ts';
 import type { Cell } from './state.ts';
 
-/** Every change of a lease is made here, in the state and in the host's ledger together. */
+/**
+ * The functions in this file change a cell's GPU lease. They update the supervisor's state and the
+ * host's GPU bookkeeping together, so that the two agree.
+ */
 
 const MILLIS_PER_GPU = 1_000;
 
@@ -18,7 +21,10 @@ export function takeLease({ state, ledger, replica }: Context, cell: Cell): Take
   return taken;
 }
 
-/** A cell that got more GPUs than it asked for uses its kernel's usual share, or whole GPUs. */
+/**
+ * The GPU share and memory to lease for a cell. If the cell got more GPUs than it asked for, that
+ * is its kernel's default request if the number of GPUs matches, and otherwise whole GPUs.
+ */
 function needOf({ need }: SubmitEntry, allocated: number, meta: KernelMeta | undefined) {
   if (Math.ceil(need.gpuMillis / MILLIS_PER_GPU) >= allocated) return need;
   const usual = meta && usualNeed(meta);
@@ -53,7 +59,7 @@ export function presumeOccupied({ state, ledger, hasDevices }: Context): void {
   if (state.lease !== undefined && hasDevices) ledger.bind(state.lease.gpus, true);
 }
 
-/** Ends the lease of a decided cell, but not while variables are being moved onto its GPUs. */
+/** Releases the GPUs of a cell that is over, but not while variables are being moved onto them. */
 export function settleLease(context: Context): void {
   const { state, ledger } = context;
   const { lease } = state;

@@ -2,7 +2,9 @@ import type { KernelRuntime, LoadProgress } from '../kernel/runtime.ts';
 
 /** Polling interval, and the duration after which a load is reported to the user. */
 const ASK_MS = 1_000;
-/** A module name comes from the user's process, and goes into every heartbeat. */
+/**
+ * Valid module names. They are checked because user code supplies them and heartbeats carry them.
+ */
 const MODULE_NAME = /^[\p{L}\p{N}_.-]{1,200}$/u;
 
 /**

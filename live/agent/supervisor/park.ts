@@ -13,7 +13,7 @@ export function measure(context: Context, cell?: Cell): void {
   perform(context, { to: 'measure', cell, countedMb: context.ledger.kept()?.keptMb ?? 0 });
 }
 
-/** Why a tree of this size cannot be parked, or ''. */
+/** Why a kernel's GPU state of this size cannot be moved to host memory, or '' if it can. */
 export function whyNotPark({ ledger }: Context, size: Size, cell?: Cell): string {
   if (size.reason !== '') return size.reason;
   const roomMb = ledger.roomToSuspendMb(cell?.start.cell ?? -1);
@@ -21,7 +21,9 @@ export function whyNotPark({ ledger }: Context, size: Size, cell?: Cell): string
   return size.usedMb > roomMb ? 'parkedMb has no room for it' : '';
 }
 
-/** Records the driver's answer, and replaces a process that the call has damaged. */
+/**
+ * Records the result of parking or restoring GPU state. Replaces the process if that damaged it.
+ */
 export function checkpointed(
   context: Context,
   what: 'parked' | 'restored',

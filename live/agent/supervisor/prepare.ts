@@ -12,7 +12,7 @@ import { bind, takeLease } from './lease.ts';
 import { replaceProcess } from './process.ts';
 import type { Cell, Preparing, Task } from './state.ts';
 
-/** Takes a cell from its START to its process: leases the GPUs and moves the variables onto them. */
+/** Advances a started cell until it can run: leases its GPUs and moves the variables onto them. */
 export function prepare(context: Context, cell: Cell, phase: Preparing): void {
   const { state, now } = context;
   while (state.task === undefined && cell.phase === phase && now >= phase.retryAt) {
@@ -25,7 +25,10 @@ export function prepare(context: Context, cell: Cell, phase: Preparing): void {
 
 type Next = Task | Preparing['stage'] | undefined;
 
-/** Returns the task that this stage needs, the next stage if it needs none, or undefined to wait. */
+/**
+ * Returns the task that the cell's current preparation stage needs, the next stage if no task is
+ * needed, or undefined to wait.
+ */
 function runStage(context: Context, cell: Cell, phase: Preparing): Next {
   const { state, ledger, facts, hasDevices } = context;
   const gpus = state.lease?.gpus ?? [];
@@ -70,9 +73,11 @@ function allocate(context: Context, cell: Cell, phase: Preparing): Next {
   const { ledger, limits, now } = context;
   const taken = takeLease(context, cell);
   if (typeof taken !== 'string') return 'open';
-  // If only a child has tied the kernel to other GPUs, that child may have ended.
+  // The kernel is tied to other GPUs. If its main process uses them, verify the saved state before
+  // a restart. If only a child process did, first check whether that child has ended.
   if (taken === 'restart-process') return { to: hasCuda(context) ? 'verify' : 'vacate' };
-  // Wait a little in any case: the END of the previous cell may not have reached this host.
+  // Extend the deadline while other kernels are freeing the GPUs. Even otherwise the cell waits
+  // briefly, because this host may not have heard yet that the GPUs' previous cell has ended.
   if (ledger.awaitsOthers())
     phase.giveUpAt = Math.min(now + limits.devicesMs, phase.stageAt + limits.gpuGiveWayMs);
   if (taken === 'unknown-device' || now >= phase.giveUpAt) conclude(context, YIELD);
@@ -136,7 +141,7 @@ function failed(context: Context, { to }: Task, phase: Preparing, why: string): 
 function counted(context: Context, cell: Cell, phase: Preparing, gpus: number): void {
   const { silent, store_history } = contentOf(cell);
   phase.borrows = gpus > cell.start.devices.length;
-  // Such requests come from extensions, not from the user, and never get GPUs.
+  // Silent or unnumbered requests come from extensions, not from the user, and never get GPUs.
   const isExtension = silent === true || store_history === false;
   if (phase.borrows && !isExtension) conclude(context, { type: 'yield', gpus });
   else enter(context, phase, 'book');
@@ -164,7 +169,10 @@ function begin({ state, ledger, now }: Context, cell: Cell): void {
   cell.run = { generation, at: now, notes: state.notes.splice(0), work: ledger.work() };
 }
 
-/** Requests without an execution count have no place in the history, and go to the process. */
+/**
+ * The cell's `%undo`, `%keep` or `%states` command, if any. A request without an execution count is
+ * never treated as one, because the undo history identifies cells by that count.
+ */
 function commandOf({ replica }: Context, cell: Cell): HistoryCommand | undefined {
   if (!MAY_BE_COMMAND.test(cell.submit.content) || replica.log().meta?.language !== 'python')
     return undefined;

@@ -5,16 +5,21 @@ import { isCellInProcess } from './state.ts';
 
 /** Why a process is replaced by one that loads the saved variables. */
 export type Reason =
-  /** A neighbour or a cell would be better off. Refused if anything would be lost. */
+  /** To free GPUs for another kernel, or give a cell other GPUs. Refused if state would be lost. */
   | { readonly is: 'voluntary' }
   /** The process has state that the log has not accepted. */
   | { readonly is: 'outdated' }
-  /** Its GPU state is broken. The user reads `why`, and what was lost. */
+  /** The process's GPU state is broken. The user is shown `why`, and what was lost. */
   | { readonly is: 'damaged'; readonly why: string }
-  /** It has died, or could not start or load. The next one starts after a backoff. */
+  /**
+   * The process has died, or failed to start or load variables. The next starts after a backoff.
+   */
   | { readonly is: 'died' | 'unusable'; readonly why: string };
 
-/** The only way in which a wanted process ends. Returns false if the replacement is refused. */
+/**
+ * Ends the kernel's process and starts or schedules a new one. All replacements go through this
+ * function. Returns false if the replacement is refused.
+ */
 export function replaceProcess(context: Context, reason: Reason): boolean {
   const { state, replica } = context;
   if (state.mode !== 'running') return false;
@@ -96,7 +101,8 @@ function endProcess(context: Context, why: string, isGraceful: boolean): void {
   loseProcess(context, why);
   state.process = undefined;
   state.stuckUntil = 0;
-  // A cell's load continues in the next process. Every other task ends with this one.
+  // Cancel the process's task, except loading variables for a cell: the next process continues
+  // that.
   if (state.task?.to !== 'load' || state.task.cell?.phase.is !== 'preparing')
     state.task = undefined;
   ledger.unbind();

@@ -20,13 +20,16 @@ import { performTask, type Saving, type TaskParts } from './tasks.ts';
 
 export interface SupervisorDependencies extends ProcessDependencies {
   readonly replica: ReplicaView;
-  /** A function, because the replica's saving needs the supervisor's process. */
+  /**
+   * Returns the object that saves variables. It is fetched lazily because it needs the supervisor's
+   * process, and so is created after the supervisor.
+   */
   saving(): Saving & { forCell(gpus: readonly number[], notes: readonly string[]): GpuParameters };
   /** Creates a runtime without starting it. */
   make(mayUsePrewarmed: boolean, events: KernelEvents): KernelRuntime;
   readonly runCommand: TaskParts['runCommand'];
   conclude(start: StartEntry, outcome: Outcome): void;
-  /** Tests check the invariants here. */
+  /** Called after each step of the state machine. Tests use it to check the invariants. */
   readonly afterStep?: ((context: Context) => void) | undefined;
 }
 
@@ -52,7 +55,8 @@ export class Supervisor {
   constructor(deps: SupervisorDependencies) {
     this.#deps = deps;
     this.process = new KernelProcess(deps, this.state, (event) => this.send(event));
-    // The step's effects extend `#ended` before any promise settles.
+    // Read `#ended` in a microtask: by then the current step's effects have added the exit of the
+    // ending process, which the next lease of its GPUs must wait for.
     const unbind = (): void => deps.devices.unbind(Promise.resolve().then(() => this.#ended));
     this.#ledger = Object.assign(Object.create(deps.devices), { unbind });
   }

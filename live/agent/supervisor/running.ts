@@ -8,18 +8,19 @@ import { settleProcess } from './process.ts';
 import type { Cell, Suspended, Task } from './state.ts';
 
 /**
- * A cell in its process. Suspending it parks the tree, pauses it and gives up the lease; resuming
- * reverses that. Requests are handled one at a time, and repeating one changes nothing.
+ * This file suspends and resumes running cells. Suspending moves the GPU state to host memory,
+ * pauses the kernel's processes and releases the GPUs; resuming reverses that. Requests are handled
+ * one at a time, and repeating a request changes nothing.
  */
 
 const BUSY: SuspendAnswer = { refused: 'busy' };
 
-/** Fences a cell on an isolated host, and resumes a suspended cell if the gateway stays silent. */
+/** Pauses a cell on an isolated host, and resumes a suspended cell if the gateway stays silent. */
 export function tickRunning(context: Context, cell: Cell): void {
   const { replica, limits, now } = context;
   if (cell.requests.length > 0) return;
   if (cell.phase.is === 'running') cell.fence.check(now, replica.silentMs(), now - cell.run!.at);
-  // On an isolated host, the fence would only pause the cell again.
+  // Do not resume on a host cut off from the other replicas: the cell would be paused again.
   else if (cell.phase.is === 'suspended' && replica.silentMs() < limits.resumeAloneMs)
     if (isAlone(context)) cell.requests.push({ to: 'resume-alone' });
 }
@@ -63,7 +64,7 @@ function answer({ effects }: Context, cell: Cell, given: SuspendAnswer | ResumeA
   effects.push({ kind: 'answer', request: cell.requests.shift()!, answer: given });
 }
 
-/** Handles the result of a task that a request began. */
+/** Handles the result of a task that is part of suspending or resuming a running cell. */
 export function runningTaskEnded(context: Context, task: Task, result: TaskResult): void {
   const { state, ledger, now } = context;
   const cell = task.cell!;
@@ -78,7 +79,8 @@ export function runningTaskEnded(context: Context, task: Task, result: TaskResul
   } else if (result.is === 'measured') measured(context, cell, result.size);
   else if (task.to === 'park' && result.is === 'parked') {
     if (result.answer.state !== 'done') refuseToPark(context, cell, result.answer.reason);
-    // The cell's code may have ended just before it was parked.
+    // If the cell finished just before its process was parked, undo the parking instead of
+    // suspending.
     else if (cell.result) perform(context, { to: 'restore', cell, gpus: state.lease!.gpus });
     else suspend(context, cell, result.answer.isEmpty ? undefined : task.usedMb);
   } else if (task.to === 'restore' && result.is === 'failed')
@@ -112,7 +114,10 @@ function suspend(context: Context, cell: Cell, usedMb: number | undefined): void
   answer(context, cell, given);
 }
 
-/** Waits for the cell's own GPUs, unless the cell has been asked to suspend again. */
+/**
+ * Tries to lease a suspended cell's previous GPUs again, so that it can resume. Gives up if another
+ * suspension has been requested meanwhile.
+ */
 function reclaim(context: Context, cell: Cell, phase: Suspended): void {
   const { ledger, hasDevices, now } = context;
   const isObsolete = cell.requests[0]!.to === 'resume-alone' && !isAlone(context);
@@ -130,7 +135,7 @@ function reclaim(context: Context, cell: Cell, phase: Suspended): void {
 function resume(context: Context, cell: Cell): void {
   const { state, ledger, hasDevices } = context;
   cell.phase = { is: 'running' };
-  // The driver cannot restore a stopped process.
+  // Unpause the process first, because the driver cannot restore a stopped process's GPU state.
   settleProcess(context);
   if (hasDevices) perform(context, { to: 'restore', cell, gpus: state.lease!.gpus });
   else answer(context, cell, { isResumed: true, cards: ledger.work() });

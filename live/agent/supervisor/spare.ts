@@ -2,14 +2,16 @@ import type { Unit } from '../../log/entries.ts';
 import type { KernelLog } from '../../log/kernel-log.ts';
 import type { SupervisorLimits } from './options.ts';
 
-/** The unit in which the helper lists the modules that cells have imported. */
+/** Id of the unit of saved state in which the Python helper lists the imported modules. */
 export const IMPORTS = 'ambient:imports';
-/** Average bytes per module in that list. */
+/**
+ * Average bytes per module in the saved list of imports, to estimate their number from its size.
+ */
 const BYTES_A_MODULE = 28;
 
 /**
- * A standby after the first is a spare. Libraries such as PyTorch take hundreds of MB in each
- * process, so a spare keeps only the files of such a kernel, and loads them when it is needed.
+ * A spare is any standby but the first. Libraries such as PyTorch take hundreds of MB per process,
+ * so if a kernel imports many modules, a spare only fetches its blobs and loads them on demand.
  */
 export class Spare {
   is = false;
@@ -29,7 +31,7 @@ export class Spare {
     const wanted = units.get(IMPORTS);
     if (!this.is || this.#heavyBytes === 0 || wanted === undefined) return false;
     if (wanted.version === loaded?.version || this.#isHeavy(loaded)) return false;
-    // A running cell announces its imports before their final size is known.
+    // Also postpone while a cell runs: its list of imports is incomplete, and may yet become large.
     return running !== undefined || this.#isHeavy(wanted);
   }
 

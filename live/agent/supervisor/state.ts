@@ -35,7 +35,10 @@ export interface Process {
   is: 'starting' | 'up' | 'paused';
   readonly generation: number;
   readonly startedAt: number;
-  /** The tree is on another kernel's GPU. Unless it can be parked, it is killed with this text. */
+  /**
+   * Set while the process uses a GPU without a lease: the reason to show the user if the process
+   * cannot be parked and is killed.
+   */
   eviction?: string | undefined;
 }
 
@@ -43,11 +46,15 @@ export interface Process {
 export interface Lease {
   readonly cell: Cell;
   readonly gpus: readonly number[];
-  /** Whether variables may be loaded onto the GPUs: from their opening until the cell runs. */
+  /**
+   * Whether variables may be loaded onto the GPUs: from getting access to them until the cell runs.
+   */
   allowsLoading: boolean;
 }
 
-/** One attempt to run a cell, from its START until the log has decided it. */
+/**
+ * One attempt to run a cell, from its START entry until an END, YIELD or ABORT entry is applied.
+ */
 export interface Cell {
   readonly start: StartEntry;
   readonly submit: SubmitEntry;
@@ -58,14 +65,17 @@ export interface Cell {
   phase: Phase;
   /** Set when the code is sent to a process. */
   run?: Run;
-  /** The code has ended. The outcome waits for a suspension that is under way. */
+  /** Set once the cell's code has finished. It is proposed only after any suspension has ended. */
   result?: CellResult;
-  /** Unanswered requests, oldest first. */
+  /** Unanswered requests to suspend or resume the cell, oldest first. */
   requests: SuspensionRequest[];
-  /** Start of the current suspension and length of the earlier ones, with parking and restoring. */
+  /** When the current suspension was requested, or undefined if the cell is not being suspended. */
   suspendedAt: number | undefined;
+  /** Total length of the cell's finished suspensions, including parking and restoring. */
   suspendedMs: number;
-  /** An interrupt waits for the end of the suspension. */
+  /**
+   * True if the user interrupted the cell while suspended. The interrupt is sent once it resumes.
+   */
   isInterrupted: boolean;
 }
 
@@ -87,7 +97,7 @@ export interface Preparing {
   /** The next step, in this order. A new process starts again at `load`. */
   stage: 'load' | 'count' | 'book' | 'open' | 'restore' | 'probe' | 'load-gpu' | 'run';
   stageAt: number;
-  /** When the stage stops waiting, and the cell is yielded. */
+  /** Time at which this stage stops waiting for GPUs, and gives the cell back to the scheduler. */
   giveUpAt: number;
   retryAt: number;
   replacements: number;
@@ -113,15 +123,21 @@ export type Task = { readonly cell?: Cell | undefined } & (
   | { readonly to: 'command'; readonly command: HistoryCommand }
   /** Asks how many GPUs hold the variables that this code can reach. */
   | { readonly to: 'count'; readonly code: string }
-  /** Asks the driver whether the tree has left its GPUs, and frees them if so. */
+  /**
+   * Asks the driver whether the kernel's processes have left their GPUs, and frees the GPUs if so.
+   */
   | { readonly to: 'vacate' }
   | { readonly to: 'open' | 'restore' | 'probe'; readonly gpus: readonly number[] }
   | { readonly to: 'save'; readonly before?: 'park' }
   /** Saves the GPU state that the last cell could not copy to host memory. */
   | { readonly to: 'finish-save' }
-  /** Saves, and has another process load the result, before a voluntary replacement. */
+  /**
+   * Saves the variables and checks that another process can load them, before an optional restart.
+   */
   | { readonly to: 'verify' }
-  /** `countedMb`: the size with which the ledger has planned. */
+  /**
+   * Measures GPU memory before parking. `countedMb` is the size that the host has assumed so far.
+   */
   | { readonly to: 'measure'; readonly countedMb: number }
   | { readonly to: 'park'; readonly usedMb: number }
   /** Waits for exclusive use of the process, and then runs the cell. */

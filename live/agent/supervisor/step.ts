@@ -10,7 +10,9 @@ import { hurry, replaceProcess, retire, settleProcess, wake } from './process.ts
 import { runningTaskEnded, settleRunning, tickRunning } from './running.ts';
 import { isCellInProcess, type SuspensionRequest, type Task } from './state.ts';
 
-/** The only entry: records one event, then does whatever has become possible. */
+/**
+ * The supervisor's only entry point: records an event, then advances the lease, cell and process.
+ */
 export function step(context: Context, event: SupervisorEvent): void {
   record(context, event);
   settleLease(context);
@@ -96,7 +98,8 @@ function decided(context: Context, isCommitted: boolean): void {
   drop(context);
   if (!hasRun) return;
   state.idleSince = now;
-  // The helper has told the user of a fatal CUDA error in the cell's own output.
+  // Replace a process whose cell was not committed, or that had a fatal CUDA error. The user needs
+  // no note about that error, because the Python helper has put it in the cell's output.
   if (!isCommitted || facts.cuda.state === 'broken') {
     replaceProcess(context, { is: 'outdated' });
     return;

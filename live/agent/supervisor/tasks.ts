@@ -21,7 +21,9 @@ export interface TaskParts {
   runCommand(command: HistoryCommand): Promise<CommandResult>;
 }
 
-/** A tenth of the reported speed of parking, so that only a hang times out. */
+/**
+ * Copy speed assumed in parking timeouts: a tenth of the reported speed, so only a hang times out.
+ */
 const SLOW_MB_PER_MS = 0.3;
 const NO_HELPER = 'it has no helper';
 
@@ -62,7 +64,8 @@ export async function performTask(parts: TaskParts, task: Task): Promise<TaskRes
     case 'measure':
       return { is: 'measured', size: await measure(parts) };
     case 'park': {
-      // A running cell, or the hashing of copied state, occupies the process meanwhile.
+      // Park without waiting for exclusive use of the process if a running cell, or the hashing of
+      // GPU state already copied to host memory, is occupying it.
       const isBeside = task.cell !== undefined || process.cuda.unsaved === 'copied';
       const answer = await checkpoint(parts, (cuda, limitMs) =>
         isBeside ? cuda.park(limitMs) : process.use(() => cuda.park(limitMs)),
@@ -80,7 +83,10 @@ export async function performTask(parts: TaskParts, task: Task): Promise<TaskRes
   return { is: 'done' };
 }
 
-/** The helper knows what PyTorch holds, and the driver knows about the whole tree. */
+/**
+ * Measures a kernel's GPU memory as the larger of two figures: the Python helper's, which covers
+ * PyTorch, and the driver's, which covers all of the kernel's processes.
+ */
 async function measure({ process: { cards }, devices }: TaskParts): Promise<Size | undefined> {
   if (cards === undefined) return { usedMb: 0, reason: NO_HELPER };
   const driverMb = await devices.measureMb();
@@ -88,7 +94,10 @@ async function measure({ process: { cards }, devices }: TaskParts): Promise<Size
   return size && { ...size, usedMb: Math.max(size.usedMb, driverMb) };
 }
 
-/** Rejects only if the GPUs could not be opened, in which case the driver was not called. */
+/**
+ * Runs a park or restore call with GPU access and a timeout. Rejects only if access could not be
+ * granted, in which case the driver was not called.
+ */
 async function checkpoint(
   { process: { cards, pid }, devices, limits }: TaskParts,
   call: (cuda: KernelCuda, limitMs: number) => Promise<ParkAnswer>,

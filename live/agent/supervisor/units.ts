@@ -10,7 +10,10 @@ export interface FailedUnit {
 }
 
 interface Wanted extends Difference {
-  /** Quarantined units. The process is told, so that using their names explains the loss. */
+  /**
+   * Units (groups of variables) that are skipped because loading them crashed or hung a process.
+   * The new process is told of them, so that it can explain the loss when a cell uses their names.
+   */
   readonly lost: LostUnit[];
 }
 
@@ -20,11 +23,17 @@ const IMPORT_TRIES = 2;
 export class ProcessUnits {
   readonly #have = new Map<string, number>();
   readonly #failed = new Map<string, FailedUnit>();
-  /** units whose loading ended a process, by `id@version`; outlives the process */
+  /**
+   * Error messages of units whose loading crashed a process, by `id@version`. Kept across
+   * processes.
+   */
   readonly #quarantine = new Map<string, string>();
-  /** the same for units whose loading hung; these get another try after the process has rested */
+  /**
+   * Error messages of units whose loading hung, by `id@version`. They are retried after
+   * hibernation.
+   */
   readonly #putOff = new Map<string, string>();
-  /** how often the import of a module has timed out since the process last rested */
+  /** Number of import timeouts of each module since the kernel last hibernated. */
   readonly #importTimeouts = new Map<string, number>();
   #imports: Unit | undefined;
   /** units that the process loads only under a lease of enough GPUs */
@@ -71,7 +80,7 @@ export class ProcessUnits {
     if (this.hasWaiting) this.#comparedAt = -1;
   }
 
-  /** Whether the process lacks something; compared once for each revision of the table. */
+  /** Whether the process's variables differ from the log's `table`. Cached per table `revision`. */
   isBehind(table: ReadonlyMap<string, Unit>, revision: number): boolean {
     if (revision !== this.#comparedAt) {
       const { units, dropped } = differenceOf(table, this.#have);

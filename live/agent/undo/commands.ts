@@ -119,7 +119,9 @@ async function undo(parts: CommandDependencies, all: readonly string[]): Promise
   return { text: undoneText(log, target, plan, isFinal), change, delta: plan.delta };
 }
 
-/** JupyterLab's cell menu sends `--before CELL_ID`. */
+/**
+ * Finds the state that `%undo`'s arguments name. JupyterLab's cell menu uses `--before CELL_ID`.
+ */
 function targetOf(log: KernelLog, words: readonly string[]): Target {
   const [word, cellId] = words;
   if (word === '--before' && words.length === 2) return targetBefore(log, cellId!);

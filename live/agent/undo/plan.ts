@@ -15,21 +15,30 @@ export interface UndoPlan {
   readonly removed: readonly string[];
   /** Variables that cannot be saved, and that stay in the process as they are now. */
   readonly untouched: readonly string[];
-  /** Threads, child processes and widgets that continue. */
+  /** Descriptions of the threads, child processes and widgets that keep running after the undo. */
   readonly running: readonly string[];
-  /** What exists only in the process, and would end. */
+  /** Descriptions of the unsaved variables and background work that the undo would destroy. */
   readonly losses: readonly string[];
-  /** Why the target is incomplete. */
+  /** Descriptions of what is missing from the state being restored, because it was not saved. */
   readonly gaps: readonly string[];
 }
 
-/** Inputs keep their numbers, and notes that the user has read are not shown again. */
+/**
+ * Ids of saved state that `%undo` leaves alone: the input history, so that cells keep their
+ * numbers, and the notes already shown to the user, so that they are not repeated.
+ */
 const NEVER_UNDONE = /^ambient:(history-\d+|told|untested)$/;
-/** Loading one of these overwrites all that a later version has set. Other settings only add. */
+/**
+ * Ids of saved interpreter settings that can be undone in a live process, because loading an old
+ * version fully overwrites a newer one. Loading any other setting only adds to what is there.
+ */
 const OVERWRITTEN =
   /^ambient:((numpy-|torch-)?random|imports|cwd|folders|path|environment|user-module)$/;
 
-/** `isReusable`: the process has nothing on a GPU, and the log has all of its changes. */
+/**
+ * Plans an undo to `target`. `isReusable` is true if the process has nothing on a GPU, and the log
+ * has all of its changes.
+ */
 export function planUndo(log: KernelLog, target: Target, isReusable: boolean): UndoPlan {
   const isUndone = ({ id }: Unit): boolean => !NEVER_UNDONE.test(id);
   const current = [...log.units.values()].filter(isUndone);
@@ -76,7 +85,10 @@ export function planUndo(log: KernelLog, target: Target, isReusable: boolean): U
   };
 }
 
-/** Names that are no identifiers stand for hooks, handlers and patches inside libraries. */
+/**
+ * Whether a unit of saved state can be undone without a new process. Hooks, handlers and patches
+ * inside libraries cannot; they are recognized by names that are not variable names.
+ */
 function loadsInPlace({ id, kind, names }: Unit): boolean {
   if (kind === 'ambient') return OVERWRITTEN.test(id);
   return names.every((name) => isVariable(name) || isUnnamed(name) || name === 'last error');
@@ -100,8 +112,9 @@ function namesOf(units: readonly Unit[]): Set<string> {
 }
 
 /**
- * Processes tell units apart by version, so restored units need one that no process has loaded.
- * Adding the log's index steps over those of evicted states, which a slow standby may still have.
+ * A version number for restored units that no process has seen, since a process reloads a unit only
+ * if its version differs. Adding the log index also skips the versions of evicted states, which a
+ * slow standby may still have.
  */
 function unusedVersion({ units, history, applied }: KernelLog): number {
   const all = [...units.values(), ...history.pastUnits()];

@@ -79,7 +79,7 @@ export function graphHolders(condition: Condition): string[] {
   return pins.map(({ reason }) => reason.split(':')[0]!);
 }
 
-/** Why a state was not saved whole. `spared` names values that need not come from the state. */
+/** Describes what is missing from a saved state, ignoring the variables named in `spared`. */
 export function gapsOf(condition: Condition, spared: readonly string[] = []): string[] {
   const lag = lagOf(condition);
   return [
@@ -91,7 +91,10 @@ export function gapsOf(condition: Condition, spared: readonly string[] = []): st
   ];
 }
 
-/** The condition of a process that has loaded the state: it has placeholders for what is missing. */
+/**
+ * A state's metadata once a new process has loaded it: unsaved variables are marked as gone, and no
+ * reason to keep the process remains.
+ */
 export function loadedCondition({ unreplicated, stateBytes }: Condition): Condition {
   const missing = unreplicated.filter(({ name }) => name !== '*');
   return {

@@ -5,7 +5,7 @@ import type { KernelLog } from '../../log/kernel-log.ts';
 import type { UndoPlan } from './plan.ts';
 import { gapsOf, graphHolders, listText, sizeText, type Target, writtenFiles } from './target.ts';
 
-/** What the history commands print under their cell. */
+/** The texts that `%undo`, `%keep` and `%states` print under their cell. */
 
 export const USAGE = `%undo               restore the variables as they were before the last cell
 %undo 12            as they were after cell [12]
@@ -75,7 +75,10 @@ export function undoneText(
   ].join('\n');
 }
 
-/** People usually look at the damage before they undo, so the last cell is often the wrong one. */
+/**
+ * The message for an undo that changed nothing. It suggests the last cell that did change
+ * variables, because users often run a cell to inspect the damage before they undo.
+ */
 function unchangedText({ history }: KernelLog, { count }: Target): string {
   const earlier = history.states.findLast(
     ({ label }) => label.last >= 0 && label.count <= count && label.changed.length > 0,

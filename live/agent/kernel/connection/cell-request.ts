@@ -11,8 +11,9 @@ export interface CellRequest {
 }
 
 /**
- * With `mayAnnounce`, the agent tells clients that the cell begins. The kernel would pass these
- * messages to another Python thread, which delays the reply of a short cell.
+ * Builds the execute_request for a cell. With `mayAnnounce`, the agent sends clients `busy` and
+ * `execute_input` in the kernel's place. The kernel would hand these messages to another Python
+ * thread, which delays the reply of a short cell.
  */
 export function requestOf(
   { request, count }: CellRun,

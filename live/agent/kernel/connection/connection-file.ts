@@ -6,9 +6,14 @@ import { writeWhole } from '../../../files/write-whole.ts';
 
 /** Longest path of a Unix socket, excluding the terminating NUL. */
 const MAX_PATH_BYTES = 107;
-/** Numbers at the end of the sockets' names. */
+/**
+ * Port numbers for the connection file. With IPC, Jupyter appends them to the socket file names.
+ */
 const PORTS = { shell: 1, iopub: 2, stdin: 3, control: 4, heartbeat: 5 } as const;
-/** On other systems link() may follow symlinks, or may not support sockets. */
+/**
+ * Gives a socket a second path: a hard link on Linux, and a symlink on other systems, where link()
+ * may follow symlinks or may not support sockets.
+ */
 const givesName = process.platform === 'linux' ? link : symlink;
 
 /** A kernel's endpoints: Unix sockets in its private directory. No TCP port is opened. */

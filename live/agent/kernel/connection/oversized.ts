@@ -18,19 +18,21 @@ export function withinLimits(
   const { header, parent, buffers } = message;
   if (header.length + parent.length > MOST_HEADER_BYTES) return undefined;
   const bytes = sizeOf(message);
-  // The helper's answers must pass, however little output is allowed.
+  // Outside iopub, allow at least `recordBytes`: the Python helper's replies carry changed
+  // variables, and must get through even if the output limit is lower.
   const isLong = bytes > (channel === 'iopub' ? outputBytes : Math.max(outputBytes, recordBytes));
   const hasMany = buffers.length > outputBuffers;
   if (!isLong && !hasMany) return message;
   const size = hasMany ? `${buffers.length} buffers` : `${(bytes / 1e6).toFixed(1)} MB`;
   const why = `of ${size} was left out: it is too large to be sent.`;
   if (channel === 'iopub') return streamNote(`[nbos] An output ${why}\n`, parent, 'nbos');
-  // The reply of a cell says how the cell ended. The replica shortens it for the log.
+  // Truncate an execute_reply instead of replacing it, because it tells how the cell ended. The
+  // replica shortens it further for the Raft log.
   if (channel === 'shell' && readField(header, 'msg_type') === 'execute_reply') {
     const content = message.content.subarray(0, recordBytes + 1);
     return { header, parent, metadata: bytesOf('{}'), content, buffers: [] };
   }
-  // The prompt may have asked for a password.
+  // The replacement for an input prompt hides the typing, as the original may ask for a password.
   const said =
     channel === 'stdin'
       ? { prompt: `[nbos] A prompt ${why} `, password: true }

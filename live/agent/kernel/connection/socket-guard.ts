@@ -68,7 +68,10 @@ parentPort.on('message', ({ port, paths, most }) => {
 `;
 
 const CHANNELS = ['shell', 'iopub', 'stdin', 'control', 'heartbeat'] as const;
-/** A message somewhat above `outputBuffers` still arrives, and is replaced by a note. */
+/**
+ * Frames allowed per message beyond `outputBuffers`, so that a message slightly over that limit is
+ * replaced by a note to the user instead of closing the connection.
+ */
 const SPARE_FRAMES = 50_000;
 
 let thread: Worker | undefined;
@@ -78,7 +81,10 @@ export interface Guarded {
   close(): void;
 }
 
-/** Returns endpoints that reach the kernel through the relay. Rejects if it cannot listen. */
+/**
+ * Returns endpoints that reach the kernel through a relay thread, which limits the size of the
+ * kernel's messages. Rejects if the relay cannot listen.
+ */
 export async function guardSockets(
   direct: Connection,
   { frameBytes, outputBuffers }: Pick<KernelLimits, 'frameBytes' | 'outputBuffers'>,

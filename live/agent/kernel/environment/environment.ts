@@ -79,7 +79,7 @@ const SETTINGS = new Set([
   'WANDB_MODE',
   'DO_NOT_TRACK',
 ]);
-/** Directories where these libraries keep models and data sets. */
+/** Environment variables that name machine learning libraries' caches of models and data sets. */
 const CACHES = new Set([
   'HF_HOME',
   'HF_HUB_CACHE',
@@ -100,16 +100,16 @@ const SECRETS = /TOKEN|SECRET|PASSWORD|CREDENTIAL/i;
 export interface PackagePlace {
   /** the interpreter to start */
   python: string;
-  /** its prefix: packages go below it, and it is the VIRTUAL_ENV of the kernel */
+  /** Root of the Python environment. Packages go below it, and it is the kernel's VIRTUAL_ENV. */
   prefix: string;
-  /** folders with the programs of its packages, for the PATH */
+  /** Directories with the executables of installed packages, to be added to the kernel's PATH. */
   bins: readonly string[];
 }
 
 export interface EnvironmentOptions {
   /** The agent's environment. */
   outer: Variables;
-  /** Variables of `outer` that the operator passes to kernels, even if they hold secrets. */
+  /** Names of the agent's environment variables to pass to kernels, even if they hold secrets. */
   named?: readonly string[] | undefined;
   /** KERNEL_* and the kernelspec's own variables, validated */
   kernel: Readonly<Record<string, string>>;
@@ -185,8 +185,9 @@ export function isReserved(name: string): boolean {
 }
 
 /**
- * The part of `outer` that applies in a container, which sees the directories `reached` and no
- * others, and has a loopback of its own. What the operator has `named` always applies.
+ * Selects the agent's environment variables (`outer`) that make sense in a container, which sees
+ * only the directories `reached` and cannot reach the host's loopback addresses. Variables that the
+ * operator has `named` are always included.
  */
 export function containerVariables(
   outer: Variables,

@@ -18,7 +18,7 @@ export interface InstalledSpec {
     metadata: Record<string, unknown>;
     [field: string]: unknown;
   };
-  /** where its logos are */
+  /** Directory that contains the kernelspec's logos. */
   folder: string;
 }
 
@@ -31,7 +31,10 @@ export interface InstalledSpecs {
 
 const NAME = /^[\w.-]{1,100}$/;
 const PYTHONS = /^python(3(\.\d+)?)?$/;
-/** Marks the kernelspec of our own relay, which is skipped because it would lead back here. */
+/**
+ * Metadata field of the kernelspec that relays to NotebookOS. That kernelspec is skipped, because
+ * starting it would only connect back to NotebookOS.
+ */
 const RELAY_FIELD = 'nbos_relay';
 
 /**

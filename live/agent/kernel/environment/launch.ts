@@ -8,7 +8,7 @@ import { packagePlace } from './packages.ts';
 /** Launch settings shared by all kernel processes of a host. */
 export interface LaunchHost {
   readonly outer: Readonly<Record<string, string | undefined>>;
-  /** Variables of `outer` that the operator passes to kernels. */
+  /** Names of the agent's environment variables that the operator passes on to kernels. */
   readonly named?: readonly string[];
   /** directory that all replicas share, '' for none */
   readonly workspace: string;
@@ -59,7 +59,7 @@ export async function launchOf(
   return {
     argv: [place?.python ?? argv[0]!, ...argv.slice(1), ...historyOf(argv)],
     env,
-    // Root may be unable to see a folder that the account can enter.
+    // Do not check `cwd` for a Unix account: root may be unable to see a folder that it can enter.
     cwd: rights.account === undefined ? await existing(cwd, user.reached[0]!) : cwd,
     reached: user.reached,
     hostPython: host.python,
@@ -96,8 +96,8 @@ export async function existing(cwd: string, instead: string): Promise<string> {
 }
 
 /**
- * Keeps IPython's history in memory. The log is its source; a file would hold only the cells run on
- * this host, mixed with those of other kernels.
+ * Arguments that keep IPython's history in memory. The history is restored from the kernel's log; a
+ * file would hold only the cells run on this host, mixed with those of other kernels.
  */
 export function historyOf(argv: readonly string[]): readonly string[] {
   return argv.includes('ipykernel_launcher') ? ['--HistoryManager.hist_file=:memory:'] : [];

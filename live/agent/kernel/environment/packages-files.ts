@@ -1,11 +1,14 @@
 /** Contents of the files in a package environment; see packages.ts. */
 
-/** `pip` on the PATH, the same as `%pip`. */
+/** Shell script installed as `pip` in the package environment, so that `!pip` acts like `%pip`. */
 export const PIP = `#!/bin/sh
 exec "\${0%/*}/python" -m pip "$@"
 `;
 
-/** `pip` for an environment that NotebookOS must not write to. */
+/**
+ * Shell script that runs the pip of $VIRTUAL_ENV. It is installed outside a user's own environment,
+ * which NotebookOS must not write to.
+ */
 export const PIP_OF_ENVIRONMENT = `#!/bin/sh
 exec "$VIRTUAL_ENV/bin/python" -m pip "$@"
 `;

@@ -12,7 +12,7 @@ type Variables = Readonly<Record<string, string | undefined>>;
 
 /** An interpreter's properties, as printed by PROBE. */
 interface Base {
-  /** For example 3.11. */
+  /** Python's major and minor version, for example 3.11. */
   version: string;
   prefix: string;
   /** The base interpreter, outside any virtual environment. */
@@ -148,7 +148,10 @@ function writeIgnored(folder: string): Promise<void> {
   return writeOnce(join(folder, '.gitignore'), GIT_IGNORE);
 }
 
-/** Provides `pip` for environments without one, where PATH would find another environment's. */
+/**
+ * Writes a `pip` script for the user's own virtual environment, and returns its directory. If that
+ * environment has no `pip` executable, PATH would otherwise find another environment's.
+ */
 async function pipBeside(packages: string): Promise<string> {
   const bin = join(packages, 'bin');
   await mkdir(bin, { recursive: true });

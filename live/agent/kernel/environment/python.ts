@@ -9,10 +9,10 @@ type Variables = Readonly<Record<string, string | undefined>>;
 /** A Python that can run kernels. */
 export interface Interpreter {
   path: string;
-  /** For example 3.11.7. */
+  /** Python's full version, for example 3.11.7. */
   version: string;
   prefix: string;
-  /** version of its ipykernel */
+  /** Version of the ipykernel package in this interpreter, or '' if it is not installed. */
   ipykernel: string;
   /** folder with the kernel's logos */
   resources: string;

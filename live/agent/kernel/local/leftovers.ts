@@ -7,8 +7,8 @@ import { startTime } from './os-process.ts';
 
 /**
  * Kills the kernel processes that a killed agent left behind, removes their directories under
- * `root`, and returns their pids. Their state is in the log, and a cell that was running has been
- * decided by other members or will be aborted.
+ * `root`, and returns their pids. Their variables are in the Raft log, and a cell that was running
+ * has been ended in the log by other replicas, or will be aborted.
  */
 export async function endLeftovers(root: string): Promise<number[]> {
   const names = await readdir(root).catch(() => []);

@@ -35,7 +35,7 @@ export interface ProcessFiles
   remove(): Promise<void>;
 }
 
-/** For a process of the agent's own user. */
+/** ProcessFiles for a kernel that runs as the agent's own user, and so needs no change of owner. */
 function ownFiles(directory: string): ProcessFiles {
   return {
     inherited: [],
@@ -80,7 +80,7 @@ export class KernelProcess implements StartedProcess {
     });
   }
 
-  /** Starts it. Rejects with `kernel-failed` when the program cannot be run. */
+  /** Starts a kernel process. Rejects with `kernel-failed` when the program cannot be run. */
   static async start(
     options: ProcessOptions,
     files = ownFiles(options.directory),
@@ -111,7 +111,8 @@ export class KernelProcess implements StartedProcess {
     }
     const process = new KernelProcess(tree, options, files);
     if (options.niced) process.#share.set(options.pooled ? SHARES.later : SHARES.next);
-    // A stop during the start removes the directory. Kill the process: no one else knows it.
+    // Writing the pid file fails if a concurrent stop has removed the directory. Kill the process
+    // in that case, because nothing else could find it later.
     await writePidFile(directory, tree).catch(async (error: unknown) => {
       await process.kill();
       throw error;
@@ -145,7 +146,7 @@ export class KernelProcess implements StartedProcess {
 
   async runBeside(argv: readonly string[], limitMs: number): Promise<string> {
     const [program, ...words] = this.#files.asItsUser(argv);
-    // In a session of its own, it cannot reach the agent's terminal.
+    // `detached` gives the child its own session, so that it cannot reach the agent's terminal.
     const child = spawn(program!, words, {
       env: this.#options.env,
       cwd: '/',

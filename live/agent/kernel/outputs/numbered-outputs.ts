@@ -9,7 +9,10 @@ import { decodeOutputs, encodeOutputs, type NumberedOutput } from './output-file
 
 export type { NumberedOutput } from './output-file.ts';
 
-/** An output to send. This executor has no output between number `after` and this one. */
+/**
+ * An output message to send to the gateway. This replica has no output with a sequence number
+ * between `after` and `seq`, so a gap in the numbers does not mean a loss.
+ */
 export interface SentOutput extends NumberedOutput {
   readonly after: number;
 }
@@ -23,30 +26,32 @@ interface Segment {
   first: number;
   last: number;
   bytes: number;
-  /** highest cell that has an output in it, -1 for none */
+  /**
+   * Highest number of a cell with an output in this segment, or -1 if no output belongs to a cell.
+   */
   cell: number;
   /** Parent header of the last output. A note about lost outputs uses it. */
   parent: Uint8Array;
-  /** undefined once they are in the file */
+  /** The segment's output messages, or undefined once they were spilled to a file or lost. */
   outputs: NumberedOutput[] | undefined;
   writing: boolean;
   lost: boolean;
 }
 
 /**
- * Numbers and buffers a kernel's outputs on its executor's host. Outputs are kept until the gateway
- * has delivered them and their cell is decided, so that a restarted gateway can fetch all outputs
- * of the running cell.
+ * Numbers and buffers a kernel's outputs on the host that runs its cells. Outputs are kept until
+ * the gateway has delivered them and their cell has ended, so that a restarted gateway can fetch
+ * all outputs of the running cell.
  */
 export class KernelOutputs {
   readonly #directory: string;
   readonly #limits: OutputLimits;
   #segments: Segment[] = [];
   #next: number;
-  /** number of the latest output */
+  /** Sequence number of the latest output added here, or -1 before the first. */
   #latest = -1;
   #seen = -1;
-  /** cells up to this one are decided */
+  /** All cells up to this number have finished or were aborted. -1 until the first cell ends. */
   #decided = -1;
   #lastLost = -1;
   #lostParent: Uint8Array = bytesOf('{}');
@@ -117,7 +122,7 @@ export class KernelOutputs {
     this.#forget();
   }
 
-  /** Whether `read` has anything from that number on. */
+  /** Whether `read` would return an output, or a note about lost ones, numbered `from` or later. */
   has(from: number): boolean {
     return from <= Math.max(this.#lastLost, this.#segments.at(-1)?.last ?? -1);
   }
@@ -159,7 +164,9 @@ export class KernelOutputs {
     return { seq: this.#lastLost, cell: this.#decided + 1, attempt: 0, message };
   }
 
-  /** Discards the oldest segments once they are acknowledged and their cells are decided. */
+  /**
+   * Discards the oldest outputs once the gateway has acknowledged them and their cells have ended.
+   */
   #forget(): void {
     while (this.#segments.length > 0) {
       const [oldest] = this.#segments;

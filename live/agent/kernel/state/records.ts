@@ -23,7 +23,7 @@ export interface PickedRecord {
   /** Null if the helper could not determine the changes. */
   delta: Delta | null;
   error: string;
-  /** unchecked CudaFacts; undefined until the process has loaded CUDA */
+  /** The process's CUDA state as unvalidated CudaFacts. Undefined until it has loaded CUDA. */
   gpu?: unknown;
   /** The process has imported libraries whose replication is untested. */
   hasUntested?: true;
@@ -50,7 +50,10 @@ export async function pickRecord(
   return record;
 }
 
-/** Parses a record and moves its blobs from the spool to the blob directory. */
+/**
+ * Parses the Python helper's report of changed variables, and moves the blobs that the report names
+ * from the spool to the host's blob directory.
+ */
 export async function takeRecord(
   folders: BlobFolders,
   text: string,
@@ -68,14 +71,14 @@ export async function takeRecord(
 
 const IN_REPLY = Buffer.from('"nbos_record":');
 
-/** Separates the helper's record, if any, from the execute_reply that carries it. */
+/** Separates the Python helper's report of changed variables, if any, from an execute_reply. */
 export function splitReply(
   reply: JupyterMessage,
   mostBytes: number,
 ): { reply: JupyterMessage; text?: string } {
   const { content } = reply;
   const bytes = Buffer.from(content.buffer, content.byteOffset, content.byteLength);
-  // Parsing an oversized reply would block the event loop, so its record is ignored.
+  // Do not extract the changes from an oversized reply: parsing it would block the event loop.
   if (bytes.length > mostBytes || !bytes.includes(IN_REPLY)) return { reply };
   const fields = parseObject(content);
   const text = fields?.['nbos_record'];

@@ -37,7 +37,7 @@ async function takeBlob(folders: BlobFolders, hash: string): Promise<void> {
   const [from, target] = [join(folders.spool, hash), join(folders.blobs, hash)];
   const part = `${target}.${randomUUID().slice(0, 8)}.part`;
   try {
-    // Hard-link instead of renaming: that fails for directories and does not follow symlinks.
+    // Use link() rather than rename(): link() refuses directories, and does not follow symlinks.
     linkSync(from, part);
   } catch (error) {
     const { code } = error as NodeJS.ErrnoException;
@@ -47,7 +47,8 @@ async function takeBlob(folders: BlobFolders, hash: string): Promise<void> {
   // Check the type only now, under a name that the process cannot replace.
   const found = lstatSync(part);
   const isFile = found.isFile();
-  // The helper has just hashed it. Code that forges a blob spoils only its own kernel's state.
+  // Trust the file's hash, which the Python helper has just computed. User code that forges a blob
+  // corrupts only its own kernel's state.
   if (isFile) noteChecked(found, hash);
   if (isFile) renameSync(part, target);
   else unlinkSync(part);
@@ -56,8 +57,8 @@ async function takeBlob(folders: BlobFolders, hash: string): Promise<void> {
 }
 
 /**
- * Handles a failed link: an earlier record moved the blob, or the host has since deleted the blob
- * or its directory.
+ * Handles ENOENT when linking a blob from the spool. Either the blob was already moved with earlier
+ * changes, or the host has since deleted the blob or its directory.
  */
 async function takeAgain(folders: BlobFolders, hash: string): Promise<void> {
   const { spool, shown, blobs } = folders;

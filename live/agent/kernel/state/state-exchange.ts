@@ -12,7 +12,7 @@ export class StateExchange {
   readonly folders: StateFolders;
   readonly #blobs: string;
   readonly #recordBytes: number;
-  /** A record was lost, so the helper wrongly assumes that the agent has its changes. */
+  /** True if a report of changed variables was lost, which the Python helper believes delivered. */
   #isBehind = false;
 
   constructor(folders: StateFolders, blobs: string, recordBytes: number) {
@@ -21,7 +21,10 @@ export class StateExchange {
     this.#blobs = blobs;
   }
 
-  /** The helper gives this file a length of one byte while it reads the variables. */
+  /**
+   * Whether the Python helper is reading the variables now. It signals this by making the file
+   * `recording` one byte long.
+   */
   get isRecording(): boolean {
     try {
       return lstatSync(join(this.folders.home, 'recording')).size === 1;
@@ -30,7 +33,9 @@ export class StateExchange {
     }
   }
 
-  /** Asks the helper for a record between cells. Undefined if there is none. */
+  /**
+   * Asks the Python helper, between cells, for a report of changed variables. Undefined if none.
+   */
   async collected(
     ask: (content: object) => Promise<Record<string, unknown>>,
   ): Promise<PickedRecord | undefined> {
@@ -39,7 +44,9 @@ export class StateExchange {
     throw new NbosError('kernel-failed', `changes not read: ${ename}: ${evalue}`);
   }
 
-  /** After a lost record, the next record must hold all variables. */
+  /**
+   * Request fields that make the Python helper report all variables, if its last report was lost.
+   */
   #again(): { all?: true } {
     const again = this.#isBehind;
     this.#isBehind = false;
@@ -58,7 +65,9 @@ export class StateExchange {
     return withChecks(update, this.folders.shown);
   }
 
-  /** Takes a record from the spool. Undefined if it is missing or the name is invalid. */
+  /**
+   * Takes a report of changed variables from the spool. Undefined if missing or invalidly named.
+   */
   async record(name: unknown): Promise<PickedRecord | undefined> {
     if (typeof name !== 'string' || !isRecordName(name)) return undefined;
     return this.#taken(
@@ -66,7 +75,9 @@ export class StateExchange {
     );
   }
 
-  /** The record of a finished cell: `text` if the reply carried it, else the file `name`. */
+  /**
+   * Reads a finished cell's changes: from `text` if the reply carried them, else the file `name`.
+   */
   async recordOfCell(name: string, text: string | undefined): Promise<PickedRecord | undefined> {
     const record =
       text === undefined

@@ -6,7 +6,10 @@ import type { StateUpdate } from '../runtime.ts';
 
 /** More inline state than this goes to the process as files, not as one message. */
 const INLINE_TOTAL_BYTES = 512 * 1024;
-/** The process hashes a smaller file about as fast as the agent could look it up. */
+/**
+ * Smallest blob for which the agent's hash cache spares the kernel process from hashing it. The
+ * process hashes a smaller file about as fast as the agent could look it up.
+ */
 const CHECKED_FROM_BYTES = 128 * 1024;
 
 /** Moves inline blobs to files in `blobs` if their total size is too large for one message. */

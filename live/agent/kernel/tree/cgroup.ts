@@ -24,16 +24,18 @@ import {
   type TreeCommand,
 } from './tree.ts';
 
-/** Where version 2 is mounted: alone, or beside version 1. */
+/** Mount points of cgroup v2: on a pure v2 system, and on a hybrid system that also has v1. */
 const MOUNTS = ['/sys/fs/cgroup', '/sys/fs/cgroup/unified'];
 const OF_A_KERNEL = /^\/sys\/fs\/cgroup\/(.+\/)?nbos-[0-9a-f]{12}\/\d+$/;
 const POLL_MS = 5;
 const MOST_ROUNDS = 5;
-/** Kills all kernels once its input closes, which happens however the agent ends. */
+/**
+ * Shell script that kills all kernels when its stdin closes, which any exit of the agent causes.
+ */
 const WATCHER = `read _; echo 1 >"$1/cgroup.kill"
 for _ in $(seq 100); do find "$1" -depth -type d -delete; [ -d "$1" ] || break; sleep 0.1; done`;
 
-/** The cgroup that contains those of this agent's kernels, or '' if there can be none. */
+/** Parent directory of the kernels' cgroups. '' if cgroups are unusable; undefined until tried. */
 let parent: string | undefined;
 let made = 0;
 
@@ -74,7 +76,7 @@ export async function endLeftCgroup(cgroup: string): Promise<void> {
 
 function makeParent(): string {
   const path = /^0::(.*)$/m.exec(readFileSync('/proc/self/cgroup', 'utf8'))?.[1];
-  // Orphans in a cgroup go to process 1, and Node would leave them as zombies.
+  // Do not use cgroups if pid 1 is Node: it would adopt the kernels' orphans and never reap them.
   if (path === undefined || readFileSync('/proc/1/comm', 'utf8') === 'node\n') return '';
   const own = MOUNTS.map((mount) => join(mount, path)).find((each) =>
     pidsIn(join(each, 'cgroup.procs')).includes(process.pid),
@@ -83,7 +85,7 @@ function makeParent(): string {
   accessSync(join(own, 'cgroup.procs'), constants.W_OK);
   const folder = join(own, `nbos-${randomBytes(6).toString('hex')}`);
   mkdirSync(folder);
-  // Linux has this file since 5.14.
+  // Require cgroup.kill, which Linux has had since 5.14.
   if (existsSync(join(folder, 'cgroup.kill')) && startWatcher(folder)) return folder;
   rmdirSync(folder);
   return '';
@@ -102,8 +104,8 @@ function startWatcher(folder: string): boolean {
 }
 
 /**
- * A move takes milliseconds, so the kernel starts meanwhile. Children that a wrapper script has
- * forked by then are moved too.
+ * Moves a kernel's process into a cgroup. The process keeps starting during the milliseconds that
+ * this takes, so children that a wrapper script forks meanwhile are moved too.
  */
 async function moveInto(cgroup: string, leader: number): Promise<void> {
   const file = join(cgroup, 'cgroup.procs');
@@ -124,7 +126,7 @@ async function clear(cgroup: string): Promise<void> {
   while (!remove(cgroup) && performance.now() < until) await sleep(POLL_MS);
 }
 
-/** False while the cgroup has processes. */
+/** Removes a cgroup and its nested cgroups. Returns false if it still has processes. */
 function remove(cgroup: string): boolean {
   for (const each of withNested(cgroup)) orElse(() => rmdirSync(each), undefined);
   return !existsSync(cgroup);
@@ -137,7 +139,7 @@ function withNested(cgroup: string): string[] {
   return [...nested.flatMap(({ name }) => withNested(join(cgroup, name))), cgroup];
 }
 
-/** Does nothing if the cgroup is gone. */
+/** Writes to a cgroup's `cgroup.freeze` or `cgroup.kill`. Does nothing if the cgroup is gone. */
 function set(cgroup: string, name: 'freeze' | 'kill', value: 0 | 1): void {
   orElse(() => writeFileSync(join(cgroup, `cgroup.${name}`), String(value)), undefined);
 }

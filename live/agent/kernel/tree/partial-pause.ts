@@ -2,9 +2,12 @@ import { procFile, serversAmong } from './servers.ts';
 import { signalProcess } from './tree.ts';
 
 const CHECK_MS = 1_000;
-/** A program that keeps forking must not keep the agent busy. */
+/** Most scans for new processes to stop, so that endless forking cannot keep the agent busy. */
 const MOST_ROUNDS = 10;
-/** A server can undo SIGSTOP. After this many checks that find that, the whole tree is paused. */
+/**
+ * A server that keeps running can resume stopped processes. Once this many checks have found a
+ * stopped process running, all of the kernel's processes are paused, including the servers.
+ */
 const MOST_ESCAPES = 10;
 
 export interface Pausable {
@@ -30,12 +33,13 @@ export function pauseExceptServers(kernel: Pausable): () => void {
     const seen = new Set(servers);
     for (let round = 0; round < MOST_ROUNDS; round++) {
       const found = kernel.members().filter((pid) => !seen.has(pid));
-      // A server may have started a child since it was examined.
+      // Spare the children that a server has started since the list of servers was made.
       const others = found.filter((pid) => !servers.includes(Number(statOf(pid)[1])));
       if (others.length === 0) return true;
       for (const pid of others) {
         seen.add(pid);
-        // A process that the checkpointer has stopped must stay so until the GPUs are restored.
+        // Skip a process that is already stopped, so that resuming does not wake it: the GPU
+        // checkpointer may have stopped it until its GPUs are restored.
         if (statOf(pid)[0] === 'T') continue;
         if (signalProcess(pid, 'SIGSTOP')) stopped.add(pid);
         else if (procFile(pid, 'stat') !== '') return false;
@@ -48,7 +52,7 @@ export function pauseExceptServers(kernel: Pausable): () => void {
       kernel.pause();
       return;
     }
-    // The checkpointer has stopped the servers too.
+    // Resume the servers, which the GPU checkpointer stops along with all other processes.
     for (const pid of servers) {
       if (statOf(pid)[0] === 'T') signalProcess(pid, 'SIGCONT');
       stopped.delete(pid);
@@ -70,7 +74,7 @@ export function pauseExceptServers(kernel: Pausable): () => void {
   };
 }
 
-/** The fields after the program's name: state, parent, and so on. */
+/** The fields of /proc/PID/stat after the program's name: state, parent pid, and so on. */
 function statOf(pid: number): string[] {
   const line = procFile(pid, 'stat');
   return line.slice(line.lastIndexOf(')') + 2).split(' ');

@@ -15,7 +15,7 @@ import {
   type TreeCommand,
 } from './tree.ts';
 
-/** A program that keeps forking must not keep the agent busy. */
+/** Most scans for new processes to stop, so that endless forking cannot keep the agent busy. */
 const MOST_ROUNDS = 10;
 const START_MS = 60_000;
 

@@ -2,8 +2,9 @@ import { readdirSync, readFileSync, readlinkSync } from 'node:fs';
 import { descendantsOf } from './descendants.ts';
 import { orElse } from './tree.ts';
 
-/** Larger trees and processes are not examined, because reading /proc blocks the agent. */
+/** A kernel with more processes is not searched for servers, as reading /proc blocks the agent. */
 const MOST_PROCESSES = 256;
+/** A kernel whose processes have more open files in total is not searched for servers. */
 const MOST_FILES = 4096;
 /**
  * The helper sets this variable after the kernel has started. /proc therefore shows it only for
@@ -53,7 +54,7 @@ export function serversAmong(root: number, members: readonly number[]): number[]
   return [...servers];
 }
 
-/** Empty if the process is gone, or may not be inspected. */
+/** Reads /proc/PID/NAME. Returns '' if the process is gone or may not be inspected. */
 export function procFile(pid: number, name: string): string {
   return orElse(() => readFileSync(`/proc/${pid}/${name}`, 'latin1'), '');
 }

@@ -16,7 +16,7 @@ export interface TreeCommand {
 
 export type Exit = [code: number | null, signal: NodeJS.Signals | null];
 
-/** What holds a tree together: the directory of its cgroup, or the pid of its subreaper. */
+/** How a kernel's processes are tracked: by their cgroup's directory, or their subreaper's pid. */
 export interface TreeAnchor {
   readonly cgroup?: string;
   readonly reaper?: number;

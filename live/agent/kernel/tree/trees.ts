@@ -5,7 +5,7 @@ import { type ProcessTree, signalProcess, type TreeCommand } from './tree.ts';
 /** Preferred for the subreaper: it is on a local disk, and is no wrapper script. */
 const SYSTEM_PYTHON = '/usr/bin/python3';
 
-/** This agent's trees by the pids of their kernels, until they are cleared. */
+/** The process tree of each kernel by the pid of its main process, until `endTree` finishes. */
 const trees = new Map<number, ProcessTree>();
 
 /** Starts a kernel with the best tracking that the host has. Rejects if it cannot be run. */
