@@ -206,6 +206,6 @@ function notesOfPolicies(runs: readonly ResultRow[]): string[] {
     const own = runs.filter(({ notes }) => notes.includes(note));
     return own.length === runs.length
       ? note
-      : `${own.map(({ policy }) => policy).join(', ')}: ${note}`;
+      : `${own.map(({ policy }) => policy.label).join(', ')}: ${note}`;
   });
 }

@@ -40,7 +40,7 @@ testWithPart(
     assert.not.match(text, 'problem:');
     assert.match(
       text,
-      IS_CONTAINED ? /card \d+ is number 0 behind cgroup/ : /and CUDA finds it there/,
+      IS_CONTAINED ? /GPU \d+ is number 0 behind cgroup/ : /and CUDA finds it there/,
     );
     const set = [...text.matchAll(/--set (\w+)=(\S+)/g)];
     const config = resolveConfig(

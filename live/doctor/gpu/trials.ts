@@ -34,7 +34,7 @@ export async function tryLease(host: TrialHost, gpu: number): Promise<Outcome> {
   return withTrialProcess(host.start, async (process) => {
     const { lacks } = await process.ask('load');
     const { uuids, number } = await startOn(host, process, gpu);
-    const where = `card ${gpu} is number ${number} ${placeOf(access)}`;
+    const where = `GPU ${gpu} is number ${number} ${placeOf(access)}`;
     if (uuids.join() !== uuid) {
       const found = `${where}, but CUDA found ${uuids.join(', ')} there instead of ${uuid}`;
       const cure = `Cells would run on the wrong GPU. Give each agent one GPU: --gpu-device ${uuid}`;

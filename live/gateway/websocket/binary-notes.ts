@@ -29,7 +29,8 @@ export class BinaryNotes {
     const isOfCell = readField(parent, 'msg_type') === 'execute_request';
     if (isOfCell) this.#lastCell = parent;
     const widget = type === 'comm_open' || buffers.length > 0 ? readField(content, 'comm_id') : '';
-    if (type === 'comm_open' && isOfCell && widget) keep(this.#cells, widget, parent.slice());
+    if (type === 'comm_open' && isOfCell && widget)
+      keep(this.#cells, widget, new Uint8Array(parent));
     if (buffers.length === 0) return undefined;
     const cell = isOfCell ? parent : (this.#cells.get(widget ?? '') ?? this.#lastCell);
     const id = cell === undefined ? '' : (readField(cell, 'msg_id') ?? '');

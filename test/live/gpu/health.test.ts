@@ -39,7 +39,7 @@ case "$1" in
    if grep -q "$(echo "$1" | sed 's/.*,//')" refused; then
      echo 'Field "x" is not a valid field to query.'; exit 2
    fi
-   cat GPUs; exit $(cat status) ;;
+   cat cards; exit $(cat status) ;;
 esac`;
   writeFileSync(file('nvidia-smi'), script);
   chmodSync(file('nvidia-smi'), 0o755);
