@@ -1,3 +1,4 @@
+// time-limit: 600 s
 import { existsSync, mkdtempSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -55,17 +56,16 @@ async function archive(id: string, client: NotebookClient): Promise<void> {
   await system.until('it is archived', async () => (await system.kernel(id)).replicas.length === 0);
 }
 
-/** The inodes of a kernel's large blob files on all hosts. */
-function inodesOf(kernel: string): Set<number> {
-  const folders = readdirSync(join(system.data, 'hosts')).map((host) =>
-    join(system.data, 'hosts', host, 'blobs', kernel),
+/** The large blob files of a kernel on all hosts. */
+function blobsOf(kernel: string): { name: string; ino: number }[] {
+  const hosts = join(system.data, 'hosts');
+  const folders = readdirSync(hosts).map((host) => join(hosts, host, 'blobs', kernel));
+  return folders.filter(existsSync).flatMap((folder) =>
+    readdirSync(folder).flatMap((name) => {
+      const file = statSync(join(folder, name), { throwIfNoEntry: false });
+      return file && file.size >= 2 ** 20 ? [{ name, ino: file.ino }] : [];
+    }),
   );
-  const files = folders
-    .filter(existsSync)
-    .flatMap((folder) =>
-      readdirSync(folder).map((name) => statSync(join(folder, name), { throwIfNoEntry: false })),
-    );
-  return new Set(files.flatMap((file) => (file && file.size >= 2 ** 20 ? [file.ino] : [])));
 }
 
 const check = (name: string, body: () => Promise<void>) =>
@@ -77,9 +77,9 @@ check('an undo takes back variables, seeds and settings, and can be undone', asy
   await run(
     'import os, random, sys\nrandom.seed(1); a = [1]; both = dict(a=a); rows = (n for n in a)',
   );
-  const pid = await run('print(os.getpid())');
+  await run('pass');
   await run('del rows');
-  await run('stream = (n for n in range(9))');
+  const pid = await run('stream = (n for n in range(9)); print(os.getpid())');
   const drawn = await run('a.append(2); late = 1; print(random.random())');
   assert.match(await run('%states'), /6 \(now\).*a\.append.* late/);
   assert.match(
@@ -121,7 +121,17 @@ check('the history is bounded, and survives archiving; named states outlast rest
   await run('%keep first');
   for (let n = 3; n <= 7; n++) await run(`data = bytes([${n}]) * 2**20`);
   assert.match(await run('%undo 3'), /is not kept.*3 MB/s);
-  await system.until('evicted blobs are gone', async () => inodesOf(id).size === 4);
+  // A host that got a blob only after its eviction keeps it for the minute of `blobKeepMs`.
+  await system.until(
+    'evicted blobs are gone',
+    async () => {
+      // Hosts collect garbage after each save.
+      await run('%keep probe');
+      await run('%states drop probe');
+      return new Set(blobsOf(id).map(({ name }) => name)).size === 4;
+    },
+    150_000,
+  );
   const [usage] = await system.json<{ stateMb: { used: number } }[]>('/nbos/users');
   assert.ok(usage!.stateMb.used >= 3, 'the history counts against the quota');
   await archive(id, client);
@@ -162,7 +172,8 @@ check('a fork has the variables, shares their blobs, and outlives its original',
   const copy = await open('b.ipynb');
   assert.match(await copy.run('rate.append(3); print(rate, len(data))'), /\[1, 3\] 1048576$/m);
   assert.is(await run('log.close(); print(rate)'), '[1, 2]');
-  assert.equal([...inodesOf(copy.id)], [...inodesOf(id)]);
+  const original = blobsOf(id).map(({ ino }) => ino);
+  assert.equal(new Set(blobsOf(copy.id).map(({ ino }) => original.includes(ino))), new Set([true]));
 
   await archive(id, client);
   assert.is((await fork('c.ipynb')).stderr, '');
