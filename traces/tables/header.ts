@@ -50,7 +50,16 @@ export function headersIn(head: string): Header[] {
     if (line === '' || /^sep=.$/i.test(line)) continue;
     const separator = separatorOf(line);
     const names = splitLine(line, separator);
-    headers.push({ line: at + 1, separator, names, mark: markIn(lines.slice(at + 1), separator) });
+    let mark: DecimalMark | undefined;
+    headers.push({
+      line: at + 1,
+      separator,
+      names,
+      // Inferring the decimal separator reads many rows, so do it only for the header that is used.
+      get mark() {
+        return (mark ??= markIn(lines.slice(at + 1), separator));
+      },
+    });
   }
   return headers;
 }
