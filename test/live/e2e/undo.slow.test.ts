@@ -110,6 +110,8 @@ check('an undo takes back variables, seeds and settings, and can be undone', asy
   await run(
     'import nbos, subprocess; board = subprocess.Popen(["sleep", "900"]); cache = [1]; nbos.exclude("cache")',
   );
+  for (const code of ['class Base: pass', 'class Late(Base): pass', '%undo']) await run(code);
+  assert.is(await run('print(Base.__subclasses__())'), '[]');
   await run('x = 2');
   assert.match(await run('%undo'), /Not stopped.*sleep 900/);
   assert.is(await run('print(x, cache, board.poll()); board.kill()'), '1 [1] None');

@@ -1,6 +1,7 @@
 """Records: what changed, written whole to the spool before the agent hears of it."""
 
 import contextlib
+import gc
 import json
 import os
 import time
@@ -267,6 +268,8 @@ def apply_update(update):
     if LOADED_PACKAGES.outdated:
         return {'failed': [], 'outdated': sorted(LOADED_PACKAGES.outdated)}
     units = [unit for unit in update['units'] if unit['kind'] == AMBIENT_KIND]
+    undoes_classes = update.get('keepsExcluded') and any(
+        kind == 'c' and unit in update['dropped'] for (kind, _), unit in REGISTRY.unit_of.items())
     # Libraries look for `get_ipython` when they are imported, as in a cell.
     with HELPER.lock, no_interrupts(), no_output(), HELPER.shell.builtin_trap, \
             contexts_aside(), refusing_imports(update.get('hungImports', ())):
@@ -286,6 +289,9 @@ def apply_update(update):
         for name in () if update.get('keepsExcluded') else HELPER.excluded:
             # What this process has of it is older than what the executor had.
             HELPER.shell.user_ns.pop(name, None)
+        if undoes_classes:
+            # A class is part of a reference cycle, and stays in `__subclasses__()` until collected.
+            gc.collect()
         failed += apply_ambient(units, early=False)
         # Some need what adapters have just done.
         make_calls(calls)
