@@ -3,7 +3,7 @@ import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { dirname, join, relative, resolve, sep } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { whyNoGpu } from './gpu/card.ts';
+import { whyNoGpu } from './gpu/device.ts';
 import type { FileResult } from './run-file.ts';
 import type { Skip } from './skip.ts';
 import { spareCpu } from './spare-cpu.ts';

@@ -8,7 +8,7 @@ import { tctOf } from '../core/record/cell-row.ts';
 import { isUnderWay, STEP } from '../core/state/execution.ts';
 import type { State } from '../core/state/state.ts';
 import { Engine, type Observer } from '../sim/engine.ts';
-import { AgentLedgers } from './agent-books.ts';
+import { AgentLedgers } from './agent-ledgers.ts';
 import {
   Dice,
   type RandomRun,
@@ -18,7 +18,7 @@ import {
   randomRun,
 } from './random-run.ts';
 import { FIRST_SEED, seedCount } from './seeds.ts';
-import { markBackground } from './sim/turns-kit.ts';
+import { markBackground } from './sim/fair-share-kit.ts';
 
 /** No run of this size comes near it: more is a loop that does not end. */
 const MOST_EVENTS = 200_000;

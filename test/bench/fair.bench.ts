@@ -16,7 +16,7 @@ import {
   play,
   traceOf,
   worstShareError,
-} from '../sim/turns-kit.ts';
+} from '../sim/fair-share-kit.ts';
 import { PROJECT_ROOT } from '../skip.ts';
 import { type BenchResult, intervalText } from './bench.ts';
 

@@ -12,7 +12,7 @@ import { modelsOf, SCENARIOS } from '../../sim/scenarios.ts';
 import { oracleOf, oraclePeakGpuMillis } from '../../traces/inspect/oracle.ts';
 import { quantileSorted } from '../../traces/native/quantiles.ts';
 import type { Trace } from '../../traces/native/trace.ts';
-import { HOUR_MS, play } from '../sim/turns-kit.ts';
+import { HOUR_MS, play } from '../sim/fair-share-kit.ts';
 import { PROJECT_ROOT } from '../skip.ts';
 import { type BenchResult, intervalText } from './bench.ts';
 import { CLUSTER, measured, openNotebooks } from './fair.bench.ts';

@@ -7,7 +7,7 @@ import type { Fidelity } from '../../experiments/fidelity/fidelity.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import { writeNativeTrace } from '../../traces/native/writer.ts';
-import { pythonWithTorch } from '../gpu/card.ts';
+import { pythonWithTorch } from '../gpu/device.ts';
 import { COPIED_MB, OneHost } from '../gpu/one-host.ts';
 import { PATIENT, System } from '../live/e2e/system.ts';
 import { type BenchResult, median } from './bench.ts';

@@ -1,7 +1,7 @@
 import seedrandom from 'seedrandom';
 import type { Trace } from '../../traces/native/trace.ts';
 import { withLiveRun } from '../live/replay/live-run.ts';
-import { traceOf } from '../sim/turns-kit.ts';
+import { traceOf } from '../sim/fair-share-kit.ts';
 import type { BenchResult } from './bench.ts';
 
 const LEAD_MS = 20_000;

@@ -8,7 +8,7 @@ import { batchFcfs } from '../../core/policies/batch-fcfs.ts';
 import type { JobStatus } from '../../live/api/job-types.ts';
 import type { AdminClient } from '../../live/client/admin-client.ts';
 import { policyChecks, runPolicyCheck } from '../../sim/policy-suite.ts';
-import { HOUR_MS, play, traceOf } from '../sim/turns-kit.ts';
+import { HOUR_MS, play, traceOf } from '../sim/fair-share-kit.ts';
 
 test('an explanation counts the time suspended', () => {
   const trace = traceOf([

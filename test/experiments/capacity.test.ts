@@ -8,7 +8,7 @@ import { planUsers } from '../../experiments/capacity/users.ts';
 import { simulate } from '../../experiments/run/simulate.ts';
 import { population, sessionsByUser } from '../../traces/native/population.ts';
 import { synthesize } from '../../traces/synthesize/index.ts';
-import { greedy, HOUR_MS, traceOf } from '../sim/turns-kit.ts';
+import { greedy, HOUR_MS, traceOf } from '../sim/fair-share-kit.ts';
 
 const TRACE = synthesize({ profile: 'adobe-15s', sessions: 24, hours: 12, seed: 3 });
 

@@ -9,7 +9,7 @@ import { freePort } from '../../live/wire/free-port.ts';
 import type { NotebookClient } from '../live/e2e/notebook-client.ts';
 import { System } from '../live/e2e/system.ts';
 import { skipAloud } from '../skip.ts';
-import { pythonWithTorch, seesUsers } from './card.ts';
+import { pythonWithTorch, seesUsers } from './device.ts';
 import { CELL_MS, LAGGING } from './one-host.ts';
 
 /** Cells on real GPUs. All three hosts are this machine and have all its GPUs, so one is enough. */

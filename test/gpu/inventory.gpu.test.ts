@@ -5,7 +5,7 @@ import * as assert from 'uvu/assert';
 import { DeviceGuard } from '../../live/agent/gpu/device-guard.ts';
 import { findGpus } from '../../live/agent/gpu/discovery.ts';
 import { HostGpuAccess } from '../../live/agent/gpu/host-access.ts';
-import { pythonWithTorch } from './card.ts';
+import { pythonWithTorch } from './device.ts';
 
 const log = pino({ level: 'silent' });
 const GPUS = `

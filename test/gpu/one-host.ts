@@ -8,7 +8,7 @@ import { startEngines } from '../live/container/engines.ts';
 import { type NotebookClient, textOf } from '../live/e2e/notebook-client.ts';
 import { PATIENT, System } from '../live/e2e/system.ts';
 import { skipAloud } from '../skip.ts';
-import { pythonWithTorch } from './card.ts';
+import { pythonWithTorch } from './device.ts';
 
 /** The first import of torch reads gigabytes. */
 export const CELL_MS = 150_000;

@@ -2,7 +2,7 @@
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { textOf } from '../live/e2e/notebook-client.ts';
-import { whileFilled } from './card.ts';
+import { whileFilled } from './device.ts';
 import {
   CELL_MS,
   COPIED_MB,

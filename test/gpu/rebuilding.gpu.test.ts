@@ -2,7 +2,7 @@
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { skipAloud } from '../skip.ts';
-import { whileFilled } from './card.ts';
+import { whileFilled } from './device.ts';
 import { GPU, GPUS, IS_PRETEND, type Notebook, OneHost, onPretend, PID } from './one-host.ts';
 
 /**

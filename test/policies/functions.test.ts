@@ -14,7 +14,7 @@ import { simulate } from '../../sim/simulate.ts';
 import { parseSettings } from '../../traces/files/config.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import { synthesizeDemo } from '../../traces/synthesize/index.ts';
-import { Client, create, startKit, stopKit, until } from '../live/gateway/brain-kit.ts';
+import { Client, create, startKit, stopKit, until } from '../live/gateway/control-plane-kit.ts';
 import { notebooks } from '../sim/run-cells.ts';
 import { PROJECT_ROOT } from '../skip.ts';
 

@@ -7,7 +7,7 @@ import { INBOX_LIMITS, isFull } from '../../../live/jupyter/inbox.ts';
 import { decodeLegacy } from '../../../live/jupyter/websocket-legacy.ts';
 import { framesOf } from '../../../live/wire/codec.ts';
 import type { AgentNotice, KernelReport } from '../../../live/wire/messages.ts';
-import { Client, create, startKit, stopKit, until } from '../gateway/brain-kit.ts';
+import { Client, create, startKit, stopKit, until } from '../gateway/control-plane-kit.ts';
 
 const LEASE_MS = 200;
 

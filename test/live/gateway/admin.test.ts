@@ -4,7 +4,7 @@ import { NbosError } from '../../../core/errors.ts';
 import { Admin } from '../../../live/gateway/admin.ts';
 import { Parts } from '../../../live/gateway/record/parts.ts';
 import { virtualSuite } from '../../virtual-time.ts';
-import { Client, create, type Kit, startKit, stopKit, USER, until } from './brain-kit.ts';
+import { Client, create, type Kit, startKit, stopKit, USER, until } from './control-plane-kit.ts';
 
 const test = virtualSuite();
 const BOSS = { id: 'boss', admin: true };

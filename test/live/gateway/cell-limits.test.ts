@@ -1,7 +1,7 @@
 import * as assert from 'uvu/assert';
 import type { GatewayLimits } from '../../../live/gateway/limits.ts';
 import { virtualSuite } from '../../virtual-time.ts';
-import { Client, create, type Kit, startKit, stopKit, until } from './brain-kit.ts';
+import { Client, create, type Kit, startKit, stopKit, until } from './control-plane-kit.ts';
 
 const test = virtualSuite('limits of cells');
 let kit: Kit;

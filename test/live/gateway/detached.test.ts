@@ -18,7 +18,7 @@ import {
   stopKit,
   USER,
   until,
-} from './brain-kit.ts';
+} from './control-plane-kit.ts';
 
 const test = virtualSuite();
 let kit: Kit;

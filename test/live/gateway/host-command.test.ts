@@ -6,7 +6,7 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { HostCommand } from '../../../live/gateway/hosts/host-command.ts';
 import type { KnownHosts } from '../../../live/gateway/hosts/provisioner.ts';
-import { type Kit, pause, startKit, stopKit, until } from './brain-kit.ts';
+import { type Kit, pause, startKit, stopKit, until } from './control-plane-kit.ts';
 
 let folder: string;
 let heard: Set<string>;

@@ -20,7 +20,7 @@ import type {
 import { Parts } from '../../../live/gateway/record/parts.ts';
 import { openUsers, type Users } from '../../../live/gateway/users.ts';
 import type { Channel, JupyterMessage } from '../../../live/jupyter/message.ts';
-import { until } from './brain-kit.ts';
+import { until } from './control-plane-kit.ts';
 
 interface FakeKernel {
   model: KernelModel;

@@ -25,7 +25,7 @@ import {
   stopKit,
   USER,
   until,
-} from './brain-kit.ts';
+} from './control-plane-kit.ts';
 
 const test = virtualSuite('jobs');
 let kit: Kit;

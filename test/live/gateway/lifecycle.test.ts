@@ -15,7 +15,7 @@ import {
   stopKit,
   storedList,
   until,
-} from './brain-kit.ts';
+} from './control-plane-kit.ts';
 
 /** Races in the life of a kernel, each with the order of events that makes it. */
 

@@ -9,7 +9,7 @@ import {
   startKit,
   stopKit,
   until,
-} from './brain-kit.ts';
+} from './control-plane-kit.ts';
 
 const test = virtualSuite();
 let kit: Kit;

@@ -1,7 +1,7 @@
 import * as assert from 'uvu/assert';
 import { streamNote } from '../../../live/jupyter/headers.ts';
 import { virtualSuite } from '../../virtual-time.ts';
-import { Client, create, type Kit, pause, startKit, stopKit, until } from './brain-kit.ts';
+import { Client, create, type Kit, pause, startKit, stopKit, until } from './control-plane-kit.ts';
 
 const test = virtualSuite();
 /** More messages of one cell than are kept for those who come back. */

@@ -16,7 +16,7 @@ import {
   startKit,
   stopKit,
   until,
-} from './brain-kit.ts';
+} from './control-plane-kit.ts';
 import { FakeAgents } from './fake-agents.ts';
 
 /** What a notebook asks about its GPUs, and what it is told. */

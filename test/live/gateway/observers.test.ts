@@ -2,7 +2,7 @@ import { Registry } from 'prom-client';
 import * as assert from 'uvu/assert';
 import { gatewayMetrics } from '../../../live/gateway/record/metrics.ts';
 import { virtualSuite } from '../../virtual-time.ts';
-import { Client, create, type Kit, startKit, stopKit, until } from './brain-kit.ts';
+import { Client, create, type Kit, startKit, stopKit, until } from './control-plane-kit.ts';
 
 const test = virtualSuite();
 let kit: Kit;

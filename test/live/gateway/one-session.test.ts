@@ -1,6 +1,6 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { Client, create, newControlPlane, startKit, stopKit } from './brain-kit.ts';
+import { Client, create, newControlPlane, startKit, stopKit } from './control-plane-kit.ts';
 
 function sessionsOf(...clients: Client[]): unknown[] {
   return [...new Set(clients.flatMap(({ received }) => received.map(({ session }) => session)))];

@@ -1,6 +1,6 @@
 import * as assert from 'uvu/assert';
 import { virtualSuite } from '../../virtual-time.ts';
-import { Client, create, type Kit, startKit, stopKit, until } from './brain-kit.ts';
+import { Client, create, type Kit, startKit, stopKit, until } from './control-plane-kit.ts';
 
 const test = virtualSuite();
 let kit: Kit;

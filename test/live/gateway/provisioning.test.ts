@@ -14,7 +14,7 @@ import {
   startKit,
   stopKit,
   until,
-} from './brain-kit.ts';
+} from './control-plane-kit.ts';
 
 const test = virtualSuite();
 const pool = (hosts: KnownHosts) => new HostPool(hosts);

@@ -13,7 +13,7 @@ import {
   stopKit,
   storedList,
   until,
-} from './brain-kit.ts';
+} from './control-plane-kit.ts';
 
 const test = virtualSuite('hosts that wait in a batch queue');
 const SCRIPT = readFileSync(join(PROJECT_ROOT, 'live/slurm/nbos-slurm'), 'utf8');

@@ -17,7 +17,7 @@ import {
   startKit,
   stopKit,
   until,
-} from './brain-kit.ts';
+} from './control-plane-kit.ts';
 
 const test = suite('quotas');
 const log = pino({ level: 'silent' });

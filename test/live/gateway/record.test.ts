@@ -18,7 +18,7 @@ import { Journal, type JournalLimits } from '../../../live/gateway/record/journa
 import { gatewayMetrics } from '../../../live/gateway/record/metrics.ts';
 import { RunRecord } from '../../../live/gateway/record/run-record.ts';
 import { readReport, readRun } from '../../../traces/runs/run-folder.ts';
-import { Client, create, type Kit, pause, startKit, stopKit, until } from './brain-kit.ts';
+import { Client, create, type Kit, pause, startKit, stopKit, until } from './control-plane-kit.ts';
 
 const log = pino({ level: 'silent' });
 let folder: string;

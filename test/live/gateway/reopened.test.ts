@@ -18,7 +18,7 @@ import {
   stopKit,
   storedList,
   until,
-} from './brain-kit.ts';
+} from './control-plane-kit.ts';
 
 /** May work in any folder of this machine. */
 const OWNER = { id: 'ann', admin: true };

@@ -3,7 +3,7 @@ import { NbosError } from '../../../core/errors.ts';
 import type { LiveKernel } from '../../../live/gateway/kernels/kernel.ts';
 import { kernelOf } from '../../../live/gateway/kernels/reports.ts';
 import { virtualSuite } from '../../virtual-time.ts';
-import { Client, create, type Kit, startKit, stopKit, until } from './brain-kit.ts';
+import { Client, create, type Kit, startKit, stopKit, until } from './control-plane-kit.ts';
 
 const test = virtualSuite('restore');
 let kit: Kit;

@@ -11,7 +11,7 @@ import {
   startKit,
   stopKit,
   until,
-} from './brain-kit.ts';
+} from './control-plane-kit.ts';
 import type { FakeAgents } from './fake-agents.ts';
 
 const test = virtualSuite();

@@ -18,7 +18,7 @@ import {
   stopKit,
   storedList,
   until,
-} from './brain-kit.ts';
+} from './control-plane-kit.ts';
 import { reportOf } from './fake-group.ts';
 
 let kit: Kit;

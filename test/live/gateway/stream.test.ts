@@ -9,7 +9,7 @@ import type { JournalLine } from '../../../core/record/journal.ts';
 import { Core } from '../../../core/scheduler.ts';
 import { Journal } from '../../../live/gateway/record/journal.ts';
 import { configFor } from '../../../sim/policy-file.ts';
-import { pause, until } from './brain-kit.ts';
+import { pause, until } from './control-plane-kit.ts';
 import { type Served, served } from './http-server.ts';
 
 const EPOCH_MS = 1_700_000_000_000;

@@ -12,7 +12,7 @@ import {
   stopKit,
   storedList,
   until,
-} from './brain-kit.ts';
+} from './control-plane-kit.ts';
 
 const test = virtualSuite();
 const LIMIT_MS = 4 * 3_600_000;

@@ -11,7 +11,7 @@ import {
   startKit,
   stopKit,
   until,
-} from './brain-kit.ts';
+} from './control-plane-kit.ts';
 
 const test = virtualSuite();
 /** What the gateway makes of GPUs that agents find unfit. */

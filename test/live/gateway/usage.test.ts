@@ -11,7 +11,7 @@ import { quotasFile } from '../../../live/gateway/quotas.ts';
 import { UsageHistory } from '../../../live/gateway/record/usage.ts';
 import { usageCounter } from '../../../live/gateway/record/use-metrics.ts';
 import { refuses, works } from '../commands/run-here.ts';
-import { Client, create, startKit, stopKit, until } from './brain-kit.ts';
+import { Client, create, startKit, stopKit, until } from './control-plane-kit.ts';
 import { served } from './http-server.ts';
 
 const test = suite('who used what');

@@ -5,7 +5,15 @@ import { outputsOfCell } from '../../../live/gateway/delivery/shown-again.ts';
 import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
 import { framesOf } from '../../../live/wire/codec.ts';
 import { virtualSuite } from '../../virtual-time.ts';
-import { Client, type Kit, type KitOptions, pause, startKit, stopKit, until } from './brain-kit.ts';
+import {
+  Client,
+  type Kit,
+  type KitOptions,
+  pause,
+  startKit,
+  stopKit,
+  until,
+} from './control-plane-kit.ts';
 
 const test = virtualSuite('what a waiting cell is told');
 let kit: Kit;

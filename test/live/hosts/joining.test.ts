@@ -1,6 +1,6 @@
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import { startKit, stopKit } from '../gateway/brain-kit.ts';
+import { startKit, stopKit } from '../gateway/control-plane-kit.ts';
 import { eventually } from '../wire/eventually.ts';
 
 /** What the gateway makes of hosts that come as they are. */

@@ -5,7 +5,7 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { kernelFolder } from '../../../live/gateway/kernels/folders.ts';
 import { firstFolders } from '../../../live/gateway/user-folders.ts';
-import { Client, create, startKit, stopKit } from '../gateway/brain-kit.ts';
+import { Client, create, startKit, stopKit } from '../gateway/control-plane-kit.ts';
 
 const workspace = mkdtempSync(join(tmpdir(), 'nbf-'));
 mkdirSync(join(workspace, 'a', 'b'), { recursive: true });

@@ -1,6 +1,6 @@
 import * as assert from 'uvu/assert';
 import type { ControlPlane } from '../../../../live/gateway/control-plane.ts';
-import { Client } from '../brain-kit.ts';
+import { Client } from '../control-plane-kit.ts';
 
 interface SentCell {
   readonly id: string;

@@ -13,7 +13,7 @@ import {
   pause,
   storedList,
   USER,
-} from '../brain-kit.ts';
+} from '../control-plane-kit.ts';
 import { FakeAgents } from '../fake-agents.ts';
 import { disagreements } from './agreement.ts';
 import { Notebook } from './notebook.ts';

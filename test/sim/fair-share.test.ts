@@ -13,7 +13,7 @@ import {
   play,
   traceOf,
   worstShareError,
-} from './turns-kit.ts';
+} from './fair-share-kit.ts';
 
 const ONE_HOST: PartialConfig = {
   ...{ hosts: 1, replicas: 1, gpusPerHost: 2, loop: 'open' },

@@ -16,7 +16,7 @@ import {
   startKit,
   stopKit,
   until,
-} from './brain-kit.ts';
+} from './control-plane-kit.ts';
 import type { FakeMember } from './fake-group.ts';
 
 const test = virtualSuite('per-cell kernels');

@@ -12,7 +12,7 @@ import {
   startKit,
   stopKit,
   until,
-} from './brain-kit.ts';
+} from './control-plane-kit.ts';
 
 const test = virtualSuite('a suspended cell');
 let kit: Kit;
