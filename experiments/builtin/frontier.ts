@@ -121,7 +121,7 @@ async function conclude(rows: readonly ResultRow[]): Promise<Findings> {
       ...[5_000, 60_000].map((ms) => cheapestWithin(ms, settings)),
       `${seeds.length} workloads drawn from ${trace}, each without ${warmup}.`,
       'Under culling, users lose their variables; running their cells again is not counted.',
-      ...workRemarksOf(comparisonsOf(whole)),
+      ...workRemarksOf(comparisonsOf(whole, [])),
     ],
   };
 }

@@ -48,7 +48,7 @@ const SHOWN = {
   waited_hours: 'hours waited',
   parkings: 'parkings',
   rebuilt_cells: 'rebuilt',
-  own_card_waits: 'waited for own card',
+  own_card_waits: 'waited for own GPU',
 };
 
 /**
@@ -100,7 +100,7 @@ async function conclude(rows: readonly ResultRow[]): Promise<Findings> {
     remarks: [
       'Means over the workloads, with 95 % bootstrap intervals.',
       'The times to park, restore and restart a process are guesses; nbos doctor --gpu measures those of a host. Under culling, users lose their variables, and the time to make them again is not counted.',
-      ...workRemarksOf(comparisonsOf(rows)),
+      ...workRemarksOf(comparisonsOf(rows, [])),
     ],
   };
 }

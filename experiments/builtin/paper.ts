@@ -116,7 +116,7 @@ async function conclude(rows: readonly ResultRow[]): Promise<Findings> {
       ...(await seasonFigures(rows.filter((row) => row.matrix === SEASON))),
       savingsFigure(rows),
     ],
-    remarks: [...ranges, ...workRemarksOf(comparisonsOf(rows))],
+    remarks: [...ranges, ...workRemarksOf(comparisonsOf(rows, []))],
     lines,
   };
 }

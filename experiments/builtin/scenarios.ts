@@ -130,7 +130,12 @@ async function conclude(rows: readonly ResultRow[]): Promise<Findings> {
       .split('\n'),
     remarks: [
       'Means over the workloads, each without its first 3 hours, with 95 % bootstrap intervals. Hours waited include suspension.',
-      ...workRemarksOf(comparisonsOf(rows.filter(({ matrix }) => matrix !== WARMUP))),
+      ...workRemarksOf(
+        comparisonsOf(
+          rows.filter(({ matrix }) => matrix !== WARMUP),
+          [],
+        ),
+      ),
     ],
   };
 }

@@ -81,7 +81,7 @@ async function conclude(rows: readonly ResultRow[]): Promise<Findings> {
     figures: [...figures, ...sweepFigures(rows), savingsFigure(rows)],
     remarks: [
       `Every option whose default comes from a summary or is a guess was halved and doubled under ${POLICY}; ${SWEEPS.map(({ title }) => title.toLowerCase()).join(', ')} were varied over wider ranges.`,
-      ...workRemarksOf(comparisonsOf(rows)),
+      ...workRemarksOf(comparisonsOf(rows, [])),
     ],
   };
 }

@@ -98,37 +98,71 @@ export async function buildTrace(spec: TraceSpec, seed: number, again: boolean):
 }
 
 const HOUR_MS = 3_600_000;
-const LOADED_KEPT = 2;
+/** A cache always keeps this many traces, whatever their size. */
+const LEAST_KEPT = 2;
+/** Limits for keeping more, so that runs can cycle through the small traces of several seeds. */
+const MOST_KEPT = 32;
+const MOST_KEPT_CELLS = 200_000;
 
-/** Caches the last few traces, because consecutive runs usually share one. */
+/** Caches the latest traces, because an experiment runs each of them many times. */
 class Recent<T> {
-  readonly #traces = new Map<string, Promise<T>>();
+  readonly #entries = new Map<string, { readonly made: Promise<T>; cells: number }>();
+  readonly #traceIn: (value: T) => Trace;
+
+  constructor(traceIn: (value: T) => Trace) {
+    this.#traceIn = traceIn;
+  }
 
   get(key: string, make: () => Promise<T>): Promise<T> {
-    const known = this.#traces.get(key);
-    if (known !== undefined) return known;
-    if (this.#traces.size >= LOADED_KEPT) this.#traces.delete(this.#traces.keys().next().value!);
-    const made = make();
-    this.#traces.set(key, made);
-    made.catch(() => this.#traces.delete(key));
-    return made;
+    const known = this.#entries.get(key);
+    if (known !== undefined) return known.made;
+    while (this.#isFull()) this.#entries.delete(this.#entries.keys().next().value!);
+    const entry = { made: make(), cells: Number.POSITIVE_INFINITY };
+    this.#entries.set(key, entry);
+    entry.made.then(
+      (value) => (entry.cells = this.#traceIn(value).cells.count),
+      () => this.#entries.delete(key),
+    );
+    return entry.made;
+  }
+
+  #isFull(): boolean {
+    const { size } = this.#entries;
+    const cells = [...this.#entries.values()].reduce((sum, entry) => sum + entry.cells, 0);
+    return size >= LEAST_KEPT && (size >= MOST_KEPT || cells > MOST_KEPT_CELLS);
   }
 }
 
-const files = new Recent<LoadedTrace>();
-const changedTraces = new Recent<Trace>();
+const files = new Recent<LoadedTrace>(({ trace }) => trace);
+const changedTraces = new Recent<Trace>((trace) => trace);
+
+/** Changes when the file, or a file in the folder, is written, so that no cached trace is stale. */
+function stampOf(path: string): string {
+  try {
+    const names = statSync(path).isDirectory() ? readdirSync(path) : [''];
+    const found = names.map((name) => statSync(join(path, name)));
+    // A pipe can be read only once, and its times change as it is read.
+    return found.map((each) => each.isFile() && `${each.ino} ${each.size} ${each.mtimeMs}`).join();
+  } catch {
+    // Loading the trace reports the problem.
+    return '';
+  }
+}
 
 function baseTrace(spec: TraceSpec, seed?: number): Promise<Trace> {
   const { windowHours, fromHours, peakGpus, windowSeed, ...rest } = spec;
-  return changedTraces.get(canonicalJson([rest, seed]), async () => {
-    return changed(await source(spec, seed), spec);
-  });
+  return changedTraces.get(
+    canonicalJson([rest, seed, 'path' in spec && stampOf(spec.path)]),
+    async () => {
+      return changed(await source(spec, seed), spec);
+    },
+  );
 }
 
 /** Loads a trace file, cached across consecutive runs in this process. */
 export function loadFile(spec: FileTrace, onProgress?: OnProgress): Promise<LoadedTrace> {
   const { path, format = 'auto', import: options } = spec;
-  return files.get(canonicalJson([path, format, options]), () =>
+  return files.get(canonicalJson([path, format, options, stampOf(path)]), () =>
     loadTrace(path, { ...options, format, onProgress }),
   );
 }
