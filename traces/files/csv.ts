@@ -98,17 +98,30 @@ export class CsvWriter {
    * @throws NbosError file-unwritable, after removing the temporary file
    */
   row(values: readonly CsvValue[]): void {
-    assert(values.length === this.#columns, `${this.path}: ${values.length} values in a row`);
+    // Testing first avoids building the message for every row.
+    if (values.length !== this.#columns)
+      assert(false, `${this.path}: ${values.length} values in a row`);
+    const buffer = this.#buffer;
+    let used = this.#used;
     for (let i = 0; i < values.length; i++) {
-      if (i > 0) this.#buffer[this.#used++] = COMMA;
-      // Make sure that the buffer has room for a numeric field and the comma or newline after it.
-      if (this.#used + NUMBER_BYTES > BUFFER_BYTES) this.#flush();
+      if (i > 0) buffer[used++] = COMMA;
       const value = values[i];
+      // The buffer must have room for a numeric field and the comma or newline after it.
+      const hasRoom = used + NUMBER_BYTES <= BUFFER_BYTES;
+      // Most fields are whole numbers from 0 to 7.
+      if (hasRoom && typeof value === 'number' && value === (value & 7)) {
+        buffer[used++] = DIGIT_0 + value;
+        continue;
+      }
+      this.#used = used;
+      if (!hasRoom) this.#flush();
       if (typeof value === 'number') this.#number(value);
       else if (value) this.#text(value);
       else if (values.length === 1) this.#emptyLine();
+      used = this.#used;
     }
-    this.#buffer[this.#used++] = NEWLINE;
+    buffer[used] = NEWLINE;
+    this.#used = used + 1;
     this.rows++;
   }
 
@@ -132,8 +145,10 @@ export class CsvWriter {
     } else if (Number.isSafeInteger(value)) {
       this.#longInteger(value);
     } else {
-      assert(Number.isFinite(value), `${this.path}: a field is ${value}`);
-      this.#used += this.#buffer.write(String(value), this.#used, 'latin1');
+      if (!Number.isFinite(value)) assert(false, `${this.path}: a field is ${value}`);
+      const text = String(value);
+      for (let i = 0; i < text.length; i++) this.#buffer[this.#used + i] = text.charCodeAt(i);
+      this.#used += text.length;
     }
   }
 

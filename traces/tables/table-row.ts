@@ -38,7 +38,8 @@ export class TableRow {
   /** position in the file of each column asked for; -1 when absent */
   #positions: readonly number[] = [];
   #fileColumns: readonly string[] = [];
-  #mark: DecimalMark = '.';
+  /** Reading `mark` infers the decimal separator, which columns of whole numbers never need. */
+  #header: { readonly mark: DecimalMark } = { mark: '.' };
 
   constructor(path: string, names: readonly string[]) {
     this.path = path;
@@ -121,7 +122,7 @@ export class TableRow {
   fail(c: number, expected: string): never {
     const text = this.text(c);
     const shown = JSON.stringify(text.length > 40 ? `${text.slice(0, 40)}…` : text);
-    if (isAmbiguous(text, this.#mark))
+    if (isAmbiguous(text, this.#header.mark))
       this.refuse(
         'trace-bad-value',
         c,
@@ -144,10 +145,14 @@ export class TableRow {
    * Sets the file's column names and decimal separator, before the first row is read.
    * @param positions each requested column's index in `fileColumns`; -1 if the file lacks it
    */
-  open(fileColumns: readonly string[], positions: readonly number[], mark: DecimalMark): void {
+  open(
+    fileColumns: readonly string[],
+    positions: readonly number[],
+    header: { readonly mark: DecimalMark },
+  ): void {
     this.#fileColumns = fileColumns;
     this.#positions = positions;
-    this.#mark = mark;
+    this.#header = header;
   }
 
   openBytes(buffer: Buffer): void {
@@ -208,7 +213,7 @@ export class TableRow {
   #parse(c: number): number {
     const position = this.#positions[c]!;
     if (position < 0) return Number.NaN;
-    if (this.#texts !== undefined) return parseDecimal(this.#texts[position]!, this.#mark);
+    if (this.#texts !== undefined) return parseDecimal(this.#texts[position]!, this.#header.mark);
     const buffer = this.#buffer;
     const end = this.#ends[position]!;
     let at = this.#starts[position]!;
@@ -228,13 +233,13 @@ export class TableRow {
       } else if (byte === DOT && decimals < 0) {
         decimals = 0;
       } else {
-        return parseDecimal(this.#raw(position), this.#mark);
+        return parseDecimal(this.#raw(position), this.#header.mark);
       }
     }
     // Exactly three digits after the dot may be a thousands group.
-    const isPlain = decimals !== GROUP_DIGITS || this.#mark === '.';
+    const isPlain = decimals !== GROUP_DIGITS || this.#header.mark === '.';
     if (digits === 0 || digits > EXACT_DIGITS || !isPlain)
-      return parseDecimal(this.#raw(position), this.#mark);
+      return parseDecimal(this.#raw(position), this.#header.mark);
     if (decimals > 0) value /= POWERS_OF_10[decimals]!;
     return negative ? 0 - value : value;
   }

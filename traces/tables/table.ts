@@ -172,7 +172,7 @@ class TableReader {
         `${this.#path}:${line}: column "${names[twice]}" is there twice`,
         'Keep one of them.',
       );
-    this.#row.open(names, wanted, header.mark);
+    this.#row.open(names, wanted, header);
     this.positions = wanted.filter((at) => at >= 0);
     this.#ignored = names.filter((name, at) => name !== '' && !wanted.includes(at));
     this.#kinds[separator.charCodeAt(0)] = SEPARATOR;
