@@ -100,7 +100,7 @@ async function sharing(): Promise<BenchResult[]> {
       peer: Number(ended.live['rebuilt_cells']),
       note: `of ${NOTEBOOKS * CELLS_EACH}; the peer is parking=false`,
     },
-    { name: 'cells that waited for their own card', value: count('own_card_waits'), unit: 'cells' },
+    { name: 'cells that waited for their own GPU', value: count('own_card_waits'), unit: 'cells' },
     error('parkings', parked),
     error('restarts', ended),
     error('bound_gpu_hours', parked),

@@ -1,5 +1,5 @@
 import { spawnSync } from 'node:child_process';
-import { mkdtempSync, rmSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -35,13 +35,23 @@ export function engineTimes(
   return JSON.parse(stdout.trim().split('\n').at(-1)!) as EngineTimes;
 }
 
-/** Runs the built command line as a user would, once, in a folder that is removed afterwards. */
-export function commandCost(words: readonly string[]): CommandCost {
+/**
+ * Runs the built command line as a user would, once, in a folder that is removed afterwards.
+ * `root` is the checkout to run, and `launcher` a command that starts Node, such as `taskset`.
+ */
+export function commandCost(
+  words: readonly string[],
+  { root = PROJECT_ROOT, launcher = [] as readonly string[] } = {},
+): CommandCost {
   return inScratch((scratch) => {
-    const program = join(PROJECT_ROOT, 'dist', 'cli', 'main.js');
+    const program = join(
+      root,
+      JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')).bin.nbos,
+    );
+    const [command, ...first] = [...launcher, process.execPath];
     const all = ['--import', REPORT_USAGE, program, ...words, '--out', join(scratch, 'out')];
     const started = performance.now();
-    const { stderr, status } = spawnSync(process.execPath, all, { encoding: 'utf8' });
+    const { stderr, status } = spawnSync(command, [...first, ...all], { encoding: 'utf8' });
     const seconds = (performance.now() - started) / 1000;
     if (status !== 0) throw new Error(`nbos ${words.join(' ')} failed:\n${stderr}`);
     const usage: NodeJS.ResourceUsage = JSON.parse(/usage (\{.*\})/.exec(stderr)![1]!);

@@ -4,10 +4,11 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { PROJECT_ROOT } from '../skip.ts';
 import { type BenchResult, median } from './bench.ts';
+import { commandCost } from './processes.ts';
 
 const PAIRS = 3;
 
-/** The engine's CPU time for a cell under `notebookos`, against the build in NBOS_OTHER_BUILD. */
+/** CPU time of the command and of the warm engine alone, against the build in NBOS_OTHER_BUILD. */
 export async function run(): Promise<BenchResult[] | string> {
   const folder = process.env['NBOS_TRACES'] ?? join(PROJECT_ROOT, '..', 'shared', 'traces');
   const trace = join(folder, 'tiresias.csv.gz');
@@ -27,7 +28,16 @@ export async function run(): Promise<BenchResult[] | string> {
     reloaded: time(PROJECT_ROOT, { gpuMemory: 'reloaded', idleBufferHosts: 0 }),
   }));
   const note = `the other build: ${median(rounds.map(({ theirs }) => theirs)).toFixed(1)} µs`;
-  return (['kept', 'reloaded'] as const).map((model) => ({
+  const command = (root: string): number =>
+    commandCost(['simulate', '--trace', trace, '--hosts', '80'], { root }).cpuSeconds;
+  const whole = {
+    name: 'CPU time of the whole command / that of the other build',
+    value: median(Array.from({ length: PAIRS }, () => command(PROJECT_ROOT) / command(other))),
+    unit: 'times',
+    target: 1,
+    less: true,
+  };
+  const engine = (['kept', 'reloaded'] as const).map((model) => ({
     name: `CPU time for a cell / that of the other build, gpuMemory=${model}`,
     value: median(rounds.map((round) => round[model] / round.theirs)),
     unit: 'times',
@@ -35,4 +45,5 @@ export async function run(): Promise<BenchResult[] | string> {
     less: true,
     note,
   }));
+  return [whole, ...engine];
 }
