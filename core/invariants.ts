@@ -1,3 +1,4 @@
+import { notebookLists } from './asking/notebook-lists.ts';
 import { assert } from './errors.ts';
 import { isFailing } from './kernels/kernel.ts';
 import { Contenders } from './state/contenders.ts';
@@ -31,6 +32,7 @@ export function checkInvariants(state: State): void {
   checkTotals(state);
   checkRunIndex(state);
   checkContenders(state);
+  checkNotebookLists(state);
 }
 
 function sumSessions(
@@ -124,7 +126,7 @@ function checkSuspended(state: State, execution: Execution): void {
   const isThere = ticket !== 0 && state.containers.get(container)?.host === ranOn;
   assert(isThere, `execution ${id}: is suspended in a container that is gone`);
   const failed = turn.devices & state.hosts[ranOn]!.excludedDevices;
-  assert(failed === 0, `execution ${id}: waits for a card that is excluded`);
+  assert(failed === 0, `execution ${id}: waits for a GPU that is excluded`);
 }
 
 function sumKeepers(state: State, host: Host, allocated: ResourceVector[], devices: number[]) {
@@ -143,7 +145,7 @@ function sumKeepers(state: State, host: Host, allocated: ResourceVector[], devic
     assert(state.containers.get(container)?.host === host.id, `${place} is astray`);
     assert((held & ~host.heldDevices) === 0, `${place} holds what is not allocated`);
     const isFixed = isKnown && !isParked && (keeper.isBusy || !(canPark || canRestart));
-    assert(!isFixed || (keeper.devices & host.freeDevices) === 0, `${place} is on a free card`);
+    assert(!isFixed || (keeper.devices & host.freeDevices) === 0, `${place} is on a free GPU`);
   }
 }
 
@@ -224,6 +226,22 @@ function checkRunIndex({ runs, hosts, executions }: State): void {
   const indexed = hosts.reduce((sum, { id }) => sum + runs.on(id).length, 0);
   const hasAll = underWay.every((each) => runs.on(each.ranOn).includes(each));
   assert(hasAll && indexed === underWay.length, 'index of the runs on each host');
+}
+
+function checkNotebookLists(state: State): void {
+  if (state.changedSessions === undefined) return;
+  const { open, idleGroups } = notebookLists(state);
+  const isOpen = open.every(({ session }) => state.sessions[session]!.state !== 'closed');
+  assert(isOpen && open.length === state.totals.sessionsOpen, 'list of the open notebooks');
+  let unfiled = open.filter((notebook) => notebook.state !== 'busy').length;
+  for (const { gpuMillis, isNew, notebooks, idleSinceMs } of idleGroups)
+    notebooks.forEach((notebook, at) => {
+      unfiled--;
+      const belongs = notebook.gpuMillis === gpuMillis && (notebook.cells === 0) === isNew;
+      const isIdle = notebook.state !== 'busy' && notebook.idleSinceMs === idleSinceMs[at];
+      assert(belongs && isIdle, 'group of an idle notebook');
+    });
+  assert(unfiled === 0, 'number of the idle notebooks');
 }
 
 function checkContenders({ contenders, shares, sessions, executions }: State): void {

@@ -1,4 +1,5 @@
 import type { Config, HostType } from '../config/options.ts';
+import type { IdleGroup, IndexedView } from '../policies/idle-groups.ts';
 import { POLICIES } from '../policies/index.ts';
 import type {
   ClusterView,
@@ -9,7 +10,8 @@ import type {
 } from '../policies/views.ts';
 import type { Session } from '../state/session.ts';
 import { type State, viewOf } from '../state/state.ts';
-import { hostWindows, NotebookWindow, notebookWindows } from './windows.ts';
+import { notebookLists } from './notebook-lists.ts';
+import { hostWindows, NotebookWindow } from './windows.ts';
 
 /** Builds the views that a policy sees. */
 
@@ -31,7 +33,7 @@ const BUILT_IN = new Set<unknown>(
  * A policy's view of the cluster. The lists of cells, hosts and notebooks are built when the policy
  * first reads them, so the view is valid during one call of the policy only.
  */
-export class Cluster implements ClusterView {
+export class Cluster implements IndexedView {
   readonly nowMs: number;
   readonly config: Config;
   readonly options: PolicyOptions;
@@ -77,8 +79,12 @@ export class Cluster implements ClusterView {
   }
 
   get notebooks() {
-    if (BUILT_IN.has(this.#reader)) return notebookWindows(this.#state);
-    return (this.#notebooks ??= notebookWindows(this.#state).map(copyNotebook));
+    if (BUILT_IN.has(this.#reader)) return notebookLists(this.#state).open;
+    return (this.#notebooks ??= notebookLists(this.#state).open.map(copyNotebook));
+  }
+
+  get idleGroups(): readonly IdleGroup[] | undefined {
+    return BUILT_IN.has(this.#reader) ? notebookLists(this.#state).idleGroups : undefined;
   }
 }
 
@@ -138,7 +144,7 @@ function copyNotebook(notebook: NotebookView): NotebookView {
     modelMb: notebook.modelMb,
     isPinned: notebook.isPinned,
     isMoving: notebook.isMoving,
-    hosts: notebook.hosts,
+    hosts: [...notebook.hosts],
     executor: notebook.executor,
   };
 }

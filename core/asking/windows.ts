@@ -86,6 +86,8 @@ export class NotebookWindow implements NotebookView {
   readonly session: number;
   private readonly schedulerState: State;
   private readonly record: Session;
+  /** the last result of `hosts`, which is returned again until a replica moves */
+  private lastHosts: readonly number[] = [];
 
   constructor(state: State, session: Session) {
     this.session = session.id;
@@ -122,9 +124,13 @@ export class NotebookWindow implements NotebookView {
   get isMoving(): boolean {
     return this.record.migrations.length > 0;
   }
-  get hosts(): number[] {
-    const hosts = this.record.replicas.map(({ host }) => host);
-    return hosts.includes(-1) ? hosts.filter((host) => host !== -1) : hosts;
+  get hosts(): readonly number[] {
+    const { replicas } = this.record;
+    let isSame = replicas.length === this.lastHosts.length;
+    for (let at = 0; isSame && at < replicas.length; at++)
+      isSame = replicas[at]!.host === this.lastHosts[at];
+    if (!isSame) this.lastHosts = replicas.map(({ host }) => host).filter((host) => host !== -1);
+    return this.lastHosts;
   }
   get executor(): number {
     const { lastReplica, replicas } = this.record;
@@ -138,44 +144,16 @@ export class NotebookWindow implements NotebookView {
   }
 }
 
-interface Windows {
-  /** the live view of each host, indexed by host id */
-  readonly hosts: HostWindow[];
-  /** live views of the open notebooks, in the order of `state.openSessions` */
-  readonly notebooks: NotebookWindow[];
-  /** the value of `state.openSessionsVersion` when `notebooks` was last updated */
-  version: number;
-}
-
-const WINDOWS = new WeakMap<State, Windows>();
-
-function windowsOf(state: State): Windows {
-  let windows = WINDOWS.get(state);
-  if (windows === undefined) {
-    windows = { hosts: [], notebooks: [], version: -1 };
-    WINDOWS.set(state, windows);
-  }
-  return windows;
-}
+/** For each scheduler: the window of each host, indexed by host id. */
+const HOST_WINDOWS = new WeakMap<State, HostWindow[]>();
 
 export function hostWindows(state: State, ids: readonly number[]): HostWindow[] {
-  const { hosts } = windowsOf(state);
+  let hosts = HOST_WINDOWS.get(state);
+  if (hosts === undefined) {
+    hosts = [];
+    HOST_WINDOWS.set(state, hosts);
+  }
   while (hosts.length < state.hosts.length)
     hosts.push(new HostWindow(state, state.hosts[hosts.length]!));
   return ids.map((id) => hosts[id]!);
-}
-
-/** The open notebooks. The same list is updated and returned by every call. */
-export function notebookWindows(state: State): readonly NotebookWindow[] {
-  const windows = windowsOf(state);
-  const { notebooks } = windows;
-  if (windows.version === state.openSessionsVersion) return notebooks;
-  windows.version = state.openSessionsVersion;
-  state.openSessions.forEach((id, at) => {
-    while (at < notebooks.length && notebooks[at]!.session < id) notebooks.splice(at, 1);
-    if (notebooks[at]?.session !== id)
-      notebooks.splice(at, 0, new NotebookWindow(state, state.sessions[id]!));
-  });
-  notebooks.length = state.openSessions.length;
-  return notebooks;
 }

@@ -108,6 +108,7 @@ export function adoptExecution(state: State, event: ExecutionAdopted): void {
   execution.step = STEP.queue;
   execution.stepSince = event.at;
   session!.active = execution.slot;
+  state.changedSessions?.add(session!);
   state.contenders?.add(session!, execution);
   if (state.isFairShare || isSuspended)
     execution.turn = newTurn(event.background === true, event.isJob);

@@ -54,6 +54,7 @@ function activateNext(state: State, session: Session): void {
   session.lastActiveAt = state.now;
   state.contenders?.remove(session, state.executions.slots[session.active]!);
   session.active = session.queue.shift() ?? -1;
+  state.changedSessions?.add(session);
   if (session.active !== -1) {
     const next = state.executions.slots[session.active]!;
     next.state = 'new';

@@ -66,14 +66,14 @@ export function startCells(state: State): void {
  * considers only hosts that are up, and a drain cannot finish until these cells have.
  */
 function resumeOnDraining(state: State): void {
-  for (const execution of state.executions.slots) {
-    if (execution.waitingSince === -1) continue;
-    const { stays, replicas = [], lastReplica = -1 } = state.sessions[execution.session] ?? {};
+  const needsDrainingHost = (execution: Execution): boolean => {
+    if (execution.state === 'suspended') return state.draining.includes(execution.ranOn);
+    const { stays, replicas, lastReplica } = state.sessions[execution.session]!;
     const mustStay = execution.state === 'gpu-wait' && stays === 'required';
-    const host = mustStay ? (replicas[lastReplica]?.host ?? -1) : execution.ranOn;
-    const isThere = (mustStay || execution.state === 'suspended') && state.draining.includes(host);
-    if (isThere && serve(state, execution, null) === 'served') stopWaiting(state, execution);
-  }
+    return mustStay && state.draining.includes(replicas[lastReplica]?.host ?? -1);
+  };
+  for (const execution of state.queue.select(needsDrainingHost))
+    if (serve(state, execution, null) === 'served') stopWaiting(state, execution);
 }
 
 function startNext(state: State, execution: Execution, hasRoom: boolean, only: Host | null): void {
@@ -201,10 +201,7 @@ function mayServe(state: State, { need, isGang }: WaitClass, host: Host | null):
 
 /** Serves the executions that have reserved hosts, whatever their place in the queue. */
 function serveReserved(state: State): void {
-  let hosts = state.reservations;
-  for (const execution of state.executions.slots) {
-    if (hosts === 0) return;
-    hosts -= execution.reserved.length;
+  for (const execution of state.queue.select(({ reserved }) => reserved.length > 0)) {
     if (execution.reserved.length === 0 || serve(state, execution, null) !== 'served') continue;
     stopWaiting(state, execution);
   }

@@ -42,6 +42,7 @@ export function submit(state: State, event: CellSubmitted): void {
   noteArrival(state);
   if (session.active === -1) {
     session.active = execution.slot;
+    state.changedSessions?.add(session);
     state.contenders?.add(session, execution);
     markCell(state, execution.slot);
   } else if (session.queue.length >= state.config.kernelQueueLimit) {

@@ -81,22 +81,25 @@ function placeOf(
  * changes nothing and returns false.
  */
 export function drainWhole(state: State, host: Host): boolean {
-  const moves: { session: Session; replica: number; target: Host }[] = [];
+  // Check every replica before searching for any target, because searches cost far more.
+  const replicas: { session: Session; replica: number }[] = [];
   for (const container of host.containers) {
     const placed = placeOf(state, container);
-    const isFree =
-      placed !== undefined &&
-      !prefersToStay(placed.session, placed.replica) &&
-      whyStuck(state, placed.session, placed.replica) === '';
-    const target = isFree ? drainTarget(state, host, placed.session) : undefined;
+    if (placed === undefined || prefersToStay(placed.session, placed.replica)) return false;
+    if (whyStuck(state, placed.session, placed.replica) !== '') return false;
+    replicas.push(placed);
+  }
+  const moves: { session: Session; replica: number; target: Host }[] = [];
+  for (const { session, replica } of replicas) {
+    const target = drainTarget(state, host, session);
     if (target === undefined) {
       for (const move of moves) unsubscribe(state, move.target, move.session.need);
       return false;
     }
     // Count the replica against the target for now, so that the search for the next replica's
     // target sees this load.
-    subscribe(state, target, placed!.session.need);
-    moves.push({ ...placed!, target });
+    subscribe(state, target, session.need);
+    moves.push({ session, replica, target });
   }
   for (const { session, replica, target } of moves) {
     unsubscribe(state, target, session.need);

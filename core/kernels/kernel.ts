@@ -148,7 +148,7 @@ export function stopKernel(state: State, session: Session): void {
 export function closeSession(state: State, session: Session): void {
   stopKernel(state, session);
   session.state = 'closed';
-  if (removeFrom(state.openSessions, session.id)) state.openSessionsVersion++;
+  state.changedSessions?.add(session);
   if (session.user === -1) state.shares.delete(userOf(session));
   state.totals.sessionsOpen--;
   state.totals.demandedGpuMillis -= session.need.gpuMillis;

@@ -22,10 +22,11 @@ export const random = {
       const host = state.hosts[state.up[hashOf(state, request, probe) % count]!]!;
       if (accept(host)) return host;
     }
+    const gpuMillis = need?.gpuMillis ?? 0;
     const start = hashOf(state, request, PROBES) % count;
     for (let step = 0; step < count; step++) {
       const host = state.hosts[state.up[(start + step) % count]!]!;
-      if (accept(host)) return host;
+      if (host.idle.gpuMillis >= gpuMillis && accept(host)) return host;
     }
     return undefined;
   },

@@ -1,7 +1,8 @@
 // As notebookos, but prepares while users think: it keeps as many hosts idle as they are likely to
 // need before a new one could be up, moves standbys to where the next cell will fit, and packs
 // cells onto hosts that stay busy anyway.
-// It learns from the past alone, and uses nothing that a user's policy file could not.
+// It learns from the past alone, and knows nothing that a user's policy file could not.
+import { type IdleGroup, idleGroupsOf } from './idle-groups.ts';
 import { notebookos } from './notebookos.ts';
 import type {
   ClusterView,
@@ -84,10 +85,39 @@ function classOf(idleMs: number, isFirst: boolean): number {
   return Math.min(CLASSES - 1, doublings) + (isFirst ? CLASSES : 0);
 }
 
+/** The notebooks `from` to `to` (exclusive) of a group, which share one idle-time bucket. */
+interface Cohort {
+  readonly group: IdleGroup;
+  readonly bucket: number;
+  readonly from: number;
+  readonly to: number;
+}
+
+/** Splits the idle notebooks by bucket. Binary search avoids reading each notebook. */
+function cohortsOf(view: ClusterView): Cohort[] {
+  const { nowMs } = view;
+  const cohorts: Cohort[] = [];
+  for (const group of idleGroupsOf(view)) {
+    const { idleSinceMs, isNew } = group;
+    for (let from = 0; from < idleSinceMs.length; ) {
+      const bucket = classOf(nowMs - idleSinceMs[from]!, isNew);
+      const latestMs = nowMs - CLASS_MS * ((1 << (bucket % CLASSES)) - 1);
+      let to = from + 1;
+      for (let high = idleSinceMs.length; to < high; ) {
+        const middle = (to + high) >>> 1;
+        if (idleSinceMs[middle]! <= latestMs) to = middle + 1;
+        else high = middle;
+      }
+      cohorts.push({ group, bucket, from, to });
+      from = to;
+    }
+  }
+  return cohorts;
+}
+
 /** An idle notebook's expected cells per ms, learnt from notebooks that were idle equally long. */
-function rateOf({ cells, idleMs }: Learnt, notebook: NotebookView, nowMs: number): number {
-  const at = classOf(nowMs - notebook.idleSinceMs, notebook.cells === 0);
-  return cells[at]! / idleMs[at]!;
+function rateOf({ cells, idleMs }: Learnt, bucket: number): number {
+  return cells[bucket]! / idleMs[bucket]!;
 }
 
 function isIdle(host: HostView): boolean {
@@ -124,31 +154,47 @@ function above(mean: number, k: number): number {
   return Math.max(0, 1 - sum);
 }
 
+/** Sums over the cluster's hosts. */
+interface Fleet {
+  /** number of hosts that have work and are not draining */
+  used: number;
+  /** sum of the hosts' subscription ratios */
+  subscribed: number;
+  /** idle GPUs on hosts that have work */
+  spareGpus: number;
+  /** number of hosts that have work, and at least half a host's GPUs idle */
+  spareHalves: number;
+}
+
+function fleetOf({ hosts }: ClusterView): Fleet {
+  const whole = hosts[0]?.gpuMillis ?? 1;
+  const fleet = { used: 0, subscribed: 0, spareGpus: 0, spareHalves: 0 };
+  for (const { state, idleGpuMillis, gpuMillis, subscriptionRatio } of hosts) {
+    fleet.subscribed += subscriptionRatio;
+    if (idleGpuMillis === gpuMillis || state === 'draining') continue;
+    fleet.used++;
+    if (idleGpuMillis === 0 || state !== 'up') continue;
+    fleet.spareGpus += idleGpuMillis / 1000;
+    if (idleGpuMillis * 2 >= whole) fleet.spareHalves++;
+  }
+  return fleet;
+}
+
 /** Idle hosts that idle notebooks are expected to ask for within `leadMs`. */
-function expectedHosts(view: ClusterView, learnt: Learnt, leadMs: number): number {
+function expectedHosts(view: ClusterView, fleet: Fleet, learnt: Learnt, leadMs: number): number {
   const whole = view.hosts[0]?.gpuMillis ?? 1;
-  const chances = learnt.cells.map((count, at) => {
-    const cells = (count / learnt.idleMs[at]!) * leadMs;
-    return cells / (1 + cells / 2);
-  });
-  const { nowMs, notebooks } = view;
   let large = 0;
   let half = 0;
   let small = 0;
-  for (let at = 0; at < notebooks.length; at++) {
-    const { state, idleSinceMs, cells, gpuMillis } = notebooks[at]!;
-    if (state === 'busy') continue;
-    const chance = chances[classOf(nowMs - idleSinceMs, cells === 0)]!;
-    if (gpuMillis * 2 > whole) large += chance;
-    else if (gpuMillis * 4 > whole) half += chance;
-    else small += (chance * gpuMillis) / 1000;
+  for (const { group, bucket, from, to } of cohortsOf(view)) {
+    const { gpuMillis } = group;
+    const cells = rateOf(learnt, bucket) * leadMs;
+    const senders = ((to - from) * cells) / (1 + cells / 2);
+    if (gpuMillis * 2 > whole) large += senders;
+    else if (gpuMillis * 4 > whole) half += senders;
+    else small += (senders * gpuMillis) / 1000;
   }
-  let [halves, gpus] = [0, 0];
-  for (const host of view.hosts) {
-    if (host.state !== 'up' || isIdle(host)) continue;
-    gpus += host.idleGpuMillis / 1000;
-    if (host.idleGpuMillis * 2 >= whole) halves++;
-  }
+  const { spareGpus: gpus, spareHalves: halves } = fleet;
   let hosts = large + (gpus < 20 ? above(small, gpus) : 0);
   for (let k = halves; k < halves + 8 + 2 * half; k += 2) hosts += above(half, k);
   return hosts;
@@ -188,12 +234,13 @@ function slownessOf(leadMs: number): number {
   return Math.max(1, leadMs / QUICK_LEAD_MS);
 }
 
-/**
- * The hosts that could take a standby replica with a given GPU need and run its next cell, best
- * first.
- */
+/** The hosts that could run a cell with a given GPU need. */
 interface Destinations {
+  /** by id: the hosts that are up and have enough idle GPUs */
+  readonly fitting: ReadonlyMap<number, HostView>;
+  /** the fitting hosts that could also take a standby replica, best first */
   readonly all: readonly HostView[];
+  /** the hosts of `all` that have work */
   readonly busy: readonly HostView[];
 }
 
@@ -203,79 +250,89 @@ function destinationsFor(
   gpuMillis: number,
 ): Destinations {
   const added = gpuMillis / config.replicas;
-  const all = hosts
-    .filter(
-      (host) =>
-        host.idleGpuMillis >= gpuMillis &&
-        host.state === 'up' &&
-        host.prewarmed > KEPT_PREWARMED &&
-        host.subscriptionRatio + added / host.gpuMillis <= config.maxSubscriptionRatio,
-    )
-    .sort((a, b) => packingRank(a, nowMs) - packingRank(b, nowMs));
-  return { all, busy: all.filter((host) => !isIdle(host)) };
+  const fitting = new Map<number, HostView>();
+  const ranked: { host: HostView; rank: number }[] = [];
+  for (const host of hosts) {
+    if (host.idleGpuMillis < gpuMillis || host.state !== 'up') continue;
+    fitting.set(host.id, host);
+    const ratio = host.subscriptionRatio + added / host.gpuMillis;
+    if (host.prewarmed > KEPT_PREWARMED && ratio <= config.maxSubscriptionRatio)
+      ranked.push({ host, rank: packingRank(host, nowMs) });
+  }
+  const all = ranked.sort((a, b) => a.rank - b.rank).map(({ host }) => host);
+  return { fitting, all, busy: all.filter((host) => !isIdle(host)) };
+}
+
+const NO_HOSTS: readonly HostView[] = [];
+
+/**
+ * The hosts that would suit the notebook's next cell better than its own. If the cell already fits
+ * on a replica's host, a move helps only if that host is idle and the destination is busy, which
+ * packs cells more tightly.
+ */
+function betterHosts({ hosts }: NotebookView, destinations: Destinations): readonly HostView[] {
+  let open = hosts.length < 2 ? NO_HOSTS : destinations.all;
+  for (let at = 0; at < hosts.length && open.length > 0; at++) {
+    const host = destinations.fitting.get(hosts[at]!);
+    if (host !== undefined) open = isIdle(host) ? destinations.busy : NO_HOSTS;
+  }
+  return open;
 }
 
 /** An idle notebook whose next cell would be better off on one of the hosts in `open`. */
 interface Misplaced {
   readonly notebook: NotebookView;
   readonly rate: number;
-  /** the hosts that are up and hold a replica of the notebook */
-  readonly own: readonly HostView[];
   readonly open: readonly HostView[];
 }
 
-function misplacedNotebooks(view: ClusterView, learnt: Learnt): Misplaced[] {
-  const { nowMs, config, hosts } = view;
-  const bySize = new Map<number, Destinations>();
+/** The notebooks that are worth a move, in the order in which their next cells are expected. */
+function misplacedNotebooks(view: ClusterView, cohorts: Cohort[], learnt: Learnt): Misplaced[] {
+  const { config, hosts } = view;
   // Filter out full hosts once: most hosts are full, and can take only notebooks that need no GPUs.
   const roomy = hosts.filter((host) => host.idleGpuMillis > 0);
-  const up = new Map<number, HostView>();
-  for (const host of hosts) if (host.state === 'up') up.set(host.id, host);
   const found: Misplaced[] = [];
-  for (const notebook of view.notebooks) {
-    const rate = rateOf(learnt, notebook, nowMs);
+  const bySize = new Map<number, Destinations>();
+  for (const { group, bucket, from, to } of cohorts) {
+    const rate = rateOf(learnt, bucket);
     const untilCellMs = 1 / rate;
-    if (untilCellMs > SOON_MS || notebook.state !== 'idle' || notebook.isMoving) continue;
-    const { gpuMillis } = notebook;
+    if (untilCellMs > SOON_MS) continue;
+    const { gpuMillis, notebooks } = group;
     let destinations = bySize.get(gpuMillis);
     if (destinations === undefined) {
       destinations = destinationsFor(view, gpuMillis > 0 ? roomy : hosts, gpuMillis);
       bySize.set(gpuMillis, destinations);
     }
-    let open = destinations.all;
-    if (open.length === 0) continue;
-    const ids = notebook.hosts;
-    for (let at = 0; at < ids.length && open.length > 0; at++) {
-      const host = up.get(ids[at]!);
-      // If the next cell already fits on a replica's host, a move helps only if that host is idle
-      // and the destination is busy, which packs cells more tightly.
-      if (host !== undefined && host.idleGpuMillis >= gpuMillis)
-        open = isIdle(host) ? destinations.busy : [];
+    for (let at = from; at < to && destinations.all.length > 0; at++) {
+      const notebook = notebooks[at]!;
+      const open = betterHosts(notebook, destinations);
+      if (open.length === 0 || notebook.state !== 'idle' || notebook.isMoving) continue;
+      // A migration takes as long as transferring the model, and should end before the next cell.
+      const moveMs = (1000 * notebook.modelMb) / config.storeReadMbPerS;
+      if (untilCellMs >= 2 * moveMs) found.push({ notebook, rate, open });
     }
-    if (open.length === 0 || ids.length < 2) continue;
-    // A migration takes as long as transferring the model, and should end before the next cell.
-    const moveMs = (1000 * notebook.modelMb) / config.storeReadMbPerS;
-    if (untilCellMs < 2 * moveMs) continue;
-    const own = ids.map((id) => up.get(id)).filter((host) => host !== undefined);
-    found.push({ notebook, rate, own, open });
   }
-  return found;
+  return found.sort((a, b) => b.rate - a.rate || a.notebook.session - b.notebook.session);
 }
 
-/** Moves standbys of idle notebooks to hosts where their next cell would fit, soonest first. */
-function moves(view: ClusterView, learnt: Learnt): PolicyAction[] {
+/** Moves a standby of each notebook, while the hosts that suit it have prewarmed containers. */
+function moves(view: ClusterView, misplaced: readonly Misplaced[]): PolicyAction[] {
+  if (misplaced.length === 0) return [];
   const actions: PolicyAction[] = [];
   const taken = new Map<HostView, number>();
-  const misplaced = misplacedNotebooks(view, learnt).sort((a, b) => b.rate - a.rate);
-  for (const { notebook, own, open } of misplaced) {
+  const ids = view.hosts.map(({ id }) => id);
+  for (const { notebook, open } of misplaced) {
+    const { session, gpuMillis, executor, hosts } = notebook;
     const to = open.find(
-      (host) => host.prewarmed - (taken.get(host) ?? 0) > KEPT_PREWARMED && !own.includes(host),
+      (host) =>
+        host.prewarmed - (taken.get(host) ?? 0) > KEPT_PREWARMED && !hosts.includes(host.id),
     );
     if (to === undefined) continue;
-    const { session, gpuMillis, executor } = notebook;
-    const standbys = own
-      .filter(({ id }) => id !== executor)
-      .sort((a, b) => view.hosts.indexOf(a) - view.hosts.indexOf(b));
+    const standbys = hosts
+      .map((id) => (id === executor ? -1 : ids.indexOf(id)))
+      .filter((at) => at !== -1 && view.hosts[at]!.state === 'up')
+      .sort((a, b) => a - b)
+      .map((at) => view.hosts[at]!);
     const from = best(standbys, (host) =>
       host.idleGpuMillis >= gpuMillis ? LAST : -host.subscriptionRatio,
     );
@@ -352,7 +409,8 @@ export const ahead = {
   hosts: (view, state) => {
     const learnt = state as Learnt;
     const leadMs = leadMsOf(view);
-    const expected = expectedHosts(view, learnt, leadMs);
+    const fleet = fleetOf(view);
+    const expected = expectedHosts(view, fleet, learnt, leadMs);
     const slowness = slownessOf(leadMs);
     // A `targetDelayMs` below the default lowers the price of idle hosts, so that more are kept.
     const delayTolerance = Math.max(
@@ -361,12 +419,7 @@ export const ahead = {
     );
     const price = PRICE * Math.exp(learnt.logPrice) * slowness * delayTolerance;
     const keptPrice = (price * KEPT_PRICE_SHARE) / Math.sqrt(slowness);
-    let used = 0;
-    let subscribed = 0;
-    for (const host of view.hosts) {
-      if (host.state !== 'draining' && !isIdle(host)) used++;
-      subscribed += host.subscriptionRatio;
-    }
+    const { used, subscribed } = fleet;
     const forStandbys = subscribed / (SUBSCRIBED_SHARE * view.config.maxSubscriptionRatio);
     const kept = used + sparesFor(expected, leadMs, keptPrice);
     return [used + sparesFor(expected, leadMs, price), Math.max(kept, Math.ceil(forStandbys))];
@@ -376,9 +429,9 @@ export const ahead = {
   whileIdle: true,
   onTimer: (view, state) => {
     const learnt = state as Learnt;
-    for (const { state: at, idleSinceMs, cells } of view.notebooks)
-      if (at !== 'busy') learnt.idleMs[classOf(view.nowMs - idleSinceMs, cells === 0)]! += EVERY_MS;
+    const cohorts = cohortsOf(view);
+    for (const { bucket, from, to } of cohorts) learnt.idleMs[bucket]! += (to - from) * EVERY_MS;
     learnt.slowness = slownessOf(leadMsOf(view));
-    return moves(view, learnt);
+    return moves(view, misplacedNotebooks(view, cohorts, learnt));
   },
 } satisfies Policy;

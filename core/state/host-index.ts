@@ -37,6 +37,32 @@ const BOUNDS = 6;
  */
 const TOP_LEVEL = 31;
 
+/** A set of leaf numbers that allocates no memory as it changes. */
+class LeafSet {
+  private readonly members: Int32Array;
+  private readonly isMember: Uint8Array;
+  private size = 0;
+
+  constructor(capacity: number) {
+    this.members = new Int32Array(capacity);
+    this.isMember = new Uint8Array(capacity);
+  }
+
+  add(leaf: number): void {
+    if (this.isMember[leaf] !== 0) return;
+    this.isMember[leaf] = 1;
+    this.members[this.size++] = leaf;
+  }
+
+  /** Removes and returns any leaf; -1 if the set is empty. */
+  take(): number {
+    if (this.size === 0) return -1;
+    const leaf = this.members[--this.size]!;
+    this.isMember[leaf] = 0;
+    return leaf;
+  }
+}
+
 /**
  * A tournament tree for finding hosts. The leaves are the hosts that are up, in id order. Each node
  * stores resource bounds of its subtree for pruning, and the best host for each search order. For
@@ -58,8 +84,10 @@ export class HostIndex {
   private bounds = new Float64Array(0);
   private warmLevels = new Int32Array(0);
   private coldLevels = new Int32Array(0);
-  private dirty: number[] = [];
-  private marked = new Uint8Array(0);
+  /** leaves whose change has not reached `bounds` and the levels yet */
+  private staleBounds = new LeafSet(0);
+  /** leaves whose change has not reached `winners` yet; only `find` needs those */
+  private staleWinners = new LeafSet(0);
 
   constructor(comparators: readonly HostComparator[]) {
     this.comparators = comparators;
@@ -111,6 +139,8 @@ export class HostIndex {
   /** The first host in the given order that matches the query, if any. */
   find(order: number, query: HostQuery): Host | undefined {
     this.settle();
+    for (let leaf = this.staleWinners.take(); leaf !== -1; leaf = this.staleWinners.take())
+      this.updateWinners(leaf);
     return this.search(order, query, 1, undefined);
   }
 
@@ -203,32 +233,37 @@ export class HostIndex {
   }
 
   private mark(leaf: number): void {
-    if (this.marked[leaf] !== 0) return;
-    this.marked[leaf] = 1;
-    this.dirty.push(leaf);
+    this.staleBounds.add(leaf);
+    this.staleWinners.add(leaf);
   }
 
+  /** Updates the bounds of each changed leaf and its ancestors, up to the first unaffected one. */
   private settle(): void {
-    if (this.dirty.length === 0) return;
-    for (const leaf of this.dirty) {
-      this.marked[leaf] = 0;
-      this.replay(leaf);
+    for (let leaf = this.staleBounds.take(); leaf !== -1; leaf = this.staleBounds.take()) {
+      let node = this.capacity + leaf;
+      this.setLeaf(node, this.leaves[leaf]);
+      do node >>= 1;
+      while (node >= 1 && this.combineBounds(node));
     }
-    this.dirty = [];
   }
 
   /**
-   * Updates a changed leaf and its ancestors, stopping at the first ancestor that is unaffected.
+   * Updates the best hosts above a changed leaf. Stops at a node whose best host is still the same
+   * other host, because the change cannot affect that node's ancestors.
    */
-  private replay(leaf: number): void {
+  private updateWinners(leaf: number): void {
     const host = this.leaves[leaf];
-    const owner = this.owners[leaf];
-    let node = this.capacity + leaf;
-    const before = this.winners[0]?.[node] ?? owner;
-    this.setLeaf(node, host);
-    for (const tree of this.winners) tree[node] = host;
-    for (node >>= 1; node >= 1; node >>= 1) {
-      if (!this.combine(node, host, before)) return;
+    for (let order = 0; order < this.winners.length; order++) {
+      const tree = this.winners[order]!;
+      tree[this.capacity + leaf] = host;
+      for (let node = (this.capacity + leaf) >> 1; node >= 1; node >>= 1) {
+        const a = tree[2 * node];
+        const b = tree[2 * node + 1];
+        const winner =
+          a === undefined ? b : b === undefined || this.comparators[order]!(a, b) < 0 ? a : b;
+        if (winner === tree[node] && winner !== host) break;
+        tree[node] = winner;
+      }
     }
   }
 
@@ -246,27 +281,6 @@ export class HostIndex {
     const warm = host !== undefined && host.pool.length > 0;
     this.warmLevels[node] = warm ? level : 0;
     this.coldLevels[node] = warm ? 0 : level;
-  }
-
-  /**
-   * Recomputes a node from its children. Returns false if its ancestors need no update: the node is
-   * unchanged, and no winner is the changed `host` or the leaf's previous host, `before`.
-   */
-  private combine(node: number, host: Host | undefined, before: Host | undefined): boolean {
-    const left = 2 * node;
-    const right = left + 1;
-    let differs = this.combineBounds(node);
-    for (let order = 0; order < this.winners.length; order++) {
-      const tree = this.winners[order]!;
-      const a = tree[left];
-      const b = tree[right];
-      const winner =
-        a === undefined ? b : b === undefined || this.comparators[order]!(a, b) < 0 ? a : b;
-      const old = tree[node];
-      tree[node] = winner;
-      if (winner !== old || winner === host || winner === before) differs = true;
-    }
-    return differs;
   }
 
   /**
@@ -315,8 +329,8 @@ export class HostIndex {
     this.bounds = new Float64Array(2 * this.capacity * BOUNDS);
     this.warmLevels = new Int32Array(2 * this.capacity);
     this.coldLevels = new Int32Array(2 * this.capacity);
-    this.marked = new Uint8Array(this.capacity);
-    this.dirty = [];
+    this.staleBounds = new LeafSet(this.capacity);
+    this.staleWinners = new LeafSet(this.capacity);
     for (let node = 0; node < 2 * this.capacity; node++) this.setLeaf(node, undefined);
   }
 }

@@ -6,7 +6,7 @@ import type { Host } from './host.ts';
 import type { Marks } from './marks.ts';
 import type { Session } from './session.ts';
 import type { Share } from './share.ts';
-import { type PoolEstimate, type Scaling, type State, seesCluster } from './state.ts';
+import type { PoolEstimate, Scaling, State } from './state.ts';
 import type { Totals } from './totals.ts';
 
 /**
@@ -107,8 +107,6 @@ export function restoreState(state: State, source: Snapshot): void {
   for (const container of copy.containers) state.containers.set(container.id, container);
   state.nextContainer = copy.nextContainer;
   for (const session of copy.sessions) state.sessions.push(session ?? undefined);
-  for (const session of seesCluster(state.policy) ? copy.sessions : [])
-    if (session !== null && session.state !== 'closed') state.openSessions.push(session.id);
   state.executions.slots.push(...copy.executions.slots);
   state.executions.free.push(...copy.executions.free);
   state.executions.nextId = copy.executions.nextId;

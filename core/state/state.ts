@@ -102,10 +102,11 @@ export interface State {
   readonly containers: Map<number, Container>;
   nextContainer: number;
   readonly sessions: (Session | undefined)[];
-  /** ids of sessions that are not closed, ascending; maintained only if `seesCluster(policy)` */
-  readonly openSessions: number[];
-  /** grows whenever `openSessions` changes */
-  openSessionsVersion: number;
+  /**
+   * sessions that opened, closed, or became busy or idle since the policy last read a list of
+   * notebooks; undefined until it first does
+   */
+  changedSessions: Set<Session> | undefined;
   readonly executions: ExecutionTable;
   readonly totals: Totals;
   readonly scaling: Scaling;
@@ -185,8 +186,7 @@ export function newState(
     containers: new Map(),
     nextContainer: 0,
     sessions: [],
-    openSessions: [],
-    openSessionsVersion: 0,
+    changedSessions: undefined,
     executions: newExecutionTable(),
     totals: newTotals(),
     scaling: {
@@ -293,13 +293,11 @@ export function knowsUsers({ isFairShare, policy }: State): boolean {
 
 /** Registers a session that was opened or adopted. */
 export function addSession(state: State, session: Session): void {
-  const { totals, openSessions } = state;
+  const { totals } = state;
   state.sessions[session.id] = session;
   totals.sessionsOpen++;
   totals.demandedGpuMillis += session.need.gpuMillis;
-  if (!seesCluster(state.policy)) return;
-  state.openSessionsVersion++;
-  openSessions.splice(openSessions.findLastIndex((id) => id < session.id) + 1, 0, session.id);
+  state.changedSessions?.add(session);
 }
 
 /** Emits a `fact` effect, an entry for reports, if the option `facts` is on. */

@@ -124,10 +124,24 @@ export class WaitQueue {
     return all.sort(this.compare);
   }
 
+  /** The waiting executions that pass `test`, in order of slot. */
+  select(test: (execution: Execution) => boolean): Execution[] {
+    const found: Execution[] = [];
+    for (const { entries, head } of this.classes.values())
+      for (let at = head; at < entries.length; at++)
+        if (test(entries[at]!)) found.push(entries[at]!);
+    return found.length < 2 ? found : found.sort((a, b) => a.slot - b.slot);
+  }
+
   /** Sorts the queue again. Call this after the comparator's inputs have changed. */
   sortAgain(): void {
     for (const group of this.classes.values()) {
-      group.entries = group.entries.slice(group.head).sort(this.compare);
+      const { entries } = group;
+      let sorted = group.head + 1;
+      while (sorted < entries.length && this.compare(entries[sorted - 1]!, entries[sorted]!) <= 0)
+        sorted++;
+      if (sorted >= entries.length) continue;
+      group.entries = entries.slice(group.head).sort(this.compare);
       group.head = 0;
     }
   }

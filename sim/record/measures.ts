@@ -118,7 +118,7 @@ export const MEASURES: readonly Measure[] = [
   { ...column('parkings', 'processes parked'), isRare: true },
   { ...column('restarts', 'processes restarted for a neighbour'), isRare: true },
   { ...column('rebuilt_cells', 'cells in a rebuilt process'), isRare: true },
-  { ...column('own_card_waits', 'cells that waited for their own card'), isRare: true },
+  { ...column('own_card_waits', 'cells that waited for their own GPU'), isRare: true },
   { ...column('suspensions', 'running cells suspended'), isRare: true },
   column('cold_starts', 'cold starts'),
   column('subscription_ratio_max', 'largest subscription ratio'),

@@ -133,7 +133,7 @@ test('a keeper that cannot let go is passed over, and the one idle longest is pa
   gpus.parked('k1');
   assert.equal(gpus.take('new', 1, [0]), [1]);
   assert.equal(gpus.workFor('new'), { process: 'kept', parkings: 1, restarts: 0 });
-  assert.is(gpus.take('k1', 1, [2]), 'restart-process', 'its own card is leased');
+  assert.is(gpus.take('k1', 1, [2]), 'restart-process', 'its own GPU is leased');
   gpus.describe('k1', { canRestart: false });
   assert.is(gpus.take('k1', 1, [2]), 'busy', 'it would lose something');
   gpus.release('new', 1);

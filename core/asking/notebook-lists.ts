@@ -1,0 +1,104 @@
+import type { IdleGroup } from '../policies/idle-groups.ts';
+import type { Session } from '../state/session.ts';
+import type { State } from '../state/state.ts';
+import { NotebookWindow } from './windows.ts';
+
+interface Group extends IdleGroup {
+  readonly idleSinceMs: number[];
+  readonly notebooks: NotebookWindow[];
+}
+
+/** An open notebook, and where it is filed: `group` is undefined while the notebook is busy. */
+interface Entry {
+  readonly notebook: NotebookWindow;
+  group: Group | undefined;
+  idleSinceMs: number;
+}
+
+/**
+ * The lists of notebooks that policies read. Only the sessions that changed since the last read are
+ * filed again. Every list has a total order, so a restored scheduler builds the same lists.
+ */
+class NotebookLists {
+  /** the open notebooks, by session number */
+  readonly open: NotebookWindow[] = [];
+  readonly idleGroups: Group[] = [];
+  private readonly entries = new Map<number, Entry>();
+
+  update(state: State, session: Session): void {
+    const { id } = session;
+    const entry = this.entries.get(id) ?? this.addOpen(new NotebookWindow(state, session));
+    if (entry.group !== undefined) this.leaveGroup(entry, entry.group);
+    if (session.state === 'closed') {
+      this.entries.delete(id);
+      this.open.splice(this.open.lastIndexOf(entry.notebook), 1);
+    } else if (session.active === -1) this.joinGroup(entry);
+  }
+
+  private addOpen(notebook: NotebookWindow): Entry {
+    const entry = { notebook, group: undefined, idleSinceMs: -1 };
+    this.entries.set(notebook.session, entry);
+    const before = this.open.findLastIndex(({ session }) => session < notebook.session);
+    this.open.splice(before + 1, 0, notebook);
+    return entry;
+  }
+
+  private joinGroup(entry: Entry): void {
+    const { notebook } = entry;
+    const group = this.groupFor(notebook.gpuMillis, notebook.cells === 0);
+    entry.group = group;
+    entry.idleSinceMs = notebook.idleSinceMs;
+    const at = positionIn(group, entry);
+    group.idleSinceMs.splice(at, 0, entry.idleSinceMs);
+    group.notebooks.splice(at, 0, notebook);
+  }
+
+  private leaveGroup(entry: Entry, group: Group): void {
+    const at = positionIn(group, entry);
+    group.idleSinceMs.splice(at, 1);
+    group.notebooks.splice(at, 1);
+    entry.group = undefined;
+    if (group.notebooks.length === 0) this.idleGroups.splice(this.idleGroups.indexOf(group), 1);
+  }
+
+  private groupFor(gpuMillis: number, isNew: boolean): Group {
+    for (const group of this.idleGroups)
+      if (group.gpuMillis === gpuMillis && group.isNew === isNew) return group;
+    const group = { gpuMillis, isNew, idleSinceMs: [], notebooks: [] };
+    this.idleGroups.push(group);
+    this.idleGroups.sort((a, b) => a.gpuMillis - b.gpuMillis || Number(a.isNew) - Number(b.isNew));
+    return group;
+  }
+}
+
+/** The index at which the notebook is, or belongs, in a group sorted by idle time and session. */
+function positionIn({ idleSinceMs, notebooks }: Group, entry: Entry): number {
+  let low = 0;
+  let high = notebooks.length;
+  while (low < high) {
+    const at = (low + high) >>> 1;
+    const order =
+      idleSinceMs[at]! - entry.idleSinceMs || notebooks[at]!.session - entry.notebook.session;
+    if (order < 0) low = at + 1;
+    else high = at;
+  }
+  return low;
+}
+
+const LISTS = new WeakMap<State, NotebookLists>();
+
+/** Brings the scheduler's lists of notebooks up to date. Every call returns the same lists. */
+export function notebookLists(state: State): Pick<NotebookLists, 'open' | 'idleGroups'> {
+  let lists = LISTS.get(state);
+  if (lists === undefined) {
+    lists = new NotebookLists();
+    LISTS.set(state, lists);
+  }
+  const changed = (state.changedSessions ??= new Set(
+    state.sessions.filter((session) => session !== undefined),
+  ));
+  if (changed.size === 0) return lists;
+  for (const session of changed) lists.update(state, session);
+  changed.clear();
+  return lists;
+}

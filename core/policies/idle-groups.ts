@@ -1,0 +1,32 @@
+import type { ClusterView, NotebookView } from './views.ts';
+
+/** Notebooks without a running or waiting cell that have equal `gpuMillis`, longest idle first. */
+export interface IdleGroup {
+  readonly gpuMillis: number;
+  /** true if none of the notebooks has run a cell, false if all have */
+  readonly isNew: boolean;
+  readonly notebooks: readonly NotebookView[];
+  /** the `idleSinceMs` of each notebook, ascending, for counting notebooks by binary search */
+  readonly idleSinceMs: readonly number[];
+}
+
+/** A view with the scheduler's index of idle notebooks, which only built-in policies get. */
+export interface IndexedView extends ClusterView {
+  readonly idleGroups?: readonly IdleGroup[] | undefined;
+}
+
+/**
+ * The view's idle notebooks in groups. A policy file that calls a built-in policy's functions
+ * passes a view without the index, and then each notebook is a group of its own.
+ */
+export function idleGroupsOf(view: IndexedView): readonly IdleGroup[] {
+  if (view.idleGroups !== undefined) return view.idleGroups;
+  return view.notebooks
+    .filter(({ state }) => state !== 'busy')
+    .map((notebook) => ({
+      gpuMillis: notebook.gpuMillis,
+      isNew: notebook.cells === 0,
+      notebooks: [notebook],
+      idleSinceMs: [notebook.idleSinceMs],
+    }));
+}
