@@ -62,8 +62,8 @@ test('its figure and savings are those of the demo; `npm run figure` writes the 
 
 test('the commands that pages show exist, with their options', async () => {
   const options = new Map<string, Set<string>>();
-  // The reference is generated from the commands themselves.
-  const written = [...PAGES].filter(([page]) => !page.startsWith('docs/reference/'));
+  // Generated pages come from the commands themselves.
+  const written = [...PAGES].filter(([, text]) => !text.startsWith('<!-- Generated'));
   for (const [page, text] of written)
     for (const [, words, rest] of text.matchAll(/\bnbos ((?:[a-z]+ ?)+)([^\n`#]*)/g)) {
       const command = words!.trim().split(' ');

@@ -12,9 +12,12 @@ import { formatsPage } from './stored-formats.ts';
 
 const committed = (name: string): string => readFileSync(join(REFERENCE_FOLDER, name), 'utf8');
 
-test('docs/reference is what the code generates', () => {
+test('the generated files of docs/reference are up to date', () => {
   const files = referenceFiles();
-  assert.equal(readdirSync(REFERENCE_FOLDER).sort(), Object.keys(files).sort());
+  const generated = readdirSync(REFERENCE_FOLDER).filter(
+    (name) => !name.endsWith('.md') || committed(name).startsWith('<!-- Generated'),
+  );
+  assert.equal(generated.sort(), Object.keys(files).sort());
   for (const [name, text] of Object.entries(files))
     assert.fixture(committed(name), text, `${name} is out of date: run npm run docs and commit`);
 });

@@ -66,7 +66,7 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
     'live/log/log-state.ts': ['kernel state', 'the table of variables, in snapshots and the store'],
     'live/agent/kernel/state/records.ts': [
       'helper record',
-      "[one cell's changes](../helper-protocol.md)",
+      "[one cell's changes](helper-protocol.md)",
     ],
     'live/stores/seal.ts': ['`kernels/ID/tables/`', 'encrypted kernel state in the store'],
     'live/stores/redis-store.ts': ['Redis object', 'the head of an object stored in chunks'],

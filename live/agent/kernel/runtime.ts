@@ -123,7 +123,7 @@ export interface CellRun {
   count: number;
   /** GPU numbers as the process sees them. */
   devices: readonly number[];
-  /** Parameters for the helper when the GPUs are real; see docs/helper-protocol.md. */
+  /** Parameters for the helper when the GPUs are real; see docs/reference/helper-protocol.md. */
   cards?: object;
   request: SubmitEntry;
 }

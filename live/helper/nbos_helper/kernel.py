@@ -60,7 +60,7 @@ class HelperState:
 
 
 HELPER = HelperState(get_ipython())
-# The record format of docs/helper-protocol.md.
+# The record format of docs/reference/helper-protocol.md.
 RECORD_FORMAT = 1
 # A record travels in the reply if neither is larger: a file costs a small cell a tenth of its time.
 REPLY_RECORD_BYTES = 64 * 1024

@@ -1,4 +1,4 @@
-"""The messages of docs/helper-protocol.md, and the wrapped execute_request."""
+"""The messages of docs/reference/helper-protocol.md, and the wrapped execute_request."""
 
 import asyncio
 import contextlib

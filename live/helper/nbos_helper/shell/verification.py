@@ -1,4 +1,4 @@
-"""The requests `describe` and `compare`; see Verification in docs/helper-protocol.md."""
+"""The requests `describe` and `compare`; see docs/reference/helper-protocol.md."""
 
 from __future__ import annotations
 
