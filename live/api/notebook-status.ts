@@ -1,7 +1,7 @@
 import type { ForkAnswer, ForkRequest } from '../wire/fork.ts';
 import type { SavingStatus } from './saving-status.ts';
 
-/** What the gateway tells a notebook about its own kernel. docs/notebooks.md has the messages. */
+/** What the gateway tells a notebook about its own kernel; see docs/reference/clients.md. */
 
 /**
  * Listed in `supported_features` of a kernel_info_reply to tell clients that they can send

@@ -83,7 +83,7 @@ test('the examples keep room for a large job, or make a long job give way', asyn
 
 test('the manual has every field of every view', () => {
   const read = (path: string): string => readFileSync(join(PROJECT_ROOT, path), 'utf8');
-  const rows = read('docs/policies.md').split('\n| `');
+  const rows = read('docs/reference/policy-api.md').split('\n| `');
   for (const [, view, body] of read('core/policies/views.ts').matchAll(/interface (\w+)(.*?)\n}/gs))
     for (const [, field] of body!.matchAll(/readonly (\w+):/g))
       assert.match(rows.find((row) => row.startsWith(view!)) ?? '', `\`${field}\``);

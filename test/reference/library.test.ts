@@ -10,8 +10,8 @@ const page = (name: string): string => readFileSync(join(PROJECT_ROOT, 'docs', n
 
 test('the manual has every export, and the values of every trait', () => {
   for (const name of Object.keys(library))
-    assert.match(page('simulating.md'), new RegExp(`\`(await )?${name}[(\`]`));
-  const lines = page('policies.md').replaceAll('`', '').split('\n');
+    assert.match(page('reference/simulator.md'), new RegExp(`\`(await )?${name}[(\`]`));
+  const lines = page('reference/policy-api.md').replaceAll('`', '').split('\n');
   for (const trait of Object.keys(SHAPES.kernel) as (keyof typeof SHAPES.kernel)[]) {
     const values = Object.values(SHAPES).map((shape) => shape[trait].join(', '));
     assert.match(lines.find((line) => line.startsWith(`| ${trait} |`)) ?? '', values.join(' | '));

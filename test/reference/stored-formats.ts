@@ -8,7 +8,7 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
   'Traces and results': {
     'traces/native/header.ts': [
       '`trace.json`',
-      'header of a [trace](../traces.md#the-native-format)',
+      'header of a [trace](trace-formats.md#the-native-format)',
     ],
     'traces/native/columns.ts': ['`columns.bin`', 'binary copy of a trace'],
     'traces/runs/run-folder.ts': [
