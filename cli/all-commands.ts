@@ -10,7 +10,9 @@ export const GLOBAL_FLAGS: OptionTable = {
   quiet: { type: 'boolean', describe: 'print errors only', global: true },
 };
 
-/** Adds every command of `nbos`. The generated reference lists what this function adds. */
+/**
+ * Registers every `nbos` command. The command reference in the docs is generated from this list.
+ */
 export function addAllCommands(program: Program): void {
   addTraceCommands(program);
   addSimulationCommands(program);

@@ -4,13 +4,15 @@ import { NbosError } from '../core/errors.ts';
 
 /** Parsed options of a command by their names on the command line. */
 export type Arguments = Readonly<Record<string, unknown>>;
+/** The yargs parser on which `nbos` commands are registered. */
 export type Program = Argv;
+/** The yargs definitions of a command's flags or positional arguments, by name. */
 export type OptionTable = Readonly<Record<string, Options>>;
 
 /** Aborted by the first Ctrl-C or SIGTERM. Long operations listen to it, clean up and stop. */
 export const interruption = new AbortController();
 
-/** Adds `nbos NAME …` to a program; `run` is called with checked arguments. */
+/** Registers the command `nbos NAME`. `run` is called with the validated arguments. */
 export function addCommand(
   program: Program,
   name: string,
@@ -46,12 +48,12 @@ export function addGroup(
   );
 }
 
-/** An option that takes one word. */
+/** Defines a command-line option that takes one string value. */
 export function word(describe: string, more: Options = {}): Options {
   return { type: 'string', requiresArg: true, describe, ...more };
 }
 
-/** An option that takes a whole number; anything else is a `usage` error that names it. */
+/** Defines an option that takes an integer of at least `min`. Other values cause a usage error. */
 export function count(name: string, min: number, describe: string, more: Options = {}): Options {
   return wholeNumber(name, [min, Number.MAX_SAFE_INTEGER], describe, more);
 }
@@ -94,7 +96,7 @@ export function amount(name: string, min: number, describe: string, more: Option
   });
 }
 
-/** An option that takes a duration and gives ms. */
+/** Defines an option that takes a duration such as `5s`, and parses it to milliseconds. */
 export function duration(name: string, describe: string, more: Options = {}): Options {
   return word(describe, { ...more, coerce: once(name, (text) => durationOf(`--${name}`, text)) });
 }
@@ -103,7 +105,10 @@ export function flag(describe: string): Options {
   return { type: 'boolean', describe };
 }
 
-/** Wraps a parser and rejects a repeated option. Defaults are text, so they are parsed too. */
+/**
+ * Wraps the parser of an option's text so that giving the option twice is a usage error. Default
+ * values that are declared as strings go through the parser too.
+ */
 function once<T>(name: string, read: (text: string) => T): (given: unknown) => T | undefined {
   return (given) => {
     if (given === undefined) return undefined;
@@ -141,6 +146,7 @@ export function switchOf(given: Arguments, name: string): boolean | undefined {
   return given[name] === undefined ? undefined : isSet(given, name);
 }
 
+/** All values of a repeatable option or positional argument; empty if none was given. */
 export function wordsOf(given: Arguments, name: string): string[] {
   const value = given[name];
   if (value === undefined) return [];

@@ -22,7 +22,10 @@ export const DEPRECATED_COMPARE_FLAGS: OptionTable = {
   },
 };
 
-/** Returns the deprecated field `workDiffers`, which each measure still has in `--json` output. */
+/**
+ * Returns the deprecated field `workDiffers` of a measure in `nbos compare --json`. It is true if
+ * the measure is not comparable, because the policy and the baseline did different work.
+ */
 export function deprecatedMeasureFields({ isMarked }: { readonly isMarked: boolean }): object {
   return { workDiffers: isMarked };
 }

@@ -218,7 +218,8 @@ try {
   if (/^(--help|-h|help)$/.test(words.join(' ')))
     process.stdout.write(`${groupedHelp(await build([]).getHelp())}\n`);
   else await build(words).parseAsync();
-  // A batch command that returns has finished its work, even if a signal came near its end.
+  // Report an interruption, except for offline commands such as `simulate`: if one of those returns
+  // without throwing, it has finished its work despite the signal.
   if (interruption.signal.aborted && !isOffline) complain(interruption.signal.reason);
 } catch (error) {
   complain(error);

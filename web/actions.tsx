@@ -10,7 +10,7 @@ interface Action {
   readonly title: string;
   /** confirmation text: what will happen, and what will be lost */
   readonly warning: (row: NotebookRow) => string;
-  /** true if the action loses the values that cannot be saved (`NotebookRow.held`) */
+  /** true if the action destroys the kernel's unsavable values, which the dialog then lists */
   readonly losesHeld: boolean;
   /** why the action is unavailable now; '' if it is available */
   readonly whyNot: (row: NotebookRow) => string;
@@ -146,6 +146,7 @@ export function Outcome({ id }: { id: string }) {
   );
 }
 
+/** The buttons that interrupt, restart, move, hibernate or shut down a notebook's kernel. */
 export function Actions({ row }: { row: NotebookRow }) {
   return (
     <div class="actions">

@@ -21,7 +21,7 @@ const PARTS: Readonly<Record<Part, string>> = {
 
 interface CellProps {
   cell: CellView;
-  /** the gateway's record of the cell, if it still has one */
+  /** the cell's source code, message id and state from the gateway; undefined if unavailable */
   record: CellRecord | undefined;
   /** URL path of the cell's output; '' if unavailable */
   path: string;

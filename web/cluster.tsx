@@ -84,7 +84,10 @@ function Host({ host, names }: { host: HostRow; names: ReadonlyMap<string, Holde
 interface GpuProps {
   gpu: GpuView;
   place: string;
-  /** the host's status note */
+  /**
+   * The gateway's status text for this GPU's host, shown in the tooltip of a GPU that is out of
+   * use.
+   */
   note: string;
   state: HostRowState;
   holder: Holder | undefined;

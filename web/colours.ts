@@ -3,7 +3,7 @@ const COLOURS = 8;
 /** Colour index by notebook id. A new notebook gets the least used colour. */
 const given = new Map<string, number>();
 
-/** The same notebook has the same colour everywhere, for as long as the page is open. */
+/** Returns the CSS class of a notebook's colour, which stays the same while the page is open. */
 export function colourOf(id: string): string {
   let colour = given.get(id);
   if (colour === undefined) {

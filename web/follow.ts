@@ -30,7 +30,10 @@ export async function follow(): Promise<void> {
   }
 }
 
-/** The status, or an error message; undefined if there is no live system. */
+/**
+ * Fetches the gateway's status. Returns an error message on failure, or undefined if the page shows
+ * a finished run, which has no status.
+ */
 async function ask(): Promise<SystemStatus | string | undefined> {
   const asked = fetch('nbos/status', { signal: AbortSignal.timeout(LIMIT_MS) });
   const response = await asked.catch(() => undefined);

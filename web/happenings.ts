@@ -39,7 +39,10 @@ export interface Line {
   readonly isBad: boolean;
 }
 
-/** Converts events to log lines. Replicas lost with their host get no lines of their own. */
+/**
+ * Converts cluster events to lines of the activity log. When a host goes down, only the host gets a
+ * line, not each replica that was lost with it.
+ */
 export function linesOf(happenings: readonly Happening[]): Line[] {
   const placeOf = ({ at, host }: Happening): string => `${at} ${host}`;
   const lost = new Set(happenings.filter(({ kind }) => kind === 'host-down').map(placeOf));

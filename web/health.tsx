@@ -4,11 +4,11 @@ import { type Fault, faultsOf, type HostRow, type NotebookRow } from './rows.ts'
 interface HealthProps {
   hosts: readonly HostRow[];
   notebooks: readonly NotebookRow[];
-  /** totals over all users */
+  /** cluster-wide counts of GPUs, hosts and notebooks, including those of other users */
   totals: ViewTotals | undefined;
   /** number of hibernated notebooks */
   asleep: number;
-  /** a past moment is shown, so faults and advice are omitted */
+  /** true if the page shows a past moment; faults and advice are then omitted */
   isPast: boolean;
 }
 
@@ -54,7 +54,7 @@ export function Health({ hosts, notebooks, totals, asleep, isPast }: HealthProps
 
 interface VerdictProps {
   faults: readonly Fault[];
-  /** cells wait, and no GPU is free */
+  /** true if cells are waiting and all GPUs are in use */
   isBusy: boolean;
   isPast: boolean;
 }

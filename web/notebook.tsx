@@ -22,9 +22,10 @@ export function Notebook({ row, cells }: { row: NotebookRow; cells: readonly Cel
   const isLive = kernel !== undefined;
   const newest = cells[0];
   const section = useFocus();
-  // Drop the first sentence of the gateway's waiting notice, which repeats the state shown here.
+  // Show only the part of the gateway's "why this cell waits" notice after its first sentence. That
+  // sentence repeats the notebook's state, which the page already shows.
   const outlook = /\. (.+)/.exec(kernel?.queue[0]?.reason ?? '')?.[1];
-  // Refetch whenever the newest cell or its status changes.
+  // Refetch the cells' source code and state whenever a cell is added or the newest changes status.
   useEffect(() => {
     if (!isLive) return;
     void ask<CellRecord[]>(`nbos/kernels/${id}/cells`).then(
@@ -85,7 +86,7 @@ export function Notebook({ row, cells }: { row: NotebookRow; cells: readonly Cel
   );
 }
 
-/** Moves keyboard focus into the details, and restores it when they close. */
+/** Focuses the notebook's details panel when it opens, and restores the focus when it closes. */
 function useFocus() {
   const section = useRef<HTMLElement>(null);
   useEffect(() => {

@@ -83,7 +83,10 @@ function Heading({ by, rows }: { by: Column; rows: readonly NotebookRow[] }) {
   );
 }
 
-/** Saving states that need no attention. The table omits them; a notebook's details show them. */
+/**
+ * States of saving a kernel's variables that need no attention. The notebook table omits these
+ * states; only a notebook's details panel shows them.
+ */
 const CALM: readonly SavingState[] = ['saved', 'verifying', 'unverified', 'unsupported'];
 
 function Row({ id, name, user, state, why, host, gpus, bytes, idleMs, kernel }: NotebookRow) {

@@ -5,9 +5,9 @@ import { STATE_WORDS } from './words.ts';
 interface Sorting {
   readonly title: string;
   readonly of: (row: NotebookRow) => string | number;
-  /** the column's values never change, so new rows can be sorted into place */
+  /** true if a row's value in this column never changes, so the row order need not be frozen */
   readonly isSteady?: true;
-  /** sort descending by default */
+  /** true if the first click on the column's heading sorts in descending order */
   readonly isLargeFirst?: true;
 }
 

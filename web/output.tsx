@@ -4,7 +4,10 @@ import { textOf } from '../live/gateway/api/output-text.ts';
 import { ask } from './ask.ts';
 
 const AGAIN_MS = 1_000;
-/** The poll interval is at least this multiple of the response time, to go easy on long outputs. */
+/**
+ * The pause between polls of a cell's output is at least this many times the duration of the last
+ * request, so that large outputs are fetched less often.
+ */
 const PAUSES = 10;
 const NEAR_PX = 10;
 const MOST_CHARS = 20_000;

@@ -6,7 +6,7 @@ import { gpusText, nameOf } from './words.ts';
 export interface HostRow {
   readonly id: string;
   readonly state: HostRowState;
-  /** details on the state; '' if none */
+  /** the gateway's explanation of the host's state, shown as a tooltip; '' if there is none */
   readonly note: string;
   readonly gpus: readonly GpuView[];
   /** ids of the notebooks that have a replica on this host */
@@ -25,7 +25,7 @@ export type HostRowState =
   | 'unused'
   | 'coming';
 
-/** A notebook that the user may see. */
+/** A notebook as the page shows it, merged from the scheduler's state and the gateway's status. */
 export interface NotebookRow {
   readonly id: string;
   readonly name: string;
@@ -40,7 +40,7 @@ export interface NotebookRow {
   readonly gpus: number;
   readonly bytes: number;
   readonly idleMs: number;
-  /** values that cannot be saved, and so do not survive a migration or hibernation */
+  /** descriptions of the kernel's values that cannot be saved, and so cannot move or hibernate */
   readonly held: readonly string[];
   /** the gateway's current status of the kernel; undefined for a past moment */
   readonly kernel: KernelStatus | undefined;
@@ -49,6 +49,9 @@ export interface NotebookRow {
 /** Natural sort order for host ids, in which `h2` comes before `h10`. */
 const NATURAL = new Intl.Collator('en', { numeric: true });
 
+/**
+ * Builds the page's host list from the scheduler's view and, for the present, the gateway's status.
+ */
 export function hostRows(view: View | undefined, status: SystemStatus | undefined): HostRow[] {
   const allocated = new Map(view?.hosts.map((host) => [host.id, host]));
   const told = view?.isPast ? [] : (status?.hosts ?? []);
@@ -95,6 +98,10 @@ function scheduledHost(host: HostView): HostRow {
   return { id, note: '', gpus, replicas, state: scheduledState(host) };
 }
 
+/**
+ * Builds the rows of the notebooks that this user may see, from the scheduler's view and, for the
+ * present, the gateway's status.
+ */
 export function notebookRows(
   view: View | undefined,
   status: SystemStatus | undefined,
@@ -131,7 +138,11 @@ function inOrder(replicas: readonly { host: string }[]): string[] {
   return hosts.sort(NATURAL.compare);
 }
 
-/** Detects hibernation, which the scheduler sees only as replicas that are `recovering`. */
+/**
+ * Returns `asleep` if the notebook's kernel is hibernated, else the notebook's state. Without the
+ * gateway's status, a kernel counts as hibernated if all its replicas are `recovering`, because
+ * that is how the scheduler sees hibernation.
+ */
 function sleepsOr(
   { state, replicas }: NotebookView,
   kernel: KernelStatus | undefined,
@@ -178,11 +189,15 @@ function whyItWaits(
   return why;
 }
 
+/** A problem to show in the dashboard's health summary, with advice on how to fix it. */
 export interface Fault {
   readonly what: string;
   readonly advice: string;
 }
 
+/**
+ * Lists problems for the health summary: missing hosts, kernels without quorum, unsaved variables.
+ */
 export function faultsOf(hosts: readonly HostRow[], notebooks: readonly NotebookRow[]): Fault[] {
   const faults: Fault[] = [];
   const lost = hosts.filter(({ state }) => state === 'lost').map(({ id }) => id);

@@ -15,7 +15,7 @@ const SPANS: readonly (readonly [ms: number, name: string])[] = [
   [7 * 86_400_000, '1 week'],
   [Number.MAX_SAFE_INTEGER, 'all'],
 ];
-/** Times before this are offsets, not dates: simulated runs begin at 0. */
+/** Timestamps below this (ten years) are shown as time since a simulation's start, not as dates. */
 const FIRST_DATE_MS = 86_400_000 * 3_650;
 
 /** Formats a time as a date, or as an offset from the start of a simulated run. */
@@ -114,7 +114,10 @@ function hours(value: number): string {
   return `${value.toLocaleString([], digits)} GPU-hours`;
 }
 
-/** GPU-hour totals. A saving is shown only from a run's report, since it needs a baseline run. */
+/**
+ * Shows the GPU-hours of the chart's time range. GPU-hours saved are shown only for a finished run
+ * that was compared with a baseline policy.
+ */
 function Hours({ totals }: Chart) {
   const { provisionedGpuHours, heldGpuHours, reservedGpuHours } = totals;
   const saved = run.value?.saved;
@@ -166,7 +169,10 @@ const LINES: readonly Line[] = [
   },
 ];
 
-/** Resamples a what-if series to the chart's time axis, which has advanced since the simulation. */
+/**
+ * Resamples a series from the what-if simulation at the chart's current `times`, because a live
+ * chart has moved on since the simulation ran.
+ */
 function tried(times: readonly number[], line: 'provisioned' | 'bound') {
   const { times: own = [], [line]: values = [] } = answer.value ?? {};
   if (own.length < 2) return undefined;
@@ -179,7 +185,8 @@ function Lines() {
   const plot = useRef<UPlot>(undefined);
   useSignalEffect(() => {
     const now = chart.value;
-    // Reading the signal here redraws the marker whenever the shown moment changes.
+    // Read `moment` here to subscribe to it, so that the chart's line at the shown moment is
+    // redrawn.
     const at = moment.value;
     if (now === undefined || place.current === null) return;
     const width = place.current.clientWidth;

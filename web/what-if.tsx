@@ -118,7 +118,10 @@ function OptionFields() {
   );
 }
 
-/** Compares the scenario with the simulated baseline. Recorded figures are listed separately. */
+/**
+ * Shows the GPU-hours, cell count and mean delay of the what-if scenario, next to those of the
+ * simulated unchanged cluster and those that were really recorded.
+ */
 function Answer({ wanted: tried, trouble, unchanged, ...found }: WhatIfAnswer) {
   if (trouble !== '') return <p class="trouble">{trouble}</p>;
   const real = chart.value?.totals;

@@ -63,7 +63,7 @@ export function delayOf({ steps }: CellView): number {
 /** Shorter delays are imperceptible, and are reported as "at once". */
 const AT_ONCE_MS = 100;
 
-/** How the cell came to run, or why it does not yet, in one sentence. */
+/** One sentence on how long the cell waited and why, or on why the cell has no result. */
 export function wayText(cell: CellView): string {
   const { status, reason, host } = cell;
   const delayMs = delayOf(cell);

@@ -52,8 +52,8 @@ export async function comparePolicies(given: Arguments): Promise<void> {
   const layers = await configLayers(given);
   const source = sourceOf(given, demandedText(given, 'trace'));
   const { notes, recordedOn, site, trace } = await loadSource(given, source);
-  // Skip import notes that have a `share` (the fraction of the work that they affect). Those notes
-  // are printed above the result table.
+  // Print only the trace importer's general notes here. Notes with a `share` (the fraction of the
+  // trace's work that they affect) are printed later, above the result table.
   printImportNotes(
     given,
     notes.filter(({ share }) => share === undefined),
@@ -96,7 +96,7 @@ async function replicasOf(name: string): Promise<number> {
 
 function namesOf(given: Arguments): Names {
   const pairs = wordsOf(given, 'name').map((text) => {
-    // Split at the last equals sign: the label of a policy with options contains one too.
+    // Split POLICY=NAME at the last "=", because POLICY may include options written as key=value.
     const [, policy, name] = /^(.+)=(.+)$/.exec(text) ?? [];
     if (name !== undefined) return [policy, name];
     throw new NbosError('usage', `--name: expected POLICY=NAME, found "${text}"`);
@@ -150,7 +150,7 @@ function studyFor(given: Arguments): Study {
   });
 }
 
-/** Prints the importers' notes on a study's trace files, once per file. */
+/** Loads an experiment's trace files, and prints the importer's notes once for each file. */
 async function noteTraces(given: Arguments, { matrices }: Study): Promise<void> {
   const said = new Set<LoadedTrace>();
   for (const { spec } of matrices.flatMap(({ traces }) => traces)) {
@@ -161,6 +161,7 @@ async function noteTraces(given: Arguments, { matrices }: Study): Promise<void> 
   }
 }
 
+/** `nbos experiment validate`: checks an experiment and counts its runs, without running them. */
 export async function validateExperiment(given: Arguments): Promise<void> {
   const study = studyFor(given);
   await noteTraces(given, study);
@@ -173,6 +174,7 @@ export async function validateExperiment(given: Arguments): Promise<void> {
   });
 }
 
+/** `nbos experiment show`: lists an experiment's runs, and whether each already has a result. */
 export async function showExperiment(given: Arguments): Promise<void> {
   const study = studyFor(given);
   const out = textOf(given, 'out') ?? join('results', study.name);
@@ -193,7 +195,7 @@ export async function showExperiment(given: Arguments): Promise<void> {
   });
 }
 
-/** `nbos experiment run`: performs a study's missing runs, and writes its reports. */
+/** `nbos experiment run`: simulates the runs that have no result yet, then writes the reports. */
 export async function runOneExperiment(given: Arguments): Promise<void> {
   const study = studyFor(given);
   const out = textOf(given, 'out') ?? join('results', study.name);
@@ -234,6 +236,7 @@ export async function runOneExperiment(given: Arguments): Promise<void> {
   );
 }
 
+/** `nbos report`: writes figures and report.html for a folder of results. */
 export async function reportOn(given: Arguments): Promise<void> {
   const folder = demandedText(given, 'folder');
   const pdf = { widthPt: pointsOf(demandedText(given, 'width')), font: textOf(given, 'font') };
@@ -242,6 +245,7 @@ export async function reportOn(given: Arguments): Promise<void> {
   printResult(given, files.join('\n'), { files });
 }
 
+/** `nbos demo`: compares six policies on a synthetic workload, and prints the results. */
 export async function demonstrate(given: Arguments): Promise<void> {
   const started = performance.now();
   const out = demandedText(given, 'out');

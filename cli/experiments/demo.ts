@@ -15,6 +15,7 @@ export interface DemoOptions {
   readonly compare: (options: CompareOptions) => Promise<ComparedPolicies>;
 }
 
+/** The result of `nbos demo`: the synthetic trace, and the comparison of the policies on it. */
 export interface Demo {
   readonly trace: Trace;
   readonly compared: ComparedPolicies;

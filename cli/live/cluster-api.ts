@@ -14,7 +14,10 @@ export interface Cluster {
 const ACCOUNT = '/var/run/secrets/kubernetes.io/serviceaccount';
 const ANSWER_MS = 10_000;
 
-/** @throws NbosError usage outside a pod; the message names `option` */
+/**
+ * Reads the address of the Kubernetes API server from the pod's environment variables.
+ * @throws NbosError usage outside a pod; the message names `option`
+ */
 export function clusterOf(env: NodeJS.ProcessEnv, option: string): Cluster {
   const host = env['KUBERNETES_SERVICE_HOST'];
   if (host !== undefined)

@@ -26,7 +26,9 @@ import { addUpkeepCommands } from './upkeep-commands.ts';
 
 /** Simulator and experiment functions that are injected into the live commands. */
 export interface LiveParts {
-  /** writes a run folder with reports from a recorded journal */
+  /**
+   * Writes a folder of reports for `nbos replay` from the gateway's journal of scheduler events.
+   */
   writeRun: WriteRun;
   loadPolicy: LoadPolicy;
 }
@@ -42,7 +44,7 @@ type Changing =
   | 'removeToken'
   | 'releaseName';
 
-/** Imports the actions lazily, because they are slow to load. */
+/** Returns a command handler that imports its code only when run, to keep the CLI's start fast. */
 function inspect(action: Inspecting): (given: Arguments) => Promise<void> {
   return async (given) => (await import('./inspect/inspect-actions.ts'))[action](given);
 }

@@ -62,7 +62,10 @@ function ofGateway({
   };
 }
 
-/** @throws NbosError usage, config-bad-value */
+/**
+ * Builds the configuration that `nbos doctor` examines from the flags and the host's settings.
+ * @throws NbosError usage, config-bad-value
+ */
 function described(given: Arguments, host: Settings): Subject {
   const docker = describedDocker(host, undefined);
   const { certificate, url } = ofGateway(host);

@@ -32,7 +32,10 @@ import { loadWithProgress, printImportNotes } from '../trace/actions.ts';
 import { importRequest, windowRequest } from '../trace/flags.ts';
 import { comparison, simulatedUsage } from './replay-simulated.ts';
 
-/** How long a cell may take beyond its duration in the trace. It may wait long for GPUs. */
+/**
+ * Timeout for a replayed cell's reply, on top of the cell's run time in the trace. The timeout is
+ * long because the cell may have to wait for GPUs.
+ */
 const REPLY_TIMEOUT_MS = 600_000;
 
 /** The state of a trace replay that is running against a live system. */
@@ -178,8 +181,9 @@ export function clientOf(given: Arguments): AdminClient {
 
 async function loadedTrace(given: Arguments, gpus: number): Promise<Trace> {
   const path = demandedText(given, 'trace');
-  // Give the importer the host size only if --oversize says how to fit sessions that are too large
-  // for a host. Otherwise check later: --window or --most-sessions may exclude them.
+  // Pass the host size to the trace importer only if --oversize says how to handle sessions that
+  // are too large for a host. Otherwise such sessions are rejected later, after --window and
+  // --most-sessions have had the chance to exclude them.
   const isFitted = ['drop', 'clip', 'spread'].includes(textOf(given, 'oversize') ?? '');
   const hosts = !isFitted ? {} : { hostTypes: [hostOf(gpus)] };
   const request = { ...importRequest(given), ...hosts };
@@ -207,7 +211,7 @@ async function play(given: Arguments, played: Played): Promise<CellCounts> {
   const interrupt = (): void => stop.abort();
   interruption.signal.addEventListener('abort', interrupt);
   const limit = limitMs === undefined ? undefined : setTimeout(() => end.abort(), limitMs);
-  // Every session adds a listener to this signal.
+  // Lift Node's listener limit, because every replayed session listens to this abort signal.
   setMaxListeners(0, signal);
   let unopened = played.sessions.filter(({ openAtMs }) => openAtMs === 0).length;
   if (unopened === 0) clock.start();

@@ -2,7 +2,7 @@ import type { WriteRun } from '../../live/client/replay/conclude.ts';
 import { addCommand, amount, count, duration, flag, type Program, word } from '../arguments.ts';
 import { TRACE_FLAGS, WINDOW_FLAGS } from '../trace/flags.ts';
 
-/** `nbos replay`: plays a workload on a running system, or changes one that is played. */
+/** Adds `nbos replay`, which plays a trace against a running gateway or controls such a replay. */
 export function addReplay(program: Program, writeRun: WriteRun): void {
   addCommand(
     program,

@@ -35,7 +35,7 @@ export async function simulatedUsage(
   const { policy } = await resolvePolicy(system.policy);
   const given = system.config as PartialConfig;
   const config = configFor(policy, given, { loop: 'closed', untilMs: 0 });
-  // Replayed cells request only GPUs.
+  // Set the trace's CPU and memory needs to 0, because the live replay requests only GPUs too.
   const shapes = original.shapes.map(({ gpuMillis }) => vector(0, 0, gpuMillis, 0));
   const trace = { ...original, shapes };
   const usage = new Usage(endMs, CHART_COLUMNS);

@@ -18,12 +18,14 @@ export async function setSecret(given: Arguments): Promise<void> {
   printResult(given, `${name}: set; ${APPLIES}`, record);
 }
 
+/** `nbos secret list`: prints the names of the user's secrets, and when each was last changed. */
 export async function listSecrets(given: Arguments): Promise<void> {
   const records = await connect().secrets();
   const rows = records.map(({ name, changedAt }) => [name, changedAt]);
   printResult(given, textTable(['name', 'changed'], rows), records);
 }
 
+/** `nbos secret remove NAME`: deletes one of the user's secrets. */
 export async function removeSecret(given: Arguments): Promise<void> {
   const name = nameOf(given);
   await connect().removeSecret(name);
@@ -31,7 +33,8 @@ export async function removeSecret(given: Arguments): Promise<void> {
 }
 
 /**
- * Never echoes or sends an invalid name: it may be NAME=VALUE.
+ * Returns the validated name of the secret. The error does not quote an invalid name, because the
+ * user may have typed NAME=VALUE and so included the secret.
  * @throws NbosError usage
  */
 function nameOf(given: Arguments): string {

@@ -12,7 +12,7 @@ const KINDS = [
   ['state-mb', 'stateMb'],
 ] as const;
 
-/** `nbos users`: administrators see all users, others only themselves. */
+/** `nbos users`: prints usage and quotas. Administrators see all users, others only themselves. */
 export async function listUsers(given: Arguments): Promise<void> {
   const users = await connect().users();
   printResult(given, usersText(users), users);
@@ -33,7 +33,10 @@ export async function changeQuota(given: Arguments): Promise<void> {
   printResult(given, usersText([user]), user);
 }
 
-/** `nbos usage`: administrators see all users, even removed ones; others only themselves. */
+/**
+ * `nbos usage`: prints GPU-hours per user and month. Administrators see all users, even removed
+ * ones. Other users see only themselves.
+ */
 export async function showUsage(given: Arguments): Promise<void> {
   const dates = ['from', 'to'].filter((name) => given[name] !== undefined);
   const rows = await connect().usage(

@@ -37,8 +37,8 @@ export async function simulateOne(given: Arguments): Promise<void> {
   const source = sourceOf(given, demandedText(given, 'trace'));
   const { trace, notes, recordedOn, site } = await loadSource(given, source);
   warnOfModelSize(given, layers, site);
-  // Skip import notes that have a `share` (the fraction of the work that they affect). Those notes
-  // are printed above the summary table.
+  // Print only the trace importer's general notes here. Notes with a `share` (the fraction of the
+  // trace's work that they affect) are printed later, above the summary table.
   printImportNotes(
     given,
     notes.filter(({ share }) => share === undefined),
@@ -98,6 +98,7 @@ export async function simulateOne(given: Arguments): Promise<void> {
   }
 }
 
+/** `nbos explain`: prints why a cell waits or waited. */
 export async function explainOne(given: Arguments): Promise<void> {
   const { text, json } = await explanationOf(given);
   printResult(given, text, json);
@@ -114,6 +115,7 @@ async function explanationOf(given: Arguments): Promise<Explanation> {
   return isRecorded ? explainJournal(given) : explainLive(given);
 }
 
+/** `nbos policy list`: prints the built-in scheduling policies and placement strategies. */
 export function listPolicies(given: Arguments): Promise<void> {
   const policies = Object.values(POLICIES).map(({ name, summary }) => ({ name, summary }));
   const placements = Object.values(PLACEMENTS).map(({ name, summary }) => ({ name, summary }));
@@ -142,6 +144,7 @@ function briefly(values: string): string {
   return values.replace(/ \(ms\), or a duration .*$/, ' ms').replace(' to 1000000000000000', '');
 }
 
+/** `nbos config`: prints the options with their units, defaults, legal values and meanings. */
 export async function showConfig(given: Arguments): Promise<void> {
   const { LIVE_OPTIONS } = await import('../../live/options.ts');
   const rows = [...configTable(), ...configTable(LIVE_OPTIONS)].map((row) => ({

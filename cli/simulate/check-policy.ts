@@ -11,11 +11,13 @@ import {
   printResult,
 } from '../arguments.ts';
 
+/** A request to the worker process to run one named check on a policy file. */
 export interface CheckOrder {
   readonly file: string;
   readonly check: string;
 }
 
+/** The worker process's result for one check of a policy. */
 export interface CheckAnswer {
   /** name of the policy, which the worker reports because only the worker loads the policy file */
   readonly policy: string;
@@ -26,8 +28,8 @@ export interface CheckAnswer {
 const MOST_ENDLESS = 2;
 
 /**
- * Runs the shared suite on a policy and prints each check as it ends. Checks run in a process of
- * their own, so that a policy that never returns can be stopped.
+ * `nbos policy check`: runs the standard policy test suite on a policy file, and prints each
+ * result. The checks run in a worker process, so that a policy that hangs can be stopped.
  */
 export async function checkPolicyFile(given: Arguments): Promise<void> {
   const file = demandedText(given, 'file');

@@ -18,11 +18,11 @@ import { CellWatch, type Explanation, explanationOf } from './explanation.ts';
 import { explainFromRecord, recordedHops } from './explanation-from-record.ts';
 import { liveJournal } from './recorded.ts';
 
-/** A cell that a gateway has scheduled. */
+/** Identifies the cell to look up in a gateway's journal of scheduler events. */
 interface Wanted {
   /** id of the cell's kernel, or path of the cell's notebook */
   readonly kernel: string;
-  /** the cell's number in the kernel's log; undefined selects the kernel's latest cell */
+  /** the cell's sequence number within its kernel; undefined selects the kernel's latest cell */
   readonly cell: number | undefined;
 }
 
@@ -60,7 +60,10 @@ export async function explainLive(given: Arguments): Promise<Explanation> {
     : { text, json };
 }
 
-/** The journal from the cell's submission on, as far as an ordinary user may see it. */
+/**
+ * Downloads the gateway's journal files, newest first, until one contains the cell's submission.
+ * Returns them oldest first. Used for users who are not administrators.
+ */
 async function partsSince(client: AdminClient, wanted: Wanted): Promise<JournalPart[]> {
   const parts: JournalPart[] = [];
   for await (const text of client.journalParts()) {
@@ -83,8 +86,9 @@ export async function explainJournal(given: Arguments): Promise<Explanation> {
 }
 
 /**
- * Replays the journal through the scheduler, which also explains why hosts were refused. If the
- * replay differs from the record, falls back to the reports in `folder`, or to the journal alone.
+ * Explains a cell's wait by replaying the journal's events through the scheduler, which reveals why
+ * each host was refused. If the replay does not reproduce the recorded decisions, uses only the CSV
+ * reports in `folder`, or the outcomes in the journal.
  */
 async function explained(
   all: readonly JournalPart[],
@@ -150,7 +154,8 @@ function inJournal(parts: readonly JournalPart[], session: number, cell: number)
 async function inReports(folder: string, journal: History, wanted: PastCell) {
   const history = await readHistory(folder);
   if (history.epochMs !== journal.epochMs || history.hosts.length === 0) return undefined;
-  // A gateway names a session by its kernel, and `nbos replay` by its notebook.
+  // Try both names that the session can have in the reports: the kernel id, which a gateway uses,
+  // and the notebook's name, which `nbos replay` uses.
   const kernel = journal.sessions.find(({ session }) => session === wanted.session)?.id;
   const names = [kernel, recordedWork(journal).sessions.get(wanted.session)?.id];
   for (const past of history.cells) {
@@ -161,7 +166,10 @@ async function inReports(folder: string, journal: History, wanted: PastCell) {
   return undefined;
 }
 
-/** The last journal part in which the cell was submitted, and its session and cell ids there. */
+/**
+ * Finds the cell's latest submission in the journal. Returns the index in `parts` and the
+ * scheduler's session and cell numbers, or undefined if the cell was never submitted.
+ */
 function placeOf(parts: readonly JournalPart[], { kernel, cell: wanted }: Wanted) {
   for (let at = parts.length - 1; at >= 0; at--) {
     const part = parts[at]!;

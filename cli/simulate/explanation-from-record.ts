@@ -63,7 +63,10 @@ function hopsOfSteps(cell: PastCell): Hop[] {
   return hops;
 }
 
-/** GPUs that running cells held: on each host, or on all together where hosts were not recorded. */
+/**
+ * Reports how many GPUs running cells held at time `at`, with one entry per host. Returns a single
+ * entry for the whole cluster if the run did not record the cells' hosts.
+ */
 function heldAt({ hosts, cells }: History, at: number): Hop[] {
   const held = new Map<number, number>();
   for (const cell of cells) {

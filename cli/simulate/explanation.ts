@@ -8,6 +8,7 @@ import type { PastCell } from '../../core/record/history.ts';
 import { delayOf, STEP } from '../../core/state/execution.ts';
 import { shortNumber } from '../../traces/files/text-table.ts';
 
+/** The output of `nbos explain`, as text and as the value to print with `--json`. */
 export interface Explanation {
   readonly text: string;
   readonly json: unknown;
@@ -32,10 +33,11 @@ export interface About {
   readonly json: Readonly<Record<string, string | number>>;
   /** host names by id */
   readonly names?: ReadonlyMap<number, string>;
-  /** wall-clock time of a live scheduler's time 0 */
+  /** for a live run: the time at which the scheduler's clock was 0, in ms since the epoch */
   readonly epochMs?: number;
 }
 
+/** The events and outcome of one cell, from which `nbos explain` builds its output. */
 export interface Account extends About {
   /**
    * Origin of the explanation. `repeated`: a rerun that matched the run's recorded results;
@@ -45,11 +47,11 @@ export interface Account extends About {
   /** one line that tells the user why the run could not be reproduced */
   readonly note?: string;
   readonly hops: readonly Hop[];
-  /** undefined while the cell has no outcome */
+  /** the cell's final status and step durations; undefined if the cell has not ended */
   readonly cell: PastCell | undefined;
 }
 
-/** Collects the scheduler's facts and reply for one cell. */
+/** Observes a scheduler, and collects the events and the final outcome of one cell. */
 export class CellWatch {
   readonly hops: Hop[] = [];
   cell: PastCell | undefined;
@@ -74,9 +76,11 @@ export class CellWatch {
   }
 }
 
+/** Formats a cell's events and outcome as the text and JSON output of `nbos explain`. */
 export function explanationOf(account: Account): Explanation {
   const { source, note = '', cell, names } = account;
-  // Skip the unnamed placeholders that a gateway keeps for hosts that may join.
+  // Omit "host is not up" refusals for unnamed hosts. Those are not real machines, but placeholders
+  // that a gateway keeps for hosts that may join later.
   const hops = account.hops.filter(
     ({ host, detail }) => !detail.endsWith(': not-up') || (names?.has(host) ?? true),
   );
@@ -162,7 +166,9 @@ function sentence({ fact, host, gpuMillis, detail }: Hop, named: string): string
   }
 }
 
-/** Turns a refusal such as `host: idle-gpus` into a sentence. */
+/**
+ * Turns the scheduler's code for why a host cannot run a cell (`host: idle-gpus`) into a sentence.
+ */
 function refusal(detail: string): string {
   const [what, code = what!] = detail.split(': ');
   return refusalText(code, what === 'replica');

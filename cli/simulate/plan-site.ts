@@ -44,7 +44,8 @@ const POLICIES = 'notebookos,culling,culling-saved,reservation';
 const TARGET = 'delay.p99<30s';
 const LEAST_OTHER_SHARE = 0.05;
 /**
- * Codes of import notes that the report's assumptions already state. Other notes become warnings.
+ * Codes of the trace importer's notes that are not shown as warnings, because the report's list of
+ * assumptions already covers them.
  */
 const ROUTINE_NOTES = ['interval-inferred', 'sessions'];
 
@@ -120,7 +121,7 @@ function demandHosts({ hosts, gpusPerHost, hostTypes }: PartialConfig): number {
   );
 }
 
-/** The GPUs of each host of a fixed cluster. */
+/** Lists the number of GPUs of each host in the configured cluster. */
 function serversOf(config: Config): number[] {
   return hostTypesOf(config)
     .flatMap(({ gpus, maxHosts }) => Array<number>(Math.min(maxHosts, config.hosts)).fill(gpus))
@@ -128,8 +129,9 @@ function serversOf(config: Config): number[] {
 }
 
 /**
- * Reserves whole servers for the peak of the GPU work that the site's log does not cover. Undefined
- * if that work's share is below LEAST_OTHER_SHARE.
+ * Computes how many servers to set aside for GPU work that appears in the site's metrics but not in
+ * its log, enough for that work's peak. Undefined if that work is less than the fraction
+ * LEAST_OTHER_SHARE of all work.
  */
 function otherWorkOf({ notes, site }: SourcedTrace, servers: number[]): SiteReport['otherWork'] {
   const { share = 0, gpuHours = 0 } = notes.find(({ code }) => code === 'work-of-others') ?? {};

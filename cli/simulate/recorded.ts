@@ -24,6 +24,7 @@ import { type Arguments, printNote } from '../arguments.ts';
 import { loadSource } from '../trace/source.ts';
 import { sourceIn } from './repeat.ts';
 
+/** A workload taken from a gateway's journal or from a finished run, as input for `nbos plan`. */
 export interface Recorded {
   readonly trace: Trace;
   /** simulator options that describe the system on which the trace was recorded */
@@ -114,7 +115,7 @@ function textIn(path: string): string {
   );
 }
 
-/** Drops a partial last line, left by a killed gateway, before parts are concatenated. */
+/** Drops the incomplete last line that a killed gateway may have left in a journal file. */
 function wholeLines(text: string): string {
   return text.slice(0, text.lastIndexOf('\n') + 1);
 }

@@ -51,7 +51,8 @@ export async function repeatable(
     const { trace: whole } = await loadSource(given, spec, source);
     if (whole.hash !== (record['trace'] as { hash?: string } | undefined)?.hash)
       return `${'path' in spec ? spec.path : 'the synthetic trace'} is not the trace of the run`;
-    // Fit the trace to the cluster as the run did, so that session numbers match.
+    // Drop or resize sessions that are too large for the cluster, as the original run did, so that
+    // session indices match those of that run.
     const trace = fitToCluster(whole, policy, config, new NoteList());
     return { trace, policy, policyName: source.policy, config };
   } catch (error) {
@@ -61,19 +62,23 @@ export async function repeatable(
   }
 }
 
-/** `source` of a run.json; undefined if the trace or policy was an in-memory object. */
+/**
+ * Parses the field `source` of run.json, which says where the run's trace and policy came from.
+ * Returns undefined if either was an in-memory object, and so cannot be loaded again.
+ */
 export function sourceIn(value: unknown): RunSource | undefined {
   const source = value as Partial<RunSource> | undefined;
   const isAtHand = source?.trace === undefined || 'atHand' in source.trace;
   return !isAtHand && typeof source?.policy === 'string' ? (source as RunSource) : undefined;
 }
 
+/** What the caller wants to observe while a finished run is simulated again. */
 export interface Repetition {
   /**
    * the cell for which to record why each host was refused; the rerun may stop once that cell ends
    */
   readonly explain?: { readonly session: number; readonly cell: number };
-  /** receives the new engine, and returns the listener for its events */
+  /** Called with the rerun's simulation engine. Returns the listener for the engine's events. */
   readonly watch: (engine: Engine) => (event: Event, effects: readonly Effect[]) => void;
 }
 
@@ -101,7 +106,8 @@ export async function repeatRun(
       if (effect.kind !== 'reply') continue;
       check.reply(effect);
       const isWanted = effect.session === explain?.session && effect.cell === explain.cell;
-      // Without cells.csv, only the totals of the whole run can be compared.
+      // Stop at the requested cell's reply only if the run saved cells.csv. Otherwise the rerun
+      // must finish, because only its totals can be checked against the original run.
       isAnswered ||= isWanted && history.hasCells;
     }
   };
@@ -127,7 +133,10 @@ export async function repeatRun(
   }
 }
 
-/** Checks a rerun against the record: each cell in reply order, then hosts and totals. */
+/**
+ * Checks that a second simulation of a run matches the run's saved reports: each cell's outcome (or
+ * the totals, if cells were not saved), and when each host started and ended.
+ */
 class RecordCheck {
   hasFailed = false;
   readonly #history: RunHistory;
@@ -164,8 +173,9 @@ class RecordCheck {
 
   end(state: State): void {
     const { hosts, summary, hasCells } = this.#history;
-    // Treat times from the end of the rerun on as -1 (never happened). Runs of format version 1
-    // continued after the last user had left, and released hosts in that time.
+    // When comparing hosts' start and end times, treat times at or after the rerun's end as -1
+    // (never). Runs saved in format version 1 went on releasing hosts after the last user had left,
+    // which is where the rerun stops.
     const soFar = (at: number): number => (at >= state.now ? -1 : at);
     const areHostsSame = hosts.every(({ host, upAt, endAt }) => {
       const again = state.hosts[host] ?? { upAt: -1, endAt: -1 };

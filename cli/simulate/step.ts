@@ -17,7 +17,8 @@ const ANSWERS =
 
 /** `nbos step`: a simulation in which another program places the cells, through JSON lines. */
 export async function stepThrough(given: Arguments): Promise<void> {
-  // Signal handlers cannot run during a blocking read, and there are no files to clean up.
+  // Let Ctrl-C and SIGTERM kill the process at once. Our handlers could not run during the blocking
+  // reads of stdin, and this command has no files to clean up.
   for (const signal of ['SIGINT', 'SIGTERM']) process.removeAllListeners(signal);
   const { policy: base } = await resolvePolicy(demandedText(given, 'policy'));
   if (base.container === 'session')
@@ -113,7 +114,7 @@ function send(message: object): void {
   for (let at = 0; at < bytes.length; ) at += blocking(() => writeSync(1, bytes, at));
 }
 
-/** Reads synchronously, because the scheduler calls a policy in the middle of a step. */
+/** Yields the lines of stdin. Reads synchronously, because the scheduler cannot await a policy. */
 function* inputLines(): Generator<string, undefined> {
   const buffer = Buffer.alloc(MOST_ANSWER_BYTES);
   let rest = '';

@@ -12,8 +12,9 @@ import { textTable } from '../../traces/files/text-table.ts';
 import { isAboutWork } from '../../traces/native/notes.ts';
 
 /**
- * Measures as rows, policies as columns, ending with a newline. Several seeds show means with 95 %
- * intervals, and a second table has the differences to the first policy, seed by seed.
+ * Formats a policy comparison as a table, with measures as rows and policies as columns. With
+ * several seeds, values are means with 95 % intervals, and a second table shows the differences
+ * from the first policy, paired by seed.
  */
 export function comparisonText(comparison: Comparison, differingOptions?: Table): string {
   const { values, differences } = overviewOf(comparison);

@@ -48,7 +48,10 @@ export function descriptionText(d: Description): string {
 
 const MOST_GPU_COUNTS = 6;
 
-/** The most common GPU counts in ascending order, with all others merged into one entry. */
+/**
+ * Formats what percentage of the cells request each number of GPUs. Only the most common numbers
+ * are listed; the rest are summed in one entry.
+ */
 function gpuShareText({ gpuShares }: Description): string {
   const common = new Set(
     [...gpuShares].sort((a, b) => b.share - a.share).slice(0, MOST_GPU_COUNTS),

@@ -16,10 +16,11 @@ export interface ProgressOptions {
   readonly now?: () => number;
 }
 
+/** A progress bar on the terminal. */
 export interface Progress {
   /** Reports progress. Pass a `total` of 0 or less while the total is unknown. */
   readonly update: (done: number, total: number) => void;
-  /** Clears the line. */
+  /** Erases the progress bar from the terminal. */
   readonly end: () => void;
 }
 

@@ -92,6 +92,7 @@ export async function importTrace(given: Arguments): Promise<void> {
   save(given, trace, seed, notes);
 }
 
+/** `nbos trace check`: prints a trace's errors and warnings, and fails if there is an error. */
 export async function checkOne(given: Arguments): Promise<void> {
   const path = tracePath(given);
   const { usable, findings, trace } = await checkTrace(path, requestOf(given), {
@@ -132,6 +133,7 @@ function findingLine(finding: Finding): string {
   return `${finding.severity}: ${noteText(finding)}`;
 }
 
+/** `nbos trace describe`: prints a trace's statistics. */
 export async function describeOne(given: Arguments): Promise<void> {
   const { trace, notes } = await loadWithProgress(given, tracePath(given), requestOf(given));
   printImportNotes(given, notes);
@@ -141,6 +143,7 @@ export async function describeOne(given: Arguments): Promise<void> {
   printResult(given, descriptionText(description), description);
 }
 
+/** `nbos trace synthesize`: generates a synthetic trace, and writes it to `--out`. */
 export function synthesizeOne(given: Arguments): Promise<void> {
   const profile = demandedText(given, 'profile');
   if (!Object.hasOwn(PROFILES, profile))
@@ -163,6 +166,7 @@ export function synthesizeOne(given: Arguments): Promise<void> {
   return Promise.resolve();
 }
 
+/** `nbos trace sample`: writes a time window or a subset of a trace's sessions to `--out`. */
 export async function sampleOne(given: Arguments): Promise<void> {
   const seed = numberOf(given, 'seed')!;
   const { trace, notes } = await loadWithProgress(given, tracePath(given), requestOf(given));

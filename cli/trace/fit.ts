@@ -16,8 +16,9 @@ export function recordedHosts(hostTypes: readonly HostType[] | undefined): Parti
 }
 
 /**
- * Returns a function that fits a trace to the cluster as `simulate` would with these flags. The
- * default policy spreads jobs over hosts, so only work that no policy can run is refused.
+ * Returns a function that checks a trace's sessions against the host sizes, as `nbos simulate`
+ * would with these flags. Without --policy it uses batch-fcfs, which can spread a job over several
+ * hosts, so that only work that no policy could run is refused.
  */
 export async function fitAsInRun(given: Arguments): Promise<NonNullable<CheckedCluster['fit']>> {
   const name = textOf(given, 'policy');

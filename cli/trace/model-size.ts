@@ -5,7 +5,10 @@ import { type Arguments, printNote } from '../arguments.ts';
 /** GPU memory assumed when neither metrics nor options give it: that of an A100 or H100. */
 const ASSUMED_GB = 80;
 
-/** A warning if the user's model size exceeds a GPU's memory, which no simulation checks; or ''. */
+/**
+ * Returns a warning if the configured model size exceeds a GPU's memory, else ''. The simulator
+ * itself does not check that.
+ */
 export function modelSizeWarning(chosen: PartialConfig, site?: Site): string {
   const modelGb = Math.max(0, ...Object.values(chosen.modelSizesMb ?? {})) / 1000;
   const named = (site?.gpuModels ?? []).map((name) => Number(/(\d+) ?GB/i.exec(name)?.[1] ?? 0));

@@ -34,6 +34,9 @@ export function sourceOf(given: Arguments, path: string): FileTrace {
   };
 }
 
+/**
+ * A loaded trace, with the importer's notes and what is known about the cluster that it came from.
+ */
 export interface SourcedTrace {
   readonly trace: Trace;
   readonly notes: readonly ImportNote[];
@@ -42,7 +45,10 @@ export interface SourcedTrace {
   readonly site: Site | undefined;
 }
 
-/** Reads a trace with a progress bar, then applies the changes in `source`. */
+/**
+ * Loads or generates the trace that `source` specifies, including changes such as a time window.
+ * Shows a progress bar while reading a file.
+ */
 export async function loadSource(
   given: Arguments,
   source: TraceSpec,

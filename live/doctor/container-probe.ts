@@ -21,22 +21,24 @@ export interface ProbeRun {
   /** the container's standard output, whose last line is the probe script's JSON result */
   output: string;
   words: string;
-  /** whether the socket that the probe created is visible on this machine */
+  /** whether the Unix socket that the script created in the container is visible on this machine */
   socketSeen: boolean;
 }
 
+/** Settings of the throw-away container in which the doctor runs its diagnostic Python script. */
 export interface ProbeOptions {
-  /** the interpreter in the image; left out: python3 */
+  /** path of the Python interpreter inside the image; `python3` by default */
   python?: string | undefined;
   engine: Engine;
   docker: DockerSettings;
   workspace: string;
-  /** whether the engine has seccomp */
+  /** whether Docker supports seccomp filtering of system calls */
   seccomp: boolean;
 }
 
 /**
- * Runs the probe in a container configured like a kernel's, and always removes the container.
+ * Runs the diagnostic Python script in a container that is configured like a kernel's, and always
+ * removes the container afterwards.
  * @throws NbosError engine-absent, engine-denied, engine-failed, image-missing, usage
  */
 export async function runProbe(options: ProbeOptions): Promise<ProbeRun> {
@@ -67,7 +69,7 @@ async function ranIn(engine: Engine, name: string): Promise<Omit<ProbeRun, 'sock
   await engine
     .ask('its start', () => container.start())
     .catch((error: Error) => {
-      // Keep the message: with the exit code, it explains why the program cannot run.
+      // Keep Docker's error instead of throwing. The caller uses it to diagnose the failed start.
       refused = error.message;
     });
   if (refused === '') await engine.ask('its end', () => engine.exitCode(name), { ms: RUN_MS });

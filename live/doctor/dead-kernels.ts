@@ -19,8 +19,8 @@ interface Death {
 }
 
 /**
- * The latest deaths of a kernel's processes, as agents with this data directory logged them; `id`
- * is the kernel's id or its beginning.
+ * Searches the agents' logs in the data directory for the latest deaths of a kernel's processes,
+ * and returns a finding for each. `id` is the kernel's id or a prefix of it.
  */
 export async function deathsOf(data: string, id: string): Promise<Finding[]> {
   const folder = join(data, 'logs');

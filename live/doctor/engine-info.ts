@@ -17,6 +17,7 @@ const INFO = z.object({
   SystemTime: z.string().default(''),
 });
 
+/** The fields of `docker info` that the doctor's checks use. */
 export type EngineInfo = z.infer<typeof INFO>;
 
 /**

@@ -1,18 +1,22 @@
 import { NbosError } from '../../core/errors.ts';
 import type { Subject } from './subject.ts';
 
-/** `warning`: it works, but with limitations; `problem`: it will not work. */
+/**
+ * Severity of a finding. With a `warning` the host works with limitations; a `problem` must be
+ * fixed.
+ */
 export type Level = 'ok' | 'warning' | 'problem';
 
 /** One result of a check, as text for the operator. */
 export interface Told {
   level: Level;
-  /** what was found, with its place and figures */
+  /** what the check observed, such as a directory's path and its free space */
   found: string;
   /** advice to the operator on how to fix the finding; '' if nothing needs doing */
   todo: string;
 }
 
+/** One result of `nbos doctor`, with the name of the check that produced it. */
 export interface Finding extends Told {
   check: string;
 }
@@ -22,7 +26,7 @@ export interface Check {
   name: string;
   /** names of prerequisite checks; this one is skipped if any of them found a problem */
   after?: string | readonly string[];
-  /** overrides the default timeout */
+  /** timeout of this check in ms, if it differs from the doctor's default */
   limitMs?: number;
   /** Whether this check is relevant to the configuration being examined. */
   applies(subject: Subject): boolean;
@@ -42,7 +46,7 @@ export function problem(found: string, todo: string): Told {
   return { level: 'problem', found, todo };
 }
 
-/** Converts an error to a problem. */
+/** Converts a thrown error to a finding of level `problem`, with the error's hint as advice. */
 export function problemOf(error: unknown): Told {
   if (error instanceof NbosError) return problem(`${error.code}: ${error.message}`, error.hint);
   const { message } = error as Error;

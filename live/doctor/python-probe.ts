@@ -11,8 +11,8 @@ const OLDEST_MINOR = 9;
 export const SOCKET = 'probe.sock';
 
 /**
- * A script, run by the kernels' Python where kernels run, that reports versions and tests
- * permissions. Its arguments are the workspace and, in a container, the folder for sockets.
+ * A diagnostic Python script that reports versions and tests permissions in the environment where
+ * kernels run. Its arguments are the workspace and, in a container, the socket folder.
  */
 export const PROBE = `
 import ctypes, fcntl, json, os, platform, socket, sys
@@ -73,7 +73,7 @@ const PROBED = z.object({
   ipykernel: z.string(),
   uid: z.number(),
   libc: z.string(),
-  /** release of Linux */
+  /** version of the Linux kernel, as `uname -r` prints it */
   linux: z.string(),
   /** error from writing a file in the workspace; '' on success */
   write: z.string(),
@@ -86,6 +86,7 @@ const PROBED = z.object({
   shmMb: z.number(),
 });
 
+/** The JSON result of the diagnostic Python script PROBE. */
 export type Probed = z.infer<typeof PROBED>;
 
 /**
@@ -106,7 +107,7 @@ export function probedIn(output: string, what: string): Probed {
 }
 
 /**
- * Runs the probe as a plain process, like an uncontained kernel.
+ * Runs the diagnostic Python script as a plain process, as kernels run without containers.
  * @throws NbosError kernel-failed
  */
 export function localProbe(
@@ -130,7 +131,10 @@ export function localProbe(
   });
 }
 
-/** The probe's findings about the workspace, change tracking and /dev/shm. */
+/**
+ * Converts the diagnostic script's result into findings on access to the workspace, on tracking of
+ * changed memory pages, and on /dev/shm.
+ */
 export function probeTold(
   { uid, write, lock, pages, linux, shmMb }: Probed,
   hasAccounts = false,

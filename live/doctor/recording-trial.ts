@@ -17,6 +17,7 @@ const NEED = { cpuMillis: 0, memoryMb: 0, gpuMillis: 0, vramMb: 0 };
 /** A trial kernel ends itself when the doctor has been gone for this long. */
 const ORPHAN_MS = 30_000;
 
+/** The inputs of the test that saves a variable in one kernel and loads it in another. */
 export interface RecordingTrial extends Pick<KernelMeta, 'argv' | 'env'> {
   factory: RuntimeFactory;
   rights: Rights;
@@ -72,7 +73,10 @@ async function withKernel<Result>(
   }
 }
 
-/** @throws NbosError kernel-failed if the code raises an exception */
+/**
+ * Executes `code` as a cell in the test kernel, and returns the result.
+ * @throws NbosError kernel-failed if the code raises an exception
+ */
 async function runCell(kernel: KernelRuntime, code: string): Promise<CellResult> {
   const header = newHeader('execute_request', 'doctor');
   const result = await kernel.run({

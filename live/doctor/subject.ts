@@ -4,19 +4,26 @@ import type { NvidiaPlaces } from '../agent/gpu/nvidia.ts';
 import type { Address } from '../client/running.ts';
 import type { GrantSettings } from '../grants/settings.ts';
 
-/** What the doctor examines. Parts that the command line did not name are undefined or ''. */
+/**
+ * The host configuration that `nbos doctor` checks. Parts that are not configured are undefined or
+ * ''.
+ */
 export interface Subject {
   engine: Engine | undefined;
-  /** settings for kernel containers in that engine */
+  /**
+   * Image, user and resource limits of kernel containers; undefined if kernels are plain processes.
+   */
   docker: DockerSettings | undefined;
-  /** absolute path */
+  /** absolute path of the directory that holds users' notebooks */
   workspace: string;
-  /** data directory: where the logs of kernels are kept */
+  /** the agent's data directory, which holds the kernels' Raft logs */
   data: string;
   store: string;
-  /** tcp://HOST:PORT of a gateway */
+  /**
+   * Comma-separated addresses (tcp://HOST:PORT) of the gateways that this host joins; '' for none.
+   */
   join: string;
-  /** file of keys with which this host joins */
+  /** path of the key file with which this host authenticates to the gateway; '' for none */
   keys: string;
   gateway: Address | undefined;
   /**
@@ -30,13 +37,16 @@ export interface Subject {
   /** the site's accounts, environments and data sets */
   grants?: GrantSettings;
   env: NodeJS.ProcessEnv;
-  /** whether to test leases, parking and moves on idle GPUs */
+  /**
+   * True with --gpu: use idle GPUs to test leasing, checkpointing and moving a process between
+   * GPUs.
+   */
   triesGpus?: boolean;
-  /** overrides the locations used to query NVIDIA's driver */
+  /** replaces the program and paths through which the NVIDIA driver is queried, for tests */
   nvidia?: NvidiaPlaces;
 }
 
-/** Whether the workspace is a folder of this machine, and no volume of the engine. */
+/** True if the workspace is a directory on this machine, false if Docker mounts it as a volume. */
 export function isFolderHere({ docker }: Subject): boolean {
   return docker === undefined || docker.mount === '';
 }

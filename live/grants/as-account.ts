@@ -9,7 +9,7 @@ import type { Account } from './grant.ts';
  */
 export function forkBeside(beside: string, name: string, stdio: StdioOptions): ChildProcess {
   const file = fileURLToPath(new URL(`${name}${extname(beside)}`, beside));
-  // Only .ts sources need the loader that this process was started with.
+  // Pass our Node flags on only if the child is a .ts file, which needs the same TypeScript loader.
   const execArgv = file.endsWith('.ts') ? process.execArgv : [];
   return fork(file, [], { env: {}, execArgv, stdio });
 }

@@ -6,6 +6,7 @@ const DAY_MS = 86_400_000;
 /** The exit status of getent for a name that it does not know. */
 const UNKNOWN = 2;
 
+/** A Unix account, as found in the operating system's user database. */
 export interface SystemUser {
   name: string;
   uid: number;
@@ -13,14 +14,14 @@ export interface SystemUser {
   groups: number[];
   home: string;
   shell?: string;
-  /** ms since the epoch; left out if the account does not expire, or that is not known */
+  /** when the account expires, in ms since the epoch; omitted if never or unknown */
   expiresAt?: number | undefined;
 }
 
-/** Users and groups as the system knows them: from its files, LDAP, SSSD or whatever NSS asks. */
+/** Looks up Unix users and groups through NSS, which covers /etc/passwd, LDAP and SSSD. */
 export interface Directory {
   /**
-   * undefined for an unknown name.
+   * Looks up a Unix account by name. Resolves with undefined if there is no such account.
    * @throws NbosError account-refused if the lookup fails
    */
   user(name: string): Promise<SystemUser | undefined>;
@@ -80,7 +81,7 @@ function outputOf(program: string, words: string[]): Promise<string> {
   });
 }
 
-/** Caches a directory's answers for `ms`. Failures are not cached. */
+/** Wraps a user directory so that user and group lookups are cached for `ms`, unless they fail. */
 export function cached(directory: Directory, ms: number): Directory {
   const keep = <T>(ask: (name: string) => Promise<T>) => {
     const answers = new Map<string, Promise<T>>();

@@ -6,7 +6,7 @@ import { NbosError } from '../../core/errors.ts';
  * lasts only until the process ends.
  */
 export interface Grant extends Rights {
-  /** environment variables of the user, by name */
+  /** the user's secrets by name, which the kernel process gets as environment variables */
   secrets?: Readonly<Record<string, string>>;
 }
 
@@ -16,7 +16,10 @@ export interface Rights {
   /** image and resource limits of the kernel's container; if omitted, the host's defaults apply */
   container?: ContainerChoice;
   datasets?: readonly Dataset[];
-  /** Without accounts: the Unix user that owns the folders and files which the gateway creates. */
+  /**
+   * The Unix user that owns the files which the gateway creates. Set only if users have no Unix
+   * accounts of their own.
+   */
   gatewayUser?: { uid: number; gid: number };
 }
 
@@ -32,6 +35,7 @@ export interface Account {
   home: string;
 }
 
+/** The image and resource limits with which a kernel environment overrides the host's defaults. */
 export interface ContainerChoice {
   image?: string;
   cpus?: number;
@@ -40,6 +44,7 @@ export interface ContainerChoice {
   pids?: number;
 }
 
+/** A directory of shared data that the site makes available to a user's kernels. */
 export interface Dataset {
   name: string;
   path: string;
@@ -54,8 +59,8 @@ export interface GrantWish {
   user: string;
   spec: string;
   /**
-   * True if the kernelspec `spec` named an environment of the site file when the kernel was
-   * created. That environment must then still exist.
+   * True if `spec` was one of the site file's `environments` when the kernel was created. The
+   * gateway then refuses the request if that environment has since been removed.
    */
   isEnvironment?: boolean;
   /** id of the kernel; omitted for a prewarmed process, which gets no secrets */
@@ -73,7 +78,9 @@ export interface HostEnvironment {
   prewarm: number;
 }
 
-/** The lower bound of `accounts.minUid`. */
+/**
+ * The smallest value that a site may set for `accounts.minUid`, the lowest uid that runs kernels.
+ */
 export const LOWEST_UID = 100;
 /** The highest uid or gid that Docker accepts. */
 export const HIGHEST_ID = 2 ** 31 - 1;

@@ -12,7 +12,9 @@ const TEXT = z.string().regex(/^[^\0]+$/, 'expected a text that is not empty');
 const NAME = z
   .string()
   .regex(/^[a-z0-9][a-z0-9_.-]{0,62}$/, 'expected a name of a-z, 0-9, "_", "." and "-"');
-/** Restrictive, because the name is also a folder name and an argument of `getent`. */
+/**
+ * Valid Unix account names. Strict, because a name is also a folder name and a `getent` argument.
+ */
 export const ACCOUNT_NAME = /^[^\s\0/\\:.-][^\s\0/\\:]{0,254}$/;
 const ACCOUNT = z.string().regex(ACCOUNT_NAME, 'expected the name of a Unix account');
 const VARIABLE = z
@@ -119,10 +121,14 @@ export const GRANT_SECTIONS = {
     .describe('[directories that kernels get](../users.md#data-sets-and-caches), by name'),
 };
 
+/** The site file's `accounts` section: how NotebookOS users map to Unix accounts. */
 export type AccountSettings = z.output<typeof ACCOUNTS>;
+/** A kernel environment that users can choose: an image or Python, with variables and resources. */
 export type EnvironmentSettings = z.output<typeof ENVIRONMENT>;
+/** A data set in the site file: its directory, and the users and groups whose kernels get it. */
 export type DatasetSettings = z.output<typeof DATASET>;
 
+/** The site file's sections that decide a kernel's Unix account, software and data sets. */
 export interface GrantSettings {
   /** how users map to Unix accounts; if omitted, all kernels run as one Unix user */
   accounts?: AccountSettings | undefined;

@@ -6,7 +6,7 @@ import { NbosError } from '../../core/errors.ts';
 import type { Engine } from '../agent/container/engine.ts';
 import { followAnswers } from './engine-progress.ts';
 
-/** The image that `--bootstrap` makes, of Debian's own packages. */
+/** Name of the Debian base image that `nbos image build --bootstrap` creates with debootstrap. */
 export const BOOTSTRAPPED_BASE = 'notebookos/base:bookworm';
 
 const RELEASE = 'bookworm';
@@ -61,7 +61,7 @@ async function importFolder(
     signal,
   });
   const ended = outcome(tar, 'tar', [tar.stderr]);
-  // Avoids an unhandled rejection until it is awaited below.
+  // Avoid an unhandled rejection if tar fails before `ended` is awaited below.
   ended.catch(() => undefined);
   try {
     const answers = await engine.ask(

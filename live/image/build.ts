@@ -11,20 +11,22 @@ import { followAnswers } from './engine-progress.ts';
 const RECIPE_LABEL = 'org.notebookos.recipe';
 const BUILD_MS = 30 * 60_000;
 
+/** The options of one build of the Docker image in which kernels run. */
 export interface ImageBuild {
   readonly engine: Engine;
-  /** name of the image */
+  /** NAME:TAG of the image to build */
   readonly tag: string;
   /** base image; '' for the Dockerfile's default */
   readonly base: string;
-  /** make the base with debootstrap */
+  /** whether to create the base image with debootstrap instead of pulling it from a registry */
   readonly bootstrap: boolean;
-  /** leave the compiler out */
+  /** whether to leave the C++ compiler out of the image */
   readonly slim?: boolean;
   readonly signal: AbortSignal;
   readonly note: (text: string) => void;
 }
 
+/** The Docker image that `buildImage` built, or found to be up to date. */
 export interface BuiltImage {
   readonly id: string;
   /** false if Docker already had an up-to-date image, so that nothing was built */
@@ -32,8 +34,9 @@ export interface BuiltImage {
 }
 
 /**
- * Builds the kernel image from the Dockerfile beside this file, unless the engine has one from the
- * same recipe. Rejects with `image-failed`, or as `Engine.ask` does.
+ * Builds the kernel image from the Dockerfile beside this file, unless Docker already has an image
+ * from the same Dockerfile and build options. Rejects with `image-failed`, or with the errors of
+ * `Engine.ask`.
  */
 export async function buildImage(build: ImageBuild): Promise<BuiltImage> {
   const { engine, tag, note } = build;
@@ -61,7 +64,7 @@ export async function buildImage(build: ImageBuild): Promise<BuiltImage> {
           t: tag,
           labels: { [RECIPE_LABEL]: recipe },
           buildargs: { ...proxies(), ...chosen },
-          // Download packages over the host's network, because some engines have no other.
+          // Build on the host's network, because some Docker daemons have no other for downloads.
           networkmode: 'host',
           forcerm: true,
           abortSignal: signal,
@@ -98,7 +101,7 @@ async function imageAt(
   }
 }
 
-/** Removes the previous image. One that containers still use stays, untagged. */
+/** Removes the image that a build has replaced, unless containers still use that image. */
 async function removeOld(engine: Engine, id: string): Promise<void> {
   await engine
     .ask('removal of the image before', (docker) => docker.getImage(id).remove())

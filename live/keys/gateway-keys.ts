@@ -11,11 +11,16 @@ import { AllowList, allow, keyPair, revokedKeys, storePair } from './keys.ts';
 const GATEWAY_KEYS = z.object({
   v: z.literal(HOST_KEYS_FORMAT),
   pair: z.object({ publicKey: KEY, secretKey: KEY }),
-  /** Public keys that may connect, by name. */
+  /**
+   * Public keys that may connect to the gateway, by host id (`agents` for the hosts' shared key).
+   */
   allowed: z.record(z.string().regex(/^[A-Za-z0-9_-]{1,64}$/), KEY),
   seal: SEAL_KEY,
 });
 
+/**
+ * The content of gateway.keys: the gateway's key pair, allowed host keys and store encryption key.
+ */
 export type GatewayKeys = z.infer<typeof GATEWAY_KEYS>;
 
 /** Reads the gateway's keys from `folder`, creating any that are missing. */

@@ -11,7 +11,7 @@ export const SHARED_KEYS = 'agents';
 /** What a host needs to join a system: the file ID.keys that `nbos keys` writes for it. */
 export interface HostKeys {
   v: typeof HOST_KEYS_FORMAT;
-  /** Id of the host, or '' for the shared pair, with which each host states its own id. */
+  /** Id of the host that owns this key file, or '' if several hosts share the file. */
   host: string;
   pair: KeyPair;
   /** public key of the gateway */

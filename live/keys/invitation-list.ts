@@ -11,18 +11,21 @@ const FORMAT = 1;
 const ID = /^[0-9a-f]{12}$/;
 const STORED = z.object({ createdAt: z.iso.datetime(), endsAt: z.iso.datetime() });
 
+/** The id and validity period of an invitation, as `nbos invite --list` shows them. */
 export interface ListedInvitation extends z.infer<typeof STORED> {
   id: string;
 }
 
 /**
- * The invitations that have not been withdrawn: one file each, because `nbos invite` writes them
- * while the gateway runs. No file holds a secret.
+ * The list of invitations with which new hosts may join. Each invitation has its own file, because
+ * `nbos invite` adds them while the gateway runs. The files do not contain the secrets.
  */
 export class InvitationList {
   readonly #folder: string;
 
-  /** `keys`: the gateway's directory of keys */
+  /**
+   * `keys` is the gateway's key directory. Invitations are kept in its subdirectory `invitations`.
+   */
   constructor(keys: string) {
     this.#folder = join(keys, 'invitations');
   }
@@ -58,7 +61,10 @@ export class InvitationList {
     return valid.sort((a, b) => a.createdAt.localeCompare(b.createdAt));
   }
 
-  /** @throws NbosError usage */
+  /**
+   * Deletes the invitation with this id, so that no more hosts can join with it.
+   * @throws NbosError usage
+   */
   async withdraw(id: string): Promise<void> {
     if (ID.test(id) && existsSync(join(this.#folder, id)))
       return rm(join(this.#folder, id), { force: true });

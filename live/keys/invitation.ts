@@ -8,12 +8,14 @@ import type { KeyPair } from './keys.ts';
 export const INVITATION = z.object({
   url: z.url({ protocol: /^https?$/ }),
   /**
-   * Authorizes the join: a signed expiry time, or the `ticket` issued at the host's earlier join.
+   * Authorizes the host's join request. Either an expiry time signed by the gateway (from
+   * `nbos invite`), or the credential (`ticket`) that the host received at an earlier join.
    */
   secret: z.string(),
   /** SHA-256 hash of the gateway's TLS public key. Absent when a proxy terminates TLS. */
   pin: z.string().optional(),
 });
+/** The decoded value of NBOS_INVITATION, with which a new host finds and joins a gateway. */
 export type Invitation = z.infer<typeof INVITATION>;
 
 export const JOIN_REQUEST = z.object({
@@ -27,6 +29,7 @@ export const JOIN_REQUEST = z.object({
    */
   challenge: z.string().max(200).optional(),
 });
+/** A host's request that the gateway allow its public key and send it the site file. */
 export type JoinRequest = z.infer<typeof JOIN_REQUEST>;
 
 export const JOIN_ANSWER = z.object({
@@ -39,6 +42,9 @@ export const JOIN_ANSWER = z.object({
    */
   ticket: z.string(),
 });
+/**
+ * The gateway's reply to a joining host: keys, the site file and a credential for later requests.
+ */
 export type JoinAnswer = z.infer<typeof JOIN_ANSWER>;
 
 /** Encodes an invitation as a single word that needs no shell quoting. */
@@ -46,7 +52,10 @@ export function invitationText(invitation: Invitation): string {
   return Buffer.from(JSON.stringify(invitation)).toString('base64url');
 }
 
-/** @throws NbosError usage */
+/**
+ * Decodes and validates the value of NBOS_INVITATION.
+ * @throws NbosError usage
+ */
 export function readInvitation(text: string): Invitation {
   try {
     return INVITATION.parse(JSON.parse(Buffer.from(text.trim(), 'base64url').toString()));
@@ -59,7 +68,10 @@ export function readInvitation(text: string): Invitation {
   }
 }
 
-/** An expiry time, signed. The gateway verifies the signature, so it need not store the secret. */
+/**
+ * Builds an invitation's secret: its expiry time, signed with the gateway's secret key. The gateway
+ * can verify the signature, so it need not store the secret.
+ */
 export function invitationSecret(gateway: KeyPair, endsAt: number): string {
   return `${endsAt}.${signature(gateway, `invitation ${endsAt}`)}`;
 }
@@ -70,18 +82,20 @@ export function endOfInvitation(gateway: KeyPair, secret: string): number | unde
   return isSame(secret, invitationSecret(gateway, endsAt)) ? endsAt : undefined;
 }
 
+/** Signs a host's id and public key. The host uses this ticket to rejoin without an invitation. */
 export function ticketOf(gateway: KeyPair, { host, key }: JoinRequest): string {
   return signature(gateway, `ticket ${host} ${key}`);
 }
 
+/** Whether the request's secret is the ticket that the gateway issued for this host id and key. */
 export function hasTicket(gateway: KeyPair, request: JoinRequest): boolean {
   return isSame(request.secret, ticketOf(gateway, request));
 }
 
 /**
- * Proves to a host that the certificate with this `pin` is its gateway's: only those two know the
- * ticket. An attacker who relays the challenge gets a proof for the gateway's certificate, not for
- * the attacker's.
+ * Computes an HMAC that proves to a host that the TLS key with the hash `pin` is its gateway's. The
+ * HMAC's key is `ticket`, a credential that only the host and the gateway know. A man in the middle
+ * who relays the challenge gets a proof only for the gateway's TLS key, not for their own.
  */
 export function certificateProof(ticket: string, pin: string, challenge: string): string {
   return createHmac('sha256', ticket).update(`nbos pin ${pin} ${challenge}`).digest('base64url');

@@ -13,10 +13,10 @@ import type { Gatekeeper } from './zap.ts';
 type Purpose = 'agent' | 'peer';
 
 /**
- * Proves in a hello that the sender holds its key. Only the holders of `own` and `other` can
- * compute the proof. It is needed because CURVE admits any allowed key without telling the server
- * which one a connection used. The proof is sent only to the holder of `other`, over an encrypted
- * link.
+ * Computes the proof, sent in a connection's first message, that the sender holds the key pair
+ * `own`. ZeroMQ's CURVE admits any allowed key without telling the server which key a connection
+ * used, hence this proof. Only the sender and the recipient, whose public key is `other`, can
+ * compute it, and it travels only over their encrypted link.
  */
 export function keyProof(own: KeyPair, other: string, purpose: Purpose): string {
   const x = decodeZ85(own.publicKey).toString('base64url');
@@ -33,15 +33,15 @@ export function keyProof(own: KeyPair, other: string, purpose: Purpose): string 
 /** The identity that a connecting host claims in its first message (the hello). */
 export interface Claim {
   host: string;
-  /** public key */
+  /** the CURVE public key that the host claims as its own */
   key?: string | undefined;
   proof?: string | undefined;
 }
 
 /**
- * Returns why the claimed identity is rejected, or '' to accept it. A host id belongs to the key
- * that is allowed under that name. Hosts with the shared pair may use any id that has no key of its
- * own.
+ * Checks the host id that a connecting host claims. Returns the reason to reject it, or '' to
+ * accept it. A host with its own key must use the id under which that key is allowed. A host with
+ * the shared key (agents.keys) may use any id that has no key of its own.
  */
 export function refusalOf(
   claim: Claim,

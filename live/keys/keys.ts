@@ -38,7 +38,9 @@ export async function keyPair(folder: string, name: string): Promise<KeyPair> {
   return storePair(folder, name, newKeyPair());
 }
 
-/** Stores a pair unless the name is taken, and returns the stored pair: the first writer wins. */
+/**
+ * Writes a key pair to NAME.key unless that file exists, and returns the pair that the file holds.
+ */
 export async function storePair(folder: string, name: string, made: KeyPair): Promise<KeyPair> {
   const path = join(folder, `${name}.key`);
   await writeFirst(path, `${JSON.stringify({ v: KEY_FORMAT, ...made })}\n`);
@@ -120,7 +122,9 @@ export class AllowList {
   #stamp = '';
   #names = new Map<string, string>();
 
-  /** `folder` holds the keys; the list is its sub-folder `allowed`. */
+  /**
+   * `folder` is the key directory. The allowed public keys are files in its subdirectory `allowed`.
+   */
   constructor(folder: string) {
     this.#folder = join(folder, 'allowed');
     // Create the `allowed` and `revoked` folders now. If `nbos keys`, run as root, created them

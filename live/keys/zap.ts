@@ -6,12 +6,13 @@ import { encodeZ85 } from './z85.ts';
 export interface Gatekeeper {
   /** Name of the key's holder, or undefined for an unknown key. */
   nameOf(publicKey: string): string | undefined;
-  /** The key registered under a name, if any. Optional. */
+  /** The public key that is allowed for the host `name`, or undefined if there is none. */
   keyOf?(name: string): string | undefined;
 }
 
+/** One server's registration with the process's ZeroMQ authentication (ZAP) handler. */
 export interface Domain {
-  /** handshakes refused since the start */
+  /** number of connection handshakes that were refused for this server */
   readonly refused: number;
   release(): void;
 }
@@ -23,15 +24,19 @@ interface Registered {
 }
 
 /**
- * ZeroMQ authenticates all handshakes of a process through one ZAP handler (RFC 27), which exists
- * while any server does. Servers share the handler by each having its own domain.
+ * The key checks of this process's servers, by ZAP domain name. ZeroMQ allows only one
+ * authentication handler (ZAP, RFC 27) per process, so the handler tells servers apart by their
+ * domains. The handler is open while this map has entries.
  */
 const domains = new Map<string, Registered>();
 let handler: Reply | undefined;
 let opening: Promise<void> | undefined;
 let made = 0;
 
-/** Registers a server's gatekeeper. Use the returned name as the socket's `zapDomain`. */
+/**
+ * Makes ZeroMQ accept only the client keys that `gatekeeper` knows, on any server socket whose
+ * `zapDomain` is set to the returned `name`.
+ */
 export async function guard(
   gatekeeper: Gatekeeper,
   log: Logger,

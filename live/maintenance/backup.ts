@@ -9,7 +9,9 @@ import { writeFirst, writeWhole } from '../files/write-whole.ts';
 
 const FORMAT = 1;
 const KIND = 'nbos-backup';
-/** The files in DATA/gateway that cannot be rebuilt from hosts' reports. */
+/**
+ * The files in DATA/gateway to back up, because a new gateway cannot rebuild them from the hosts.
+ */
 const GATEWAY_FILES = [
   'removed-kernels',
   'drained-hosts.json',
@@ -39,7 +41,9 @@ const BODY = z.object({
     stores: z.array(z.string()).optional(),
   }),
   files: z.record(z.string().regex(FILE_NAME), z.string()),
-  /** site file, certificate and the like, by absolute path */
+  /**
+   * Files outside the data directory, such as the site file and TLS certificate, by absolute path.
+   */
   outside: z
     .record(z.string().startsWith('/'), z.object({ text: z.string(), mode: z.int() }))
     .optional(),
@@ -102,7 +106,10 @@ export async function writeBackup(path: string, backup: Backup): Promise<void> {
   });
 }
 
-/** @throws NbosError file-not-found, format-version, file-corrupt */
+/**
+ * Reads a backup file, and verifies its format version, length and checksum.
+ * @throws NbosError file-not-found, format-version, file-corrupt
+ */
 export async function readBackup(path: string): Promise<Backup> {
   const text = await readFile(path, 'utf8').catch((error: Error) => {
     throw new NbosError('file-not-found', `${path} cannot be read: ${error.message}`);

@@ -1,7 +1,7 @@
 import { REASONS } from '../../core/reasons.ts';
 import { type Board, graph, logs, logTable, number, table } from './panels.ts';
 
-/** The Grafana dashboards for NotebookOS's metrics and logs. */
+/** This file defines the Grafana dashboards for NotebookOS's metrics and logs. */
 
 const LINES = '{service_name="nbos"}';
 const HOURS = '* $__range_s / 3600';
@@ -212,7 +212,7 @@ const WAITS: Board = {
   ],
 };
 
-/** What a GPU-hour costs on the hosts in use. */
+/** PromQL expression for the price of one GPU-hour, averaged over the hosts in use. */
 const GPU_HOUR = '(nbos_price_per_hour / (nbos_gpus > 0))';
 
 const MONEY: Board = {
@@ -378,4 +378,5 @@ const HEALTH: Board = {
   ],
 };
 
+/** All Grafana dashboards. `npm run dashboards` writes one JSON file for each. */
 export const BOARDS: readonly Board[] = [CLUSTER, NOTEBOOKS, WAITS, MONEY, HEALTH];

@@ -18,8 +18,8 @@ import { PanelBuilder as Table } from '@grafana/grafana-foundation-sdk/table';
 import { PanelBuilder as Graph } from '@grafana/grafana-foundation-sdk/timeseries';
 
 /**
- * The kinds of panels that our dashboards have. Data sources are variables, so that a dashboard
- * works in every Grafana that has a Prometheus and a Loki.
+ * This file has the builders of Grafana panels and dashboards. Data sources are dashboard
+ * variables, so that a dashboard works in any Grafana that has a Prometheus and a Loki source.
  */
 
 const PROMETHEUS = { type: 'prometheus', uid: `\${prometheus}` };
@@ -30,6 +30,7 @@ const [HIGH, LOW] = [8, 4];
 /** A PromQL expression, and Grafana's template for the names of its lines. */
 export type Line = readonly [expr: string, legend: string];
 
+/** The title, help text and unit of a Grafana panel. */
 export interface About {
   title: string;
   /** help text that explains the panel to a first-time viewer */
@@ -69,8 +70,8 @@ export function table({ title, description, unit = 'short' }: About, expr: strin
 }
 
 /**
- * Like `table`, for a count of log lines. Clicking a row sets the dashboard variable `label` to
- * that row's value.
+ * A table panel for a Loki query that counts log lines. Clicking a row copies the row's value in
+ * the column `label` into the dashboard variable of the same name.
  */
 export function logTable(about: About, expr: string, value: string, label: string) {
   const query = new LokiQuery().refId('A').expr(expr).queryType('instant').datasource(LOKI);
@@ -114,13 +115,16 @@ export function logs({ title, description }: About, expr: string) {
     .height(HIGH);
 }
 
+/**
+ * The definition of one Grafana dashboard, which `dashboardOf` converts to Grafana's JSON model.
+ */
 export interface Board {
   /** the dashboard's file name without .json; its Grafana uid is "nbos-" plus this name */
   name: string;
   title: string;
   description: string;
   panels: readonly Builder<Panel>[];
-  /** text box variables that readers can fill in */
+  /** Grafana variables that the dashboard shows as text boxes, such as a kernel id to filter by */
   texts?: readonly { name: string; label: string }[];
 }
 

@@ -5,12 +5,15 @@ import {
 } from '../../live/api/notebook-status.ts';
 import type { Kernel } from './jupyterlab.ts';
 
-/** Timeout of a change request. It is long because hibernation saves the variables first. */
+/**
+ * Timeout of requests that change a kernel, such as hibernating or forking it. The timeout is long
+ * because the kernel's variables may have to be saved first.
+ */
 export const CHANGE_MS = 600_000;
 
 /**
- * Sends a status request on the control channel, which a running cell does not block. Resolves with
- * undefined on timeout.
+ * Sends a NotebookOS request (for the status, or for a change) on the kernel's control channel,
+ * which a running cell does not block. Resolves with undefined on timeout or while disconnected.
  */
 export function ask(
   kernel: Kernel,
@@ -32,7 +35,8 @@ export function ask(
     const future = kernel.sendControlMessage({ ...message, buffers: [] }, true);
     const end = (reply?: NotebookReply): void => {
       clearTimeout(timer);
-      // Otherwise the future would wait for an `idle` status, which the gateway does not send.
+      // Dispose of JupyterLab's request object now. It would otherwise wait forever for an `idle`
+      // status message, which the gateway does not send for this request.
       future.dispose();
       resolve(reply);
     };

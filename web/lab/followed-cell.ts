@@ -11,7 +11,7 @@ import type { CodeCell, Kernel, Message } from './jupyterlab.ts';
  * updates and input prompts as usual.
  */
 export class FollowedCell {
-  // The output area sets these handlers.
+  // JupyterLab's output area assigns these two handlers when this object becomes its `future`.
   onIOPub: (message: object) => void = () => undefined;
   onStdin: (message: object) => void = () => undefined;
   readonly done: Promise<void>;
@@ -20,7 +20,10 @@ export class FollowedCell {
   readonly #kernel: Kernel;
   readonly #cell: CodeCell;
   readonly #msgId: string;
-  /** the output area's kernel future at construction; it changes if the user reruns the cell */
+  /**
+   * The value of the cell's `outputArea.future` when this object was created. A different value
+   * later means that the user has run the cell again.
+   */
   readonly #former: unknown;
   #resolve: () => void = () => undefined;
   #count: number | null = null;
@@ -93,7 +96,7 @@ export class FollowedCell {
     this.#kernel.sendInputReply(content, parent);
   }
 
-  /** Replaces `[*]` by the execution count. */
+  /** Stops following the cell, and replaces its busy prompt `[*]` by the execution count. */
   end(): void {
     if (this.isAttached && !this.isDisposed) {
       this.#cell.model.executionCount = this.#count;

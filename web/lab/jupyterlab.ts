@@ -1,4 +1,7 @@
-/** The few parts of JupyterLab 4 and Lumino 2 that the extension uses. The page provides them. */
+/**
+ * This file declares the types of the few JupyterLab 4 and Lumino 2 APIs that the extension uses.
+ * JupyterLab provides their implementations at run time.
+ */
 
 export interface Signal<Value = unknown> {
   connect(slot: (sender: unknown, value: Value) => void): void;
@@ -21,6 +24,7 @@ export interface Widget {
   dispose(): void;
 }
 
+/** JupyterLab's connection to a kernel. */
 export interface Kernel {
   readonly clientId: string;
   readonly status: string;
@@ -50,11 +54,15 @@ export interface CodeCell extends Widget {
     executionState?: 'running' | 'idle';
     trusted: boolean;
   };
-  /** Setting `future` clears the outputs, and disposes of the former future. */
+  /**
+   * The cell's output widget. Its `future` is the kernel request whose outputs it shows. Assigning
+   * a new request clears the outputs and disposes of the previous request.
+   */
   readonly outputArea: { future: unknown };
   setPrompt(text: string): void;
 }
 
+/** JupyterLab's widget for one open notebook, with its file, cells, toolbar and kernel session. */
 export interface NotebookPanel extends Widget {
   readonly context: {
     readonly ready: Promise<void>;
@@ -78,6 +86,7 @@ export interface NotebookPanel extends Widget {
   };
 }
 
+/** The JupyterLab application object, which the extension receives when it is activated. */
 export interface Application {
   readonly commands: Commands;
   readonly shell: { readonly currentWidget: NotebookPanel | null };
@@ -116,7 +125,7 @@ export interface Menu extends Widget {
   open(x: number, y: number): void;
 }
 
-/** The combined exports of the packages listed in `extension.ts`. */
+/** The classes and functions that the extension loads from JupyterLab's and Lumino's packages. */
 export interface Lab {
   Widget: new () => Widget;
   MenuSvg: new (options: { commands: Commands }) => Menu;

@@ -6,7 +6,9 @@ type Change = (request: NotebookRequest) => Promise<void>;
 
 const OFFERED = [0, 0.25, 0.5, 1, 2, 4, 8];
 
-/** Opens the menu under the toolbar's button. It shows the status of this moment. */
+/**
+ * Opens the menu of the toolbar button. The kernel status in the menu is not updated while open.
+ */
 export function openMenu(
   lab: Lab,
   status: NotebookStatus,

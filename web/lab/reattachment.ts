@@ -15,9 +15,12 @@ export class Reattachment {
   #followed: Map<string, FollowedCell> | undefined;
   #askAgainAt = 0;
   #isClosed = false;
-  /** from the latest status: all cells with a sequence number below this value have finished */
+  /** All cells with a sequence number below this have finished, as of the latest kernel status. */
   #finished = 0;
-  /** `#finished` when the latest notebook save began; 0 if outputs were still missing then */
+  /**
+   * The notebook save that began last includes the outputs of all cells with a sequence number
+   * below this. 0 if some outputs had not been restored yet when that save began.
+   */
   #saving = 0;
 
   constructor(lab: Lab, panel: NotebookPanel, kernel: Kernel) {
@@ -85,7 +88,8 @@ export class Reattachment {
     for (const run of latest.values()) {
       if (run.session === this.#kernel.clientId) continue;
       const own = this.#cellWith(run.cellId);
-      // Notebooks before format 4.5 store no ids, so their cells are known by their code.
+      // Find the notebook's cell by id, else by source code: before nbformat 4.5, files have no
+      // ids.
       const cell =
         own && [run.code, ''].includes(sourceOf(own))
           ? own

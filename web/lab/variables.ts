@@ -1,7 +1,10 @@
 import { ask, CHANGE_MS } from './ask.ts';
 import type { Application, Kernel, Lab, NotebookPanel } from './jupyterlab.ts';
 
-/** The actions "Restore variables to before this cell" and "Duplicate with variables". */
+/**
+ * This file implements the JupyterLab commands "Restore variables to before this cell" and
+ * "Duplicate with variables".
+ */
 
 const RESTORE = 'notebookos:restore-variables';
 const BUSY = 'Restoring waits for the running and queued cells, and takes back their changes too.';
@@ -72,7 +75,10 @@ export async function duplicate(
   if (reply.fork.notes.length > 0) await dialog(lab, name, reply.fork.notes.join('\n'));
 }
 
-/** Shows text with its line breaks. With `action`, resolves with whether the user chose it. */
+/**
+ * Shows `text` in a dialog. If `action` is given, the dialog has Cancel and a button with that
+ * label, and the result says whether the user clicked that button.
+ */
 async function dialog(lab: Lab, title: string, text: string, action?: string): Promise<boolean> {
   const { Dialog, Widget } = lab;
   const body = new Widget();

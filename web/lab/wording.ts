@@ -39,7 +39,7 @@ function stateText({ state, gpus: { held, asked, each } }: NotebookStatus): stri
 
 function savedText({ variables: { replicated, unsaved, pin, saving } }: NotebookStatus): string {
   if (saving !== undefined) return SAVING_LABELS[saving.state];
-  // Gateways of 0.2 do not send `saving`.
+  // Fall back to the older status fields: gateways of version 0.2 do not send `saving`.
   if (!replicated) return 'State not saved';
   if (pin !== '') return 'Pinned';
   return unsaved.length > 0 ? 'Partly saved' : 'State saved';

@@ -5,7 +5,7 @@ import { type Execution, enterStep, STEP, STEPS } from '../../core/state/executi
 import type { State } from '../../core/state/state.ts';
 import type { CellView } from './view.ts';
 
-/** The page's record of one cell. Times are on the scheduler's clock. */
+/** The dashboard's data on one cell execution. Times are in ms on the scheduler's clock. */
 export interface CellRow {
   readonly session: number;
   readonly cell: number;
@@ -17,7 +17,7 @@ export interface CellRow {
   readonly host: number;
   readonly migrations: number;
   readonly attempt: number;
-  /** duration of each step in ms, indexed like `STEPS` */
+  /** ms that the cell spent in each phase (queue, run, …), in the order of `STEPS` */
   readonly steps: readonly number[];
   readonly refused: Refused;
 }
@@ -55,7 +55,10 @@ export function refusalsIn(refused: Refused, nameOf: (host: number) => string) {
     }));
 }
 
-/** A row for the execution as of `at`. `steps` includes the time spent in the current step. */
+/**
+ * Converts the scheduler's state of a cell into a CellRow as of time `at`. The row's durations
+ * include the time spent so far in the cell's current phase.
+ */
 export function rowOf(
   execution: Readonly<Execution>,
   status: CellView['status'],

@@ -2,7 +2,7 @@ import type { PartialConfig } from '../../core/config/options.ts';
 
 /** The series of the time chart, all sampled at `times`. */
 export interface Chart {
-  /** seconds since the epoch, ascending; each value covers the interval that ends at its time */
+  /** end of each chart interval, in seconds since the epoch, ascending */
   readonly times: readonly number[];
   readonly provisioned: readonly number[];
   readonly bound: readonly number[];
@@ -13,11 +13,11 @@ export interface Chart {
    */
   readonly delay: readonly (number | null)[];
   readonly totals: ChartTotals;
-  /** earlier parts of the journal are still loading */
+  /** true while older history is still being fetched, so that the chart is incomplete */
   readonly isLoading: boolean;
 }
 
-/** Sums over the whole chart. */
+/** GPU-hours and cell statistics over the chart's whole time range. */
 export interface ChartTotals {
   readonly provisionedGpuHours: number;
   /** GPU-hours allocated to cells and to notebooks that reserve their GPUs */
@@ -37,10 +37,11 @@ export interface WhatIf {
   readonly policy: string;
   /** maximum number of hosts; 0 keeps that of the real cluster */
   readonly hosts: number;
-  /** further options by name, as for --set */
+  /** simulator options that the scenario overrides, by the names that --set uses */
   readonly options: PartialConfig;
 }
 
+/** The result of simulating a what-if scenario, with a simulated baseline to compare it with. */
 export interface WhatIfAnswer extends Simulated {
   /** the scenario that was simulated */
   readonly wanted: WhatIf;
@@ -52,9 +53,7 @@ export interface WhatIfAnswer extends Simulated {
 
 /** The result of one simulation of the recorded work. */
 export interface Simulated {
-  /**
-   * sample times in seconds since the epoch, matching the chart as it was when the simulation began
-   */
+  /** end of each interval of the simulated series, in seconds since the epoch */
   readonly times: readonly number[];
   readonly provisioned: readonly number[];
   readonly bound: readonly number[];

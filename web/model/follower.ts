@@ -7,13 +7,18 @@ import { type PageLine, type Part, recordedPart, repeatedPart } from './part.ts'
 import { type JournalSource, Past } from './past.ts';
 import { tryOut } from './what-if.ts';
 
+/**
+ * What the web worker provides to the Follower: journal access, a clock and a channel to the page.
+ */
 export interface FollowerOptions extends JournalSource {
   readonly tell: (message: FromWorker) => void;
-  /** ms since the epoch on this machine's clock */
+  /** Returns the current time on the browser's clock, in ms since the epoch. */
   readonly now: () => number;
 }
 
-/** The current part of the journal, which is still being appended to. */
+/**
+ * The newest file of the gateway's journal (its log of scheduler events), which is still growing.
+ */
 interface Live {
   readonly name: string;
   readonly part: Part;
@@ -31,7 +36,7 @@ export class Follower {
   readonly #options: FollowerOptions;
   readonly #past: Past;
   #live: Live | undefined;
-  /** chart data of the journal parts that have ended or were fetched, by part name */
+  /** chart data of the older files of the gateway's journal, by file name */
   readonly #stretches = new Map<string, Stretch>();
   /** the gateway's clock minus this machine's, in ms */
   #aheadMs = Number.NEGATIVE_INFINITY;
@@ -55,7 +60,9 @@ export class Follower {
     this.#past = new Past(options);
   }
 
-  /** Processes the next journal lines, which all belong to the part `name`. */
+  /**
+   * Applies newly streamed lines of the gateway's journal. `name` is the file that they come from.
+   */
   take(name: string, lines: readonly PageLine[]): void {
     for (const line of lines)
       if (line.t === 'start' || line.t === 'record') {
@@ -78,14 +85,15 @@ export class Follower {
       this.#live?.part.take(line);
     } catch (error) {
       if (!(error instanceof NbosError)) throw error;
-      // Skip the rest of this part. The next part starts with a fresh snapshot.
+      // The replayed scheduler rejected this line, so ignore the rest of this journal file. The
+      // next file starts with a snapshot of the scheduler, from which the replay resumes.
       this.#live = undefined;
       const trouble = `The journal contradicts itself: ${error.message}. This page goes on soon.`;
       this.#options.tell({ trouble });
     }
   }
 
-  /** Keeps the current part's chart data before its scheduler state is dropped. */
+  /** Saves the chart data of the current journal file, before the next file replaces that file. */
   #archive(): void {
     if (this.#live === undefined) return;
     const { name, part } = this.#live;
@@ -118,7 +126,9 @@ export class Follower {
     if (span !== undefined) this.#isLacking = true;
   }
 
-  /** Sends the page whatever has changed. Call it several times a second. */
+  /**
+   * Sends the page a new cluster view and chart if they are due. Call it several times a second.
+   */
   async tick(): Promise<void> {
     const now = this.#options.now();
     const part = this.#live?.part;

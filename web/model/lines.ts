@@ -4,15 +4,21 @@ import type { Chart } from './chart.ts';
 import type { Sample } from './samples.ts';
 import type { Work } from './work.ts';
 
-/** The chart and what-if data of one journal part. */
+/**
+ * The GPU use, notebooks and cells in the time range of one journal file. The usage chart and the
+ * what-if simulations are computed from this data.
+ */
 export interface Stretch extends Work {
   /** samples of cumulative GPU time, oldest first; the last is at the end of the journal part */
   readonly samples: readonly Sample[];
   /** the most hosts that were up at once */
   readonly mostHosts?: number;
-  /** cells still running at the end of the part */
+  /** cells that were still running at the end of this time range */
   readonly running?: readonly CellRow[];
-  /** for a run that saved no per-cell data: GPU demand in each interval that ends at `at` */
+  /**
+   * GPUs that would have been busy if no cell had waited, for each interval that ends at `at`. Used
+   * only for runs that saved no data on single cells.
+   */
   readonly needed?: readonly { readonly at: number; readonly oracleGpus: number }[];
 }
 
@@ -95,10 +101,13 @@ type Answered = Parameters<typeof delayOf>[0] & { readonly submittedAt: number }
  * cluster could avoid.
  */
 export class ClusterDelays {
-  /** by notebook: when its last cell was answered */
+  /** time at which each notebook's latest cell ended, by notebook */
   readonly #answeredAt = new Map<string | number, number>();
 
-  /** Returns a cell's delay in ms. Call it for every cell, in reply order. */
+  /**
+   * Returns how many ms the cluster delayed a cell's start. Call it for every cell, in the order in
+   * which the cells ended.
+   */
   of(notebook: string | number, cell: Answered, answeredAt: number): number {
     const behindMs = (this.#answeredAt.get(notebook) ?? 0) - cell.submittedAt;
     this.#answeredAt.set(notebook, answeredAt);

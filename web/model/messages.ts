@@ -8,7 +8,7 @@ export interface ToWorker {
   readonly moment?: number;
   readonly span?: number;
   readonly wanted?: WhatIf;
-  /** the page's tab is hidden */
+  /** true when the browser tab becomes hidden, false when it becomes visible again */
   readonly isHidden?: boolean;
 }
 
@@ -20,6 +20,6 @@ export interface FromWorker {
   readonly answer?: WhatIfAnswer;
   /** the run has ended, so no more journal lines will arrive */
   readonly isOver?: boolean;
-  /** the gateway serves a newer version of the page */
+  /** true if the gateway now serves a newer version of the dashboard, so the page should reload */
   readonly isOutdated?: boolean;
 }

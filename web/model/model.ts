@@ -10,12 +10,16 @@ export const view = signal<View | undefined>(undefined);
 export const journalTrouble = signal('');
 /** Id of the selected notebook, whose cells `view` includes; '' for none. */
 export const chosen = signal('');
-/** The moment of the past that is to be shown, ms since the epoch; undefined: now. */
+/**
+ * The past moment that the user has selected, in ms since the epoch; undefined shows the present.
+ */
 export const moment = signal<number | undefined>(undefined);
 
 /** The page shows a run that has ended, not a live system. */
 export const isOver = signal(false);
-/** The finished run's name and savings, from `nbos view`. */
+/**
+ * For a finished run that `nbos view` serves: its name, and the GPU-hours saved against a baseline.
+ */
 export const run = signal<ViewedRun | undefined>(undefined);
 
 /** How far back the chart goes, ms; Infinity: as far as the journal is kept. */
@@ -50,7 +54,8 @@ export function startModel(): void {
   worker.onerror = () => {
     journalTrouble.value = 'This page has failed: load it again.';
   };
-  // Browsers limit connections per host, so a hidden page closes its stream.
+  // Tell the worker when the tab is hidden, so that it closes its event stream from the gateway.
+  // Browsers allow only a few connections per server.
   document.addEventListener('visibilitychange', () => tell({ isHidden: document.hidden }));
   effect(() => tell({ chosen: chosen.value }));
   effect(() => tell({ moment: moment.value ?? -1 }));

@@ -21,7 +21,7 @@ export type PageLine = JournalLine | RecordLine;
  */
 export interface Part {
   readonly epochMs: number;
-  /** time of the latest event, on the run's clock */
+  /** time of the latest scheduler event, in ms since `epochMs` */
   readonly at: number;
   /** name of the policy, or path of its file */
   readonly policy: string;
@@ -32,11 +32,15 @@ export interface Part {
    */
   take(line: JournalLine): void;
   view(wanted: Wanted): View;
-  /** The part's chart data up to `until`, on the run's clock. */
+  /** Returns the data for the usage chart up to the time `until`, in ms since `epochMs`. */
   stretch(until?: number): Stretch;
 }
 
-/** @throws NbosError format-version, policy-unknown */
+/**
+ * Creates a Part that rebuilds the cluster's state by replaying journal lines through the
+ * scheduler.
+ * @throws NbosError format-version, policy-unknown
+ */
 export function repeatedPart(start: JournalStart): Part {
   const replay = new Replay(start);
   const { epochMs, samples, cells, core } = replay;
@@ -62,6 +66,7 @@ export function repeatedPart(start: JournalStart): Part {
   };
 }
 
+/** Creates a Part from the recorded outcomes of a run, without running the scheduler. */
 export function recordedPart(record: RecordLine): Part {
   const { history } = record;
   let stretch: Stretch | undefined;
@@ -80,8 +85,9 @@ export function recordedPart(record: RecordLine): Part {
 }
 
 /**
- * Checks that the page's scheduler reproduces a journal part, and returns undefined if so.
- * Otherwise returns the part's recorded outcomes, which can be shown without a replay.
+ * Replays a journal file through the scheduler bundled with the dashboard. Returns undefined if
+ * that reproduces the recorded decisions. Otherwise returns the outcomes recorded in the file,
+ * which the dashboard can show without a replay.
  */
 export async function recordUnlessRepeated(
   start: JournalStart,
@@ -101,7 +107,8 @@ async function whyNotRepeated(start: JournalStart, lines: readonly JournalLine[]
     left = compareRepetition(start, lines, ({ event, more }) => core.step(event, more));
   } catch (error) {
     if (start.v > JOURNAL_VERSION) throw error;
-    // Events and snapshots from another scheduler version can cause any kind of error.
+    // Treat any error as a failure to reproduce the run: events and snapshots from another version
+    // of the scheduler can cause errors of any kind.
     return DECIDES_OTHERWISE;
   }
   if (typeof left !== 'object') return left ?? '';

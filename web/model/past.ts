@@ -9,14 +9,14 @@ import {
 } from './part.ts';
 import type { View } from './view.ts';
 
-/** A part of the gateway's journal, as GET /nbos/parts lists it. */
+/** One file ("part") of the gateway's journal of scheduler events, as GET /nbos/parts lists it. */
 export interface PartInfo {
   readonly name: string;
   /** when the journal part begins, in ms since the epoch */
   readonly fromMs: number;
 }
 
-/** Where parts of the journal come from. */
+/** Lists and fetches the files ("parts") of the gateway's journal of scheduler events. */
 export interface JournalSource {
   /** Lists the journal's parts, oldest first. */
   readonly list: () => Promise<readonly PartInfo[]>;
@@ -29,17 +29,18 @@ interface Opened {
   readonly start: JournalStart | RecordLine;
   /** the journal lines to replay after `start`; empty if the part is shown without a replay */
   readonly lines: readonly JournalLine[];
-  /** index of the next line */
+  /** index in `lines` of the next journal line to replay */
   next: number;
   readonly part: Part;
 }
 
 /**
- * Shows past moments by replaying the journal part that contains them. Moving forward in time
- * continues the previous replay. `ownEpochMs` is the start time of the scheduler that the page
- * follows, whose parts the server has written or checked. Other parts may come from another
- * scheduler version, so they are verified first; if the replay differs, their recorded outcomes are
- * shown instead.
+ * Builds views of past moments by replaying the journal file that contains each moment. Moving
+ * forward in time continues the previous replay.
+ *
+ * The methods' `ownEpochMs` is the start time of the scheduler that the page follows. Its files are
+ * trusted, because the server wrote or checked them. Other files may come from another scheduler
+ * version, so they are verified first; if their replay differs, their recorded outcomes are shown.
  */
 export class Past {
   readonly #options: JournalSource;
@@ -49,7 +50,10 @@ export class Past {
     this.#options = options;
   }
 
-  /** The cluster at that moment, ms since the epoch; undefined when the journal does not reach it. */
+  /**
+   * The view of the cluster at `momentMs` (ms since the epoch), or at the journal's start if that
+   * is later. Undefined if the journal has no usable file.
+   */
   async at(momentMs: number, chosen: string, ownEpochMs: number): Promise<View | undefined> {
     const parts = await this.#options.list();
     const info = parts.findLast(({ fromMs }) => fromMs <= momentMs) ?? parts[0];

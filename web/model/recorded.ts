@@ -8,8 +8,8 @@ const SAMPLES = 1_200;
 const SUMS = ['provisionedGpuMs', 'boundGpuMs', 'allocatedGpuMs', 'demandedGpuMs'] as const;
 
 /**
- * A change in GPU use: from time `at` on, the GPU-time total named `sum` grows faster by `by` per
- * ms.
+ * A change in GPU use at time `at`. `sum` names the kind of use (provisioned, bound, …), and `by`
+ * is the increase in thousandths of a GPU, or the decrease if negative.
  */
 interface Change {
   readonly at: number;
@@ -26,7 +26,7 @@ export function stretchOfRecord(history: History): Stretch {
     hosts.filter((host) => isThere(host.upAt, host.endAt, at)).length;
   const counts = [...hosts.map((host) => upAt(host.upAt)), ...levels.map((level) => level.hosts)];
   const cells = [...history.cells];
-  // Cells that go on after this part are counted in the part in which they end.
+  // Count only cells that end in this time range, so that no cell is counted in two ranges.
   const ended = cells.filter(({ endedAt }) => endedAt >= fromMs && endedAt <= untilMs);
   return {
     epochMs,
@@ -38,7 +38,7 @@ export function stretchOfRecord(history: History): Stretch {
   };
 }
 
-/** A recorded cell as it stood at `at`. */
+/** Rebuilds the status and durations that a recorded cell had at the time `at`. */
 export function rowOfRecord(past: PastCell, at: number): CellRow {
   const isOver = past.endedAt !== -1 && past.endedAt <= at;
   const hasStarted = (runSpan(past)?.[0] ?? Number.POSITIVE_INFINITY) <= at;

@@ -10,8 +10,11 @@ export const SHOWN_HAPPENINGS = 300;
 export const SHOWN_CELLS = 100;
 const STATES = { pending: 'coming', up: 'up', draining: 'draining', releasing: 'leaving' } as const;
 
+/** A request for a view of the cluster: the moment to show, and the selected notebook. */
 export interface Wanted {
-  /** the moment to show, on the scheduler's clock; not before the last event */
+  /**
+   * The moment to show, in ms on the scheduler's clock; must not precede the last replayed event.
+   */
   readonly at: number;
   readonly isPast: boolean;
   /** id of the notebook whose cells are wanted; '' for none */
@@ -67,7 +70,7 @@ export function replayView(replay: Replay, { at, isPast, chosen, earlier = [] }:
 class ReplayViewBuilder {
   readonly #replay: Replay;
   readonly #at: number;
-  /** GPUs by host, then device */
+  /** state and holder of each GPU, keyed by host id and indexed by device number */
   readonly #gpus = new Map<number, GpuView[]>();
 
   constructor(replay: Replay, at: number) {

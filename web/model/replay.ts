@@ -17,7 +17,10 @@ import { Samples } from './samples.ts';
 import type { Happening, HappeningKind } from './view.ts';
 import type { SessionRow } from './work.ts';
 
-/** An activity event with the scheduler's own ids and clock. */
+/**
+ * An event for the activity log, before the scheduler's numeric host and session ids are replaced
+ * by names, and its time is converted to wall-clock time.
+ */
 export interface RawHappening {
   readonly at: number;
   readonly kind: HappeningKind;
@@ -60,7 +63,10 @@ export class Replay {
   readonly #closedAt = new Map<number, number>();
   readonly #refused = new Map<number, Refused>();
 
-  /** @throws NbosError format-version, policy-unknown */
+  /**
+   * Creates the scheduler from a journal file's first line, restoring its snapshot if there is one.
+   * @throws NbosError format-version, policy-unknown
+   */
   constructor(start: JournalStart) {
     if (start.v > JOURNAL_VERSION)
       throw new NbosError(
@@ -92,7 +98,7 @@ export class Replay {
   }
 
   /**
-   * Applies any line but `start`.
+   * Applies one journal line: a scheduler event, or the name of a notebook or host.
    * @throws NbosError for an event that contradicts the scheduler's state
    */
   take(line: JournalLine): void {
@@ -101,7 +107,7 @@ export class Replay {
     else if (line.t === 'host') this.hostNames.set(line.host, line.id);
   }
 
-  /** Notebooks that were open at any time during this part. */
+  /** The notebooks that were open at any time in the journal lines replayed so far. */
   sessions(): SessionRow[] {
     return this.core.state.sessions.flatMap((session): SessionRow[] => {
       const closedAt = session && this.#closedAt.get(session.id);

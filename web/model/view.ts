@@ -16,7 +16,7 @@ export interface View {
   readonly unrecorded: readonly ('hosts' | 'notebooks')[];
   readonly policy: string;
   readonly totals: ViewTotals;
-  /** in order of arrival; hosts that are gone are left out */
+  /** the cluster's hosts in the order in which they were added, without those that have left */
   readonly hosts: readonly HostView[];
   /** open notebooks, in order of opening */
   readonly notebooks: readonly NotebookView[];
@@ -24,7 +24,7 @@ export interface View {
   readonly waiting: readonly CellView[];
   /** cells of the notebook that the user has selected, newest first */
   readonly cells: readonly CellView[];
-  /** events up to the shown moment, newest first; at most 300 */
+  /** the latest 300 events for the activity log up to the shown moment, newest first */
   readonly happenings: readonly Happening[];
 }
 
@@ -33,7 +33,7 @@ export interface ViewTotals {
   readonly gpus: number;
   /** GPUs that running cells hold */
   readonly boundGpus: number;
-  /** GPUs that all open notebooks would hold if each kept its own, as under `reservation` */
+  /** GPUs that the open notebooks would hold if each reserved its GPUs for as long as it is open */
   readonly demandedGpus: number;
   readonly hosts: number;
   readonly notebooks: number;
@@ -41,10 +41,13 @@ export interface ViewTotals {
   readonly waiting: number;
 }
 
+/** One host at the shown moment, with its GPUs and the notebooks that have replicas on it. */
 export interface HostView {
   readonly id: string;
   readonly state: 'coming' | 'up' | 'draining' | 'leaving';
-  /** the host has been silent briefly, and gets no new work */
+  /**
+   * True if the gateway has not heard from the host for a short time, and so gives it no new work.
+   */
   readonly isSuspect: boolean;
   readonly gpuType: string;
   readonly gpus: readonly GpuView[];
@@ -52,6 +55,7 @@ export interface HostView {
   readonly replicas: readonly string[];
 }
 
+/** One GPU at the shown moment, and the notebook that holds it. */
 export interface GpuView {
   /** `reserved`: a notebook holds the GPU between cells; `excluded`: the GPU must not be used */
   readonly state: 'free' | 'cell' | 'reserved' | 'excluded';
@@ -59,6 +63,7 @@ export interface GpuView {
   readonly notebook: string;
 }
 
+/** One open notebook at the shown moment, with its kernel's replicas and its current cell. */
 export interface NotebookView {
   /** kernel id; `#N` for another user's notebook, whose identity is hidden */
   readonly id: string;
@@ -83,6 +88,7 @@ export interface NotebookView {
   readonly moves: number;
 }
 
+/** One replica of a notebook's kernel: where it runs, and whether it is ready. */
 export interface ReplicaView {
   /** id of the replica's host; '' while the replica waits for a host */
   readonly host: string;
@@ -97,10 +103,10 @@ export interface CellView {
   /** true if the cell started, but was paused to give its GPUs to another cell */
   readonly isSuspended?: true;
   readonly status: 'waiting' | 'running' | 'completed' | 'aborted' | 'rejected';
-  /** reason code for the cell's start time or wait; see `reasonText` */
+  /** code that says why the cell waited or started at once; `reasonText` turns it into words */
   readonly reason: string;
   readonly submittedAt: number;
-  /** time of the reply; -1 until then */
+  /** when the cell ended, in ms since the epoch; -1 while the cell waits or runs */
   readonly endedAt: number;
   readonly gpus: number;
   /** host on which the cell last ran; '' if the cell has not run */
@@ -113,11 +119,13 @@ export interface CellView {
   readonly refusals: readonly RefusalView[];
 }
 
+/** The time that a cell spent in one phase, such as queueing or running. */
 export interface StepView {
   readonly step: DelayStep | RunStep;
   readonly ms: number;
 }
 
+/** A host that could not run a waiting cell, and the reason. */
 export interface RefusalView {
   readonly host: string;
   readonly why: Refusal;
@@ -127,7 +135,7 @@ export interface RefusalView {
 
 /** An event of the activity log. Fields that do not apply are '' or -1. */
 export interface Happening {
-  /** sequence number, used as a list key */
+  /** the event's sequence number, which is its key when the activity log is rendered */
   readonly number: number;
   readonly at: number;
   readonly kind: HappeningKind;
@@ -141,17 +149,18 @@ export interface Happening {
   readonly detail: string;
 }
 
+/** The types of events in the dashboard's activity log. */
 export type HappeningKind =
   | 'host-up'
   /** a host has left the cluster; `detail` is `released` or `lost` */
   | 'host-down'
-  /** the host has been silent briefly */
+  /** the gateway has not heard from a host for a short time, but does not yet count it as lost */
   | 'host-suspect'
   | 'opened'
   | 'closed'
   /** a cell begins to wait; `detail` is the reason code */
   | 'wait'
-  /** a replica moves to `host` for the cell */
+  /** a replica of the notebook's kernel moves to `host`, so that a cell can run there */
   | 'migrate'
   | 'start'
   /** a cell has ended; `detail` is `completed`, `aborted` or `rejected` */

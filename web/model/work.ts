@@ -3,7 +3,7 @@ import type { ResourceVector } from '../../core/state/resources.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import type { CellRow } from './cell-rows.ts';
 
-/** A notebook that was open in a part of the journal. Times are the scheduler's. */
+/** A notebook's lifetime and requested resources. Times are in ms on the scheduler's clock. */
 export interface SessionRow {
   readonly session: number;
   readonly openedAt: number;
@@ -13,13 +13,16 @@ export interface SessionRow {
   readonly gpuType: string;
 }
 
-/** What users did in one part of a journal. */
+/**
+ * The notebooks that were open, and the cells that ended, in the time range of one journal file.
+ */
 export interface Work {
   readonly epochMs: number;
   readonly sessions: readonly SessionRow[];
   readonly cells: readonly CellRow[];
 }
 
+/** Recorded notebooks and cells, converted to input for a what-if simulation. */
 export interface WorkTrace {
   readonly trace: Trace;
   /**
@@ -31,7 +34,9 @@ export interface WorkTrace {
 }
 
 interface Notebook extends SessionRow {
-  /** the notebook's completed cells; add `shift` to their journal times to get trace times */
+  /**
+   * The notebook's completed cells; adding `shift` to their times gives ms since the trace's start.
+   */
   readonly cells: CellRow[];
   readonly shift: number;
 }
@@ -75,7 +80,7 @@ export function traceOf(
       const runMs = cell.steps[STEP.run]!;
       submitMs[next] = Math.max(openedAt, cell.submittedAt + shift - addedMs);
       durationMs[next] = runMs;
-      // Rows keep only a cell's GPU count; other resources come from the notebook.
+      // Only the GPU count is known for each cell. Take CPU and memory from the notebook's request.
       const isSame = cell.gpuMillis === gpuMillis;
       gpuMillis = cell.gpuMillis;
       shape[next] = isSame ? shape[next - 1]! : shapeOf({ ...need, gpuMillis });

@@ -101,12 +101,18 @@ async function ownCode(): Promise<string> {
   return (await fetch(location.href, { cache: 'no-store' })).text();
 }
 
-/** This script's text when the page was opened, fetched at the first heartbeat. */
+/**
+ * The source code of this worker, fetched at the gateway's first heartbeat. It is compared with the
+ * served code after a gateway restart, to detect an upgrade.
+ */
 let code: Promise<string> | undefined;
 let epochMs = 0;
 const batchQueue = pLimit(1);
 
-/** Processes a batch of lines. Calls are queued to keep their order while a policy loads. */
+/**
+ * Applies a batch of streamed journal lines. The caller queues the batches, so that they stay in
+ * order while this function downloads a custom policy.
+ */
 async function take(part: string, data: string): Promise<void> {
   try {
     const lines = JSON.parse(data) as PageLine[];

@@ -39,7 +39,10 @@ export function hours(ms: number): string {
 
 const SHOWN = ['thinking', 'waiting', 'running', 'moved'] as const;
 
-/** A timeline for each session. Active states are drawn as thicker lines. */
+/**
+ * Draws a timeline for each session of a replayed trace, which shows when the session's user was
+ * thinking, and when its cells waited or ran.
+ */
 export function Sessions({ rows = {}, sessions }: Workload) {
   const all = Object.entries(rows);
   const opened = all.filter(([, { letters }]) => letters.trim() !== '');

@@ -13,7 +13,7 @@ const EVERY_MS = 1_000;
 
 export const list = signal<readonly Workload[]>([]);
 export const traces = signal<readonly TraceFile[]>([]);
-/** the workload whose sessions are shown; '' for none */
+/** name of the trace replay (workload) whose details are shown; '' for none */
 export const shown = signal('');
 export const details = signal<Workload | undefined>(undefined);
 /** error message of the last request; '' if it succeeded */
@@ -64,6 +64,7 @@ async function ask<T>(method: string, path: string, body?: object): Promise<T | 
   return isTaken ? (told as T) : undefined;
 }
 
+/** Asks the gateway to start replaying a trace. Resolves with false if the request fails. */
 export async function start(wanted: StartWorkload): Promise<boolean> {
   const workload = await ask<Workload>('POST', 'nbos/workloads', wanted);
   if (workload === undefined) return false;
@@ -72,6 +73,7 @@ export async function start(wanted: StartWorkload): Promise<boolean> {
   return true;
 }
 
+/** Asks the gateway to pause, resume, stop or change the speed of a trace replay. */
 export async function change(name: string, wanted: ChangeWorkload): Promise<void> {
   const changed = await ask<Workload>('PATCH', at(name), wanted);
   if (changed === undefined) return;

@@ -1,4 +1,7 @@
-/** An SVG path with a horizontal segment for each stretch of consecutive `letter`s in `letters`. */
+/**
+ * Builds the SVG path for one state of a session's timeline. `letters` has one state code per time
+ * slot, and the path has a horizontal segment wherever that code is `letter`.
+ */
 export function runsOf(letters: string, letter: string): string {
   let path = '';
   for (let at = letters.indexOf(letter); at !== -1; ) {

@@ -129,7 +129,7 @@ function Chosen() {
           onChange={({ currentTarget }) => {
             const [file] = currentTarget.files ?? [];
             if (file === undefined) return;
-            // Deselect the previous trace: the check result will be about the new file.
+            // Deselect the previous trace: the validation result shown next is for the upload.
             choose('');
             void upload(file).then((name) => name !== undefined && choose(name));
           }}
@@ -139,7 +139,9 @@ function Chosen() {
   );
 }
 
-/** Generates a synthetic trace, modelled on published ones, from three numbers. */
+/**
+ * Form fields that generate a synthetic trace from a notebook count, a length and a pause factor.
+ */
 function MadeUp() {
   const make = async (): Promise<void> => {
     const { sessions, hours, pauses } = madeUp.value;

@@ -5,7 +5,9 @@ import { change, details, followWorkloads, list, refusal, remove, shown } from '
 import { Speed } from './speed.tsx';
 import { Start } from './start.tsx';
 
-/** Traces that are played on the cluster; for admins only. */
+/**
+ * The dashboard section in which administrators start and watch replays of traces on the cluster.
+ */
 export function Workloads() {
   if (status.value?.user?.admin !== true) return null;
   followWorkloads();

@@ -20,6 +20,7 @@ import {
 } from '../../arguments.ts';
 import { connect, connectToKernel } from './inspect-actions.ts';
 
+/** `nbos migrate`: moves one replica of a kernel to another host. */
 export async function migrateReplica(given: Arguments): Promise<void> {
   const { client, kernel } = await connectToKernel(given);
   const replica = textOf(given, 'replica');
@@ -35,6 +36,7 @@ export async function migrateReplica(given: Arguments): Promise<void> {
   );
 }
 
+/** `nbos sleep`: hibernates a kernel, which ends its processes but keeps its saved variables. */
 export async function putToSleep(given: Arguments): Promise<void> {
   const { client, kernel } = await connectToKernel(given);
   await client.sleep(kernel.id, { force: isSet(given, 'force') });
@@ -44,6 +46,7 @@ export async function putToSleep(given: Arguments): Promise<void> {
 
 const UUID = /^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/;
 
+/** `nbos recover`: rebuilds a kernel from one surviving replica, or from the state store. */
 export async function recoverKernel(given: Arguments): Promise<void> {
   const from = demandedText(given, 'from');
   const client = connect();
@@ -58,7 +61,10 @@ export async function recoverKernel(given: Arguments): Promise<void> {
   printResult(given, `${id}: ${text}`, answer);
 }
 
-/** A kernel that exists only in the store is not listed, so it must be given by its full id. */
+/**
+ * Resolves the KERNEL argument of `nbos recover` to a kernel id. With `--from store`, a full UUID
+ * is accepted without a lookup: the gateway does not list kernels that exist only in the store.
+ */
 async function recoveredId(
   given: Arguments,
   client: AdminClient,
@@ -112,6 +118,7 @@ async function kernelId(given: Arguments, client: AdminClient): Promise<string> 
 /** Length of an ISO date such as 2026-11-23. */
 const DATE_CHARS = 10;
 
+/** `nbos token add`: creates an access token for a user, and prints it. */
 export async function addToken(given: Arguments): Promise<void> {
   const days = numberOf(given, 'days');
   const [name, label] = [demandedText(given, 'name'), textOf(given, 'label')];
@@ -127,6 +134,7 @@ function describedUser({ name, admin, endsAt = '', folders, isFolderFound }: Tok
   return `${who}, has ${folders.map((each) => `${each}/`).join(' and ')} of the workspace${found}`;
 }
 
+/** `nbos token list`: prints the user, label and validity period of each access token. */
 export async function listTokens(given: Arguments): Promise<void> {
   const records = await connect().tokens();
   const rows = records.map(({ name, label = '', admin, createdAt, endsAt = 'no end' }) => [
@@ -139,6 +147,7 @@ export async function listTokens(given: Arguments): Promise<void> {
   printResult(given, textTable(['user', 'label', 'admin', 'since', 'until'], rows), records);
 }
 
+/** `nbos token remove`: removes a user, or with `--label` revokes only one of the user's tokens. */
 export async function removeToken(given: Arguments): Promise<void> {
   const name = demandedText(given, 'name');
   const label = textOf(given, 'label');
@@ -168,6 +177,7 @@ export async function removeToken(given: Arguments): Promise<void> {
   );
 }
 
+/** `nbos token release`: frees a user name, so that another person can get it. */
 export async function releaseName(given: Arguments): Promise<void> {
   const name = demandedText(given, 'name');
   const keepsFiles = isSet(given, 'keep-files');
@@ -222,7 +232,10 @@ function processOf(kernel: KernelStatus): number {
   );
 }
 
-/** A process's directory and environment, from /proc. Outside Linux, those of this command. */
+/**
+ * Reads the working directory and environment of process `pid` from /proc. Outside Linux, returns
+ * the working directory and environment of the current process instead.
+ */
 function placeOf(pid: number): { cwd: string; env: NodeJS.ProcessEnv } {
   if (process.platform !== 'linux') return { cwd: process.cwd(), env: process.env };
   try {

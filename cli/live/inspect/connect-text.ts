@@ -1,19 +1,21 @@
 import { pathSecret } from '../../../live/gateway/users.ts';
 import type { ClusterFile } from '../options/cluster-file.ts';
 
+/** The facts about a started gateway that its startup message tells the user. */
 export interface Connectable {
   url: string;
   token: string;
   cluster: ClusterFile;
   replicas: number;
   data: string;
-  /** address at which remote hosts join; '' or omitted if none can */
+  /** gateway address at which hosts on other machines join; '' or omitted if they cannot join */
   joins?: string;
 }
 
 /**
- * Jupyter Server sends us a notebook's path only if JPY_SESSION_NAME is allowed. By default it
- * gives up on an unreachable gateway after half a minute; 1000 retries last eight hours.
+ * Environment variables for a Jupyter Server that uses our gateway. The first makes the server send
+ * us each notebook's path. The second makes the server retry an unreachable gateway for eight hours
+ * instead of half a minute.
  */
 const GATEWAY_SETTINGS =
   'JUPYTER_GATEWAY_ALLOWED_ENVS=JPY_SESSION_NAME JUPYTER_GATEWAY_RETRY_MAX=1000';

@@ -37,6 +37,7 @@ export async function connectToKernel(
   return { client, kernel: kernelNamed(kernels, demandedText(given, 'kernel')) };
 }
 
+/** `nbos status`: prints the hosts, kernels and replicas, once or with `--watch` every second. */
 export async function showStatus(given: Arguments): Promise<void> {
   const client = connect();
   if (!isSet(given, 'watch')) {
@@ -76,6 +77,7 @@ export async function showHosts(given: Arguments): Promise<void> {
   printResult(given, hostsText(hosts), hosts);
 }
 
+/** `nbos kernels`: prints a table of the kernels with their hosts and states. */
 export async function showKernels(given: Arguments): Promise<void> {
   const { kernels } = await connect().status();
   printResult(given, kernels.length === 0 ? 'no kernels' : kernelsText(kernels), kernels);

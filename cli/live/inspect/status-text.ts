@@ -82,7 +82,7 @@ function storeText({ store, state, replicas, saving }: KernelStatus): string {
   return `unsaved ${formatDuration(store.behindMs)}${waiting}`;
 }
 
-/** The replicas' hosts, with a * after the executor's. */
+/** Lists the hosts of a kernel's replicas. A * marks the host whose replica runs the cells. */
 function placesOf({ replicas, executor }: KernelStatus): string {
   if (replicas.length === 0) return '-';
   return replicas.map(({ id, host }) => (id === executor ? `${host}*` : host)).join(' ');

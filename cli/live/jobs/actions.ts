@@ -69,8 +69,9 @@ function workOf(given: Arguments): Partial<JobRequest> {
 }
 
 /**
- * The largest number of GPUs that any cell of the notebook requests. Undefined if the file is
- * unreadable, or if some cells use the default number and no other cell needs a whole GPU.
+ * The largest number of GPUs that any cell of the notebook requests. Returns undefined, which
+ * selects the gateway's default, if the file is unreadable, or if some cells request no specific
+ * number and all others request less than one GPU.
  */
 function gpusOfNotebook(path: string): number | undefined {
   let sources: string[];
@@ -79,7 +80,8 @@ function gpusOfNotebook(path: string): number | undefined {
     const code = cells.filter((cell) => cell['cell_type'] === 'code');
     sources = code.map((cell) => [cell['source']].flat().join(''));
   } catch {
-    // The file may exist only on the hosts. The job reports a missing or damaged one.
+    // Ignore the error: the notebook may exist only on the hosts. If it is really missing or
+    // damaged, the job itself reports that.
     return undefined;
   }
   let usual: number | 'default' = 'default';
@@ -139,6 +141,7 @@ export async function showLogs(given: Arguments): Promise<void> {
   if (follows) process.exitCode = code;
 }
 
+/** `nbos jobs`: prints a table of the batch jobs, or of the one job whose id is given. */
 export async function listJobs(given: Arguments): Promise<void> {
   const id = textOf(given, 'job');
   const path = id === undefined ? '/nbos/jobs' : pathOf(id);
@@ -146,6 +149,7 @@ export async function listJobs(given: Arguments): Promise<void> {
   printResult(given, jobsText([answer].flat()), answer);
 }
 
+/** `nbos cancel`: asks the gateway to cancel the given jobs, and prints the state of each. */
 export async function cancelJobs(given: Arguments): Promise<void> {
   const client = new AdminClient(findSystem());
   const paths = wordsOf(given, 'jobs').map(pathOf);

@@ -71,7 +71,8 @@ export async function attach(
     void report(job.stop('interrupt'));
   });
   process.removeAllListeners('SIGTERM').once('SIGTERM', cancel);
-  // A closed pipe ends the job, as in `nbos run -- yes | head`. A lost terminal does not.
+  // Cancel the job when stdout's reader closes the pipe, as in `nbos run -- yes | head`. Other
+  // write errors, such as a lost terminal, cancel only an interactive shell.
   process.stdout.removeAllListeners('error').on('error', (error: NodeJS.ErrnoException) => {
     if (error.code === 'EPIPE' || input === 'terminal') cancel();
     else throw error;

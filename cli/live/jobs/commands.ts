@@ -15,6 +15,7 @@ export const JOB_FLAGS: OptionTable = {
   cwd: word('working directory, absolute or relative to the workspace (default: the current one)'),
 };
 
+/** Adds the batch job commands `nbos run`, `nbos jobs` and `nbos cancel`. */
 export function addJobCommands(program: Program): void {
   addCommand(
     program,

@@ -18,7 +18,7 @@ const INPUT_RETRY_MS = 50;
 /** The CLI's handle on a job of the gateway. Retries requests while the gateway is unreachable. */
 export class RemoteJob {
   readonly id: string;
-  /** whether output was dropped from the log before this command could print it */
+  /** true if the gateway dropped some of the job's output before this command could print it */
   hasMissedOutput = false;
   readonly #client: AdminClient;
   readonly #given: Arguments;
@@ -33,7 +33,7 @@ export class RemoteJob {
     if (!isSet(this.#given, 'quiet')) process.stderr.write(`NotebookOS: ${text}\n`);
   }
 
-  /** Prints the log up to its present end, or with `follows` until the job has ended. */
+  /** Prints the job's output so far. With `follows`, keeps printing until the job has ended. */
   async print(follows: boolean, onStatus?: (job: JobStatus) => void): Promise<JobStatus> {
     let [from, until, told] = [0, Number.POSITIVE_INFINITY, ''];
     for (;;) {

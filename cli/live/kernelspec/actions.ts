@@ -12,9 +12,12 @@ import { followRenames } from './renames.ts';
 
 /** Names that Jupyter accepts for a kernelspec. */
 const NAME = /^[A-Za-z0-9._-]+$/;
-/** How often the relay checks that the client that started it is still alive. */
+/** Interval at which this process checks that its parent, the Jupyter client, is still alive. */
 const PARENT_MS = 1_000;
-/** How long the relay waits for the gateway, so that open notebooks survive a same-day restart. */
+/**
+ * How long `nbos kernelspec run` waits for an unreachable gateway. Eight hours let open notebooks
+ * survive if the gateway is restarted within the working day.
+ */
 export const AWAY_MS = 8 * 3_600_000;
 
 function namedFolder(given: Arguments): { name: string; folder: string } {
@@ -27,7 +30,10 @@ function namedFolder(given: Arguments): { name: string; folder: string } {
   return { name, folder: join(jupyterFolder(textOf(given, 'prefix')), 'kernels', name) };
 }
 
-/** `nbos kernelspec install`: writes a kernelspec that starts the relay (see `runRelay`). */
+/**
+ * `nbos kernelspec install`: writes a Jupyter kernelspec whose program, `nbos kernelspec run`,
+ * forwards a local client's messages to a kernel on the gateway.
+ */
 export async function installKernelspec(given: Arguments): Promise<void> {
   const { name, folder } = namedFolder(given);
   const spec = textOf(given, 'spec') ?? '';
@@ -49,7 +55,8 @@ export async function installKernelspec(given: Arguments): Promise<void> {
     // `nbos_relay` tells a gateway not to offer this kernelspec, whose kernels would only connect
     // back to the gateway.
     metadata: { debugger: described.hasDebugger, nbos_relay: true },
-    // Without NBOS_URL, each kernel start finds the user's newest running system.
+    // Pin the kernelspec to the gateway in NBOS_URL, if set. Otherwise each new kernel connects to
+    // the running gateway that this user started last.
     env: url ? { NBOS_URL: url } : {},
   };
   try {
@@ -98,6 +105,7 @@ async function describedSpec(
   return { name, language, hasDebugger: metadata?.debugger === true };
 }
 
+/** `nbos kernelspec uninstall`: deletes the kernelspec from Jupyter's data directory. */
 export function uninstallKernelspec(given: Arguments): Promise<void> {
   const { name, folder } = namedFolder(given);
   if (!statSync(folder, { throwIfNoEntry: false })?.isDirectory())

@@ -48,6 +48,7 @@ export function installExtension(given: Arguments): void {
   printResult(given, `${folder}: installed; reload the page of JupyterLab or Notebook`, { folder });
 }
 
+/** `nbos extension uninstall`: deletes the JupyterLab extension from Jupyter's data directory. */
 export function uninstallExtension(given: Arguments): void {
   const folder = folderOf(given);
   if (!existsSync(folder))

@@ -1,7 +1,10 @@
 import { homedir } from 'node:os';
 import { join, resolve } from 'node:path';
 
-/** Where Jupyter looks for kernelspecs and extensions: below a prefix, or of this user. */
+/**
+ * The directory in which Jupyter looks for kernelspecs and extensions: PREFIX/share/jupyter if a
+ * prefix is given, else the current user's Jupyter data directory.
+ */
 export function jupyterFolder(prefix: string | undefined, env = process.env): string {
   if (prefix !== undefined) return join(resolve(prefix), 'share', 'jupyter');
   if (env['JUPYTER_DATA_DIR']) return env['JUPYTER_DATA_DIR'];

@@ -19,7 +19,7 @@ export interface ConnectionFile {
   hb_port: number;
 }
 
-/** The remote kernel behind a relay. */
+/** The kernel on the gateway to which a Relay forwards the local Jupyter client's messages. */
 export interface Relayed {
   readonly session: string;
   send(channel: Channel, message: JupyterMessage): void;
@@ -186,7 +186,8 @@ export class Relay {
     }
     const parent = parseHeader(message.parent)?.msg_id ?? '';
     const identities = this.#senders.get(parent);
-    // The reply is for another client of the kernel, or for a request from before a restart.
+    // Drop a reply to a request that this relay does not know. The request came from another client
+    // of the kernel, or was sent before a restart.
     if (identities === undefined) return;
     const socket = { shell: this.#shell, control: this.#control, stdin: this.#stdin }[channel];
     this.#send(socket, zmqFrames(message, key, identities));
@@ -220,7 +221,10 @@ function endpointOf({ transport, ip }: ConnectionFile, port: number): string {
   return transport === 'ipc' ? `ipc://${ip}-${port}` : `tcp://${ip}:${port}`;
 }
 
-/** @throws NbosError file-not-found, file-corrupt */
+/**
+ * Reads and validates the connection file in which a Jupyter client lists a kernel's ports.
+ * @throws NbosError file-not-found, file-corrupt
+ */
 export function readConnectionFile(path: string): ConnectionFile {
   let text: string;
   try {

@@ -20,7 +20,7 @@ const WORDS = z.array(z.string());
 const HOST = z.strictObject({
   id: z.string().regex(/^[A-Za-z0-9_-]{1,32}$/),
   gpus: z.int().min(0),
-  /** character devices or NVIDIA uuids; left out for simulated GPUs */
+  /** the host's GPUs, as device file paths or NVIDIA UUIDs; omitted for simulated GPUs */
   devices: z.array(z.string().min(1)).exactOptional(),
 });
 export type HostOfCluster = z.infer<typeof HOST>;
@@ -48,7 +48,7 @@ const SITE_IN_USE = z.object({
   overruled: WORDS,
   /** names of settings removed from the site file; absent in a cluster.json of older versions */
   deleted: WORDS.optional(),
-  /** the --set arguments, which overrode the file's options */
+  /** the key=value arguments of --set, which override the options in the site file */
   set: WORDS,
 });
 export type SiteInUse = z.infer<typeof SITE_IN_USE>;
@@ -62,7 +62,10 @@ const CLUSTER = z.object({
   site: SITE_IN_USE.exactOptional(),
   /** TCP port on which the gateway listens for agents */
   linkPort: z.int().min(1).max(65_535),
-  /** listen address, host limit and most GPUs per host for remote hosts; absent if none may join */
+  /**
+   * Settings for hosts that join from other machines: the gateway's listen address, the maximum
+   * number of hosts, and the maximum GPUs per host. Absent if no such host may join.
+   */
   joins: z
     .object({ host: z.string().min(1), most: z.int().min(1), gpusPerHost: z.int().min(0) })
     .exactOptional(),
@@ -71,9 +74,9 @@ const CLUSTER = z.object({
   policy: z.string().min(1),
   /** scheduler options that override the defaults of the policy and of live systems */
   config: z.record(z.string(), z.unknown()).transform((options) => options as PartialConfig),
-  /** explicitly set limits of the gateway and hosts */
+  /** timeouts, sizes and quotas of the gateway and hosts that the operator set, by option name */
   limits: z.record(z.string(), z.number()).default({}),
-  /** path of the interpreter; '' to look for one */
+  /** path of the Python interpreter that runs kernels; '' to search for an interpreter */
   python: z.string(),
   kernelEnv: WORDS.default([]),
   /** name of the default kernelspec; '' lets the gateway choose */
@@ -81,7 +84,7 @@ const CLUSTER = z.object({
   workspace: z.string(),
   /** URL of the kernel state store; '' for DATA/store, 'none' to run without a store */
   store: z.string().default(''),
-  /** the store that each joined host last reported, without credentials */
+  /** by host id: URL of the kernel state store that the host last reported, without credentials */
   hostStores: z.record(z.string(), z.string()).exactOptional(),
   enableFaults: z.boolean(),
   moveEveryCell: z.boolean().default(false),
@@ -98,6 +101,7 @@ const CLUSTER = z.object({
   /** failover settings for a pair of gateways; absent if this is the only gateway */
   second: SECOND_SHAPE.exactOptional(),
 });
+/** The content of cluster.json: the settings that a gateway keeps between starts. */
 export type ClusterFile = z.infer<typeof CLUSTER>;
 
 /** The absolute data directory: `given` (--data), else ${XDG_DATA_HOME:-~/.local/share}/nbos. */
@@ -138,7 +142,10 @@ export function readCluster(data: string): ClusterFile | undefined {
   );
 }
 
-/** @throws NbosError file-unwritable */
+/**
+ * Writes cluster.json, and creates the data directory if it is missing.
+ * @throws NbosError file-unwritable
+ */
 export function writeCluster(data: string, cluster: ClusterFile): void {
   makeFolder(data, 0o700);
   writeWholeFile(fileOf(data), textOf(cluster));

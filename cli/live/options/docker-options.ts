@@ -33,8 +33,8 @@ const USER = /^\d+:\d+$/;
 const MOUNT = /^(nfs:[^:/]+:\/.*|volume:[A-Za-z0-9][\w.-]*)$/;
 
 /**
- * Container settings: the given ones, over those of the previous start. Undefined if kernels run as
- * plain processes.
+ * Merges the container settings given for this start into those of the previous start (`before`).
+ * Returns undefined if kernels run as plain processes.
  * @throws NbosError usage
  */
 export function describedDocker(
@@ -96,6 +96,7 @@ export function checkWorkspace(docker: DockerSettings, workspace: string, log: L
   );
 }
 
+/** The settings that a host needs to run its kernels in containers. */
 export interface ContainerInputs {
   docker: DockerSettings;
   workspace: string;
@@ -104,13 +105,13 @@ export interface ContainerInputs {
   /** the gateway's public key, which distinguishes this system's containers from others */
   gateway: string;
   gpus: GpuAccess | undefined;
-  /** the host's folder of logs and blobs */
+  /** the host's data directory, which holds its kernels' Raft logs and saved variables */
   folder: string;
   /** folders hidden from kernels, even if they are inside the workspace */
   hidden: readonly string[];
-  /** variable names from --kernel-env */
+  /** names of the environment variables that kernels inherit from the agent (--kernel-env) */
   kernelEnv: readonly string[];
-  /** the live system's limits that were set explicitly */
+  /** timeouts and other limits that the operator set, by option name */
   limits: GivenLimits;
   log: Logger;
 }

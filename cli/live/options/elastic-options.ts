@@ -5,7 +5,7 @@ import { NONE, type Settings } from '../settings/settings.ts';
 
 /** Autoscaling settings of a live system. */
 export interface Elastic {
-  /** fewest hosts in use */
+  /** minimum number of hosts that autoscaling keeps in use */
   minHosts: number;
   /** absolute path of the program that starts and stops hosts; '' if hosts stay connected */
   command: string;
@@ -14,8 +14,8 @@ export interface Elastic {
 export const ELASTIC_SHAPE = z.object({ minHosts: z.int().min(0), command: z.string() });
 
 /**
- * Autoscaling settings for a system of at most `most` hosts: the given ones, over those of the
- * previous start. Undefined if all hosts are always in use.
+ * Merges the autoscaling settings given for this start into those of the previous start (`before`).
+ * `most` is the maximum number of hosts. Returns undefined if autoscaling is off.
  * @throws NbosError usage
  */
 export function describedElastic(

@@ -12,7 +12,7 @@ import type { Settings } from '../settings/settings.ts';
 /** A host's GPUs, as passed to its agent. */
 export interface HostGpus {
   capacity: Capacity;
-  /** undefined for simulated GPUs, which have no devices */
+  /** controls kernels' access to the host's GPU devices; undefined if the GPUs are simulated */
   gpuAccess: GpuAccess | undefined;
 }
 

@@ -92,8 +92,9 @@ export function checkGrants(
         'Add the section "accounts", or name users.',
       );
   const written = Object.values(datasets).flatMap(({ path, writable }) => (writable ? [path] : []));
-  // Without Unix accounts, treat the whole workspace as writable by users. With accounts, root may
-  // own directories in the workspace, so the hosts check the actual permissions.
+  // `written` lists the directories in which a user could replace a data set by a symlink. Without
+  // per-user Unix accounts, that includes the whole workspace. With accounts, root may own parts of
+  // the workspace, so the hosts check the actual permissions instead.
   if (accounts === undefined) written.push(workspace);
   for (const [name, { path }] of hasProcesses ? [] : Object.entries(datasets)) {
     const open = written.find((folder) => isIn(dirname(path), folder));

@@ -31,7 +31,10 @@ export function describedKernelEnv(given: Settings): string[] | undefined {
   );
 }
 
-/** Tells the operator of variables that kernels of this host will not have. */
+/**
+ * Logs each environment variable that kernels on this host will lack, either because --kernel-env
+ * names a variable that is not set, or because the variable holds a password.
+ */
 export function checkKernelEnv(named: readonly string[], log: Logger, outer = process.env): void {
   // Log as errors: warnings do not reach the terminal.
   for (const name of named.filter((each) => outer[each] === undefined))

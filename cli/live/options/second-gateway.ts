@@ -16,8 +16,8 @@ export const SECOND_SHAPE = z.object({ voters: z.array(z.string()).min(3), other
 const HOST = /^[A-Za-z0-9_-]{1,32}$/;
 
 /**
- * Failover settings: the given ones, over those of the previous start. Undefined for a single
- * gateway.
+ * Merges the failover settings given for this start into those of the previous start (`before`).
+ * Returns undefined if there is no second gateway.
  * @throws NbosError usage
  */
 export function describedSecond(

@@ -41,8 +41,8 @@ const MOST_HOSTS = 16;
 export const NO_STORE = 'none';
 
 /**
- * Builds the system's description from the given settings. Settings that are not given keep the
- * values stored in the data directory.
+ * Builds the content of cluster.json for this start of the gateway. Settings that are not given
+ * keep the values that the previous start stored in the data directory.
  * @throws NbosError usage, config-unknown-key, config-bad-value, file-corrupt, gpu-device-invalid
  */
 export async function describedCluster(given: Settings, data: string): Promise<ClusterFile> {
@@ -131,7 +131,10 @@ export async function kernelStoreOf(
   return kernelStoreAt(url, await sealOf(join(data, 'keys')), limits);
 }
 
-/** Like `kernelStoreOf`, for a joined host, whose encryption key comes from its key file. */
+/**
+ * Opens the kernel state store at `url`, with `seal` to encrypt its content. Returns undefined if
+ * `url` is 'none'.
+ */
 export function kernelStoreAt(
   url: string,
   seal: Seal,
@@ -159,7 +162,10 @@ async function describedHosts(
   });
 }
 
-/** @throws NbosError file-not-found */
+/**
+ * Resolves the --traces directories to absolute paths, and checks that they exist.
+ * @throws NbosError file-not-found
+ */
 function describedTraces(given: Settings): string[] | undefined {
   if (given.traces === undefined) return undefined;
   const folders = given.traces.map((folder) => resolve(folder));
@@ -255,7 +261,10 @@ export function describedTls(given: Settings): { cert: string; key: string } | u
   return { cert: pem('--tls-cert', cert), key: pem('--tls-key', key) };
 }
 
-/** --url without a slash at its end. @throws NbosError usage */
+/**
+ * Validates the gateway's public URL (--url), and returns it without a trailing slash.
+ * @throws NbosError usage
+ */
 export function describedUrl(given: Settings): string | undefined {
   const text = given.url;
   if (text === undefined) return undefined;

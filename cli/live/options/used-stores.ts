@@ -13,7 +13,10 @@ export function usedStores(data: string, { hosts, hostStores = {}, store }: Clus
   return [...new Set(urls)].filter((url) => url !== NO_STORE);
 }
 
-/** A note that lists the hosts whose store is only assumed; '' if there are none. */
+/**
+ * A note that lists the joined hosts which have not reported their state store, and are therefore
+ * assumed to use the gateway's --store. Returns '' if there are no such hosts.
+ */
 export function assumedStores({ joins, hosts, hostStores = {} }: ClusterFile): string {
   const silent = hosts.filter(({ id }) => !Object.hasOwn(hostStores, id)).map(({ id }) => id);
   if (joins === undefined || silent.length === 0) return '';

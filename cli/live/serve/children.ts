@@ -19,7 +19,7 @@ export const CHILD_END_MS = 60_000;
 export interface Child {
   readonly name: string;
   readonly pid: number;
-  /** resolves with the exit code, signal or spawn error, as text */
+  /** resolves when the child process ends, with its exit code, signal or spawn error as text */
   readonly ended: Promise<string>;
   /** Sends SIGTERM, then SIGKILL if the grace period runs out. */
   stop(): Promise<void>;

@@ -24,7 +24,7 @@ export function freshSpecs<Specs extends KernelSpecs & { problems: string[] }>(
       const found = await find();
       for (const problem of found.problems) if (!told.has(problem)) log.warn(problem);
       for (const problem of found.problems) told.add(problem);
-      // The default kernelspec never changes.
+      // Keep the default kernelspec fixed. If the new list lacks it, keep the whole previous list.
       return found.specs[before.default] === undefined
         ? before
         : { ...found, default: before.default };

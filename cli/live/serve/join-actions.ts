@@ -137,11 +137,15 @@ async function startJoined(
   });
 }
 
-/** @throws NbosError file-unwritable */
+/**
+ * Resolves the workspace to an absolute path, and creates the directory if it is missing.
+ * @throws NbosError file-unwritable
+ */
 function workspaceOf(given: string | undefined): string {
   const workspace = resolve(given ?? process.cwd());
   try {
-    // Only warn: with --workspace-mount the host itself needs no files there.
+    // A missing workspace is only a warning: with --workspace-mount, containers mount the workspace
+    // themselves and do not use this directory.
     if (mkdirSync(workspace, { recursive: true }) !== undefined)
       process.stderr.write(
         `nbos: the workspace ${workspace} was missing and is empty now. Is it mounted?\n`,

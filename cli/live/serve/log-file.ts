@@ -8,7 +8,7 @@ import {
   writeSync,
 } from 'node:fs';
 
-/** Buffer limit for a slow disk or reader. Further lines are dropped. */
+/** Maximum bytes of log lines that wait for a slow disk or pipe. Further lines are dropped. */
 export const MOST_WAITING_BYTES = 8e6;
 
 /**
@@ -70,7 +70,7 @@ export class LogFile {
   }
 }
 
-/** Swallows errors, since there is nowhere to log them. */
+/** Runs `work` and returns whether it succeeded. Errors of the log file itself cannot be logged. */
 function succeeds(work: () => void): boolean {
   try {
     work();

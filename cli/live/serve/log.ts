@@ -29,7 +29,7 @@ export function openLog(data: string, name: string, { logMb = AGENT_LIMITS.logMb
     pino.multistream(streams),
   );
   if (process.listenerCount('unhandledRejection') === 0) {
-    // Stderr may be a file on a full disk, or a pipe whose reader has left.
+    // Ignore write errors on stderr, which may be a file on a full disk or a closed pipe.
     process.stderr.on('error', () => undefined);
     process.on('unhandledRejection', (error) =>
       log.error({ err: error }, 'something failed that nobody had waited for'),
@@ -50,7 +50,10 @@ function loggedError(error: Error): unknown {
 
 const ALOUD = { level: 'error' as const, stream: { write: writeLine } };
 
-/** @throws NbosError file-unwritable */
+/**
+ * Opens DATA/logs/NAME.ndjson for appending. The file is rotated when it exceeds `mostBytes`.
+ * @throws NbosError file-unwritable
+ */
 function openFile(data: string, name: string, mostBytes: number): LogFile {
   const folder = join(data, 'logs');
   const file = join(folder, `${name}.ndjson`);

@@ -23,14 +23,15 @@ import { runtimeFolder } from '../options/runtime-folder.ts';
 import { kernelStoreOf } from '../options/system-options.ts';
 import { workspaceFolder } from '../options/workspace-folder.ts';
 
+/** The inputs for starting the agent of a host that shares the gateway's data directory. */
 export interface AgentPlace {
   data: string;
   cluster: ClusterFile;
   host: ClusterFile['hosts'][number];
   log: Logger;
-  /** the system's other components in this process */
+  /** in-memory transport to a gateway and other agents that run in this same process */
   nearby?: Nearby | undefined;
-  /** factory for kernels; by default, chosen from the cluster's settings */
+  /** creates the kernels' processes or containers; by default, chosen from `cluster.docker` */
   runtimes?: RuntimeFactory;
 }
 

@@ -60,6 +60,7 @@ import { openLog } from './log.ts';
 
 type Specs = KernelSpecs & Pick<InstalledSpecs, 'problems'>;
 
+/** A gateway that this process has started: how to connect to it, and how to stop it. */
 export interface RunningGateway {
   readonly url: string;
   readonly token: string;
@@ -237,7 +238,7 @@ async function staying(
   own?: { uid: number; gid: number },
 ) {
   const { workspace, docker, joins } = cluster;
-  // Joined hosts check their own workspace.
+  // Check the workspace's permissions only for local hosts. Remote hosts run this check themselves.
   if (docker !== undefined && joins === undefined && !own) checkWorkspace(docker, workspace, log);
   if (!leavesRoot(cluster)) {
     if (joins !== undefined) await tellUnwritable(workspace, workspace, log);
@@ -255,7 +256,10 @@ async function staying(
   return { reached, write };
 }
 
-/** Logs an error if /api/contents cannot save. A missing workspace may be on other machines. */
+/**
+ * Logs an error if the gateway may not write to the workspace, because clients then cannot save
+ * files. A missing workspace is not reported: it may exist only on the hosts.
+ */
 async function tellUnwritable(workspace: string, reached: string, log: Logger): Promise<void> {
   const refusal = await access(reached, constants.W_OK).catch((error) => error);
   if (refusal?.code !== 'EACCES') return;
@@ -316,7 +320,10 @@ function httpOf({ http }: ClusterFile, given: Settings): GatewayOptions['http'] 
   };
 }
 
-/** NBOS_TOKEN, or the content of NBOS_TOKEN_FILE. With '', the gateway generates a token. */
+/**
+ * The first administrator's token, from NBOS_TOKEN or the file NBOS_TOKEN_FILE. Returns '' if
+ * neither is set; the gateway then generates a token.
+ */
 function givenToken(env: NodeJS.ProcessEnv): string {
   const file = env['NBOS_TOKEN_FILE'];
   if (env['NBOS_TOKEN'] || !file) return env['NBOS_TOKEN'] ?? '';
@@ -350,12 +357,15 @@ function rewrite(write: () => void, log: Logger): void {
   }
 }
 
-/** Returns the kernelspec finder and the path of Python, which may be '' if it is not local. */
+/**
+ * Returns a function that lists the available kernelspecs, and the path of the kernels' Python. The
+ * path may be '' if kernels run in containers or on other machines.
+ */
 async function specsOf(
   { docker, joins, python: wanted, workspace, grants }: ClusterFile,
   data: string,
 ): Promise<{ find: () => Promise<InstalledSpecs>; python: string }> {
-  // On remote hosts, the agents find Python themselves.
+  // Do not search this machine for Python if kernels use that of an image or of remote hosts.
   if (docker !== undefined || (joins !== undefined && wanted === ''))
     return { find: () => Promise.resolve(plainSpecs(data)), python: wanted };
   // Root must not run a Python that a user has put in the workspace.
@@ -390,7 +400,7 @@ function version(): string {
       const text = readFileSync(new URL(place, import.meta.url), 'utf8');
       return (JSON.parse(text) as { version: string }).version;
     } catch {
-      // Try the next location.
+      // package.json cannot be read at this path, so try the next one.
     }
   }
   return '0.0.0';

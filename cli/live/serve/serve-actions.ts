@@ -21,7 +21,8 @@ export async function serveGateway(given: Arguments, load: LoadPolicy): Promise<
   putSessionFirst();
   const { runGateway } = await import('./run-gateway.ts');
   const gateway = await Promise.race([runGateway(given, load), untilInterrupted()]);
-  // Interrupted during startup, for example as a standby: there is nothing to close.
+  // Ctrl-C came before the gateway had started, for example while it waited as the standby of a
+  // failover pair. There is nothing to close.
   if (gateway === undefined) process.exit(0);
   process.stdout.write(`ready ${gateway.url}\n`);
   if (!isSet(given, 'quiet')) process.stdout.write(`${gateway.text}\n`);

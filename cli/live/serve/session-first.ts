@@ -14,6 +14,6 @@ export function putSessionFirst(): void {
     const fields = readFileSync('/proc/self/stat', 'utf8').split(') ').pop()!.split(' ');
     if (Number(fields[3]) === process.pid) writeFileSync('/proc/self/autogroup', String(NICE));
   } catch {
-    // Not Linux, no autogroup support, or no permission.
+    // Keep the default CPU priority: this is not Linux, autogroups are off, or we lack permission.
   }
 }

@@ -9,7 +9,7 @@ import { STANDARD_DOCKER } from '../../../live/agent/container/docker-settings.t
 /** The kinds of settings, and their types. In a site file, paths start at the file's directory. */
 interface Values {
   text: string;
-  /** text; its flag may also stand alone, which gives '' */
+  /** a string whose flag may be given without a value, which yields '' */
   optionalText: string;
   url: string;
   store: string;
@@ -23,11 +23,12 @@ interface Values {
   switch: boolean;
   texts: string[];
   paths: string[];
-  /** a list that the command line joins by commas */
+  /** a list of strings, written on the command line as one comma-separated value */
   commaList: string[];
 }
 export type Kind = keyof Values;
 
+/** The definition of one setting, from which its flag and its site file entry are derived. */
 export interface Setting<K extends Kind = Kind> {
   readonly kind: K;
   readonly meaning: string;
@@ -46,6 +47,7 @@ export interface Setting<K extends Kind = Kind> {
   /** Where the gateway stores the setting in cluster.json, written as KEY or SECTION.KEY. */
   readonly stored?: string;
 }
+/** Definitions of settings, keyed by flag name. */
 export type Table = Readonly<Record<string, Setting>>;
 
 function setting<K extends Kind>(

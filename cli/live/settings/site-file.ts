@@ -34,17 +34,20 @@ export interface Site {
   /** the site file's settings that apply to hosts */
   hosts: Settings;
   grants: Pick<Content, keyof typeof GRANT_SECTIONS>;
-  /** scheduler options, and limits of a live system */
+  /** the scheduler options, timeouts and other limits that the site file sets */
   options: PartialConfig;
   /** false if the file contains only `options` (scheduler options and limits) */
   hasSettings: boolean;
-  /** the file's content with absolute paths, which means the same on another machine */
+  /** the site file's JSON with its relative paths made absolute, for sending to joining hosts */
   portable: Record<string, unknown>;
 }
 
 export const ALL_OPTIONS = { ...OPTIONS, ...LIVE_OPTIONS };
 
-/** @throws NbosError file-not-found, file-corrupt, config-unknown-key, config-bad-value */
+/**
+ * Reads and validates a site file, and splits it into settings for the gateway and for hosts.
+ * @throws NbosError file-not-found, file-corrupt, config-unknown-key, config-bad-value
+ */
 export function readSite(file: string): Site {
   const content = readJson(file);
   if (typeof content !== 'object' || content === null || Array.isArray(content))
@@ -105,7 +108,9 @@ export function hostSettings(given: Arguments): Settings {
   return { ...(flags.docker === NONE ? withoutContainers(hosts) : hosts), ...flags };
 }
 
-/** --data, else the gateway's data directory in the file of --config. */
+/**
+ * The gateway's data directory as given by --data, or else by the site file that --config names.
+ */
 export function gatewayData(given: Arguments): string | undefined {
   const file = textOf(given, 'config');
   const site = file === undefined || file === NONE ? undefined : readSite(file);
@@ -113,7 +118,8 @@ export function gatewayData(given: Arguments): string | undefined {
 }
 
 function mistake(file: string, schema: z.ZodType, issue: z.core.$ZodIssue): NbosError {
-  // For a union of boolean and object, the object's error is the helpful one.
+  // If a setting may be a boolean or an object, as `docker` may, report Zod's error for the object
+  // form, because that error names the wrong key.
   const inner = issue.code === 'invalid_union' ? issue.errors.at(-1)?.[0] : undefined;
   if (inner !== undefined && (inner.path.length > 0 || inner.code === 'unrecognized_keys'))
     return mistake(file, schema, { ...inner, path: [...issue.path, ...inner.path] });

@@ -28,13 +28,16 @@ export interface InForce {
   config: Config;
   /** the site file as it was last read; undefined without one */
   site: Site | undefined;
-  /** limits that were read again since the start */
+  /** values of limit options that the gateway has reloaded from the site file since it started */
   reloaded: GivenLimits;
   /** warnings about files whose last reload was refused */
   refused?: readonly string[];
 }
 
-/** Options that a gateway reloads when the site file changes, in addition to the group `sleep`. */
+/**
+ * Options that take effect without a gateway restart when the site file changes. The hibernation
+ * options (option group `sleep`) do so too.
+ */
 const RELOADED = [
   'kernelsPerUser',
   'gpusPerUser',
@@ -49,7 +52,9 @@ const RELOADED = [
   'cellWarnShare',
   'interruptAgainMs',
 ];
-/** Settings for which '' or 0 does not mean off. */
+/**
+ * The text to display for settings whose value '' or 0 selects a default instead of meaning "off".
+ */
 const EMPTY_MEANS: Readonly<Record<string, string>> = {
   docker: 'the default engine',
   cpus: "three quarters of the host's cores",
@@ -137,7 +142,7 @@ function agentRows({ site, cluster }: InForce): EffectiveSetting[] {
 function grantRows({ site, cluster }: InForce): EffectiveSetting[] {
   const { accounts, environments = {}, datasets = {} } = cluster.grants ?? {};
   const values: Record<string, unknown> = accounts === undefined ? {} : { accounts };
-  // Only the names of variables, since their values may be secrets.
+  // List only the names of each environment's variables, because their values may be secrets.
   for (const [name, environment] of Object.entries(environments))
     values[`environments.${name}`] = { ...environment, env: Object.keys(environment.env) };
   for (const [name, dataset] of Object.entries(datasets)) values[`datasets.${name}`] = dataset;
@@ -151,7 +156,10 @@ function withoutCredentials(value: unknown): unknown {
   return value.replace(/:\/\/.*@/, '://…@').replace(/\?.*/, '?…');
 }
 
-/** The options that were given, or that the policy or a live system changes. */
+/**
+ * Rows of `nbos config --effective` for the scheduler options and limits that the operator set, or
+ * whose value in this gateway differs from the built-in default.
+ */
 function optionRows(inForce: InForce, warn: Warn): EffectiveSetting[] {
   const { start, cluster, config, site, reloaded } = inForce;
   const stored: Record<string, unknown> = { ...cluster.limits, ...cluster.config };
@@ -185,7 +193,7 @@ function optionRows(inForce: InForce, warn: Warn): EffectiveSetting[] {
   });
 }
 
-/** Warns about an option whose value this system's policy or lack of a store leaves unused. */
+/** Warns if an option has no effect because it needs the policy `fair` or a state store. */
 function warnIfUnused(
   name: string,
   value: unknown,

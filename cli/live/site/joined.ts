@@ -28,7 +28,9 @@ const JOINED = z.object({
    * (ticket) that the gateway issued to this host.
    */
   gateway: INVITATION,
-  /** flags accumulated over this host's starts since its last invitation */
+  /**
+   * Command-line flags given to `nbos agent` since the host's last invitation, reused at restart.
+   */
   flags: z.record(z.string(), z.unknown()),
 });
 type Joined = z.infer<typeof JOINED>;
@@ -38,8 +40,9 @@ const PASSING = ['_', '$0', 'data', 'host', 'quiet', 'json'];
 const PATHS = ['config', 'workspace'];
 
 /**
- * The arguments of a host that joins by NBOS_INVITATION, or has done so before; undefined for
- * other hosts. It fetches the site file at each start, and uses its copy while no gateway answers.
+ * Builds the `nbos agent` arguments for a host that joins with NBOS_INVITATION, or has done so
+ * before. Returns undefined for other hosts. Fetches the site file from the gateway at each start,
+ * and falls back to the stored copy if that fails.
  * @throws NbosError usage, gateway-unreachable, token-invalid, change-refused
  */
 export async function joinedArguments(given: Arguments): Promise<Arguments | undefined> {
@@ -88,7 +91,10 @@ async function fetchLater(folder: string, { gateway, host }: Joined): Promise<vo
     process.stderr.write('the site file has changed: restart this agent to apply it\n');
 }
 
-/** Like `joinedArguments`, but only reads the stored files. For read-only commands. */
+/**
+ * The arguments that an invited host stored at its last start, merged with `given`. Does not
+ * contact the gateway or write files. Undefined if this host did not join by invitation.
+ */
 export function storedArguments(given: Arguments): Arguments | undefined {
   const joined = joinedBefore(given);
   return joined && argumentsOf(given, joined);
@@ -109,13 +115,19 @@ function folderOf(given: Arguments): string {
   return join(dataFolder(textOf(given, 'data')), 'joined');
 }
 
-/** The stored join state, unless the command line has --keys or names another host. */
+/**
+ * Reads what this host stored when it joined by invitation. Returns undefined if it never did, or
+ * if the command line has --keys or a different --host.
+ */
 function joinedBefore(given: Arguments): Joined | undefined {
   const joined = given['keys'] === undefined ? readJoined(folderOf(given)) : undefined;
   return (textOf(given, 'host') ?? joined?.host) === joined?.host ? joined : undefined;
 }
 
-/** @throws NbosError file-corrupt, format-version */
+/**
+ * Reads and validates joined.json in `folder`. Returns undefined if the file does not exist.
+ * @throws NbosError file-corrupt, format-version
+ */
 function readJoined(folder: string): Joined | undefined {
   const path = join(folder, 'joined.json');
   if (!existsSync(path)) return undefined;
@@ -142,7 +154,8 @@ async function fetchSite(
 ): Promise<Invitation> {
   // Store the key pair first, so that a host that is killed now retries with the same key.
   const pair = await keyPair(folder, 'host');
-  // The certificate may have been renewed. Connection errors are reported by `askToJoin`.
+  // A host that has joined before first refreshes the pinned hash of the gateway's TLS key, because
+  // the certificate may have been renewed. Ignore errors here: `askToJoin` reports them below.
   const way = hasTicket
     ? await withPresentPin(known, host, pair.publicKey).catch(() => known)
     : known;

@@ -30,8 +30,9 @@ const WHEN_DELETED: Settings = Object.fromEntries(
   ),
 );
 
+/** A gateway's settings for one start, merged from flags, the site file and the previous start. */
 export interface GatewayStart {
-  /** the settings given for this start; `describedCluster` takes the rest from the last start */
+  /** settings from flags and the site file, plus the remembered URL, TLS and login settings */
   given: Settings;
   site: Site | undefined;
   /**
@@ -40,7 +41,7 @@ export interface GatewayStart {
   overruled: string[];
   /** whether this is the system's first start */
   isNew: boolean;
-  /** the fields to persist for the next start */
+  /** the access settings and site file details to store in cluster.json for the next start */
   kept: Pick<ClusterFile, 'access' | 'site'>;
 }
 

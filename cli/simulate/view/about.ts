@@ -9,7 +9,10 @@ import { readRun } from '../../../traces/runs/run-folder.ts';
 
 const SETTING = ['part', 'trace_label', 'cluster', 'options', 'seed'];
 
-/** A run's name and, if it belongs to a comparison or experiment, its GPU-hours saved. */
+/**
+ * Returns the title to show for a run. For a run of a comparison or experiment, also returns the
+ * GPU-hours that its policy saved against the baseline policy.
+ */
 export function aboutRun(folder: string): ViewedRun {
   const rows = resultsAbove(folder);
   const own = rows.find((row) => String(row['run']) === basename(resolve(folder)));

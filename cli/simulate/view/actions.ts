@@ -10,7 +10,7 @@ import { aboutRun } from './about.ts';
 import { recordedParts, simulatedParts } from './parts.ts';
 import { serveView } from './serve.ts';
 
-/** Shows a run in a browser until the user ends it. */
+/** `nbos view`: serves the dashboard for a finished run until Ctrl-C. */
 export async function viewRun(given: Arguments): Promise<void> {
   const run = runIn(demandedText(given, 'run'));
   const folder = mkdtempSync(join(tmpdir(), 'nbos-view-'));

@@ -64,7 +64,7 @@ export async function recordedParts(folder: string, run: string): Promise<string
     else writePart(folder, start.epochMs, start.snapshot?.now ?? 0, [start, ...lines]);
   }
   if (reports === undefined || replaced === -1) return note;
-  // The reports number the hosts; only the journal names them.
+  // Take the hosts' names from the journal, because the CSV reports identify hosts only by number.
   const names = new Map(parts.filter(isReported).flatMap((part) => [...part.hosts]));
   const hosts = reports.hosts.map((host) => ({ ...host, name: names.get(host.host) ?? host.name }));
   return writeRecord(folder, { ...reports, hosts }, whys[replaced]!);
@@ -117,7 +117,9 @@ function writePart(
 }
 
 /**
- * Writes a simulation's events in the gateway's journal format: parts that start with snapshots.
+ * Writes a simulation's events in the format of a gateway's journal, so that the dashboard can
+ * replay them. The events are split into files; each after the first begins with a scheduler
+ * snapshot.
  */
 export class PartWriter {
   readonly #folder: string;

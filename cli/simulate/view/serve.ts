@@ -11,6 +11,7 @@ import type { ApiContext, ApiEnvironment } from '../../../live/gateway/http/resp
 import { hostAllowed } from '../../../live/gateway/http/secret-path.ts';
 import { Parts } from '../../../live/gateway/record/parts.ts';
 
+/** The local HTTP server of `nbos view`. */
 export interface ViewServer {
   /** URL of the dashboard, including the access token */
   readonly url: string;

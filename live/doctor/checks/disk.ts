@@ -18,7 +18,7 @@ export interface Room {
   freeInodes: number | undefined;
 }
 
-/** Free space and inodes where state, work and images are kept. */
+/** Checks free space and inodes for the data directory, the workspace and Docker's images. */
 export const DISK: Check = {
   name: 'disk',
   applies: () => true,
@@ -32,6 +32,7 @@ export const DISK: Check = {
   },
 };
 
+/** Checks that /dev/shm is large enough for kernels that run as plain processes. */
 export const SHARED_MEMORY: Check = {
   name: 'shared memory',
   applies: ({ engine }) => engine === undefined && process.platform === 'linux',
@@ -71,7 +72,7 @@ async function roomOf(path: string): Promise<Room> {
   return { freeBytes: bavail * bsize, freeInodes: files === 0 ? undefined : ffree };
 }
 
-/** Rates the free space of one location. */
+/** Rates a directory's free bytes and inodes as ok, a warning or a problem. */
 export function roomTold(place: string, { freeBytes, freeInodes }: Room): Told {
   const megabytes = Math.round(freeBytes / MB);
   const inodes = freeInodes === undefined ? '' : ` and ${freeInodes} inodes`;

@@ -95,6 +95,7 @@ export const CGROUPS: Check = {
   },
 };
 
+/** Checks that Docker can limit a container's memory, CPU and number of processes. */
 export const ENGINE_LIMITS: Check = {
   name: 'limits',
   after: 'engine',
@@ -118,6 +119,7 @@ export const ENGINE_LIMITS: Check = {
 
 const SLOW_DRIVERS: ReadonlySet<string> = new Set(['vfs', 'devicemapper', 'aufs', 'overlay']);
 
+/** Warns if Docker uses a slow or outdated storage driver. */
 export const STORAGE: Check = {
   name: 'storage',
   after: 'engine',
@@ -130,6 +132,7 @@ export const STORAGE: Check = {
   },
 };
 
+/** Checks that Docker can filter the system calls of kernel containers. */
 export const SECCOMP: Check = {
   name: 'seccomp',
   after: 'engine',

@@ -20,7 +20,7 @@ import {
 export const GPU_TRIALS: Check = {
   name: 'gpu trials',
   after: ['engine', 'python', 'gpus', 'image'],
-  // Each step has its own, shorter timeout.
+  // A generous timeout for the whole check, because each GPU operation has its own shorter one.
   limitMs: 600_000,
   applies: ({ triesGpus }) => triesGpus === true,
   async run(subject) {

@@ -53,7 +53,10 @@ function cureOf(why: string): string {
   return why.includes('MIG') ? `To lend it whole: sudo nvidia-smi -i ${gpu} -mig 0` : 'Reboot.';
 }
 
-/** Whether containers can get the GPUs. Mirrors `creation` of HostGpuAccess. */
+/**
+ * Checks that Docker can pass the GPUs to containers, by CDI or by NVIDIA's runtime or hook. Must
+ * agree with how the agent requests GPUs in `HostGpuAccess.creation`.
+ */
 async function reachTold(
   found: string,
   gpus: readonly Gpu[],

@@ -10,7 +10,10 @@ import { type Check, ok, problem, problemOf, type Told, warning } from '../findi
 import { lackIn, probedIn } from '../python-probe.ts';
 import type { Subject } from '../subject.ts';
 
-/** Whether an agent started like this command could run kernels as their users. */
+/**
+ * Checks that this process has what an agent needs to run kernels under their users' Unix accounts:
+ * root privileges and, without containers, the `setpriv` program.
+ */
 export const ACCOUNTS: Check = {
   name: 'accounts',
   applies: ({ grants }) => grants?.accounts !== undefined,
@@ -22,6 +25,7 @@ export const ACCOUNTS: Check = {
   },
 };
 
+/** Checks that each kernel environment in the site file has a working Python with ipykernel. */
 export const ENVIRONMENTS: Check = {
   name: 'environments',
   after: ['engine', 'volume'],
@@ -64,6 +68,7 @@ async function environmentTold(subject: Subject, wanted: EnvironmentSettings): P
   );
 }
 
+/** Checks that the directory of each data set in the site file is available on this host. */
 export const DATASETS: Check = {
   name: 'data sets',
   applies: ({ grants }) => Object.keys(grants?.datasets ?? {}).length > 0,

@@ -7,7 +7,8 @@ import { lackIn, type Probed, probedIn, probeTold } from '../python-probe.ts';
 /** Checks the kernel image by running a diagnostic Python script in a container of that image. */
 export const IMAGE: Check = {
   name: 'image',
-  // After `volume`, because starting a container would create a missing volume.
+  // Run after the `volume` check: starting a container would create a missing workspace volume, and
+  // so hide that problem.
   after: ['engine', 'volume'],
   applies: ({ docker }) => docker !== undefined,
   async run(subject) {

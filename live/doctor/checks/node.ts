@@ -41,6 +41,7 @@ export function nodeTold(version: string) {
   return ok(`Node ${version} on ${process.platform} ${process.arch}${age}`);
 }
 
+/** Checks that the limit on open files per process is high enough for a host. */
 export const OPEN_FILES: Check = {
   name: 'open files',
   applies: () => process.platform === 'linux',

@@ -2,7 +2,10 @@ import { findPython } from '../../agent/kernel/environment/python.ts';
 import { type Check, ok } from '../finding.ts';
 import { localProbe, probeTold } from '../python-probe.ts';
 
-/** Checks the Python of kernels that run as plain processes, and runs the probe with it. */
+/**
+ * Checks the Python of kernels that run as plain processes. Also runs a diagnostic script with that
+ * Python, which tests access to the workspace.
+ */
 export const PYTHON: Check = {
   name: 'python',
   applies: ({ engine }) => engine === undefined,

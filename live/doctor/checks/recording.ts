@@ -32,7 +32,7 @@ const SILENT = { info: () => {}, warn: () => {} };
 export const RECORDING: Check = {
   name: 'recording',
   after: ['python', 'engine', 'volume', 'image', 'accounts', 'environments'],
-  // Each kernel start has its own, shorter timeout.
+  // A generous timeout for the whole check, because each kernel start has its own shorter one.
   limitMs: 600_000,
   applies: () => true,
   async run(subject) {

@@ -27,7 +27,8 @@ export const WORKSPACE: Check = {
       return [problem(`${workspace} does not exist`, 'Create or mount it, or name another.')];
     if (!folder.isDirectory()) return [problem(`${workspace} is no folder`, 'Name a folder.')];
     const mayWrite = await succeeds(access(workspace, constants.W_OK));
-    // With containers or accounts another user writes there, so this user's access is irrelevant.
+    // Require write access only if kernels run as the current user. In containers or with per-user
+    // Unix accounts, they may run as another user.
     if (!mayWrite && engine === undefined && grants?.accounts === undefined)
       return [problem(`${workspace} cannot be written by this user`, 'Change its owner or mode.')];
     const { type } = await statfs(workspace);

@@ -16,7 +16,11 @@ import { hasSeccomp, infoOf } from '../engine-info.ts';
 import type { Subject } from '../subject.ts';
 import type { Starter } from './trial-process.ts';
 
-/** Starts processes as this host starts kernels. @throws NbosError python-missing, engine-absent */
+/**
+ * Returns a function that starts Python test processes in the same way as this host starts kernels:
+ * in containers, or as plain processes.
+ * @throws NbosError python-missing, engine-absent
+ */
 export function starterOf(subject: Subject, access: GpuAccess): Promise<Starter> {
   const { engine, docker } = subject;
   return engine && docker ? inContainers(engine, docker, access) : asProcesses(subject);

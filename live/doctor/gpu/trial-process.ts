@@ -8,7 +8,7 @@ import { NbosError } from '../../../core/errors.ts';
 import { helperProgram } from '../../agent/kernel/injection.ts';
 import { within } from '../../async/within.ts';
 
-/** Timeout of a step: a driver that hangs in a checkpoint never answers. */
+/** Timeout of each command to the GPU test process, because the GPU driver can hang forever. */
 const STEP_MS = 60_000;
 const SOCKET = 'trial.sock';
 /** The Python modules of `nbos_helper.gpu` that the GPU test process needs. */
@@ -27,7 +27,10 @@ export interface Started {
 /** Starts Python with these arguments in `directory`, which it must be able to read. */
 export type Starter = (directory: string, words: readonly string[]) => Promise<Started>;
 
-/** The steps of helper/nbos_helper/gpu/trial.py. */
+/**
+ * The commands that the GPU test process (helper/nbos_helper/gpu/trial.py) accepts, and their
+ * results.
+ */
 interface Steps {
   load(): { lacks: string };
   start(devices: string): { uuids: string[]; uid: number; canPark: boolean };
@@ -39,9 +42,13 @@ interface Steps {
   restore(pairs?: string[][]): { ms: number };
 }
 
+/** A running Python process that performs GPU operations on request, for `nbos doctor --gpu`. */
 export interface TrialProcess {
   readonly pid: number;
-  /** Runs a step. Rejects with the driver's error, or if the process ends or times out. */
+  /**
+   * Sends one command to the test process, and resolves with its result. Rejects if the GPU driver
+   * reports an error, the process ends, or the command times out.
+   */
   ask<Step extends keyof Steps>(
     step: Step,
     ...given: Parameters<Steps[Step]>
@@ -49,7 +56,7 @@ export interface TrialProcess {
   kill(): Promise<void>;
 }
 
-/** Runs `work` with a trial process, and removes that process whatever happens. */
+/** Starts a GPU test process and passes it to `work`. Always kills the process afterwards. */
 export async function withTrialProcess<Result>(
   start: Starter,
   work: (process: TrialProcess) => Promise<Result>,

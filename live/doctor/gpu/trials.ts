@@ -6,6 +6,7 @@ import { type NvidiaPlaces, nvidiaUsers } from '../../agent/gpu/nvidia.ts';
 import { ok, problem, type Told, warning } from '../finding.ts';
 import { type Starter, type TrialProcess, withTrialProcess } from './trial-process.ts';
 
+/** The host that `nbos doctor --gpu` tests: its GPUs, and how to lease them and start processes. */
 export interface TrialHost {
   readonly gpus: readonly Gpu[];
   readonly access: GpuAccess;
@@ -13,7 +14,9 @@ export interface TrialHost {
   readonly nvidia: NvidiaPlaces | undefined;
 }
 
-/** What a trial has found, and the options of the simulator that it has measured. */
+/**
+ * The result of one GPU test: findings for the operator, and measured values of simulator options.
+ */
 export interface Outcome {
   readonly told: readonly Told[];
   readonly options: Readonly<Record<string, number | boolean>>;
@@ -21,7 +24,7 @@ export interface Outcome {
 
 /** Transfer speeds are measured with a quarter of the GPU's memory, clamped to this range in MB. */
 const [LEAST_MB, MOST_MB] = [16, 1_024];
-/** How long the driver may go on listing a process that has left its GPU. */
+/** Timeout for the NVIDIA driver to report a GPU as free after the test process has released it. */
 const FREE_MS = 10_000;
 const POLL_MS = 20;
 const NO_PARKING =
@@ -97,7 +100,7 @@ export async function tryParking(host: TrialHost, gpu: number): Promise<Outcome>
     const { hasWorker } = await process.ask('fork');
     if (hasWorker) await parkAndRestore();
     await process.ask('verify');
-    // A restored process must also free its GPU when it is killed.
+    // Check that a process that was checkpointed and restored still frees its GPU when killed.
     await process.kill();
     await untilFree(host, uuid);
     const added = (time: keyof typeof bare): number =>
@@ -189,7 +192,7 @@ function trialMb({ memoryMb }: Gpu): number {
   return Math.max(LEAST_MB, Math.min(MOST_MB, Math.floor(memoryMb / 4 / LEAST_MB) * LEAST_MB));
 }
 
-/** In the simulator's convention, 1 GB/s is 1 MB per ms. */
+/** The speed in GB/s of transferring `mb` MB in `ms` ms. As in the simulator, 1 GB is 1000 MB. */
 function gbPerS(mb: number, ms: number): number {
   return Number((mb / ms).toPrecision(3));
 }
