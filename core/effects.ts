@@ -31,7 +31,7 @@ export type Effect =
 export interface ProvisionHost {
   kind: 'provision-host';
   host: number;
-  /** index into the configured host types */
+  /** the type of host to start, as an index into the configured host types */
   type: number;
 }
 /** Gives back a host on which nothing runs any more. The driver answers with `host-released`. */
@@ -63,7 +63,10 @@ export interface StopContainer {
   container: number;
   host: number;
 }
-/** A started container becomes a replica of a running kernel. Outcome: `replica-joined`. */
+/**
+ * Makes a started container a replica of an existing kernel. The simulator or gateway answers with
+ * the event `replica-joined`.
+ */
 export interface JoinReplica {
   kind: 'join-replica';
   container: number;
@@ -90,12 +93,12 @@ export interface Execute {
   session: number;
   cell: number;
   attempt: number;
-  /** index of the replica, 0 for policies without replicas */
+  /** index of the kernel replica that runs the cell; 0 under policies without replicas */
   replica: number;
   container: number;
   host: number;
   gpuMillis: number;
-  /** leased device ids as a bit set; 0 with `deviceIds` off */
+  /** bit set of the ids of the GPUs that the cell gets; 0 if the option `deviceIds` is off */
   devices: number;
   /**
    * number of replicas that vote on which of them runs the cell; 0 if kernels are not replicated
@@ -104,7 +107,10 @@ export interface Execute {
   readState: boolean;
   loadDevice: boolean;
   unloadDevice: boolean;
-  /** with 'critical', the cell holds its GPUs until the state is written */
+  /**
+   * how the kernel's variables are saved after the cell: not at all, in the background, or
+   * ('critical') while the cell still holds its GPUs
+   */
   writeState: 'none' | 'background' | 'critical';
   /** run time that the cell had before it was suspended; 0 for a fresh run */
   servedMs: number;
@@ -116,10 +122,13 @@ export interface Execute {
    */
   cards: GpuPlan | undefined;
 }
+/** The scheduler's prediction of how a host frees a cell's GPUs and prepares the cell's process. */
 export interface GpuPlan {
   /**
-   * The cell's process is `new` to GPUs, has `kept` its GPUs, is `restored` from host memory, is
-   * `rebuilt` on other GPUs, or was ended for a neighbour and gets its state `reloaded`.
+   * How the cell's process gets onto its GPUs. `new`: it uses GPUs for the first time. `kept`: it
+   * still has them. `restored`: its GPU state returns from host memory. `rebuilt`: it restarts on
+   * other GPUs. `reloaded`: it was ended to make room for another kernel, and loads its saved
+   * variables.
    */
   readonly start: 'new' | 'kept' | 'restored' | 'rebuilt' | 'reloaded';
   /** sessions whose idle processes are parked (moved to host memory) to free the GPUs */
@@ -144,8 +153,8 @@ export interface Suspend {
   ticket: number;
 }
 /**
- * Parks the cell's process and pauses it in the middle of the cell. Outcome: `execution-parked` or
- * `suspension-refused`, unless the cell ends first.
+ * Pauses a running cell and moves its GPU state to host memory. The answer is the event
+ * `execution-parked` or `suspension-refused`, unless the cell ends first.
  */
 export interface ParkExecution {
   kind: 'park-execution';
@@ -154,12 +163,14 @@ export interface ParkExecution {
   session: number;
   cell: number;
   /**
-   * the host refuses to park a process that uses more GPU memory than this, excluding CUDA contexts
+   * limit on the process's GPU memory, excluding CUDA contexts; above it, the host refuses to pause
+   * the cell
    */
   mostMb: number;
 }
 /**
- * Resumes a parked cell on its own GPUs. Outcome: `execution-resumed`, unless the cell ends first.
+ * Resumes a paused cell on the GPUs that it had before. The answer is the event
+ * `execution-resumed`, unless the cell ends first.
  */
 export interface ResumeExecution {
   kind: 'resume-execution';
@@ -186,7 +197,7 @@ export interface SetTimer {
   key: number;
   at: number;
 }
-/** The state of an idle kernel goes to the store before its containers stop. */
+/** Saves an idle kernel's variables to storage, before the kernel's containers are stopped. */
 export interface WriteCheckpoint {
   kind: 'write-checkpoint';
   session: number;

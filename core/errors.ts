@@ -92,7 +92,10 @@ type DeprecatedErrorCode = 'environment-invalid';
 
 export type ErrorCode = keyof typeof ERROR_CODES | DeprecatedErrorCode;
 
-/** An error for people: `code` is stable, `message` names the place and what was expected. */
+/**
+ * An error that is shown to users. `code` is a stable identifier for programs; `message` says where
+ * the problem is and what was expected.
+ */
 export class NbosError extends Error {
   readonly code: ErrorCode;
   /** Advice to the user on how to fix the error; printed after the message, on the same line. */

@@ -53,7 +53,7 @@ export type Event =
 
 export type EventKind = Event['kind'];
 
-/** The first event: asks for the initial hosts and arms the policy's timer. */
+/** The first event of a new scheduler, which then requests the cluster's initial hosts. */
 export interface ClusterStarted {
   kind: 'cluster-started';
   at: number;
@@ -108,7 +108,7 @@ export interface DrainRequested {
   host: number;
   on: boolean;
 }
-/** A device must not be used; what runs on it is lost. */
+/** Reports that one GPU of a host must no longer be used. Work that runs on the GPU is aborted. */
 export interface DeviceExcluded {
   kind: 'device-excluded';
   at: number;
@@ -126,15 +126,22 @@ export interface DeviceRestored {
   host: number;
   device: number;
 }
+/** Reports that a user has opened a notebook session, to which cells can now be submitted. */
 export interface SessionOpened {
   kind: 'session-opened';
   at: number;
   session: number;
-  /** resources that each replica subscribes to: the maximum over the session's cells */
+  /**
+   * resources that each of the kernel's replicas requests from its host: the most that any of the
+   * session's cells needs
+   */
   need: Readonly<ResourceVector>;
   /** required GPU model; '' for any */
   gpuType: string;
-  /** 1 for a kernel whose state cannot be replicated; defaults to the configured number */
+  /**
+   * number of replicas of the kernel: 1 if its state cannot be replicated; default: the option
+   * `replicas`
+   */
   replicas?: number;
   /** id of the session's user; only policies and fair sharing read it */
   user?: number | undefined;
@@ -144,11 +151,15 @@ export interface SessionOpened {
    */
   isStored?: boolean;
 }
+/** Asks to close a session. Its kernel stops once all its submitted cells are answered. */
 export interface SessionClosed {
   kind: 'session-closed';
   at: number;
   session: number;
 }
+/**
+ * Reports a client's request to run a cell. The scheduler eventually answers with a `reply` effect.
+ */
 export interface CellSubmitted {
   kind: 'cell-submitted';
   /** when the cell reached the scheduler */
@@ -167,7 +178,10 @@ export interface CellSubmitted {
   moves?: boolean;
   /** under fair sharing, the cell uses only GPUs that would otherwise be idle */
   background?: boolean;
-  /** under fair sharing, the cell comes after its user's notebook cells and earlier jobs */
+  /**
+   * true for a batch job; under fair sharing, a job waits behind its user's notebook cells and
+   * earlier jobs
+   */
   isJob?: boolean;
   job?: JobFacts | undefined;
 }
@@ -193,7 +207,10 @@ export interface ReplicaJoined {
   kind: 'replica-joined';
   at: number;
   container: number;
-  /** the part of the time since the `join-replica` effect that was not spent reading state */
+  /**
+   * time that the new replica took to join its kernel, excluding the time to read the kernel's
+   * state
+   */
   migrationMs: number;
   /** time that the new replica spent reading the kernel's state */
   stateReadMs: number;
@@ -256,10 +273,15 @@ export interface ExecutionAdopted {
   devices: number;
   background?: boolean;
   isJob?: boolean;
-  /** the cell is suspended in place: it holds no resources, and needs `devices` to resume */
+  /**
+   * true if the cell is paused in its process: it holds no resources, and needs the GPUs in
+   * `devices` to resume
+   */
   isSuspended?: boolean;
 }
-/** The run ended without a result and must not run again: its executor's process is gone. */
+/**
+ * Reports that the process running a cell is gone. The cell has no result and must not run again.
+ */
 export interface ExecutionFailed {
   kind: 'execution-failed';
   at: number;
@@ -309,8 +331,8 @@ export interface GpusKept {
   kept?: KeptGpus | undefined;
 }
 /**
- * The driver has saved an idle session's kernel to the store, so its containers stop. New ones
- * start with the next cell, or when the kernel is needed again (`on` false).
+ * With `on`, reports that an idle kernel was saved to storage, so the scheduler stops its
+ * containers. New containers start with the next cell, or when this event comes with `on` false.
  */
 export interface KernelStored {
   kind: 'kernel-stored';
@@ -318,13 +340,18 @@ export interface KernelStored {
   session: number;
   on: boolean;
 }
-/** The driver has given the process of a prewarmed container to a replica that had none. */
+/**
+ * Reports that a replica without a process took over the process of a prewarmed container. The
+ * scheduler removes that container from the prewarm pool.
+ */
 export interface PrewarmedTaken {
   kind: 'prewarmed-taken';
   at: number;
   container: number;
 }
-/** The replica that was told to execute cannot, and has yielded. */
+/**
+ * Reports that the replica chosen to run a cell cannot run it, so the cell must be scheduled again.
+ */
 export interface ExecutionYielded {
   kind: 'execution-yielded';
   at: number;
@@ -348,8 +375,8 @@ export interface ExecutionReleased {
   deviceUnloadMs: number;
   stateCommitMs: number;
   /**
-   * the host's work to make GPUs ready for the cell; omitted if no process was parked, restored or
-   * rebuilt
+   * what the host did to prepare the cell's GPUs; omitted if no process was restarted or had its
+   * GPU state moved to or from host memory
    */
   cards?: GpuWork | undefined;
   /**
@@ -358,7 +385,7 @@ export interface ExecutionReleased {
    */
   keeps?: ProcessFacts | undefined;
 }
-/** The reply has left; the kernel is free for its next cell. */
+/** Reports that a cell's reply has been sent, so that the kernel is free for its next cell. */
 export interface ExecutionReplied {
   kind: 'execution-replied';
   at: number;
@@ -392,7 +419,10 @@ export interface ExecutionParked {
   at: number;
   execution: number;
   ticket: number;
-  /** GPU memory moved to host memory, excluding contexts; omitted if CUDA is not initialized */
+  /**
+   * the cell's GPU memory that was moved to host memory, excluding CUDA contexts; omitted if the
+   * process has not started CUDA
+   */
   usedMb?: number | undefined;
   /** bit set of the GPUs that the cell really held, which may differ from the scheduler's choice */
   devices?: number | undefined;
@@ -403,11 +433,14 @@ export interface SuspensionRefused {
   at: number;
   execution: number;
   ticket: number;
-  /** `busy`: user code has not begun or is ending; `large`: `usedMb` is too much GPU memory */
+  /**
+   * Why the cell was not suspended. `busy`: its code has not begun or is ending. `large`: it uses
+   * too much GPU memory (`usedMb`). `unparkable`: its GPU state cannot be moved to host memory.
+   */
   why: 'busy' | 'large' | 'unparkable';
   usedMb?: number | undefined;
 }
-/** The code of a cell that was suspended in place runs again. */
+/** Reports that a cell that was paused in its process is running again. */
 export interface ExecutionResumed {
   kind: 'execution-resumed';
   at: number;
@@ -457,6 +490,7 @@ export interface BatchEnded {
   at: number;
 }
 
+/** Reports that the time requested by a `set-timer` effect has come. */
 export interface TimerFired {
   kind: 'timer';
   at: number;

@@ -42,7 +42,10 @@ import { advanceTotals } from './state/totals.ts';
 type EventOf<K extends EventKind> = Extract<Event, { kind: K }>;
 type Handlers = { readonly [K in EventKind]: (state: State, event: EventOf<K>) => void };
 
-/** One handler per event kind. Handlers update the state and mark work for `settle`. */
+/**
+ * One handler per event kind. A handler updates the state, and lists the kernels, cells and hosts
+ * about which `settle` must then decide.
+ */
 const HANDLERS: Handlers = {
   'cluster-started': (state) => {
     for (let count = 0; count < state.bounds.initial; count++) provision(state, ZERO, '');

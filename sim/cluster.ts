@@ -23,7 +23,10 @@ import { newRun, type Run } from './run.ts';
  * random delay, and makes no scheduling decisions.
  */
 export class SimCluster {
-  /** runs under way, by execution slot */
+  /**
+   * the simulated progress of each running cell, at the cell's index in the scheduler's execution
+   * table
+   */
   readonly runs: Run[] = [];
   /**
    * for each container that is joining a kernel: the time for its Raft commits and for reading
@@ -43,11 +46,11 @@ export class SimCluster {
    * by session: the work that its current cell did before being suspended, in ms at normal speed
    */
   private readonly workDone: Float64Array;
-  /** last cell whose run ended, per session; -1 before the first */
+  /** for each session: number of its latest cell that finished running; -1 before the first */
   private readonly lastCell: Int32Array;
   /** by session: id of the container that ran its latest cell; -1 before the first cell */
   private readonly lastExecutor: Int32Array;
-  /** container that was started for the session's next run; -1 for none */
+  /** for each session: id of the container that was started for its next cell; -1 for none */
   private readonly startedFor: Int32Array;
   /** by container id: when the latest cell in that container released its GPUs */
   private readonly leftAt = new Map<number, number>();
@@ -55,9 +58,12 @@ export class SimCluster {
   private readonly datasetReady = new Map<number, number>();
   /** by host: when its network link finishes the state transfers in progress */
   private readonly linkFreeAt = new Map<number, number>();
-  /** by session: whether the policy left the state of its last cell unwritten */
+  /** for each session: 1 if its kernel's variables were not saved after its latest cell, else 0 */
   private readonly isUnsaved: Uint8Array;
-  /** by session: when the checkpoint after its latest idle timeout is written; 0 for none */
+  /**
+   * for each session: when the checkpoint triggered by its latest idle timeout will be fully
+   * written; 0 for none
+   */
   readonly checkpointedAt: Float64Array;
   private readonly hasFaults: boolean;
   private readonly renews: boolean;
@@ -166,8 +172,8 @@ export class SimCluster {
 
   private startContainer(effect: StartContainer, now: number): void {
     const { session, container, host, cell, attempt, start } = effect;
-    // Seed the start's random latency with a pool container's id, or else session, cell and
-    // attempt.
+    // Choose the three numbers that seed the container's random start time. A pool container has no
+    // session or cell, so its id is used instead.
     const [a, b, c] = session === -1 ? [POOL, container, 0] : [session, cell, attempt];
     if (session !== -1) this.fetchDataset(session, Math.max(0, cell), host, now);
     if (session !== -1) this.startedFor[session] = container;
@@ -327,8 +333,8 @@ export class SimCluster {
   }
 
   /**
-   * Time to commit a cell's small state, if the reply waits for that. A kernel with a single
-   * replica commits to its own log.
+   * Time to commit a cell's small variables to the kernel's Raft log; 0 if the cell's reply does
+   * not wait for that commit. A kernel with a single replica also commits, to its own log.
    */
   private smallCommitMs({ session, cell, attempt, voters, writeState }: Run): number {
     const isCommitted = writeState === 'background' || (writeState === 'none' && voters <= 1);
@@ -369,7 +375,8 @@ export class SimCluster {
     const run = this.runs[execution]!;
     if (run.ticket !== ticket || now >= run.endAt) return; // the run is stale or ending
     if (now < run.startAt) {
-      // User code has not begun: truncate the steps before it at the present moment.
+      // The cell's code has not begun, so cut the times for reading state, choosing a replica and
+      // loading the model to what has elapsed.
       run.stateReadMs = Math.min(run.stateReadMs, now - run.executedAt);
       const read = run.stateReadMs;
       run.electionMs = Math.min(run.electionMs, now - run.executedAt - read);
@@ -386,7 +393,10 @@ export class SimCluster {
     this.push(now + run.deviceUnloadMs + writeMs, KIND.suspended, execution, ticket);
   }
 
-  /** The cell's code stops at once, and its GPUs are free once its process is parked. */
+  /**
+   * Simulates a request to pause a running cell. Unless the request is refused, the cell's code
+   * stops at once, and its GPUs are free once its GPU state has moved to host memory.
+   */
   private park({ execution, ticket, mostMb }: ParkExecution, now: number): void {
     const run = this.runs[execution]!;
     const usedMb = this.cards.runningMb(run);

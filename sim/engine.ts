@@ -14,7 +14,7 @@ import { EventHeap } from './heap.ts';
 import { sharesOf } from './shares.ts';
 import { Workload } from './workload.ts';
 
-/** Sees everything that happens in a run, in order. */
+/** Callbacks that see every event of a simulation and the scheduler's response, in order. */
 export interface Observer {
   /**
    * Called before each event with its time `at`, while the scheduler has not yet seen the event.
@@ -24,16 +24,19 @@ export interface Observer {
   after(event: Event, effects: readonly Effect[]): void;
 }
 
+/**
+ * Settings of the simulator's event loop, together with those that it passes on to the scheduler.
+ */
 export interface EngineOptions extends CoreOptions {
-  /** check the invariants after every step */
+  /** whether to check the scheduler's state for consistency as events are handled */
   readonly check?: boolean;
   /** end the simulation once all sessions have closed, without waiting for hosts to be released */
   readonly endsWithUsers?: boolean;
 }
 
 /**
- * One simulation: pops the next event, lets the core decide, performs the effects. Virtual time is
- * the heap's; nothing else has a clock.
+ * The event loop of one simulation: pops the next event, passes it to the scheduler, and simulates
+ * the resulting effects. The events' timestamps are the only clock.
  */
 export class Engine {
   readonly core: Core;
@@ -52,7 +55,10 @@ export class Engine {
   private readonly randomFaults: boolean;
   /** whether the policy has a function that could read a job's model, user, priority or deadline */
   private readonly readsJobs: boolean;
-  /** by session: the containers whose processes the policy has hibernated */
+  /**
+   * for each session: ids of its containers whose processes the policy ended while the kernel was
+   * idle
+   */
   private readonly hibernated = new Map<number, number[]>();
   /** number of random faults and device recoveries in the heap */
   private pendingFaults = 0;
@@ -108,12 +114,18 @@ export class Engine {
     return totals.sessionsOpen === 0 && sessions.length === this.trace.sessions.count;
   }
 
-  /** Whether the batch continues: another event that may free or request GPUs is due at `at`. */
+  /**
+   * Whether another event that may free or request GPUs is due at `at`. The scheduler defers its
+   * decisions until the last such event.
+   */
   private hasMore(at: number): boolean {
     return this.heap.peekAtMs() === at && this.heap.peekPriority() <= PRIORITY.cell;
   }
 
-  /** Gives core an event and performs its effects. Outside callers must use the current time. */
+  /**
+   * Passes an event to the scheduler and simulates the resulting effects. Callers outside this
+   * class must set `event.at` to the current simulated time.
+   */
   dispatch(event: Event): void {
     const { at } = event;
     this.observer.before(at);

@@ -1,8 +1,4 @@
-/**
- * The kinds of events in the simulator's heap, with the meaning of their arguments `a` and `b`.
- * Within one millisecond, lower priorities come first: events that free capacity, then those that
- * request it, then scaling rounds.
- */
+/** The kinds of events in the simulator's heap, with the meaning of their arguments `a` and `b`. */
 export const KIND = {
   hostUp: 0, // argument `a` is the host id
   hostFailed: 1, // argument `a` is the host id
@@ -28,6 +24,10 @@ export const KIND = {
   crash: 20, // argument `a` is the session id, `b` the session's count of earlier crashes
 } as const;
 
+/**
+ * The order of simulated events within one millisecond, lowest number first. Events that free
+ * capacity come before those that request capacity, and the autoscaler runs last.
+ */
 export const PRIORITY = {
   outcome: 1,
   fault: 2,

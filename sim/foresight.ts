@@ -24,6 +24,7 @@ export function noteForesight(guarded: Policy, policy: Policy, fileText = ''): P
   return guarded;
 }
 
+/** Whether scheduling uses cells' run times in advance, which only a simulation can know. */
 export function knowsFuture(policy: Policy, { queueOrder }: Config): boolean {
   return queueOrder === 'sjf' || reads(policy);
 }

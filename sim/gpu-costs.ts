@@ -20,13 +20,19 @@ export class GpuCosts {
   readonly #cell: Int32Array;
   /** by session: id of the container in which its latest GPU cell ran; -1 before the first */
   readonly #container: Int32Array;
-  /** by session: when writing its state began; Infinity while the save is deferred */
+  /**
+   * for each session: when the latest write of its kernel's variables began; Infinity while saving
+   * is put off
+   */
   readonly #writingAt: Float64Array;
-  /** by session: when a deferred save starts, unless another cell comes first */
+  /**
+   * for each session: when a postponed save of its kernel's variables starts, unless a cell comes
+   * first
+   */
   readonly #idleAt: Float64Array;
   /**
-   * by session: the time budget for saving state, `saveShare` of its cells' work since the last
-   * save
+   * For each session: the time that saving its kernel's variables may take. The budget is the
+   * fraction `saveShare` of the run time of the session's cells since the last save.
    */
   readonly #creditMs: Float64Array;
 
@@ -90,7 +96,8 @@ export class GpuCosts {
   }
 
   /**
-   * Time to park a process. Unsaved state is copied off the GPU first, and written while parked.
+   * Time to move the GPU state of the session's idle process to host memory. Unsaved variables are
+   * copied off the GPU first; writing them to storage adds no time here.
    */
   #parkMs(session: number, now: number): number {
     const isUnsaved = this.#writingAt[session] === Number.POSITIVE_INFINITY;
@@ -108,7 +115,9 @@ export class GpuCosts {
     return Math.max(0, this.#writingAt[session]! + this.#writeMs(session) - now);
   }
 
-  /** Time to copy the model off the GPU at the end of the lease; 0 if the save is deferred. */
+  /**
+   * Time to copy the model off the GPU after a cell, in order to save it; 0 if saving is put off.
+   */
   unloadMs({ session, cell, workMs }: Run): number {
     const copyMs = this.#latencies.deviceUnloadMs(this.#traits.model(session, cell));
     return this.#savesAfter(session, cell, workMs, copyMs) ? copyMs : 0;

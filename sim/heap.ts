@@ -19,7 +19,9 @@ const FIRST_CAPACITY = 64;
 export class EventHeap {
   /** Time of the last popped event, ms. */
   atMs = 0;
-  /** Payload of the last popped event. */
+  /**
+   * Kind of the last popped event (see `KIND`). The fields `a` and `b` hold that event's arguments.
+   */
   kind = 0;
   a = 0;
   b = 0;

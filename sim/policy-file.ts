@@ -13,11 +13,15 @@ import { checkConfig, parseConfig } from '../traces/files/config.ts';
 import { noteForesight } from './foresight.ts';
 import { guardPolicy } from './policy-guard.ts';
 
+/** A loaded policy, with the path and hash of its source file if it is not built in. */
 export interface ResolvedPolicy {
   readonly policy: Policy;
-  /** SHA-256 of the file and the files it imports by relative path; '' for a built-in policy */
+  /**
+   * SHA-256 of the policy's file and of the files it imports by relative path; '' for a built-in
+   * policy
+   */
   readonly hash: string;
-  /** absolute path of the file; '' for a built-in policy */
+  /** absolute path of the policy's source file; '' for a built-in policy */
   readonly file: string;
 }
 

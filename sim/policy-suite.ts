@@ -9,7 +9,10 @@ import type { Trace } from '../traces/native/trace.ts';
 import { configFor } from './policy-file.ts';
 import { type RunResult, simulate } from './simulate.ts';
 
-/** The result of one check. `fault` is '' if the check passed. */
+/**
+ * The result of one conformance check of a policy. `fault` describes the failure, or is '' on
+ * success.
+ */
 export interface SuiteOutcome {
   readonly check: string;
   readonly fault: string;
@@ -35,7 +38,7 @@ export async function runPolicySuite(
   return outcomes;
 }
 
-/** One check of the suite, by its name in `policyChecks`. */
+/** Runs one conformance check on the policy. `check` is one of the names from `policyChecks`. */
 export async function runPolicyCheck(
   policy: Policy,
   check: string,
@@ -51,7 +54,7 @@ export async function runPolicyCheck(
   }
 }
 
-/** Names of the checks, in their order. */
+/** Names of the conformance checks for policies, in the order in which the checks run. */
 export function policyChecks(): string[] {
   return CHECKS.map(({ name }) => name);
 }

@@ -42,7 +42,10 @@ export interface Run {
   releaseAt: number;
   commitMs: number;
   replyMs: number;
-  /** the outcome to deliver for the suspension or resumption in progress */
+  /**
+   * the event to send to the scheduler when the pending request to pause or resume this cell
+   * completes
+   */
   suspension: Outcome<ExecutionParked | SuspensionRefused | ExecutionResumed> | undefined;
 }
 

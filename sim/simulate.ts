@@ -19,14 +19,22 @@ import { type Summary, summarize } from './record/summary.ts';
 const SLICE = 20_000;
 const YEAR_MS = 365.25 * 86_400_000;
 /**
- * Limit on a trace's length. Scaling rounds are periodic, so even idle years take time to simulate.
+ * Limit on a trace's length. The autoscaler runs periodically, so even idle years take time to
+ * simulate.
  */
 const MOST_YEARS = 200;
 
+/**
+ * The arguments of `simulate`: the trace, policy and configuration, the output folder, and
+ * callbacks.
+ */
 export interface SimulateOptions extends OutputOptions {
-  /** check the invariants after every step (slow) */
+  /** whether to check the scheduler's state for consistency as events are handled (slow) */
   readonly check?: boolean;
-  /** collect why this cell waited and which hosts were refused; stops once it is answered */
+  /**
+   * a cell for which to record why it waited and why hosts could not run it; the simulation stops
+   * soon after that cell is answered
+   */
   readonly explain?: { readonly session: number; readonly cell: number };
   /** selects the sessions whose cells count in the cell statistics; default: all */
   readonly counts?: ((session: number) => boolean) | undefined;
@@ -44,11 +52,18 @@ export interface RunTimings extends Readonly<Record<string, number>> {
   readonly outputMs: number;
 }
 
+/**
+ * The result of `simulate`: the run's summary metrics, its warnings, and how long it took to
+ * compute.
+ */
 export interface RunResult {
   /** the row of summary.csv by column name */
   readonly summary: Summary;
   readonly warnings: readonly string[];
-  /** cells dropped, clipped or spread because no host could hold them */
+  /**
+   * notes on cells that no single host could hold, and that were therefore dropped, shrunk, spread
+   * over several hosts or rejected
+   */
   readonly notes: readonly ImportNote[];
   readonly timings: RunTimings;
   readonly events: number;

@@ -5,14 +5,15 @@ import { KIND, PRIORITY } from './event-kinds.ts';
 import type { EventHeap } from './heap.ts';
 
 /**
- * The users: they open sessions at trace time, submit cells and close sessions. In the closed loop
- * a user thinks after each reply as long as in the trace; in the open loop cells come at trace
- * time, whatever became of the ones before. At most one submission per session is in the heap.
+ * Simulates the users of a trace, who open sessions, submit cells and close sessions. In
+ * closed-loop replay, a user pauses after each reply for as long as in the trace. In open-loop
+ * replay, cells are submitted at their times in the trace, even if earlier cells are unanswered.
+ * The event heap holds at most one submission per session.
  */
 export class Workload {
-  /** by session: when the latest cell is or was submitted, ms */
+  /** for each session: the submission time, in ms, of its most recently scheduled cell */
   readonly submittedAt: Float64Array;
-  /** cells submitted so far */
+  /** number of cells, over all sessions, that have reached the scheduler so far */
   submitted = 0;
   private readonly trace: Trace;
   private readonly heap: EventHeap;

@@ -34,7 +34,10 @@ export function askExecutor(
   return chosen === undefined ? undefined : able[placeIn(state, 'executor', ids, chosen)];
 }
 
-/** The policy's choice among the hosts that admit a replica of the session. */
+/**
+ * Asks the policy's `target` hook which of the hosts that pass `admits` should get a replica of the
+ * session. Undefined leaves the choice to the scheduler.
+ */
 export function askTarget(
   state: State,
   session: Session,

@@ -8,7 +8,9 @@ interface Group extends IdleGroup {
   readonly notebooks: NotebookWindow[];
 }
 
-/** An open notebook, and where it is filed: `group` is undefined while the notebook is busy. */
+/**
+ * An open notebook and its group of similar idle notebooks. `group` is undefined while it is busy.
+ */
 interface Entry {
   readonly notebook: NotebookWindow;
   group: Group | undefined;
@@ -16,8 +18,9 @@ interface Entry {
 }
 
 /**
- * The lists of notebooks that policies read. Only the sessions that changed since the last read are
- * filed again. Every list has a total order, so a restored scheduler builds the same lists.
+ * The sorted lists of open and of idle notebooks that policies read. Each read updates only the
+ * sessions that changed since the previous read. The sort orders leave no ties, so a scheduler that
+ * is restored from a snapshot builds the same lists.
  */
 class NotebookLists {
   /** the open notebooks, by session number */
@@ -71,7 +74,10 @@ class NotebookLists {
   }
 }
 
-/** The index at which the notebook is, or belongs, in a group sorted by idle time and session. */
+/**
+ * The index at which the notebook is, or belongs, in a group of idle notebooks. The group is sorted
+ * by the time at which each notebook became idle, then by session id.
+ */
 function positionIn({ idleSinceMs, notebooks }: Group, entry: Entry): number {
   let low = 0;
   let high = notebooks.length;

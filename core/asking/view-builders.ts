@@ -15,7 +15,7 @@ import { hostWindows, NotebookWindow } from './windows.ts';
 
 /** Builds the views that a policy sees. */
 
-/** The function of a policy for which a view is made. */
+/** The policy hook, such as `onTimer`, that will read a view of the cluster. */
 type Reader = (...values: never[]) => unknown;
 
 /**

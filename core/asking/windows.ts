@@ -82,11 +82,15 @@ export class HostWindow implements ExecutorView {
   }
 }
 
+/** A policy's view of one notebook, whose getters read the scheduler's current state. */
 export class NotebookWindow implements NotebookView {
   readonly session: number;
   private readonly schedulerState: State;
   private readonly record: Session;
-  /** the last result of `hosts`, which is returned again until a replica moves */
+  /**
+   * the host ids that the getter `hosts` last returned, cached until one of the replicas changes
+   * host
+   */
   private lastHosts: readonly number[] = [];
 
   constructor(state: State, session: Session) {
@@ -144,7 +148,7 @@ export class NotebookWindow implements NotebookView {
   }
 }
 
-/** For each scheduler: the window of each host, indexed by host id. */
+/** Caches, for each scheduler state, the live views of its hosts that policies read, by host id. */
 const HOST_WINDOWS = new WeakMap<State, HostWindow[]>();
 
 export function hostWindows(state: State, ids: readonly number[]): HostWindow[] {

@@ -21,11 +21,12 @@ import { awaitTurn, giveBack } from './suspension.ts';
  */
 
 /**
- * Time allowed for adopting all cells of one host. An adopted cell that is suspended does not
- * resume before this time has passed.
+ * Time that a restarted scheduler gets to take over all cells of one host. A suspended cell that
+ * was taken over does not resume before this time has passed.
  */
 const ADOPTION_MS = 1_000;
 
+/** Takes over an existing kernel and its replicas from a previous scheduler. */
 export function adoptSession(state: State, event: SessionAdopted): void {
   const { session: id, need, gpuType, replicas } = event;
   const count = event.replicaCount ?? (state.policy.replicated ? state.config.replicas : 1);
@@ -68,6 +69,9 @@ function adoptReplica(state: State, session: Session, event: SessionAdopted, ind
   placeContainer(state, host, container);
 }
 
+/**
+ * Takes over a running or suspended cell from a previous scheduler, without restarting the cell.
+ */
 export function adoptExecution(state: State, event: ExecutionAdopted): void {
   const session = state.sessions[event.session];
   const ownsKernel = state.keepsKernels;
@@ -103,7 +107,8 @@ export function adoptExecution(state: State, event: ExecutionAdopted): void {
   execution.submittedAt = event.submittedAt;
   execution.expectedMs = -1;
   execution.attempt = event.attempt;
-  // The breakdown of the time before adoption is unknown, so charge all of it to `gateway`.
+  // How the cell spent its time under the previous scheduler is unknown, so report all of that time
+  // as the step `gateway`.
   execution.steps[STEP.gateway] = event.at - event.submittedAt;
   execution.step = STEP.queue;
   execution.stepSince = event.at;
@@ -123,8 +128,8 @@ export function adoptExecution(state: State, event: ExecutionAdopted): void {
 }
 
 /**
- * Adopts a suspended cell by starting a run and suspending it at once. The run's `execute` effect
- * has no GPUs.
+ * Takes over a cell that a previous scheduler had suspended, by recording a run and suspending that
+ * run at once. The run's `execute` effect has no GPUs.
  */
 function adoptSuspended(state: State, execution: Execution, event: ExecutionAdopted, id: number) {
   const container = state.containers.get(id)!;
@@ -143,7 +148,10 @@ function adoptSuspended(state: State, execution: Execution, event: ExecutionAdop
   state.effects.push({ kind: 'set-timer', timer: 'resume', key: host.id, at });
 }
 
-/** Registers the container of an adopted cell, under policies with a container for each cell. */
+/**
+ * Registers the container of a cell that is taken over from a previous scheduler. Used only under
+ * policies that give each cell its own container.
+ */
 function adoptContainer(state: State, id: number, host: Host, execution: Execution): void {
   const container = newContainer(id, host.id, 'execution');
   container.session = execution.session;

@@ -8,9 +8,10 @@ import { isBeingMoved, type Replica, type Session } from '../state/session.ts';
 import type { State } from '../state/state.ts';
 
 /**
- * Executor election. The scheduler picks a replica, and one commit in the kernel's log confirms the
- * choice. A replica that turns out to be unable to run the cell yields, and the others are tried in
- * turn. When all have yielded, one replica is migrated (see `migration`).
+ * Chooses which replica of a kernel runs a cell. The scheduler picks a replica, and one commit in
+ * the kernel's Raft log confirms the choice. If that replica turns out to be unable to run the
+ * cell, the others are tried in turn. If none can, one replica moves to another host (see `migrate`
+ * in serve.ts).
  */
 
 function canLead(state: State, session: Session, index: number, execution: Execution): boolean {

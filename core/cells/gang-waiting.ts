@@ -34,8 +34,8 @@ export function askForGangHosts(state: State): void {
     if (isComing) noteReason(gang, 'scaled-out');
     const step = isComing ? STEP.provisioning : STEP.queue;
     if (gang.step !== step && !gang.started) enterStep(gang, step, state.now);
-    // The cluster cannot grow enough for this gang. Stop, so that younger gangs do not use up the
-    // host limit.
+    // The cluster cannot grow enough for this multi-host job. Stop, so that later jobs do not take
+    // the hosts that may still be added.
     if (taken === undefined) return;
   }
 }
@@ -62,9 +62,9 @@ function roomWithNewHosts(
 }
 
 /**
- * Prevents deadlock between reservations: two executions that each reserved part of what they need
- * would wait for each other for ever. So only the oldest execution may reserve hosts as a gang, and
- * if the oldest is a gang, all other reservations end.
+ * Prevents deadlock between host reservations: two executions that each reserved part of what they
+ * need would wait for each other for ever. So a multi-host job keeps reservations only if it is the
+ * oldest waiting execution, and then all other executions lose theirs.
  */
 export function withdrawRivalReservations(state: State, oldest: Execution): void {
   if (state.reservations === oldest.reserved.length) return;
@@ -73,8 +73,9 @@ export function withdrawRivalReservations(state: State, oldest: Execution): void
 }
 
 /**
- * After a long wait, reserves hosts that together hold the gang, those with most idle GPUs first.
- * A gang that the present hosts cannot hold reserves none, since they would idle in vain.
+ * Reserves enough hosts for a multi-host job that has waited long: the largest hosts first, then
+ * the least busy. If the present hosts cannot hold the job, reserves none, since they would idle in
+ * vain.
  */
 export function reserveForGang(state: State, gang: Execution): void {
   const most = mostReserved(state, gang);

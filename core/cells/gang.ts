@@ -16,8 +16,8 @@ import { beginRun } from './run.ts';
 const ATTEMPTS_PER_PART = 1 << 16;
 
 /**
- * One attempt to give a gang its GPUs on several hosts, with a container on each. It gets all of
- * them or none, so it never holds GPUs while it waits for others.
+ * Tries once to give a multi-host job (a gang) its GPUs, with a container on each host. The job
+ * gets all its GPUs or none, so it never holds some while it waits for others.
  */
 export function serveGang(state: State, session: Session, gang: Execution): Served {
   const rooms = state.up.map((id) => idleRoom(state, gang, state.hosts[id]!));

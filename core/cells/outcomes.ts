@@ -16,7 +16,10 @@ import { chooseExecutor } from './election.ts';
 import { endRun, loseRun, returnContainers } from './run.ts';
 import { stoodStillMs } from './suspension.ts';
 
-/** Handles the outcomes of a run: it completes, yields, is suspended or fails. */
+/**
+ * Handles the ways in which a cell's run ends: the cell completes, is suspended or fails, or its
+ * replica declines to run it.
+ */
 
 /**
  * The execution that an outcome event refers to. Null if the event's ticket (the id of one run) is
@@ -86,7 +89,9 @@ export function replied(state: State, event: ExecutionReplied): void {
   answer(state, execution, 'completed');
 }
 
-/** The run ended without a result, and the driver says that it must not run again. */
+/**
+ * Handles a run that ended without a result and must not be retried: answers the cell as aborted.
+ */
 export function failed(state: State, event: ExecutionFailed): void {
   const execution = current(state, event.execution, event.ticket);
   if (execution === null) return;

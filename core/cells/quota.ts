@@ -19,7 +19,10 @@ export function setQuota(state: State, { session: id, user, gpuMillis }: Session
   state.hasQuotas = true;
 }
 
-/** Sets `isOverQuota` of each cell that needs GPUs, and moves cells into or out of the queue. */
+/**
+ * Determines which cells would exceed their user's GPU quota. Such cells leave the GPU wait queue,
+ * and cells that are within the quota again are retried.
+ */
 export function applyQuotas(state: State): void {
   const takenByUser = new Map<number, number>();
   const asking: Execution[] = [];

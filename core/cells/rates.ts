@@ -42,8 +42,8 @@ export function rateOf(state: State, execution: Execution): number {
 }
 
 /**
- * Sends the driver the new rates of the other cells on these hosts, after `except` has started or
- * stopped.
+ * Recomputes the speed of the other running cells on these hosts after the cell `except` has
+ * started or stopped, and emits a `set-rate` effect for each speed that changed.
  */
 export function updateRates(state: State, hosts: readonly number[], except: Execution): void {
   for (const id of hosts.flatMap((host) => state.hosts[host]!.containers)) {

@@ -19,7 +19,10 @@ import { stopWaiting } from './waiting.ts';
  * Starts and ends runs. A run is one stretch of a cell on its GPUs, begun by an `execute` effect.
  */
 
-/** Tells the driver to run the cell: its GPUs are bound and its container is there. */
+/**
+ * Records the start of a run, and emits the `execute` effect that runs the cell. The cell must
+ * already have its GPUs and a started container.
+ */
 export function beginRun(
   state: State,
   session: Session,
@@ -67,7 +70,8 @@ function pushExecute(
 ): void {
   const { policy } = state;
   const lease = state.reserves ? session.replicas[execution.replica]! : partsOf(execution)[0]!;
-  // Warm: this container ran the session's last cell and nothing since, so it has the state.
+  // The container still holds the kernel's variables if it ran the session's previous cell and has
+  // served no other session since.
   const isWarm = container.lastSession === session.id && session.lastContainer === container.id;
   const loadsOnce = policy.deviceLoad === 'once';
   state.effects.push({
@@ -96,7 +100,10 @@ function pushExecute(
   });
 }
 
-/** Ends the binding of a running execution to its host and devices. */
+/**
+ * Ends a cell's run: frees its resources, unless the session reserves them, and updates the counts
+ * of running cells. Returns the host on which the cell ran.
+ */
 export function endRun(state: State, session: Session, execution: Execution): Host {
   const host = state.hosts[execution.ranOn]!;
   state.runs?.remove(execution);
@@ -167,7 +174,10 @@ export function loseRun(state: State, execution: Execution): void {
   execution.yielded = 0;
 }
 
-/** The executor is gone: the cell runs again from its start, or is answered with an error. */
+/**
+ * Aborts a run whose process or GPU was lost. With the option `retryAborted` the cell runs again
+ * from its start; otherwise the cell is answered with an error.
+ */
 export function runAgain(state: State, execution: Execution): void {
   state.effects.push({ kind: 'abort', execution: execution.slot, ticket: execution.ticket });
   loseRun(state, execution);

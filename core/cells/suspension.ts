@@ -30,7 +30,10 @@ const REFUSED_MS = 600_000;
  */
 const TO_STOP_MS = 20_000;
 
-/** Starts charging the cell's GPUs to its user's share. */
+/**
+ * Starts counting the cell's GPUs toward its user's fair-share usage, when the cell starts or
+ * resumes.
+ */
 export function beginTurn(state: State, execution: Execution): void {
   const { turn, need } = execution;
   if (turn === undefined) return;
@@ -69,7 +72,7 @@ export function endTurn(state: State, execution: Execution): void {
   turn.earlyUntil = -1;
 }
 
-/** Time that the cell has spent suspended since `execute`. */
+/** Total time, in ms, for which the cell has been paused during its current run. */
 export function stoodStillMs({ turn }: Execution, now: number): number {
   if (turn === undefined) return 0;
   return turn.suspendedMs + (turn.stoppedAt === -1 ? 0 : now - turn.stoppedAt);
@@ -105,7 +108,10 @@ export function suspensionRefused(state: State, event: SuspensionRefused): void 
   turn.charged = execution.need.gpuMillis;
 }
 
-/** Whether the cell's host has lately answered that the cell cannot be parked. */
+/**
+ * Whether the cell's host recently refused to suspend the cell, because the GPU state of the cell's
+ * process cannot be moved to host memory.
+ */
 export function isUnparkable({ now }: State, { turn }: Execution): boolean {
   return turn !== undefined && turn.refusedUntil > now + ASK_AGAIN_MS;
 }

@@ -37,7 +37,8 @@ export function startWaiting(state: State, execution: Execution): void {
     state.effects.push({ kind: 'set-timer', timer: 'pin', key: execution.session, at });
   }
   if (session.pinned) {
-    // Wake the cell when `pinWaitMs` expires and another replica may run it.
+    // The cell waits for the replica that holds immovable variables. Retry the cell after
+    // `pinWaitMs`, when another replica may run it.
     const at = state.now + state.config.pinWaitMs;
     state.effects.push({ kind: 'set-timer', timer: 'pin', key: execution.session, at });
   }
@@ -48,8 +49,9 @@ export function startWaiting(state: State, execution: Execution): void {
 }
 
 /**
- * Updates a cell that still cannot start: renews the timer if it still waits for its own GPUs, or
- * looks for a pending host if that wait has expired.
+ * Updates a cell that still cannot start. If the cell may go on waiting for the GPUs that its
+ * process already uses, sets a timer for the end of that wait. If that wait is over, looks for a
+ * new host.
  */
 export function keepWaiting(state: State, execution: Execution): void {
   const at =
@@ -60,11 +62,14 @@ export function keepWaiting(state: State, execution: Execution): void {
   } else if (execution.awaitedOwnCard) countOnHosts(state, execution);
 }
 
-/** Matches the execution to a pending host, and charges its wait to provisioning or the queue. */
+/**
+ * Tries to assign a waiting cell to a booting host, requesting one if needed. The cell's wait is
+ * then reported as provisioning time if the cluster grows for it, or else as queue time.
+ */
 function countOnHosts(state: State, execution: Execution): void {
   if (execution.state === 'suspended') return;
-  // A new host cannot help a cell that waits for its own GPUs, and background cells never scale
-  // out.
+  // Request no host for a background cell, or for a cell that waits for the specific GPUs that its
+  // process already uses.
   const session = state.sessions[execution.session]!;
   if (!awaitsOwnGpu(state, session, execution) && execution.turn?.isBackground !== true)
     nominate(state, execution);
@@ -76,7 +81,7 @@ function countOnHosts(state: State, execution: Execution): void {
   if (execution.step !== step && !execution.started) enterStep(execution, step, state.now);
 }
 
-/** Takes an execution out of the queue, served or not. */
+/** Removes an execution from the GPU wait queue, and cancels its reservations of hosts. */
 export function stopWaiting(state: State, execution: Execution): void {
   state.queue.remove(execution);
   execution.waitingSince = -1;

@@ -37,7 +37,7 @@ export function recordedConfig(stored: PartialConfig): Config {
   return resolveConfig(BEFORE_THESE_OPTIONS, stored);
 }
 
-/** The host types of a configuration, with the default one made explicit. */
+/** The configured host types or, if there are none, one default type with `gpusPerHost` GPUs. */
 export function hostTypesOf(config: Config): readonly HostType[] {
   if (config.hostTypes.length > 0) return config.hostTypes;
   const gpus = config.gpusPerHost;

@@ -20,7 +20,10 @@ export function parseDuration(text: string): number | undefined {
   return Math.round(Number(parts[1]) * UNIT_MS[parts[2]!]!);
 }
 
-/** As `parseDuration`; throws `usage` naming `option` where the text is no duration. */
+/**
+ * Parses a duration such as `30s` into ms. If the text is invalid, throws a `usage` error that
+ * names the command-line option `option`.
+ */
 export function durationOf(option: string, text: string): number {
   const ms = parseDuration(text);
   if (ms !== undefined) return ms;

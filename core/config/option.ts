@@ -64,6 +64,7 @@ export interface StructureOption<T> extends Described {
   readonly default: T;
 }
 
+/** The definition of one configuration option: its type, default, valid values and description. */
 export type Option =
   | NumberOption
   | BooleanOption
@@ -102,7 +103,7 @@ type OptionOf<W extends Written> = W extends {
         ? BooleanOption
         : NameOption;
 
-/** The value that an option has in a configuration. */
+/** Maps the type of an option's definition to the type of that option's value in `Config`. */
 export type ValueOf<O> = O extends { readonly type: 'choice'; readonly default: infer C }
   ? C
   : O extends NumberOption

@@ -20,7 +20,7 @@ export interface HostType {
    * speed relative to the machine on which the trace was recorded; at 2, cells take half as long
    */
   readonly speed: number;
-  /** most hosts of this type at once */
+  /** maximum number of hosts of this type that the cluster may have at the same time */
   readonly maxHosts: number;
   readonly pricePerHour: number;
   /** power draw of the whole host while no cell uses a GPU */
@@ -47,7 +47,7 @@ export interface ScheduledFault {
     | 'scale-out-failure'
     | 'yield-next';
   /**
-   * ordinal of the host (host and device faults) or of the session (container-crash, yield-next)
+   * id of the host that the fault hits or, for container-crash and yield-next, id of the session
    */
   readonly target: number;
   /**
@@ -61,9 +61,12 @@ export interface ScheduledFault {
   readonly factor?: number;
 }
 
-/** Points (percent, ms) of a quantile function, log-linear between them. */
+/**
+ * A latency distribution, given as pairs of a percentile and its latency in ms. The logarithm of
+ * the latency is interpolated linearly between the pairs.
+ */
 export type Quantiles = readonly (readonly [percent: number, ms: number])[];
-/** Sizes in MB by name. */
+/** Maps the name of a model or data set to its size in MB. */
 export type Sizes = Readonly<Record<string, number>>;
 
 /**
@@ -853,4 +856,5 @@ export type OptionName = keyof typeof OPTIONS;
 
 /** A complete configuration: one value for every option. */
 export type Config = { readonly [K in OptionName]: ValueOf<(typeof OPTIONS)[K]> };
+/** Values for some of the options, which `resolveConfig` applies over the defaults. */
 export type PartialConfig = Partial<Config>;

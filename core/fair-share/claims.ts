@@ -29,12 +29,17 @@ const MOST_CLAIMANTS = 64;
 /** A cell waits this many time slices for a host that is starting, before it suspends others. */
 const SCALE_OUT_SLICES = 10;
 
-/** Where a cell could run. */
+/**
+ * A host, and possibly specific GPUs, on which a waiting cell could run once others are suspended.
+ */
 interface Place {
   readonly host: Host;
   /** the specific GPUs that the cell needs, as a bit set; 0 for any */
   readonly cards: number;
-  /** the cost of starting there: 0 nothing, 1 loading the state, 2 migrating a replica first */
+  /**
+   * the cost of starting the cell on this host: 0 for none, 1 if the kernel's state must be loaded,
+   * 2 if a replica must migrate there first
+   */
   readonly effort: 0 | 1 | 2;
 }
 
@@ -44,6 +49,10 @@ interface Claim extends Place {
   readonly isDue: boolean;
 }
 
+/**
+ * Suspends running cells for waiting cells that have precedence under fair sharing, and reserves
+ * the affected hosts for those waiting cells.
+ */
 export function makeWay(state: State): void {
   if (state.queue.size === 0 || !state.config.deviceIds) return;
   if (state.policy.commit !== 'execution') return;
@@ -212,8 +221,8 @@ function awaitsNewHost({ config, now }: State, { nominated, waitingSince }: Exec
 }
 
 /**
- * Finds a minimal set of running cells to suspend, preferring those of the heaviest users.
- * Undefined if the claimant would not fit even so.
+ * Finds a minimal set of running cells to suspend so that the waiting cell `claimant` fits on the
+ * host, preferring cells of the heaviest users. Undefined if no allowed set frees enough.
  */
 function claimOn(
   state: State,
@@ -241,11 +250,12 @@ function claimOn(
 
 function verdictFor(state: State, victim: Execution, claimant: Execution): Verdict {
   const verdict = verdictOn(state, victim, claimant);
-  // A starved claimant may reserve the host and wait for a cell that cannot be suspended to end.
+  // The running cell cannot be suspended. A cell that has waited beyond `starvationMs` may still
+  // reserve the host, and wait there until the running cell ends.
   if (verdict === 'never') return claimant.turn!.urgency === URGENCY.starved ? 'later' : verdict;
-  // If the waiting cell's process cannot be parked, a cell suspended for it could not resume until
-  // it ends. Allow that only if the running cell is background work or the waiting cell is
-  // starving.
+  // If the waiting cell's GPU state cannot be moved to host memory, that cell can never be
+  // suspended, so a cell that it preempts would wait until it ends. Allow that only if the running
+  // cell is background work or the waiting cell is starving.
   const { lastReplica, lastContainer, replicas } = state.sessions[claimant.session]!;
   const host = state.hosts[replicas[lastReplica]?.host ?? -1];
   const own = claimant.state === 'suspended' ? undefined : host && keeperOf(host, lastContainer);
@@ -266,7 +276,8 @@ function bySacrifice(state: State, a: Execution, b: Execution): number {
 }
 
 /**
- * Whether the claimant would fit if the victims released their GPUs. Works on a copy of the host.
+ * Whether the waiting cell `claimant` would fit on the host if the running cells in `victims`
+ * released their resources. Does not change the host.
  */
 function fitsWithout(claimant: Execution, { host, cards }: Place, victims: readonly Execution[]) {
   const { need, session } = claimant;

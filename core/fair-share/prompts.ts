@@ -1,7 +1,10 @@
 import type { CellPrompted } from '../events.ts';
 import type { State } from '../state/state.ts';
 
-/** Records whether a cell waits for its user. See `Turn.prompt` for the consequences. */
+/**
+ * Records that a cell begins or ceases to wait for input from its user. While it waits, the cell
+ * may be suspended for any other cell.
+ */
 export function setPrompt(state: State, { session, on }: CellPrompted): void {
   const execution = state.executions.slots[state.sessions[session]?.active ?? -1];
   const turn = execution?.turn;

@@ -8,13 +8,13 @@ import { rankJobs } from './jobs.ts';
 /** Ranks the waiting cells by their users' fair shares. */
 
 /**
- * A new cell's first time slice may jump the queue, until such slices use this fraction of the
- * user's fair share.
+ * A user's new cells get their first time slice ahead of other waiting cells, as long as these
+ * first slices use at most this fraction of the user's fair share of the GPUs.
  */
 const EARLY_SHARE = 0.75;
 /**
- * `EARLY_SHARE` for jobs. It is lower, so that a user who submits many jobs can still jump the
- * queue with notebook cells.
+ * The fraction of a user's fair share up to which batch jobs may jump the queue. It is lower than
+ * for notebook cells, so that the cells of a user with many jobs can still jump the queue.
  */
 const JOB_EARLY_SHARE = EARLY_SHARE / 2;
 /**
@@ -50,7 +50,9 @@ export function priorityOf({ shares, sessions }: State, { session }: Execution):
   return shares.get(userOf(sessions[session]!))?.priority ?? 0;
 }
 
-/** Updates the rank of each kernel's current cell unless it runs, and sorts the queue again. */
+/**
+ * Recomputes the fair-share sort keys of the cells that are not running, and sorts the wait queue.
+ */
 export function rankCells(state: State): void {
   if (state.queue.size + state.marks.cells.length === 0) return;
   const { contenders, sessions, totals } = state;

@@ -18,6 +18,10 @@ const TURN_SLICES = 10;
  */
 export type Verdict = 'now' | 'later' | 'never';
 
+/**
+ * Decides whether and when the running cell `victim` may be suspended for the waiting cell
+ * `claimant`.
+ */
 export function verdictOn(state: State, victim: Execution, claimant: Execution): Verdict {
   const { now, config } = state;
   const [own, other] = [victim.turn!, claimant.turn!];
@@ -77,8 +81,9 @@ function worthMb(state: State, victim: Execution): number {
 }
 
 /**
- * Host memory available for parking the victim. A suspended claimant's memory counts as free,
- * because the claimant is about to resume.
+ * Host memory available to hold the GPU state of the running cell `victim` during a suspension. If
+ * the waiting cell `claimant` is itself suspended, its memory counts as free, because it is about
+ * to resume.
  */
 function roomMb(state: State, victim: Execution, claimant: Execution): number {
   const host = state.hosts[victim.host]!;
@@ -90,8 +95,8 @@ function roomMb(state: State, victim: Execution, claimant: Execution): number {
 }
 
 /**
- * The most GPU memory with which the victim may be suspended. The host applies this limit, because
- * only it knows the cell's current size.
+ * The most GPU memory that the running cell `victim` may use and still be suspended. The host
+ * applies this limit, because only the host knows the cell's current memory use.
  */
 export function mostMbOf(state: State, victim: Execution, claimant: Execution): number {
   const isDue = givesWayAtOnce(victim) || claimant.turn!.urgency === URGENCY.interrupted;

@@ -12,8 +12,9 @@ export type WayOut = 'park' | 'restart';
 export const EFFORT = { none: 0, park: 1, restart: 2, impossible: 3 } as const;
 
 /**
- * The parked processes that must end so that `keeper` fits the budget of host memory, those idle
- * longest first. Undefined when it cannot fit.
+ * Chooses the parked processes (those whose GPU state is in host memory) that must end so that the
+ * process `keeper` can be parked within `budgetMb`. Takes those idle longest first. Returns
+ * undefined if not enough memory can be freed.
  * @param parked the other processes that are parked, or about to be
  */
 export function displacedBy<K extends Keeper>(
@@ -37,8 +38,8 @@ export function displacedBy<K extends Keeper>(
 }
 
 /**
- * How the process can free its GPUs, or undefined if it is stuck. `fits` says whether there is
- * enough host memory to park it.
+ * How the process can free its GPUs: by moving its GPU state to host memory ('park'), by
+ * restarting, or not at all (undefined). `fits` says whether host memory has room for that state.
  */
 export function wayOut(keeper: Keeper, fits: boolean): WayOut | undefined {
   if (keeper.canPark && fits) return 'park';

@@ -35,7 +35,10 @@ export function usedMbOf({ config }: State, { keptMb, cards }: TrackedKeeper): n
   return Math.max(0, keptMb - cards.length * config.gpuContextMb);
 }
 
-/** Whether a cell of this size can run in the process, which cannot get more GPUs than it has. */
+/**
+ * Whether the process already uses at least as many GPUs as the cell needs. A process cannot get
+ * more GPUs once it has started CUDA.
+ */
 export function suits(
   keeper: TrackedKeeper | undefined,
   gpuMillis: number,
@@ -49,14 +52,17 @@ export function suits(
  */
 export function takenGpus(host: Host, keeper: TrackedKeeper, gpuMillis: number): number {
   const usable = host.freeDevices | host.heldDevices;
-  // A parked process returns to all its GPUs, also when the cell asks for fewer.
+  // A process whose GPU state is in host memory must be restored to all its former GPUs, even if
+  // the cell asks for fewer.
   const needed = keeper.isParked ? keeper.devices : bitsOf(keeper.cards, gpusFor(gpuMillis));
   const used = gpuMillis < 1000 ? (host.sharedMillis[keeper.cards[0]!] ?? 0) : 0;
   const sharable = used > 0 && used + gpuMillis <= 1000 ? 1 << keeper.cards[0]! : 0;
   return needed & ~(usable | sharable);
 }
 
-/** Whether the parked process can be restored on any GPUs of its host. */
+/**
+ * Whether the process's GPU state is in host memory, and may be restored to other GPUs of the host.
+ */
 export function isMovable({ config }: State, keeper: TrackedKeeper, gpuMillis: number): boolean {
   return config.parkedMoves && keeper.isParked && keeper.cards.length === gpusFor(gpuMillis);
 }
@@ -108,7 +114,10 @@ export function awaitedGpus(state: State, host: Host): number {
   return awaited;
 }
 
-/** Host memory left for parking a running cell. Idle processes that can restart do not count. */
+/**
+ * Host memory left for the GPU state of a cell that is to be suspended. The memory of idle
+ * processes that can be restarted counts as free, because those processes can be ended.
+ */
 export function roomToSuspendMb(state: State, host: Host): number {
   let roomMb = parkedBudgetMb(state, host);
   for (const { isParked, isBusy, canRestart, keptMb } of host.keepers)
@@ -117,8 +126,8 @@ export function roomToSuspendMb(state: State, host: Host): number {
 }
 
 /**
- * Records that a suspended cell's process is parked, and ends idle parked processes if host memory
- * is short.
+ * Records that a suspended cell's GPU state has moved to host memory. If that memory is short,
+ * records the end of idle processes that also keep their GPU state there.
  */
 export function parkSuspended(state: State, host: Host, execution: Execution, usedMb: number) {
   const keeper = keeperOf(host, execution.container);
@@ -201,7 +210,10 @@ function enterRun(
   return start === 'kept' ? AS_IT_IS : { start, parked: NOBODY, restarted: NOBODY };
 }
 
-/** Parks or ends the other processes on the GPUs of `own`; undefined when there are none. */
+/**
+ * Records that the other processes on the GPUs of the process `own` move to host memory or end.
+ * Returns their session ids, or undefined if no process is in the way.
+ */
 function clearGpus(state: State, host: Host, own: TrackedKeeper) {
   let inTheWay: TrackedKeeper[] | undefined;
   for (const other of host.keepers)
@@ -292,7 +304,11 @@ export function noteKept(state: State, container: number, kept: KeptGpus | undef
   keeper.canRestart = kept.canRestart;
 }
 
-/** Whether a report would change nothing. A report that names GPUs the host lacks is ignored. */
+/**
+ * Whether a host's report on a process's GPUs (`kept`) would leave the scheduler's record
+ * unchanged. Also true for a report that names GPUs the host lacks, so that such a report is
+ * ignored.
+ */
 export function agreesWithState(state: State, container: number, kept: KeptGpus | undefined) {
   const known = state.containers.get(container);
   if (!state.keepsGpus || known?.role !== 'replica') return true;
@@ -322,8 +338,9 @@ export function forgetKeeper(state: State, host: Host, container: number): void 
 }
 
 /**
- * Records that the agent restarts the last executor, whose GPU memory is outdated once another
- * replica has run a cell.
+ * Records that the process of the replica that ran the previous cell has ended. The host's agent
+ * restarts that process once another replica has run a cell, because its GPU memory is then
+ * outdated.
  */
 export function restartLastExecutor(state: State, { replicas, lastReplica }: Session): void {
   const replica = replicas[lastReplica];
@@ -382,7 +399,7 @@ function mayHold({ keepers, freeDevices }: Host): boolean {
   return false;
 }
 
-/** The number of the host's GPUs that other sessions' stuck processes hold indefinitely. */
+/** The number of the host's GPUs that other sessions' idle processes occupy and cannot free. */
 export function stuckGpus(host: Host, session: number): number {
   let held = 0;
   for (const keeper of host.keepers)
@@ -390,7 +407,10 @@ export function stuckGpus(host: Host, session: number): number {
   return countBits(held);
 }
 
-/** The number of GPUs that the session's processes hold beyond the lease of its running cell. */
+/**
+ * The number of GPUs that the session's processes occupy and cannot free, besides those allocated
+ * to a running cell.
+ */
 export function heldGpus(state: State, session: Session): number {
   let held = 0;
   for (const { host, container } of session.replicas)

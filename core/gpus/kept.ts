@@ -11,12 +11,16 @@ export interface KeptGpus {
   /** ids of the process's GPUs, in the order in which the process sees them */
   readonly cards: readonly number[];
   /**
-   * the process's memory on all its GPUs, CUDA contexts included; in host memory while it is parked
+   * the process's memory on all its GPUs, CUDA contexts included; in the state `parked`, this much
+   * is held in host memory instead
    */
   readonly keptMb: number;
   /** true if both the GPU driver and the process allow moving its GPU state to host memory */
   readonly canPark: boolean;
-  /** a new process that loads the saved state would lose nothing */
+  /**
+   * true if the process can be replaced by a new one that loads the saved variables, without any
+   * loss
+   */
   readonly canRestart: boolean;
 }
 
@@ -27,7 +31,10 @@ export interface GpuWork {
    * from saved state
    */
   readonly process: 'kept' | 'restored' | 'rebuilt';
-  /** number of other kernels' processes that were parked to free the cell's GPUs */
+  /**
+   * number of other kernels' processes whose GPU state was moved to host memory to free the cell's
+   * GPUs
+   */
   readonly parkings: number;
   /** number of other kernels' processes that were restarted to make room for the cell */
   readonly restarts: number;

@@ -37,8 +37,9 @@ function blocksDrain(state: State, { session }: Execution, replica: Replica): bo
 }
 
 /**
- * Fast path: returns the last executor's process if the cell can have all its GPUs again. Most
- * cells can, and the full choice of executor and GPUs would give the same result.
+ * Fast path for most cells: returns the process that ran the kernel's previous cell, if the new
+ * cell can have exactly the same GPUs. The full search for a replica and GPUs would give the same
+ * result.
  */
 export function homeOf(state: State, session: Session, execution: Execution) {
   const { lastReplica, replicas, migrations } = session;
@@ -103,8 +104,8 @@ export function startEstimateMs(state: State, session: Session, index: number, g
 }
 
 /**
- * Estimates the time saved by running in the kernel's own process, compared with rebuilding it or
- * loading the state into a standby.
+ * Estimates the time saved by running the cell in the process that ran the previous cell, compared
+ * with restarting that process on other GPUs or loading the kernel's state into another replica.
  */
 function savedMs(state: State, session: Session, execution: Execution, keeper: TrackedKeeper) {
   const { config } = state;

@@ -31,8 +31,8 @@ export function couldHold(state: State, host: Host, session: Session): boolean {
 }
 
 /**
- * Whether this session in particular is barred: the host has one of its replicas, or is in backoff
- * after failing to start one.
+ * Whether the host is ruled out for a new replica of this session, because the host already has one
+ * or recently failed to start a container for the session.
  */
 export function isBarredFrom(state: State, host: Host, session: Session): boolean {
   return isAvoided(session, host.id, state.now) || holdsReplica(session, host.id);

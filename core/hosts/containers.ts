@@ -7,7 +7,7 @@ import { removeFrom, type State } from '../state/state.ts';
 
 /** Creates, places and stops containers: updates the state and emits the effects. */
 
-/** A new container in the state, not yet on its host's lists. */
+/** Creates a container record in `state.containers`. The caller adds the container to its host. */
 export function createContainer(state: State, host: Host, role: Container['role']): Container {
   const container = newContainer(state.nextContainer++, host.id, role);
   state.containers.set(container.id, container);
@@ -47,7 +47,9 @@ export function placeContainer(state: State, host: Host, container: Container): 
   state.index.touch(host);
 }
 
-/** Ends a container that is of no use any more. */
+/**
+ * Emits the effect that stops a container, and removes the container from the scheduler's state.
+ */
 export function stopContainer(state: State, container: Container): void {
   state.effects.push({ kind: 'stop-container', container: container.id, host: container.host });
   forgetContainer(state, container);

@@ -14,7 +14,10 @@ export function hostsInAll(state: State): number {
   return state.up.length + state.pending.length + state.draining.length + state.scaling.releasing;
 }
 
-/** The first host type that fits and is below its maximum; -1 when there is none. */
+/**
+ * Index of the first host type that can hold `need` and has fewer than its `maxHosts` hosts; -1 for
+ * none.
+ */
 function typeFor(state: State, need: Readonly<ResourceVector>, gpuType: string): number {
   return state.hostTypes.findIndex(
     (type, index) => typeHolds(type, need, gpuType) && state.hostsOfType[index]! < type.maxHosts,
@@ -77,7 +80,9 @@ export interface Claimant {
   nominated: number;
 }
 
-/** Matches waiting work to a pending host, and asks for one when none has room. */
+/**
+ * Promises a waiting cell or kernel room on a booting host. Requests a new host if none has room.
+ */
 export function nominate(state: State, claimant: Claimant): void {
   if (claimant.nominated !== -1 || state.config.scaling === 'none') return;
   const { need, gpuType } = claimant;
@@ -94,7 +99,10 @@ export function nominate(state: State, claimant: Claimant): void {
   claimant.nominated = host.id;
 }
 
-/** Unmatches work from its pending host, once the work stops waiting or the host is up or gone. */
+/**
+ * Gives back the room that a waiting cell or kernel was promised on a booting host. Called once the
+ * wait ends, or the host is up or has failed.
+ */
 export function endNomination(state: State, claimant: Claimant): void {
   if (claimant.nominated === -1) return;
   subtractFrom(state.hosts[claimant.nominated]!.nominated, claimant.need);

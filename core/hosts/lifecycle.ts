@@ -30,7 +30,10 @@ export function hostUp(state: State, id: number): void {
   markPool(state, id);
 }
 
-/** Sets or clears the suspicion of a silent host. Once it is cleared, waiting work is retried. */
+/**
+ * Records whether a host has missed heartbeats. When the host responds again, waiting work is
+ * retried.
+ */
 export function suspectHost(state: State, id: number, on: boolean): void {
   const host = state.hosts[id];
   if (host === undefined || host.isSuspect === on) return;
@@ -76,7 +79,10 @@ function endNominations(state: State, host: Host): void {
   }
 }
 
-/** A pending host failed to come up. The work that was matched to it will ask for another. */
+/**
+ * Handles a requested host that failed to boot. The work that waited for it will request another
+ * host.
+ */
 export function hostFailed(state: State, id: number): void {
   const host = state.hosts[id];
   if (host === undefined || host.state !== 'pending') return;
@@ -98,7 +104,9 @@ function retire(state: State, host: Host, end: Host['end']): void {
   markFleet(state);
 }
 
-/** Gives an empty host back. */
+/**
+ * Takes an empty host out of service, and emits the effect that returns the host to its provider.
+ */
 export function releaseHost(state: State, host: Host): void {
   leaveService(state, host);
   host.state = 'releasing';
@@ -108,7 +116,10 @@ export function releaseHost(state: State, host: Host): void {
   state.effects.push({ kind: 'release-host', host: host.id });
 }
 
-/** The host takes no new work any more; work that had reserved it may reserve another. */
+/**
+ * Stops offering the host to new work, and cancels the host's reservations for waiting cells and
+ * kernels.
+ */
 function leaveService(state: State, host: Host): void {
   if (!removeFrom(state.up, host.id)) removeFrom(state.draining, host.id);
   state.index.remove(host);

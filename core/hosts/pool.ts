@@ -81,7 +81,9 @@ function clusterTarget(state: State): number {
   return Math.max(0, Math.ceil(perMs * heldMs) - inUse);
 }
 
-/** Counts one execution that arrives (for Little's law), which may call for a larger pool. */
+/**
+ * Counts a submitted cell toward the arrival rate from which Little's law sizes the prewarm pool.
+ */
 export function noteArrival(state: State): void {
   if (state.config.prewarmPool !== 'littles-law') return;
   rollWindow(state);
@@ -89,7 +91,7 @@ export function noteArrival(state: State): void {
   if (state.up.length > 0) markPool(state, state.up[0]!);
 }
 
-/** Counts one execution that held its container for `heldMs`. */
+/** Records how long a cell held its container, for sizing the prewarm pool by Little's law. */
 export function noteHeld(state: State, heldMs: number): void {
   if (state.config.prewarmPool !== 'littles-law') return;
   rollWindow(state);
@@ -181,7 +183,10 @@ export function obtainContainer(
   return { container, start: pooled.lastSession === session ? 'same' : 'prewarmed' };
 }
 
-/** The pool's container that ran this session last, else the least recently used. */
+/**
+ * Takes a container from the host's prewarm pool: one that last served this session if possible,
+ * else the least recently used. Undefined if the pool is empty.
+ */
 function takeFromPool(state: State, host: Host, session: number): Container | undefined {
   if (host.pool.length === 0) return undefined;
   let chosen = state.containers.get(host.pool[0]!)!;
@@ -210,7 +215,7 @@ export function forgetPool(state: State, host: Host): void {
   }
 }
 
-/** Stops the pool of a host that is about to go. */
+/** Stops the idle prewarmed containers of a host that is being drained or released. */
 export function emptyPool(state: State, host: Host): void {
   while (host.pool.length > 0) {
     const container = state.containers.get(host.pool[0]!)!;

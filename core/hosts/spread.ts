@@ -44,8 +44,9 @@ function isOfType(gpuType: string, wanted: string): boolean {
 }
 
 /**
- * The hosts that a gang would take in an empty cluster, as host type indexes, roomiest first.
- * Undefined if the job is not a gang, or the cluster cannot hold it.
+ * The fewest hosts that could hold a multi-host job in an empty cluster, as host type indexes,
+ * roomiest first. Undefined if one host has enough GPUs for the job, or the cluster cannot hold the
+ * job.
  */
 export function fewestHosts(config: Config, need: Need, gpuType: string): number[] | undefined {
   const rooms: { type: number; gpus: number; hosts: number }[] = [];
@@ -85,9 +86,9 @@ export function hostsWanted(plan: readonly number[], type: number): number {
 }
 
 /**
- * Chooses the fewest `rooms` that hold the gang: the largest first, and for the remainder the
- * smallest that suffices, which leaves larger ones to other jobs. Undefined if the rooms are too
- * small, or more hosts are needed than `spreadExtraHosts` allows.
+ * Chooses the fewest hosts among `rooms` that together hold a multi-host job: those with most room
+ * first, and for the remainder the smallest that suffices, which leaves larger ones to other jobs.
+ * Undefined if there is too little room, or more hosts are needed than `spreadExtraHosts` allows.
  */
 export function pack(state: State, gang: Execution, rooms: readonly Room[]): Room[] | undefined {
   const sorted = rooms
@@ -112,7 +113,10 @@ export function pack(state: State, gang: Execution, rooms: readonly Room[]): Roo
   return undefined;
 }
 
-/** The GPUs that the gang could get on a host now. On a pending host, those not yet promised. */
+/**
+ * The number of GPUs that a multi-host job could get on this host now. On a booting host, only the
+ * GPUs not yet promised to other work count.
+ */
 export function idleRoom(state: State, gang: Execution, host: Host): Room {
   const isOpen =
     isOfType(host.gpuType, gang.gpuType) &&
@@ -126,7 +130,7 @@ export function idleRoom(state: State, gang: Execution, host: Host): Room {
   return { host, gpus: gpusIn(free, gang.need) };
 }
 
-/** The GPUs that the gang could get on a host once nothing else runs there. */
+/** The number of GPUs that a multi-host job could get on this host if nothing else ran there. */
 export function wholeRoom(gang: Execution, host: Host): Room {
   if (!isOfType(host.gpuType, gang.gpuType) || host.isSuspect) return { host, gpus: 0 };
   const free = { ...host.spec, gpuMillis: host.spec.gpuMillis - excludedGpuMillis(host) };

@@ -4,8 +4,9 @@ import type { Session } from '../state/session.ts';
 import type { State } from '../state/state.ts';
 
 /**
- * The subscription ratio that the host would have with `need` more: the largest over the dimensions
- * of (subscribed + need) / spec / replicas. A dimension that the host lacks counts as 0.
+ * How oversubscribed the host would be with another replica that requests `need`: the total request
+ * of its replicas, divided by its capacity and by the replicas per kernel. Returns the largest such
+ * ratio over GPUs, CPU, memory and GPU memory. A resource that the host lacks counts as 0.
  */
 export function ratioWith(state: State, host: Host, need: Readonly<ResourceVector>): number {
   const { subscribed, spec } = host;
@@ -23,7 +24,10 @@ function share(claimed: number, spec: number): number {
   return spec === 0 ? 0 : claimed / spec;
 }
 
-/** Whether the subscription limit is waived for the session's active cell; see `waiveLimit`. */
+/**
+ * Whether the session's replicas may exceed the hosts' oversubscription limit, so that its waiting
+ * cell can use idle GPUs. See `waiveLimit`.
+ */
 export function isOverLimit(state: State, { active }: Session): boolean {
   return active !== -1 && state.executions.slots[active]!.isOverLimit;
 }
@@ -37,7 +41,8 @@ export function exceedsLimit(state: State, host: Host, session: Session): boolea
 }
 
 /**
- * The highest allowed ratio of a host's subscribed GPUs to its GPUs: the limit times `replicas`.
+ * The highest allowed ratio of the GPUs that a host's replicas request to the GPUs that the host
+ * has, when placing a replica of this session. Infinity while the limit is waived for the session.
  */
 export function mostClaimed(state: State, session: Session): number {
   if (isOverLimit(state, session)) return Number.POSITIVE_INFINITY;

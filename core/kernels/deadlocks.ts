@@ -8,8 +8,9 @@ import { activeCell } from './kernel.ts';
 /** Breaks deadlocks in which cells wait while GPUs are idle. Runs once in each scaling round. */
 
 /**
- * The subscription limit exists to make the cluster grow. If no host is pending, it must not keep
- * cells from idle GPUs. Waives the limit for as many waiting cells as the idle GPUs could serve.
+ * Lets waiting cells ignore the hosts' oversubscription limit, as many as the idle GPUs could
+ * serve. The limit exists to make the cluster grow, so while no new host is booting, the limit must
+ * not keep cells from idle GPUs.
  */
 export function waiveLimit(state: State): void {
   const { queue, placementQueue, totals, index } = state;

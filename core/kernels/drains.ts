@@ -19,7 +19,8 @@ export function requestDrain(state: State, { host: id, on }: DrainRequested): vo
 }
 
 /**
- * Drains a host for the policy, unless the cluster is at its minimum or a kernel there is pinned.
+ * Starts emptying a host at the policy's request, unless the cluster is at its minimum size or a
+ * kernel on the host holds state that cannot move.
  */
 export function drainForPolicy(state: State, host: Host): void {
   const isPinned = host.containers.some((id) => {
@@ -31,7 +32,8 @@ export function drainForPolicy(state: State, host: Host): void {
 }
 
 /**
- * Continues the drains that no operator ordered. A drain is cancelled if a replica has no target.
+ * Goes on moving replicas off the hosts that the policy or autoscaler chose to empty. A host
+ * returns to service if one of its replicas has nowhere to go.
  */
 export function goOnDraining(state: State): void {
   for (const id of [...state.draining]) {

@@ -28,7 +28,10 @@ export function missingReplicas(count: number): Replica[] {
   }));
 }
 
-/** Subscribes a replica to a host, and allocates its GPUs if the policy reserves them. */
+/**
+ * Assigns a replica to a host, and adds the session's resource request to the host's total. Also
+ * allocates the resources, if the policy reserves them for the whole session.
+ */
 export function claim(state: State, session: Session, replica: Replica, host: Host): void {
   replica.host = host.id;
   replica.state = 'starting';
@@ -83,7 +86,9 @@ export function isFailing(state: State, session: Session): boolean {
   return session.failedStarts >= state.config.maxAttempts;
 }
 
-/** The step to which a cell's time is charged while its kernel is not yet usable. */
+/**
+ * The phase (an index in `STEPS`) under which reports count a cell's wait for its kernel to start.
+ */
 export function waitStep(state: State, session: Session): number {
   if (session.waitingSince !== -1) {
     const hostsCome = session.nominated !== -1 || state.pending.length > 0;

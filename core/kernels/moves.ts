@@ -49,7 +49,9 @@ function executionOf(state: State, migration: Migration): Execution | null {
   return migration.execution === -1 ? null : state.executions.slots[migration.execution]!;
 }
 
-/** The container of a migration has started: it joins the kernel. */
+/**
+ * Handles the start of a migration's new container: emits the effect that makes it join the kernel.
+ */
 export function moveStarted(state: State, session: Session, migration: Migration): void {
   const execution = executionOf(state, migration);
   if (execution !== null) enterStep(execution, STEP.migration, state.now);
@@ -142,7 +144,10 @@ export function drainTarget(state: State, from: Host, session: Session): Host | 
   );
 }
 
-/** An operator or the policy moves one replica; without a legal target nothing happens. */
+/**
+ * Starts a replica migration that an operator or the policy asked for. Does nothing if the replica
+ * cannot move or no suitable host is available.
+ */
 export function requestMove(state: State, event: Omit<MoveRequested, 'kind' | 'at'>): void {
   const session = state.sessions[event.session];
   if (session === undefined || whyNotMoved(state, session, event.replica, event.host) !== '') {
@@ -165,7 +170,8 @@ export function whyStuck(state: State, session: Session, replica: number): strin
   const moved = session.replicas[replica];
   if (!state.policy.migrates) return `policy ${state.policy.name} never moves a kernel`;
   if (moved === undefined) return 'the kernel has no such replica';
-  // A replica without a process, as in a hibernated kernel, can move if its log has a majority.
+  // A replica without a process, as in a hibernated kernel, can move if a majority of the kernel's
+  // replicas still vote in Raft.
   const rests =
     moved.state === 'recovering' && votingReplicas(session) * 2 > session.replicas.length;
   if (moved.state !== 'ready' && !rests)
@@ -186,7 +192,10 @@ export function prefersToStay(session: Session, replica: number): boolean {
   return session.stays !== undefined && replica === session.lastReplica;
 }
 
-/** Why the replica cannot be moved there (`host` -1: anywhere), for people; '' when it can. */
+/**
+ * A message for the user on why the replica cannot move to `host`, or to any host if `host` is -1.
+ * Returns '' if the move is possible.
+ */
 export function whyNotMoved(state: State, session: Session, replica: number, host: number): string {
   const stuck = whyStuck(state, session, replica);
   if (stuck !== '') return stuck;

@@ -63,7 +63,7 @@ export function replicaRecovering(state: State, session: Session, container: Con
   markActive(state, session);
 }
 
-/** A replica's container is gone: another is to take its place. */
+/** Handles the loss of a replica's container, and requests a replacement replica. */
 export function replicaLost(state: State, session: Session, replica: Replica): void {
   fact(state, 'replica-lost', replica.host, session.id, -1, session.need.gpuMillis, '');
   leaveHost(state, session, replica);
@@ -95,7 +95,10 @@ export function startSucceeded(session: Session, host: number): void {
   if (at !== -1) session.avoided.splice(at, 1);
 }
 
-/** A host's backoff has expired: retries the session's waiting replicas and cell. */
+/**
+ * Retries the session's waiting replicas and cell, once the backoff after a failed container start
+ * ends.
+ */
 export function retryStart(state: State, id: number): void {
   const session = state.sessions[id];
   if (session === undefined || session.state === 'closed') return;

@@ -69,7 +69,8 @@ export function beginRound(state: State): void {
   scaling.armed = false;
   if (takeSample(state)) markClaims(state);
   if (scaling.backOffUntil !== 0 && now >= scaling.backOffUntil) {
-    // Retry the requests that the backoff blocked. The test is >= because live timers may be late.
+    // Retry the host requests that were held back after a host failed to boot. The test above is >=
+    // because timers in the live system may fire late.
     scaling.backOffUntil = 0;
     markClaims(state);
     markFleet(state);
@@ -79,7 +80,9 @@ export function beginRound(state: State): void {
   markRound(state);
 }
 
-/** Asks for hosts or gives some back when a round is due, and sets the timer of the next one. */
+/**
+ * Requests or releases hosts to match the load, and sets the timer for the autoscaler's next check.
+ */
 export function scale(state: State): void {
   const { marks, scaling, config } = state;
   if (marks.round || marks.load) {
@@ -139,7 +142,10 @@ function scaleIn(state: State): void {
   state.totals.surplusGpuMillis = kept * state.hostTypes[0]!.gpus * 1000;
 }
 
-/** A round tries to release at most this many hosts, those with the fewest replicas. */
+/**
+ * The autoscaler considers at most this many hosts for release at a time, those with fewest
+ * replicas.
+ */
 const MOST_TRIED = 16;
 
 /** The hosts that may be released: those with fewest replicas first, then by id. */
@@ -187,8 +193,8 @@ function isLongEmpty({ config, now }: State, host: Host): boolean {
 }
 
 /**
- * Idle hosts are kept while a gang waits. Otherwise the hosts that it needs might never all be up
- * at the same time.
+ * Whether a multi-host job is waiting. Idle hosts are not released meanwhile, because the hosts
+ * that the job needs might otherwise never all be up at the same time.
  */
 function isGangWaiting(state: State): boolean {
   return state.queue.gangs.length > 0;

@@ -2,7 +2,9 @@
 // of the same size share hosts.
 import type { Placement } from '../state/placement.ts';
 
-/** Pools for executions of at most 1, 2, 4 and 8 GPUs; larger ones share the last. */
+/**
+ * Largest job size, in thousandths of a GPU, of each pool of hosts. Larger jobs use the last pool.
+ */
 const CLASSES = [1000, 2000, 4000, 8000] as const;
 
 /** The pool, 1 to 4, of an execution that needs `gpuMillis`. */

@@ -1,7 +1,7 @@
-// As notebookos, but prepares while users think: it keeps as many hosts idle as they are likely to
-// need before a new one could be up, moves standbys to where the next cell will fit, and packs
-// cells onto hosts that stay busy anyway.
-// It learns from the past alone, and knows nothing that a user's policy file could not.
+// The policy `ahead` extends `notebookos` by preparing for cells while notebooks are idle. It keeps
+// as many hosts idle as notebooks are likely to need before a new host could boot, moves standby
+// replicas to hosts where the next cell will fit, and packs cells onto hosts that stay busy anyway.
+// Its forecast uses only past cells, and no information that a user's policy file could not get.
 import { type IdleGroup, idleGroupsOf } from './idle-groups.ts';
 import { notebookos } from './notebookos.ts';
 import type {
@@ -39,8 +39,8 @@ const WARM_UP_MS = 30_000;
 const PRICE = 3;
 const KEPT_PRICE_SHARE = 1 / 16;
 /**
- * `PRICE` and `GAIN` are meant for new hosts that are ready within this time. For slower hosts they
- * are scaled, using `slownessOf`.
+ * Start time of a new host for which the constants `PRICE` and `GAIN` are meant. If hosts start
+ * more slowly, both are scaled using `slownessOf`.
  */
 const QUICK_LEAD_MS = 60_000;
 /**
@@ -50,7 +50,9 @@ const QUICK_LEAD_MS = 60_000;
 const LATE_SHARE = 0.007;
 /** Step size by which a completed cell adjusts the logarithm of the price of idle hosts. */
 const GAIN = 0.3;
-/** Bound on the total adjustment to the logarithm of that price, in either direction. */
+/**
+ * Bound, in either direction, on the learnt adjustment to the logarithm of an idle host's price.
+ */
 const MOST_LOG_PRICE = 4;
 /**
  * Standbys are moved in advance only for notebooks whose next cell is expected within this time.
@@ -71,7 +73,10 @@ interface Learnt extends PolicyState {
   cells: number[];
   /** for each idle-time bucket: the total time that notebooks have spent in the bucket */
   idleMs: number[];
-  /** logarithm of the factor by which late cells have changed the price of an idle host */
+  /**
+   * Logarithm of the learnt factor on `PRICE`, the number of late cells per hour that an idle host
+   * must avoid. Late cells lower the factor, so that more hosts are kept idle.
+   */
   logPrice: number;
   /**
    * a new host's start time as a multiple of `QUICK_LEAD_MS`, at least 1; absent in snapshots of
@@ -85,7 +90,10 @@ function classOf(idleMs: number, isFirst: boolean): number {
   return Math.min(CLASSES - 1, doublings) + (isFirst ? CLASSES : 0);
 }
 
-/** The notebooks `from` to `to` (exclusive) of a group, which share one idle-time bucket. */
+/**
+ * The notebooks at indexes `from` to `to` (exclusive) of `group`, which have been idle for about
+ * equally long and so fall into the same bucket of the forecast.
+ */
 interface Cohort {
   readonly group: IdleGroup;
   readonly bucket: number;
@@ -93,7 +101,9 @@ interface Cohort {
   readonly to: number;
 }
 
-/** Splits the idle notebooks by bucket. Binary search avoids reading each notebook. */
+/**
+ * Splits the idle notebooks into buckets by idle time. Binary search avoids reading each notebook.
+ */
 function cohortsOf(view: ClusterView): Cohort[] {
   const { nowMs } = view;
   const cohorts: Cohort[] = [];
@@ -154,11 +164,13 @@ function above(mean: number, k: number): number {
   return Math.max(0, 1 - sum);
 }
 
-/** Sums over the cluster's hosts. */
+/** Cluster-wide counts of busy hosts and spare GPUs, from which the policy sizes the cluster. */
 interface Fleet {
   /** number of hosts that have work and are not draining */
   used: number;
-  /** sum of the hosts' subscription ratios */
+  /**
+   * sum over all hosts of `subscriptionRatio`, the ratio of replicas' requests to a host's capacity
+   */
   subscribed: number;
   /** idle GPUs on hosts that have work */
   spareGpus: number;
@@ -180,7 +192,10 @@ function fleetOf({ hosts }: ClusterView): Fleet {
   return fleet;
 }
 
-/** Idle hosts that idle notebooks are expected to ask for within `leadMs`. */
+/**
+ * Expected number of wholly idle hosts needed for the cells that idle notebooks submit within
+ * `leadMs`.
+ */
 function expectedHosts(view: ClusterView, fleet: Fleet, learnt: Learnt, leadMs: number): number {
   const whole = view.hosts[0]?.gpuMillis ?? 1;
   let large = 0;
@@ -236,11 +251,13 @@ function slownessOf(leadMs: number): number {
 
 /** The hosts that could run a cell with a given GPU need. */
 interface Destinations {
-  /** by id: the hosts that are up and have enough idle GPUs */
+  /** the hosts that are up and have enough idle GPUs for the cell, keyed by host id */
   readonly fitting: ReadonlyMap<number, HostView>;
-  /** the fitting hosts that could also take a standby replica, best first */
+  /**
+   * the hosts with enough idle GPUs that could also take another replica, best for packing first
+   */
   readonly all: readonly HostView[];
-  /** the hosts of `all` that have work */
+  /** the candidate hosts in `all` on which some GPUs are already in use */
   readonly busy: readonly HostView[];
 }
 
@@ -286,7 +303,10 @@ interface Misplaced {
   readonly open: readonly HostView[];
 }
 
-/** The notebooks that are worth a move, in the order in which their next cells are expected. */
+/**
+ * The idle notebooks whose next cell would benefit from moving a standby replica to another host.
+ * Notebooks whose next cell is expected soonest come first.
+ */
 function misplacedNotebooks(view: ClusterView, cohorts: Cohort[], learnt: Learnt): Misplaced[] {
   const { config, hosts } = view;
   // Filter out full hosts once: most hosts are full, and can take only notebooks that need no GPUs.
@@ -315,7 +335,10 @@ function misplacedNotebooks(view: ClusterView, cohorts: Cohort[], learnt: Learnt
   return found.sort((a, b) => b.rate - a.rate || a.notebook.session - b.notebook.session);
 }
 
-/** Moves a standby of each notebook, while the hosts that suit it have prewarmed containers. */
+/**
+ * Builds the actions that move one standby replica of each notebook in `misplaced` to a better
+ * host. Skips a notebook if none of its better hosts has a prewarmed container to spare.
+ */
 function moves(view: ClusterView, misplaced: readonly Misplaced[]): PolicyAction[] {
   if (misplaced.length === 0) return [];
   const actions: PolicyAction[] = [];
@@ -343,6 +366,10 @@ function moves(view: ClusterView, misplaced: readonly Misplaced[]): PolicyAction
   return actions;
 }
 
+/**
+ * A variant of the policy `notebookos` that forecasts cells, and prepares hosts and replicas for
+ * them.
+ */
 export const ahead = {
   ...notebookos,
   name: 'ahead',
@@ -398,7 +425,7 @@ export const ahead = {
   },
 
   target: (hosts, { notebook, purpose }, { nowMs }) => {
-    // Standbys go to hosts in use, so that idle ones stay easy to release.
+    // Put standby replicas on hosts that are in use, so that idle hosts stay easy to release.
     if (purpose === 'drain' || (purpose === 'kernel' && notebook.hosts.length > 0))
       return best(hosts, (host) => host.subscriptionRatio + (isIdle(host) ? 3 : 0))?.id;
     const fitting = hosts.filter((host) => host.idleGpuMillis >= notebook.gpuMillis);

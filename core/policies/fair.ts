@@ -1,4 +1,5 @@
-// `notebookos` for a cluster that cannot grow: users take turns, and long cells give way.
+// A variant of the policy `notebookos` for a cluster that cannot grow: users share the GPUs by
+// weight, and long-running cells are suspended so that other cells can run.
 import { notebookos } from './notebookos.ts';
 import type { Policy } from './policy.ts';
 

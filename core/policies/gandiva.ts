@@ -1,5 +1,5 @@
-// Cells as jobs on hosts pooled by GPU count, moved to any other host when the pool is full
-// (after Xiao et al., OSDI 2018, as the reference system has it).
+// Runs each cell as a batch job on hosts that serve jobs of the same GPU count, or on any other
+// host if those are full (after Xiao et al., OSDI 2018, as in the reference implementation).
 import { batchFcfs } from './batch-fcfs.ts';
 import type { Policy } from './policy.ts';
 

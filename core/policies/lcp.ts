@@ -1,5 +1,5 @@
-// A large pool of warm containers that belong to nobody: each cell takes one and brings its state
-// along (LCP in Carver et al., ASPLOS 2026; `middle-ground` in its code).
+// Runs each cell in a container from a large shared pool of prewarmed ones, into which the kernel's
+// state is loaded (LCP in Carver et al., ASPLOS 2026; `middle-ground` in that paper's code).
 import type { Policy } from './policy.ts';
 
 export const lcp = {

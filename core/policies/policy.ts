@@ -65,7 +65,9 @@ export const SHAPES = {
     dynamicRequests: [true, false],
     billing: ['committed'],
   },
-  /** Containers that belong to nobody: each cell takes one and gives it back. */
+  /**
+   * Each cell borrows a container from a pool that all sessions share, and returns it afterwards.
+   */
   pool: {
     container: ['pool'],
     commit: ['placement'],
@@ -89,8 +91,8 @@ type Traits = {
 }[Shape];
 
 /**
- * A scheduling policy: a literal of traits, defaults of its own for the options, and
- * optional functions. Everything in it is pure: the same arguments give the same answer.
+ * A scheduling policy: an object with fixed traits (see `SHAPES`), its own defaults for the
+ * options, and optional hook functions. The hooks must give the same result for the same arguments.
  */
 export type Policy = Traits & PolicyParts;
 
@@ -98,9 +100,9 @@ export type Policy = Traits & PolicyParts;
  * The fields common to all policies: name, defaults and hooks. `SHAPES` defines the other fields.
  */
 export interface PolicyParts {
-  /** lower-case words joined by hyphens; what `--policy` takes */
+  /** the policy's name, as passed to `--policy`: lower-case words joined by hyphens */
   readonly name: string;
-  /** one sentence for `nbos policy list` */
+  /** a one-sentence description of the policy, which `nbos policy list` prints */
   readonly summary: string;
   /** Defaults that differ from `OPTIONS`. A configuration file or `--set` overrides them. */
   readonly defaults: PartialConfig;
@@ -146,7 +148,10 @@ export interface PolicyParts {
   ) => number | readonly [least: number, most: number];
   /** Called for each completed cell. */
   readonly onCell?: (cell: CellOutcome, state: PolicyState, options: PolicyOptions) => void;
-  /** Order of waiting executions (with `queueOrder` 'policy'); ties fall to (submission, id). */
+  /**
+   * Comparator for waiting cells: negative if `a` should run first. Used if the option `queueOrder`
+   * is 'policy'. Ties are broken by submission time, then by id.
+   */
   readonly order?: (a: ExecutionView, b: ExecutionView, state: PolicyState) => number;
   /** Period of `onTimer`, ms. */
   readonly everyMs?: number;
@@ -159,12 +164,15 @@ export interface PolicyParts {
    * the hooks, and is saved in snapshots.
    */
   readonly state?: (options: PolicyOptions) => PolicyState;
-  /** Work done per unit of wall time, multiplied with the host type's speed; default 1. */
+  /**
+   * Returns the speed of a running cell, as a factor on the speed of its host's type; default 1.
+   */
   readonly rate?: (run: RateView, state: PolicyState) => number;
   /** Whether `onTimer` may suspend executions; the live system refuses such a policy. */
   readonly suspends?: boolean;
 }
 
+/** The host, and optionally the GPUs, that a policy's `place` hook chooses for a cell. */
 export interface Place {
   readonly host: number;
   /**

@@ -3,8 +3,9 @@ import type { JobFacts } from '../job-facts.ts';
 import type { Reason } from '../reasons.ts';
 
 /**
- * What the functions of a policy see. Views are copies, so changing one changes nothing. GPUs are
- * in thousandths, moments in ms on the scheduler's clock; -1 means never.
+ * The cluster as a policy's functions see it. A user's policy gets copies of the cells, hosts and
+ * notebooks, so changing those does not affect the scheduler. GPUs are counted in thousandths.
+ * Times are in ms on the scheduler's clock, and -1 means never.
  */
 
 export interface ClusterView {
@@ -13,7 +14,7 @@ export interface ClusterView {
   readonly running: readonly ExecutionView[];
   /** the cells that wait for GPUs, in queue order */
   readonly waiting: readonly ExecutionView[];
-  /** GPUs of all hosts that are up */
+  /** total GPU capacity of the hosts that are up, in thousandths of a GPU */
   readonly gpuMillis: number;
   readonly idleGpuMillis: number;
   /** hosts that are up, then starting hosts, then draining hosts */
@@ -27,6 +28,7 @@ export interface ClusterView {
 /** The values of the policy's own options. */
 export type PolicyOptions = Readonly<Record<string, number>>;
 
+/** A host's capacity and current load, as a policy's functions see them. */
 export interface HostView {
   readonly id: number;
   readonly state: 'starting' | 'up' | 'draining';
@@ -49,7 +51,7 @@ export interface HostView {
    */
   readonly subscriptionRatio: number;
   readonly replicas: number;
-  /** started containers that a replica or a cell can take */
+  /** number of idle prewarmed containers on this host, which a replica or a cell can take */
   readonly prewarmed: number;
   /** when the longest-running cell on this host started; -1 if no cell runs */
   readonly busySinceMs: number;
@@ -57,9 +59,10 @@ export interface HostView {
   readonly upAtMs: number;
 }
 
+/** An open notebook and its kernel, as a policy's functions see them. */
 export interface NotebookView {
   readonly session: number;
-  /** notebooks of one user have the same number; -1 where users are not known */
+  /** id of the notebook's user; -1 if the user is not known */
   readonly user: number;
   /** `busy` while a cell runs or waits; `hibernated` if the kernel has no process; else `idle` */
   readonly state: 'busy' | 'idle' | 'hibernated';
@@ -67,7 +70,10 @@ export interface NotebookView {
   readonly idleSinceMs: number;
   /** number of cells that the notebook has run */
   readonly cells: number;
-  /** GPUs that the latest cell asked for; before the first cell, the session's request */
+  /**
+   * GPUs, in thousandths, that the notebook's latest cell asked for; before the first cell, the
+   * GPUs that its session asked for
+   */
   readonly gpuMillis: number;
   /** GPU memory of the process that ran the latest cell, excluding CUDA contexts; 0 until known */
   readonly modelMb: number;
@@ -116,13 +122,13 @@ export interface ExecutorView extends HostView {
 export interface TargetRequest {
   readonly notebook: NotebookView;
   /**
-   * `kernel`: a missing replica; `cell`: a migration for a waiting cell; `drain`: a migration that
-   * no cell waits for
+   * why the replica needs a host: `kernel` to start a missing replica, `cell` to migrate for a
+   * waiting cell, `drain` to migrate while no cell waits for the move
    */
   readonly purpose: 'kernel' | 'cell' | 'drain';
 }
 
-/** A cell that has been answered. */
+/** The delay and other facts of a completed cell, as passed to a policy's `onCell` hook. */
 export interface CellOutcome {
   readonly session: number;
   readonly cell: number;
@@ -137,6 +143,7 @@ export interface CellOutcome {
   readonly isFirst: boolean;
 }
 
+/** The facts about a running cell from which a policy's `rate` hook computes the cell's speed. */
 export interface RateView extends JobFacts {
   readonly session: number;
   readonly cell: number;

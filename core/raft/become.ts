@@ -14,7 +14,10 @@ export function becomeFollower(m: Member, term: number, leader: MemberId): void 
   m.leader = leader;
 }
 
-/** Keeps the term and vote, because a pre-vote is not binding (thesis, section 9.6). */
+/**
+ * Starts a pre-vote, a trial election. The member keeps its term and vote, because a pre-vote is
+ * not binding (thesis, section 9.6).
+ */
 export function becomePreCandidate(m: Member): void {
   assert(m.role !== 'leader', 'a leader does not campaign');
   m.role = 'pre-candidate';
@@ -83,7 +86,10 @@ function enter(m: Member, term: number): void {
   m.idleTicks = 0;
 }
 
-/** Randomized in [electionTicks, 2 × electionTicks), to make split votes rare (section 5.2). */
+/**
+ * Picks a random election timeout in [electionTicks, 2 × electionTicks), to make split votes rare
+ * (section 5.2).
+ */
 function drawElectionTimeout(m: Member): void {
   const { electionTicks } = m.limits;
   const drawn = m.random();

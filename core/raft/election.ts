@@ -24,7 +24,10 @@ export function campaign(m: Member): void {
   else askForVotes(m, false, false);
 }
 
-/** Campaigns at the leader's request: skips the pre-vote and overrides the leader's lease. */
+/**
+ * Starts an election at the leader's request. Skips the pre-vote, and asks members to vote even if
+ * they have recently heard from the leader.
+ */
 export function campaignForTransfer(m: Member): void {
   m.electionElapsed = 0;
   askForVotes(m, false, true);

@@ -1,7 +1,7 @@
 import { assert } from '../errors.ts';
 
 interface Sent {
-  /** index of the last entry of the message */
+  /** log index of the last entry in this append message */
   readonly index: number;
   readonly bytes: number;
 }

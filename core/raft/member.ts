@@ -43,13 +43,22 @@ export class Member {
   /** leader only: the target of a leadership transfer */
   transferee: MemberId = NOBODY;
   transferTicks = 0;
-  /** leader only: size of the proposals not yet handed out to be applied */
+  /**
+   * leader only: total size of the proposed entries that the application has not yet been given to
+   * apply
+   */
   uncommittedBytes = 0;
   /** leader only: sequence number of the latest heartbeat broadcast in this term */
   round = 0;
-  /** leader only: send a heartbeat with the next Ready */
+  /**
+   * leader only: true if the next call of `RaftNode.ready` must send heartbeats to the other
+   * members
+   */
   heartbeatDue = false;
-  /** leader only: send the commit index with the next Ready, even with lazyCommit */
+  /**
+   * leader only: true if the next call of `RaftNode.ready` must send followers the commit index,
+   * even though the option `lazyCommit` would put that off
+   */
   commitDue = false;
 
   waitingReads: WaitingRead[] = [];
@@ -107,7 +116,7 @@ export class Member {
   }
 }
 
-/** Adds and removes progress records to match the latest configuration. */
+/** Updates the leader's replication records, so that there is one for each other current member. */
 export function syncProgress(m: Member): void {
   const members = membersOf(m.config);
   const { maxInflight, maxInflightBytes } = m.limits;

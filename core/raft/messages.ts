@@ -22,10 +22,14 @@ export interface Append extends Envelope {
 export interface AppendReply extends Envelope {
   readonly type: 'append-reply';
   readonly ok: boolean;
-  /** if ok, the last index known to match; otherwise the rejected prevIndex */
+  /**
+   * if `ok`, the last index at which the follower's log is known to match the leader's; otherwise
+   * the `prevIndex` of the rejected append
+   */
   readonly index: number;
-  /** on rejection: the last index at which the logs may match, and the follower's term there */
+  /** on rejection: the last index at which the follower's log may match the leader's */
   readonly hintIndex: number;
+  /** on rejection: the term of the follower's log entry at `hintIndex` */
   readonly hintTerm: number;
 }
 
@@ -38,7 +42,10 @@ export interface Heartbeat extends Envelope {
    * leader that the follower was reachable after this heartbeat was sent.
    */
   readonly round: number;
-  /** the group is idle: stop ticking until the next message or request */
+  /**
+   * true if the Raft group is idle, so that the follower may stop its election timer until the next
+   * message or request
+   */
   readonly rest: boolean;
 }
 
@@ -49,11 +56,17 @@ export interface HeartbeatReply extends Envelope {
 
 export interface VoteRequest extends Envelope {
   readonly type: 'vote';
-  /** only asks whether a vote would be given (thesis, section 9.6) */
+  /**
+   * true for a pre-vote, which only asks whether the receiver would give its vote (thesis, section
+   * 9.6)
+   */
   readonly pre: boolean;
   readonly lastIndex: number;
   readonly lastTerm: number;
-  /** the leader requested this election, so its lease does not block the vote */
+  /**
+   * true if the leader requested this election, so that members vote even if they have recently
+   * heard from that leader
+   */
   readonly transfer: boolean;
 }
 

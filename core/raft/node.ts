@@ -99,7 +99,10 @@ export class RaftNode {
     return this.#m.resting;
   }
 
-  /** True between `ready` and `advance`. */
+  /**
+   * True while the caller processes a batch of work: after `ready` returned it, and until
+   * `advance`.
+   */
   get busy(): boolean {
     return this.#out !== undefined;
   }
@@ -121,7 +124,10 @@ export class RaftNode {
     return step(this.#m, message);
   }
 
-  /** Appends payloads, all or none. See Accepted for the guarantees. */
+  /**
+   * Appends the payloads to the leader's log, all or none. Accepted entries are not committed yet,
+   * and may still be lost (see `Accepted`).
+   */
   propose(payloads: readonly Payload[]): Answer {
     return this.#request(() => propose(this.#m, payloads));
   }
@@ -131,7 +137,10 @@ export class RaftNode {
     return this.#request(() => proposeChange(this.#m, change, data));
   }
 
-  /** Requests a linearizable read. A later Ready lists `id` in `reads` or `lostReads`. */
+  /**
+   * Requests a linearizable read. A later result of `ready` lists `id` in `reads` once the read is
+   * safe, or in `lostReads` if this member lost the leadership first.
+   */
   read(id: number): Refusal | undefined {
     return this.#request(() => askRead(this.#m, id));
   }
@@ -148,12 +157,18 @@ export class RaftNode {
     });
   }
 
-  /** Resumes ticking. Call it when a host of the group may have been lost. */
+  /**
+   * Restarts the timers of a member that stopped them because its group was idle. Call this when a
+   * host of the group may have been lost, so that a missing leader is noticed.
+   */
   wake(): void {
     wake(this.#m);
   }
 
-  /** Call when the leader is known to be gone, so that its lease no longer blocks votes. */
+  /**
+   * Call this when the leader is known to be gone. This member then answers vote requests at once,
+   * even though it has recently heard from that leader.
+   */
   forgetLeader(): void {
     this.#request(() => forgetLeader(this.#m));
   }
@@ -173,7 +188,10 @@ export class RaftNode {
     return serve();
   }
 
-  /** The pending work, or undefined if there is none. See Ready for the contract. */
+  /**
+   * Returns the next batch of entries to store, messages to send and entries to apply, or undefined
+   * if there is nothing to do. `Ready` describes how the caller must process the batch.
+   */
   ready(): Ready | undefined {
     assert(this.#out === undefined, 'a Ready is advanced before the next is asked for');
     const m = this.#m;
@@ -227,12 +245,18 @@ export class RaftNode {
     m.uncommittedBytes = Math.max(0, m.uncommittedBytes - bytesOf(ready.committed));
   }
 
-  /** Makes the next Ready send the commit index to all followers, despite lazyCommit. */
+  /**
+   * Makes the next call of `ready` send the commit index to followers, even if the option
+   * `lazyCommit` would put that off until the next append or heartbeat.
+   */
   announceCommit(): void {
     this.#m.commitDue = true;
   }
 
-  /** Reports that the last Ready has been processed according to its contract. */
+  /**
+   * Reports that the caller has stored the entries and sent the messages that `ready` last
+   * returned.
+   */
   advance(): void {
     const ready = this.#out;
     assert(ready !== undefined, 'there is a Ready to advance');
@@ -248,9 +272,9 @@ export class RaftNode {
 
   /**
    * Builds a snapshot from `data`, the state machine's state after entry `index`. Once the storage
-   * has it, the log may be compacted up to `index`. Returns undefined if a snapshot from the leader
-   * is about to supersede it, if the storage has one as new, or if this member does not know the
-   * group's voters yet.
+   * has the snapshot, the log may be compacted up to `index`. Returns undefined if that entry is
+   * already compacted away or replaced by a snapshot from the leader, or if this member does not
+   * know the group's voters at that entry.
    */
   snapshotAt(index: number, data: Payload): Snapshot | undefined {
     const { log } = this.#m;

@@ -22,11 +22,15 @@ export interface RaftLimits {
    * halves the messages and adds at most heartbeatTicks of delay. `announceCommit` overrides it.
    */
   readonly lazyCommit: boolean;
-  /** an idle group stops ticking after this many ticks; 0: never */
+  /**
+   * number of idle ticks after which a group stops its heartbeats and election timers; 0 for never
+   */
   readonly restAfterTicks: number;
   /** maximum size of one entry's payload; a larger proposal is refused */
   readonly maxEntryBytes: number;
-  /** size of the entries in one append; a single entry may exceed it */
+  /**
+   * maximum total size of the entries in one append message; a single larger entry is still sent
+   */
   readonly maxMessageBytes: number;
   /** maximum number of unacknowledged append messages to one member */
   readonly maxInflight: number;
@@ -37,7 +41,10 @@ export interface RaftLimits {
    * refused
    */
   readonly maxUncommittedBytes: number;
-  /** size of the committed entries in one Ready; a single entry may exceed it */
+  /**
+   * maximum total size of the committed entries that one call of `ready` returns; a single larger
+   * entry is still returned
+   */
   readonly maxApplyBytes: number;
   /**
    * maximum number of messages queued between calls of `ready`; more are dropped, which Raft

@@ -17,9 +17,15 @@ export class Progress {
   match = 0;
   /** index of the next entry to send */
   next: number;
-  /** in `probe`: an append is in flight; the next waits for an append or heartbeat reply */
+  /**
+   * in the state `probe`: true while the leader waits for a reply from the member before it sends
+   * another append
+   */
   probing = false;
-  /** in `snapshot`: index of the snapshot in flight */
+  /**
+   * in the state `snapshot`: last log index covered by the snapshot that is being sent to the
+   * member
+   */
   pendingSnapshot = 0;
   /** in the state `snapshot`: ticks since the snapshot was sent to the member */
   snapshotTicks = 0;
@@ -42,7 +48,10 @@ export class Progress {
     this.#become('probe');
   }
 
-  /** Probes again from where a delivered snapshot ends. */
+  /**
+   * After a snapshot was delivered, goes back to sending one append at a time, starting after the
+   * snapshot.
+   */
   becomeProbeAfterSnapshot(): void {
     assert(this.state === 'snapshot', 'a snapshot was out');
     this.next = Math.max(this.match, this.pendingSnapshot) + 1;

@@ -44,6 +44,9 @@ export interface Refused {
   readonly reason: Refusal;
 }
 
+/**
+ * The result of proposing log entries: their positions in the log, or the reason for refusing them.
+ */
 export type Answer = Accepted | Refused;
 
 /** Appends payloads as consecutive entries, all or none. */

@@ -42,7 +42,10 @@ export interface Ready {
   readonly committed: readonly Entry[];
   /** reads that may be answered once their index is applied, in the order they were asked */
   readonly reads: readonly ReadGrant[];
-  /** reads not confirmed before this member lost the leadership: retry on the new leader */
+  /**
+   * ids of the read requests that were not confirmed before this member lost the leadership; the
+   * caller should retry them on the new leader
+   */
   readonly lostReads: readonly number[];
 }
 

@@ -80,7 +80,10 @@ function checkQuorum(m: Member): void {
   if (reached === 0) becomeFollower(m, m.term, NOBODY);
 }
 
-/** Returns false for an impossible reply: one that acknowledges entries beyond this log. */
+/**
+ * Handles a follower's reply to an append. Returns false if the reply is impossible, because it
+ * acknowledges entries beyond the end of the leader's log.
+ */
 export function onAppendReply(m: Member, reply: AppendReply): boolean {
   const progress = m.progress.get(reply.from);
   if (progress === undefined) return true;
@@ -133,7 +136,10 @@ export function onSnapshotReport(m: Member, to: MemberId, delivered: boolean): v
   progress.probing = true;
 }
 
-/** Assumes that pipelined appends were lost, and falls back to probing. */
+/**
+ * Handles a failed send to a member: assumes that the appends in flight were lost, and goes back to
+ * sending one append at a time.
+ */
 export function onUnreachable(m: Member, to: MemberId): void {
   const progress = m.progress.get(to);
   if (progress?.state === 'replicate') progress.becomeProbe();

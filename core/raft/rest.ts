@@ -8,7 +8,7 @@ import { sendHeartbeats } from './replication.ts';
  * group cannot detect a lost leader, so the caller must watch the hosts and call `wake`.
  */
 
-/** Counts the leader's idle ticks, and puts the group to rest after restAfterTicks. */
+/** Counts the leader's idle ticks. After `restAfterTicks`, tells the group to stop its timers. */
 export function tickIdle(m: Member): void {
   const { restAfterTicks } = m.limits;
   if (restAfterTicks === 0 || m.role !== 'leader') return;

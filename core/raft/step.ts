@@ -13,13 +13,15 @@ import { wake } from './rest.ts';
  */
 export type StepOutcome =
   | 'taken'
-  /** addressed to another member */
+  /** the message is addressed to another member, or names this member as its sender */
   | 'not-for-me'
-  /** from an earlier term; stale leaders and candidates are sent the current term */
+  /**
+   * the message is from an earlier term; an outdated leader or candidate is told the current term
+   */
   | 'stale-term'
   /** a vote request that was ignored, because this member has recently heard from its leader */
   | 'lease'
-  /** holds entries or a snapshot in a format that this build cannot read */
+  /** the message holds entries or a snapshot in a format that this build cannot read */
   | 'newer-format'
   /** the message refers to entries beyond the end of this member's log */
   | 'senseless';

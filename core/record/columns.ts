@@ -4,12 +4,18 @@ import { DELAY_STEPS, type DelayStep, RUN_STEPS, type RunStep } from '../cell-st
  * The columns of every report, in order: name, kind and meaning. `npm run docs` writes them to
  * docs/reference/columns.md.
  */
+
+/** The type of the values in a report's column. */
 export type ColumnKind = 'text' | 'integer' | 'number';
+/** The name, value type and description of one column of a CSV report. */
 export interface Column {
   readonly name: string;
   readonly kind: ColumnKind;
   readonly meaning: string;
-  /** the column is absent from runs of version 0.1.0, where it reads as empty */
+  /**
+   * set if reports written by version 0.1.0 lack this column; readers then treat its values as
+   * empty
+   */
   readonly isNew?: true;
 }
 

@@ -15,7 +15,7 @@ function renamed(name: string, use: string): DeprecatedColumn {
   return deprecated(name, use, `the same as ${use}`);
 }
 
-/** `sim/record/deprecated.ts` computes the values of these columns. */
+/** The deprecated columns of each report. `sim/record/deprecated.ts` computes their values. */
 export const DEPRECATED_COLUMNS: Readonly<Record<ReportName, readonly DeprecatedColumn[]>> = {
   'cells.csv': [],
   'sessions.csv': [

@@ -11,7 +11,10 @@ import type { FinishedExecution } from './cell-row.ts';
 export interface History {
   /** name of the policy, or path of its file */
   readonly policy: string;
-  /** options that did not exist at the time of the run are filled in by `recordedConfig` */
+  /**
+   * the run's configuration; `recordedConfig` fills in options that did not exist at the time of
+   * the run
+   */
   readonly config: Config;
   /** ms since the epoch at which the run's clock is 0; 0 when the run has no date */
   readonly epochMs: number;
@@ -19,14 +22,17 @@ export interface History {
   readonly untilMs: number;
   readonly hosts: readonly PastHost[];
   readonly sessions: readonly PastSession[];
-  /** an iterable, because a reader that wants one of a million cells need not hold them all */
+  /**
+   * the run's cells; an iterable, so that a reader can search a million cells without holding them
+   * all
+   */
   readonly cells: Iterable<PastCell>;
   /**
    * cluster-wide counts of hosts, GPUs and cells over time; only if the run lacks cell or host
    * records
    */
   readonly levels: readonly Level[];
-  /** a sentence that tells the user which information this record lacks */
+  /** a sentence that tells the user which information about the run was not recorded */
   readonly missing: string;
 }
 
@@ -86,7 +92,9 @@ export interface PastCell extends FinishedExecution {
   endedAt: number;
 }
 
-/** A row of timeline.csv. */
+/**
+ * The cluster's counts of hosts, GPUs, notebooks and cells at one time, from a row of timeline.csv.
+ */
 export interface Level {
   readonly at: number;
   readonly hosts: number;
@@ -151,7 +159,10 @@ export function isThere(since: number, until: number, at: number): boolean {
   return since !== -1 && since <= at && (until === -1 || at < until);
 }
 
-/** Tells the user why the stored record is shown instead of a replay, and what the record lacks. */
+/**
+ * Tells the user why a run's stored history is shown instead of a replay, and what that history
+ * lacks.
+ */
 export function fromRecordText(why: string, { missing }: Pick<History, 'missing'>): string {
   return `From the record alone, because ${why}. ${missing}`;
 }

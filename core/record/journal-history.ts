@@ -51,7 +51,10 @@ interface StoredExecution extends Pick<PastCell, 'session' | 'cell' | 'submitted
   readonly executedAt: number;
 }
 
-/** The order of `steps` in a snapshot of version 2. */
+/**
+ * Names of the phases whose durations a version 2 snapshot stores in a cell's `steps`, in stored
+ * order.
+ */
 const STORED_STEPS = [
   'gateway',
   'queue',

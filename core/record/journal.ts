@@ -22,6 +22,9 @@ export type JournalLine =
   | JournalHost
   | JournalEffects;
 
+/**
+ * The first line of each part of a journal, with the settings and state needed to replay that part.
+ */
 export interface JournalStart {
   t: 'start';
   v: number;
@@ -31,7 +34,10 @@ export interface JournalStart {
   config: Config;
   /** Unix time in ms that corresponds to 0 in the events' `at` timestamps */
   epochMs: number;
-  /** the scheduler's state at the start of this part; absent if the scheduler started empty */
+  /**
+   * the scheduler's state at the start of this part of the journal; absent if the scheduler started
+   * empty
+   */
   snapshot?: Snapshot;
   /**
    * Set if this part's event lines include the scheduler's decisions, in `decided`. Version 0.1.0
@@ -60,7 +66,7 @@ export interface JournalEvent {
  * and separate from `Effect`, which may change with the scheduler: only add members here.
  */
 export type Decision =
-  /** `type` is an index into the configured host types */
+  /** a request for a new host; `type` is an index into the configured host types */
   | { kind: 'provision'; host: number; type: number }
   | { kind: 'run'; session: number; cell: number; host: number }
   | ReplyDecision;
@@ -86,14 +92,16 @@ export interface ReplyDecision {
   steps: Record<string, number>;
 }
 
-/** Maps a host number in this part's events to the host's id. */
+/** A journal line that gives the id of the host to which the scheduler's events refer by number. */
 export interface JournalHost {
   t: 'host';
   host: number;
   id: string;
 }
 
-/** Maps a session number in this part's events to its kernel. */
+/**
+ * A journal line that gives the kernel, user and notebook behind a session number in the events.
+ */
 export interface JournalSession {
   t: 'session';
   session: number;
@@ -115,7 +123,9 @@ export interface JournalEffects {
   hash: string;
 }
 
-/** The text that the effects of one event add to the hash. */
+/**
+ * Serializes the effects of one event for the journal's hash, against which a replay is checked.
+ */
 export function hashedText(effects: readonly Effect[]): string {
   return `${JSON.stringify(effects.filter(({ kind }) => kind !== 'fact'))}\n`;
 }
@@ -128,7 +138,10 @@ export function eventLine(event: Event, effects: readonly Effect[]): JournalEven
   return decided.length === 0 ? { t: 'event', event } : { t: 'event', event, decided };
 }
 
-/** Whether these effects contain exactly the decisions that the line recorded. */
+/**
+ * Whether the effects of a replayed event contain exactly the host requests, cell starts and
+ * replies that the journal recorded for the event.
+ */
 export function decidesAs({ decided = [] }: JournalEvent, effects: readonly Effect[]): boolean {
   return JSON.stringify(decisionsIn(effects)) === JSON.stringify(decided);
 }

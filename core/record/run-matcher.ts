@@ -8,7 +8,7 @@ import type { PastCell } from './history.ts';
  */
 export const START_SLACK_MS = 20;
 
-/** A cell that has no outcome yet. */
+/** A submitted cell for which the journal has shown no reply or abort so far. */
 interface Open {
   readonly cell: PastCell;
   /** when the cell reached the scheduler */
@@ -163,7 +163,10 @@ export class RunMatcher {
     return found;
   }
 
-  /** Corrects a cell's slot, swapping with any cell that was assumed to be there. */
+  /**
+   * Corrects the index in the scheduler's execution table that was inferred for a cell. If another
+   * cell was assumed to have that index, the two cells swap.
+   */
   #move(open: Open, slot: number): void {
     if (open.slot === slot) return;
     const other = this.#open.get(slot);

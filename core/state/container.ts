@@ -3,6 +3,7 @@
  */
 export type ContainerRole = 'replica' | 'execution' | 'pool';
 
+/** The scheduler's record of one container on a host. Plain data. */
 export interface Container {
   readonly id: number;
   readonly host: number;

@@ -8,7 +8,7 @@ import { type Share, userOf } from './share.ts';
  * so no result may depend on the order of insertion.
  */
 export class Contenders {
-  /** the current cells that are neither `running` nor `suspending` */
+  /** each kernel's current cell, unless that cell is in the state `running` or `suspending` */
   readonly notRunning = new Set<Execution>();
   private readonly cellsByUser = new Map<number, number>();
   /**
@@ -22,7 +22,7 @@ export class Contenders {
     this.shares = shares;
   }
 
-  /** The execution has become the session's current cell. */
+  /** Registers a cell that has become its kernel's current cell, and counts its user as active. */
   add(session: Session, execution: Execution): void {
     const user = userOf(session);
     if (execution.state !== 'running' && execution.state !== 'suspending')
@@ -46,7 +46,7 @@ export class Contenders {
     count(this.usersByWeight, weight, 1);
   }
 
-  /** The total weight of the users who have a current cell. */
+  /** The sum of the fair-share weights of the users who have a running or waiting cell. */
   totalWeight(): number {
     const weights = [...this.usersByWeight.keys()].sort((a, b) => a - b);
     return weights.reduce((sum, weight) => sum + weight * this.usersByWeight.get(weight)!, 0);
@@ -57,7 +57,7 @@ export class Contenders {
   }
 }
 
-/** Changes a count and returns it. Counts of 0 are removed. */
+/** Adds `change` to the count for `key` and returns the new count. A count of 0 is deleted. */
 function count(counts: Map<number, number>, key: number, change: 1 | -1): number {
   const sum = (counts.get(key) ?? 0) + change;
   if (sum === 0) counts.delete(key);

@@ -8,6 +8,7 @@ import type { Turn } from './share.ts';
 
 /** Names of the steps that `Execution.steps` times, in the order of the columns of cells.csv. */
 export const STEPS = [...DELAY_STEPS, ...RUN_STEPS] as const;
+/** Maps the name of each timed phase of a cell, such as `queue`, to its index in `STEPS`. */
 export const STEP = Object.fromEntries(STEPS.map((step, index) => [step, index])) as {
   readonly [K in (typeof STEPS)[number]]: number;
 };
@@ -43,7 +44,10 @@ export interface Part extends Lease {
   container: number;
 }
 
-/** One execution of a cell. Plain data; records are reused once replied. */
+/**
+ * The scheduler's record of one submitted cell, from its submission to its reply. Plain data. After
+ * the reply, the object is reused for another cell.
+ */
 export interface Execution extends Lease {
   /** index in `ExecutionTable.slots`; effects and events call this number `execution` */
   readonly slot: number;
@@ -52,7 +56,10 @@ export interface Execution extends Lease {
   session: number;
   cell: number;
   state: ExecutionState;
-  /** identifies the current run, or 0 if there is none; outcomes with another ticket are ignored */
+  /**
+   * Id of the cell's current run, or 0 if there is none. An event that reports on a run with
+   * another id is outdated, and the scheduler ignores the event.
+   */
   ticket: number;
   need: Readonly<ResourceVector>;
   gpuType: string;
@@ -65,7 +72,10 @@ export interface Execution extends Lease {
   idleMs: number;
   /** time in ms that the cell has spent in each step so far, in the order of `STEPS` */
   readonly steps: number[];
-  /** index in `STEPS` of the step that the cell has been in since `stepSince` */
+  /**
+   * the phase, such as queueing, that the cell has been in since `stepSince`, as an index in
+   * `STEPS`
+   */
   step: number;
   stepSince: number;
   attempt: number;
@@ -84,16 +94,22 @@ export interface Execution extends Lease {
   immediate: boolean;
   reused: boolean;
   /**
-   * set once the policy has suspended a run of the cell; later waits count as the step `suspended`
+   * True once the policy has stopped the cell in mid-run. Reports then count all further waiting of
+   * the cell as time in suspension.
    */
   started: boolean;
   executedAt: number;
   servedMs: number;
   /** true if the cell should run on a different replica than the previous cell, to test failover */
   moves: boolean;
-  /** the cell has waited for the GPUs that its kernel's process is bound to */
+  /**
+   * true if the cell has waited for the specific GPUs on which its kernel's process started CUDA
+   */
   awaitedOwnCard: boolean;
-  /** true if replicas may exceed a host's subscription limit in order to run this cell */
+  /**
+   * true if, to run this cell, its kernel's replicas may go to hosts that have already reached
+   * their limit of oversubscription
+   */
   isOverLimit: boolean;
   /** the cell may not take GPUs now, because of its user's quota; set by `applyQuotas` */
   isOverQuota?: boolean;
@@ -101,7 +117,7 @@ export interface Execution extends Lease {
    * bit set of the replicas that were chosen for the cell but reported that they could not run it
    */
   yielded: number;
-  /** the pending host that is expected to serve this execution; -1 for none */
+  /** id of the booting host on which this waiting cell is expected to run; -1 for none */
   nominated: number;
   /** when the execution began to wait for GPUs; -1 if it is not waiting */
   waitingSince: number;
@@ -119,7 +135,10 @@ export interface Execution extends Lease {
    */
   parts: readonly Part[] | undefined;
   job: JobFacts | undefined;
-  /** fair-sharing state; also set for a cell that was adopted while it was suspended */
+  /**
+   * The cell's queue rank and suspension state. Set under fair sharing, and for a suspended cell
+   * that was taken over from an earlier scheduler.
+   */
   turn: Turn | undefined;
 }
 
@@ -250,7 +269,10 @@ export function freeExecution(table: ExecutionTable, execution: Execution): void
   table.free.push(execution.slot);
 }
 
-/** Closes the current step at `at` and charges what follows to `step`. */
+/**
+ * Adds the time up to `at` to the cell's current phase (such as queueing), and starts timing the
+ * phase `step`, an index in `STEPS`.
+ */
 export function enterStep(execution: Execution, step: number, at: number): void {
   execution.steps[execution.step]! += at - execution.stepSince;
   execution.stepSince = at;
@@ -258,6 +280,7 @@ export function enterStep(execution: Execution, step: number, at: number): void 
   execution.step = execution.started ? STEP.suspended : step;
 }
 
+/** Time in ms from a cell's submission until its code started, including runs lost to faults. */
 export function delayOf(execution: { readonly steps: readonly number[] }): number {
   let sum = 0;
   for (let step = 0; step < DELAY_STEPS.length; step++) sum += execution.steps[step]!;

@@ -1,7 +1,7 @@
 import type { Host } from './host.ts';
 import type { ResourceVector } from './resources.ts';
 
-/** Less than 0 when `a` comes before `b`; total, with the id as the last tie-break. */
+/** Orders hosts: negative if `a` comes before `b`. Must break all ties, finally by host id. */
 export type HostComparator = (a: Host, b: Host) => number;
 
 /** The conditions that a host must meet in a search of the host index. */
@@ -10,9 +10,15 @@ export interface HostQuery {
   readonly need: Readonly<ResourceVector> | null;
   /** the caller's own filter, called for each candidate host */
   readonly accept: (host: Host) => boolean;
-  /** thousandths of a GPU that the new replica would add to the host's subscriptions */
+  /**
+   * GPUs, in thousandths, that the new replica would add to the total requested by a host's
+   * replicas
+   */
   readonly claim: number;
-  /** highest allowed ratio of a host's subscribed GPUs, including `claim`, to its total GPUs */
+  /**
+   * highest allowed ratio of the GPUs that a host's replicas request, including the new replica's
+   * `claim`, to the GPUs that the host has
+   */
   readonly mostClaimed: number;
 }
 
@@ -84,9 +90,13 @@ export class HostIndex {
   private bounds = new Float64Array(0);
   private warmLevels = new Int32Array(0);
   private coldLevels = new Int32Array(0);
-  /** leaves whose change has not reached `bounds` and the levels yet */
+  /**
+   * tree leaves whose host has changed since `bounds`, `warmLevels` and `coldLevels` were updated
+   */
   private staleBounds = new LeafSet(0);
-  /** leaves whose change has not reached `winners` yet; only `find` needs those */
+  /**
+   * tree leaves whose host has changed since `winners`, the best host of each subtree, was updated
+   */
   private staleWinners = new LeafSet(0);
 
   constructor(comparators: readonly HostComparator[]) {

@@ -8,6 +8,10 @@ import { addInto, copyVector, type ResourceVector, subtractFrom, vector } from '
  */
 export const MAX_DEVICES = 31;
 
+/**
+ * The stages of a host's life: booting (`pending`), in service (`up`), being emptied (`draining`),
+ * being returned to its provider (`releasing`), and out of the cluster (`gone`).
+ */
 export type HostState = 'pending' | 'up' | 'draining' | 'releasing' | 'gone';
 
 /** One GPU server: its resources, GPU devices and containers. Plain data. */
@@ -18,7 +22,10 @@ export interface Host {
   state: HostState;
   /** the host has missed heartbeats, and gets no new cells or replicas */
   isSuspect: boolean;
-  /** an operator ordered the drain, so a failed migration does not cancel it */
+  /**
+   * true if an operator ordered this host to be emptied; a failed migration then does not put the
+   * host back in service
+   */
   drainOrdered: boolean;
   readonly spec: ResourceVector;
   /** free resources: the capacity `spec`, less `allocated` and less the excluded GPUs */
@@ -30,15 +37,18 @@ export interface Host {
   freeDevices: number;
   /** bit set of the GPUs that must not be used */
   excludedDevices: number;
-  /** the excluded devices that do not exist, on a live host with fewer GPUs than its type */
+  /**
+   * bit set of the GPUs that the host's type lists but the real machine lacks; these GPUs are also
+   * in `excludedDevices`
+   */
   missingDevices?: number;
   /** bit set of the GPUs that no cell leases, but that a process occupies and cannot free */
   heldDevices: number;
   /** records of the replica processes that have used this host's GPUs */
   readonly keepers: TrackedKeeper[];
   /**
-   * number of GPU leases on this host so far; copied to `Keeper.turn` to order processes by last
-   * use
+   * Number of cell runs that have taken GPUs on this host so far. Each run stamps its process with
+   * this number (`Keeper.turn`), to order the processes by their last use of a GPU.
    */
   turns: number;
   /**
@@ -51,9 +61,9 @@ export interface Host {
   readonly containers: number[];
   /** idle containers of the prewarm pool, least recently used first */
   readonly pool: number[];
-  /** containers of the pool that are starting */
+  /** number of containers that are still starting for this host's prewarm pool */
   poolStarting: number;
-  /** pool containers that serve an execution and will come back */
+  /** number of this host's prewarmed containers that a cell is using and will return to the pool */
   poolTaken: number;
   /** number of executions that are running on this host */
   running: number;
@@ -63,9 +73,9 @@ export interface Host {
   poolClass: number;
   /** id of the waiting execution that gets the next free GPUs here; -1 for none */
   reservedFor: number;
-  /** starving session that alone may place a replica here; -1 for none */
+  /** id of a long-waiting session that alone may place a replica on this host; -1 for none */
   reservedForSession: number;
-  /** for a pending host: the resources promised to waiting work */
+  /** while the host boots: its resources that are already promised to waiting cells and kernels */
   nominated: ResourceVector;
   /** position of this host's leaf in the `HostIndex` tree; -1 once the host is gone */
   leaf: number;
@@ -148,7 +158,7 @@ export function countBits(mask: number): number {
   return count;
 }
 
-/** The thousandths of each device that can be leased. */
+/** For each GPU of the host, the capacity that is still free, in thousandths of that GPU. */
 export function freeShares(host: Host): number[] {
   const shares: number[] = [];
   for (let device = 0; device < host.spec.gpuMillis / 1000; device++) {
@@ -165,8 +175,8 @@ export function wholeIdleGpus(host: Host): number {
 }
 
 /**
- * Whether the devices can serve `gpuMillis`: a share fits on a shared device or a free one, more
- * than one GPU needs whole free devices.
+ * Whether the host's individual GPUs can hold a request of `gpuMillis`. A fraction needs room on a
+ * single GPU; a request for one GPU or more needs entirely free GPUs.
  */
 export function devicesServe(host: Host, gpuMillis: number): boolean {
   if (gpuMillis === 0) return true;
@@ -175,7 +185,8 @@ export function devicesServe(host: Host, gpuMillis: number): boolean {
 }
 
 /**
- * The shared device with the least room that still fits; ties to the lower id. -1 when none does.
+ * Id of the fullest partly used GPU that still has room for `gpuMillis`, or -1 if none has. Ties go
+ * to the lower id.
  */
 function bestSharedDevice(host: Host, gpuMillis: number): number {
   let best = -1;
@@ -260,7 +271,7 @@ export function allocateOn(
   if (deviceIds) takeDevices(host, need.gpuMillis, lease, wanted);
 }
 
-/** Gives back what `allocateOn` gave. */
+/** Returns to the host the resources and GPU devices that `allocateOn` took for `lease`. */
 export function releaseOn(
   host: Host,
   need: Readonly<ResourceVector>,

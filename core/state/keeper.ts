@@ -1,4 +1,4 @@
-/** A process in which CUDA has started. */
+/** A kernel process that has started CUDA, and therefore keeps GPU memory between cells. */
 export interface Keeper {
   /** the process's GPUs, in the order in which it sees them */
   cards: readonly number[];
@@ -7,7 +7,10 @@ export interface Keeper {
   keptMb: number;
   canPark: boolean;
   canRestart: boolean;
-  /** sequence number of the process's latest lease on its host; the lowest has been idle longest */
+  /**
+   * sequence number, per host, of the process's latest use of GPUs; the process with the lowest
+   * number has been idle longest
+   */
   turn: number;
 }
 
@@ -25,13 +28,19 @@ export interface TrackedKeeper extends Keeper {
    * that its latest cell leased
    */
   isKnown: boolean;
-  /** the host reports that the process can be neither parked nor restarted */
+  /**
+   * true if the host reports that the process cannot free its GPUs, either by moving its GPU state
+   * to host memory or by restarting
+   */
   isStuck: boolean;
   /** a cell is in progress in the process, which cannot give up its GPUs until the cell ends */
   isBusy: boolean;
   /** the process was ended to make room for another kernel; its next cell must reload the state */
   hasEnded: boolean;
-  /** GPUs that stay allocated to the process outside any lease, as a bit set */
+  /**
+   * bit set of the GPUs that no cell has leased, but that count as allocated because this process
+   * occupies them and cannot free them now
+   */
   held: number;
 }
 
@@ -49,6 +58,7 @@ export function bitsOf(devices: readonly number[], count = devices.length): numb
   return bits;
 }
 
+/** Finds the host's record of the GPU-using process in this container, if there is one. */
 export function keeperOf(
   { keepers }: { readonly keepers: readonly TrackedKeeper[] },
   container: number,

@@ -67,7 +67,7 @@ function allocatePart(state: State, execution: Execution, part: Part, wanted: nu
   state.index.touch(host);
 }
 
-/** Gives back what `allocate` or `allocateParts` took. */
+/** Frees the resources that are allocated to the execution, on each of its hosts. */
 export function release(state: State, execution: Execution): void {
   if (execution.parts === undefined) releasePart(state, execution, execution);
   else for (const part of execution.parts) releasePart(state, execution, part);
@@ -160,7 +160,10 @@ export function unreserve(state: State, session: Session, replica: Replica, host
   state.index.touch(host);
 }
 
-/** Sets the GPUs that processes hold outside any lease. None of `devices` may be leased. */
+/**
+ * Sets which of the host's GPUs count as allocated because a process occupies them and cannot free
+ * them. `devices` is a bit set, and must not include a GPU that a cell has leased.
+ */
 export function holdDevices(state: State, host: Host, devices: number): void {
   if (devices === host.heldDevices) return;
   const gpuMillis = 1000 * (countBits(devices) - countBits(host.heldDevices));
@@ -175,7 +178,10 @@ export function holdDevices(state: State, host: Host, devices: number): void {
   state.index.touch(host);
 }
 
-/** Adds a replica's subscription to the host, which may become oversubscribed. */
+/**
+ * Adds a replica's resource request to the host's total of such requests. Nothing is allocated, so
+ * the total may exceed the host's capacity.
+ */
 export function subscribe(state: State, host: Host, need: Readonly<ResourceVector>): void {
   addInto(host.subscribed, need);
   state.totals.subscribedGpuMillis += need.gpuMillis;

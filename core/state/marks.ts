@@ -7,7 +7,7 @@ export interface Marks {
    * true if work was flagged during the current iteration of `settle`, so that another must follow
    */
   any: boolean;
-  /** kernels that lack replicas, by session */
+  /** ids of the sessions whose kernels lack replicas and need hosts for them */
   readonly kernels: number[];
   /** slots of executions that may be able to start, or whose reason for waiting has changed */
   readonly cells: number[];
@@ -15,13 +15,22 @@ export interface Marks {
   readonly hosts: number[];
   /** hosts whose pool of prewarmed containers may be too small */
   readonly pools: number[];
-  /** subscriptions shrank or their limit rose: retry the replicas that found no host */
+  /**
+   * true if hosts may have room for more replicas now, so that kernels that found no host are
+   * retried
+   */
   claims: boolean;
-  /** retry the waiting cells that need a migration */
+  /**
+   * true if waiting cells must be retried on all hosts, because a replica may now be able to
+   * migrate
+   */
   moves: boolean;
-  /** the set of hosts changed: match waiting work to pending hosts again, or provision more */
+  /**
+   * true if the set of hosts changed, so that waiting work must again be assigned to booting hosts
+   * or request new ones
+   */
   fleet: boolean;
-  /** a scaling round is due */
+  /** true if the autoscaler's periodic check of the number of hosts is due */
   round: boolean;
   /** true if an idle host has just got work, so that the policy may want to add a spare host */
   load: boolean;
@@ -83,7 +92,7 @@ export function markRound({ marks }: Marked): void {
   marks.round = true;
 }
 
-/** Empties a list of marks and returns what was in it. */
+/** Empties one of the work lists in `Marks`, and returns the ids that the list held. */
 export function takeMarks(list: number[]): readonly number[] {
   return list.length === 0 ? NONE : list.splice(0);
 }

@@ -5,7 +5,9 @@ import type { HostOrder } from './host-orders.ts';
 /** A request for a host for one container: the filter, and the inputs to the choice. */
 export interface PlacementRequest {
   readonly query: HostQuery;
-  /** true if placing the container also allocates its GPUs, instead of only subscribing to them */
+  /**
+   * true if the container gets its GPUs as soon as it is placed, false if only while a cell runs
+   */
   readonly commits: boolean;
   readonly gpuMillis: number;
   readonly session: number;
@@ -20,7 +22,9 @@ export interface Hosts {
   /** ids of the hosts that are up */
   readonly up: readonly number[];
   readonly index: HostIndex;
-  /** for each host order, the number to pass to `index.find` */
+  /**
+   * maps the name of each sort order of hosts to the number by which `index.find` knows that order
+   */
   readonly orders: Readonly<Record<HostOrder, number>>;
 }
 

@@ -39,7 +39,10 @@ export interface Session {
   gpuType: string;
   /** id of the session's user; -1 if the user is not known */
   user: number;
-  /** GPUs that the latest cell asked for; before the first cell, the session's request */
+  /**
+   * GPUs, in thousandths, that the session's latest cell asked for; before the first cell, the GPUs
+   * that the session asked for
+   */
   lastGpuMillis: number;
   openedAt: number;
   /**
@@ -63,7 +66,7 @@ export interface Session {
   lastContainer: number;
   executed: number;
   deviceLoaded: boolean;
-  /** the kernel's state is in the store and must be read before use */
+  /** true if the kernel's variables were saved to storage, and new replicas must load them first */
   checkpointed: boolean;
   /** when the session was opened, or a cell was last submitted, started or ended */
   lastActiveAt: number;
@@ -87,22 +90,31 @@ export interface Session {
   placements: number;
   /** when the kernel began to wait for hosts for its replicas; -1 if it is not waiting */
   waitingSince: number;
-  /** when the session was first found starving at the head of the placement queue; -1 otherwise */
+  /**
+   * when the kernel was first seen as the oldest one waiting for hosts, with a wait of at least
+   * `starvationMs`; -1 until then
+   */
   firstSince: number;
   /**
    * grouping key in the placement queue; new kernels with equal needs share a key, because if one
    * cannot be placed, none can
    */
   waitingAs: string;
-  /** hosts on which only this session may place replicas, after a long wait */
+  /**
+   * ids of the hosts on which only this session may place replicas, because its kernel has waited
+   * long
+   */
   readonly reserved: number[];
-  /** failed container starts since a replica last became ready */
+  /**
+   * number of the session's containers that failed to start since one of its replicas last became
+   * ready
+   */
   failedStarts: number;
   /** hosts that failed to start a container: skipped until `until`, and tried last afterwards */
   avoided: Avoided[];
   /** why the kernel could not be started, for rejecting its waiting cells; '' otherwise */
   refused: Reason | '';
-  /** the pending host that is expected to take this kernel; -1 for none */
+  /** id of the booting host on which this waiting kernel is expected to be placed; -1 for none */
   nominated: number;
   migrated: number;
 }

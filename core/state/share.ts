@@ -14,8 +14,9 @@ export interface Share {
   /** the user's recent GPU usage, in thousandths of a GPU: a moving average of `charged` */
   lately: number;
   /**
-   * moving average of the thousandths of a GPU that the user's cells got for first time slices,
-   * which may jump the queue; limits further jumping
+   * The user's recent queue jumping: a moving average of the GPUs, in thousandths, that the user's
+   * cells got for their first time slice. Above a limit, the user's new cells lose their
+   * precedence.
    */
   early: number;
   /** when the moving averages `lately` and `early` were last updated */
@@ -31,8 +32,8 @@ export interface Turn {
   /** Set for a job of `nbos run`, which comes after its user's cells and earlier jobs. */
   isJob?: true;
   /**
-   * The cell's `URGENCY` level. With `priority` and `standing`, it sets the cell's place in the
-   * queue. The three fields are updated only when the queue is sorted, and not while the cell runs.
+   * The cell's `URGENCY` level; lower is more urgent. Like `priority` and `standing` below, it is a
+   * sort key of the wait queue, updated only when the queue is sorted and not while the cell runs.
    */
   urgency: number;
   priority: number;
@@ -49,7 +50,7 @@ export interface Turn {
   earlyUntil: number;
   /** when the cell last got its GPUs */
   runsSince: number;
-  /** when the current suspension was asked for; -1 while the cell's code runs */
+  /** when the scheduler asked the host to suspend the cell; -1 while the cell's code runs */
   stoppedAt: number;
   /** total length of the cell's earlier suspensions */
   suspendedMs: number;
@@ -64,7 +65,10 @@ export interface Turn {
    * suspension, and when a restarted scheduler takes over the suspended cell.
    */
   refusedUntil: number;
-  /** a cell that starved or was interrupted is not suspended again before this moment */
+  /**
+   * time before which the cell is not suspended, because it got its GPUs only after a very long
+   * wait or in order to handle an interrupt
+   */
   protectedUntil: number;
   /**
    * Progress of a user's interrupt, which a paused process cannot handle. `waits`: the first
@@ -73,8 +77,9 @@ export interface Turn {
    */
   interrupt: 'none' | 'waits' | 'served' | 'waits-again';
   /**
-   * `open`: the cell waits for its user, so it gives way to any other cell. `answered`: the user
-   * replied during a suspension, so the cell queues like a new one.
+   * State of the cell's input prompt or breakpoint. `open`: the cell waits for its user, so it may
+   * be suspended for any other cell. `answered`: the user replied while the cell was suspended, so
+   * the cell queues like a new one.
    */
   prompt?: 'open' | 'answered';
 }
@@ -132,7 +137,10 @@ export function shareOf({ config, now, shares }: ShareContext, user: number): Re
   return { user, weight, priority, charged, lately, early, at: now };
 }
 
-/** Stores the user's share as of now, and returns it for the caller to change. */
+/**
+ * Brings the user's stored GPU usage averages up to the current time, and returns the stored record
+ * for the caller to change.
+ */
 export function shareToChange(state: ShareContext, user: number): Share {
   const share = shareOf(state, user);
   state.shares.set(user, share);

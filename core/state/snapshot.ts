@@ -16,7 +16,7 @@ import type { Totals } from './totals.ts';
 export const SNAPSHOT_VERSION = 3;
 const OLDEST_VERSION = 2;
 
-/** Everything that core knows, as plain JSON data. */
+/** The scheduler's whole state as plain JSON data, from which a scheduler can be restored. */
 export interface Snapshot {
   readonly version: number;
   readonly policy: string;
@@ -80,7 +80,7 @@ export function takeSnapshot(state: State): Snapshot {
   return JSON.parse(JSON.stringify(snapshot)) as Snapshot;
 }
 
-/** Fills a new state from a snapshot and rebuilds index and queue. */
+/** Fills a new scheduler state from a snapshot, and rebuilds the host index and the wait queue. */
 export function restoreState(state: State, source: Snapshot): void {
   if (!(source.version >= OLDEST_VERSION && source.version <= SNAPSHOT_VERSION)) {
     throw new NbosError(

@@ -31,8 +31,8 @@ export interface Scaling {
    */
   samples: number[];
   /**
-   * highest subscription ratio that a host may have: the recent mean ratio of demanded to busy
-   * GPUs, clamped between 1 and `maxSubscriptionRatio`
+   * Limit on how far replicas may oversubscribe a host. It is the recent mean ratio of the GPUs
+   * that open sessions ask for to the GPUs in use, clamped between 1 and `maxSubscriptionRatio`.
    */
   limit: number;
   /** since when the cluster has had more hosts than the load needs; -1 if it has no excess */
@@ -43,7 +43,7 @@ export interface Scaling {
   releasing: number;
   /** no host is asked for before this moment, because the last request failed */
   backOffUntil: number;
-  /** an empty host has outlasted `emptyHostHoldMs`, and is released as soon as that is allowed */
+  /** true if some host has been empty for `emptyHostHoldMs` and still awaits its release */
   keptEmpty: boolean;
   /** the range of host counts that the policy last asked for; null if it has no preference */
   wanted: readonly [least: number, most: number] | null;
@@ -113,13 +113,18 @@ export interface State {
   readonly pool: PoolEstimate;
   /** ids of sessions whose replicas wait for hosts, oldest first */
   readonly placementQueue: number[];
-  /** number of sessions in `placementQueue` for each `waitingAs` key */
+  /**
+   * number of kernels that wait for hosts, grouped by resource request (the key
+   * `Session.waitingAs`)
+   */
   readonly placementNeeds: Map<string, number>;
   policyTimerArmed: boolean;
   /** each user's fair-share weight and GPU usage, by user id; used with `queueOrder=fair` */
   readonly shares: Map<number, Share>;
   turnTimerArmed: boolean;
-  /** whether any session has had a `quota` */
+  /**
+   * true once a per-user GPU limit has been set for any session; until then, limits are not checked
+   */
   hasQuotas: boolean;
   readonly marks: Marks;
   /** true in the middle of a batch of events; `settle` runs only after the last one */
@@ -139,13 +144,17 @@ export interface State {
   reservations: number;
 }
 
+/** Settings that the simulator or gateway gives the scheduler, besides the user's configuration. */
 export interface CoreOptions {
   readonly facts?: boolean;
-  /** the driver can run one cell on several hosts; only the simulator can */
+  /**
+   * true if the scheduler's caller can run one cell across several hosts, as only the simulator can
+   */
   readonly spreads?: boolean;
   readonly explain?: { readonly session: number; readonly cell: number } | null;
 }
 
+/** Creates the state of a scheduler that has no hosts or sessions yet. */
 export function newState(
   config: Config,
   policy: Policy,
@@ -291,7 +300,10 @@ export function knowsUsers({ isFairShare, policy }: State): boolean {
   return isFairShare || seesCluster(policy);
 }
 
-/** Registers a session that was opened or adopted. */
+/**
+ * Adds a session, new or taken over from an earlier scheduler, to the state and the cluster's
+ * totals.
+ */
 export function addSession(state: State, session: Session): void {
   const { totals } = state;
   state.sessions[session.id] = session;

@@ -12,17 +12,25 @@ export interface Totals {
    * hosts have fewer GPUs than their host type
    */
   missingGpuMillis: number;
-  /** GPUs allocated to running cells, and to sessions that reserve their GPUs */
+  /**
+   * thousandths of a GPU that are allocated: to cells, to sessions that reserve their GPUs, and to
+   * processes that cannot free theirs
+   */
   allocatedGpuMillis: number;
   /** thousandths of a GPU that cells hold now */
   boundGpuMillis: number;
-  /** all GPUs of the hosts that have any GPU allocated */
+  /**
+   * total GPU capacity, in thousandths, of the hosts on which at least part of a GPU is allocated
+   */
   usedHostGpuMillis: number;
   /**
    * thousandths of a GPU that `usedHostGpuMillis` counts but that are not installed in the hosts
    */
   usedHostMissingGpuMillis: number;
-  /** GPUs of the hosts that the last scaling round wanted to release and could not empty */
+  /**
+   * GPU capacity, in thousandths, of the hosts that the autoscaler last wanted to release but could
+   * not empty
+   */
   surplusGpuMillis: number;
   demandedGpuMillis: number;
   subscribedGpuMillis: number;
@@ -37,13 +45,18 @@ export interface Totals {
   allocatedGpuMs: number;
   boundGpuMs: number;
   usedHostGpuMs: number;
-  /** integral of `surplusGpuMillis`, capped by the GPUs of hosts with nothing allocated */
+  /**
+   * integral over time of `surplusGpuMillis` (GPUs of unneeded hosts), which at each moment is
+   * capped by the GPUs of the hosts with nothing allocated
+   */
   surplusGpuMs: number;
   demandedGpuMs: number;
   standbyMs: number;
   priceMs: number;
   billedPriceMs: number;
-  /** integral of the subscription ratio while hosts are up */
+  /**
+   * integral over time, in ms, of the cluster's oversubscription as computed by `subscriptionRatio`
+   */
   ratioMs: number;
   ratioMax: number;
   sessionsOpen: number;
@@ -64,7 +77,9 @@ export interface Totals {
   restarts: number;
   rebuiltCells: number;
   ownCardWaits: number;
-  /** times that a running cell was suspended in place */
+  /**
+   * number of times that a running cell was paused in its process to free its GPUs for another cell
+   */
   suspensions: number;
 }
 
@@ -123,13 +138,18 @@ export function existingGpuMillis(totals: Readonly<Totals>): number {
   return totals.provisionedGpuMillis - totals.missingGpuMillis;
 }
 
-/** Cluster-wide subscription ratio: subscribed / (provisioned x replicas per kernel). */
+/**
+ * How oversubscribed the cluster is: the GPUs that all replicas request, divided by the GPUs of all
+ * hosts and by the number of replicas per kernel.
+ */
 export function subscriptionRatio(totals: Readonly<Totals>, replicas: number): number {
   const capacity = totals.provisionedGpuMillis * replicas;
   return capacity === 0 ? 0 : totals.subscribedGpuMillis / capacity;
 }
 
-/** Integrates the counts up to `at`. */
+/**
+ * Advances the cluster's time integrals (host time, GPU time and cost) from `totals.at` to `at`.
+ */
 export function advanceTotals(totals: Totals, at: number, replicas: number): void {
   const elapsed = at - totals.at;
   if (elapsed <= 0) return;

@@ -40,7 +40,7 @@ export type Served =
 export class WaitQueue {
   size = 0;
   gpuMillis = 0;
-  /** the waiting jobs that need several hosts, by submission */
+  /** the waiting jobs that need several hosts, in order of submission */
   readonly gangs: Execution[] = [];
   readonly compare: ExecutionComparator;
   private readonly classes = new Map<string, WaitClass>();
@@ -92,7 +92,7 @@ export class WaitQueue {
     this.gpuMillis -= execution.need.gpuMillis;
   }
 
-  /** The execution that comes first of all; undefined when none waits. */
+  /** The execution at the head of the wait queue; undefined if the queue is empty. */
   first(): Execution | undefined {
     let first: Execution | undefined;
     for (const group of this.classes.values()) {
@@ -124,7 +124,7 @@ export class WaitQueue {
     return all.sort(this.compare);
   }
 
-  /** The waiting executions that pass `test`, in order of slot. */
+  /** The waiting executions that pass `test`, sorted by their index in the execution table. */
   select(test: (execution: Execution) => boolean): Execution[] {
     const found: Execution[] = [];
     for (const { entries, head } of this.classes.values())

@@ -57,7 +57,7 @@ export function uniform(seed: number, stream: Stream, a: number, b: number, c: n
   return (hash4(seed ^ Math.imul(stream, SPREAD), a, b, c) + 0.5) / TWO_32;
 }
 
-/** The number at share `u` of the way from `least` to `most`. */
+/** Converts a uniform random number `u` in (0, 1) to a uniform one between `least` and `most`. */
 export function uniformBetween(u: number, least: number, most: number): number {
   return least + u * (most - least);
 }

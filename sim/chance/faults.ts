@@ -72,7 +72,7 @@ export class FaultPlan {
     return this.#next(STREAMS.deviceExclusion, this.#rates.deviceExcludedPerDay, host, k, afterMs);
   }
 
-  /** Which of a host's devices the k-th exclusion hits. */
+  /** Picks the GPU that the host's k-th random GPU fault hits, as an id below `devices`. */
   excludedDevice(host: number, k: number, devices: number): number {
     return pick(uniform(this.#seed, STREAMS.excludedDevice, host, k, 0), devices);
   }
@@ -104,7 +104,9 @@ export class FaultPlan {
     return this.#strikes(STREAMS.scaleOutFailure, this.#rates.scaleOutFailureShare, host, 0, 0);
   }
 
-  /** Whether a container start fails. The arguments identify the start, as for `coldStartMs`. */
+  /**
+   * Whether a random fault makes this container start fail. The arguments seed the random choice.
+   */
   containerStartFails(session: number, item: number, attempt: number): boolean {
     const share = this.#rates.containerFailureShare;
     return this.#strikes(STREAMS.containerFailure, share, session, item, attempt);
@@ -127,8 +129,8 @@ export class FaultPlan {
   }
 
   /**
-   * First moment, not before `atMs`, at which the store serves: a read or write begun in an outage
-   * is repeated until then. `atMs` itself when there is no outage.
+   * The first time, from `atMs` on, at which the storage for kernel state has no scheduled outage.
+   * A read or write that begins during an outage waits until then.
    */
   storeServesAtMs(atMs: number): number {
     return this.#storeFailures.endMs(atMs);

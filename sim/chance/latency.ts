@@ -105,8 +105,9 @@ export class Latencies {
   }
 
   /**
-   * Time to commit the choice of executor. With one replica it is 0 unless measurements are given.
-   * @param changes true if this replica was not the last executor; without replicas, true if the
+   * Time for a kernel's replicas to agree through Raft on which of them runs a cell. With one
+   * replica it is 0 unless measurements are given.
+   * @param changes true if another replica ran the previous cell; without replicas, true if the
    * cell returns to a pool container that its session had left
    */
   electionMs(
@@ -172,7 +173,8 @@ export class Latencies {
   }
 
   /**
-   * Time to start a container that no cell waits for. Without measurements, like any other start.
+   * Time to start a kernel's container while no cell waits for it. Comes from the option
+   * `openingStartMs` or, if that is empty, is an ordinary cold or prewarmed start time.
    */
   openingStartMs(start: 'cold' | 'prewarmed', session: number, item: number, attempt: number) {
     const table = this.#measured.openingStartMs;
@@ -285,7 +287,9 @@ export class Latencies {
     return this.models.indexOf(name);
   }
 
-  /** Position of the data set of this name; -1 when the option datasetSizesMb has none. */
+  /**
+   * Index of the named data set in `datasets`; -1 if the option `datasetSizesMb` does not list it.
+   */
   datasetNamed(name: string): number {
     return this.datasets.indexOf(name);
   }

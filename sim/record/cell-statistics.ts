@@ -45,7 +45,10 @@ export class CellStatistics {
     this.bySize[size]!.push(delay);
   }
 
-  /** The measures by their names in summary.csv; null where there is nothing to measure. */
+  /**
+   * The statistics of the completed cells, keyed by summary.csv column; null where no cell
+   * contributes.
+   */
   measures(): Record<string, number | null> {
     const delay = this.delay.take().sort();
     const tct = this.tct.take().sort();

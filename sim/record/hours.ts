@@ -22,8 +22,9 @@ function bootingOf(state: State, untilMs: number): { gpuMs: number; priceMs: num
 }
 
 /**
- * The summary.csv columns for paid GPU-hours and their unallocated parts. Those parts and
- * `allocated_gpu_hours` add up to `paid_gpu_hours`.
+ * The summary.csv columns for the GPU-hours paid, and for those not allocated: on booting hosts, on
+ * partly used hosts and on idle hosts. The latter and `allocated_gpu_hours` add up to
+ * `paid_gpu_hours`.
  */
 export function hourColumns(state: State, totals: Totals): Record<string, number> {
   const { provisionedGpuMs, usedHostGpuMs, allocatedGpuMs, surplusGpuMs } = totals;

@@ -7,11 +7,17 @@ export class LostState {
   /** GPU time needed to recompute the lost variables, in thousandths of a GPU times ms */
   rerunGpuMs = 0;
   readonly #longestMs: number;
-  /** by session: the GPU time that produced the current kernel's variables */
+  /**
+   * for each session: the GPU time, in thousandths of a GPU times ms, to recompute its kernel's
+   * variables
+   */
   readonly #work = new Map<number, number>();
   readonly #stopped = new Set<number>();
 
-  /** @param longestMs a cell that ran longer is taken to have saved its result to a file */
+  /**
+   * @param longestMs run time above which a cell is assumed to have saved its result to a file, so
+   * that the cell need not run again
+   */
   constructor(longestMs: number) {
     this.#longestMs = longestMs;
   }

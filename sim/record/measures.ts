@@ -14,7 +14,10 @@ export interface Measure {
   readonly label: string;
   /** computes the metric from a run's summary; NaN if the required values are missing */
   readonly of: (run: Summary, baseline?: Summary) => number;
-  /** a comparison with the baseline, valid only if both runs did the same work */
+  /**
+   * set if the metric compares a run with the baseline run, and is valid only if both did the same
+   * work
+   */
   readonly needsSameWork?: true;
   /**
    * set for a metric that is 0 under many policies, so that tables show it only when it is not 0
@@ -39,7 +42,10 @@ export function paidGpuHours(summary: Summary | undefined): number {
   return Number.isNaN(paid) ? summaryValue(summary, 'provisioned_gpu_hours') : paid;
 }
 
-/** The work done, in GPU-hours at speed 1. Older runs stored it as their busy GPU-hours. */
+/**
+ * The work that a run completed, in GPU-hours on hosts of speed 1. Falls back to `busy_gpu_hours`
+ * for older runs, which lack that column.
+ */
 export function workGpuHours(summary: Summary | undefined, prefix: '' | 'trace_end_' = ''): number {
   const work = summaryValue(summary, `${prefix}work_gpu_hours`);
   return Number.isNaN(work) ? summaryValue(summary, `${prefix}busy_gpu_hours`) : work;

@@ -25,12 +25,12 @@ export interface OutputOptions {
   readonly policy: Policy;
   /** the full configuration; the caller must already have applied the policy's defaults */
   readonly config: Config;
-  /** folder that becomes the run folder; without it nothing is written */
+  /** path of the folder for the run's reports; if omitted, no files are written */
   readonly out?: string | undefined;
   readonly reports?: readonly ReportName[] | undefined;
   /** whether to overwrite a finished run that is already in the folder `out` */
   readonly replace?: boolean;
-  /** members to add to run.json: how to repeat the run */
+  /** extra fields for run.json that describe how to repeat the run */
   readonly provenance?: Readonly<Record<string, unknown>>;
 }
 

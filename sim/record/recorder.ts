@@ -14,6 +14,7 @@ import { horizonOf } from './deprecated.ts';
 import { LostState } from './lost-state.ts';
 import type { Timeline } from './timeline.ts';
 
+/** The report writers to which a `Recorder` streams rows. A report without a writer is skipped. */
 export interface RecorderTargets {
   readonly cells?: CsvWriter | undefined;
   readonly events?: CsvWriter | undefined;
@@ -38,10 +39,14 @@ export class Recorder implements Observer {
   rejected = 0;
   unfinished = 0;
   busyGpuMs = 0;
-  /** the part of `busyGpuMs` before the trace ends */
+  /**
+   * GPU time for which cells' code ran before the end of the trace, in thousandths of a GPU times
+   * ms
+   */
   busyGpuMsAtTraceEnd = 0;
   /**
-   * like `busyGpuMs` (thousandths of a GPU times ms), but with the cells' run times at host speed 1
+   * GPU time that the cells' work so far would take on hosts of speed 1, in thousandths of a GPU
+   * times ms
    */
   workGpuMs = 0;
   /** the part of `workGpuMs` that was done before the trace ended */
@@ -54,7 +59,7 @@ export class Recorder implements Observer {
   readonly horizonMs: number;
   /** the cluster's totals at `horizonMs`; undefined until then */
   atHorizon: Totals | undefined;
-  /** totals when every cell is answered and every session closed; undefined until then */
+  /** the cluster's totals at the time when the last session closed; undefined until then */
   atDone: Totals | undefined;
   /** earliest submission time among the answered cells; Infinity until a cell is answered */
   firstSubmittedAt = Number.POSITIVE_INFINITY;
@@ -189,7 +194,10 @@ export class Recorder implements Observer {
     return totals;
   }
 
-  /** Counts GPU-ms of user code that ran for `ranMs` up to `endedAt`. */
+  /**
+   * Adds the GPU time and work of a cell that ran for `ranMs` until `endedAt` to the totals. The
+   * part before the end of the trace is also counted separately.
+   */
   private addBusy(gpuMs: number, workGpuMs: number, endedAt: number, ranMs: number): void {
     this.busyGpuMs += gpuMs;
     this.workGpuMs += workGpuMs;

@@ -10,6 +10,7 @@ import type { Summary } from './summary.ts';
 const MS_PER_HOUR = 3_600_000;
 const GPU_MS_PER_HOUR = 1000 * MS_PER_HOUR;
 
+/** The data of a finished simulation from which sessions.csv and hosts.csv are written. */
 export interface EndedRun {
   readonly trace: Trace;
   readonly recorder: Recorder;

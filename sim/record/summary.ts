@@ -17,6 +17,7 @@ export type Summary = Readonly<Record<string, string | number>>;
 const MS_PER_HOUR = 3_600_000;
 const GPU_MS_PER_HOUR = 1000 * MS_PER_HOUR;
 
+/** The inputs and results of a simulation from which summary.csv is computed. */
 export interface SummaryInput {
   readonly trace: Trace;
   readonly policy: Policy;
@@ -143,7 +144,7 @@ function waits({ sessions, users }: Trace, recorder: Recorder): Record<string, n
   };
 }
 
-/** From the first submission to the last reply; null when nothing was answered. */
+/** Time in ms from the first cell's submission to the last reply; null if no cell was answered. */
 function makespanOf({ firstSubmittedAt, lastRepliedAt }: Recorder): number | null {
   return Number.isFinite(firstSubmittedAt) ? lastRepliedAt - firstSubmittedAt : null;
 }

@@ -37,7 +37,7 @@ export class Timeline {
     this.endMs = endMs;
   }
 
-  /** Writes the rows of all moments up to `at`. */
+  /** Writes the rows of timeline.csv that are due at or before the time `at`. */
   before(at: number, state: State | undefined): void {
     while (this.next <= at) {
       if (state !== undefined) this.sample(this.next, state);

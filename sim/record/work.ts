@@ -5,11 +5,15 @@ import type { Summary } from './summary.ts';
 /** Two runs whose completed work differs by more than this share have not done the same work. */
 const SAME_WORK = 0.01;
 /**
- * A policy with a container for each cell always ends slightly after the trace. A run counts as
- * late only if it overran by more than the fraction LATE of the trace's length, and more than the
- * fraction LEFT of the work remained when the trace ended.
+ * A finished run counts as late only if it overran the trace by more than this fraction of the
+ * trace's length, because a policy with a container for each cell always ends slightly after the
+ * trace. An unfinished run counts as late if more than this fraction of its work was left.
  */
 const LATE = 0.1;
+/**
+ * A finished run counts as late only if more than this fraction of its work remained at the trace's
+ * end.
+ */
 const LEFT = 0.01;
 
 /** Whether two runs completed nearly the same work, so that their costs can be compared. */
@@ -20,6 +24,7 @@ export function isSameWork(run: Summary, baseline: Summary): boolean {
   );
 }
 
+/** A remark for reports that a policy finished the trace's work late, or left some undone. */
 export interface WorkRemark {
   readonly kind: 'late' | 'undone';
   /** short answer, for a table cell, to whether the policy kept up with the trace */

@@ -20,7 +20,10 @@ export interface Entry {
   readonly index: number;
   /** a new leader starts its term with `empty`; only `data` entries concern the state machine */
   readonly kind: EntryKind;
-  /** the proposer's bytes; with `config`, whatever the proposer attached to the change */
+  /**
+   * the application data of the entry; in a `config` entry, the data attached to the membership
+   * change
+   */
   readonly data: Payload;
   /** the full membership from this entry on; present only with kind `config` */
   readonly config?: Configuration;

@@ -4,7 +4,7 @@ import { assertReadable, type Entry, type Snapshot, withinBytes } from './entry.
 import type { RaftStorage } from './storage.ts';
 import { Unstable } from './unstable.ts';
 
-/** A position at which two logs may match. See conflictHint. */
+/** The index and term of an entry at which a leader's and a follower's logs may match. */
 export interface Place {
   readonly index: number;
   readonly term: number;
@@ -19,10 +19,13 @@ export class RaftLog {
   readonly #unstable: Unstable;
   readonly configs = new ConfigHistory();
   committed: number;
-  /** index of the last entry handed out to be applied */
+  /** index of the last committed entry that was given to the application to apply */
   handed: number;
 
-  /** `committed` comes from the hard state; `applied` is the state machine's last index. */
+  /**
+   * Opens the log in `storage`. `committed` is the stored commit index, and `applied` is the index
+   * of the last entry that the state machine has applied.
+   */
   constructor(storage: RaftStorage, committed: number, applied: number) {
     this.#storage = storage;
     this.#unstable = new Unstable(storage.lastIndex() + 1);

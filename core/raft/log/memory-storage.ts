@@ -15,7 +15,7 @@ import type { RaftStorage } from './storage.ts';
 export class MemoryStorage implements RaftStorage {
   #hardState: HardState = NO_HARD_STATE;
   #snapshot: Snapshot;
-  /** term of the entry before the first one kept */
+  /** term of the log entry just before the first entry that this storage still holds */
   #termBefore: number;
   #first: number;
   #entries: Entry[] = [];
@@ -66,7 +66,9 @@ export class MemoryStorage implements RaftStorage {
     return found;
   }
 
-  /** Stores the snapshot, entries and hard state of a Ready, in that order. */
+  /**
+   * Stores the snapshot, entries and hard state from one result of `RaftNode.ready`, in that order.
+   */
   write({ hardState, snapshot, entries }: Ready): void {
     if (snapshot !== undefined) this.restore(snapshot);
     this.append(entries);

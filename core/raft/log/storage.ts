@@ -10,7 +10,9 @@ export interface RaftStorage {
   hardState(): HardState;
   /** The newest snapshot. For a new group it has index 0 and the initial members. */
   snapshot(): Snapshot;
-  /** Index of the first entry that is still there; at most one past the snapshot. */
+  /**
+   * Index of the first log entry that is not compacted away; at most the snapshot's index plus 1.
+   */
   firstIndex(): number;
   /** Index of the last entry; firstIndex - 1 when there is none. */
   lastIndex(): number;
