@@ -1,12 +1,15 @@
 import { hash4 } from '../core/hash.ts';
 import { mean as meanOf, quantileSorted, sortedCopy } from '../traces/native/quantiles.ts';
 
-/** A mean and its confidence interval. With one value the bounds are NaN; with none, all are. */
+/**
+ * A mean and its confidence interval. For a sample of one value, `low` and `high` are NaN; for an
+ * empty sample, `mean` is NaN too.
+ */
 export interface Interval {
   readonly mean: number;
   readonly low: number;
   readonly high: number;
-  /** number of values */
+  /** sample size: the number of values from which the mean was computed */
   readonly count: number;
 }
 
@@ -16,7 +19,7 @@ export interface IntervalOptions {
 }
 
 export interface BootstrapOptions extends IntervalOptions {
-  /** resamples drawn; default 2,000 */
+  /** number of bootstrap resamples; default 2,000 */
   readonly resamples?: number;
   /** seed of the random resampling; default 1 */
   readonly seed?: number;
@@ -163,7 +166,8 @@ export function thinCdf(sorted: ArrayLike<number>, limit = 300): CurvePoint[] {
   const ranks = new Set<number>([0, n - 1]);
   for (let i = 0; i < limit; i++) {
     const share = (i + 0.5) / limit;
-    // Half the points are even in rank, half follow a cosine that crowds them at both ends.
+    // Alternate between evenly spaced quantiles and cosine-spaced quantiles, which lie closer
+    // together in both tails of the distribution.
     const eased = i % 2 === 0 ? share : (1 - Math.cos(Math.PI * share)) / 2;
     ranks.add(Math.min(n - 1, Math.floor(eased * n)));
   }

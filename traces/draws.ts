@@ -1,7 +1,7 @@
 import { randomNormal } from 'd3-random';
 import seedrandom from 'seedrandom';
 
-/** Uniform numbers in [0, 1). */
+/** A random number generator: each call returns a uniformly distributed number in [0, 1). */
 export type Uniform = () => number;
 
 /** A random number generator. The same `seed` and stream `name` always give the same numbers. */
@@ -28,9 +28,10 @@ export function shuffle<T extends { length: number; [i: number]: number }>(
 }
 
 /**
- * One standard normal random number for each of `count` sessions, which are sorted by cell count.
- * The sampling is stratified: each block of 50 sessions gets one number from each fiftieth of the
- * distribution, in random order.
+ * Returns one standard normal random number for each of `count` synthetic notebook sessions.
+ * Sampling is stratified: each block of 50 consecutive sessions gets one number from each fiftieth
+ * of the distribution, in random order. Sessions are sorted by their number of cells, so small and
+ * large sessions both cover the whole distribution.
  */
 export function stratifiedNormals(count: number, uniform: Uniform): Float64Array {
   const draws = new Float64Array(count);

@@ -31,8 +31,8 @@ import {
 const EXCERPT = 'excerpt';
 const SEASON = 'season';
 /**
- * Hosts for the long (season) trace: enough for the `reservation` policy's peak demand. With fewer
- * hosts that baseline would queue sessions, which would understate its cost.
+ * Number of hosts for simulating the three-month trace: enough for the `reservation` policy's peak
+ * demand. With fewer hosts that baseline would queue sessions, which would understate its cost.
  */
 const SEASON_HOSTS = 240;
 const SEEDS = 20;

@@ -18,11 +18,12 @@ import {
 } from './workloads.ts';
 
 /**
- * Name of the experiment matrix that varies how a trace's sessions are split and when they close.
+ * Name of the group of runs that tests how savings depend on where a trace's notebook sessions are
+ * split and when they close.
  */
 export const CUTS = 'cuts';
 
-/** The matrix that measures savings for each way of splitting a trace's sessions. */
+/** Defines the runs that measure GPU savings for each way of splitting a trace's sessions. */
 export function cutMatrix(options: StudyOptions, seeds: number): Matrix {
   return {
     name: CUTS,

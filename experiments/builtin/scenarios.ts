@@ -22,7 +22,8 @@ import {
 
 const SEEDS = 10;
 /**
- * Seeds above this number are held out for reported results. Never tune a policy on those seeds.
+ * The study's seeds start above this number. They are reserved for published results: never tune a
+ * policy on them, or the results would be overfitted.
  */
 const HELD_OUT_SEEDS = 7_000;
 const LAB_HOSTS = [12, 16];

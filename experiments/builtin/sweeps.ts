@@ -22,7 +22,7 @@ import {
   seedsUpTo,
 } from './workloads.ts';
 
-/** A parameter varied over a range, and the policies that it matters to. */
+/** A parameter sweep of the sensitivity study: the values to try, and the policies to simulate. */
 export interface Sweep {
   readonly name: string;
   readonly title: string;
@@ -42,7 +42,8 @@ export const SWEEPS: readonly Sweep[] = [
     axis: 'f: hosts wanted = ceil(f x load / GPUs of a host) + buffer',
     values: [1, 1.05, 1.1, 1.25, 1.5, 2],
     policies: ['notebookos', 'lcp'],
-    // Keep the scale-in factor above f, or a host would be released as soon as it is added.
+    // Keep the autoscaler's scale-in factor above its scale-out factor `f`, or a host would be
+    // released as soon as it is added.
     config: (f) => ({ scaleOutFactor: f, scaleInFactor: f + 0.05 }),
   },
   {

@@ -7,15 +7,16 @@ import { OPTIONS, type OptionName, type PartialConfig } from '../../core/config/
 export interface Variation {
   readonly option: OptionName;
   readonly side: 'low' | 'high';
-  /** the new value, for display */
+  /** the option's changed value as text for tables and figures, such as 'off' or '× 2' */
   readonly setting: string;
   readonly config: PartialConfig;
   readonly label: string;
 }
 
 /**
- * Varies every option whose default is uncertain (its `source` is 'guess' or 'summary'): numbers
- * are halved and doubled, booleans inverted. Defaults that are zero or empty are skipped.
+ * Lists the configurations of the sensitivity study. Each changes one option whose default is
+ * uncertain (its `source` is 'guess' or 'summary'): a number is halved or doubled, a boolean
+ * inverted. Defaults that are zero or empty are skipped.
  */
 export function doubtfulVariations(): Variation[] {
   return (Object.keys(OPTIONS) as OptionName[]).flatMap((option) => {

@@ -12,7 +12,10 @@ export const WARMUP_MS = 3 * 3_600_000;
 /** Name of the experiment matrix whose runs stop at the end of the warm-up period. */
 export const WARMUP = 'warm-up';
 
-/** A matrix of whole runs, and a second one with the same runs cut at the end of the warm-up. */
+/**
+ * Defines each run of an experiment twice: once in full, and once stopped at the end of the warm-up
+ * period. Subtracting the short run's totals then removes the warm-up from the results.
+ */
 export function withWarmup(matrix: Omit<Matrix, 'options' | 'cells'>): Matrix[] {
   return [
     { ...matrix, options: [{ label: '', config: { warmupMs: WARMUP_MS } }], cells: 'all' },

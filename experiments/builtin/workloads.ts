@@ -3,6 +3,7 @@ import type { ScenarioName } from '../../sim/scenarios.ts';
 import type { OptionSet, PolicyEntry, TraceEntry } from '../matrix/matrix.ts';
 import type { TraceChanges, TraceSpec } from '../matrix/trace-source.ts';
 
+/** Options of the built-in experiments (studies) of `nbos experiment run`. */
 export interface StudyOptions {
   /** path of the trace from which workloads are sampled; by default a synthetic trace is used */
   readonly trace?: string | undefined;
@@ -12,17 +13,15 @@ export interface StudyOptions {
   readonly scenario?: ScenarioName | undefined;
 }
 
-/** The paper's cluster: 30 hosts of 8 GPUs, and a workload that reserves at most 95 % of them. */
+/** Number of hosts in the cluster that the NotebookOS paper evaluates. */
 export const HOSTS = 30;
 export const GPUS_PER_HOST = 8;
 const CAPACITY = HOSTS * GPUS_PER_HOST;
 const PEAK_GPUS = 0.95 * CAPACITY;
 const WINDOW_HOURS = 17.5;
-/**
- * Length of the published trace: 30 days. SEASON_HOURS is June to August, which the paper
- * simulates.
- */
+/** Length of the published AdobeTrace: 30 days. */
 const MONTH_HOURS = 720;
+/** Length of June to August, the period that the NotebookOS paper simulates. */
 const SEASON_HOURS = 2208;
 const SESSIONS_PER_MONTH = 345;
 
@@ -66,7 +65,7 @@ function month() {
   return { profile: 'adobe-15s', sessions: SESSIONS_PER_MONTH, hours: MONTH_HOURS } as const;
 }
 
-/** The whole trace, or a synthetic season of three months. */
+/** The long workload of a study: the user's whole trace if given, else three synthetic months. */
 export function season({ trace }: StudyOptions): TraceEntry {
   if (trace !== undefined) return { label: basename(trace), spec: { path: trace } };
   const sessions = Math.round((SESSIONS_PER_MONTH * SEASON_HOURS) / MONTH_HOURS);
@@ -76,7 +75,10 @@ export function season({ trace }: StudyOptions): TraceEntry {
   };
 }
 
-/** One way to split sessions and choose their ends, which the published trace does not record. */
+/**
+ * One rule for splitting a trace's notebook sessions and choosing when they close. Studies try
+ * several rules, because the published trace does not record when notebooks were closed.
+ */
 export interface Cut {
   readonly splitGapHours: number | undefined;
   readonly endPadMin: number;

@@ -8,6 +8,7 @@ import { resample } from '../../traces/native/sample.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import { isMet, type Target } from './target.ts';
 
+/** Options of `planHosts`, which finds the smallest cluster that meets a service-level target. */
 export interface PlanOptions {
   readonly trace: Trace;
   /** names of built-in policies, or paths of policy files */
@@ -20,7 +21,7 @@ export interface PlanOptions {
    * sessions.
    */
   readonly seeds: number;
-  /** most hosts to try */
+  /** the largest cluster size, in hosts, that the search may simulate */
   readonly most: number;
   readonly signal?: AbortSignal | undefined;
   readonly onProgress?: ((what: string) => void) | undefined;
@@ -29,16 +30,22 @@ export interface PlanOptions {
 /** How many hosts a policy needs. */
 export interface Plan {
   readonly policy: string;
-  /** the fewest hosts with which all workloads meet the target; undefined if `most` is too few */
+  /**
+   * The fewest hosts on which all simulated workloads meet the service-level target; undefined if
+   * even the largest allowed cluster misses it.
+   */
   readonly hosts: number | undefined;
   /**
-   * For each workload, the value of the measure that the target limits, on `hosts` hosts. If no
-   * cluster size was enough, the value on the largest size tried.
+   * The target's metric, such as the p95 delay, for each simulated workload on `hosts` hosts. If no
+   * cluster size met the target, these are the values for the largest size tried.
    */
   readonly values: readonly number[];
-  /** how many workloads still meet the target with one host less; undefined if not tried */
+  /**
+   * Number of simulated workloads that still meet the service-level target on `hosts` - 1 hosts;
+   * undefined if that size was not tried.
+   */
   readonly withOneLess: number | undefined;
-  /** dollars for a week of these hosts */
+  /** cost in dollars of running the planned number of hosts for a week */
   readonly weeklyCost: number;
 }
 
@@ -109,7 +116,10 @@ function firstGuess(trace: Trace, gpusPerHost: number): number {
   return Math.ceil(gpus / Math.max(1, gpusPerHost));
 }
 
-/** The fewest hosts from `least` to `most` that are enough, by doubling and then bisection. */
+/**
+ * Finds the smallest host count from `least` to `most` for which `isEnough` holds, by doubling
+ * `guess` and then bisecting. Undefined if even `most` is not enough.
+ */
 export async function fewest(
   least: number,
   guess: number,

@@ -9,7 +9,7 @@ import type { Target } from './target.ts';
 
 /** Everything that `nbos plan --trace` reports. */
 export interface SiteReport extends SitePlan {
-  /** number of servers that the site has, minus those set aside for `otherWork` */
+  /** number of GPU servers that the site owns, minus those needed for work outside the trace */
   readonly hosts: number;
   /** GPU use by work that is not in the imported log: peak GPUs, GPU-hours and servers set aside */
   readonly otherWork:
@@ -153,6 +153,7 @@ function tablesOf({ policies, variations, hosts }: SiteReport): Table[] {
   ];
 }
 
+/** Formats a site's capacity plan as text for the terminal. */
 export function siteText(report: SiteReport): string {
   const tables = tablesOf(report).map(({ title, columns, rows }) => [
     title,
@@ -167,6 +168,7 @@ export function siteText(report: SiteReport): string {
   return blocks.map((lines) => lines.join('\n')).join('\n\n');
 }
 
+/** Formats a site's capacity plan as a self-contained HTML page. */
 export function sitePage(report: SiteReport, command: string): string {
   const [answer, ...more] = answerOf(report).map(escapeText);
   const bars = hoursOf(report).map(

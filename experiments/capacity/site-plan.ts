@@ -13,11 +13,12 @@ import { mostThatFit } from './users.ts';
 /** The capacity searches try at most this multiple of the site's current servers and users. */
 const MOST_GROWTH = 5;
 /**
- * Added users may lengthen the worst-off user's total wait by two hours a week. This is that
- * allowance in hours per ms of trace.
+ * When searching for how many more users fit on a cluster, the longest total wait of any user may
+ * grow by two hours per week. This constant is that limit, in hours per ms of trace.
  */
 const EXTRA_HOURS_PER_MS = 2 / (7 * 86_400_000);
 
+/** The input of `planSite`: a site's workload, its current servers and the service-level target. */
 export interface SiteQuestion {
   readonly trace: Trace;
   /** the first policy is the one to plan for; the others are shown as alternatives */
@@ -42,7 +43,8 @@ export interface Sizing {
   /** the fewest servers that meet the target; if none do, the largest number tried */
   readonly hosts: number;
   /**
-   * If the target is missed: the fewest servers whose p99 delay is within 10 % of that on `hosts`.
+   * Set only if no cluster size meets the service-level target: the number of servers beyond which
+   * more hardly help. Its p99 delay is within 10 % of that of the largest cluster tried.
    */
   readonly usefulHosts?: number;
   readonly replicas: number;
@@ -52,15 +54,17 @@ export interface Sizing {
   readonly stateLosses: number;
 }
 
+/** How many servers one policy needs, and how many more users it fits on the current servers. */
 export interface PolicySizing extends Sizing {
   /**
    * How many more users fit on the site's current servers; null if today's users miss the target.
    */
   readonly moreUsers: number | null;
-  /** the search reached its limit, so more users may fit */
+  /** true if `moreUsers` is the largest number that the search tries, so even more users may fit */
   readonly isAtLimit: boolean;
 }
 
+/** The result of `planSite`: the servers needed under each policy and under changed assumptions. */
 export interface SitePlan {
   readonly users: number;
   readonly policies: readonly PolicySizing[];
@@ -108,8 +112,8 @@ export async function planSite(question: SiteQuestion): Promise<SitePlan> {
     let worstHours = 0;
     for await (const summary of runs(trial, question.hosts))
       worstHours = Math.max(worstHours, Number(summary['worst_user_waited_hours']));
-    // Also limit the worst-off user's total wait. A user who is locked out submits only one cell,
-    // which a delay percentile over all cells would not show.
+    // Also limit the longest total wait of any user. A user who never gets GPUs is stuck on one
+    // cell, and one slow cell hardly changes a delay percentile over all cells.
     const mostHours = worstHours + EXTRA_HOURS_PER_MS * question.trace.endMs;
     const fits = (moreUsers: number): Promise<boolean> =>
       meetsTarget({ ...trial, moreUsers }, question.hosts, mostHours);

@@ -7,12 +7,12 @@ import type { Summary } from '../../sim/record/summary.ts';
 /** A service-level target for capacity planning, such as `delay.p95<30s`. */
 export interface Target {
   readonly text: string;
-  /** name of the limited measure as the user writes it, such as `delay.p95` */
+  /** the metric that the service-level target limits, as the user writes it, such as `delay.p95` */
   readonly measure: string;
-  /** the column of summary.csv that holds the measure */
+  /** the column of summary.csv that holds the target's metric, such as `delay_p95_ms` */
   readonly column: string;
   readonly isMost: boolean;
-  /** the limit on the measure; in ms if the measure is a time */
+  /** the target's threshold, in ms for a time: 30000 for `delay.p95<30s` */
   readonly value: number;
 }
 
@@ -24,7 +24,10 @@ const MEASURES = new Map(
   ]),
 );
 
-/** @throws NbosError usage, with the measure that was probably meant */
+/**
+ * Parses the service-level target given with --target, such as `delay.p95<30s`.
+ * @throws NbosError usage, which suggests a similar name if the metric is unknown
+ */
 export function parseTarget(text: string): Target {
   const [, measure = '', sign = '', limit = ''] = /^([\w.]+)\s*([<>])=?\s*(.+)$/.exec(text) ?? [];
   if (measure === '')

@@ -6,6 +6,7 @@ import { population, sessionsByUser } from '../../traces/native/population.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import { isMet, type Target } from './target.ts';
 
+/** Options of `planUsers`, which finds how many users a fixed cluster can serve. */
 export interface UsersOptions {
   readonly trace: Trace;
   readonly policies: readonly string[];
@@ -20,7 +21,7 @@ export interface UsersOptions {
   readonly onProgress?: ((what: string) => void) | undefined;
 }
 
-/** The results for one number of users, averaged over the workloads. */
+/** Simulation results for one number of users on the cluster, averaged over all seeds. */
 export interface Crowd {
   readonly users: number;
   readonly fits: boolean;
@@ -31,22 +32,29 @@ export interface Crowd {
   readonly utilization: number;
 }
 
+/** The result of `planUsers` for one policy: how many users the cluster can serve. */
 export interface UsersPlan {
   readonly policy: string;
-  /** the most users that fit; 0 if none does */
+  /** the most users that the cluster serves within the waiting limit; 0 if not even one */
   readonly users: number;
-  /** the search reached its limit, so more users may fit */
+  /** true if `users` is the largest number that the search tries, so even more users may fit */
   readonly isAtLimit: boolean;
   /** the results for each number of users that the search simulated, fewest users first */
   readonly tried: readonly Crowd[];
 }
 
 const WEEK_MS = 604_800_000;
-/** No workload gets more cells than about this, so that a search ends within minutes. */
+/**
+ * Approximate limit on the cells of one simulated workload. It caps the number of users that
+ * `planUsers` tries, so that the search ends within minutes.
+ */
 const MOST_CELLS = 500_000;
 const MOST_USERS = 10_000;
 
-/** Finds for each policy the most users, like those of the trace, who fit on fixed hosts. */
+/**
+ * Finds, for each policy, how many users a fixed cluster can serve within the waiting limit. The
+ * simulated users are random copies of the trace's users.
+ */
 export async function planUsers(options: UsersOptions): Promise<UsersPlan[]> {
   const { trace, policies, hosts } = options;
   const cellsEach = trace.cells.count / sessionsByUser(trace).length;

@@ -24,6 +24,7 @@ import { readHistory } from './run-history.ts';
 import { type StepSamples, stepSamples } from './step-samples.ts';
 import { measure } from './write-run.ts';
 
+/** One metric, such as the median delay, compared between a live run and its simulations. */
 export interface ComparedHeadline {
   readonly name: string;
   readonly label: string;
@@ -31,12 +32,13 @@ export interface ComparedHeadline {
   readonly live: number;
   /** the measure's median over the simulations, one per seed */
   readonly simulated: number;
-  /** the measure's lowest simulated value over the seeds; `high` is the highest */
+  /** the metric's lowest value among the simulations, one per seed */
   readonly low: number;
+  /** the metric's highest value among the simulations, one per seed */
   readonly high: number;
-  /** simulated - live, in the measure's unit */
+  /** the simulator's error for this metric: the simulated median minus the live value */
   readonly error: number;
-  /** error / live; NaN where live is 0 */
+  /** the simulator's error as a fraction of the live value; NaN if the live value is 0 */
   readonly relative: number;
 }
 
@@ -46,14 +48,18 @@ export interface Fidelity {
   readonly isSame: boolean;
   readonly compared: number;
   readonly events: number;
-  /** one line on why the journal could not be replayed to measure the live run; '' if `isSame` */
+  /**
+   * Text for the user on why replaying the recorded events did not reproduce the live run's
+   * scheduling decisions; '' if it did.
+   */
   readonly note: string;
   readonly fitted: PartialConfig;
   readonly seeds: number;
   readonly headlines: readonly ComparedHeadline[];
   /**
-   * cross-validation: cell measures of half of the sessions, with latencies fitted to the other
-   * half; empty if there are too few sessions or cells
+   * Cross-validation results: the simulator's latencies are fitted to half of the sessions, and
+   * metrics such as delays are compared on the other half. Empty if there are too few sessions or
+   * cells.
    */
   readonly heldOut: readonly ComparedHeadline[];
   readonly live: Summary;
@@ -61,6 +67,7 @@ export interface Fidelity {
   readonly simulated: Summary;
 }
 
+/** Options of `fidelityOf`, which compares a live run with simulations of its workload. */
 export interface FidelityOptions {
   /** number of simulations, each with its own random latencies */
   readonly seeds: number;
@@ -103,7 +110,10 @@ export async function fidelityOf(
   return { ...checked, fitted, seeds, headlines, heldOut, live, simulated: simulated[0]! };
 }
 
-/** Measurements of a live run. `counts` selects the sessions whose cells are measured. */
+/**
+ * The workload, summary metrics and step durations of a live run. Each method takes an optional
+ * filter, `counts`, that selects the sessions to include.
+ */
 interface Measured {
   readonly work: RecordedWork;
   summary(counts?: (session: number) => boolean): Summary;
@@ -160,7 +170,7 @@ async function simulations(
       ...(part.events.some(({ kind }) => kind === 'cards-kept') ? {} : { gpuMemory: 'reloaded' }),
       // Vary only the latency seed: the scheduler's own random choices stay as in the live run.
       latencySeed: draw,
-      // Simulate only the hosts that actually joined.
+      // For a fixed cluster, simulate as many hosts as were up at once in the live run.
       ...(part.config.fixed ? { hosts: Math.max(1, mostHosts(part.events)) } : {}),
     };
     const config = configFor(policy, part.config, fitted, asLive);
@@ -170,7 +180,10 @@ async function simulations(
   return summaries;
 }
 
-/** Columns of summary.csv that are measured on cells. */
+/**
+ * Matches the summary.csv columns that are statistics over cells, such as delay percentiles. Only
+ * these can be compared for a subset of the sessions.
+ */
 const OF_CELLS = /^(delay|tct)_p\d+_ms$|^(immediate|reuse)_share$/;
 
 /**
@@ -201,7 +214,10 @@ async function heldOutOf(run: RecordedRun): Promise<ComparedHeadline[]> {
  */
 const OF_THE_BOUND = ['oracle_host_gpu_hours', 'lower_bound_multiple'];
 
-/** Compares the measures that describe a single run and need no baseline. */
+/**
+ * Compares live and simulated values of the given metrics. Skips savings against another policy,
+ * metrics of rare events, and metrics based on the lower bound of GPU-hours.
+ */
 function headlinesOf(
   measures: readonly Measure[],
   live: Summary,
@@ -262,12 +278,15 @@ function shownTable(headlines: readonly ComparedHeadline[]): string {
 }
 
 /**
- * A simulated measure within this share of the live value counts as close: live runs vary as much.
+ * A simulated metric counts as accurate if it is within this fraction of the live value, because
+ * repeated live runs differ from each other by about as much.
  */
 const CLOSE = 0.1;
 const MOST_NAMED = 3;
 
-/** Summarizes the comparison in one or two sentences. */
+/**
+ * Says in words how many simulated metrics are close to the live run's, and which are furthest off.
+ */
 export function fidelityWords(headlines: readonly ComparedHeadline[]): string {
   const distance = ({ name, error, relative }: ComparedHeadline): number =>
     Math.abs(unitOf(name) === 'share' || !Number.isFinite(relative) ? error : relative);

@@ -13,8 +13,8 @@ export function fittedLatencies(samples: StepSamples): PartialConfig {
   return {
     ...table('requestHopMs', samples.requestHop),
     ...table('replyHopMs', samples.replyHop),
-    // Raft commit times come from re-elections of the replica that ran the previous cell. If there
-    // were none, use the elections of a different replica instead.
+    // Estimate the Raft commit time from the elections in which the same kernel replica won again.
+    // If the live run had none, use the elections that a different replica won.
     ...table('raftCommitMs', election.length > 0 ? election : executorChange),
     ...table('executorChangeMs', executorChange),
     ...table('stateCommitMs', samples.stateCommit),
@@ -53,8 +53,9 @@ function table<Name extends keyof PartialConfig>(
 }
 
 /**
- * Container start times. Opening a kernel uses the fastest observed time: live users sent their
- * first cell once the kernel was ready, so a longer start would count that wait twice.
+ * Simulator options for container start times, fitted to a live run. The start of a new kernel uses
+ * only the fastest observed time. Live users sent their first cell after the kernel was ready, so
+ * the recorded submit times already include that wait.
  */
 function starts({
   coldStart,
@@ -81,9 +82,9 @@ function hostStarts(samples: readonly number[]): PartialConfig {
 }
 
 /**
- * Simulator options for the median times to park a kernel process (move its GPU memory to host
- * memory), and to restore, end and rebuild one. Simulated models have no size, so add no transfer
- * time.
+ * Simulator options for a live run's median times to park a kernel process (move its GPU memory to
+ * host memory), and to restore, end and rebuild a process. The simulator adds no transfer time on
+ * top, because `fittedLatencies` clears the model sizes.
  */
 function gpuTimes(samples: StepSamples): PartialConfig {
   const median = (list: readonly number[]): number | undefined =>
@@ -91,8 +92,9 @@ function gpuTimes(samples: StepSamples): PartialConfig {
   const both = median(samples.parkAndRestore);
   const restored = median(samples.restore);
   const parked = median(samples.park) ?? (both && Math.max(0, both - (restored ?? both / 2)));
-  // Restoring a process to a GPU usually follows parking another process. So choose `parkMs` and
-  // `unparkMs` to add up to the measured median of both steps together.
+  // A cell usually waits for two steps in a row: another process is moved off the GPU (`parkMs`),
+  // then the cell's own process is moved back (`unparkMs`). Make the two options add up to the
+  // measured median of that combined wait.
   const parkMs = both === undefined ? parked : Math.min(parked!, both);
   const times = {
     parkMs,

@@ -13,7 +13,10 @@ const GPU_MS_PER_HOUR = 1000 * 3_600_000;
 
 type Counts = (session: number) => boolean;
 
-/** The columns of summary.csv that follow from cells and hosts; the others are left out. */
+/**
+ * Computes a live run's summary.csv row from its recorded cells and hosts. Omits the columns that
+ * cannot be derived from those two.
+ */
 export function summaryOfRecord(history: History, counts: Counts = () => true): Summary {
   const { hosts, sessions, untilMs, policy } = history;
   const cells = [...history.cells];
@@ -95,8 +98,8 @@ function addCell(samples: StepSamples, cell: PastCell, isReplicated: boolean): v
   } else {
     samples.stateRead.push(ms('state_read'));
     samples.soloStart.push(ms('election'));
-    // Count the time as both a state commit and a state write: which of the two the simulator uses
-    // depends on the policy.
+    // The time to save the kernel's state after the cell. Add it to both sample lists, because the
+    // policy decides whether the simulator models this step as a commit or as a write to storage.
     samples.soloCommit.push(ms('state_commit'));
     samples.stateWrite.push(ms('state_commit'));
   }

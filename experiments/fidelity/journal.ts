@@ -22,7 +22,10 @@ import { Core } from '../../core/scheduler.ts';
 import type { CoreOptions } from '../../core/state/state.ts';
 import { resolvePolicy } from '../../sim/policy-file.ts';
 
-/** One part of a journal: a `start` line and the lines up to the next one. */
+/**
+ * One section of a journal, the log of a live run's scheduler events. A section runs from one
+ * `start` line, written for example when the gateway starts, to the next.
+ */
 export interface JournalPart {
   readonly start: JournalStart;
   /**
@@ -31,10 +34,10 @@ export interface JournalPart {
   readonly policy: Policy | NbosError;
   /** the recorded configuration, with defaults for options added after the journal was written */
   readonly config: Config;
-  /** all lines after `start` */
+  /** all journal lines of this section, except for its opening `start` line */
   readonly lines: readonly JournalLine[];
   readonly events: readonly Event[];
-  /** the journal's `session` lines, by session number */
+  /** the journal lines that identify each notebook session, by the session number in events */
   readonly sessions: ReadonlyMap<number, JournalSession>;
   /** each host's id, by the host number that events use */
   readonly hosts: ReadonlyMap<number, string>;
@@ -54,7 +57,8 @@ export async function readJournal(folder: string): Promise<JournalPart[]> {
 }
 
 /**
- * Parses a journal into parts. Ignores a truncated last line, which a killed writer may leave.
+ * Parses a journal (the scheduler's event log) into one section per `start` line. Ignores a
+ * truncated last line, which a killed writer may leave.
  * @throws NbosError journal-invalid, format-version
  */
 export async function parseJournal(text: string, where: string): Promise<JournalPart[]> {
@@ -186,6 +190,7 @@ export interface ReplayObserver {
   after(event: Event, effects: readonly Effect[]): void;
 }
 
+/** The result of replaying recorded events: the final scheduler, and whether its output matched. */
 export interface Replayed {
   readonly core: Core;
   /**
@@ -193,15 +198,16 @@ export interface Replayed {
    * hashes.
    */
   readonly isSame: boolean;
-  /** number of events that the compared hashes cover */
+  /** number of replayed events whose scheduler output was checked against a recorded hash */
   readonly compared: number;
   /** SHA-256 of all effects (the scheduler's output) that the replay produced */
   readonly hash: string;
 }
 
 /**
- * Replays a part's events through the scheduler, and compares the effects with the recorded hashes.
- * For the cell `explain`, the scheduler also reports why hosts were refused.
+ * Feeds the recorded events of a journal section to a new scheduler, and checks the scheduler's
+ * output against the recorded hashes. If `explain` names a cell, the scheduler also reports why it
+ * rejected hosts for that cell.
  * @throws NbosError journal-invalid if the scheduler rejects a recorded event
  */
 export function replayPart(

@@ -4,7 +4,7 @@ import { copyVector, type ResourceVector } from '../../core/state/resources.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 
-/** A cell as it was in the live run. */
+/** One cell execution of a recorded live run: its resource request and its times. */
 export interface RecordedCell {
   readonly session: number;
   /** the cell's sequence number within its kernel, as the journal's events give it */
@@ -17,6 +17,7 @@ export interface RecordedCell {
   repliedAt: number;
 }
 
+/** One notebook session of a recorded live run, with its cells. */
 export interface RecordedSession {
   readonly session: number;
   readonly id: string;
@@ -31,11 +32,11 @@ export interface RecordedSession {
 /** The workload of a live run: its sessions and their cells by session number, and its end time. */
 export interface RecordedWork {
   readonly sessions: ReadonlyMap<number, RecordedSession>;
-  /** time of the last event */
+  /** time at which the recording of the live run ends, in ms since its start */
   readonly endMs: number;
 }
 
-/** Extracts the sessions and their cells' run times from a history. */
+/** Extracts the workload (sessions, cells and run times) from the recorded history of a run. */
 export function recordedWork(history: History): RecordedWork {
   const sessions = new Map<number, RecordedSession>();
   const taken = new Set<string>();

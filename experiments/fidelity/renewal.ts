@@ -1,4 +1,4 @@
-/** One reuse of a pool container, `idleMs` after another session left it. */
+/** One observed reuse of a prewarmed container, `idleMs` after its previous cell released it. */
 export interface Taken {
   readonly idleMs: number;
   /** whether the container already had a fresh kernel process when it was reused */
@@ -6,9 +6,10 @@ export interface Taken {
 }
 
 /**
- * Estimates how long a pool container takes to get a fresh process, given only whether it was ready
- * when it was reused. Returns one sample per observation from the maximum-likelihood distribution
- * (isotonic regression of the ready share, by pooling adjacent violators). Empty if all were ready.
+ * Estimates how long a used container of the prewarm pool takes to start a fresh kernel process.
+ * Each observation says only whether the container was ready after a given idle time. Returns one
+ * duration in ms per observation, from the maximum-likelihood distribution (isotonic regression, by
+ * pooling adjacent violators). Empty if all containers were ready.
  */
 export function renewalSamples(taken: readonly Taken[]): number[] {
   const sorted = taken.toSorted((a, b) => a.idleMs - b.idleMs);

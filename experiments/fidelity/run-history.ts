@@ -16,6 +16,7 @@ import {
 
 const FIRST_DATE_MS = Date.UTC(1980);
 
+/** The hosts, sessions and cells of a finished run, as read from its CSV reports. */
 export interface RunHistory extends History {
   /** false for a run without cells.csv, which experiments omit for most seeds */
   readonly hasCells: boolean;
@@ -67,7 +68,7 @@ function missingText(hasCells: boolean, isWhole: boolean): string {
     : 'The run kept no cells.csv, so it has totals over time and no single cells.';
 }
 
-/** A report of the run, or undefined when the run did not keep it. */
+/** Loads one CSV report from a run's folder; undefined if the folder lacks that file. */
 export async function keptReport(
   folder: string,
   name: ReportName,
@@ -128,8 +129,9 @@ function hostsOf(table: ReportTable | undefined, config: Config): PastHost[] {
 }
 
 /**
- * The sessions, numbered by their place in the list. A session needs as much CPU and memory as its
- * largest cell. Without sessions.csv, a session is open from its first cell to the end of its last.
+ * Reconstructs a run's sessions from sessions.csv (`table`) and cells.csv. A session's resource
+ * request is at least that of its largest cell. A session missing from sessions.csv is taken to be
+ * open from its first cell's submission to the end of its last cell.
  */
 function sessionsOf(table: ReportTable | undefined, cells: ReportTable | undefined): PastSession[] {
   const sessions = new Map<string, PastSession & { need: ResourceVector }>();

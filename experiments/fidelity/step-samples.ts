@@ -15,33 +15,40 @@ export interface StepSamples {
   /** time for a cell's request to travel from the client to the scheduler */
   readonly requestHop: number[];
   readonly replyHop: number[];
-  /** time to elect the replica that also ran the previous cell, until its state is up to date */
+  /**
+   * Time to elect the kernel replica that runs a cell and bring its state up to date, for cells
+   * that ran on the same replica as the previous cell.
+   */
   readonly election: number[];
   /**
-   * Time to elect a different replica than for the previous cell, including its loading of state.
+   * Time to elect the kernel replica that runs a cell and load the kernel's state there, for cells
+   * that ran on a different replica than the previous cell.
    */
   readonly executorChange: number[];
-  /** time for a running single-replica kernel to begin a cell; takes the place of an election */
+  /** time for an already running kernel with only one replica (so no election) to begin a cell */
   readonly soloStart: number[];
   readonly stateCommit: number[];
   readonly soloCommit: number[];
   readonly deviceLoad: number[];
-  /** a cell's wait for other processes to be parked (moved off its GPUs) when its own is ready */
+  /** time that a cell waited for other kernels' processes to be parked (moved off its GPUs) */
   readonly park: number[];
   readonly processEnd: number[];
-  /** a cell's wait for its own parked process to be restored to GPUs that are already free */
+  /**
+   * Time that a cell waited for its kernel's GPU memory to be copied back from host memory, when no
+   * other process had to leave the GPUs first.
+   */
   readonly restore: number[];
   readonly parkAndRestore: number[];
   readonly rebuild: number[];
-  /** start of a new kernel, which its user waits for before the first cell */
+  /** time to start a container for a newly opened kernel, before the kernel's first cell */
   readonly openingStart: number[];
   /**
-   * Cold start of a replica or container that a cell waits for. A container made for one cell is
-   * timed until the cell starts, because a quicker container start leaves more to do afterwards.
+   * Time to start a new (not prewarmed) container while a cell waits. For a container that serves
+   * just one cell, this includes the remaining setup until the cell begins.
    */
   readonly coldStart: number[];
   readonly poolStart: number[];
-  /** start of a prewarmed container that a cell waits for */
+  /** time to start a prewarmed container while a cell waits */
   readonly prewarmedStart: number[];
   /** time from a container's return to the prewarm pool until it has a fresh kernel process */
   readonly renewal: number[];
@@ -109,19 +116,19 @@ export function stepSamples(
   return collector.samples;
 }
 
-/** A requested container start. */
+/** A container start that the scheduler requested in the replayed run, with its timing. */
 interface SeenStart {
   readonly effect: StartContainer;
   readonly at: number;
-  /** time since a cell last left the container; Infinity for a new container */
+  /** time for which the container had been idle since its last cell; Infinity if it ran none */
   readonly idleMs: number;
   /** when the container's process started; -1 until then */
   startedAt: number;
-  /** from `startedAt` until the cell started, excluding the state read */
+  /** time from the start of the container's process until its cell began, without state loading */
   untilCellMs: number;
 }
 
-/** A replica that was moved, or is being moved. */
+/** A kernel replica that migrates to another host in the replayed run, with its timing. */
 interface SeenJoin {
   readonly effect: JoinReplica;
   event?: ReplicaJoined;
@@ -148,7 +155,7 @@ class Collector {
   readonly #starts: SeenStart[] = [];
   /** the most recent start request of each container, by container number */
   readonly #latest = new Map<number, SeenStart>();
-  /** when each host was asked for */
+  /** time at which the scheduler requested each new host, by host number */
   readonly #hosts = new Map<number, number>();
   /** replicas that joined or are joining a kernel after a migration, by container number */
   readonly #joins = new Map<number, SeenJoin>();
@@ -156,7 +163,7 @@ class Collector {
   readonly #runs = new Map<number, SeenRun>();
   /** the container that ran each session's latest cell, by session number */
   readonly #executors = new Map<number, number>();
-  /** when a cell last left each container */
+  /** time at which each container last finished a cell, by container number */
   readonly #leftAt = new Map<number, number>();
 
   constructor(isCounted: (session: number) => boolean) {
@@ -242,8 +249,9 @@ class Collector {
   }
 
   /**
-   * A migrating live replica reports `container-started` twice, and only the second report means
-   * that its process runs. Other repeated reports are restarts that no cell waited for.
+   * Records when a container's process started. A migrating replica reports `container-started`
+   * twice, and only the second report means that its process runs. Other repeated reports are
+   * ignored: they are restarts that no cell waited for.
    */
   #started(container: number, now: number): void {
     const start = this.#latest.get(container);
@@ -276,8 +284,8 @@ class Collector {
     const start = this.#latest.get(container);
     const isFor = start?.effect.session === session && start.effect.cell === effect.cell;
     if (voters <= 1 && isFor && start !== undefined) start.untilCellMs = electionMs;
-    // A single-replica session that runs in a different pool container than last time has no
-    // process there and must read its state. Count that time as a change of executor.
+    // A kernel with one replica ran this cell in a different container than its previous cell, so
+    // the kernel had to be set up there. Count that time like a switch to another replica.
     else if (voters <= 1 && changes && effect.readState)
       this.#add('executorChange', session, electionMs);
     else if (voters <= 1) this.#add('soloStart', session, electionMs);
@@ -287,7 +295,10 @@ class Collector {
     else this.#add(voters <= 1 ? 'soloCommit' : 'stateCommit', session, commitMs);
   }
 
-  /** Adds the samples that span several events. Call it after the last event. */
+  /**
+   * Computes the durations of container starts and replica migrations, which each span several
+   * events. Call this method once, after the last replayed event.
+   */
   end(): void {
     const done = this.#starts.filter(({ startedAt }) => startedAt !== -1);
     for (const start of done) {

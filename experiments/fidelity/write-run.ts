@@ -20,6 +20,7 @@ import {
 } from './journal.ts';
 import { indexedTrace, type RecordedWork, recordedWork } from './recorded-trace.ts';
 
+/** The input of `writeRecordedRun`: a live run's event log, and the folder for its reports. */
 export interface RecordedRun {
   readonly folder: string;
   readonly replace: boolean;
@@ -30,10 +31,10 @@ export interface RecordedRun {
 }
 
 /**
- * Writes a run folder from a recorded journal: the journal itself, and all reports, produced by the
- * simulator's recorder from the live events. If the journal has several parts, as after a gateway
- * restart, the reports cover the last. If this scheduler cannot reproduce the journal, only
- * cells.csv and summary.csv are written, from the record.
+ * Writes the result folder of a live run: its journal (the scheduler's event log), and the same CSV
+ * reports as for a simulation, produced by replaying that journal. If the gateway was restarted,
+ * the reports cover only the journal's last section. If the replay does not reproduce the recorded
+ * decisions, the only reports are cells.csv and summary.csv, computed from the events directly.
  * @throws NbosError journal-invalid, file-exists, file-unwritable
  */
 export async function writeRecordedRun(

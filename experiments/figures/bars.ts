@@ -7,10 +7,11 @@ import type { SeriesStyles } from './drawing/series-styles.ts';
 import { INK } from './drawing/theme.ts';
 import type { Figure } from './figure.ts';
 
+/** The data of one panel of a bar chart: a metric, its unit and its bars. */
 export interface BarMeasure {
   readonly title: string;
   readonly unit: string;
-  /** one value per group and policy; missing ones are left out */
+  /** the panel's bars: the metric's value for each policy in each group, such as a fault kind */
   readonly values: readonly BarValue[];
 }
 

@@ -4,6 +4,7 @@ import { shortNumber, spacedTicks } from './drawing/numbers.ts';
 import type { SeriesStyles } from './drawing/series-styles.ts';
 import type { Figure } from './figure.ts';
 
+/** The data of one panel of a line chart: a metric, its unit and each policy's points. */
 export interface CurveMeasure {
   readonly title: string;
   readonly unit: string;
@@ -21,7 +22,10 @@ export interface CurveAxis {
   readonly log?: boolean;
 }
 
-/** How measures change with a number (cluster size, load, an option), with confidence bands. */
+/**
+ * Plots metrics against a numeric parameter such as cluster size: one panel per metric, and one
+ * line with a confidence band per policy.
+ */
 export function curvesFigure(
   name: string,
   title: string,

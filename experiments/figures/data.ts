@@ -16,6 +16,7 @@ export interface TimelineColumns {
   readonly hosts: Float64Array;
 }
 
+/** The data of one run that figures are drawn from: its timeline, cell delays and summary. */
 export interface RunColumns {
   /**
    * The run's name in legends: its policy, plus any setting that distinguishes it from other runs.
@@ -32,6 +33,7 @@ export interface RunColumns {
   readonly money: MoneyRates;
 }
 
+/** The prices from which figures estimate the provider's cost and revenue over time. */
 export interface MoneyRates {
   /** the provider's cost of a GPU-hour, $ */
   readonly costPerGpuHour: number;

@@ -7,7 +7,7 @@ import { durationLabel, durationTicks } from './drawing/numbers.ts';
 import type { SeriesStyles } from './drawing/series-styles.ts';
 import type { Figure } from './figure.ts';
 
-/** Distribution of the interactivity delay of completed cells, one curve a run. */
+/** Plots the CDF of the delay from a cell's submission until it starts, with one curve per run. */
 export function delayFigure(runs: readonly RunColumns[]): Figure {
   return distribution(
     {
@@ -22,7 +22,7 @@ export function delayFigure(runs: readonly RunColumns[]): Figure {
   );
 }
 
-/** Distribution of the task completion time of completed cells, one curve a run. */
+/** Plots the CDF of the time from a cell's submission until its reply, with one curve per run. */
 export function completionFigure(runs: readonly RunColumns[]): Figure {
   return distribution(
     {

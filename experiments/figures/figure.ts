@@ -10,14 +10,15 @@ export interface Figure {
   /** prefix of the figure's file names */
   readonly name: string;
   readonly title: string;
-  /** what is drawn and how to read it, in a sentence or two */
+  /** a sentence or two that says what the figure shows and how to read it */
   readonly caption: string;
   /** names of the series (usually policies) that get their own colour and dashes */
   readonly policies: readonly string[];
-  /** each panel is a complete SVG document, without any external resource */
+  /** renders the figure in the policies' styles, as one self-contained SVG document per panel */
   readonly draw: (styles: SeriesStyles) => readonly string[];
 }
 
+/** A figure after rendering: its title, its caption and one SVG document per panel. */
 export interface DrawnFigure extends Pick<Figure, 'name' | 'title' | 'caption'> {
   readonly panels: readonly string[];
 }

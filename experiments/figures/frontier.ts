@@ -5,7 +5,7 @@ import { ORACLE, type SeriesStyles } from './drawing/series-styles.ts';
 import { GRID, INK, PAPER } from './drawing/theme.ts';
 import type { Figure } from './figure.ts';
 
-/** One policy under one setting of its options. */
+/** One point of the cost-delay chart: a policy's GPU-hours and delay with one configuration. */
 export interface Setting {
   readonly policy: string;
   readonly isDefault: boolean;
@@ -19,7 +19,10 @@ export interface FrontierPanel {
   readonly settings: readonly Setting[];
 }
 
-/** The Pareto front: settings that no other beats in both GPU-hours and delay, fastest first. */
+/**
+ * The Pareto front: the policy configurations that no other beats in both GPU-hours and delay,
+ * sorted by ascending delay.
+ */
 export function unbeaten<S extends Pick<Setting, 'gpuHours' | 'delayMs'>>(all: readonly S[]): S[] {
   const kept: S[] = [];
   for (const each of all.toSorted((a, b) => a.delayMs - b.delayMs || a.gpuHours - b.gpuHours))
@@ -42,7 +45,7 @@ export function frontierFigure(panels: readonly FrontierPanel[], boundHours: num
 
 const MULTIPLES = [1, 1.25, 1.5, 2, 3, 4, 6, 8, 12, 16, 32, 64];
 /**
- * The costliest setting is left off the chart if its GPU-hours exceed the next one's by this
+ * The point with the most GPU-hours is left off the chart if it exceeds the second highest by this
  * factor, because it would squeeze the other points together.
  */
 const OUTLIER_FACTOR = 1.3;

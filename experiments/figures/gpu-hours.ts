@@ -129,5 +129,8 @@ function sumsPanel(title: string, runs: readonly RunColumns[], styles: SeriesSty
   });
 }
 
-/** Style of the sessions' GPU demand, which is drawn if no run uses the reservation policy. */
+/**
+ * Style of the line "if reserved", which shows the GPU-hours needed if every open session held its
+ * GPUs. That line is drawn only if no plotted run uses the `reservation` policy.
+ */
 const RESERVED: Series['style'] = { ...ORACLE, dash: '10 4' };

@@ -21,7 +21,7 @@ export function moneyFigure(runs: readonly RunColumns[]): Figure {
   };
 }
 
-/** Lower limit of the margin axis, in %. */
+/** Lower limit, in percent, of the axis that shows the provider's profit margin. */
 const LEAST_MARGIN = -100;
 
 function overTime(runs: readonly RunColumns[], styles: SeriesStyles): string[] {

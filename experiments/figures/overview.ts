@@ -11,7 +11,9 @@ import type { Figure } from './figure.ts';
 const TOP = 14;
 const BOTTOM = 22;
 
-/** GPU-hours and delay, one row per policy. */
+/**
+ * Builds a report's overview chart, which shows each policy's GPU-hours and cell delay in one row.
+ */
 export function overviewFigure(runs: readonly RunColumns[]): Figure {
   const title = 'GPU-hours and delay';
   return {

@@ -10,12 +10,13 @@ import type { Figure } from './figure.ts';
 const STEPS: readonly string[] = [...DELAY_STEPS, ...RUN_STEPS].filter((step) => step !== 'run');
 const ROW = 24;
 /**
- * Width in px that a panel has for its columns, one per run. Runs whose names do not fit go into
- * another panel.
+ * Width in px available for the columns of the overhead chart, which has one column per run. If the
+ * runs' names need more, the chart is split into several panels.
  */
 const WIDTH_OF_RUNS = 304;
 /**
- * A step gets a row only if, in some run, it takes this share of a cell's time outside user code.
+ * The overhead chart shows a step, such as starting a container, only if in some run the step takes
+ * at least this fraction of the time that cells spend outside user code.
  */
 const LEAST_SHARE = 0.01;
 

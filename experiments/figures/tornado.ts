@@ -4,38 +4,38 @@ import { shortNumber } from './drawing/numbers.ts';
 import { INK, LOWERED, PAPER, RAISED } from './drawing/theme.ts';
 import type { Figure } from './figure.ts';
 
-/** Effect of one option on one measure, against the run with every default. */
+/** One row of a tornado chart: how a metric changes when one option is lowered and raised. */
 export interface Effect {
-  /** the option, with its default and its unit */
+  /** the row's label: the name of the varied option, with its default value and unit */
   readonly label: string;
-  /**
-   * The option's lowered value for display, such as '÷ 2' or 'off'; `highSetting` is the raised
-   * one.
-   */
+  /** the option's lowered value as shown beside its bar, such as '÷ 2' or 'off' */
   readonly lowSetting: string;
+  /** the option's raised value as shown beside its bar, such as '× 2' or 'on' */
   readonly highSetting: string;
-  /**
-   * Change of the measure when the option is lowered (`high`: raised); NaN if that was not tried.
-   */
+  /** change of the plotted metric when the option is lowered; NaN if that was not simulated */
   readonly low: number;
+  /** change of the plotted metric when the option is raised; NaN if that was not simulated */
   readonly high: number;
 }
 
 interface Bar {
   readonly color: string;
-  /** px from the top of the axes */
+  /** distance in px from the top of the chart to the top of this bar */
   readonly top: number;
   readonly setting: string;
   readonly value: number;
 }
 
 const SHOWN = 12;
-/** Effects below this share of the largest are not drawn. */
+/** The chart omits an option whose effect is below this fraction of the largest option's effect. */
 const SMALLEST = 0.01;
 const BAR = 14;
 const ROW = 24 + 2 * BAR;
 
-/** Options ranked by how far they move a measure when halved and doubled. */
+/**
+ * Builds a tornado chart, which ranks options by how much halving or doubling them changes a
+ * metric.
+ */
 export function tornadoFigure(
   name: string,
   title: string,

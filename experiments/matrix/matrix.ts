@@ -9,10 +9,16 @@ import { MOST_RUNS } from './limits.ts';
 import { parseExperimentShape } from './schema.ts';
 import type { TraceSpec } from './trace-source.ts';
 
-/** A policy by name or path, with its own options: `{ "policy": "notebookos", "replicas": 5 }`. */
+/**
+ * One entry of an experiment's `policies` list: a scheduling policy and the options that apply only
+ * to it, as in `{ "policy": "notebookos", "replicas": 5 }`.
+ */
 export interface PolicyEntry {
   readonly label: string;
-  /** a name, a path, or a policy object, which works only for runs in this process */
+  /**
+   * A built-in policy's name, the path of a policy file, or a policy object. An object cannot be
+   * sent to worker processes, so it works only for runs in this process.
+   */
   readonly policy: string | Policy;
   readonly config: PartialConfig;
 }
@@ -28,6 +34,7 @@ export interface OptionSet {
 /** The `options` list of an experiment that varies no options: a single empty set. */
 export const NO_OPTIONS: readonly OptionSet[] = [{ label: '', config: {} }];
 
+/** One entry of an experiment's `traces` list: how to obtain the workload, and its label. */
 export interface TraceEntry {
   readonly label: string;
   readonly spec: TraceSpec;
@@ -36,7 +43,9 @@ export interface TraceEntry {
 /** Which runs keep cells.csv, by far the largest report: none, those of the first seed, or all. */
 export type KeepCells = 'none' | 'first-seed' | 'all';
 
-/** A cartesian product of traces x policies x clusters x options x seeds. */
+/**
+ * Defines an experiment's runs: one per combination of trace, policy, cluster, options and seed.
+ */
 export interface Matrix {
   readonly name: string;
   readonly traces: readonly TraceEntry[];
@@ -51,15 +60,15 @@ export interface Matrix {
   readonly resample: boolean;
   readonly cells: KeepCells;
   /**
-   * Report files to keep for the first seed; default: summary, timeline and, if `cells` says so,
-   * cells.
+   * The CSV reports that the runs with the first seed write. Default: summary.csv and timeline.csv,
+   * plus cells.csv unless `cells` is 'none'.
    */
   readonly reports?: readonly ReportName[] | undefined;
-  /** check the invariants after every step of every run (slow) */
+  /** check the scheduler's invariants after every simulation step of every run (slow) */
   readonly check?: boolean | undefined;
 }
 
-/** One combination of trace, policy, cluster, options and seed. Its policy is not loaded yet. */
+/** The parameters of one run of an experiment: its trace, policy, cluster, options and seed. */
 export interface MatrixPoint {
   readonly matrix: string;
   readonly trace: TraceEntry;

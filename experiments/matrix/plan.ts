@@ -15,7 +15,10 @@ import { canonicalJson, type TraceSpec, traceIdentity } from './trace-source.ts'
 
 /** Everything that one run needs. Plain data, unless the trace or policy is an in-memory object. */
 export interface PlannedRun {
-  /** identifies the result, so equal keys mean equal results; starts with the policy and seed */
+  /**
+   * Cache key of the run's result: the policy's name, the seed, and a hash of all inputs. Runs with
+   * equal keys have equal results.
+   */
   readonly key: string;
   /** the run's name in progress and error messages */
   readonly title: string;
@@ -30,7 +33,7 @@ export interface PlannedRun {
   readonly seed: number;
   readonly resample: boolean;
   readonly reports: readonly ReportName[];
-  /** check the invariants after every step */
+  /** check the scheduler's invariants after every simulation step */
   readonly check: boolean;
 }
 
@@ -39,7 +42,7 @@ export interface PlannedPoint extends MatrixPoint {
   readonly run: PlannedRun;
 }
 
-/** Bump when the stored form of a result changes. */
+/** Part of every run's cache key. Increase it when the format of stored results changes. */
 const FORMAT = 4;
 const HASH_LENGTH = 16;
 
@@ -100,8 +103,8 @@ async function planRun(
     seed,
     resample,
     reports,
-    // Part of the key, so that a run with invariant checks never reuses a result computed without
-    // them.
+    // Include `check` in the cache key, so that a run with invariant checks never reuses a result
+    // that was computed without them.
     check,
   });
   const hash = createHash('sha256').update(identity).digest('hex').slice(0, HASH_LENGTH);

@@ -45,9 +45,9 @@ const IMPORT = z.strictObject(
 
 const changes = {
   label: text.optional(),
-  /** cut sessions at idle gaps longer than this */
+  /** split a notebook session wherever it is idle for more than this many hours */
   splitGapHours: hours.optional(),
-  /** cut sessions where the number of GPUs changes */
+  /** split a notebook session wherever a cell uses a different GPU count than the previous cell */
   splitOnGpuChange: yesNo.optional(),
   /** minutes to add to the end of every session */
   endPadMin: z.number('expected minutes').min(0, 'expected minutes from 0').optional(),
@@ -59,7 +59,10 @@ const changes = {
     .optional(),
   /** keep randomly chosen sessions until their peak of reserved GPUs would exceed this number */
   peakGpus: positive.optional(),
-  /** seed for choosing the window and its sessions; with `resample`, each run's own seed is used */
+  /**
+   * Random seed for choosing the trace's time window and the sessions kept in it. If the experiment
+   * sets `resample`, each run's own seed is used instead.
+   */
   windowSeed: seed.optional(),
   /** factor by which to multiply the pauses between a session's cells */
   gapScale: positive.optional(),

@@ -15,7 +15,7 @@ import {
 import type { Trace } from '../../traces/native/trace.ts';
 import { type ProfileName, synthesize, synthesizeDemo } from '../../traces/synthesize/index.ts';
 
-/** Changes to a trace, made in this order. */
+/** Transformations that an experiment applies to a trace, in the order of these fields. */
 export interface TraceChanges {
   readonly splitGapHours?: number | undefined;
   readonly splitOnGpuChange?: boolean | undefined;
@@ -27,18 +27,20 @@ export interface TraceChanges {
   /** keep randomly chosen sessions until their peak of reserved GPUs would exceed this number */
   readonly peakGpus?: number | undefined;
   /**
-   * Seed for choosing the window and its sessions, default 1; with `resample`, the run's seed is
-   * used.
+   * Random seed for choosing the trace's time window and the sessions kept in it; default 1. If the
+   * experiment sets `resample`, each run's own seed is used instead.
    */
   readonly windowSeed?: number | undefined;
 }
 
+/** An experiment's workload that is imported from a trace file or folder. */
 export interface FileTrace extends TraceChanges {
   readonly path: string;
   readonly format?: TraceFormat | 'auto' | undefined;
   readonly import?: Partial<ImportOptions> | undefined;
 }
 
+/** An experiment's workload that is generated from a statistical profile. */
 export interface SyntheticTrace extends TraceChanges {
   readonly synthesize: {
     readonly profile: ProfileName;
@@ -53,11 +55,12 @@ export interface DemoTrace extends TraceChanges {
   readonly demo: { readonly seed?: number | undefined; readonly capacityGpus?: number | undefined };
 }
 
-/** A trace that a script has in memory: only runs in its own process can use it. */
+/** A workload that a script passes as a loaded `Trace`. Worker processes cannot use it. */
 export interface TraceAtHand extends TraceChanges {
   readonly atHand: TraceInMemory;
 }
 
+/** Wraps a loaded trace, so that `JSON.stringify` writes only the trace's name and hash. */
 export class TraceInMemory {
   readonly trace: Trace;
   /** the file from which the script loaded the trace, if known */
@@ -68,14 +71,17 @@ export class TraceInMemory {
     this.origin = origin;
   }
 
-  /** The trace's identity in run keys and reports. */
+  /** Serializes only the trace's name and hash, which identify it in cache keys and reports. */
   toJSON(): object {
     const { name, hash } = this.trace;
     return { name, hash };
   }
 }
 
-/** Where a workload comes from: a file or a synthesis, and what is done to it. */
+/**
+ * Describes how to obtain an experiment's workload: a file, a generated trace or a loaded trace,
+ * plus the transformations to apply.
+ */
 export type TraceSpec = FileTrace | SyntheticTrace | DemoTrace | TraceAtHand;
 
 /**
@@ -98,10 +104,11 @@ export async function buildTrace(spec: TraceSpec, seed: number, again: boolean):
 }
 
 const HOUR_MS = 3_600_000;
-/** A cache always keeps this many traces, whatever their size. */
+/** The trace cache has room for at least this many traces, however large they are. */
 const LEAST_KEPT = 2;
-/** Limits for keeping more, so that runs can cycle through the small traces of several seeds. */
+/** The trace cache holds at most this many traces: enough for the small traces of many seeds. */
 const MOST_KEPT = 32;
+/** The trace cache evicts its oldest traces once they have more cells than this in total. */
 const MOST_KEPT_CELLS = 200_000;
 
 /** Caches the latest traces, because an experiment runs each of them many times. */
@@ -136,15 +143,19 @@ class Recent<T> {
 const files = new Recent<LoadedTrace>(({ trace }) => trace);
 const changedTraces = new Recent<Trace>((trace) => trace);
 
-/** Changes when the file, or a file in the folder, is written, so that no cached trace is stale. */
+/**
+ * Returns a fingerprint (inode, size, modification time) of a trace file, or of each file in a
+ * trace folder. It is part of the cache key, so that an edited trace is loaded again.
+ */
 function stampOf(path: string): string {
   try {
     const names = statSync(path).isDirectory() ? readdirSync(path) : [''];
     const found = names.map((name) => statSync(join(path, name)));
-    // A pipe can be read only once, and its times change as it is read.
+    // Fingerprint only regular files. A pipe's modification time changes while it is in use, which
+    // would cause a cache miss, and a pipe cannot be read a second time.
     return found.map((each) => each.isFile() && `${each.ino} ${each.size} ${each.mtimeMs}`).join();
   } catch {
-    // Loading the trace reports the problem.
+    // Ignore a missing or unreadable path here: `loadTrace` reports that error afterwards.
     return '';
   }
 }

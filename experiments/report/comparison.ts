@@ -14,6 +14,7 @@ export interface Group {
   readonly rows: readonly ResultRow[];
 }
 
+/** Groups an experiment's results, so that the runs of each group differ only in their seed. */
 export function groupsOf(rows: readonly ResultRow[]): Group[] {
   const keyOf = (row: ResultRow) => [settingKey(row), row.policy.label].join('\0');
   return grouped(rows, keyOf).map((members) => {
@@ -43,7 +44,7 @@ function grouped<T>(members: readonly T[], keyOf: (member: T) => string): T[][] 
   return [...groups.values()];
 }
 
-/** Finds the summary of a run's baseline. */
+/** Given a run, returns the summary of the matching run of the baseline policy, if there is one. */
 export type Partner = (row: ResultRow) => Summary | undefined;
 
 /**
@@ -62,17 +63,20 @@ export function partnerFinder(rows: readonly ResultRow[], sameOptions = true): P
   return (row) => partners.get(key(row));
 }
 
+/** Statistics of one metric over the seeds of a policy: mean, confidence intervals and range. */
 export interface Intervals {
-  /**
-   * The mean over seeds with Student's t confidence interval; `value` has the bootstrap interval.
-   */
+  /** the metric's mean over seeds, with Student's t confidence interval */
   readonly t: Interval;
+  /** the metric's mean over seeds, with a bootstrap confidence interval */
   readonly value: Interval;
   readonly min: number;
   readonly max: number;
 }
 
-/** A measure over the seeds of a group. Runs without a finite value are skipped. */
+/**
+ * Computes a metric's mean, confidence intervals and range over runs that differ only in their
+ * seed. Runs without a finite value are skipped.
+ */
 export function measureGroup(group: Group, measure: Measure, partner: Partner): Intervals {
   const values = group.rows
     .map((row) => measure.of(row.summary, partner(row)))
@@ -82,7 +86,10 @@ export function measureGroup(group: Group, measure: Measure, partner: Partner): 
   return { t: tInterval(values), value: bootstrapInterval(values), min, max };
 }
 
-/** Policies on the same trace, cluster and options, each compared with the first. */
+/**
+ * The results of several policies on the same trace, cluster and options. The first policy is the
+ * baseline with which the others are compared.
+ */
 export interface Comparison {
   readonly trace: string;
   readonly cluster: string;
@@ -96,17 +103,19 @@ export interface Comparison {
 }
 
 /**
- * What varies between a policy's runs, and so what its confidence intervals cover. `latencies`:
- * step durations and random choices. `workloads`: the sessions as well.
+ * What the seed changes between a policy's runs, and so what the confidence intervals cover.
+ * 'nothing': there is only one seed. 'latencies': simulated latencies and the scheduler's random
+ * choices. 'workloads': also which sessions the trace contains.
  */
 export type Varies = 'nothing' | 'latencies' | 'workloads';
 
+/** One policy's results in a comparison: its metrics, and whether it finished the workload. */
 export interface ComparedPolicy {
   readonly policy: string;
   readonly measures: readonly ComparedMeasure[];
-  /** a short phrase on how the policy fell behind the trace; '' if it kept up */
+  /** a short phrase saying that the policy finished cells late or not at all; '' if it kept up */
   readonly shortfall: string;
-  /** remarks on work that finished late or not at all */
+  /** sentences for the report about cells that this policy finished late or not at all */
   readonly remarks: readonly string[];
   /**
    * Whether this policy completed the same amount of work as the baseline policy, with every seed.
@@ -114,9 +123,13 @@ export interface ComparedPolicy {
   readonly isSameWork: boolean;
 }
 
+/** One metric of one policy in a comparison, with its difference from the baseline policy. */
 export interface ComparedMeasure extends Intervals {
   readonly measure: Measure;
-  /** this policy minus the baseline, seed by seed */
+  /**
+   * Mean and confidence interval of this policy's value of the metric minus the baseline policy's
+   * value. Runs are paired by seed.
+   */
   readonly difference: Interval;
 }
 
@@ -198,8 +211,8 @@ export function measured({ measures }: ComparedPolicy, name: string): ComparedMe
 }
 
 /**
- * Merges the trace notes of `runs`, one run per policy. A note that only some runs have is prefixed
- * with their policies.
+ * Merges the trace import warnings of `runs`, one run per policy. A warning that only some runs
+ * have is prefixed with the names of their policies.
  */
 function notesOfPolicies(runs: readonly ResultRow[]): string[] {
   return [...new Set(runs.flatMap(({ notes }) => notes))].map((note) => {

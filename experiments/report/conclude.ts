@@ -18,8 +18,8 @@ import { settingOf, verdictsOf } from './verdict.ts';
 const BARS = ['paid_gpu_hours', 'delay_p50_ms', 'delay_p99_ms', 'immediate_share'] as const;
 const MOST_GROUPS_IN_BARS = 8;
 /**
- * With more comparisons than this, the report omits their overview tables; intervals.csv has the
- * data.
+ * A report has one overview table for each combination of trace, cluster and options. With more
+ * combinations than this, it omits all those tables; intervals.csv still has the numbers.
  */
 const MOST_OVERVIEWS = 8;
 
@@ -77,7 +77,7 @@ export function intervalTable(comparisons: readonly Comparison[]): Table {
   };
 }
 
-/** How figures draw a measure: seconds instead of ms, percent instead of shares. */
+/** Returns a metric's title, unit and scaling for figures: ms become seconds, fractions percent. */
 export function drawnMeasure({ name, label }: Measure) {
   const unit = unitOf(name);
   const [shown, factor] = unit === 'ms' ? ['s', 1e-3] : unit === 'share' ? ['%', 100] : [unit, 1];

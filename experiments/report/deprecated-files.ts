@@ -36,17 +36,20 @@ const DIFFERENCE_COLUMNS = [
   'work_differs',
 ] as const;
 
-/** compare.json. In a comparison of version 1 it is the only index of the folder. */
+/**
+ * The content of compare.json, which lists the runs of a policy comparison. Result folders in
+ * format version 1 have no other list of their runs.
+ */
 export interface ComparisonIndex {
-  /** the run of the first seed for each policy, in the order of the comparison */
+  /** for each compared policy, in order: the folder and label of its run with the first seed */
   readonly runs: readonly { readonly folder: string; readonly label: string }[];
   readonly remarks: readonly string[];
   readonly settings: readonly (readonly [name: string, value: string])[];
 }
 
 /**
- * compare.json of a folder. Undefined without one, and when that file is the user's own, such as
- * the saved output of `nbos compare --json`.
+ * Reads compare.json from the folder `out`. Returns undefined if the file is missing or is not a
+ * list of compared runs, as when a user saved the output of `nbos compare --json` under that name.
  * @throws NbosError format-version
  */
 export function readComparisonIndex(out: string): ComparisonIndex | undefined {
@@ -77,8 +80,9 @@ export function removeComparisonFiles(out: string): void {
 }
 
 /**
- * Writes `DEPRECATED_COMPARISON_FILES`, and returns the paths of the
- * tables and the index. When the user has a file named like one of those, writes nothing and warns.
+ * Writes a comparison's deprecated outputs: compare.csv, differences.csv, compare.json and one run
+ * folder per policy. Returns the paths of the three files. If one of these files already exists,
+ * writes nothing and warns.
  */
 export function writeComparisonFiles(
   out: string,

@@ -26,7 +26,9 @@ export const DEPRECATED_MEASURES = [
  */
 export const RESERVATION = 'reservation';
 
-/** A measure in seconds and percent, the units of the deprecated results. */
+/**
+ * A metric with an explicit unit. Deprecated results use seconds and percent, not ms and fractions.
+ */
 export interface MeasureWithUnit extends Measure {
   readonly unit: string;
 }
@@ -50,7 +52,7 @@ const COMMITTED: MeasureWithUnit = {
 const SAVED_PCT = converted('saved_pct', measureNamed('saved_share'));
 const COST_LOWER_PCT = converted('cost_lower_pct', measureNamed('saved_cost_share'));
 
-/** The deprecated measures of every comparison. */
+/** Deprecated metrics that every policy comparison still reports, for users' older programs. */
 export const COMPARED: readonly MeasureWithUnit[] = [COMMITTED, SAVED_PCT, COST_LOWER_PCT];
 
 /** The measures of differences.csv, in the order of its rows. */
@@ -83,7 +85,10 @@ export interface SeededRun {
 }
 
 export interface Measured extends Omit<ComparedMeasure, 'measure'> {
-  /** for savings: with some seed, the work done differs from reservation's by more than 1 % */
+  /**
+   * True if the metric is a saving against the `reservation` policy and, for some seed, the two
+   * policies' completed GPU-hours of work differ by more than 1 %.
+   */
   readonly workDiffers: boolean;
 }
 

@@ -12,7 +12,10 @@ export const DEPRECATED_INTERVAL_COLUMNS = [
 
 type Row = Table['rows'][number];
 
-/** Columns of the experiments' tables whose numbers are in the unit of the row's measure. */
+/**
+ * Matches the names of result columns that hold a metric's value, such as `mean` or `low`. These
+ * columns are multiplied by 100 when a row is converted from fractions to percent.
+ */
 const IN_UNIT_OF_MEASURE = /^(mean|min|max|change|with_defaults|difference|(\w+_)?(low|high))$/;
 
 /** Appends the deprecated measures and columns to a table, for its CSV file. */
@@ -60,7 +63,10 @@ function inPercent(table: Table): Row[] {
   });
 }
 
-/** Rows of intervals.csv for the deprecated measures, of the settings and policies in `table`. */
+/**
+ * Computes the extra rows of intervals.csv that hold deprecated metrics, for each combination of
+ * trace, cluster, options and policy in `table`.
+ */
 function comparedRows(table: Table, results: readonly ResultRow[]): Row[] {
   const isReserved = (row: ResultRow) => row.policy.label === RESERVATION;
   const placeOf = (row: Row) => JSON.stringify(row.slice(0, measureIn(table)));

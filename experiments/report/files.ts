@@ -38,7 +38,7 @@ export function figureFiles(folder: string, figure: string): string[] {
   return [figure, ...deprecatedNamesOf(figure)].flatMap((name) => panelsOf(folder, name));
 }
 
-/** The panels of a figure that `writePage` wrote before. */
+/** Reads a figure's SVG files, one per panel, back from the report's figures/ folder. */
 export function readPanels(folder: string, figure: string): string[] {
   return panelsOf(folder, figure).map((path) => readFileSync(path, 'utf8'));
 }

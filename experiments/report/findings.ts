@@ -2,22 +2,26 @@ import type { SvgFigure } from '../figures/deprecated.ts';
 import type { Figure } from '../figures/figure.ts';
 import type { Verdict } from './verdict.ts';
 
+/** A table of an experiment's results, shown in report.html and usually also written as CSV. */
 export interface Table {
   readonly title: string;
-  /** file name without the extension */
+  /** name of the table's CSV file, without the extension */
   readonly name: string;
-  /** the values are formatted for display, so no CSV file is written */
+  /** true if the table's values are text formatted for display; such a table gets no CSV file */
   readonly isForPeople?: true;
   readonly columns: readonly string[];
   readonly rows: readonly (readonly (string | number)[])[];
 }
 
-/** Findings as a user's study may return them, including the deprecated form of figures. */
+/**
+ * The tables, figures and remarks that a user-defined experiment returns from `conclude`. Unlike in
+ * `Findings`, a figure may also be a finished SVG document, which is deprecated.
+ */
 export interface StudyFindings extends Omit<Findings, 'figures'> {
   readonly figures: readonly (Figure | SvgFigure)[];
 }
 
-/** The analysis of an experiment's results: all that its report has beyond results.csv. */
+/** The analysis of an experiment's results: the tables, figures and sentences of its report. */
 export interface Findings {
   readonly tables: readonly Table[];
   readonly figures: readonly Figure[];

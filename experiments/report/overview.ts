@@ -11,7 +11,7 @@ import {
 import type { Table } from './findings.ts';
 import { settingOf } from './verdict.ts';
 
-/** Tables of one comparison for people: on a terminal and in report.html. */
+/** The tables that present one policy comparison in the terminal and in report.html. */
 export interface Overview {
   /** the table of results, with a row for each measure and a column for each policy */
   readonly values: Table;
@@ -72,8 +72,9 @@ export const HEADLINE: ReadonlySet<string> = new Set([
 const KEPT_UP = 'kept up with the trace';
 
 /**
- * Separates the headline rows of an overview's table from the others. Rows are matched by label,
- * because report.json stores no measure names. Other tables have no minor rows.
+ * Splits a comparison table into the rows of the main metrics (`major`) and the rows that
+ * report.html collapses (`minor`). Rows are matched by label, because report.json stores no metric
+ * names. For any other table, all rows are `major`.
  */
 export function splitRows({
   name,
@@ -107,7 +108,8 @@ function rowsOf(
 }
 
 /**
- * If any policy fell behind the trace, inserts a "kept up with the trace" row after the first row.
+ * If any policy finished cells late or not at all, inserts the row "kept up with the trace" after
+ * the table's first row.
  */
 function withShortfalls(rows: string[][], policies: readonly ComparedPolicy[]): string[][] {
   if (policies.every(({ shortfall }) => shortfall === '')) return rows;
@@ -133,7 +135,7 @@ export function shownInterval({ mean, low, high }: Interval, name: string): stri
   return isPoint ? value! : `${value} [${least}, ${most}]`;
 }
 
-/** Maximum number of remarks shown. The rest are in intervals.csv. */
+/** Number of remarks about late or unfinished work to show; intervals.csv has all of them. */
 const MOST_REMARKS = 8;
 
 /**
@@ -152,8 +154,8 @@ export function workRemarksOf(comparisons: readonly Comparison[]): string[] {
 }
 
 /**
- * Notes on how the traces were read and what was dropped. With several traces, each note names its
- * own.
+ * The import warnings of the compared traces, without duplicates. If there are several traces, each
+ * warning is prefixed with its trace's name.
  */
 export function traceNotesOf(comparisons: readonly Comparison[]): string[] {
   const isOne = comparisons.every(({ trace }) => trace === comparisons[0]!.trace);

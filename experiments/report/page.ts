@@ -24,7 +24,7 @@ export interface Page {
   readonly remarks: readonly string[];
   readonly tables: readonly Table[];
   readonly figures: readonly Figure[];
-  /** names and values needed to reproduce the results */
+  /** the command and configuration that reproduce the results, listed at the end of the page */
   readonly settings: readonly (readonly [name: string, value: string])[];
 }
 
@@ -100,7 +100,10 @@ export function reportPage(page: Page, { figures, styles }: DrawnFigures): strin
   return htmlDocument(page.title, body, darkRules(body));
 }
 
-/** The title, the main finding, and all caveats and notes. Further findings are folded. */
+/**
+ * Renders the top of report.html: the title, the main result, and all caveats and notes. Further
+ * results go into a collapsed <details> element.
+ */
 function headerHtml({ title, verdicts, remarks }: Page): string {
   const { findings, caveats } = inWords(verdicts);
   const [finding, ...more] = findings.map((text) => text.replace(/(\d) /g, '$1\u00a0'));
@@ -190,7 +193,7 @@ function gridHtml(table: Table, styles: DrawnFigures['styles']): string {
 <tbody>${rows.join('\n')}</tbody></table></div>`;
 }
 
-/** Whether a cell is text: neither a number, with or without a unit, nor the dash for none. */
+/** Whether a table cell holds words, rather than a number (with or without a unit) or a dash. */
 function isWord(value: string | number | null | undefined): boolean {
   return typeof value === 'string' && !/^([-−+–]?\$?[\d.,]|[-–]?$)/.test(value);
 }

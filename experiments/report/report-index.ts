@@ -20,6 +20,7 @@ export interface ReportIndex extends Omit<Page, 'figures'> {
   readonly figures: readonly Omit<Figure, 'draw'>[];
 }
 
+/** Writes report.json, from which `writeReport` can later rebuild report.html. */
 export function writeReportIndex(folder: string, page: Page): void {
   const figures = page.figures.map(({ draw: _, ...words }) => words);
   const text = JSON.stringify({ ...REPORT_FORMAT, ...page, figures });
@@ -27,7 +28,8 @@ export function writeReportIndex(folder: string, page: Page): void {
 }
 
 /**
- * report.json of any version, in the present form; undefined when the folder has none.
+ * Reads a folder's report.json, and fills in the fields that older format versions lack. Returns
+ * undefined if the file does not exist.
  * @throws NbosError file-corrupt, format-version
  */
 export function readReportIndex(folder: string): ReportIndex | undefined {

@@ -17,9 +17,9 @@ import { type ReportIndex, readReportIndex } from './report-index.ts';
 import { loadRun } from './run-data.ts';
 
 /**
- * Writes report.html and figures/*.svg into a run folder, a folder of run folders or that of an
- * experiment; returns their paths. Throws `run-incomplete`, `file-not-found`, `file-corrupt`,
- * `format-version`, `file-unwritable`.
+ * Writes report.html and figures/*.svg for the results in `folder`, and returns their paths. The
+ * folder may hold one run, several run folders, or an experiment. Throws `run-incomplete`,
+ * `file-not-found`, `file-corrupt`, `format-version`, `file-unwritable`.
  */
 export async function writeReport(folder: string): Promise<string[]> {
   if (!existsSync(folder))
@@ -45,7 +45,10 @@ export async function writeReport(folder: string): Promise<string[]> {
   );
 }
 
-/** Folders of finished runs; reservation first, since the others are compared with the first. */
+/**
+ * Names of the subfolders that hold finished runs. The folder `reservation` comes first, because
+ * the report uses the first run as its baseline.
+ */
 function runFoldersIn(folder: string): string[] {
   return readdirSync(folder)
     .filter((name) => existsSync(join(folder, name, RUN_FILE)))
@@ -56,7 +59,10 @@ function rank(name: string): number {
   return name === 'reservation' ? 0 : 1;
 }
 
-/** Wraps a standalone run as a matrix result, so that the same report code serves both. */
+/**
+ * Loads a single run's folder as if it were a result of an experiment, so that the report code for
+ * experiments also works for single runs.
+ */
 async function rowOf(folder: string, label?: string): Promise<ResultRow> {
   const { record, config, summary, policy } = await loadRun(folder);
   const { name = 'a trace', hash = '' } = (record['trace'] ?? {}) as Partial<Trace>;

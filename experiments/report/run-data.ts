@@ -13,8 +13,9 @@ export interface LoadedRun extends RunColumns {
 }
 
 /**
- * Reads a finished run folder; reports that the run did not keep come back empty. `label` is for
- * legends, by default the policy. Throws what `readRun` and `readReport` throw.
+ * Loads a finished run's data for plotting. If a CSV report is missing, its data is empty. `label`
+ * is the run's name in legends, by default its policy. Throws the errors of `readRun` and
+ * `readReport`.
  */
 export async function loadRun(folder: string, label?: string): Promise<LoadedRun> {
   const record = readRun(folder);

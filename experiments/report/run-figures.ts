@@ -45,7 +45,7 @@ function withNote(note: string): (figure: Figure) => Figure {
   return (figure) => ({ ...figure, caption: `${figure.caption} ${note}` });
 }
 
-/** Time series and distributions of single runs. Skips figures whose reports were not kept. */
+/** Builds the time series and CDF figures. Runs without the needed CSV report are left out. */
 function courseFigures(runs: readonly RunColumns[]): Figure[] {
   const withTimeline = runs.filter((run) => run.timeline.timeMs.length > 1);
   const withCells = runs.filter((run) => run.delaysMs.length > 0);
@@ -58,7 +58,7 @@ function courseFigures(runs: readonly RunColumns[]): Figure[] {
   ];
 }
 
-/** The results that share the first result's matrix, trace, cluster and options. */
+/** The results whose parameters differ from those of the first result only in policy and seed. */
 export function firstSetting(rows: readonly ResultRow[]): ResultRow[] {
   const [first] = rows;
   return rows.filter(

@@ -6,16 +6,18 @@ import type { Verdict } from './verdict.ts';
  */
 const MOST_NAMED = 5;
 
+/** The plain-language summary at the top of a report. */
 export interface Sentences {
-  /** the main finding comes first */
+  /** sentences that state the results of a policy comparison, the most important first */
   readonly findings: readonly string[];
   /** reasons why the comparison may mislead */
   readonly caveats: readonly string[];
 }
 
 /**
- * The result as sentences: the largest difference, GPU-hours against the baseline, then delays. A
- * policy with several verdicts (other traces, clusters or options) is reported as a range.
+ * Summarizes a policy comparison in sentences: the largest difference, GPU-hours against the
+ * baseline policy, then delays. A policy that ran with several traces, clusters or option sets is
+ * reported as a range.
  */
 export function inWords(verdicts: readonly Verdict[]): Sentences {
   const baseline = verdicts[0]?.baseline;
@@ -52,21 +54,25 @@ const TIMES = [
 ] as const;
 
 /**
- * Added to both policies' times before taking their ratio, so that a difference which users would
- * not notice, such as 0.2 s against 3 ms, ranks low.
+ * Added to two policies' delays or completion times before their ratio is taken. This keeps a
+ * difference that users would not notice, such as 0.2 s against 3 ms, from leading the report.
  */
 const NOTICED_MS = 10_000;
 
 interface Gap {
   /**
-   * Logarithm of the policy's time over the other policy's time; negative if the policy is faster.
+   * How much two policies differ in a delay or completion time, as the logarithm of the ratio of
+   * their times; negative if the first policy is faster.
    */
   readonly size: number;
   /** the difference in words, such as '95 % of the cells started within 26 s, against 2 h' */
   readonly text: string;
 }
 
-/** The time measure in which two policies differ most; undefined if GPU-hours differ more. */
+/**
+ * Finds the delay or completion time metric in which two policies differ by the largest ratio.
+ * Undefined if their GPU-hours differ by an even larger ratio.
+ */
 function timeGap(own: Verdict, other: Verdict): Gap | undefined {
   let largest: Gap | undefined;
   let toBeat = Math.abs(Math.log(own.gpuHours / other.gpuHours)) || 0;
@@ -82,9 +88,9 @@ function timeGap(own: Verdict, other: Verdict): Gap | undefined {
 }
 
 /**
- * A sentence on the largest difference from the baseline in delay or completion time, if that ratio
- * exceeds every ratio of GPU-hours. Only the first policy after the baseline, which is the
- * comparison's subject, can be reported as slower.
+ * Returns a sentence about the policy whose delay or completion time differs most from the baseline
+ * policy's. Returns none if GPU-hours differ by a larger ratio. Any policy may be reported as
+ * faster, but only the first one after the baseline, the comparison's subject, as slower.
  */
 function largestDifference(verdicts: readonly Verdict[]): string[] {
   const others = verdicts.filter(({ policy, baseline }) => policy !== baseline);
@@ -104,9 +110,9 @@ function largestDifference(verdicts: readonly Verdict[]): string[] {
 }
 
 /**
- * The opening sentences if some policy stops idle kernels and loses their variables; else
- * undefined. Most platforms cull like that, so the first other non-baseline policy is compared with
- * that policy.
+ * Returns the report's opening sentences if one policy culls idle kernels, so that users lose their
+ * variables; otherwise undefined. Culling is what most platforms do, so the sentences compare it
+ * with the first policy that is neither the culling policy nor the baseline.
  */
 function againstCulling(verdicts: readonly Verdict[]): string[] | undefined {
   const culling = verdicts.find(({ stateLosses = 0 }) => stateLosses > 0);
@@ -149,7 +155,7 @@ interface Range {
   readonly high: number;
 }
 
-/** Lowest and highest value of each policy, in the order in which the policies appear. */
+/** For each policy, the lowest and highest value of the metric `of` across its comparisons. */
 function rangesOf(verdicts: readonly Verdict[], of: (verdict: Verdict) => number): Range[] {
   return [...new Set(verdicts.map(({ policy }) => policy))].flatMap((policy) => {
     const values = verdicts

@@ -2,7 +2,7 @@ import type { Matrix } from '../matrix/matrix.ts';
 import type { ResultRow } from '../store/result.ts';
 import type { StudyFindings } from './findings.ts';
 
-/** An experiment: one or more matrices of runs, and the analysis of their results. */
+/** An experiment for `runExperiment`: the simulations to run, and how to analyse their results. */
 export interface Study {
   readonly name: string;
   readonly title: string;
@@ -11,10 +11,11 @@ export interface Study {
   readonly command: string;
   /** whether `command` accepts `--only` to repeat a single run; default true */
   readonly takesOnly?: boolean;
-  /** turns the results into tables and figures; by default, compares the policies of each matrix */
+  /** turns the results of all runs into tables and figures; by default, compares the policies */
   readonly conclude?: (rows: readonly ResultRow[]) => Promise<StudyFindings>;
 }
 
+/** Wraps the runs defined in the experiment file `file` as a `Study` for `runExperiment`. */
 export function studyOf(matrix: Matrix, file: string): Study {
   return {
     name: matrix.name,

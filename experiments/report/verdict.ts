@@ -7,7 +7,7 @@ import { type Comparison, measured } from './comparison.ts';
  */
 export interface Verdict {
   readonly policy: string;
-  /** the policy that this one is compared with; the baseline's own verdict names itself */
+  /** name of the baseline policy of the comparison; equals `policy` for the baseline itself */
   readonly baseline: string;
   /** the trace, cluster and options that distinguish this comparison within the report */
   readonly setting: string;
@@ -23,18 +23,15 @@ export interface Verdict {
   readonly isSameWork: boolean;
   /** half of the cells started within this time */
   readonly medianDelayMs: number;
-  /**
-   * 95 % of the cells started within this time. Older reports lack this and the other optional
-   * fields.
-   */
+  /** 95 % of the cells started within this time of their submission; absent in older reports */
   readonly p95DelayMs?: number;
   readonly p99DelayMs?: number;
   readonly meanTctMs?: number;
   /** the policy was given each cell's run time in advance, which no live system knows */
   readonly knowsFuture?: boolean;
-  /** how often users came back to a kernel without its variables */
+  /** how often a user returned to find that the idle kernel was stopped and its variables lost */
   readonly stateLosses?: number;
-  /** remarks on work that finished late or not at all */
+  /** sentences for the report about cells that this policy finished late or not at all */
   readonly remarks: readonly string[];
 }
 
@@ -66,7 +63,10 @@ export function verdictsOf(comparisons: readonly Comparison[]): Verdict[] {
 
 type Setting = Pick<Comparison, 'trace' | 'cluster' | 'options'>;
 
-/** Names the trace, cluster and options of a setting, omitting those that all settings share. */
+/**
+ * Builds a label that tells one comparison from the others in `among`. The label lists the
+ * comparison's trace, cluster and options, except for those that all comparisons share.
+ */
 export function settingOf(setting: Setting, among: readonly Setting[]): string {
   return (['trace', 'cluster', 'options'] as const)
     .filter((part) => among.some((other) => other[part] !== setting[part]))

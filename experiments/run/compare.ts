@@ -22,10 +22,14 @@ import { REPORT_INDEX } from '../report/report-index.ts';
 import type { ResultRow } from '../store/result.ts';
 import { runExperiment } from './runner.ts';
 
+/** Options of `compare`: the workload, the policies to simulate, and where to write results. */
 export interface CompareOptions {
-  /** a loaded trace, or the description of one to load */
+  /** the workload to simulate: a loaded trace, or how to obtain one, such as `{ path }` */
   readonly trace: Trace | TraceSpec;
-  /** names, paths of policy files, or policies; the first is what the others are compared with */
+  /**
+   * The policies to compare, each a built-in policy's name, the path of a policy file, or a policy
+   * object. The first is the baseline.
+   */
   readonly policies: readonly (string | Policy)[];
   /** options that override each policy's defaults */
   readonly config?: PartialConfig | undefined;
@@ -44,7 +48,7 @@ export interface CompareOptions {
   readonly replace?: boolean | undefined;
   /** @deprecated Use `simulate({ check })`. Checks the invariants after every step (slow). */
   readonly check?: boolean | undefined;
-  /** worker processes; default 0: all runs in this process */
+  /** number of worker processes; the default, 0, runs all simulations in this process */
   readonly jobs?: number | undefined;
   /** the command that reproduces the comparison, shown in the report */
   readonly command?: string | undefined;
@@ -59,6 +63,7 @@ export interface CompareOptions {
 const KEYS =
   'trace policies config seeds resample out reports replace check jobs command names signal onProgress onWarning';
 
+/** The result of simulating one policy with one seed in a comparison. */
 export interface ComparedRun {
   readonly policy: string;
   readonly seed: number;
@@ -67,10 +72,11 @@ export interface ComparedRun {
   readonly folder: string;
 }
 
+/** The result of `compare`: each policy's metrics, the individual runs and the files written. */
 export interface ComparedPolicies extends Comparison {
   /** all runs of the comparison, ordered by policy and then by seed */
   readonly runs: readonly ComparedRun[];
-  /** options that are not the same for all policies, which may explain why they differ */
+  /** a table of the options whose values differ between the policies; undefined if none do */
   readonly differingOptions: Table | undefined;
   /** warnings about overload and unfinished work, each prefixed with the policy's name */
   readonly warnings: readonly string[];
@@ -122,8 +128,8 @@ export async function compare(options: CompareOptions): Promise<ComparedPolicies
   for (const row of rows)
     for (const text of row.warnings) warnOfRun(String(row.summary['policy']), row.seed, text);
   const floor = hostFloorWarning(rows);
-  // Pass the warning about the minimum number of hosts only to `onWarning`. Scripts take any entry
-  // in the returned `warnings` to mean that work was left undone.
+  // The warning `floor` says that the cluster's minimum size determined the GPU-hours. Keep it out
+  // of the returned `warnings`, because scripts take any entry there to mean unfinished work.
   if (floor !== '') options.onWarning?.(floor);
   const deprecated = out === undefined ? [] : writeComparisonFiles(out, rows, warn);
   const runs = rows.map(({ policy, seed, summary, folder }) => {

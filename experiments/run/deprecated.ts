@@ -11,8 +11,11 @@ import {
 import { tInterval } from '../statistics.ts';
 import * as run from './compare.ts';
 
-/** `compare()` as the package exports it: with its deprecated options and fields. */
+/**
+ * This file wraps `compare()` for the package's public API, adding deprecated options and fields.
+ */
 
+/** The deprecated options and fields of the JavaScript API, each with its replacement. */
 export const DEPRECATED_LIBRARY_FIELDS = [
   { name: 'compare({ source })', use: 'compare({ trace: { path } })' },
   { name: 'compare({ check })', use: 'simulate({ check })' },
@@ -22,30 +25,40 @@ export const DEPRECATED_LIBRARY_FIELDS = [
   { name: 'Study.conclude(): figures[].svg', use: 'figures[].draw' },
 ] as const;
 
+/** Options of the public `compare()`: the current options, plus the deprecated `source`. */
 export interface CompareOptions extends run.CompareOptions {
   /** @deprecated Pass `trace: { path }`. The file that a loaded trace came from, for run.json. */
   readonly source?: Readonly<Record<string, unknown>> | undefined;
 }
 
+/** One metric of one policy in the result of the public `compare()`, with deprecated fields. */
 export interface ComparedMeasure extends report.ComparedMeasure {
   /** the definition of the measure, including the unit of its values */
   readonly measure: MeasureWithUnit;
-  /** @deprecated Read `isSameWork` of the policy. Whether this saving is for different work. */
+  /**
+   * True if this metric is a saving against a baseline that completed a different amount of work.
+   * @deprecated Read `isSameWork` of the policy.
+   */
   readonly isMarked: boolean;
 }
 
+/** One policy's results from the public `compare()`, with deprecated fields. */
 export interface ComparedPolicy extends report.ComparedPolicy {
-  /** the present measures, then the deprecated ones */
+  /** the policy's result for each metric: first the current metrics, then the deprecated ones */
   readonly measures: readonly ComparedMeasure[];
   /**
    * The policy's busy GPU-hours, averaged over seeds.
    * @deprecated Read `busy_gpu_hours` in the summaries of the runs.
    */
   readonly busyGpuHours: number;
-  /** @deprecated Read `isSameWork`. Relative difference of `busyGpuHours` to the first policy's. */
+  /**
+   * The relative difference between this policy's busy GPU-hours and the baseline policy's.
+   * @deprecated Read `isSameWork`.
+   */
   readonly busyDifference: number;
 }
 
+/** The result of the public `compare()`. The package also exports this type as `Comparison`. */
 export interface ComparedPolicies extends run.ComparedPolicies {
   readonly policies: readonly ComparedPolicy[];
 }

@@ -19,6 +19,7 @@ export interface RunSource {
   readonly policyHash: string;
 }
 
+/** A request to simulate one run, as sent to a worker process. */
 export interface RunOrder {
   readonly run: PlannedRun;
   /** folder that the run creates for its reports; '' to write no reports */
@@ -49,8 +50,8 @@ async function policyOf(policy: string | Policy): Promise<Policy> {
 }
 
 /**
- * Performs runs one after the other in this process. The first that fails ends them all: its error
- * is thrown as it is.
+ * Simulates the runs one after the other in this process, without workers. If a run fails, its
+ * error propagates unchanged and the remaining runs are skipped.
  */
 export async function runHere(
   runs: readonly PlannedRun[],

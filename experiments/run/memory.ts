@@ -5,7 +5,10 @@ import { NbosError } from '../../core/errors.ts';
 
 const MIB = 2 ** 20;
 const POLL_MS = 50;
-/** Above this share of live heap, V8 collects almost continuously and soon aborts. */
+/**
+ * The heap counts as full when live objects take this fraction of its limit. Beyond that, V8
+ * collects garbage almost continuously and soon aborts.
+ */
 const FULL_SHARE = 0.8;
 /** Matches V8's messages for a failed allocation. */
 const REFUSED =

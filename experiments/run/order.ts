@@ -15,8 +15,8 @@ export function longestFirst<Run extends Estimated>(runs: readonly Run[]): Run[]
 
 function costRank(run: Estimated): number {
   const policy = typeof run.policy === 'string' ? POLICIES[run.policy] : run.policy;
-  // Assume that a user's policy file is slowest: the scheduler's state is copied for each call to
-  // it, and its own cost is unknown.
+  // A policy that is not built in comes from a user's file. Rank it as slowest: its speed is
+  // unknown, and the scheduler's state is copied for each call into it.
   if (policy === undefined) return 3;
   if (policy.onTimer !== undefined) return 2;
   return seesCluster(policy) ? 1 : 0;

@@ -6,6 +6,7 @@ import { cpuMsOf } from './cpu-time.ts';
 import { heapFull } from './memory.ts';
 import { type FromWorker, type PlainError, plainError } from './worker-loop.ts';
 
+/** Options of `runPool`: the worker processes, their timeout, and callbacks for results. */
 export interface PoolOptions<Run, Outcome> {
   /** the most worker processes to run at the same time */
   readonly jobs: number;
@@ -18,7 +19,9 @@ export interface PoolOptions<Run, Outcome> {
   /** the worker's script, which must call `serveOrders` */
   readonly worker: URL;
   readonly signal?: AbortSignal | undefined;
-  /** builds the plain-data message for the worker, just before the run starts */
+  /**
+   * Builds the serializable message that asks a worker to do `run`; called just before it starts.
+   */
   readonly orderOf: (run: Run) => unknown;
   readonly onDone: (run: Run, outcome: Outcome) => void;
   /** called when a run fails; returns whether the pool should continue with the other runs */

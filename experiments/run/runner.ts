@@ -15,6 +15,9 @@ import { type PoolOptions, runPool } from './pool.ts';
 import { type Shard, shareOf } from './shard.ts';
 import type { PlainError } from './worker-loop.ts';
 
+/**
+ * Options of `runExperiment`: where to store results, and which runs to do in how many processes.
+ */
 export interface ExperimentOptions {
   /**
    * Folder for the results, created if needed and shared by all shards; if omitted, nothing is
@@ -25,33 +28,33 @@ export interface ExperimentOptions {
    * number of worker processes; 0 runs in this process, as in-memory traces and policies require
    */
   readonly jobs?: number | undefined;
-  /** remove the results of other runs from `out` at the end */
+  /** if true, delete stored runs in `out` that are not part of this experiment once it finishes */
   readonly replace?: boolean | undefined;
   /** fail unless this same experiment was already started in `out` */
   readonly resume?: boolean | undefined;
   readonly shard?: Shard | undefined;
-  /** perform only the run whose key starts with this text */
+  /** simulate only the run whose key (as `nbos experiment show` lists it) starts with this text */
   readonly only?: string | undefined;
-  /** longest time of one run, ms; default one hour */
+  /** timeout for each run in a worker process; default one hour */
   readonly timeoutMs?: number | undefined;
   /** display names of the policies in figures */
   readonly names?: Names | undefined;
   readonly signal?: AbortSignal | undefined;
   readonly onProgress?: ((done: number, total: number) => void) | undefined;
   readonly onWarning?: ((run: PlannedRun, text: string) => void) | undefined;
-  /** the workers' script; default: the simulator */
+  /** the script that worker processes execute; default: worker.ts, which runs the simulator */
   readonly worker?: URL | undefined;
 }
 
+/** The result of `runExperiment`: how many runs are done and, once all are, their results. */
 export interface ExperimentOutcome {
-  /** distinct runs of the whole experiment */
+  /** number of distinct simulation runs in the whole experiment, across all shards */
   readonly runs: number;
-  /**
-   * Number of runs simulated by this call; `reused` were already stored, `missing` have no result
-   * yet.
-   */
+  /** number of runs that this call of `runExperiment` simulated */
   readonly performed: number;
+  /** number of runs that were skipped because their results were already stored */
   readonly reused: number;
+  /** number of the experiment's runs that have no result yet, such as those of other shards */
   readonly missing: number;
   /** paths of the tables, figures and report written; empty until every run has a result */
   readonly files: readonly string[];
@@ -60,7 +63,7 @@ export interface ExperimentOutcome {
    * results.
    */
   readonly rows: readonly ResultRow[];
-  /** sentences about the results */
+  /** lines of text that summarize the experiment's results, for printing in the terminal */
   readonly remarks: readonly string[];
 }
 
@@ -69,11 +72,13 @@ const HOUR_MS = 3_600_000;
 const MOST_FAILURES = 5;
 
 /**
- * Performs the runs of an experiment that the store lacks and, when none is missing any more,
- * writes results.csv, tables, figures and report.html from the stored results alone. Whatever the
- * number of jobs, shards and interruptions, these files are equal byte for byte.
+ * Simulates those runs of an experiment that have no stored result yet. Once every run has a
+ * result, writes results.csv, tables, figures and report.html. These files are identical regardless
+ * of the number of workers, shards and interruptions.
+ *
  * Throws `experiment-failed` (with the command that repeats the run), `interrupted`,
- * `run-mismatch`, `file-corrupt`, `format-version`, `file-unwritable` and what planning throws.
+ * `run-mismatch`, `file-corrupt`, `format-version`, `file-unwritable` and the errors of
+ * `planMatrices`.
  */
 export async function runExperiment(
   study: Study,

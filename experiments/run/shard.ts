@@ -26,7 +26,7 @@ export function shardOf(text: string | undefined, environment: Environment): Sha
   return shard;
 }
 
-/** The members of `runs` that belong to a shard: every n-th. */
+/** Selects the runs of one shard: shard i of n gets every n-th run, starting with the i-th. */
 export function shareOf<T>(runs: readonly T[], shard: Shard | undefined): T[] {
   if (shard === undefined) return [...runs];
   return runs.filter((_, i) => i % shard.count === shard.index - 1);

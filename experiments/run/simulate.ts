@@ -8,6 +8,7 @@ import {
 } from '../../sim/simulate.ts';
 import { scriptConfig, warnOfUnknownKeys } from '../../traces/files/script-input.ts';
 
+/** Options of `simulate`: the trace, the scheduling policy, and any options to override. */
 export interface SimulateRequest extends Omit<SimulateOptions, 'policy' | 'config'> {
   /** name of a built-in policy, path of a policy file, or a policy */
   readonly policy: string | Policy;

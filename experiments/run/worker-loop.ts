@@ -8,23 +8,28 @@ export interface RunNews {
   readonly signal?: AbortSignal | undefined;
 }
 
+/** A message from a worker process to its parent about the run in progress. */
 export type FromWorker<Outcome> =
   | { readonly kind: 'progress'; readonly done: number; readonly total: number }
   | { readonly kind: 'warning'; readonly text: string }
   | { readonly kind: 'done'; readonly outcome: Outcome }
   | { readonly kind: 'failed'; readonly error: PlainError };
 
+/** An error as plain data, so that a worker process can send it to its parent. */
 export interface PlainError {
   readonly code: ErrorCode | '';
   readonly message: string;
   readonly hint: string;
-  /** '' for user errors, which need no stack trace */
+  /** the error's stack trace; '' for an expected error, such as invalid input */
   readonly stack: string;
 }
 
 const PROGRESS_MS = 200;
 
-/** A worker's main loop: performs the orders of the parent's pool until the parent disconnects. */
+/**
+ * A worker process's main loop: calls `perform` for each message from the parent process, and sends
+ * back progress and the result. Exits when the parent disconnects.
+ */
 export function serveOrders<Order, Outcome>(
   perform: (order: Order, news: RunNews) => Promise<Outcome>,
 ): void {

@@ -12,20 +12,25 @@ const MARK = 'experiment.json';
  */
 export const MARK_FORMAT = { format: 'nbos-experiment', version: 2 } as const;
 
-/** experiment.json in a folder of results: the experiment that was last begun there. */
+/**
+ * The content of experiment.json, which records the experiment last started in a result folder, so
+ * that --resume can verify that it continues the same experiment.
+ */
 export interface Mark {
   readonly name: string;
   /** the keys of the experiment's runs, which name their folders under runs/ */
   readonly runs: readonly string[];
 }
 
+/** Writes experiment.json, which records the experiment that is being started in `out`. */
 export function writeMark(out: string, mark: Mark): void {
   const text = JSON.stringify({ ...MARK_FORMAT, code: codeVersion(), ...mark });
   writeWholeFile(join(out, MARK), `${text}\n`);
 }
 
 /**
- * A list with the folder of the first run in `out`/experiment.json; empty if that file is missing.
+ * Returns the folder of the first run that experiment.json in `out` lists, as an array of one path.
+ * The array is empty if that file is missing.
  */
 export function firstRunIn(out: string): string[] {
   const path = join(out, MARK);

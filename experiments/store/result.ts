@@ -2,30 +2,31 @@ import type { Config } from '../../core/config/options.ts';
 import type { Summary } from '../../sim/record/summary.ts';
 import { describe, type MatrixPoint } from '../matrix/matrix.ts';
 
+/** What one simulation of an experiment returns: its summary metrics, warnings and timings. */
 export interface RunOutcome {
   readonly summary: Summary;
-  /** how the trace was read, and what was left out or changed so that its cells fit the hosts */
+  /** warnings from importing the trace, and about cells dropped or shrunk to fit the hosts */
   readonly notes: readonly string[];
   readonly warnings: readonly string[];
   /** how long the simulator itself took; not reproducible, so never part of the result tables */
   readonly timings: Readonly<Record<string, number>>;
 }
 
-/** The result of a run, with its position in the matrix. */
+/** The result of one run of an experiment, with its trace, policy, cluster, options and seed. */
 export interface ResultRow extends MatrixPoint {
   readonly key: string;
   /** the run's configuration, with all defaults filled in */
   readonly config: Config;
   readonly summary: Summary;
-  /** how the trace was read, and what was left out or changed so that its cells fit the hosts */
+  /** warnings from importing the trace, and about cells dropped or shrunk to fit the hosts */
   readonly notes: readonly string[];
   readonly warnings: readonly string[];
   readonly timings: Readonly<Record<string, number>>;
-  /** run folder with the reports it kept; '' where nothing was written */
+  /** path of the folder with this run's CSV reports; '' if the experiment writes no files */
   readonly folder: string;
 }
 
-/** Parameters by which points of a matrix differ, as columns of results.csv. */
+/** The columns of results.csv that give each run's parameters, as opposed to its results. */
 export const PARAMETER_COLUMNS = [
   'part',
   'trace_label',

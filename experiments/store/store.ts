@@ -7,19 +7,20 @@ import { readVersioned } from '../../traces/files/versioned.ts';
 import { removeRun } from '../../traces/runs/run-folder.ts';
 import type { RunOutcome } from './result.ts';
 
+/** A run's result as saved in its result.json, with the run's cache key and display name. */
 export interface StoredResult extends RunOutcome {
   readonly key: string;
   readonly title: string;
 }
 
-/** Results of runs by key. */
+/** Stores the results of an experiment's runs, each under a key that hashes the run's inputs. */
 export interface ResultStore {
-  /** run folder of the result with this key; '' where nothing is written */
+  /** Path of the folder with the reports of the run `key`; '' if the store writes no files. */
   folder(key: string): string;
   has(key: string): boolean;
   /**
-   * Path of a new folder for a run's reports, which `keep` moves into the store; '' if none is
-   * written.
+   * Returns a temporary path to which the run `key` writes its reports; `keep` later moves them
+   * into the store. Returns '' if the store writes no files.
    */
   temporary(key: string): string;
   keep(result: StoredResult): void;
@@ -63,14 +64,17 @@ export const RESULT_FORMAT = { format: 'nbos-result', version: 2 } as const;
 let stores = 0;
 
 /**
- * The results of runs in a folder, by key. A run's folder appears whole, by one rename, and is not
- * changed again, so that any number of processes on any number of machines may share the store.
+ * Stores each run's result on disk, in runs/<key>/. A run's folder is created by one atomic rename
+ * and never changed afterwards, so many processes and machines can share the store.
  */
 export class FolderStore implements ResultStore {
   readonly #runs: string;
   readonly #temporary: string;
 
-  /** @throws NbosError file-unwritable */
+  /**
+   * Opens the result store in the folder `out`, creating it if needed.
+   * @throws NbosError file-unwritable
+   */
   constructor(out: string) {
     this.#runs = join(out, 'runs');
     const temporaries = join(out, '.tmp');
@@ -112,7 +116,10 @@ export class FolderStore implements ResultStore {
     }
   }
 
-  /** @throws NbosError run-incomplete, file-corrupt, format-version */
+  /**
+   * Reads the result.json of the run `key`.
+   * @throws NbosError run-incomplete, file-corrupt, format-version
+   */
   read(key: string): StoredResult {
     const path = join(this.#runs, key, RESULT);
     if (!existsSync(path))
@@ -139,8 +146,8 @@ export class FolderStore implements ResultStore {
 }
 
 /**
- * Fills an existing folder in which `keepOnly` left user files. result.json, which marks the run as
- * complete, moves last.
+ * Moves a run's files one by one into a folder that already exists because it holds files of the
+ * user. result.json moves last, because it marks the run as complete.
  */
 function moveFiles(from: string, to: string): void {
   for (const name of [...readdirSync(from).filter((each) => each !== RESULT), RESULT])

@@ -7,7 +7,10 @@ const GPUS_OF_DEFAULT_HOST = 8;
 const PRICE_OF_DEFAULT_HOST = 24.48;
 const MANY = 1_000_000_000;
 
-/** The keys of an entry, for each type of option that is a list of objects. */
+/**
+ * For the configuration options that are lists of objects (host types and faults): the property
+ * names that each object may have.
+ */
 export const MEMBERS: Partial<Record<Option['type'], readonly string[]>> = {
   'host-types': [
     'name',
@@ -26,7 +29,7 @@ export const MEMBERS: Partial<Record<Option['type'], readonly string[]>> = {
   faults: ['atMs', 'kind', 'target', 'detail', 'forMs', 'factor'],
 };
 
-/** What a value of an option looks like, for errors and for `nbos config --defaults`. */
+/** Describes an option's legal values in words, for error messages and `nbos config --defaults`. */
 export function formOf(option: Option): string {
   switch (option.type) {
     case 'integer':
@@ -57,7 +60,10 @@ function numberForm(option: NumberOption): string {
   return option.unit === 'ms' ? `${bounds} (ms), or ${DURATION_FORM}` : bounds;
 }
 
-/** The zod schema of one option: bounds, choices and members checked, durations read as ms. */
+/**
+ * Builds the zod schema that validates one configuration option. For an option in ms, the schema
+ * also converts duration strings to ms.
+ */
 export function schemaOf(option: Option): z.ZodType {
   const form = formOf(option);
   switch (option.type) {

@@ -79,7 +79,7 @@ function isViable(start: string): boolean {
   }
 }
 
-/** Checks an object of options; `where` names its file in errors. */
+/** Validates an object of configuration options. `where` names the source in error messages. */
 export function parseConfig(
   value: unknown,
   where: string,
@@ -138,7 +138,10 @@ function lower(message: string): string {
     .replace(/^[A-Z](?=[a-z])/, (c) => c.toLowerCase());
 }
 
-/** Reads `--set key=value` words; structured options take JSON. Later ones win. */
+/**
+ * Parses the `key=value` arguments of --set. Lists and objects are given as JSON. If a key is
+ * repeated, its last value wins.
+ */
 export function parseSettings(
   words: readonly string[],
   table: OptionTable = OPTIONS,
@@ -176,7 +179,10 @@ function settingValue(option: Option, text: string): unknown {
   }
 }
 
-/** Refuses values that are legal alone but contradict each other; `config` is complete. */
+/**
+ * Throws if configuration options are valid one by one but contradict each other. `config` must
+ * already have its defaults filled in.
+ */
 export function checkConfig(config: Config): void {
   if (config.strictOrder && config.queueOrder === 'fair')
     throw new NbosError(

@@ -98,7 +98,7 @@ export class CsvWriter {
    * @throws NbosError file-unwritable, after removing the temporary file
    */
   row(values: readonly CsvValue[]): void {
-    // Testing first avoids building the message for every row.
+    // Call `assert` only on failure, so that its message string is not built for every row.
     if (values.length !== this.#columns)
       assert(false, `${this.path}: ${values.length} values in a row`);
     const buffer = this.#buffer;
@@ -108,7 +108,7 @@ export class CsvWriter {
       const value = values[i];
       // The buffer must have room for a numeric field and the comma or newline after it.
       const hasRoom = used + NUMBER_BYTES <= BUFFER_BYTES;
-      // Most fields are whole numbers from 0 to 7.
+      // Fast path: most CSV fields are integers from 0 to 7, which are written as one digit.
       if (hasRoom && typeof value === 'number' && value === (value & 7)) {
         buffer[used++] = DIGIT_0 + value;
         continue;

@@ -6,7 +6,7 @@ const SAVE_SHEET = 'Save its sheet as CSV there.';
 
 /** A file type that is not a trace, recognized so that the error can give advice. */
 interface Kind {
-  /** magic prefixes as latin1 text, compared case-insensitively */
+  /** magic bytes that identify the file type, as latin1 text; compared case-insensitively */
   readonly starts: readonly string[];
   /** byte offset in the file at which the magic bytes (`starts`) are expected; default 0 */
   readonly at?: number;

@@ -66,7 +66,10 @@ export function bytes(): Growable<Uint8Array> {
   return new Growable(Uint8Array);
 }
 
-/** A column that most traces lack: it takes no memory until a value differs from `none`. */
+/**
+ * An optional column of a trace, such as job priorities. It uses no memory until some row has a
+ * value other than the default, `none`.
+ */
 export class RareColumn<V extends string | number> {
   readonly #values: V[] = [];
   readonly #none: V;

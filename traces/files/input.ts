@@ -11,7 +11,10 @@ export type OnProgress = (doneBytes: number, totalBytes: number) => void;
 
 export type PathKind = 'file' | 'folder';
 
-/** @throws NbosError file-not-found */
+/**
+ * Tells whether `path` is a file or a folder.
+ * @throws NbosError file-not-found
+ */
 export function kindOf(path: string): PathKind {
   try {
     const stat = statSync(path);

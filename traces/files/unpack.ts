@@ -11,12 +11,12 @@ type Bytes = AsyncIterable<Uint8Array>;
 /** A compression or archive format: how to detect it, and how to read or unpack it. */
 export interface Packing {
   readonly name: string;
-  /** file name extension */
+  /** file name extension of the compression format, such as '.gz' */
   readonly ending: string;
-  /** first bytes of such a file, as latin1 text */
+  /** the bytes with which every file of this compression format starts, as latin1 text */
   readonly magic: string;
   readonly unpack?: (packed: Readable, path: string) => Bytes;
-  /** shell command to suggest, for formats that no well-maintained library reads */
+  /** shell command that the user can run to unpack a format that this program cannot read */
   readonly command?: string;
 }
 
@@ -31,7 +31,7 @@ export const PACKINGS: readonly Packing[] = [
   { name: 'rar', ending: '.rar', magic: 'Rar!', command: 'unrar x FILE' },
 ];
 
-/** Number of leading bytes to read: enough for the longest magic. */
+/** How many bytes to read from the start of a file to detect its compression format. */
 export const MAGIC_BYTES = 8;
 
 export function packingOf(start: Buffer): Packing | undefined {

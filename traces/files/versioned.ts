@@ -1,7 +1,10 @@
 import { readFileSync } from 'node:fs';
 import { NbosError } from '../../core/errors.ts';
 
-/** A kind of JSON file that this program stores. Every such file starts with these two fields. */
+/**
+ * Identifies a kind of JSON file that this program writes, such as run.json. Each such file starts
+ * with the fields `format` and `version`.
+ */
 export interface StoredFormat {
   readonly format: string;
   /** The version that this program writes. It reads this one and all earlier ones. */

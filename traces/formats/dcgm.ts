@@ -32,18 +32,25 @@ const MOST_SECONDS = 1e11;
 const OWNER_LABELS = ['username', 'user', 'exported_pod', 'pod'];
 const GPU_LABELS = ['gpu', 'vgpu', 'GPU_I_ID', 'GPU_I_PROFILE'];
 
+/** GPU utilisation samples from NVIDIA's DCGM exporter, grouped by pod, user or job. */
 export interface Utilisation {
   readonly samples: Samples;
-  /** the pod or user names that `samples.pod` indexes; 0 is an unassigned GPU */
+  /**
+   * Names of the pods, users or jobs that held GPUs. `samples.pod` holds indexes into this list;
+   * index 0 stands for a GPU that nobody held.
+   */
   readonly owners: readonly string[];
-  /** for each entry of `owners`: indexes into `samples`, sorted by time, without duplicates */
+  /**
+   * For each pod, user or job in `owners`: the indexes of its utilisation samples, sorted by time
+   * and without duplicates.
+   */
   readonly orders: Uint32Array[];
   /**
    * For each sample: the fraction of a GPU that the pod or user holds; below 1 with MIG or time
    * slicing.
    */
   readonly shares: Float64Array;
-  /** the time of the first sample */
+  /** time of the earliest GPU utilisation sample, in ms since 1970 */
   readonly fromMs: number;
   readonly site: Site;
 }
@@ -158,8 +165,9 @@ function isUnassigned(owner: string): boolean {
 }
 
 /**
- * Warns of samples that show a busy GPU but belong to no imported session. Returns `site` with
- * `otherGpus` set to the most GPUs that such samples show busy at once.
+ * Warns about GPU activity in the metrics that belongs to no imported job or notebook server.
+ * Returns the cluster description `site`, with `otherGpus` set to the peak number of GPUs busy with
+ * that other work.
  */
 export function noteUnclaimed(
   { notes, options }: ImportContext,
@@ -209,8 +217,8 @@ function readValues(
     }
     const place = `${where}.values[${index}]`;
     if (options.badRows !== 'drop') badMember(place, sample, expected);
-    // Report a bad sample as a note, not as a bad row: the estimate of lost GPU-hours counts each
-    // bad row as a whole job.
+    // Report the invalid sample as an import warning, not as an unreadable row. Unreadable rows
+    // each count as one lost job, which would overstate the lost GPU-hours here.
     notes.add('samples-dropped', `left out: samples that are not ${expected}`, place);
   }
 }
@@ -232,8 +240,9 @@ function checkResponse({ notes, options }: ImportContext, response: unknown, whe
 }
 
 /**
- * Divides each device equally among the owners that have a sample of it at the same time. Under
- * time slicing the exporter repeats the whole GPU's value for each pod.
+ * Returns, for each utilisation sample, the fraction of a GPU that the sample's pod holds. Pods
+ * that share a device at the same time get equal parts, because under time slicing the DCGM
+ * exporter reports the whole GPU's utilisation for each pod.
  */
 function sharesOf(
   { notes }: ImportContext,
@@ -277,9 +286,10 @@ function escaped(name: string): string {
 }
 
 /**
- * Returns a function that finds the owner index of a user's server, by pod name or user name.
- * KubeSpawner escapes characters that are illegal in pod names. From version 7 on it hashes the
- * user's name and the server's name instead: separately, or together if the result is too long.
+ * Returns a function that finds a JupyterHub user's server in `owners`, the pod or user names of
+ * the GPU metrics, and gives its index. Several pod names are tried, because KubeSpawner escapes
+ * characters that are illegal in pod names. From version 7 on, KubeSpawner hashes the user's name
+ * and the server's name instead: separately, or together if the result is too long.
  */
 export function ownerFinder(
   owners: readonly string[],

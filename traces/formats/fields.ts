@@ -11,8 +11,8 @@ const EPSILON = 1e-6;
 export const MOST_GPUS = 1_000_000;
 
 /**
- * Converts a GPU count to thousandths. Finer fractions round up to a thousandth, and fractions
- * above one GPU to whole devices; `notes` counts both.
+ * Converts a GPU count to thousandths of a GPU. A count below 1 is rounded up to a thousandth, and
+ * a count above 1 to whole GPUs. Any rounding adds a warning to `notes`.
  */
 export function gpuMillisOf(gpus: number, notes: NoteList, where: () => string): number {
   const exact = gpus * MILLIS;
@@ -59,7 +59,9 @@ export function noteEncoding({ encoding }: Table, notes: NoteList): void {
     notes.assume('encoding-assumed', `the text is not UTF-8: taken as ${encoding}`);
 }
 
-/** Notes the encoding of a table, and the columns that its format does not know. */
+/**
+ * Adds import warnings if a table's text encoding was guessed, or if unknown columns were ignored.
+ */
 export function noteTable(table: Table, notes: NoteList, path: string): void {
   noteEncoding(table, notes);
   const { ignored } = table;

@@ -10,6 +10,7 @@ const OTHER_FORMATS = [
   'kubernetes',
   'jupyterhub',
 ] as const;
+/** The name of a file format that `loadTrace` can import. */
 export type TraceFormat = (typeof OTHER_FORMATS)[number] | JobFormatName;
 export const TRACE_FORMATS: readonly TraceFormat[] = [
   ...OTHER_FORMATS,
@@ -17,10 +18,10 @@ export const TRACE_FORMATS: readonly TraceFormat[] = [
 ];
 
 interface Described {
-  /** name on the command line, without dashes */
+  /** the import option's command-line flag, without the leading dashes */
   readonly flag: string;
   readonly unit?: string;
-  /** the formats that the option applies to, if not all */
+  /** help text that names the trace formats to which the option applies; absent if all */
   readonly of?: string;
   readonly meaning: string;
 }
@@ -43,6 +44,7 @@ export interface TextOption extends Described {
   readonly type: 'text';
   readonly default: string;
 }
+/** The definition of one trace import option: its flag, type, default and help text. */
 export type ImportOption = NumberOption | SwitchOption | ChoiceOption | TextOption;
 
 const YEAR_MS = 31_536_000_000;
@@ -246,11 +248,15 @@ type ValueOf<O> = O extends { choices: readonly (infer C)[] }
       ? boolean
       : string;
 
+/** The values of all trace import options. IMPORT_OPTIONS defines and explains each one. */
 export type ImportOptions = {
   readonly [K in ImportOptionName]: ValueOf<(typeof IMPORT_OPTIONS)[K]>;
 };
 
-/** Fills in the defaults. @throws NbosError config-bad-value naming the flag and what it takes */
+/**
+ * Validates the given trace import options, and fills in defaults for the others.
+ * @throws NbosError config-bad-value naming the flag and what it takes
+ */
 export function resolveImportOptions(given: Partial<ImportOptions>): ImportOptions {
   const resolved: Record<string, unknown> = {};
   for (const name of Object.keys(IMPORT_OPTIONS) as ImportOptionName[]) {

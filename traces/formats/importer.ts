@@ -9,7 +9,7 @@ import type { Site } from './site.ts';
 
 /** Everything that an importer is given to read one source. */
 export interface ImportContext {
-  /** file or folder, as the user named it */
+  /** path of the trace file or folder to import, as the user typed it */
   readonly path: string;
   /** name to give the trace if the source file contains none */
   readonly name: string;
@@ -17,14 +17,15 @@ export interface ImportContext {
   readonly licence: string;
   readonly options: ImportOptions;
   readonly notes: NoteList;
-  /** handles rows that cannot be read */
+  /** receives the errors of unreadable rows, and either counts them or aborts the import */
   readonly faults: FaultList;
   readonly onProgress?: OnProgress | undefined;
 }
 
+/** What an importer returns: the trace, and any facts about its origin that the file gives. */
 export interface Imported {
   readonly trace: Trace;
-  /** what --gpu-metrics says about the cluster */
+  /** the recorded cluster's servers and GPU models, as found in the --gpu-metrics file */
   readonly site?: Site | undefined;
   /** random seed with which the trace was generated, if the source file states one */
   readonly seed?: number | undefined;
@@ -35,11 +36,11 @@ export interface Imported {
 /** An importer for one trace format: detects the format and reads it. */
 export interface Importer<F extends TraceFormat = TraceFormat> {
   readonly format: F;
-  /** one-line description, for help and error messages */
+  /** one-line description of the trace format, for help and error messages */
   readonly title: string;
-  /** a folder that contains a file of this name has this format */
+  /** for format detection: the name of a file whose presence marks a folder as this format */
   readonly tellingFile?: string;
-  /** whether a file that starts with these lines has this format */
+  /** for format detection: returns true if the first lines of a file match this format */
   readonly tells?: (head: Head) => boolean;
   /**
    * Streams the source into a trace.

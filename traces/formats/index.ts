@@ -10,7 +10,7 @@ import { raw } from './raw.ts';
 import { run } from './run.ts';
 import { template } from './template.ts';
 
-/** Every format that can be read. */
+/** The importer for each supported trace format, by format name. */
 export const IMPORTERS: Readonly<Record<TraceFormat, Importer>> = {
   native,
   run,

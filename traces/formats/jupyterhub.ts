@@ -20,7 +20,10 @@ const MINUTE_MS = 60_000;
  * other random numbers from the same seed.
  */
 const CELL_STREAM = 0x68756273;
-/** Above this many server-hours, the estimated cells would not fit into memory. */
+/**
+ * Limit on the total hours of notebook servers in a log imported without GPU metrics. Synthetic
+ * cells are generated for those hours, and more would not fit into memory.
+ */
 const MOST_ESTIMATED_HOURS = 1e7;
 
 interface ServerEvent {
@@ -191,7 +194,8 @@ async function addMeasured(
       notes.add('servers-without-gpus', 'left out: servers with no GPU in the metrics', place);
       continue;
     }
-    // Where the log lacks a start or a stop, the samples show when the pod was there.
+    // The period that the server's GPU samples cover. It replaces the logged times if the log lacks
+    // the server's start or stop event.
     const seen = {
       startMs: time[own[0]!]!,
       endMs: Math.min(endMs, time[own.at(-1)!]! + intervalMs),
@@ -220,6 +224,7 @@ function isEventLog({ headers: [header] }: Head): boolean {
   return header?.json !== undefined && COLUMNS.every((name) => header.names.includes(name));
 }
 
+/** The importer for JupyterHub's log of server starts and stops. */
 export const jupyterhub: Importer = {
   format: 'jupyterhub',
   title: "JupyterHub's event log, alone or with --gpu-metrics",

@@ -174,6 +174,7 @@ async function read(context: ImportContext): Promise<Imported> {
   return importJobs(context, PODS, header);
 }
 
+/** The importer for the output of `kubectl get pods -o json`. Each pod is read as one job. */
 export const kubernetes: Importer = {
   format: 'kubernetes',
   title: PODS.title,

@@ -23,30 +23,37 @@ import type { Site } from './site.ts';
 
 const MS_PER_HOUR = 3_600_000;
 
+/** Options of `loadTrace`. IMPORT_OPTIONS explains the inherited import options. */
 export interface LoadOptions extends Partial<ImportOptions> {
-  /** default 'auto': detected from the content */
+  /** format of the trace file; the default, 'auto', detects it from the file's content */
   readonly format?: TraceFormat | 'auto';
-  /** hosts that cells must fit (`oversize` says what happens to those that do not); default: any */
+  /**
+   * Host types of the cluster to simulate. The option `oversize` decides what happens to a cell
+   * that is too large for all of them. Default: the hosts that the import finds, or else no limit.
+   */
   readonly hostTypes?: readonly HostType[] | undefined;
-  /** `name`, `source` and `licence` are used only if the trace file does not state its own */
+  /** the trace's name, if the file states none; default: the file name without its extension */
   readonly name?: string;
+  /** where the trace's data comes from, if the file does not say; printed in reports */
   readonly source?: string;
+  /** the licence of the trace's data, if the file states none */
   readonly licence?: string;
   readonly onProgress?: OnProgress | undefined;
-  /** collects unreadable rows, overriding --bad-rows */
+  /** receives the errors of unreadable rows; by default, --bad-rows decides if they abort */
   readonly faults?: FaultList;
 }
 
+/** The result of `loadTrace`: the trace, the format it was read in, and the import's warnings. */
 export interface LoadedTrace {
   readonly trace: Trace;
   readonly format: TraceFormat;
   /** notes on the data that the import dropped, changed or found suspicious */
   readonly notes: ImportNote[];
-  /** what --gpu-metrics says about the cluster */
+  /** the recorded cluster's servers and GPU models, as found in the --gpu-metrics file */
   readonly site?: Site | undefined;
   /** random seed with which the trace was generated, if the source file states one */
   readonly seed?: number | undefined;
-  /** hosts of the cluster that the trace was recorded on, where the source tells */
+  /** host types of the cluster on which the trace was recorded, if the imported files list them */
   readonly hostTypes?: readonly HostType[] | undefined;
 }
 

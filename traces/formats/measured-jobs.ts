@@ -59,8 +59,9 @@ export async function measureJobs(
       notes.add('jobs-unmeasured', 'jobs without samples, weighed as if always busy', `"${id}"`);
       unmeasured += gpuMillis * jobs.cells.durationMs[jobs.sessions.firstCell[job]!]!;
     }
-    // Skip jobs whose samples an earlier attempt took, and jobs that request no GPU. The DCGM
-    // exporter's pod is such a job, but Prometheus labels all unassigned GPUs with it.
+    // Skip a requeued job whose GPU samples were already imported with its first attempt. Also skip
+    // jobs that request no GPU: the DCGM exporter's own pod is one, and would otherwise get the
+    // samples of all unassigned GPUs, which Prometheus labels with that pod.
     if (gpuMillis === 0 || isUsed[order[0]!] === 1) continue;
     const user = jobs.users[jobs.sessions.user[job]!]!;
     for (const [part, own] of splitAtGaps(order, time, GAP_SAMPLES * intervalMs).entries()) {
@@ -79,8 +80,8 @@ export async function measureJobs(
         (owners.slice(1, 4).join(', ') || 'no job'),
       `Expected the same days in both files, and ${expected}.`,
     );
-  // Compute the GPU-hour shares of the job log's import notes now, so that they refer to the hours
-  // for which jobs held GPUs, not to the measured busy hours.
+  // Warnings about the job log state what share of the GPU-hours they affect. Compute these shares
+  // now, from the hours for which jobs held GPUs; the returned trace has only busy hours.
   notes.weigh(jobs);
   notes.concerns('jobs-unmeasured', 'dropped', unmeasured);
   const surveyed = noteUnclaimed(context, use, isUsed, 'jobs');

@@ -32,7 +32,8 @@ const TABLES = [SESSIONS_FILE, CELLS_FILE] as const;
 const MOST_INDEX = 0xfffffffe;
 
 /**
- * Reads a native folder: from its binary columns if they match the CSV files, else from the CSV.
+ * Reads a trace folder in NotebookOS' own format. Uses the fast binary copy, columns.bin, if it is
+ * up to date, and otherwise parses sessions.csv and cells.csv.
  */
 async function read(context: ImportContext): Promise<Imported> {
   const header = readNativeHeader(context.path);
@@ -74,8 +75,9 @@ async function readBinary(
 }
 
 /**
- * Whether the CSV files match trace.json. They are hashed only if they are newer than the binary
- * columns, which can result from an edit or from copying the folder.
+ * Whether sessions.csv and cells.csv still have the sizes and checksums listed in trace.json. A
+ * checksum is computed only for a file modified after columns.bin (`writtenMs`), as after an edit
+ * or a copy of the folder.
  */
 async function tablesUnchanged(
   folder: string,
@@ -104,9 +106,9 @@ export async function fileSum(path: string, onProgress?: OnProgress): Promise<Fi
 }
 
 /**
- * Reads the two CSV files and compares them with the counts, sums and hash of trace.json, as far as
- * it has them.
- * @throws NbosError file-corrupt where they differ, and as `readTable`
+ * Reads a trace from sessions.csv and cells.csv, and verifies it against any row counts and
+ * checksums listed in trace.json.
+ * @throws NbosError file-corrupt on a mismatch, and the errors of `readTable`
  */
 export async function readNativeTables(
   context: ImportContext,
@@ -178,7 +180,10 @@ function readSession(row: TableRow, builder: TraceBuilder, notes: NoteList, plai
   builder.addSession({ id, startMs, endMs, gpuType, user, ...(shape ? { shape } : {}) });
 }
 
-/** Reads rows whose first columns are those of a native cells.csv; the last five may be absent. */
+/**
+ * Returns a function that adds one row of cells.csv to `builder` as a cell. The row's columns must
+ * be in the order of NATIVE_CELL_COLUMNS; those after `vram_mb` are optional.
+ */
 export function cellReader(
   builder: TraceBuilder,
   notes: NoteList,
@@ -235,6 +240,7 @@ function isGiven(row: TableRow, c: number): boolean {
   return c < row.names.length && !row.isEmpty(c);
 }
 
+/** The importer for NotebookOS' own trace folders, which `writeNativeTrace` writes. */
 export const native: Importer = {
   format: 'native',
   title: 'a folder with trace.json, sessions.csv and cells.csv',

@@ -54,4 +54,5 @@ export async function readOpenbNodes(path: string): Promise<HostType[]> {
   });
 }
 
+/** The importer for the pod lists of Alibaba's 2023 GPU cluster trace (openb). */
 export const openb: Importer = { ...pods, read };

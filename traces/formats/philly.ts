@@ -96,7 +96,7 @@ function addJob(context: ImportContext, builder: TraceBuilder, job: Json, where:
 function attemptOf(context: ImportContext, attempt: Json, where: string): Attempt | undefined {
   const times = (['start_time', 'end_time'] as const).map((name) => {
     const value = attempt[name];
-    // The log writes Python's None for what did not happen.
+    // The log has "None" or no value for the time of an attempt that never started or ended.
     if (value === null || value === undefined || value === 'None' || value === '') return undefined;
     const ms = parseInstant(String(value));
     if (!(ms >= 0)) badMember(`${where}.${name}`, value, 'a time such as 2017-10-09 07:01:55');
@@ -134,6 +134,7 @@ function isJobLog({ headers }: Head): boolean {
   );
 }
 
+/** The importer for Microsoft's Philly trace, as CSV or as the original JSON job log. */
 export const philly: Importer = {
   ...table,
   tells: (head) => isJobLog(head) || table.tells!(head),

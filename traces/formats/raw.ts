@@ -21,8 +21,8 @@ const MOST_VALUE = 1e18;
 
 /**
  * Imports pods' utilisation samples, as exported by a monitoring system. A session ends after a
- * long gap in both GPU and CPU samples. CPU and memory values have no unit and are ignored: a
- * session claims the default share for the GPUs seen in its samples.
+ * long gap in both GPU and CPU samples. The CPU and memory values have no unit, so each session
+ * instead requests the default CPU and memory for its number of GPUs.
  */
 async function read(context: ImportContext): Promise<Imported> {
   const { options, notes, path, faults } = context;
@@ -150,6 +150,7 @@ function addPod(builder: TraceBuilder, options: ImportOptions, pod: Pod): void {
   if (startMs >= 0) close();
 }
 
+/** The importer for a folder of GPU, CPU and memory utilisation samples. */
 export const raw: Importer = {
   format: 'raw',
   title: 'a folder of utilisation samples: gpu.csv, cpu.csv, memory.csv',

@@ -112,6 +112,7 @@ async function readCells(
     builder.setSessionEnd(session, endMs + (open === undefined ? options.endPadMs : 0));
 }
 
+/** The importer that turns the result folder of an earlier run back into a trace. */
 export const run: Importer = {
   format: 'run',
   title: 'a run folder, or its cells.csv',

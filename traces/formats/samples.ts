@@ -15,7 +15,9 @@ export class Samples {
   readonly gpu = shorts();
   readonly value = floats();
 
-  /** For each pod the positions of its samples, in order of time and GPU. */
+  /**
+   * Groups the samples by pod: returns each pod's sample indexes, sorted by time and then by GPU.
+   */
   byPod(pods: number): Uint32Array[] {
     const count = this.pod.length;
     const first = new Uint32Array(pods + 1);
@@ -100,9 +102,10 @@ export function intervalOf(
   return step;
 }
 
+/** The GPU utilisation samples from which `addSampledSession` builds one session. */
 export interface Sampled {
   readonly samples: Samples;
-  /** positions of the session's GPU samples, in order of time */
+  /** indexes into `samples` of this session's GPU samples, sorted by time */
   readonly own: Uint32Array;
   readonly intervalMs: number;
   /** for each sample: the fraction of the GPU that the session holds; default 1 */
@@ -153,7 +156,10 @@ export function addSampledSession(
     busy.clear();
     sum = count = 0;
   };
-  /** time of the first sample after the last active one; the cell ends there if the gap is long */
+  /**
+   * Time of the first sample after the latest busy GPU sample; -1 if there is none yet. The current
+   * cell ends at that time if the GPUs stay idle.
+   */
   let firstIdle = -1;
   const endOf = (): number => {
     const due = lastActive + Math.round(intervalMs);

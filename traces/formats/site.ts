@@ -19,10 +19,10 @@ export interface Site {
   readonly intervalMs: number;
 }
 
-/** Returns the value of a label of one series, or ''. */
+/** Looks up a label of one Prometheus time series by name; returns '' if the label is absent. */
 export type Labels = (name: string) => string;
 
-/** Collects the facts of a `Site` from DCGM's series. */
+/** Collects a cluster's server sizes, GPU models and GPU memory use from DCGM time series. */
 export class SiteSurvey {
   /**
    * Server name by GPU id. Keying by GPU counts each GPU once, even if its `Hostname` label names

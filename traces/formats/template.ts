@@ -208,6 +208,7 @@ function quantity(
   return value;
 }
 
+/** The importer for NotebookOS' workload JSON, which lists sessions and their trainings. */
 export const template: Importer = {
   format: 'template',
   title: "NotebookOS' workload JSON, both dialects",

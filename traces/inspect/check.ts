@@ -21,8 +21,9 @@ export interface Finding extends ImportNote {
   readonly hint?: string;
 }
 
+/** The result of `checkTrace`: whether the trace is usable, and all its errors and warnings. */
 export interface CheckResult {
-  /** true if there are no errors */
+  /** true if checking the trace found no errors; warnings do not count */
   readonly usable: boolean;
   readonly findings: readonly Finding[];
   /** the loaded trace; undefined if the file could not be read */
@@ -32,7 +33,10 @@ export interface CheckResult {
 /** The cluster to check a trace against. Without `hosts`, only the size of a host is checked. */
 export type CheckedCluster = Pick<ClusterSize, 'gpusPerHost'> & {
   readonly hosts?: number | undefined;
-  /** fits the trace to the hosts as a run does, with notes; throws where a run would refuse it */
+  /**
+   * Adapts the trace to the cluster's hosts as a simulation would, and reports the affected cells
+   * in `notes`. Throws if a simulation would reject the trace.
+   */
   readonly fit?: (loaded: LoadedTrace, notes: NoteList) => Trace;
 };
 
@@ -163,7 +167,8 @@ function oddities(trace: Trace): Finding[] {
 }
 
 /**
- * Codes of whole-trace warnings to omit, because `oddities` checks cell by cell, with locations.
+ * Codes of the `warningsOf` warnings that `checkTrace` omits as duplicates: its other checks report
+ * the same problems, with the location of the first affected cell.
  */
 const COUNTED = ['time-backwards', 'overlap', 'duplicate-cells'];
 

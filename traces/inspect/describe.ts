@@ -20,10 +20,11 @@ export type { ClusterSize, TraceWarning } from './suspicions.ts';
 /** Probabilities of the quantiles in every distribution, in order. */
 export const DESCRIBED_QUANTILES = [0.05, 0.25, 0.5, 0.75, 0.9, 0.95, 0.99] as const;
 
+/** Summary statistics of one quantity of a trace, such as the duration of its cells. */
 export interface Distribution {
   readonly measure: string;
   readonly unit: string;
-  /** number of values; 0 for time-weighted measures */
+  /** sample size of the distribution; 0 for a quantity measured over time, such as busy GPUs */
   readonly count: number;
   readonly mean: number;
   /** the value at each probability of DESCRIBED_QUANTILES; NaN if there are no values */
@@ -31,6 +32,7 @@ export interface Distribution {
   readonly max: number;
 }
 
+/** A trace's GPU demand relative to the capacity of a given cluster. */
 export interface OfferedLoad extends ClusterSize {
   /** the trace's time-averaged busy GPUs, as a share of the cluster's GPUs */
   readonly busyShare: number;
@@ -49,19 +51,22 @@ export interface Description {
   readonly cells: number;
   readonly hours: number;
   readonly distributions: readonly Distribution[];
-  /** share of the cells by GPU count, ascending */
+  /** for each GPU count, in ascending order: the fraction of the trace's cells that request it */
   readonly gpuShares: readonly { readonly gpus: number; readonly share: number }[];
   /**
    * Among sessions that have cells, the share in which not all cells use the same number of GPUs.
    */
   readonly gpuChangeShare: number;
-  /** share of the run time that the longest 1 % of the cells hold */
+  /** fraction of the trace's total run time that is spent in the longest 1 % of its cells */
   readonly topPercentShare: number;
-  /** variance over mean of submissions by minute, hour and day; 1 is Poisson */
+  /**
+   * Burstiness of the trace: variance over mean of the number of cells submitted per minute, hour
+   * and day. Random (Poisson) arrivals give 1.
+   */
   readonly dispersion: { readonly minute: number; readonly hour: number; readonly day: number };
   /**
-   * Mean minutes between a session's submissions, for each class of sessions by cell count
-   * (SIZE_CLASSES).
+   * Mean minutes between consecutive cell submissions of a session. Has one value for each group of
+   * sessions in SIZE_CLASSES, from those with the fewest cells to those with the most.
    */
   readonly meanGapBySize: readonly number[];
   readonly busyGpuHours: number;

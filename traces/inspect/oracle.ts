@@ -13,8 +13,8 @@ export interface Oracle {
 }
 
 /**
- * Builds the oracle from a trace's own times, never from what a policy made of them. A cell holds
- * its GPUs over [submit, submit + duration / speed). O(n log n) in the number of cells.
+ * Computes a trace's ideal GPU use over time (the oracle), in which no cell ever waits. A cell
+ * holds its GPUs over [submit, submit + duration / speed). O(n log n) in the number of cells.
  */
 export function oracleOf(trace: Trace, speed = 1): Oracle {
   const { count, submitMs, durationMs, shape } = trace.cells;
@@ -83,7 +83,7 @@ function merge(starts: Float64Array, ends: Float64Array, counts: readonly number
   return { timesMs: times.slice(0, kept), gpuMillis: sums.slice(0, kept) };
 }
 
-/** Milli-GPUs in use at `atMs`. */
+/** Thousandths of a GPU that would be in use at time `atMs` if no cell ever waited. */
 export function oracleAt(oracle: Oracle, atMs: number): number {
   const i = lastAtOrBefore(oracle.timesMs, atMs);
   return i < 0 ? 0 : oracle.gpuMillis[i]!;
@@ -102,7 +102,7 @@ export function oracleHostGpuMs(oracle: Oracle, untilMs: number, gpusPerHost: nu
   return integrate(oracle, untilMs, (gpuMillis) => wholeHostGpus(gpuMillis, gpusPerHost));
 }
 
-/** GPUs of the whole hosts that `gpuMillis` milli-GPUs need. */
+/** Rounds a demand in thousandths of a GPU up to whole hosts, and returns their number of GPUs. */
 export function wholeHostGpus(gpuMillis: number, gpusPerHost: number): number {
   return Math.ceil(gpuMillis / (1000 * gpusPerHost)) * gpusPerHost;
 }

@@ -7,6 +7,7 @@ export interface ClusterSize {
   readonly gpusPerHost: number;
 }
 
+/** A warning that a trace looks wrong as a whole, or does not fit the cluster. */
 export interface TraceWarning {
   readonly code:
     | 'time-backwards'
@@ -25,7 +26,10 @@ export interface TraceWarning {
 const SECOND_MS = 1_000;
 /** A user or session needs at least this many submissions to be reported as cron-like. */
 const LEAST_SUBMISSIONS = 100;
-/** Minimum share of submissions that are followed by another exactly one period later. */
+/**
+ * A user or session is reported as cron-like only if at least this fraction of its cell submissions
+ * are followed by another one after the same fixed interval.
+ */
 const PERIODIC_SHARE = 0.5;
 /**
  * To be cron-like, a user or session must have this many times more submissions one period apart
@@ -101,7 +105,7 @@ function duplicateSessionWarnings({ sessions, cells }: Trace): TraceWarning[] {
   return copies === 0 ? [] : [{ code: 'duplicate-sessions', message }];
 }
 
-/** Sources (users where the trace names them, else sessions) that submit like clockwork. */
+/** Warns of users or sessions that submit cells at fixed intervals, as cron jobs do. */
 function cronWarnings(trace: Trace): TraceWarning[] {
   const found: string[] = [];
   for (const [name, submits] of sourcesOf(trace)) {
@@ -118,7 +122,7 @@ function cronWarnings(trace: Trace): TraceWarning[] {
 
 function* sourcesOf(trace: Trace): Generator<[string, Float64Array]> {
   const { sessions, cells, users } = trace;
-  // If jobs have no owners, treat the whole trace as one source.
+  // If the trace lists jobs without user names, test all its submit times together for a period.
   if (users.length === 1 && cells.jobs === undefined && jobNames(trace) !== undefined) {
     if (cells.count >= LEAST_SUBMISSIONS) yield ['the trace', cells.submitMs.slice().sort()];
     return;

@@ -6,6 +6,7 @@ import { NameList, Renumbering, SeenOnce, ShapeList } from './interning.ts';
 import type { Trace } from './trace.ts';
 import { validate } from './validate.ts';
 
+/** One notebook session, as passed to `TraceBuilder.addSession`. */
 export interface SessionInput {
   readonly id: string;
   readonly startMs: number;
@@ -18,8 +19,9 @@ export interface SessionInput {
   readonly user?: string;
 }
 
+/** One execution of a notebook cell, as passed to `TraceBuilder.addCell`. */
 export interface CellInput {
-  /** what `addSession` returned */
+  /** handle of the cell's session, as returned by `TraceBuilder.addSession` */
   readonly session: number;
   readonly submitMs: number;
   readonly durationMs: number;
@@ -30,8 +32,9 @@ export interface CellInput {
   readonly dataset?: string;
   readonly stateBytes?: number;
   /**
-   * Position within the session; give it for all cells or for none. With indexes, cells are ordered
-   * by index and their times must not decrease. Without, they are ordered by submission.
+   * The cell's position within its session; set it for all cells or for none. If it is set, cells
+   * are ordered by it and their submit times must not decrease. Otherwise they are ordered by
+   * submit time.
    */
   readonly index?: number;
   /** the job's name in the source file, if it differs from the session id */
@@ -60,19 +63,21 @@ export interface JobColumns {
   readonly dueInMs?: readonly number[];
 }
 
+/** A dictionary-encoded column: its distinct values, and for each row the index of its value. */
 export interface NumberedColumn<V> {
   readonly values: readonly V[];
-  /** indexes into `values`; missing entries at the end count as 0 */
+  /** for each row, the index of its value in `values`; rows beyond this array's end use index 0 */
   readonly numbers: Uint32Array;
 }
 
+/** The name, origin and time span of a trace, as passed to `TraceBuilder.build`. */
 export interface TraceMeta {
   readonly name: string;
   readonly source: string;
   readonly licence?: string;
   /** end of the trace; default the last session's end */
   readonly endMs?: number;
-  /** offset already subtracted from the source's times; default 0 */
+  /** ms that the caller has already subtracted from the source file's timestamps; default 0 */
   readonly originMs?: number;
   /** shift all times so that the first session opens at 0 */
   readonly rebase?: boolean;
@@ -85,13 +90,13 @@ const MOST_SHORT = 0xffff;
 const MOST_WORD = 0xffffffff;
 
 /**
- * Collects sessions and cells in any order, as columns, and makes a `Trace` of them: sessions by
- * (start, id), cells by session, names and shapes numbered by first use. Equal content gives an
- * equal trace, and an equal hash, whatever the order of the calls. Use it once.
+ * Builds a `Trace` from sessions and cells that are added in any order. It sorts sessions by start
+ * time and id, and groups cells by session, so equal content always gives the same trace and hash.
+ * A builder can build only one trace.
  */
 export class TraceBuilder {
   readonly #ids: string[] = [];
-  /** handles by session id, built on first use */
+  /** maps each session id to the number that `addSession` returned; built on the first lookup */
   #handles: Map<string, number> | undefined;
   readonly #seen = new SeenOnce();
   readonly #start = floats();
@@ -107,7 +112,7 @@ export class TraceBuilder {
   readonly #utilization = bytes();
   readonly #model = shorts();
   readonly #dataset = shorts();
-  /** each cell's `stateBytes`; the array stays empty until some cell has that field */
+  /** size in bytes of the session's state after each cell; empty until some cell gives a size */
   readonly #state = floats();
   readonly #index = words();
   readonly #jobs = new RareColumn<string>('');
@@ -128,7 +133,11 @@ export class TraceBuilder {
     return this.#submit.length;
   }
 
-  /** @returns a handle for `addCell`. @throws NbosError trace-duplicate for an id seen before */
+  /**
+   * Adds a notebook session.
+   * @returns the number (handle) by which `addCell` refers to the session
+   * @throws NbosError trace-duplicate for an id seen before
+   */
   addSession(s: SessionInput): number {
     if (this.#seen.seen(s.id))
       throw new NbosError('trace-duplicate', `session "${s.id}" exists twice`, 'Keep one of them.');
@@ -143,7 +152,7 @@ export class TraceBuilder {
     return handle;
   }
 
-  /** The handle of a session, or undefined. */
+  /** Looks up the number that `addSession` returned for this session id; undefined if unknown. */
   sessionOf(id: string): number | undefined {
     this.#handles ??= new Map(this.#ids.map((each, handle) => [each, handle]));
     return this.#handles.get(id);
@@ -224,6 +233,7 @@ export class TraceBuilder {
   }
 
   /**
+   * Sorts and validates the added sessions and cells, and returns the finished trace.
    * @throws NbosError trace-empty without any session; trace-bad-value for a time that is not a
    * whole number of ms from 0 on; trace-order for a session that closes before it opens, a cell
    * outside its session, and time running backwards; trace-duplicate for equal cell indexes
@@ -292,7 +302,11 @@ export class TraceBuilder {
     return sorted >= ids.length ? undefined : Uint32Array.from(ids.keys()).sort(compare);
   }
 
-  /** Fills `firstCell`. Returns the permutation that sorts the cells, or undefined if sorted. */
+  /**
+   * Returns the permutation that sorts the cells by session and then within each session, or
+   * undefined if they are already sorted. Writes the index of each session's first cell to
+   * `firstCell`.
+   */
   #cellOrder(ofSessions: Uint32Array | undefined, firstCell: Uint32Array): Uint32Array | undefined {
     const count = this.#submit.length;
     const session = this.#session.data;

@@ -11,10 +11,10 @@ export const COLUMNS_VERSION = 1;
  */
 const PREFIX_BYTES = 16;
 const READ_BYTES = 16 << 20;
-/** Sanity limit: far above any real header, but below what a corrupt length could claim. */
+/** Largest accepted size of the JSON header in columns.bin. A larger size means corruption. */
 const MAX_HEADER_BYTES = 1 << 30;
 
-/** The trace's fields other than typed arrays. Their JSON is the start of the hashed data. */
+/** The JSON header of columns.bin: the trace's data that is not stored in typed arrays. */
 interface Header {
   readonly endMs: number;
   readonly sessions: number;
@@ -52,7 +52,10 @@ function headerBytes(trace: Hashed): Buffer {
   return Buffer.concat([text, Buffer.alloc((8 - (text.length % 8)) % 8, ' ')]);
 }
 
-/** The columns in file order: widest first, so that each is aligned. */
+/**
+ * A trace's typed arrays in the order in which columns.bin stores them. Arrays with larger elements
+ * come first, so that every array starts at an aligned offset.
+ */
 function columnsOf({ sessions, cells }: Pick<Trace, 'sessions' | 'cells'>) {
   return [
     sessions.startMs,
@@ -98,8 +101,8 @@ export function traceHash(trace: Hashed): string {
 export type TraceColumns = Omit<Trace, 'name' | 'source' | 'licence' | 'originMs'>;
 
 /**
- * Reads a binary columns file; the arrays are views of the one buffer read. `hash` is computed from
- * what was read: the caller compares it with the one it trusts.
+ * Reads a trace's columns.bin. The returned arrays are views of one buffer. The returned `hash` is
+ * computed from the bytes read, so that the caller can detect a damaged or outdated file.
  * @throws NbosError file-corrupt, format-version
  */
 export function readColumnsFile(

@@ -7,18 +7,19 @@ export interface SessionTimes {
   readonly endMs?: number;
 }
 
-/** What differs in the copy of a session; everything left out stays as it is. */
+/** Changes to apply when copying a session. Omitted fields keep the original session's values. */
 export interface SessionChange extends SessionTimes {
   readonly id?: string;
   readonly user?: string;
-  /** the copy keeps the cells in [from, to), which are indexes into the trace's cells */
+  /** index in `trace.cells` of the first cell to copy; default: the session's first cell */
   readonly from?: number;
+  /** index in `trace.cells` just after the last cell to copy; default: copy to the session's end */
   readonly to?: number;
   /** returns true for a cell between `from` and `to` that the copy leaves out */
   readonly skips?: (cell: number) => boolean;
-  /** new submission time of a cell of the trace */
+  /** returns the submit time for the copy of a cell, given its index in the original trace */
   readonly submitMs?: (cell: number) => number;
-  /** new run time of a cell of the trace */
+  /** returns the run time for the copy of a cell, given its index in the original trace */
   readonly durationMs?: (cell: number) => number;
   /**
    * Keep the session's resource request even if the copied cells need less. Defaults to true if
@@ -27,7 +28,7 @@ export interface SessionChange extends SessionTimes {
   readonly keepShape?: boolean;
 }
 
-/** Converts cell `c` of a trace into a builder's input for `session`. */
+/** Returns cell `c` of a trace as an argument for `TraceBuilder.addCell`, assigned to `session`. */
 export function cellOf(trace: Trace, c: number, session: number): CellInput {
   const { cells, shapes, models, datasets } = trace;
   return {

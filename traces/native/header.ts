@@ -40,8 +40,9 @@ export const NATIVE_CELL_COLUMNS = [
 
 /** An optional column of cells.csv, present only if jobs have their own names. */
 export const JOB_COLUMN = 'job_id';
-/** Optional columns, present only if jobs have priorities or deadlines. */
+/** An optional column of cells.csv, present only if some cell has a priority. */
 export const PRIORITY_COLUMN = 'priority';
+/** An optional column of cells.csv: the time from a cell's submission to its deadline. */
 export const DUE_COLUMN = 'due_in_ms';
 
 export interface FileSum {
@@ -59,11 +60,11 @@ export interface NativeHeader {
   readonly time_unit?: 'ms';
   readonly seed?: number | null;
   readonly end_ms?: number;
-  /** offset subtracted from the source's times */
+  /** ms subtracted from the original file's timestamps on import; add it to restore them */
   readonly origin_ms?: number;
   readonly escapes_formulas?: boolean;
   readonly counts?: { readonly sessions: number; readonly cells: number };
-  /** `hash` of the trace: SHA-256 over its columns */
+  /** SHA-256 of the trace's sessions and cells, used to detect damaged or edited files */
   readonly hash?: string;
   readonly files?: Partial<Readonly<Record<typeof SESSIONS_FILE | typeof CELLS_FILE, FileSum>>>;
   /** notes on the GPU work that the original import left out, clipped or estimated */

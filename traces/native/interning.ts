@@ -5,7 +5,7 @@ import type { ResourceVector } from '../../core/state/resources.ts';
 /** Slots in the cache of recently seen names. Must be a power of 2, because hashes are masked. */
 const RECENT_NAMES = 1 << 14;
 
-/** Numbers each distinct name; 0 is '' (not given). */
+/** Interns strings: assigns each distinct name an index into `names`. Index 0 is '' (not given). */
 export class NameList {
   readonly names: string[] = [''];
   readonly #numbers = new Map<string, number>([['', 0]]);
@@ -15,15 +15,18 @@ export class NameList {
   readonly #most: number;
 
   /**
-   * @param what the kind of names, for the error message
-   * @param most the column's capacity
+   * @param what plural noun for the names, such as 'users', used in the error message
+   * @param most maximum number of distinct names, including the empty name
    */
   constructor(what: string, most: number) {
     this.#what = what;
     this.#most = most;
   }
 
-  /** @throws NbosError trace-bad-value when there are too many distinct names */
+  /**
+   * Returns the index of `name` in `names`, adding the name if it is new.
+   * @throws NbosError trace-bad-value when there are too many distinct names
+   */
   numberOf(name: string): number {
     const known = this.#numbers.get(name);
     if (known !== undefined) return known;
@@ -60,14 +63,14 @@ function isWritten(name: string, buffer: Buffer, start: number, end: number): bo
   return true;
 }
 
-/** Numbers each distinct resource vector, from 0. */
+/** Interns resource requests (CPU, memory, GPUs, VRAM): each distinct request gets an index. */
 export class ShapeList {
   readonly shapes: Readonly<ResourceVector>[] = [];
   readonly #byHash = new Map<number, number[]>();
   #last = -1;
 
   numberOf(v: Readonly<ResourceVector>): number {
-    // Fast path: consecutive rows usually have the same shape.
+    // Fast path: consecutive rows of a trace usually request the same resources.
     if (this.#last >= 0 && sameShape(this.shapes[this.#last]!, v)) return this.#last;
     const hash = hash4(v.cpuMillis, v.memoryMb, v.gpuMillis, v.vramMb);
     let numbers = this.#byHash.get(hash);
@@ -121,11 +124,14 @@ const MOST_DIGITS = 7;
 const DIGIT_0 = 48;
 
 /**
- * A compact set of names. Most names are a number with an optional prefix such as `job-`, and these
- * take one bit each.
+ * A memory-efficient set for detecting duplicate job or session ids. Most ids are a number with an
+ * optional prefix such as `job-`, and such an id takes only one bit.
  */
 export class SeenOnce {
-  /** one bit set of numbers for each combination of prefix and digit count */
+  /**
+   * The ids seen so far, as one bit set for each prefix and number of digits. For example,
+   * `job-042` sets bit 42 in the set for the prefix `job-` and three digits.
+   */
   readonly #numbers: { readonly prefix: string; readonly digits: number; bits: Uint32Array }[] = [];
   readonly #others = new Set<string>();
 

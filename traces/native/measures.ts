@@ -6,7 +6,7 @@ const MINUTE_MS = 60_000;
 
 /** Times between the cells of one session, ms, in the order of the cells. */
 export interface GapColumns {
-  /** submission to next submission */
+  /** time from each cell's submission to the submission of the next cell in the same session */
   readonly gapMs: Float64Array;
   /** from a cell's end (submission + duration) to the next submission; negative if cells overlap */
   readonly thinkMs: Float64Array;
@@ -48,7 +48,7 @@ export function busyShares(trace: Trace): Float64Array {
   return shares.subarray(0, used);
 }
 
-/** GPU-ms up to the trace's end: what sessions reserve while open, and what their cells use. */
+/** A trace's total GPU time in GPUs × ms: reserved by open sessions, and used by running cells. */
 export interface GpuTime {
   readonly reservedGpuMs: number;
   readonly busyGpuMs: number;
@@ -152,7 +152,7 @@ export function dispersionOf(trace: Trace, binMs: number): number {
   return bins > 1 && mean > 0 ? squares / (bins - 1) / mean : Number.NaN;
 }
 
-/** Share of all run time that the longest 1 % of the cells hold. */
+/** The fraction of a trace's total run time that is spent in the longest 1 % of its cells. */
 export function topPercentShare(trace: Trace): number {
   const sorted = sortedCopy(trace.cells.durationMs);
   let all = 0;
@@ -184,12 +184,15 @@ export function gpuChangeShare(trace: Trace): number {
   return changing / counted;
 }
 
-/** Quantiles that divide sessions into classes by cell count. */
+/**
+ * Boundaries for grouping sessions by their number of cells, as quantiles. The first group is the
+ * smallest 25 % of the sessions, and the last is the largest 10 %.
+ */
 export const SIZE_CLASSES = [0, 0.25, 0.5, 0.75, 0.9, 1] as const;
 
 /**
- * Mean minutes between a session's submissions, for each class of sessions by cell count
- * (SIZE_CLASSES). The class with the fewest cells comes first.
+ * Mean minutes between consecutive cell submissions of a session. Returns one value for each group
+ * of sessions in SIZE_CLASSES, from those with the fewest cells to those with the most.
  */
 export function meanGapBySize(trace: Trace): number[] {
   const { sessions, cells } = trace;

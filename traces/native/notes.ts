@@ -2,7 +2,10 @@ import { shortNumber } from '../files/text-table.ts';
 import type { ImportNote, Trace } from './trace.ts';
 
 const GPU_MILLI_MS_PER_HOUR = 3_600_000_000;
-/** Once a list has this many notes, `addForName` stops adding a separate note for each new name. */
+/**
+ * Once an import has this many distinct warnings, warnings about further GPU resource or label
+ * names are merged instead of being listed name by name.
+ */
 const MOST_NOTES = 50;
 
 /**
@@ -34,7 +37,10 @@ export function noteText({ code, message, count, first }: ImportNote): string {
   return `${code}: ${message}${places}`;
 }
 
-/** Whether the text of a note gives a share of the GPU-hours. Such notes come before all else. */
+/**
+ * Whether an import warning says that some share of the trace's GPU-hours was dropped or changed.
+ * Reports show such warnings prominently.
+ */
 export function isAboutWork(text: string): boolean {
   return / % of the GPU-hours \(/.test(text);
 }
@@ -56,11 +62,20 @@ export function percentText(share: number): string {
 
 type Note = Omit<ImportNote, 'code' | 'count'> & { count: number };
 
-/** Counts what an importer dropped, changed or found odd; one note for each code. */
+/**
+ * Collects the warnings (notes) of a trace import about data that was dropped, changed or looks
+ * wrong. Warnings with the same code are merged and counted.
+ */
 export class NoteList {
-  /** notes keyed by their code, or by "code name" if `addForName` added them */
+  /**
+   * The import warnings so far, keyed by warning code. A warning about one particular name, such as
+   * a GPU resource, is keyed by the code, a space and that name.
+   */
   readonly #notes = new Map<string, Note>();
-  /** GPU time affected, by note code; `weigh` moves it into the notes as shares of the total */
+  /**
+   * The GPU time that each import warning affects, by warning code. `weigh` later writes these
+   * amounts into the warnings' messages, as percentages of all GPU-hours.
+   */
   readonly #changes = new Map<string, ChangedWork>();
 
   /**
@@ -74,8 +89,8 @@ export class NoteList {
   }
 
   /**
-   * Like `add`, but keeps a separate note for each `name`, whose text is the name and then
-   * `message`.
+   * Counts an import warning about one particular name, such as an unknown GPU resource. Each name
+   * gets its own warning, whose text is the quoted name followed by `message`.
    */
   addForName(code: string, name: string, message: string, first: string): void {
     const shown = JSON.stringify(name.slice(0, 80));
@@ -95,7 +110,10 @@ export class NoteList {
     this.add(code, message, '');
   }
 
-  /** Like `add`, but builds the location string only for the first occurrence. */
+  /**
+   * Counts an import warning about column `c` of a table row. For speed, the location
+   * (file:line:column) is formatted only for the warning's first occurrence.
+   */
   at(code: string, message: string, row: { where(c: number): string }, c: number): void {
     const note = this.#notes.get(code);
     if (note === undefined) this.#notes.set(code, { message, count: 1, first: row.where(c) });
@@ -107,15 +125,18 @@ export class NoteList {
     this.#notes.set(code, note);
   }
 
-  /** Records how much work the note with this code affects, if there is such a note. */
+  /**
+   * Records how much GPU time the import warning `code` affects, and how (for example, 'dropped').
+   * Does nothing if that warning was never added.
+   */
   concerns(code: string, change: ChangedWork['change'], amount: ChangedWork['amount']): void {
     const note = this.#notes.get(code);
     if (note !== undefined) this.#changes.set(code, { change, what: note.message, amount });
   }
 
   /**
-   * Adds to each note passed to `concerns` the share of the source's GPU-hours that it affects.
-   * `kept` is the trace that the import produced.
+   * Rewrites each import warning that affects GPU time (see `concerns`) to state its percentage of
+   * the source file's GPU-hours. `kept` is the trace that the import produced.
    */
   weigh(kept: Trace): void {
     if (this.#changes.size === 0) return;

@@ -2,8 +2,8 @@ const RADIX_BITS = 16;
 const RADIX = 1 << RADIX_BITS;
 
 /**
- * Puts `items` in the order of their times, which are whole numbers from 0 on; items of one time
- * keep their order. A radix sort: linear in their number, and free where they lie in order already.
+ * Sorts the indexes in `items` by `times[index]`, which must be non-negative integers. This is a
+ * stable radix sort, so it takes linear time. Already sorted input is returned as is.
  */
 export function sortByTime(items: Uint32Array, times: Float64Array): Uint32Array {
   let last = 0;

@@ -6,6 +6,7 @@ import { cellOf } from './copy.ts';
 import { type NoteList, percentText, workOf } from './notes.ts';
 import type { Trace } from './trace.ts';
 
+/** What to do with a cell that needs more resources than any host has; see `fitToHosts`. */
 export type OversizePolicy = 'error' | 'drop' | 'clip' | 'spread';
 
 const MILLIS = 1_000;
@@ -13,11 +14,13 @@ const MILLIS = 1_000;
 type Shape = Readonly<ResourceVector>;
 
 /**
- * Makes every cell and session fit the largest host by rejecting, dropping or clipping it, and
- * notes the cells and GPU-hours affected. Returns the same trace if everything fits. A session is
- * dropped if all its cells are; an oversized session claim is reduced to what its remaining cells
- * need. Under 'error' and 'spread', shapes that `spreads` accepts are kept; 'spread' drops the
- * rest.
+ * Handles cells and sessions that need more resources than any host has. `policy` 'error' throws,
+ * 'drop' and 'spread' remove such cells, and 'clip' shrinks their requests to the largest host.
+ * Under 'error' and 'spread', a request is kept if `spreads` says that it can span several hosts.
+ *
+ * A session is removed if all its cells are; an oversized session request is reduced to what the
+ * remaining cells need. Reports the affected cells and GPU-hours in `notes`. Returns the same trace
+ * if everything fits.
  * @throws NbosError trace-oversize under 'error'
  */
 export function fitToHosts(

@@ -18,10 +18,10 @@ export function sessionsByUser({ sessions }: Trace): number[][] {
 }
 
 /**
- * A trace of `count` users, each drawn from those of `trace` with all their sessions. Each is
- * shifted in time, so that copies of one user do not all work at the same moment; what passes the
- * end comes round to the start. A trace of a week or more is shifted by whole days, which keeps the
- * hours at which people work. With the same seed, a larger population contains the smaller one.
+ * Builds a trace of `count` users, each a copy of a randomly chosen user of `trace`. Each copy is
+ * shifted by a random time, so that copies of one user do not all work at once; sessions shifted
+ * past the trace's end wrap around to its start. In a trace of a week or more, shifts are whole
+ * days, which preserves working hours. With the same seed, a larger `count` only adds users.
  */
 export function population(trace: Trace, count: number, seed: number): Trace {
   const uniform = streamOf(seed, 'population');

@@ -8,7 +8,7 @@ import type { Trace } from './trace.ts';
 
 const MINUTE_MS = 60_000;
 const HOUR_MS = 3_600_000;
-/** After a split, a session opens this long before its first cell, as in the importer. */
+/** When a session is split, each later part opens this long before its first cell by default. */
 const START_PAD_MS = 2 * MINUTE_MS;
 
 /**
@@ -31,15 +31,16 @@ export function windowOf(trace: Trace, fromMs: number, toMs: number, begun: Begu
   return copyWindow(trace, fromMs, toMs, sessionsOpenIn(trace, fromMs, toMs), begun);
 }
 
-/** What becomes of the cells that began before a window and still run in it. */
+/** Whether a time window cut from a trace includes the cells already running at its start. */
 type Begun = 'kept' | 'dropped';
 
+/** Options of `sample`: which time window to cut from a trace, and how many sessions to keep. */
 export interface SampleRequest {
-  /** length of the window; default the whole trace */
+  /** length of the time window to cut from the trace; default: the whole trace */
   readonly windowMs?: number | undefined;
-  /** start of the window; default drawn from the seed, on a whole minute */
+  /** time in the trace at which the window starts; default: a random whole minute */
   readonly fromMs?: number | undefined;
-  /** most GPUs reserved at one moment by the sessions kept; default no limit */
+  /** limit on the GPUs that the sampled sessions may reserve at the same time; default: none */
   readonly peakGpus?: number | undefined;
   readonly seed: number;
   readonly begun?: Begun;
@@ -118,6 +119,7 @@ export function scaleGaps(trace: Trace, factor: number): Trace {
   return copy.build(`think times x ${factor}`);
 }
 
+/** Options of `splitSessions`: where to split a notebook session into shorter sessions. */
 export interface SplitRequest {
   /** split where the session was idle for longer than this; default never */
   readonly gapMs?: number | undefined;

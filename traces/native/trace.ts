@@ -10,23 +10,30 @@ export interface Trace {
   /** where the data comes from, one line; printed in reports */
   readonly source: string;
   readonly licence: string;
-  /** SHA-256 over the columns: the identity of the workload in run.json and in result keys */
+  /** SHA-256 of the sessions and cells. Identifies the workload in run.json and cached results. */
   readonly hash: string;
   /** end of the trace, ms: the last session's end, or the end of the window it was cut to */
   readonly endMs: number;
-  /** offset in ms subtracted from the source's times; add it to restore them */
+  /** ms subtracted from the original file's timestamps; add it to a trace time to restore them */
   readonly originMs: number;
-  /** the distinct resource vectors; `shape` columns index this list */
+  /**
+   * The distinct resource requests (CPU, memory, GPUs, VRAM) of the trace. `sessions.shape` and
+   * `cells.shape` hold indexes into this list.
+   */
   readonly shapes: readonly Readonly<ResourceVector>[];
-  /** distinct names, indexed by the columns `gpuType`, `user`, …; index 0 is '' (not given) */
+  /** distinct GPU type names, which `sessions.gpuType` indexes; index 0 is '' (not given) */
   readonly gpuTypes: readonly string[];
+  /** distinct user names, which `sessions.user` indexes; index 0 is '' (not given) */
   readonly users: readonly string[];
+  /** distinct ML model names, which `cells.model` indexes; index 0 is '' (not given) */
   readonly models: readonly string[];
+  /** distinct data set names, which `cells.dataset` indexes; index 0 is '' (not given) */
   readonly datasets: readonly string[];
   readonly sessions: SessionColumns;
   readonly cells: CellColumns;
 }
 
+/** A trace's notebook sessions as parallel arrays, with one entry per session. */
 export interface SessionColumns {
   readonly count: number;
   readonly ids: readonly string[];
@@ -43,22 +50,26 @@ export interface SessionColumns {
   readonly firstCell: Uint32Array;
 }
 
+/** A trace's cell executions as parallel arrays, with one entry per cell. */
 export interface CellColumns {
   readonly count: number;
   readonly submitMs: Float64Array;
   readonly durationMs: Float64Array;
   readonly shape: Uint32Array;
-  /** mean utilisation of the cell's GPUs, %, 0 … 100; 255 is not given */
+  /** each cell's mean GPU utilisation in percent, 0 … 100; 255 means unknown */
   readonly utilizationPct: Uint8Array;
   readonly model: Uint16Array;
   readonly dataset: Uint16Array;
-  /** bytes of large state that the session holds after this cell; -1 is not given */
+  /** size in bytes of the session's large variables after each cell has run; -1 means unknown */
   readonly stateBytes: Float64Array;
-  /** job names from the source; undefined if it has none besides the session ids */
+  /** each cell's job name in the imported log; undefined if only the session ids name the jobs */
   readonly jobs?: readonly string[] | undefined;
   /** each cell's priority from the source, 0 if not given; undefined if no cell has a priority */
   readonly priority?: readonly number[] | undefined;
-  /** from submission to deadline, ms, -1 where there is none; undefined where no cell has one */
+  /**
+   * Time from each cell's submission to its deadline, or -1 for a cell without a deadline. The
+   * array is undefined if no cell has a deadline.
+   */
   readonly dueInMs?: readonly number[] | undefined;
 }
 
@@ -74,16 +85,18 @@ export function jobNames({ sessions, cells }: Trace): readonly string[] | undefi
   return names;
 }
 
-/** What an importer dropped, changed or found odd: a code, what it means, how often, an example. */
+/**
+ * A warning from a trace import about data that was dropped, changed or looks wrong, with the
+ * number of occurrences and the location of the first.
+ */
 export interface ImportNote {
   readonly code: string;
   readonly message: string;
   readonly count: number;
   /** location of the first occurrence as file:row:column; '' for a note on the whole source */
   readonly first: string;
-  /**
-   * The GPU-hours that were dropped, clipped or estimated; `share` is their fraction of the total.
-   */
+  /** GPU-hours of the jobs or cells that this warning reports as dropped, clipped or estimated */
   readonly gpuHours?: number;
+  /** `gpuHours` as a fraction of all GPU-hours in the imported file */
   readonly share?: number;
 }

@@ -6,7 +6,11 @@ function isTime(ms: number): boolean {
   return ms >= 0 && ms <= Number.MAX_SAFE_INTEGER && ms === Math.floor(ms);
 }
 
-/** @throws NbosError trace-bad-value, trace-order */
+/**
+ * Checks that all times of a trace are whole, non-negative ms, and that each session's cells are
+ * submitted in order while the session is open.
+ * @throws NbosError trace-bad-value, trace-order
+ */
 export function validate({ sessions, cells }: Trace): void {
   for (let s = 0; s < sessions.count; s++) {
     const id = sessions.ids[s]!;

@@ -32,6 +32,7 @@ import type { ImportNote, Trace } from './trace.ts';
 const MILLIS_PER_GPU = 1_000;
 const NO_UTILIZATION = 255;
 
+/** Options of `writeNativeTrace`, which saves a trace as a folder. */
 export interface WriteOptions {
   /** seed that the trace was made with */
   readonly seed?: number | undefined;
@@ -201,7 +202,7 @@ function writeCells(trace: Trace, csv: CsvWriter): void {
   }
 }
 
-/** Cells in the order (submission, session id, index). */
+/** Indexes of all cells, sorted by submit time, then session id, then position in the session. */
 function cellsBySubmission({ sessions, cells }: Trace): Uint32Array {
   const { ids, firstCell, count } = sessions;
   const order = new Uint32Array(cells.count);

@@ -13,13 +13,20 @@ import { headersIn, readHead } from '../tables/header.ts';
 import { readTable, type TableRow } from '../tables/table.ts';
 import { COLUMNS_FROM_VERSION_1, runFromVersion1, withDeprecatedSource } from './run-version-1.ts';
 
-/** Written last: a folder without it is a run that did not finish. */
+/**
+ * The metadata file of a run's result folder. It is written last, so it marks the run as finished.
+ */
 export const RUN_FILE = 'run.json';
 export const RUN_FORMAT = 'nbos-run';
-/** Since version 2, GPU-hours and money count until all work is done, not until the trace ends. */
+/**
+ * Format version of run folders. Since version 2, the GPU-hour and cost totals cover the time until
+ * all work is done; in version 1 they stop when the trace ends.
+ */
 export const RUN_VERSION = 2;
 
-/** The content of run.json: the format's own fields, plus whatever the run recorded. */
+/**
+ * The content of run.json: the format name and version, plus metadata such as policy and options.
+ */
 export interface RunRecord {
   readonly format: typeof RUN_FORMAT;
   readonly version: number;
@@ -33,9 +40,9 @@ export interface CreateOptions {
 }
 
 /**
- * A run folder being written. Each report appears under its name when its writer is closed,
- * run.json when `finish` is called; until then the folder is not a run, and creating it again
- * starts afresh.
+ * Writes the result folder of one simulated or live run. Each CSV report appears when its writer is
+ * closed. `finish` writes run.json, which marks the run as complete; without that file, the next
+ * `create` clears the folder.
  */
 export class RunFolder {
   readonly path: string;
@@ -121,7 +128,8 @@ export class RunFolder {
     try {
       rmdirSync(this.path);
     } catch {
-      // The folder has completed reports. Keep them: without run.json they do not count as a run.
+      // `rmdirSync` fails if some reports were already completed. Leaving them is harmless, because
+      // a folder without run.json is never taken for a finished run.
     }
   }
 }
@@ -165,8 +173,8 @@ function removeIfEmpty(folder: string): void {
 }
 
 /**
- * Reads run.json of a run folder of any version, with its members in their present form. `version`
- * and `config` stay as stored, so `config` lacks the options that were added after the run.
+ * Reads a run folder's run.json, and converts the fields of older format versions to the current
+ * layout. `version` and `config` stay as stored, so `config` lacks options added after the run.
  * @throws NbosError file-not-found, run-incomplete, file-corrupt, format-version
  */
 export function readRun(path: string): RunRecord {
@@ -184,7 +192,7 @@ export function readRun(path: string): RunRecord {
   return (run.version === 1 ? runFromVersion1(run) : run) as RunRecord;
 }
 
-/** A report read back, as columns of equal length. */
+/** One of a run's CSV reports, such as cells.csv, loaded into memory as one array per column. */
 export class ReportTable {
   readonly rows: number;
   readonly #numbers: ReadonlyMap<string, Float64Array>;
@@ -215,8 +223,8 @@ export class ReportTable {
 }
 
 /**
- * Reads a report of any version, compressed or not, as columns. `only` limits the columns. All
- * current columns can be read, and the deprecated ones that the file has.
+ * Loads one CSV report of a run folder, compressed or not, in any format version. `only` names the
+ * columns to load. By default these are all current columns, plus any deprecated ones in the file.
  * @throws NbosError file-not-found, file-corrupt, format-version, trace-bad-header, trace-bad-value
  */
 export async function readReport(
@@ -240,7 +248,7 @@ export async function readReport(
   const fields = sources.map((names) => names.map((source) => required.indexOf(source)));
   const numbers = columns.map((column) => (column.kind === 'text' ? undefined : floats()));
   const texts = columns.map((column) => (column.kind === 'text' ? ([] as string[]) : undefined));
-  // Equal texts share one string: a report repeats few of them many times.
+  // Intern the text fields to save memory: a report repeats a few distinct values many times.
   const interned = new Map<string, string>();
   const { rows } = await readTable(
     path,

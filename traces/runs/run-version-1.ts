@@ -8,11 +8,12 @@ import type { ReportName } from '../../core/record/columns.ts';
  */
 
 /**
- * For each column that version 1 lacks, the stored columns whose maximum gives its value. An empty
- * list means that version 1 did not record the column, which then reads as empty.
+ * How to read current report columns from a run folder of format version 1. Each new column maps to
+ * the old columns whose maximum is its value. An empty list means that version 1 did not record the
+ * value, which then reads as empty.
  *
- * A policy either reserved all GPUs that it allocated, or reserved none and allocated only what it
- * committed. So the larger of the two is exactly what was allocated.
+ * Allocated GPUs are the maximum of two old columns because a policy allocated GPUs either for
+ * whole sessions ("reserved") or only for running cells ("committed").
  */
 export const COLUMNS_FROM_VERSION_1: Readonly<
   Record<ReportName, Readonly<Record<string, readonly string[]>>>
@@ -69,7 +70,8 @@ interface TraceFile {
 const HOUR_MS = 3_600_000;
 
 /**
- * Converts a version 1 source into the current trace description; undefined if it names no file.
+ * Converts the `source` field of a version 1 run.json, which says where the trace came from, to the
+ * current `source.trace`. Undefined if the trace did not come from a file.
  */
 export function traceOfVersion1(source: Version1Source): TraceFile | undefined {
   if (typeof source.path !== 'string') return undefined;
@@ -86,7 +88,10 @@ export function traceOfVersion1(source: Version1Source): TraceFile | undefined {
   };
 }
 
-/** A run.json of version 1 with `source` in the present form. */
+/**
+ * Upgrades a parsed run.json of version 1: converts `source` (the trace's origin) to today's
+ * layout.
+ */
 export function runFromVersion1<Run extends Members>(run: Run): Run {
   const source = (run['source'] ?? {}) as Version1Source;
   const trace = traceOfVersion1(source);
@@ -102,7 +107,10 @@ export const DEPRECATED_RUN_FIELDS = [
   { name: 'source.window', use: 'source.trace.windowHours, fromHours, peakGpus and windowSeed' },
 ] as const;
 
-/** A run.json to be written, with `DEPRECATED_RUN_FIELDS` where its trace came from a file. */
+/**
+ * Adds the deprecated fields `source.path`, `source.import` and `source.window` to the content of a
+ * new run.json, for older programs. Does nothing unless the run's trace came from a file.
+ */
 export function withDeprecatedSource(run: Members): Members {
   const source = run['source'] as { readonly trace?: TraceFile } | undefined;
   if (source?.trace?.path === undefined) return run;

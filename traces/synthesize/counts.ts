@@ -3,8 +3,9 @@ import type { Uniform } from '../draws.ts';
 import type { Profile } from './profiles.ts';
 import { valueAt } from './tables.ts';
 
+/** How many cells each synthetic session has. Sessions are ordered from fewest cells to most. */
 export interface SessionSizes {
-  /** rank of each session by cell count, 0 … 1, ascending */
+  /** each session's quantile by number of cells, from 0 (fewest cells) to 1 (most cells) */
   readonly rank: Float64Array;
   /** each session's cell count, at least 1; ascending, except for rounding differences */
   readonly cells: Uint32Array;
@@ -13,8 +14,9 @@ export interface SessionSizes {
 }
 
 /**
- * Draws the sessions' cell counts in ascending order, by stratified sampling of the profile's
- * table. With `cells`, the counts are scaled to sum to exactly that number.
+ * Chooses a random number of cells for each synthetic session, in ascending order, by stratified
+ * sampling of the distribution `profile.cells`. If `cells` is given, the counts are scaled to that
+ * total.
  */
 export function drawSizes(
   profile: Profile,

@@ -2,7 +2,10 @@ import { NbosError } from '../../core/errors.ts';
 import type { Uniform } from '../draws.ts';
 import type { SessionSizes } from './counts.ts';
 
-/** Whole minutes of each cell's run and of the think time after it (0 after a session's last). */
+/**
+ * For each synthetic cell, in whole minutes: its run time, and the user's pause (think time) before
+ * the next cell. The pause after a session's last cell is 0.
+ */
 export interface CellTimes {
   readonly duration: Uint32Array;
   readonly think: Uint32Array;
@@ -78,7 +81,8 @@ function shorten(
     for (let attempt = 0; attempt < TRIES; attempt++) {
       const other = s + Math.round((2 * uniform() - 1) * reach);
       if (other < 0 || other >= lives.length || other === s) continue;
-      // A session's last think slot is unused, because no cell follows it.
+      // Count the other session's times that can be swapped: one run time per cell, but one pause
+      // fewer, because no pause follows a session's last cell.
       const slots = sizes.cells[other]! - (item < cells ? 0 : 1);
       const theirs = sizes.firstCell[other]! + Math.floor(uniform() * slots);
       const gain = column[at]! - column[theirs]!;

@@ -4,8 +4,8 @@ import { GPU_CHANGE_BY_SIZE, GPU_CHOICES, type Profile } from './profiles.ts';
 import { columnAt, normalCdf, valueAt } from './tables.ts';
 
 /**
- * Each session's GPU count (an index into GPU_CHOICES) before and after the cell at which it
- * changes.
+ * How many GPUs the cells of each synthetic session use. A session may change its GPU count once,
+ * from `before` to `after`; both are indexes into GPU_CHOICES.
  */
 export interface GpuPlan {
   readonly before: Uint8Array;

@@ -9,30 +9,32 @@ import { GPU_CHOICES, type Profile } from './profiles.ts';
 import { drawStarts } from './starts.ts';
 import { columnAt, ScoreToValue } from './tables.ts';
 
+/** Options of `synthesizePopulation`, which generates synthetic traces of 30 days or more. */
 export interface PopulationRequest {
   readonly profile: Profile;
   readonly sessions: number;
   /** length of the trace, hours, at least 720 */
   readonly hours: number;
   readonly seed: number;
-  /** scale cell counts to this total */
+  /** total number of cells in the trace; if set, all sessions' cell counts are scaled to match */
   readonly cells?: number | undefined;
-  /** think times are multiplied by this and rounded */
+  /** factor applied to the pauses between a session's cells, which are then rounded to minutes */
   readonly gapFactor: number;
 }
 
 /** The published traces are 30 days long, which also limits the length of a session. */
 export const FILE_HOURS = 720;
 /**
- * The `edgePreference` for traces longer than 30 days. It spreads sessions almost evenly, instead
- * of favouring the trace's first and last days.
+ * How strongly sessions cluster at the start and end of a synthetic trace longer than 30 days
+ * (`edgePreference`). This value spreads the sessions almost evenly.
  */
 const EVEN_PLACES = 0.6;
 const MINUTE_MS = 60_000;
-/** A session opens this long before its first cell, as in the importer of the real file. */
+/** Minutes by which a synthetic session opens before its first cell, as imported sessions do. */
 const START_PAD_MIN = 2;
 /**
- * Autocorrelation from cell to cell, so that phases of dense or sparse work last about 50 cells.
+ * Correlation between consecutive cells in the slowly drifting part of their random run times and
+ * pauses. At 0.98, a session's phases of dense or sparse work last about 50 cells.
  */
 const PHASE_MEMORY = 0.98;
 const PHASE_NEWS = Math.sqrt(1 - PHASE_MEMORY ** 2);

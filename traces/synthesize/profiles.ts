@@ -1,10 +1,13 @@
 /**
- * The profiles describe the two published AdobeTrace files as quantile tables, which are all that
- * the synthesiser knows about them. Durations and think times are whole minutes.
+ * Names a statistical profile for generating synthetic traces. Each profile summarizes one of the
+ * two published AdobeTrace files as quantile tables, with times in whole minutes.
  */
 export type ProfileName = 'adobe-15s' | 'adobe-60s';
 
-/** Points (P(X ≤ value) in percent, value), ascending in both; log-linear between them. */
+/**
+ * A distribution given as ascending [percentile, value] pairs. Values between two pairs are
+ * interpolated on a logarithmic scale.
+ */
 export type StepTable = readonly (readonly [percent: number, value: number])[];
 
 /**
@@ -19,6 +22,9 @@ export type SizeEffect = readonly (readonly [
   between: number,
 ])[];
 
+/**
+ * The distributions and correlations of a real workload, from which synthetic traces are generated.
+ */
 export interface Profile {
   readonly name: ProfileName;
   /** quantile table of the number of cells in a session */
@@ -27,7 +33,10 @@ export interface Profile {
   readonly thinkMin: StepTable;
   readonly durationBySize: SizeEffect;
   readonly thinkBySize: SizeEffect;
-  /** correlation between a session's mean run time and mean think time, both as normal scores */
+  /**
+   * Correlation, across sessions, between a session's mean cell run time and its mean pause between
+   * cells. Both are measured as ranks mapped to a standard normal distribution.
+   */
   readonly sessionCorrelation: number;
   /** correlation of a cell's duration with the following think time, within a session */
   readonly cellCorrelation: number;
@@ -39,7 +48,10 @@ export interface Profile {
   /** share of the cells that use 1, 4 and 8 GPUs */
   readonly gpuMix: readonly [one: number, four: number, eight: number];
   readonly gpuBySize: GpuTendency;
-  /** correlation between a session's GPU count and its mean run time, both as normal scores */
+  /**
+   * Correlation, across sessions, between a session's GPU count and its mean cell run time. Both
+   * are measured as ranks mapped to a standard normal distribution.
+   */
   readonly gpuCorrelation: number;
   /**
    * How strongly `drawStarts` avoids start times that put a session's cells on weekends; 0 is not
@@ -50,7 +62,7 @@ export interface Profile {
   readonly edgePreference: number;
 }
 
-/** GPU counts that cells use. */
+/** The numbers of GPUs that a cell of a synthetic trace can request. */
 export const GPU_CHOICES = [1, 4, 8] as const;
 
 /**
@@ -127,8 +139,9 @@ const THINK_BY_SIZE: SizeEffect = [
 ];
 
 /**
- * Adds `shift` to the mean run time or think time score of mid-sized sessions, so that the share of
- * time in which they are busy matches the median of the published trace.
+ * Returns a copy of `effect` in which sessions with a medium number of cells have longer or shorter
+ * times: their mean moves by `shift` standard deviations. This calibrates the share of time in
+ * which the median synthetic session is busy to that of the published trace.
  */
 function shiftedMiddle(effect: SizeEffect, shift: number): SizeEffect {
   return effect.map(([size, mean, deviation, between]) => [
@@ -299,6 +312,7 @@ const ADOBE_60S: Profile = {
   edgePreference: 0.6,
 };
 
+/** The workload profiles that `synthesize` can imitate, by name. */
 export const PROFILES: Readonly<Record<ProfileName, Profile>> = {
   'adobe-15s': ADOBE_15S,
   'adobe-60s': ADOBE_60S,

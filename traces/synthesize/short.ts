@@ -8,6 +8,7 @@ import { FILE_HOURS, synthesizePopulation } from './population.ts';
 import type { Profile, StepTable } from './profiles.ts';
 import { valueAt } from './tables.ts';
 
+/** Options of `synthesizeWindow`, which generates synthetic traces shorter than 30 days. */
 export interface WindowRequest {
   readonly profile: Profile;
   readonly sessions: number;
@@ -21,11 +22,12 @@ export interface WindowRequest {
 const HOUR_MS = 3_600_000;
 const MINUTE_MS = 60_000;
 /**
- * A session is split after 8 idle hours, and stays open for 20 h after its last cell ends. This
- * turns AdobeTrace's month-long sessions into sessions like those in two days of production data,
- * where the median session lives 21 h and 25.7 % of the reserved GPU time is busy.
+ * In a short synthetic trace, a session is split wherever it is idle for longer than this. With
+ * OPEN_AFTER_MS, this makes AdobeTrace's month-long sessions resemble those in two days of
+ * production data, where the median session lives 21 h and 25.7 % of the reserved GPU time is busy.
  */
 const LEFT_AFTER_MS = 8 * HOUR_MS;
+/** In a short synthetic trace, a session stays open this long after its last cell ends. */
 const OPEN_AFTER_MS = 20 * HOUR_MS;
 /**
  * A short trace is a window of a synthetic month. The window stays this far from both ends of the
@@ -35,12 +37,15 @@ const MARGIN_HOURS = 48;
 const POPULATIONS = 8;
 const DRAWS = 60;
 /**
- * Number of acceptable random windows to collect before choosing the most typical one. For more
- * than LARGE sessions, the first acceptable window is used.
+ * A short trace is the most typical of this many random time windows of a synthetic month. If more
+ * than LARGE sessions are requested, the first window that meets the request is used instead.
  */
 const CHOICE = 5;
 const LARGE = 300;
-/** GPU-weighted share of reserved time that is busy in two days of production data. */
+/**
+ * The fraction of reserved GPU time in which cells run, as measured in two days of production data.
+ * Short synthetic traces are chosen to come close to it.
+ */
 const TYPICAL_SHARE = 0.257;
 const SESSIONS_TOLERANCE = 0.1;
 
@@ -69,11 +74,14 @@ export function synthesizeWindow(request: WindowRequest): Trace {
   return renamed(request, best);
 }
 
-/** A month of sessions, split at long idle gaps, with enough of them to fill the window. */
+/**
+ * Generates the month-long synthetic trace from which a short trace is cut. Its sessions are split
+ * at long idle gaps. Each further `attempt` generates more sessions.
+ */
 function populationFor(request: WindowRequest, attempt: number): Trace {
   const { profile, hours, seed, gapFactor } = request;
-  // Sessions that the month needs for the window to hold enough: about 30 % of a month's sessions
-  // are open at any moment, and another 0.5 % open in each hour.
+  // Estimate how many sessions the month must have for a window of `hours` to contain the requested
+  // number: about 30 % are open at any moment, and another 0.5 % open in each hour.
   const needed = request.sessions / (0.29 + 0.005 * hours);
   const whole = synthesizePopulation({
     profile,

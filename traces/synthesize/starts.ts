@@ -10,6 +10,7 @@ const FIRST_WEEKEND_DAY = 4;
 const DAY_MIN = 1440;
 const CANDIDATES = 4;
 
+/** Limits and preferences for choosing the start times of synthetic sessions. */
 export interface StartRoom {
   /** earliest minute of the trace at which a session may submit its first cell */
   readonly earliestMin: number;
@@ -54,9 +55,10 @@ export function drawStarts(
 }
 
 /**
- * Maps a uniform number to a position in 0 … 1, biased toward both ends as `preference` grows.
- * Recording cuts the sessions that are open at its start or end, so many touch an edge. Uniform
- * positions would leave the first and last days of the trace half empty.
+ * Maps the uniform random number `u` to a session's start position, from 0 (earliest possible) to 1
+ * (latest possible). A higher `preference` favours both extremes. This imitates real traces, in
+ * which many sessions are cut off by the start or end of the recording. Uniform positions would
+ * leave the first and last days half empty.
  */
 function placeInSlack(u: number, preference: number): number {
   const low = Math.sin((Math.PI / 2) * u) ** (2 * preference);

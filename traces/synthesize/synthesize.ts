@@ -4,6 +4,7 @@ import { FILE_HOURS, synthesizePopulation } from './population.ts';
 import { PROFILES, type ProfileName } from './profiles.ts';
 import { synthesizeWindow } from './short.ts';
 
+/** Options of `synthesize`: the profile, size and random seed of the trace to generate. */
 export interface SynthesisRequest {
   readonly profile: ProfileName;
   /** number of sessions to generate; only approximate if `peakGpus` is given */
@@ -11,13 +12,16 @@ export interface SynthesisRequest {
   /** length of the trace, hours */
   readonly hours: number;
   readonly seed: number;
-  /** total number of cells, reached by scaling all sessions; only for 720 hours or more */
+  /** total number of cells to generate; allowed only for traces of 720 hours or more */
   readonly cells?: number | undefined;
-  /** think times are multiplied by this; default 1 */
+  /** factor applied to the user's pauses between a session's cells; default 1 */
   readonly gapFactor?: number | undefined;
   /** limit on the GPUs that sessions reserve at once; only for traces shorter than 720 hours */
   readonly peakGpus?: number | undefined;
-  /** bounds on the GPU-weighted busy share of reserved time, 0 … 1; only below 720 hours */
+  /**
+   * Accepted range, within 0 … 1, for the fraction of reserved GPU time in which cells run. Allowed
+   * only for traces shorter than 720 hours.
+   */
   readonly busyShare?: readonly [least: number, most: number] | undefined;
 }
 
@@ -59,6 +63,7 @@ export function synthesize(request: SynthesisRequest): Trace {
   return synthesizeWindow({ profile, sessions, hours, seed, gapFactor, peakGpus, busyShare });
 }
 
+/** Options of `synthesizeDemo`, which generates the 17.5-hour demo workload. */
 export interface DemoRequest {
   readonly seed: number;
   /** GPUs of the cluster; the peak of reserved GPUs stays at or below 0.95 of them */

@@ -1,8 +1,9 @@
 import type { Profile, SizeEffect, StepTable } from './profiles.ts';
 
 /**
- * The value at rank `u` (0 … 1): the smallest whole number v with P(X ≤ v) ≥ u, log-linear between
- * the points of the table. The first point is an atom: every rank up to it gets its value.
+ * Looks up the `u`-quantile (0 … 1) of the distribution in `table`, rounded up to a whole number.
+ * Interpolates logarithmically between the table's points. Any `u` below the first point gives that
+ * point's value.
  */
 export function valueAt(table: StepTable, u: number): number {
   const percent = u * 100;

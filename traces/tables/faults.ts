@@ -5,7 +5,7 @@ export class RowFault extends NbosError {
   /** location of the error, as file:line:column */
   readonly where: string;
   readonly what: string;
-  /** groups errors of the same kind, regardless of the value found */
+  /** the error's message without the offending value, so that similar errors count as one kind */
   readonly sort: string;
 
   constructor(code: ErrorCode, where: string, what: string, sort = what) {
@@ -16,6 +16,7 @@ export class RowFault extends NbosError {
   }
 }
 
+/** One kind of error in a table's rows, with the number of rows that have it. */
 export interface CountedFault {
   readonly code: ErrorCode;
   readonly message: string;
@@ -44,7 +45,9 @@ export class FaultList {
     this.#sorts.set(key, { code: error.code, message, count: count + 1, first });
   }
 
-  /** Runs `read` for one element of a JSON list, and passes any error to `take`. */
+  /**
+   * Runs `read` on one element of a JSON list, and treats an error like that of a bad table row.
+   */
   attempt(read: () => void): void {
     try {
       read();

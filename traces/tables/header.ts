@@ -7,11 +7,11 @@ export type Separator = ',' | ';' | '\t' | '|' | ' ';
 
 /** A line that may name the columns of a table. */
 export interface Header {
-  /** number of the line in its file, from 1 */
+  /** line number of the header in its file, from 1; 0 if the file has no header line */
   readonly line: number;
   readonly separator: Separator;
   readonly names: readonly string[];
-  /** the decimal separator */
+  /** the decimal separator of the table's numbers */
   readonly mark: DecimalMark;
   /** lines that begin with this character are comments */
   readonly comment?: string;
@@ -21,7 +21,10 @@ export interface Header {
   readonly list?: string;
   /** extracts a column's value from a JSON row */
   readonly member?: (object: Record<string, unknown>, column: number) => unknown;
-  /** for formats that never quote: rejoins a field that was split at a separator inside it */
+  /**
+   * Repairs a row that has too many fields because a text field contains the separator. Set only
+   * for formats that never quote fields, such as Slurm's sacct output.
+   */
   readonly rejoin?: (fields: readonly string[]) => readonly string[];
 }
 
@@ -41,7 +44,7 @@ export async function readHead(path: string): Promise<string> {
   return head;
 }
 
-/** The lines of a file's head that may be its header, in order. */
+/** Parses each of a file's first lines as a candidate for the table's header line. */
 export function headersIn(head: string): Header[] {
   const headers: Header[] = [];
   const lines = head.split('\n');

@@ -19,16 +19,20 @@ const CLOSE_OBJECT = 125;
 
 type Json = Record<string, unknown>;
 
+/** Options of `streamJsonLists`: which arrays of a JSON file to stream, and the callbacks. */
 export interface JsonLists {
   /**
    * Dotted path of the JSON array to stream; '' if the file is the array; undefined for all
    * outermost arrays.
    */
   readonly list: string | undefined;
-  /** the file may hold several documents, one after the other */
+  /** true if the file may contain several concatenated JSON documents */
   readonly many?: boolean;
   readonly onElement: (element: Json, position: number, list: string) => void;
-  /** receives each document at its end, with its streamed lists left empty */
+  /**
+   * Called after each complete JSON document. The arrays whose elements went to `onElement` are
+   * empty in `document`.
+   */
   readonly onDocument?: (document: unknown) => void;
   readonly onProgress?: OnProgress | undefined;
 }
@@ -49,7 +53,9 @@ export function streamJsonArray(
 }
 
 /**
- * @returns the last document, with its streamed lists left empty
+ * Reads a large JSON file incrementally, and passes each object of the selected arrays to
+ * `lists.onElement`.
+ * @returns the file's last JSON document, with the selected arrays left empty
  * @throws NbosError file-corrupt for invalid, truncated or too deeply nested JSON; trace-bad-header
  * if the named list is missing
  */
@@ -67,12 +73,13 @@ class Splitter {
   readonly #lists: JsonLists;
   /** the JSON document's text so far, with each streamed array replaced by [] */
   #outside = '';
-  /** text of the current element so far */
+  /** the JSON text read so far of the array element that is being scanned */
   #element = '';
   /** stack of the keys of the objects and arrays that are open, outside the streamed arrays */
   readonly #keys: string[] = [];
   /**
-   * The last JSON string outside the streamed arrays; at an opening bracket, it is the value's key.
+   * The string that the scanner read last, outside the streamed arrays. When `{` or `[` follows,
+   * this string is the property name of that object or array.
    */
   #lastString = '';
   #depth = 0;
@@ -91,7 +98,7 @@ class Splitter {
   }
 
   push(text: string): void {
-    // Text from here to the current character is not yet copied to `#outside` or `#element`.
+    // Offset in `text` of the first character not yet copied to `#outside` or `#element`.
     let from = 0;
     for (let at = 0; at < text.length; at++) {
       const code = text.charCodeAt(at);

@@ -10,7 +10,7 @@ export type Json = Record<string, unknown>;
 type JsonTable = Pick<Header, 'json' | 'list'>;
 
 const SAMPLED_OBJECTS = 100;
-/** How many elements of a list inside a row become columns. */
+/** If a JSON row contains an array, this many of its elements become columns (`list.0`, …). */
 const ELEMENTS_NAMED = 8;
 const MOST_COLUMNS = 10_000;
 /** Preferred names of the array of rows. Otherwise the longest array is used. */
@@ -18,7 +18,7 @@ const USUAL_LISTS = ['sessions', 'items', 'jobs'];
 const SURELY_LONGEST = 1_000;
 
 export interface JsonSearch {
-  /** dotted path of the list of rows; '' to find it */
+  /** dotted path of the JSON array that holds the table's rows; '' to detect the array */
   readonly list?: string;
   /** look for columns in all rows, not only in the first ones */
   readonly isThorough?: boolean;
@@ -86,7 +86,7 @@ export async function jsonHeader(
   return { line: 0, separator: ',', names: [...paths.keys()], mark: '.', ...table, member };
 }
 
-/** The value at a path of members; undefined where the path ends early. */
+/** Follows the property names in `steps` into nested JSON; undefined if a property is missing. */
 export function memberAt(value: unknown, steps: readonly string[]): unknown {
   let inner = value;
   for (const step of steps) {
@@ -98,8 +98,8 @@ export function memberAt(value: unknown, steps: readonly string[]): unknown {
 }
 
 /**
- * Reads the rows of a JSON table as texts, with their line or place in the array, from 1. Only the
- * columns at the positions `wanted` are filled.
+ * Calls `onRow` for each object of a JSON table, with its fields as strings and its line number or
+ * array position, from 1. Only the columns whose indexes are in `wanted` are filled.
  */
 export async function readJsonRows(
   path: string,

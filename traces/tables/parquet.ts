@@ -18,7 +18,7 @@ export async function isParquet(path: string): Promise<boolean> {
 
 export interface ParquetSink {
   readonly onColumns: (names: readonly string[]) => void;
-  /** gets the fields of a row as text, and its number from 1 */
+  /** called for each Parquet row, with its fields as strings and its row number, from 1 */
   readonly onRow: (texts: readonly string[], row: number) => void;
   readonly onProgress?: OnProgress | undefined;
 }

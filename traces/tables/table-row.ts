@@ -14,7 +14,7 @@ const DIGIT_0 = 48;
  * to the chunk's string, and so keep the whole chunk in memory.
  */
 const SHORT = 12;
-/** This many digits always fit a double's 53 bits, and 10 to that power is exact. */
+/** Numbers with at most this many digits can be parsed exactly with plain double arithmetic. */
 const EXACT_DIGITS = 15;
 const GROUP_DIGITS = 3;
 const POWERS_OF_10 = Array.from({ length: EXACT_DIGITS + 1 }, (_, i) => 10 ** i);
@@ -26,7 +26,7 @@ const POWERS_OF_10 = Array.from({ length: EXACT_DIGITS + 1 }, (_, i) => 10 ** i)
 export class TableRow {
   readonly path: string;
   readonly names: readonly string[];
-  /** line of the file, from 1; the last line of a row that spans several */
+  /** this row's line number in the file, from 1; for a multi-line row, that of its last line */
   line = 0;
   #buffer: Buffer = Buffer.alloc(0);
   #isAscii: boolean | undefined;
@@ -35,10 +35,13 @@ export class TableRow {
   #starts = new Uint32Array(64);
   #ends = new Uint32Array(64);
   #texts: readonly string[] | undefined;
-  /** position in the file of each column asked for; -1 when absent */
+  /** for each column that the caller requested, its index among the file's columns; -1 if absent */
   #positions: readonly number[] = [];
   #fileColumns: readonly string[] = [];
-  /** Reading `mark` infers the decimal separator, which columns of whole numbers never need. */
+  /**
+   * The table's header, kept for its decimal separator, `mark`. That property is inferred on first
+   * access, so a table of integers never pays for the inference.
+   */
   #header: { readonly mark: DecimalMark } = { mark: '.' };
 
   constructor(path: string, names: readonly string[]) {
@@ -66,7 +69,7 @@ export class TableRow {
   }
 
   /**
-   * A finite decimal number in min … max.
+   * Reads the field in column `c` as a finite number from `min` to `max`.
    * @throws RowFault trace-bad-value, also for an empty field
    */
   number(c: number, min = Number.NEGATIVE_INFINITY, max = Number.POSITIVE_INFINITY): number {
@@ -76,7 +79,7 @@ export class TableRow {
   }
 
   /**
-   * A whole number in min … max; "3.0" is whole.
+   * Reads the field in column `c` as an integer from `min` to `max`; "3.0" counts as an integer.
    * @throws RowFault trace-bad-value, also for an empty field
    */
   integer(c: number, min = 0, max = Number.MAX_SAFE_INTEGER): number {
@@ -91,7 +94,9 @@ export class TableRow {
     return this.#parse(c);
   }
 
-  /** The index of the trimmed field in `list`, which adds it if it is new. */
+  /**
+   * Returns the index in the name list `list` of column `c`'s trimmed text, adding it if it is new.
+   */
   numberIn(c: number, list: NameList): number {
     const position = this.#positions[c]!;
     if (position < 0) return 0;
@@ -118,7 +123,10 @@ export class TableRow {
     return `${this.path}:${this.line}:${this.names[c]!}`;
   }
 
-  /** @throws RowFault trace-bad-value */
+  /**
+   * Rejects the row because column `c` is invalid. `expected` describes a valid value.
+   * @throws RowFault trace-bad-value
+   */
   fail(c: number, expected: string): never {
     const text = this.text(c);
     const shown = JSON.stringify(text.length > 40 ? `${text.slice(0, 40)}…` : text);
@@ -134,12 +142,15 @@ export class TableRow {
     this.refuse('trace-bad-value', c, `found ${found}; expected ${expected}`, sort);
   }
 
-  /** Rejects the row. `sort` groups errors of the same kind. */
+  /**
+   * Throws a RowFault with the message `what` for column `c`. Errors in that column with the same
+   * `code` and `sort` text are counted together.
+   */
   refuse(code: ErrorCode, c: number, what: string, sort: string): never {
     throw new RowFault(code, this.where(c), what, sort);
   }
 
-  // The remaining methods are for the reader that fills the row.
+  // The methods below are for TableReader (table.ts), which loads each line into this row.
 
   /**
    * Sets the file's column names and decimal separator, before the first row is read.
@@ -236,7 +247,7 @@ export class TableRow {
         return parseDecimal(this.#raw(position), this.#header.mark);
       }
     }
-    // Exactly three digits after the dot may be a thousands group.
+    // A number such as 1.234 may mean 1234, unless the file's decimal separator is a point.
     const isPlain = decimals !== GROUP_DIGITS || this.#header.mark === '.';
     if (digits === 0 || digits > EXACT_DIGITS || !isPlain)
       return parseDecimal(this.#raw(position), this.#header.mark);

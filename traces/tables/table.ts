@@ -13,6 +13,7 @@ export { TableRow } from './table-row.ts';
 /** Longest line accepted. A file with longer lines is probably not a table. */
 export const MAX_LINE_BYTES = 1 << 20;
 
+/** The names of the columns that `readTable` should read. */
 export interface TableColumns {
   readonly required: readonly string[];
   readonly optional?: readonly string[];
@@ -21,7 +22,7 @@ export interface TableColumns {
 }
 
 export interface TableOptions extends Omit<TextOptions, 'onEncoding'> {
-  /** handles unreadable rows; by default the first one throws */
+  /** receives the errors of unreadable rows; by default, the first such row aborts the read */
   readonly faults?: FaultList | undefined;
 }
 
@@ -35,7 +36,10 @@ export interface Table {
   readonly encoding?: string | undefined;
 }
 
-/** Byte classes for the line splitter. All other bytes are field content. */
+/**
+ * SEPARATOR, LINE_END, QUOTE and ZERO classify the bytes that are special when splitting CSV lines.
+ * Any other byte has class 0 and is part of a field.
+ */
 const SEPARATOR = 1;
 const LINE_END = 2;
 const QUOTE = 3;
@@ -88,7 +92,8 @@ export async function readTable(
     const whole = chunk.subarray(cut);
     if (reader.quoted || rest.length > 0) rest = Buffer.concat([rest, whole]);
     else rest = reader.plain(whole);
-    // Must run inside the loop, because leaving it would close the `chunks` iterator.
+    // Pass the rest of the file to csv-parse here, inside the loop: leaving a `for await` loop
+    // would close the `chunks` iterator.
     if (reader.quoted) await reader.parseQuoted(prepend(rest, chunks));
     if (reader.quoted) return reader.finish(encoding);
   }
@@ -119,7 +124,10 @@ async function* prepend(first: Buffer, rest: AsyncIterable<Buffer>): AsyncGenera
 
 /** Splits a table's bytes into rows, and passes each to the callback. */
 class TableReader {
-  /** set at the first field that needs `parseQuoted`, which then reads the rest of the file */
+  /**
+   * True once a field has quoting that the fast line splitter cannot handle. The csv-parse library
+   * then reads the rest of the file (`parseQuoted`).
+   */
   quoted = false;
   /** for each requested column that the file has, its index among the file's columns */
   positions: readonly number[] = [];
@@ -182,7 +190,10 @@ class TableReader {
     this.#kinds[0] = ZERO;
   }
 
-  /** Splits complete lines until a field needs `parseQuoted`. Returns the unconsumed bytes. */
+  /**
+   * Fast path: parses the complete lines in `buffer` as rows, but stops at a field whose quoting
+   * needs the full CSV parser. Returns the bytes not yet parsed.
+   */
   plain(buffer: Buffer, isLast = false): Buffer {
     const row = this.#row;
     const kinds = this.#kinds;
@@ -244,7 +255,7 @@ class TableReader {
     return rest;
   }
 
-  /** Skips the header, and what stands above it, in the first chunk. */
+  /** Returns the offset in `buffer` of the first data row, after any title and header lines. */
   #afterHeader(buffer: Buffer): number {
     let start = 0;
     while (this.#line < this.#header!.line) {

@@ -101,8 +101,8 @@ let lastDay = 0;
 let lastDayMs = Number.NaN;
 
 /**
- * As `parseInstant` for `2024-01-01 09:30:00`, the form of most files, straight from bytes; NaN for
- * every other form.
+ * Fast path that parses a timestamp of the form `2024-01-01 09:30:00` directly from bytes, to ms
+ * since 1970 in UTC. NaN for any other form.
  */
 export function parseStamp(buffer: Buffer, start: number, end: number): number {
   if (end - start !== STAMP_BYTES || buffer[start + 4] !== DASH || buffer[start + 13] !== COLON)
@@ -125,7 +125,7 @@ export function parseStamp(buffer: Buffer, start: number, end: number): number {
 
 const CLOCK = /^(?:(\d+)(?:-| days?,? *))?(\d+):(\d\d)(?::(\d\d(?:\.\d+)?))?$/;
 
-/** `1h2m3.5s` as Go and Kubernetes write it, and `PT1H2M3S` as ISO 8601 does. */
+/** Matches durations with unit letters: `1h2m3.5s` (Go, Kubernetes) or `PT1H2M3S` (ISO 8601). */
 const LETTERS = /^(?=.*\d[a-z]$)P?(?:(\d+)D)?T?(?:(\d+)H)?(?:(\d+)M)?(?:(\d+(?:\.\d+)?)S)?$/i;
 
 /**

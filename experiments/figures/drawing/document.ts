@@ -15,7 +15,7 @@ export interface Axes {
   readonly width?: number;
   readonly height: number;
   readonly options: Plot.PlotOptions;
-  /** series that are labelled at their ends, to the right of the axes */
+  /** the last point of each plotted line whose label is drawn to the right of the chart */
   readonly ends?: readonly SeriesEnd[];
 }
 
@@ -27,6 +27,7 @@ export interface SeriesEnd {
   readonly y: number;
 }
 
+/** The content of one SVG image (panel) of a figure: its title, legend and charts. */
 export interface PanelLayout {
   readonly title: string;
   /** alternative text with the main numbers, for screen readers */
@@ -44,7 +45,7 @@ export interface PanelLayout {
 export const PANEL_WIDTH = 400;
 const MARGIN = 6;
 const LINE = 17;
-/** Length of the lines of a legend, px. */
+/** Length in px of the short line that shows a series' colour and dash pattern in a legend. */
 export const SAMPLE = 28;
 
 /** Draws a panel as a standalone SVG document. */
@@ -99,7 +100,7 @@ function drawAxes(axes: Axes, x: number, y: number, width: number): string {
       `<svg x="${x}" y="${y}" width="${width}" height="${axes.height}" viewBox="0 0 ${width} ${axes.height}" text-anchor="middle" fill="${INK}">`,
     )
     .replaceAll('currentColor', INK)
-    // Screen readers get the panel's description instead of its individual marks.
+    // Strip the ARIA labels of bars, lines and dots: screen readers use the SVG's <desc>.
     .replace(/ aria-[a-z]+="[^"]*"/g, '')
     .replace(/<[^>]+>/g, rounded);
   if (axes.ends === undefined) return drawn;
@@ -193,7 +194,10 @@ export function escapeText(value: string): string {
     .replaceAll('"', '&quot;');
 }
 
-/** Grid lines; put them first in a panel's marks. `ticks` applies to the x axis. */
+/**
+ * Creates a chart's grid lines. List them first in Observable Plot's `marks`, so that they are
+ * drawn behind the data. `ticks` gives the positions of the vertical lines.
+ */
 export function backdrop(axis: 'x' | 'y' | 'both', ticks?: readonly number[]): Plot.Markish[] {
   const grid = { stroke: GRID, strokeOpacity: 1 };
   const marks: Plot.Markish[] = [];

@@ -3,6 +3,7 @@ import { backdrop, drawPanel, endMargin, type Point, seriesLine } from './docume
 import { shortNumber } from './numbers.ts';
 import type { SeriesStyle } from './series-styles.ts';
 
+/** One line of a line chart: its label, style and points. */
 export interface Series {
   readonly label: string;
   readonly style: SeriesStyle;

@@ -7,7 +7,7 @@ export interface SeriesStyle {
   readonly color: string;
   /** SVG dash pattern; '' is solid */
   readonly dash: string;
-  /** the display name chosen with --name */
+  /** the policy's display name in figures, if the user set one with --name */
   readonly name?: string;
 }
 

@@ -3,7 +3,7 @@ import { nearestWord } from '../../../core/config/suggest.ts';
 import { NbosError } from '../../../core/errors.ts';
 import { columnIn, keyOf } from '../../tables/header.ts';
 
-/** Milliseconds of a unit of time. */
+/** The length in milliseconds of each time unit that a column of a job table may use. */
 export const TIME_UNITS = {
   ns: 1e-6,
   us: 1e-3,
@@ -19,7 +19,10 @@ const MEMORY_UNITS = { MB: 1, GB: 1_000, TB: 1e6, MiB: 1.048576, GiB: 1073.74182
 
 type Units = Readonly<Record<string, number>>;
 
-/** The fields that a job table's columns can map to, and the units allowed after a colon. */
+/**
+ * The job properties that --columns can map to a table's columns. Each lists the units that may
+ * follow the column's name, as in `duration=runtime:s`.
+ */
 export const FIELDS = {
   submit: { units: { ...TIME_UNITS, ...DATE_ORDERS }, meaning: 'when the job was submitted' },
   start: { units: { ...TIME_UNITS, ...DATE_ORDERS }, meaning: 'when it started' },
@@ -38,10 +41,16 @@ export const FIELDS = {
 } as const satisfies Record<string, { units: Units; meaning: string }>;
 
 export type Field = keyof typeof FIELDS;
-/** Where a field is found: `column`, `column:unit`, or `a*b` for the product of two columns. */
+/**
+ * Maps each job property, such as `duration`, to the table column that holds it. A column is
+ * written as `column`, `column:unit`, or `a*b` for the product of two columns.
+ */
 export type Columns = { readonly [F in Field]?: string | readonly string[] };
 
-/** A column that a field is read from, as the file spells it. */
+/**
+ * A table column from which a job property is read, with its unit. A property may be the product of
+ * several columns, such as GPUs per worker times workers.
+ */
 export interface Factor {
   readonly column: string;
   /**
@@ -82,7 +91,7 @@ export function parseColumns(text: string): Columns {
   return columns;
 }
 
-/** `--columns …` for these fields, ready to paste into a shell. */
+/** Formats pairs of job property and column name as a `--columns` flag, quoted for a shell. */
 export function columnsFlag(
   sources: readonly (readonly [field: string, source: string])[],
 ): string {
@@ -90,7 +99,10 @@ export function columnsFlag(
   return `--columns ${shellWord(text)}`;
 }
 
-/** Finds the columns in a file's header; fields whose columns are not there are left out. */
+/**
+ * Looks up the column of each job property in a table's header. Properties whose column is missing
+ * are left out of the result.
+ */
 export function findColumns(columns: Columns, header: readonly string[]): FieldColumns {
   const found: Partial<Record<Field, readonly Factor[]>> = {};
   for (const field of NAMES) {

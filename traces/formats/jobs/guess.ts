@@ -2,7 +2,10 @@ import { type Header, splitLine } from '../../tables/header.ts';
 import { parseInstant, unorderedDate } from '../../tables/times.ts';
 import { columnsFlag, type Field } from './columns.ts';
 
-/** Common column names for each field, best first. Matched in lower case, without punctuation. */
+/**
+ * Patterns of common column names for each job property, in order of preference. Column names are
+ * lowercased and stripped of punctuation before matching.
+ */
 const USUAL_NAMES: readonly (readonly [Field, RegExp])[] = [
   ['submit', /^(time)?(submit|submitted|submission|queued|enqueued|arriv|eligible)/],
   ['submit', /(submit|arrival|created|creation)/],
@@ -45,7 +48,7 @@ export function guessColumns(
   for (const [field, usual] of USUAL_NAMES)
     if (guessed[field] === undefined)
       take(field, (name) => {
-        // For a nested JSON field, try both its full path and its last name.
+        // For a nested JSON field such as `job.user`, try both the full path and just `user`.
         const words = [name, name.slice(name.lastIndexOf('.') + 1)].map((each) =>
           each.toLowerCase().replaceAll(/[^a-z0-9]/g, ''),
         );

@@ -23,7 +23,10 @@ export interface Head {
 /** Matches a pretty-printed table by the rule under its header. Such tables truncate fields. */
 const CUT_TO_FIT = /^[^\n|,;\t]+\n *-{2,}( +-{2,})+ *\r?\n/;
 
-/** @throws NbosError as `readText`; trace-bad-header for a pretty-printed table */
+/**
+ * Reads the start of a table file and finds the lines that may be its header.
+ * @throws NbosError as `readText`; trace-bad-header for a pretty-printed table
+ */
 export async function headOf(path: string, search: JsonSearch = {}): Promise<Head> {
   if (await isParquet(path)) {
     const names = await parquetColumns(path);
@@ -43,7 +46,10 @@ export async function headOf(path: string, search: JsonSearch = {}): Promise<Hea
   return { headers, text };
 }
 
-/** The header that matches this format, from the file or built into the format; else undefined. */
+/**
+ * Finds the file's header line that has the columns of a known job log format. A headerless format
+ * supplies its own column names. Undefined if the file is not in that format.
+ */
 export function headerFor(format: JobFormat, { headers, text }: Head): Header | undefined {
   const bare = bareHeader(format, text);
   if (bare !== undefined) return bare;
@@ -97,7 +103,7 @@ export function headerWith(columns: Columns, { headers }: Head): Header | undefi
   return fits(counted) ? counted : widest(headers);
 }
 
-/** The line that most looks like a header: a title above it has fewer fields. */
+/** Picks the candidate header line with the most fields, since title lines have fewer. */
 export function widest(headers: readonly Header[]): Header | undefined {
   return headers.reduce<Header | undefined>(
     (best, each) => (each.names.length > (best?.names.length ?? 0) ? each : best),

@@ -2,7 +2,10 @@ import { floats, words } from '../../files/growable.ts';
 import type { NumberedColumn } from '../../native/build.ts';
 import { NameList, ShapeList } from '../../native/interning.ts';
 
-/** A string column: the distinct names, and each job's index into them. Index 0 means none. */
+/**
+ * A text column of a job table, such as user names. Stores each distinct name once, and for each
+ * job the index of its name. Index 0 means that the job has no name in this column.
+ */
 export class Names {
   readonly list: NameList;
   readonly of = words();
@@ -15,7 +18,9 @@ export class Names {
     return this.list.names[this.of.data[job] ?? 0]!;
   }
 
-  /** Clears the matching names, and returns the number of jobs affected. */
+  /**
+   * Removes the name from each job whose name `isUnwanted`, and returns the number of such jobs.
+   */
   clear(isUnwanted: (name: string) => boolean): number {
     const unwanted = this.list.names.map(isUnwanted);
     if (!unwanted.includes(true)) return 0;

@@ -3,44 +3,53 @@ import { isSlurmStep, SACCT_GPU_COLUMNS, sacctGpus } from './slurm.ts';
 
 /** Describes how to read one published format of job table. */
 export interface JobFormat {
-  /** one-line description, for help and error messages */
+  /** one-line description of the job log format, for help and error messages */
   readonly title: string;
   /**
    * The column that holds each job field, written as in --columns. If a field lists several
    * columns, the first one present in the file is used.
    */
   readonly columns: Columns;
-  /** additional columns that distinguish this format from others */
+  /** extra column names that a file's header must contain to be detected as this format */
   readonly telling?: readonly string[];
-  /** fields may be empty; jobs without times never ran or ended, and are skipped and counted */
+  /**
+   * True if rows of this job log format may have empty fields. A job without a start or end time is
+   * then counted in an import warning instead of causing an error.
+   */
   readonly mayLack?: boolean;
   /**
    * True if a missing end means that a job outlived the log, and a missing submit time that it
    * began before the log. Such jobs are kept, and cut to the period that the log covers.
    */
   readonly hasOpenEnds?: boolean;
-  /** timestamps are in seconds, unless they are times since 1970 in a finer unit */
+  /**
+   * True if the format's numeric timestamps are read as seconds by default. Values large enough to
+   * be Unix time in ms or a finer unit are still read in that unit.
+   */
   readonly prefersSeconds?: boolean;
   /** the column of a job's time limit in seconds, which stands in for an unknown run time */
   readonly timeLimit?: string;
-  /** a job that was started again has a row for each attempt, all with its id */
+  /** true if a job id may appear in several rows, one for each attempt of a requeued job */
   readonly mayRepeat?: boolean;
-  /** reads the GPUs of a row, where no single column holds them */
+  /** creates a reader for a job's GPU count, for formats that spread it over several columns */
   readonly gpusOf?: typeof sacctGpus;
-  /** whether a row is a step of the previous job, `before`; such rows are skipped and counted */
+  /**
+   * Tells whether the row with this `id` is only a step of the previous job, whose id is `before`
+   * (as Slurm's 17.batch is a step of job 17). Such rows are skipped with a warning.
+   */
   readonly isPart?: (id: string, before: string) => boolean;
   /** for files without a header: what their rows look like, and the names of their columns */
   readonly bare?: { readonly row: RegExp; readonly names: string; readonly comment?: string };
   /**
-   * Names of columns. If all of them are 0 in every row, the table's times are read as minutes and
-   * its model names are ignored as placeholders.
+   * Columns that identify a variant of the format. If these columns are 0 in every row, the
+   * importer reads the table's times as minutes and ignores its model names as placeholders.
    */
   readonly minutesWhenZero?: readonly string[];
   /** GPU-hours of a job by its `model`, for files that do not say how long jobs run */
   readonly gpuHours?: Readonly<Record<string, number>>;
   /** true if consecutive rows may be cells of one notebook session, rather than independent jobs */
   readonly mayBeGrouped?: boolean;
-  /** an assumption made for every such table, reported as a note */
+  /** an assumption that the importer makes about this format, as text shown to the user */
   readonly assumed?: string;
 }
 

@@ -9,12 +9,13 @@ import type { Reading } from './readings.ts';
 export class OpenEnds {
   /** the latest time in any row, taken as the end of the log */
   latest = 0;
-  /** jobs that are kept though they began before the log or outlived it */
+  /** indexes of the imported jobs that began before the log starts or still ran when it ends */
   readonly #partial: number[] = [];
   readonly #outliving: number[] = [];
   /**
-   * Sums from which the GPU time of skipped jobs is computed: milli-GPUs and milli-GPUs × start
-   * time of the jobs that never ended, and milli-GPUs × run time of the others.
+   * Running totals for estimating the GPU time of jobs that the import skipped. `gpuMillis` sums
+   * the milli-GPUs of jobs that never ended, and `starts` sums their milli-GPUs × start time.
+   * `runs` sums milli-GPUs × run time over the skipped jobs whose run time or time limit is known.
    */
   readonly #lost = { gpuMillis: 0, starts: 0, runs: 0 };
   /**
@@ -28,7 +29,10 @@ export class OpenEnds {
     this.#partial.push(job);
   }
 
-  /** Records a job without an end. Until `close`, its `duration` entry holds its start time. */
+  /**
+   * Records a job that was still running when the log ended. The caller stores the job's start time
+   * in `Jobs.duration`, and `close` later replaces that value with the run time.
+   */
   keepToEnd(job: number): void {
     this.#partial.push(job);
     this.#outliving.push(job);

@@ -17,10 +17,14 @@ import { AmountColumns, ColumnList, TextColumns } from './values.ts';
 
 const MILLIS = 1_000;
 const HOUR_MS = 3_600_000;
-/** A submit time from this value on is an epoch timestamp, so a start or end of 0 means "none". */
+/**
+ * Submit times of at least this value are taken as Unix timestamps. For such a job, a start or end
+ * time of 0 means that the time is missing, not 1 January 1970.
+ */
 const SURELY_A_DATE = 1e9;
 const MOMENTS = ['submit', 'start', 'end', 'deadline'] as const;
 
+/** The jobs read from a table, with the facts needed to infer the units of their times. */
 export interface TableOfJobs {
   readonly jobs: Jobs;
   readonly submit: TimeColumn;
@@ -28,7 +32,10 @@ export interface TableOfJobs {
    * The run time column; undefined if run times are end minus start, or estimated from `gpuHours`.
    */
   readonly duration: TimeColumn | undefined;
-  /** whether the format's `minutesWhenZero` columns are always 0 */
+  /**
+   * True if the columns listed in `JobFormat.minutesWhenZero` are 0 in every row, which means that
+   * the table's times are in minutes.
+   */
   readonly allZero: boolean;
   readonly openEnds: OpenEnds;
 }
@@ -76,8 +83,9 @@ function hasZeroAmongDates({ jobs, submit }: TableOfJobs, format: JobFormat): bo
   const unitMs = epochUnit(first);
   if (zeroes === 0 || unitMs === undefined) return false;
   if (!submit.isOpen) return unitMs === 1;
-  // Large numbers may be epoch timestamps, or offsets from the log's start in a unit such as ns.
-  // Take them as timestamps if the format prefers that, or if their range is small for their size.
+  // Large submit times may be Unix timestamps, or offsets from the log's start in a unit such as
+  // ns. Take them as Unix timestamps if the format normally uses seconds, or if they span less than
+  // a quarter of the earliest value, which offsets would hardly do.
   return format.prefersSeconds === true || (jobs.count - zeroes > 1 && last - first < first / 4);
 }
 
@@ -112,7 +120,10 @@ class JobReader {
   readonly #start: TimeColumn | undefined;
   readonly #end: TimeColumn | undefined;
   readonly #duration: TimeColumn | undefined;
-  /** position of the end column if run times are given too; an empty end means still running */
+  /**
+   * Index of the end time column, in a table that also has a run time column. It is read only to
+   * detect unfinished jobs, whose end time is empty.
+   */
   readonly #endGiven: number | undefined;
   /**
    * The end time column, if the table also has start and run time columns. A row with an empty run
@@ -120,7 +131,7 @@ class JobReader {
    */
   readonly #spareEnd: TimeColumn | undefined;
   readonly #timeLimit: number | undefined;
-  /** whether times are known to count from 1970, so that 0 means "none" */
+  /** true if the table's times are Unix timestamps, so that a time of 0 means "missing" */
   readonly #isDated: boolean;
   readonly #deadline: TimeColumn | undefined;
   readonly #priority: number | undefined;
@@ -134,13 +145,14 @@ class JobReader {
   #allZero: boolean;
   readonly #seen = new SeenOnce();
   readonly #seenStarts = new SeenOnce();
-  /** number of attempts by job id, for jobs with several */
+  /** how often each requeued job has appeared in the table so far, by job id */
   readonly #attempts = new Map<string, number>();
   readonly #openEnds = new OpenEnds();
   #lastId = '';
   #gpuMillis = -1;
   /**
-   * Cache: milli-GPUs of a job → index in `Jobs.shapes` of the default resource request for them.
+   * Caches the default resource request (CPU, memory, GPUs) for each GPU count. The key is the
+   * count in thousandths of a GPU; the value is the request's index in `Jobs.shapes`.
    */
   readonly #usualShapes = new Map<number, number>();
 
@@ -201,7 +213,7 @@ class JobReader {
     this.#zeroes = there.map((column) => columns.positionOf({ column }));
   }
 
-  /** Validates the whole row before adding anything, so that a bad row has no partial effect. */
+  /** Adds the job in one table row. Validates first, so that a bad row adds no partial job. */
   read(row: TableRow): void {
     const format = this.#format;
     const name = this.#id?.read(row) ?? '';
@@ -303,7 +315,11 @@ class JobReader {
     return row.numberOrNaN(c) || (isMissing(row.text(c)) ? 0 : row.number(c));
   }
 
-  /** The id of a job; later attempts get a number. Undefined for a row that repeats another. */
+  /**
+   * Returns a unique id for the row's job: later attempts of a requeued job become `id#2`, `id#3`
+   * and so on. Undefined for a duplicate row, which has the same id and start time as an earlier
+   * row.
+   */
   #distinctId(row: TableRow, id: string, began: number): string | undefined {
     const c = this.#id!.c;
     if (id === '') row.fail(c, 'an id');

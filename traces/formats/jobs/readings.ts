@@ -7,13 +7,18 @@ export const DAY_MS = 86_400_000;
 /** Seconds, milliseconds, microseconds and nanoseconds, each in ms: the likeliest unit first. */
 const USUAL_UNITS = [SECOND_MS, 1, 1e-3, 1e-6];
 
-/** Plausibility limits for the time span of a log, and for its median run time. */
+/** A guessed time unit is implausible if it makes a job log span more than this (ten years). */
 export const LONGEST_SPAN_MS = 3_653 * DAY_MS;
+/** A guessed time unit is implausible if it makes the median job run longer than this. */
 export const LONGEST_MEDIAN_MS = 14 * DAY_MS;
-/** Minimum span, median run time and mean number of concurrent jobs of an ordinary log. */
+/**
+ * Lower limits for a typical job log, used to judge a guessed time unit: the log's time span, its
+ * median run time, and the mean number of jobs running at once (`load`).
+ */
 const ORDINARY = { spanMs: HOUR_MS, medianMs: 30 * SECOND_MS, load: 0.1 };
 /**
- * With fewer jobs than this, unusual times in a table are no evidence of a wrongly guessed unit.
+ * Minimum number of jobs for questioning a guessed time unit because the jobs look unusually short
+ * or sparse. In a smaller table, such jobs may be chance.
  */
 const TELLING_COUNT = 100;
 /**
@@ -22,13 +27,19 @@ const TELLING_COUNT = 100;
  */
 const SHORTEST_MEDIAN_MS = 10 * SECOND_MS;
 
-/** One interpretation of a table: ms per unit of each column. 1 for a column already in ms. */
+/**
+ * A choice of time units for a job table: the factors that convert its submit times and its run
+ * times to ms. For example, 1000 means that the column is in seconds.
+ */
 export interface Reading {
   readonly submitMs: number;
   readonly durationMs: number;
 }
 
-/** Statistics of a table's times, in the columns' own units. */
+/**
+ * Statistics of a job table before its times are converted to ms: the first submit time, the span
+ * of the submit times, and the median and sum of the run times.
+ */
 export interface Figures {
   readonly count: number;
   readonly first: number;
@@ -38,18 +49,30 @@ export interface Figures {
   readonly hasFractions: boolean;
 }
 
-/** The units known in advance, in ms per unit; undefined where the unit must be inferred. */
+/**
+ * What is already known about a job table's time units. Each unit is given as its length in ms, or
+ * is undefined if it must be inferred from the values.
+ */
 export interface Known {
   readonly submitMs: number | undefined;
-  /** ms per unit of run time; 'same' if run times are end minus start, in the timestamps' unit */
+  /**
+   * Factor that converts the table's run times to ms. 'same' if run times are computed as end minus
+   * start, and so have the same unit as the timestamps.
+   */
   readonly durationMs: number | 'same' | undefined;
-  /** submit times are epoch timestamps in ms or finer; run times are then usually in ms too */
+  /**
+   * True if the submit times are Unix timestamps in ms or a finer unit, which suggests that the run
+   * times are in ms too.
+   */
   readonly isFine: boolean;
   /** the unit in which the file writes its submit times, if they are numbers of a known unit */
   readonly stampMs: number | undefined;
 }
 
-/** The unit in ms of an epoch timestamp; undefined for an offset from the start of the log. */
+/**
+ * Infers the unit of a Unix timestamp from its size, and returns the unit's length in ms. Undefined
+ * if no usual unit gives a date from 2001 to 2099, as for an offset from a log's start.
+ */
 export function epochUnit(first: number): number | undefined {
   const [from, to] = [Date.UTC(2001, 0), Date.UTC(2100, 0)];
   return USUAL_UNITS.find((unitMs) => first * unitMs >= from && first * unitMs < to);

@@ -3,6 +3,7 @@ import { TraceBuilder } from '../../native/build.ts';
 import type { ImportOptions } from '../import-options.ts';
 import type { Jobs } from './jobs.ts';
 
+/** How the jobs of a table are grouped into notebook sessions; RULE_MEANINGS explains each rule. */
 export type SessionRule = 'jobs' | 'users' | 'gaps' | 'given';
 
 const MINUTE_MS = 60_000;
@@ -15,9 +16,9 @@ const ID_DIGITS = 6;
 const GROUPED_ROWS = 4;
 
 /**
- * Whether rows are grouped by notebook session and sorted by time within each, so that time goes
- * back only between sessions. In random order it goes back at every second row, and in a
- * chronological log never.
+ * Guesses whether a job table lists its rows one notebook session after another. The submit time
+ * then decreases only occasionally, at the start of a session. In a shuffled table it decreases at
+ * about every second row, and in a chronological log never.
  */
 export function isGrouped({ submit, count }: Jobs): boolean {
   let groups = 1;
@@ -33,7 +34,7 @@ export const RULE_MEANINGS: Readonly<Record<SessionRule, string>> = {
   given: "sessions are those of the table's own column",
 };
 
-/** Makes sessions of jobs whose times are in ms. */
+/** Groups jobs into notebook sessions by `rule`, one cell per job. Job times must be in ms. */
 export function buildSessions(
   jobs: Jobs,
   rule: SessionRule,

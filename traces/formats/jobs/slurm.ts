@@ -45,8 +45,9 @@ export function asSacctPrints(header: Header, line: string): Header {
 }
 
 /**
- * Whether an id such as 17.batch or 17.0 is a step of the job `before`. pandas also writes job 17
- * as 17.0, but then every id ends in .0.
+ * Whether `id`, such as 17.batch or 17.0, names a Slurm job step rather than a job. `before` is the
+ * previous job's id. If that id also ends in .0 and differs, both are jobs whose ids pandas has
+ * written as floats.
  */
 export function isSlurmStep(id: string, before: string): boolean {
   if (!id.endsWith('.0')) return /\.\w+$/.test(id);
@@ -68,7 +69,7 @@ const OTHER_ENTRY =
   /^((cpu|mem|node|billing|energy|vmem|pages|fs|ic|bb|license|gres\/gpu(mem|util))([/=:]|$))|[=:]0$/;
 
 export interface TresContext {
-  /** the numbers that stand for GPUs in Slurm's database */
+  /** the numeric resource (TRES) ids that mean GPUs in Slurm's database, from --gpu-tres */
   readonly ids: readonly string[];
   readonly notes: NoteList;
 }
@@ -111,13 +112,19 @@ function tresGpus(text: string, ids: readonly string[], remarks: Map<string, Gpu
   return typedGpus + Math.max(0, (total ?? 0) - typed);
 }
 
-/** Slurm's database gives cores the id 1 and memory the id 2. */
+/**
+ * Patterns that extract the CPU and memory amounts from a Slurm resource list. An entry is keyed by
+ * name (`cpu=8`) or, in Slurm's database, by number: 1 for CPUs and 2 for memory.
+ */
 const AMOUNT_ENTRIES = {
   cpus: /(?:^|,)\s*(?:cpu(?:\/\w*)?|1)=([^,]*)/,
   memory: /(?:^|,)\s*(?:mem(?:\/\w*)?|2)=([^,]*)/,
 };
 
-/** The cores or MB in a resource list. Undefined if it has no such entry, NaN for a bad one. */
+/**
+ * Reads the CPU cores or the memory in MB from a Slurm resource list such as `cpu=8,mem=16G`.
+ * Undefined if the list has no such entry; NaN if the entry is malformed.
+ */
 export function tresAmount(text: string, field: 'cpus' | 'memory'): number | undefined {
   const list = text.startsWith('[') ? entriesOfJson(text).join() : text;
   const amount = AMOUNT_ENTRIES[field].exec(list)?.[1]?.trim();
@@ -167,7 +174,10 @@ export function rowTresGpus(
 /** The columns that may hold a job's GPUs, in order of preference. */
 export const SACCT_GPU_COLUMNS = ['AllocTRES', 'ReqTRES', 'AllocGRES', 'ReqGRES'] as const;
 
-/** Reads a job's GPUs from the first of sacct's columns that has any. */
+/**
+ * Returns a function that reads a job's GPU count from a row of Slurm's sacct output. It uses the
+ * first column of SACCT_GPU_COLUMNS that lists any GPUs.
+ */
 export function sacctGpus(
   { names }: Header,
   positionOf: (column: string) => number,

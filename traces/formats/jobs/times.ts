@@ -29,7 +29,7 @@ const UNIT_NAMES = new Map([
   [86_400_000, 'days'],
 ]);
 
-/** Whether a field says that it has no value. */
+/** Whether a table field is empty or holds a placeholder such as "None", "n/a" or "-1". */
 export function isMissing(text: string): boolean {
   return MISSING.has(text.trim().toLowerCase());
 }
@@ -45,13 +45,13 @@ export class TimeColumn {
   readonly #isLength: boolean;
   readonly #mayLack: boolean;
   readonly #order: DateOrder | undefined;
-  /** ms per unit; undefined if the unit must be inferred from the whole column */
+  /** factor that converts this column's numbers to ms; undefined if their unit is not stated */
   readonly #unitMs: number | undefined;
   /**
    * True if the column holds dates or clock times, false for numbers; undefined before any value.
    */
   #isText: boolean | undefined;
-  /** whether the first value is a date without a time zone */
+  /** true if this time column holds dates without a time zone, judged by its first value */
   #isZoneless = false;
 
   constructor(
@@ -69,12 +69,12 @@ export class TimeColumn {
     this.#unitMs = isOrder ? undefined : units[unit];
   }
 
-  /** Whether the values are plain numbers of unknown unit. */
+  /** Whether this time column holds plain numbers whose unit must still be inferred. */
   get isOpen(): boolean {
     return this.#isText === false && this.#unitMs === undefined;
   }
 
-  /** ms per unit, if the values are numbers and the column names their unit. */
+  /** Factor that converts this column's numbers to ms; undefined for text or an unstated unit. */
   get namedUnitMs(): number | undefined {
     return this.#isText === false ? this.#unitMs : undefined;
   }
@@ -90,7 +90,8 @@ export class TimeColumn {
   }
 
   /**
-   * The value in ms, or unconverted while the unit is unknown. NaN for a permitted missing value.
+   * Reads this column's time from `row`, in ms. A number of unknown unit is returned unconverted.
+   * Returns NaN if the value is missing and the column allows that.
    * @throws RowFault trace-bad-value
    */
   read(row: TableRow): number {

@@ -204,7 +204,10 @@ function scale(jobs: Jobs, { submitMs, durationMs }: Reading, origin: number): v
   for (const [job, due] of dueIn.entries()) if (due !== -1) dueIn[job] = Math.round(due * submitMs);
 }
 
-/** The unit in which run times agree with the starts and ends of the jobs, if the file has both. */
+/**
+ * Infers the unit of the run time column by comparing its values with each job's end minus start.
+ * Returns the unit's length in ms; undefined without start and end columns or a clear majority.
+ */
 async function unitByEnds(
   path: string,
   header: Header,

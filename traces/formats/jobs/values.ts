@@ -101,7 +101,7 @@ export class TextColumns {
     return text;
   }
 
-  /** The index of the row's text in `list`, which adds it if it is new. */
+  /** Returns the index of this row's text in the name list `list`, adding the text if it is new. */
   numberIn(row: TableRow, list: NameList): number {
     return this.#others.length === 0 ? row.numberIn(this.c, list) : list.numberOf(this.read(row));
   }
