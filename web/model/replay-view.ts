@@ -19,12 +19,10 @@ export interface Wanted {
   readonly isPast: boolean;
   /** id of the notebook whose cells are wanted; '' for none */
   readonly chosen: string;
-  /** cells that ended before this part of the journal began */
-  readonly earlier?: readonly CellRow[];
 }
 
 /** Builds the view from the replayed scheduler's state. */
-export function replayView(replay: Replay, { at, isPast, chosen, earlier = [] }: Wanted): View {
+export function replayView(replay: Replay, { at, isPast, chosen }: Wanted): View {
   const { state } = replay.core;
   const { totals, queue } = state;
   const builder = new ReplayViewBuilder(replay, at);
@@ -57,7 +55,7 @@ export function replayView(replay: Replay, { at, isPast, chosen, earlier = [] }:
       .map((host) => builder.host(host)),
     notebooks,
     waiting: queue.inOrder().map((execution) => builder.execution(execution)),
-    cells: builder.cellsOf(chosen, earlier),
+    cells: builder.cellsOf(chosen),
     happenings: replay.happenings
       .slice(-SHOWN_HAPPENINGS)
       .map((each, index, all) =>
@@ -211,13 +209,13 @@ class ReplayViewBuilder {
   }
 
   /** A notebook's cells, newest first: the waiting and running cells, then the finished ones. */
-  cellsOf(notebook: string, earlier: readonly CellRow[]): CellView[] {
+  cellsOf(notebook: string): CellView[] {
     if (notebook === '') return [];
     const { sessions, executions } = this.#state;
     const session = sessions.findLast((each) => each && this.notebookId(each.id) === notebook);
     if (session === undefined) return [];
     const open = [session.active, ...session.queue].flatMap((slot) => executions.slots[slot] ?? []);
-    const rows = [...earlier, ...this.#replay.cells].filter((row) => row.session === session.id);
+    const rows = this.#replay.cells.filter((row) => row.session === session.id);
     return [
       ...open.reverse().map((execution) => this.execution(execution)),
       ...rows
