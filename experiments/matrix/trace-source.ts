@@ -187,7 +187,8 @@ async function source(spec: TraceSpec, seed: number | undefined): Promise<Trace>
 
 function changed(trace: Trace, spec: TraceSpec): Trace {
   const { splitGapHours, splitOnGpuChange, endPadMin = 0, gapScale } = spec;
-  let result = trace;
+  // Pad first: splitting pads the ends that it creates, and those must not be padded twice.
+  let result = endPadMin > 0 ? padSessions(trace, endPadMin * 60_000) : trace;
   if (splitGapHours !== undefined || splitOnGpuChange) {
     result = splitSessions(result, {
       ...(splitGapHours === undefined ? {} : { gapMs: splitGapHours * HOUR_MS }),
@@ -195,11 +196,11 @@ function changed(trace: Trace, spec: TraceSpec): Trace {
       endPadMs: endPadMin * 60_000,
     });
   }
-  if (endPadMin > 0) result = padSessions(result, endPadMin * 60_000);
   return gapScale === undefined ? result : scaleGaps(result, gapScale);
 }
 
-const identities = new Map<string, Promise<string>>();
+/** By path: the checksum of a trace file, and the file's `stampOf` when it was read. */
+const identities = new Map<string, { stamp: string; content: Promise<string> }>();
 
 /**
  * A text that identifies a trace: the file's checksum or the synthesis request, plus all changes.
@@ -209,8 +210,10 @@ const identities = new Map<string, Promise<string>>();
 export async function traceIdentity(spec: TraceSpec): Promise<string> {
   if (!('path' in spec)) return canonicalJson(withoutLabel(spec));
   const { path, ...rest } = withoutLabel(spec) as FileTrace;
-  let content = identities.get(path);
-  if (content === undefined) identities.set(path, (content = contentHash(path)));
+  const stamp = stampOf(path);
+  if (identities.get(path)?.stamp !== stamp)
+    identities.set(path, { stamp, content: contentHash(path) });
+  const { content } = identities.get(path)!;
   const metrics = rest.import?.gpuMetrics ? await contentHash(rest.import.gpuMetrics) : undefined;
   return canonicalJson({ content: await content, metrics, ...rest });
 }
