@@ -384,6 +384,12 @@ export interface ExecutionReleased {
    * Only the simulator sets this; live hosts send a `cards-kept` event instead.
    */
   keeps?: ProcessFacts | undefined;
+  /**
+   * The kernel's next cell, which its host has already started with the same resources (see
+   * `successorOf`). The ended cell then completes without `execution-replied`. Only the live system
+   * sets this.
+   */
+  successor?: number | undefined;
 }
 /** Reports that a cell's reply has been sent, so that the kernel is free for its next cell. */
 export interface ExecutionReplied {

@@ -9,11 +9,13 @@ import type {
 import { noteProcess, restartLastExecutor } from '../gpus/keeping.ts';
 import { stopContainer, stopOtherParts } from '../hosts/containers.ts';
 import { type Execution, STEP } from '../state/execution.ts';
+import { devicesOf } from '../state/host.ts';
 import { markCell } from '../state/marks.ts';
 import { fact, type State } from '../state/state.ts';
 import { answer, noteReason, retry } from './answer.ts';
 import { chooseExecutor } from './election.ts';
 import { endRun, loseRun, returnContainers } from './run.ts';
+import { equalNext, startSuccessor } from './successor.ts';
 import { stoodStillMs } from './suspension.ts';
 
 /**
@@ -59,6 +61,8 @@ export function released(state: State, event: ExecutionReleased): void {
   }
   execution.steps[STEP.device_unload]! += event.deviceUnloadMs;
   execution.steps[STEP.state_commit]! += event.stateCommitMs;
+  const next = event.successor === undefined ? undefined : equalNext(state, execution);
+  const devices = devicesOf(execution);
   const host = endRun(state, session, execution);
   countGpuWork(state, execution, event);
   if (event.keeps !== undefined) noteProcess(state, host, execution.container, event.keeps);
@@ -68,6 +72,10 @@ export function released(state: State, event: ExecutionReleased): void {
   session.lastContainer = execution.container;
   session.executed++;
   returnContainers(state, execution);
+  if (next === undefined || next.cell !== event.successor) return;
+  tellOutcome(state, execution);
+  answer(state, execution, 'completed');
+  startSuccessor(state, next, devices);
 }
 
 function countGpuWork({ totals }: State, execution: Execution, { cards }: ExecutionReleased) {

@@ -157,6 +157,15 @@ export interface StartEntry {
   patience?: GracePeriod;
 }
 
+/** Allows an executor to commit the next cell's START together with the running cell's END. */
+export interface StartOffer {
+  /** attempt number of the running cell */
+  readonly after: number;
+  /** The offer lapses if the running cell takes this long or longer. */
+  readonly withinMs: number;
+  readonly start: StartEntry;
+}
+
 /**
  * The replica chosen to run a cell declines it before any of its code has run. The cell then waits
  * for a new START entry.
@@ -251,6 +260,11 @@ export interface CellTimings {
    * restored or rebuilt.
    */
   cards?: GpuWork;
+  /**
+   * Attempt number of the offered START that the executor has accepted, and that may follow this
+   * END in the log. It is here because replicas of 0.2.0 report `timings` unchanged.
+   */
+  acceptedOffer?: number;
 }
 
 export type AbortReason =

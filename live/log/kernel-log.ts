@@ -130,11 +130,20 @@ export class KernelLog {
       }
       case 'start': {
         const changed = this.#start(entry);
-        const { cell, attempt, epoch, executor } = entry;
+        const { cell, attempt, epoch, executor, count } = entry;
         const won = changed || sameStart(this.open.get(cell)?.start, entry);
         const running = this.running?.submit.cell;
         const instead = won || running === undefined ? {} : { running };
-        return done(changed, { type: 'start', cell, attempt, epoch, executor, won, ...instead });
+        return done(changed, {
+          type: 'start',
+          cell,
+          attempt,
+          epoch,
+          executor,
+          count,
+          won,
+          ...instead,
+        });
       }
       case 'end':
         return this.#decide(index, entry, this.#mayEnd(entry));

@@ -11,6 +11,8 @@ export type AppliedEntry =
       attempt: number;
       epoch: number;
       executor: number;
+      /** The cell's execution count. Absent in version 0.2.0. */
+      count?: number;
       won: boolean;
       /** The cell that is already running, if that is why this START was ignored. */
       running?: number;

@@ -1,7 +1,7 @@
 import type { GpuWork, KeptGpus } from '../../core/gpus/kept.ts';
 import type { Message } from '../../core/raft/index.ts';
 import type { Grant, GrantWish, HostEnvironment } from '../grants/grant.ts';
-import type { Delta, KernelMeta, LogEntry, Unreplicated } from '../log/entries.ts';
+import type { Delta, KernelMeta, LogEntry, StartOffer, Unreplicated } from '../log/entries.ts';
 import type { PinFields } from '../log/pins.ts';
 import type { AppliedEntry, DecidedCell, HistoryReport, OpenCell } from '../log/summaries.ts';
 import type { ForkAnswer, ForkRequest } from './fork.ts';
@@ -236,6 +236,8 @@ export type GatewayNotice =
    * cells. The gateway has sent the replies of all cells that ended up to log index `replied`.
    */
   | { t: 'outputs-seen'; kernel: string; upTo: number; replied?: number }
+  /** Only for agents with `takesOffers` in their hello. Replaces the kernel's previous offer. */
+  | ({ t: 'offer-start'; kernel: string } & StartOffer)
   /** Heartbeat. `moves`: kernels are migrating away from this host, which is shutting down. */
   | { t: 'gateway-beat'; at: number; moves?: boolean };
 
@@ -382,6 +384,8 @@ export interface AgentHello {
   hasContainers?: boolean | undefined;
   /** The agent can suspend a running cell. */
   suspends?: boolean;
+  /** The agent understands `offer-start`. */
+  takesOffers?: boolean;
   /** The kernels' workspace directory, if the gateway should compare it across hosts. */
   workspace?: string;
   /** URL of the agent's store from `sharedUrl`, or 'none'. Absent in 0.1. */

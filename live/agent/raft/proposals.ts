@@ -153,6 +153,11 @@ export class Proposals {
     return { ok: reason === undefined, code: reason ?? '', leader };
   }
 
+  /** Appends before it returns, or never. Large entries are refused, as encoding them yields. */
+  async proposeOnce(entries: readonly LogEntry[], limitMs: number): Promise<boolean> {
+    return !isLarge(entries) && (await this.proposeHere(entries, limitMs)).ok;
+  }
+
   /** Resolves with the outcome of the entry at index `last` in `term`. */
   fateOf(last: number, term: number, deadline: number): Promise<Fate> {
     return new Promise((settle) => {

@@ -1,18 +1,20 @@
+import { successorOf } from '../../../core/cells/successor.ts';
 import type { Abort, Execute, Reply } from '../../../core/effects.ts';
 import { REASONS } from '../../../core/reasons.ts';
 import { devicesIn } from '../../../core/state/keeper.ts';
 import { inBackground } from '../../async/background.ts';
-import { usualNeed } from '../../log/entries.ts';
+import { type StartEntry, usualNeed } from '../../log/entries.ts';
 import type { AgentNotice, AppliedEntry } from '../../wire/messages.ts';
 import type { Delivery } from '../delivery/delivery.ts';
 import { noteAnswered } from '../delivery/reattach.ts';
+import type { Hosts } from '../hosts/hosts.ts';
 import type { Cell, QueueEnding } from '../kernels/cell.ts';
 import { cellKey, type LiveKernel } from '../kernels/kernel.ts';
 import { fairShareFieldsOf, needOfGpus } from '../kernels/request.ts';
 import { gracePeriodOf } from '../limits.ts';
 import type { Quotas } from '../quotas.ts';
 import type { Uses } from '../shared.ts';
-import { isSuspended, submittedAtOf } from './core-terms.ts';
+import { executionOf, isSuspended, submittedAtOf } from './core-terms.ts';
 import type { Prompts } from './prompts.ts';
 import type { Proposals } from './proposals.ts';
 import { remember, sendReply } from './replies.ts';
@@ -23,6 +25,7 @@ import type { WaitNotices } from './wait-notices.ts';
 
 export interface CellsOptions
   extends Uses<'loop' | 'table' | 'links' | 'log' | 'limits' | 'isUp' | 'tellLife'> {
+  hosts: Hosts;
   proposals: Proposals;
   delivery: Delivery;
   notices: WaitNotices;
@@ -86,6 +89,9 @@ export class Cells {
       case 'propose':
         this.#propose(kernel, cell, effect);
         break;
+      case 'offer':
+        this.#offer(kernel, cell, effect.start);
+        break;
       case 'schedule':
         this.#schedule(kernel, cell);
         break;
@@ -129,17 +135,45 @@ export class Cells {
   }
 
   #propose(kernel: LiveKernel, cell: Cell, { entry }: Extract<CellEffect, { kind: 'propose' }>) {
-    const { proposals, limits, log } = this.#options;
-    const patience = gracePeriodOf(limits);
+    const { proposals, log } = this.#options;
     if (entry.type === 'abort') proposals.propose(kernel, entry);
     else {
-      const whole = entry.type === 'start' ? { ...entry, startedAt: Date.now(), patience } : entry;
+      const whole = entry.type === 'start' ? this.#stamped(entry) : entry;
       const refused = proposals.commit(kernel, whole).catch(({ code, message }) => {
         const why = { reason: 'rejected', message: `${code}: ${message}` } as const;
-        this.step(kernel, cell, { kind: 'given-up', ...why });
+        const subject = entry.type === 'start' ? kernel.cells.get(entry.cell) : cell;
+        if (subject !== undefined) this.step(kernel, subject, { kind: 'given-up', ...why });
       });
       inBackground(log, 'a refused cell was not ended', refused, { kernel: kernel.id });
     }
+  }
+
+  #stamped(start: StartEntry): StartEntry {
+    return { ...start, startedAt: Date.now(), patience: gracePeriodOf(this.#options.limits) };
+  }
+
+  /** Looks for a queued cell whose START can share a commit with the running cell's END. */
+  #findSuccessor(kernel: LiveKernel): void {
+    const { loop, hosts, limits } = this.#options;
+    const cell = kernel.running;
+    if (cell === undefined || cell.offer !== undefined || limits.sharedCommitMs === 0) return;
+    const execution = executionOf(loop, cell);
+    const member = kernel.members.get(cell.executor);
+    if (execution === undefined || member?.container !== execution.container) return;
+    if (hosts.get(member.host)?.hello?.takesOffers !== true) return;
+    const next = kernel.cells.get(successorOf(loop.core.state, execution)?.cell ?? -1);
+    if (next !== undefined) this.step(kernel, cell, { kind: 'followed', next });
+  }
+
+  #offer(kernel: LiveKernel, cell: Cell, start: StartEntry): void {
+    const { links, limits } = this.#options;
+    links.tell(kernel.members.get(cell.executor)!.host, {
+      t: 'offer-start',
+      kernel: kernel.id,
+      after: cell.attempt,
+      withinMs: limits.sharedCommitMs,
+      start: this.#stamped(start),
+    });
   }
 
   #schedule(kernel: LiveKernel, cell: Cell): void {
@@ -317,6 +351,7 @@ export class Cells {
       // A cell sent after the restart may already have its execution count.
       kernel.count = Math.max(0, ...kernel.waiting().map(({ count }) => count));
     }
+    if (entry.type === 'submit' || entry.type === 'start') this.#findSuccessor(kernel);
     return true;
   }
 
@@ -332,13 +367,15 @@ export class Cells {
   }
 
   #started(kernel: LiveKernel, entry: Of<'start'>): void {
-    const { attempt, epoch, executor, running, won } = entry;
+    const { attempt, epoch, executor, count, running, won } = entry;
     kernel.epoch = Math.max(kernel.epoch, epoch);
     kernel.nextAttempt = Math.max(kernel.nextAttempt, attempt + 1);
+    this.#options.proposals.dropStart(kernel, attempt);
     const cell = kernel.cells.get(entry.cell);
     const isAway = !kernel.members.has(executor) && kernel.minority === undefined;
     if (cell === undefined) kernel.needsReport ||= won && !kernel.decided.has(entry.cell);
-    else if (won) this.step(kernel, cell, { kind: 'started', attempt, epoch, executor, isAway });
+    else if (won)
+      this.step(kernel, cell, { kind: 'started', attempt, epoch, executor, count, isAway });
     else this.step(kernel, cell, { kind: 'not-started', attempt, running });
   }
 
@@ -402,7 +439,9 @@ export class Cells {
     if (!goesOn) return;
     for (const cell of open) {
       const epoch = cell.attempt === 0 ? kernel.epoch : cell.epoch;
-      this.#options.proposals.propose(kernel, abortOf(cell, CLOSED, cell.attempt, epoch));
+      // The executor may have started a waiting cell on an offer.
+      const attempt = cell.attempt || cell.offeredAttempt;
+      this.#options.proposals.propose(kernel, abortOf(cell, CLOSED, attempt, epoch));
     }
   }
 }

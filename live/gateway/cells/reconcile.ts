@@ -136,11 +136,11 @@ export class Reconciler {
   }
 
   #started(kernel: LiveKernel, cell: Cell, open: OpenCell, { epoch }: KernelReport): void {
-    const { attempt, executor } = open;
+    const { attempt, executor, count } = open;
     const isAway = !kernel.members.has(executor) && kernel.minority === undefined;
     const { cells, loop } = this.#options;
     const at = startedAtOf(loop, open);
-    cells.step(kernel, cell, { kind: 'started', attempt, epoch, executor, at, isAway });
+    cells.step(kernel, cell, { kind: 'started', attempt, epoch, executor, count, at, isAway });
   }
 
   #decide(kernel: LiveKernel, decided: DecidedCell): void {

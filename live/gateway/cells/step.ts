@@ -1,4 +1,10 @@
-import type { AbortEntry, AbortReason, LogEntry, SubmitEntry } from '../../log/entries.ts';
+import type {
+  AbortEntry,
+  AbortReason,
+  LogEntry,
+  StartEntry,
+  SubmitEntry,
+} from '../../log/entries.ts';
 import type { Occurrence } from '../core-loop.ts';
 import {
   type Cell,
@@ -40,9 +46,12 @@ export type CellEvent =
       attempt: number;
       epoch: number;
       executor: number;
+      count?: number | undefined;
       at?: number;
       isAway: boolean;
     }
+  /** Core would give this running cell's replica and GPUs to `next`. */
+  | { kind: 'followed'; next: Cell }
   /** The log has refused the START. `running`: the cell that is running, if that is the reason. */
   | { kind: 'not-started'; attempt: number; running: number | undefined }
   /** The executor could not take the cell, and ran nothing of it. It may `need` more GPUs. */
@@ -68,6 +77,8 @@ export type CellEvent =
 /** Outputs of a cell's state machine, which `Cells` performs. */
 export type CellEffect =
   | { kind: 'propose'; entry: LogEntry }
+  /** Offers the cell's executor the START of the next cell. */
+  | { kind: 'offer'; start: StartEntry }
   /** Submits the cell to core for placement. */
   | { kind: 'schedule' }
   | { kind: 'tell-core'; event: Occurrence }
@@ -152,6 +163,8 @@ export function step(line: Line, cell: Cell, event: CellEvent, now: number): Cel
       return submitted(line, cell, event);
     case 'started':
       return started(line, cell, event, now);
+    case 'followed':
+      return offer(line, cell, event.next);
     case 'not-started':
       return notStarted(line, cell, event);
     case 'yielded':
@@ -182,10 +195,12 @@ export function step(line: Line, cell: Cell, event: CellEvent, now: number): Cel
 
 function bound(line: Line, cell: Cell, event: Of<'bound'>, now: number): CellEffect[] {
   const { execution, ticket } = event;
+  const failed = { kind: 'execution-failed', execution, ticket } as const;
+  // The cell has already run, under a START of an earlier gateway.
+  if (cell.endedAt > 0) return [{ kind: 'tell-core', event: failed }];
   // Keep submission order: if an earlier cell was requeued, requeue this one behind it.
   const overtakes = (other: Cell): boolean => hasNoPlace(other) && other.cell < cell.cell;
-  if (isUnstarted(cell) && line.waiting().some(overtakes)) {
-    const failed = { kind: 'execution-failed', execution, ticket } as const;
+  if (isUnstarted(cell) && !isHandedOver(cell) && line.waiting().some(overtakes)) {
     return [{ kind: 'tell-core', event: failed }, { kind: 'schedule' }];
   }
   Object.assign(cell, { execution, ticket, executedAt: now });
@@ -197,9 +212,14 @@ function hasNoPlace({ attempt, ticket, ending }: Cell): boolean {
   return attempt === 0 && ticket === 0 && ending === undefined;
 }
 
+/** Whether the cell has its START from an accepted offer. */
+function isHandedOver({ attempt, offeredAttempt }: Cell): boolean {
+  return attempt > 0 && attempt === offeredAttempt;
+}
+
 function placed(line: Line, cell: Cell, event: Of<'placed'>, now: number): CellEffect[] {
   const { member, devices, hasLog } = event;
-  if (cell.ticket === 0) return [];
+  if (cell.ticket === 0 || isHandedOver(cell)) return [];
   if (cell.ending !== undefined) return [release(line, cell)];
   if (member === 0) {
     const why = {
@@ -210,9 +230,16 @@ function placed(line: Line, cell: Cell, event: Of<'placed'>, now: number): CellE
   }
   Object.assign(cell, { executor: member, devices });
   // The Raft log refuses a START until it has the previous cell's END or ABORT.
-  if (line.running === undefined) return [start(line, cell)];
+  if (isFreeFor(line, cell)) return [start(line, cell)];
   line.deferred = cell;
   return [];
+}
+
+/** False while a cell runs, or an earlier one is being aborted and may yet stop the queue. */
+function isFreeFor(line: Line, { cell }: Cell): boolean {
+  const isFailing = (other: Cell): boolean =>
+    other.cell < cell && other.attempt > 0 && other.ending !== undefined;
+  return line.running === undefined && !line.waiting().some(isFailing);
 }
 
 function start(line: Line, cell: Cell): CellEffect {
@@ -230,10 +257,55 @@ function start(line: Line, cell: Cell): CellEffect {
   return { kind: 'propose', entry: { v: 1, type: 'start', ...entry, ...first } };
 }
 
+/**
+ * Offers a START for `next`, without changing that cell's state: the offer may lapse. The START
+ * keeps the running cell's epoch, so that every later RESET overrules it.
+ */
+function offer(line: Line, cell: Cell, next: Cell): CellEffect[] {
+  const { state, epoch, executor, devices } = cell;
+  if (state !== 'running' || cell.offer !== undefined || epoch !== line.epoch) return [];
+  if (next.state !== 'accepted' || !hasNoPlace(next)) return [];
+  if (line.waiting().some((other) => other.cell < next.cell)) return [];
+  const attempt = line.nextAttempt++;
+  const count = next.count || line.count + Number(isCounted(next.submit));
+  const start: StartEntry = {
+    v: 1,
+    type: 'start',
+    cell: next.cell,
+    attempt,
+    epoch,
+    executor,
+    count,
+    devices,
+  };
+  cell.offer = { next, start };
+  next.offeredAttempt = attempt;
+  return [{ kind: 'offer', start }];
+}
+
+/**
+ * The executor has accepted the offer, so the next cell may be running already. Its START is
+ * proposed here too, in case the log got only the END.
+ */
+function handOver(line: Line, cell: Cell, lastOutput: number, now: number): CellEffect[] {
+  const { next, start } = cell.offer!;
+  const { attempt, epoch, executor, count, devices } = start;
+  line.count = Math.max(line.count, count);
+  if (next.decision !== undefined) return ended(cell, now);
+  const firstOutput = Math.max(line.lastOutput, lastOutput) + 1;
+  Object.assign(next, { attempt, epoch, executor, count, devices, firstOutput });
+  if (cell.ending === undefined)
+    return [{ kind: 'propose', entry: { ...start, firstOutput } }, ...ended(cell, now, next.cell)];
+  // Core has given up the executor or its GPU, which the next cell uses too.
+  next.ending = cell.ending;
+  const entry = abortOf(next, cell.ending, attempt, line.epoch);
+  return [{ kind: 'propose', entry }, ...ended(cell, now)];
+}
+
 /** Starts the cell that was waiting for the previous cell to end, if no cell is running. */
 function startNext(line: Line): CellEffect[] {
   const next = line.deferred;
-  if (next === undefined || line.running !== undefined) return [];
+  if (next === undefined || !isFreeFor(line, next)) return [];
   line.deferred = undefined;
   const isWanted = isUnstarted(next) && next.ending === undefined && next.ticket > 0;
   return isWanted ? [start(line, next)] : [];
@@ -274,9 +346,19 @@ function started(line: Line, cell: Cell, event: Of<'started'>, now: number): Cel
   const { attempt, epoch, executor, at = now, isAway } = event;
   const isKnown = cell.state === 'running' && cell.attempt === attempt;
   if (isKnown || cell.state === 'deciding') return [];
+  // An earlier gateway may have given the cell its execution count.
+  cell.count = event.count ?? cell.count;
+  line.count = Math.max(line.count, event.count ?? 0);
   const hasNewExecutor = line.executor !== executor;
   Object.assign(line, { running: cell, executor });
-  Object.assign(cell, { state: 'running', attempt, epoch, executor, startedAt: at });
+  Object.assign(cell, {
+    state: 'running',
+    attempt,
+    epoch,
+    executor,
+    startedAt: at,
+    offer: undefined,
+  });
   const told: CellEffect = { kind: 'tell-started', hasNewExecutor };
   if (isAway) {
     const message = 'it was to run on a host that its kernel has left';
@@ -332,18 +414,23 @@ function decided(line: Line, cell: Cell, event: Of<'decided'>, now: number): Cel
       : answer(line, cell, now);
   cell.executor = entry.executor;
   line.executed++;
+  if (cell.offer !== undefined && cell.offer.start.attempt === entry.timings.acceptedOffer)
+    return handOver(line, cell, entry.lastOutput, now);
   const fails = isFailure(entry.reply.content) && stopsOnError(cell.submit);
   const after: CellEffect[] = line.isPerCell ? [{ kind: 'save' }] : ended(cell, now);
   return fails ? [STOPPED, ...after] : after;
 }
 
 /** The cell's changes are durable: frees its GPUs, and sends its outputs ahead of its reply. */
-function ended(cell: Cell, now: number): CellEffect[] {
+function ended(cell: Cell, now: number, successor?: number): CellEffect[] {
   const { decision, execution, ticket } = cell;
   if (decision?.type !== 'end' || cell.endedAt > 0) return [];
   cell.endedAt = now;
   const event = { kind: 'execution-released', execution, ticket } as const;
-  const steps = stepsOf(cell, decision.timings, now);
+  const steps = {
+    ...stepsOf(cell, decision.timings, now),
+    ...(successor !== undefined && { successor }),
+  };
   const show: CellEffect = { kind: 'show', lastOutput: decision.lastOutput };
   return ticket === 0 ? [show] : [{ kind: 'tell-core', event: { ...event, ...steps } }, show];
 }
@@ -351,6 +438,7 @@ function ended(cell: Cell, now: number): CellEffect[] {
 function answer(line: Line, cell: Cell, now: number): CellEffect[] {
   const { decision, execution, ticket, endedAt } = cell;
   cell.state = 'answered';
+  cell.offer = undefined;
   const reply: CellEffect = { kind: 'reply' };
   if (decision?.type !== 'end') {
     const stops = cell.attempt > 0 && !STOPS_NOTHING.has(decision!.entry.reason);

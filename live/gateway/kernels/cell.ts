@@ -1,4 +1,4 @@
-import type { AbortReason, SubmitEntry } from '../../log/entries.ts';
+import type { AbortReason, StartEntry, SubmitEntry } from '../../log/entries.ts';
 import type { AppliedEntry } from '../../wire/messages.ts';
 import type { ClientLink } from './service.ts';
 
@@ -70,6 +70,10 @@ export interface Cell {
   ending: Ending | undefined;
   /** true if the cell must be interrupted as soon as it runs */
   interrupt: boolean;
+  /** the next cell, and the START for it that this cell's executor may commit with its END */
+  offer: { readonly next: Cell; readonly start: StartEntry } | undefined;
+  /** attempt number of the latest START that was offered for this cell; 0 for none */
+  offeredAttempt: number;
   decision: DecidedEntry | undefined;
   /** Raft log index of the cell's END or ABORT entry; 0 if unknown */
   decidedAt: number;
@@ -137,6 +141,8 @@ export function newCell(submit: SubmitEntry, link: ClientLink | undefined): Cell
     ...{ attempt: 0, epoch: 0, executor: 0, count: 0, devices: [], firstOutput: 0 },
     ...{ execution: -1, ticket: 0, receivedAt: -1, executedAt: 0, startedAt: 0, endedAt: 0 },
     ...{ ending: undefined, interrupt: false, decision: undefined, decidedAt: 0 },
+    offer: undefined,
+    offeredAttempt: 0,
     link,
     arrivedAt: performance.now(),
     ...{ inputShown: false, noticed: false },

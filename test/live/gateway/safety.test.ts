@@ -104,7 +104,8 @@ test('a cell that ends while hosts are still waited for is answered', async () =
   const client = new Client('s').attach(kit.controlPlane, kernel);
   const id = client.run('hang');
   await until(() => kit.controlPlane.table.get(kernel)!.running !== undefined, 'it runs');
-  const behind = client.run('print 1');
+  // It needs other resources, so only a gateway can start it.
+  const behind = client.run('# nbos: gpus=0\nprint 1');
   await until(() => kit.agents.groups.get(kernel)!.log.open.size === 2, 'both are accepted');
   const live = kit.controlPlane.table.get(kernel)!;
   const idle = kit.agents.hosts.find((host) => host !== live.members.get(live.executor)!.host)!;
@@ -223,13 +224,13 @@ test('an interrupt that meets a START on its way never says that nothing ran', a
   await until(() => held.batches.length === 1, 'the first START is on its way');
   kit.agents.kill(host);
   await until(() => !kit.controlPlane.hosts.isUp(host), 'its host is lost');
-  await until(() => live.cells.get(2)?.attempt !== 0, 'core goes on to the next');
+  await until(() => live.cells.get(2)?.ticket !== 0, 'core goes on to the next');
   held.end();
   held.commit();
   assert.is((await client.reply(lost))['ename'], 'ExecutorLost');
   const { status } = await client.reply(next);
   const ran = kit.agents.runs.get(`${kernel} 2`) ?? 0;
-  assert.equal([status, ran], status === 'ok' ? ['ok', 1] : ['aborted', 0]);
+  assert.equal([status, ran], ['aborted', 0]);
 });
 
 test('hosts that lag are no reason to forget what the others know', async () => {

@@ -108,7 +108,7 @@ export class FakePython implements KernelRuntime {
       await this.#word(word, parent);
     }
     const reply = this.#message('execute_reply', parent, {
-      status: 'ok',
+      status: code.endsWith('fail') ? 'error' : 'ok',
       execution_count: cell.count,
     });
     return { reply, delta: this.delta(), helperError: '', runMs: 1, captureMs: 0 };

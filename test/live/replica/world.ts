@@ -8,7 +8,7 @@ import { reopenReplica, startReplica } from '../../../live/agent/replica/open.ts
 import { REPLICA_LIMITS, type ReplicaLimits } from '../../../live/agent/replica/options.ts';
 import type { Saver } from '../../../live/agent/saving/saver.ts';
 import { brokenInvariant } from '../../../live/agent/supervisor/invariants.ts';
-import type { KernelMeta, LogEntry, SubmitEntry } from '../../../live/log/entries.ts';
+import type { KernelMeta, StartEntry, SubmitEntry } from '../../../live/log/entries.ts';
 import { parseEntry } from '../../../live/log/entry-codec.ts';
 import type { AgentNotice, MemberAddress } from '../../../live/wire/messages.ts';
 import type { MemberHistory } from '../log/history-check.ts';
@@ -325,7 +325,12 @@ export function submitOf(cell: number, code: string, msgId = `cell-${cell}`): Su
   };
 }
 
-export function startOf(cell: number, attempt: number, epoch: number, executor: number): LogEntry {
+export function startOf(
+  cell: number,
+  attempt: number,
+  epoch: number,
+  executor: number,
+): StartEntry {
   const count = cell + 1;
   return { v: 1, type: 'start', cell, attempt, epoch, executor, count, devices: [] };
 }

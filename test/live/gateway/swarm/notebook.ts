@@ -20,6 +20,8 @@ export class Notebook {
   /** A connection ends with its gateway, and the next one is another object. */
   readonly #clients: Client[] = [];
   readonly cells: SentCell[] = [];
+  /** ids of the cells of each Run All */
+  readonly #batches: string[][] = [];
   /** Cells from this one on were sent after the last event that may rightly remove variables. */
   #keptFrom = 0;
   /** Variables that a restart has removed, as its answer said. */
@@ -42,6 +44,10 @@ export class Notebook {
     const id = this.client.run(code);
     this.cells.push({ id, code });
     return id;
+  }
+
+  runAll(codes: readonly string[]): void {
+    this.#batches.push(codes.map((code) => this.run(code)));
   }
 
   spoilAndUndo(): void {
@@ -88,6 +94,17 @@ export class Notebook {
 
   /** Each cell has its reply and its outputs, once unless a gateway died in between. */
   checkCells({ mayRepeat, mayLose }: { mayRepeat: boolean; mayLose: boolean }): void {
+    for (const ids of mayRepeat ? [] : this.#batches) {
+      const replies = ids.map((id) => this.replies(id)[0] ?? {});
+      const story = replies
+        .map(({ status, ename }) => (status === 'ok' ? status : `${status}:${ename}`))
+        .join(' ');
+      assert.not.match(story, /error.* ok/, `cells ran after a failure: ${ids[0]} ${story}`);
+      const counts = replies.flatMap((each) =>
+        each['status'] === 'ok' ? [each['execution_count']] : [],
+      );
+      assert.is(new Set(counts).size, counts.length, `execution counts from ${ids[0]} on`);
+    }
     for (const { id, code } of this.cells) {
       const replies = this.replies(id);
       if (!mayRepeat) assert.is(replies.length, 1, `replies to ${id}`);

@@ -119,6 +119,14 @@ export class Swarm {
     this.agents.isOld = !this.#isSingle && draw(8) === 0;
     this.agents.startMs = [1, 1, 40, 300][draw(4)]!;
     this.agents.saveMs = [1, 40, 300][draw(3)]!;
+    this.agents.sharedCommit = () => {
+      const delayMs = this.#isSingle ? 0 : [0, 0, draw(50), draw(1_500)][draw(4)]!;
+      const losesStart = draw(5) === 0;
+      this.history.push(
+        `${performance.now()}     ${losesStart ? 'split' : 'shared'} commit in ${delayMs}`,
+      );
+      return { delayMs, losesStart };
+    };
     this.#actions = this.#chooseActions();
     this.history.push(`${kind.name} ${JSON.stringify(limits)}`);
     this.#controlPlane = controlPlaneOver(this.agents, this.#options);
@@ -145,6 +153,7 @@ export class Swarm {
     const some: Record<string, Action> = {
       interrupt: ({ kernel, state }) =>
         state === 'open' && this.#controlPlane.kernels.interrupt(kernel),
+      'run all': (notebook) => this.#runAll(notebook),
       'kill the process': ({ kernel }) => this.agents.die(kernel),
       'replace the gateway': () => this.#replaceGateway(),
       'lose a host': () => this.#loseHost(1),
@@ -264,6 +273,17 @@ export class Swarm {
     const codes = [set, set, set, 'print 3', 'fail', `slow ${this.#draw(30)}`, 'hang'];
     const code = codes[this.#draw(codes.length)]!;
     notebook.run(this.#isFairShare ? this.#hinted(code) : code);
+  }
+
+  /** Returns while the cells run, so that the next action meets them. */
+  async #runAll(notebook: Notebook): Promise<void> {
+    if (notebook.state !== 'open') return;
+    const codes = Array.from({ length: 5 }, (_, at) => {
+      const usual = [`set v${notebook.cells.length + at}`, 'print 2', `slow ${this.#draw(130)}`];
+      return this.#draw(10) === 0 ? 'fail' : usual[this.#draw(usual.length)]!;
+    });
+    notebook.runAll(codes);
+    await pause(this.#draw(60));
   }
 
   get #isFairShare(): boolean {
