@@ -74,6 +74,8 @@ export function resetApplied(context: Context, index: number, epoch: number): vo
   }
   if (restart === undefined || epoch < restart.epoch) return;
   restart.isApplied = true;
+  // The kernel is leaving this log, with a state that may have been saved before the RESET.
+  if (kernel.isPerCell && kernel.moving) kernel.life.beginsEmpty = true;
   // A per-cell kernel has no process to wait for.
   if (kernel.isPerCell) restarted(context);
 }
