@@ -64,8 +64,9 @@ export function fairShareFieldsOf(submit: SubmitEntry): { background?: true; isJ
 /** The approximate size of a whole request. */
 export function requestBytes(request: SubmitEntry | JupyterMessage): number {
   const { header, metadata, content, buffers } = request;
-  const parts = [header, metadata, content, ...buffers];
-  return parts.reduce((sum, { length }) => sum + length, buffers.length * BUFFER_BYTES);
+  let bytes = header.length + metadata.length + content.length;
+  for (const { length } of buffers) bytes += length + BUFFER_BYTES;
+  return bytes;
 }
 
 /** Whether cells behind this one are not run when it fails. */
