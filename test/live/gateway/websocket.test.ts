@@ -345,7 +345,9 @@ test('above its limit a server refuses WebSockets and serves on', async () => {
   const second = await opened(connect(id, { on: other }));
   assert.is(await refused(connect(id, { on: other })), 503);
   second.close();
-  await eventually(() => other.service.of(id).clients.size === 1);
+  // The kernel loses its client before the socket closes, and only the close frees a place.
+  while (!/^nbos_websocket_connections 1$/m.test(await other.registry.metrics()))
+    await new Promise((resolve) => setTimeout(resolve, 5));
   await opened(connect(id, { on: other }));
   await other.stop();
 });
