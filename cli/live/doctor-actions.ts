@@ -3,7 +3,8 @@ import { resolve } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
 import { STANDARD_DOCKER } from '../../live/agent/container/docker-settings.ts';
 import { engineAt } from '../../live/agent/container/engine.ts';
-import { findSystem, plainUrl, runningSystems } from '../../live/client/running.ts';
+import { AdminClient, kernelNamed } from '../../live/client/admin-client.ts';
+import { findSystem, plainUrl, runningSystems, systemOn } from '../../live/client/running.ts';
 import { containerDeath, deathsOf } from '../../live/doctor/dead-kernels.ts';
 import { examine } from '../../live/doctor/doctor.ts';
 import type { Finding } from '../../live/doctor/finding.ts';
@@ -32,7 +33,7 @@ async function runChecks(given: Arguments, tell: (finding: Finding) => void): Pr
   const [kernel, container] = [textOf(given, 'kernel'), textOf(given, 'container')];
   if (kernel === undefined && container === undefined) return examine(described(given, host), tell);
   const findings: Finding[] = [];
-  if (kernel !== undefined) findings.push(...(await deathsOf(servedFolder(host.data), kernel)));
+  if (kernel !== undefined) findings.push(...(await kernelDeaths(servedFolder(host.data), kernel)));
   if (container !== undefined)
     findings.push(
       ...(await containerDeath(
@@ -42,6 +43,30 @@ async function runChecks(given: Arguments, tell: (finding: Finding) => void): Pr
     );
   findings.forEach(tell);
   return findings;
+}
+
+/**
+ * Finds the crashes of a kernel, given its id or its notebook. The logs have only ids, so a name
+ * needs the gateway. An id also works without a gateway, and after the kernel was shut down.
+ * @throws NbosError kernel-unknown, or why the gateway could not be asked
+ */
+async function kernelDeaths(data: string, name: string): Promise<Finding[]> {
+  let id: string;
+  try {
+    const { kernels } = await new AdminClient(systemOn(data)).status();
+    id = kernelNamed(kernels, name).id;
+  } catch (error) {
+    if (!(error instanceof NbosError)) throw error;
+    const findings = await deathsOf(data, name);
+    if (/^[0-9a-f-]+$/.test(name) || findings.some(({ level }) => level === 'problem'))
+      return findings;
+    throw new NbosError(
+      error.code,
+      `--kernel ${name}: ${error.message}`,
+      `${error.hint} A kernel that no longer runs can be named only by its id.`,
+    );
+  }
+  return deathsOf(data, id, true);
 }
 
 /**

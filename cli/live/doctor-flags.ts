@@ -13,6 +13,6 @@ export const DOCTOR_FLAGS: OptionTable = {
   join: word('tcp://HOST:PORT of the gateway that this host shall join'),
   keys: word('file of keys to join with, as nbos keys made it'),
   gateway: word('URL of a gateway: its hosts, whether all see one workspace, and its clock'),
-  kernel: word('id of a kernel: how its processes ended on this host'),
+  kernel: word('notebook or id of a kernel: how its processes ended on this host'),
   container: word('id or name of a container: how it ended'),
 };

@@ -40,10 +40,12 @@ export async function explainLive(given: Arguments): Promise<Explanation> {
     const job = await client.json<JobStatus>(`/nbos/jobs/${name}`).catch(() => undefined);
     if (job) return { text: `job ${name}: ${job.state}\n${job.reason}`.trim(), json: { job } };
   }
-  const { id, path, queue } = kernelNamed(kernels, name);
+  const { id, path, queue, hostShortage } = kernelNamed(kernels, name);
   const count = numberOf(given, 'cell');
   const cells = await client.cells(id);
   const cell = count === undefined ? cells.at(-1) : cells.find((each) => each.count === count);
+  if (hostShortage !== undefined && count === undefined && queue.length === 0)
+    return { text: `${path || id} cannot run cells: ${hostShortage}`, json: { now: hostShortage } };
   if (cell === undefined)
     throw new NbosError(
       'usage',

@@ -57,6 +57,10 @@ export interface HostStatus {
   unguardedGpus?: string;
 }
 
+/** Advice for a kernel that has too few hosts. The kernelspec relay recognizes the error by it. */
+export const HOST_SHORTAGE_HINT =
+  '`nbos hosts` shows them: start their agents, or shut down kernels that are not needed.';
+
 export interface KernelStatus {
   /** id of the job that the kernel runs; absent for a notebook */
   job?: string;
@@ -68,6 +72,8 @@ export interface KernelStatus {
   /** id of the replica that runs the current cell or ran the latest; '' before the first cell */
   executor: string;
   replicas: ReplicaStatus[];
+  /** why the kernel cannot run cells until more hosts have room for it; otherwise absent */
+  hostShortage?: string;
   unreplicated: { name: string; reason: string }[];
   pinned: string[];
   /**
@@ -179,6 +185,8 @@ export interface RecoverAnswer {
   replica: string;
   /** host of the recovered replica; '' if the kernel is restored only at its next cell */
   host: string;
+  /** why the kernel cannot run cells until more hosts have room for it; otherwise absent */
+  hostShortage?: string;
 }
 
 export interface MigrateAnswer {

@@ -5,7 +5,7 @@ import { createInterface } from 'node:readline';
 import { lastLines } from '../agent/container/container-exit.ts';
 import { type Engine, statusOf } from '../agent/container/engine.ts';
 import { adviceFor, DEATH_LOGGED, diagnoseExit, LAST_WORDS } from '../exit-diagnosis.ts';
-import { type Finding, ok, problem, problemOf, type Told } from './finding.ts';
+import { type Finding, ok, problem, problemOf, type Told, warning } from './finding.ts';
 
 /**
  * Most exits of a kernel's processes to show. More would not help: a crash loop repeats one cause.
@@ -20,9 +20,10 @@ interface Death {
 
 /**
  * Searches the agents' logs in the data directory for the latest deaths of a kernel's processes,
- * and returns a finding for each. `id` is the kernel's id or a prefix of it.
+ * and returns a finding for each. `id` is the kernel's id or a prefix of it. Finding none
+ * is a warning, unless a gateway has confirmed the id (`isKnown`) and there are logs to search.
  */
-export async function deathsOf(data: string, id: string): Promise<Finding[]> {
+export async function deathsOf(data: string, id: string, isKnown = false): Promise<Finding[]> {
   const folder = join(data, 'logs');
   const names = await readdir(folder).catch(() => []);
   const deaths: Death[] = [];
@@ -33,8 +34,15 @@ export async function deathsOf(data: string, id: string): Promise<Finding[]> {
     const when = new Date(at).toISOString();
     return problem(`${when} on ${host || 'a host'}: ${exit}`, adviceFor(exit));
   });
-  const none = `no death of a process of ${id} is in ${folder}; other hosts have logs of their own`;
-  return (told.length > 0 ? told : [ok(none)]).map((each) => ({ check: 'kernel', ...each }));
+  const found = `the logs in ${folder} record no crash of kernel ${id}`;
+  const none =
+    isKnown && names.length > 0
+      ? ok(`${found}; other hosts have logs of their own`)
+      : warning(
+          `${found}, which may never have run here`,
+          "Check the id with nbos kernels, and run this command on the kernel's hosts.",
+        );
+  return (told.length > 0 ? told : [none]).map((each) => ({ check: 'kernel', ...each }));
 }
 
 async function deathsIn(file: string, id: string): Promise<Death[]> {
@@ -50,10 +58,11 @@ async function deathsIn(file: string, id: string): Promise<Death[]> {
 
 function deathOf(line: string, id: string): Death | undefined {
   try {
-    const { msg, kernel, exit, host = '', time } = JSON.parse(line) as Record<string, unknown>;
+    const { msg, kernel, exit, host, part, time } = JSON.parse(line) as Record<string, unknown>;
     if (msg !== DEATH_LOGGED || typeof kernel !== 'string' || !kernel.startsWith(id))
       return undefined;
-    return { at: Number(time), host: String(host), exit: String(exit) };
+    // Only a log that several agents share has `host`. An agent's own log names it in `part`.
+    return { at: Number(time), host: String(host ?? part ?? ''), exit: String(exit) };
   } catch {
     // Skip a log line that is not valid JSON, as when the logging process died while writing it.
     return undefined;

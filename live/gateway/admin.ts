@@ -29,6 +29,7 @@ import type { AgentFault, WorkspaceSight } from '../wire/messages.ts';
 import { loadingOf } from './cells/wait-notices.ts';
 import type { ControlPlane } from './control-plane.ts';
 import type { LiveHost } from './hosts/hosts.ts';
+import { shortageNotice } from './hosts/shortage.ts';
 import { hostStatus } from './hosts/status.ts';
 import { type Cell, isUnstarted } from './kernels/cell.ts';
 import type { LiveKernel } from './kernels/kernel.ts';
@@ -137,6 +138,7 @@ export class Admin {
       stateBytes,
       savedMs,
       ...storeOf(kernel),
+      ...this.#shortage(kernel),
       gpus: (dynamicRequests ? usualNeed(meta) : meta.need).gpuMillis / 1000,
       idleMs: kernel.cells.size > 0 ? 0 : Math.max(0, Date.now() - kernel.lastActivityMs),
       ...(noSleep === '' ? {} : { noSleep }),
@@ -144,6 +146,12 @@ export class Admin {
       devices: [...(kernel.running?.devices ?? [])],
       queue: [...kernel.cells.values()].map((cell, at) => this.#queued(kernel, cell, at)),
     };
+  }
+
+  #shortage(kernel: LiveKernel): Pick<KernelStatus, 'hostShortage'> {
+    const { loop, hosts } = this.#options.controlPlane;
+    const hostShortage = shortageNotice(loop.core.state, hosts, kernel);
+    return hostShortage === '' ? {} : { hostShortage };
   }
 
   #replica(kernel: LiveKernel, member: Member): ReplicaStatus {
@@ -340,14 +348,14 @@ export class Admin {
     const known = controlPlane.table.get(id);
     if (from === FROM_STORE && known === undefined) {
       const { kernel, member } = await controlPlane.recover.unknown(id);
-      return recovered(kernel, member);
+      return { ...recovered(kernel, member), ...this.#shortage(kernel) };
     }
     const kernel = known ?? this.#known(id);
     const member =
       from === FROM_STORE
         ? await controlPlane.recover.fromStore(kernel)
         : await controlPlane.recover.from(kernel, this.#member(kernel, from));
-    return recovered(kernel, member);
+    return { ...recovered(kernel, member), ...this.#shortage(kernel) };
   }
 
   async fault(request: FaultRequest): Promise<void> {

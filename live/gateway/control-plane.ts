@@ -201,6 +201,7 @@ export class ControlPlane {
     this.suspensionNotices = suspensionNotices;
     this.waiting = new WaitNotices(
       loop.core,
+      hosts,
       delivery,
       limits.waitNoticeMs,
       allowance,

@@ -52,13 +52,15 @@ export async function recoverKernel(given: Arguments): Promise<void> {
   const client = connect();
   const id = await recoveredId(given, client, from === 'store');
   const answer = await client.recover(id, { from });
-  const { host, replica } = answer;
-  const where = host === '' ? 'with its next cell' : `on ${host} as ${replica}`;
+  const { host, replica, hostShortage } = answer;
+  const restored =
+    host === ''
+      ? 'will be restored from the store with its next cell'
+      : `restored from the store on ${host} as ${replica}`;
   const text =
-    from === 'store'
-      ? `goes on with what the store has of it, ${where}`
-      : `goes on from its replica on ${host}, which is ${replica} now`;
-  printResult(given, `${id}: ${text}`, answer);
+    from === 'store' ? restored : `recovered from its replica on ${host}, which is ${replica} now`;
+  const warning = hostShortage === undefined ? '' : `\nCells cannot run yet: ${hostShortage}`;
+  printResult(given, `${id}: ${text}${warning}`, answer);
 }
 
 /**

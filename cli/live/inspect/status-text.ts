@@ -99,10 +99,11 @@ function queueText({ queue, replicas }: KernelStatus): string {
     // The reason for the wait is worded as a notice for the notebook. Strip its prefix and its
     // estimate of the waiting time, which would make the table too wide.
     const clause = reason.replace(
-      /^NotebookOS: (waiting: )?|(?<=in line|came first)\. .*|\.$/g,
+      /^NotebookOS: (waiting: )?|(?<=in line|came first| up)\. .*|\.$/g,
       '',
     );
-    const why = reason === '' ? '' : `: ${clause}, ${formatDuration(sinceMs)}`;
+    const joined = clause.startsWith('waiting ') ? clause.slice('waiting'.length) : `: ${clause}`;
+    const why = reason === '' ? '' : `${joined}, ${formatDuration(sinceMs)}`;
     parts.push(`${waiting.length} waiting${why}`);
   }
   const stuck = replicas.flatMap(({ kept }) => (kept?.state === 'stuck' ? kept.cards : [])).length;

@@ -1,12 +1,15 @@
 import { mkdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { basename, join, resolve } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
+import { HOST_SHORTAGE_HINT } from '../../../live/api/admin-types.ts';
 import { AdminClient } from '../../../live/client/admin-client.ts';
 import { RemoteKernel } from '../../../live/client/remote-kernel.ts';
 import { findSystem } from '../../../live/client/running.ts';
 import { unwritable } from '../../../traces/files/output.ts';
 import { type Arguments, demandedText, printNote, printResult, textOf } from '../../arguments.ts';
 import { jupyterFolder } from './jupyter-folder.ts';
+import { PendingKernel } from './pending-kernel.ts';
 import { Relay, readConnectionFile } from './relay.ts';
 import { followRenames } from './renames.ts';
 
@@ -14,6 +17,8 @@ import { followRenames } from './renames.ts';
 const NAME = /^[A-Za-z0-9._-]+$/;
 /** Interval at which this process checks that its parent, the Jupyter client, is still alive. */
 const PARENT_MS = 1_000;
+/** Pause between requests for a kernel. The gateway itself waits `hostsMs` in each request. */
+const RETRY_MS = 200;
 /**
  * How long `nbos kernelspec run` waits for an unreachable gateway. Eight hours let open notebooks
  * survive if the gateway is restarted within the working day.
@@ -132,25 +137,38 @@ export async function runRelay(given: Arguments): Promise<void> {
     onShutdown: (restart) => resolveEnd(restart ? 'restart' : 'shutdown'),
   });
   await relay.open();
-  const kernel = await RemoteKernel.create(new AdminClient(findSystem()), {
-    spec: textOf(given, 'spec') ?? '',
-    env: kernelVariables(),
-    path: '',
-    awayMs: AWAY_MS,
-    successor: basename(file),
-    onMessage: (channel, message, header) => relay.answer(channel, message, header),
-    onLost: (error) => {
-      onNote(error.message);
-      resolveEnd('kernel-lost');
-    },
+  const spec = textOf(given, 'spec') ?? '';
+  const create = (): Promise<RemoteKernel> =>
+    RemoteKernel.create(new AdminClient(findSystem()), {
+      spec,
+      env: kernelVariables(),
+      path: '',
+      awayMs: AWAY_MS,
+      successor: basename(file),
+      onMessage: (channel, message, header) => relay.answer(channel, message, header),
+      onLost: (error) => {
+        onNote(error.message);
+        resolveEnd('kernel-lost');
+      },
+    });
+  whenOrphaned(() => resolveEnd('client-gone'));
+  const notebook = process.env['JPY_SESSION_NAME'];
+  const kernel = await create().catch(async (error: unknown) => {
+    // Scripts get the error. A notebook would never show it: Jupyter just starts another relay.
+    if (!notebook || !lacksHosts(error)) throw error;
+    onNote(reasonOf(error));
+    const pending = new PendingKernel(relay, (await describedSpec(spec)).language, reasonOf(error));
+    relay.attach(pending);
+    const started = await Promise.race([end, retryCreate(create, pending)]);
+    if (typeof started !== 'string') return started;
+    await relay.close();
+    return process.exit(0);
   });
   process.removeAllListeners('SIGINT');
   process.on('SIGINT', () => relay.interrupt().catch((error: Error) => onNote(error.message)));
   for (const signal of ['SIGTERM', 'SIGHUP'])
     process.removeAllListeners(signal).once(signal, () => resolveEnd('client-gone'));
-  whenOrphaned(() => resolveEnd('client-gone'));
   relay.attach(kernel);
-  const notebook = process.env['JPY_SESSION_NAME'];
   if (notebook) void followRenames(resolve(notebook), (path) => kernel.rename(path));
   const ending = await end;
   // Jupyter restarts a kernel by starting a new relay process. Tell the gateway when this is a
@@ -159,6 +177,33 @@ export async function runRelay(given: Arguments): Promise<void> {
   await closed.catch((error: Error) => onNote(error.message));
   await relay.close();
   process.exit(ending === 'kernel-lost' ? 1 : 0);
+}
+
+function lacksHosts(error: unknown): error is NbosError {
+  return error instanceof NbosError && reasonOf(error).includes(HOST_SHORTAGE_HINT);
+}
+
+function reasonOf({ message, hint }: NbosError): string {
+  return hint ? `${message}. ${hint}` : message;
+}
+
+/** Requests the kernel until there are enough hosts, for at most AWAY_MS. */
+async function retryCreate(
+  create: () => Promise<RemoteKernel>,
+  pending: PendingKernel,
+): Promise<RemoteKernel> {
+  const deadline = performance.now() + AWAY_MS;
+  for (;;) {
+    try {
+      const kernel = await create();
+      pending.handOver(kernel);
+      return kernel;
+    } catch (error) {
+      if (!lacksHosts(error) || performance.now() > deadline) throw error;
+      pending.setReason(reasonOf(error));
+      await delay(RETRY_MS);
+    }
+  }
 }
 
 function kernelVariables(): Record<string, string> {

@@ -185,9 +185,9 @@ async function runtimesOf(
   if (!given['trust-network'])
     throw new NbosError(
       'bind-insecure',
-      `${reach.listen} is heard by others, and kernels that are plain processes may do all that ` +
-        'this user may',
-      'Add --docker, or --trust-network when all who use the system may be this user here.',
+      `${reach.listen} would accept kernels from the cluster, and without containers their code ` +
+        'runs with all permissions of your account',
+      'Add --docker, or --trust-network if you trust every user of the cluster with this account.',
     );
   return processesOf(
     { workspace, python: given.python ?? '', kernelEnv, limits, grants },

@@ -16,6 +16,7 @@ import type {
 } from '../../log/entries.ts';
 import { checkEntry } from '../../log/entry-codec.ts';
 import type { Applied, KernelLog } from '../../log/kernel-log.ts';
+import { allHeldBy } from '../../log/losses.ts';
 import { heldBy, lagOf } from '../../log/pins.ts';
 import { framesOf } from '../../wire/codec.ts';
 import type {
@@ -512,7 +513,10 @@ export class KernelReplica implements Replica, GroupMachine {
     await this.#flush(true);
     const held = heldBy(this.#log) || this.#verifier.problem;
     if ((before === '' && held !== '') || this.#verifier.status === 'failed')
-      throw new NbosError('change-refused', `the kernel now holds what sleep would end: ${held}`);
+      throw new NbosError(
+        'change-refused',
+        `hibernating would lose unsaved state: ${allHeldBy(this.#log) || held}`,
+      );
   }
 
   async flush(): Promise<StateReport> {

@@ -1,10 +1,10 @@
 import { join } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
 import { writeWhole } from '../../files/write-whole.ts';
-import { filesOf, inlineBytes, isUnnamed, withFewerInline } from '../../log/delta.ts';
+import { filesOf, inlineBytes, withFewerInline } from '../../log/delta.ts';
 import type { Blob, Delta, HistoryLimits, StartEntry, Unit } from '../../log/entries.ts';
 import { KernelLog } from '../../log/kernel-log.ts';
-import { lagOf } from '../../log/pins.ts';
+import { ALL_LOST, AS_SAVED, listed, lossesOf } from '../../log/losses.ts';
 import type { Blobs } from '../ports.ts';
 
 export interface StateTableDependencies {
@@ -21,8 +21,6 @@ export interface StateTableDependencies {
   readonly undoStates: number;
   readonly undoMb: number;
 }
-
-const NAMES_TOLD = 8;
 
 /**
  * The kernel's state on this host: what its log says, and the files that hold what is too large for
@@ -135,19 +133,12 @@ export class KernelTable {
   /** Which variables are lost and which are left when a running cell is lost, as sentences. */
   survivors(): string {
     const { units, unreplicated, meta } = this.#log;
-    if (meta !== undefined && meta.language !== 'python')
-      return 'All variables are lost with it: only those of Python can be brought back.';
+    if (meta !== undefined && meta.language !== 'python') return ALL_LOST;
     const isLost = new Set(unreplicated.map(({ name }) => name));
-    const lost = [...isLost].map((name) => (name === '*' ? 'what the cell before it did' : name));
     const isModule = ({ kind }: Unit): boolean => kind === 'modules';
     const all = [...units.values()].sort((a, b) => Number(isModule(a)) - Number(isModule(b)));
     const kept = all.flatMap(({ names }) => names).filter((name) => !isLost.has(name));
-    const lag = lagOf(this.#log);
-    const said = [
-      ...(lag === '' ? [] : [`Also lost, since the saved state lagged: ${lag}.`]),
-      listed('Lost with the process, in whole or in part', lost),
-      listed('Kept, as they were before it', kept),
-    ].join(' ');
+    const said = [...lossesOf(this.#log), listed(`Kept, ${AS_SAVED}`, kept)].join(' ');
     return said.trim() || 'There were no variables before it.';
   }
 
@@ -167,14 +158,4 @@ const unitBytes = new WeakMap<Unit, number>();
 function bytesOf(unit: Unit): number {
   if (!unitBytes.has(unit)) unitBytes.set(unit, JSON.stringify(unit).length);
   return unitBytes.get(unit)!;
-}
-
-/** A sentence that lists the first few names, with private ones last; '' if there are none. */
-function listed(what: string, all: readonly string[]): string {
-  const isPrivate = (name: string): number => Number(name.startsWith('_'));
-  const names = all.filter((name) => !isUnnamed(name));
-  if (names.length === 0) return '';
-  const some = names.sort((a, b) => isPrivate(a) - isPrivate(b)).slice(0, NAMES_TOLD);
-  const more = names.length > NAMES_TOLD ? ` and ${names.length - NAMES_TOLD} more` : '';
-  return `${what}: ${some.join(', ')}${more}.`;
 }

@@ -4,6 +4,7 @@ import { REASONS } from '../../../core/reasons.ts';
 import { devicesIn } from '../../../core/state/keeper.ts';
 import { inBackground } from '../../async/background.ts';
 import { type StartEntry, usualNeed } from '../../log/entries.ts';
+import { ALL_LOST, AS_SAVED, lossesOf } from '../../log/losses.ts';
 import type { AgentNotice, AppliedEntry } from '../../wire/messages.ts';
 import type { Delivery } from '../delivery/delivery.ts';
 import { noteAnswered } from '../delivery/reattach.ts';
@@ -290,7 +291,7 @@ export class Cells {
   ): void {
     const cell = kernel.running;
     if (cell?.executor !== member || cell.ticket > 0) return;
-    const message = 'its host was lost while the cell ran, and its variables with what it did';
+    const message = lossMessage(kernel, 'its host was lost', isAlone);
     this.step(kernel, cell, { kind: 'host-lost', message, isAlone });
   }
 
@@ -301,10 +302,7 @@ export class Cells {
         if (cell.ticket !== ticket) continue;
         const isAlone = kernel.isPerCell && !this.#hasLog(kernel);
         const host = kernel.members.get(cell.executor)?.host ?? 'its host';
-        const kept = isAlone ? 'were saved last' : 'were after the last cell that ended';
-        const message =
-          `${loss || `${host} was lost`} while the cell ran. Variables are as they ${kept}; what this cell did ` +
-          'to them is lost.';
+        const message = lossMessage(kernel, loss || `${host} was lost`, isAlone);
         this.step(kernel, cell, { kind: 'host-lost', message, isAlone });
         return;
       }
@@ -451,4 +449,11 @@ function whyKept({ original, saving }: LiveKernel): string {
     `${original!.host} cannot run this cell, and the kernel cannot leave that host ` +
     `(${saving.reason}). Ask for fewer GPUs, or give the variable up with \`nbos sleep --force\``
   );
+}
+
+/** The text of ExecutorLost. `isAlone` means that no other host has the kernel's log. */
+function lossMessage(kernel: LiveKernel, cause: string, isAlone: boolean): string {
+  const kept = `Variables are ${isAlone ? 'as they were last saved' : AS_SAVED}.`;
+  const outcome = kernel.meta.language === 'python' ? [kept, ...lossesOf(kernel)] : [ALL_LOST];
+  return `${cause} while the cell ran. ${outcome.join(' ')}`;
 }

@@ -1,8 +1,11 @@
 import { awaitsOwnGpu, shutOut } from '../../../core/gpus/own-gpu.ts';
 import type { Core } from '../../../core/scheduler.ts';
 import { streamNote } from '../../jupyter/headers.ts';
+import { allHeldBy } from '../../log/losses.ts';
 import { notice } from '../delivery/answers.ts';
 import type { Delivery } from '../delivery/delivery.ts';
+import type { Hosts } from '../hosts/hosts.ts';
+import { shortageNotice } from '../hosts/shortage.ts';
 import { type Cell, headerOf } from '../kernels/cell.ts';
 import { REOPENED } from '../kernels/kept.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
@@ -21,6 +24,7 @@ const WAITING = 'NotebookOS: waiting: ';
  */
 export class WaitNotices {
   readonly #core: Core;
+  readonly #hosts: Hosts;
   readonly #delivery: Delivery;
   readonly #afterMs: number;
   readonly #allowance: Allowance;
@@ -32,6 +36,7 @@ export class WaitNotices {
 
   constructor(
     core: Core,
+    hosts: Hosts,
     delivery: Delivery,
     afterMs: number,
     allowance: Allowance,
@@ -42,6 +47,7 @@ export class WaitNotices {
     this.#allowance = allowance;
     this.#forecast = forecast;
     this.#core = core;
+    this.#hosts = hosts;
     this.#delivery = delivery;
     this.#afterMs = afterMs;
   }
@@ -105,10 +111,9 @@ export class WaitNotices {
       this.#delivery.broadcast(kernel, note, cell.cell);
     }
     if (kernel.hasSlept && isInteractive(cell.submit)) {
-      const lost =
-        kernel.holds === '' ? '' : ` Sleep ended what cannot be saved (${kernel.holds}).`;
+      const lost = kernel.holds === '' ? '' : ` Lost in hibernation: ${allHeldBy(kernel)}.`;
       const except = kernel.unloaded === undefined ? '' : ` except for ${kernel.unloaded}`;
-      const text = `NotebookOS: the kernel had slept. It was back after ${secondsOf(cell)} s, with its variables${except}.${lost}`;
+      const text = `NotebookOS: the kernel woke from hibernation in ${secondsOf(cell)} s, with its variables${except}.${lost}`;
       this.#send(kernel, cell, text);
       kernel.hasSlept = false;
       return;
@@ -142,6 +147,8 @@ export class WaitNotices {
     if (kernel.startFailure !== '') return WAITING + kernel.startFailure;
     if (scalesToZero(state) && state.up.length === 0)
       return `${WAITING}a host has been requested. The gateway's log says how the request stands.`;
+    const shortage = shortageNotice(state, this.#hosts, kernel);
+    if (shortage !== '') return WAITING + shortage;
     if (kernel.restoring) {
       const why = kernel.lastFailure === '' ? '' : ` (${kernel.lastFailure})`;
       return `NotebookOS: waiting: the variables come back from the store${why}.`;
@@ -153,7 +160,7 @@ export class WaitNotices {
     const loading = loadingOf(kernel);
     if (loading !== '' && execution?.state !== 'gpu-wait') return `${WAITING}${loading}.`;
     if (kernel.hasSlept && kernel.front() === undefined)
-      return 'NotebookOS: the kernel had slept, and is waking up.';
+      return 'NotebookOS: the kernel is waking up from hibernation.';
     if (execution?.state === 'gpu-wait') {
       // A kernel process that cannot be restarted is tied to its current GPUs on this host, so
       // explain that instead of showing a position in the queue.

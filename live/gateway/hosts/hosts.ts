@@ -349,7 +349,7 @@ export class Hosts {
     host.losses = now - host.lostAt < this.#options.unsteadyMs ? host.losses + 1 : 1;
     host.lostAt = now;
     host.isLost = true;
-    host.note = 'no beats: the host, its agent or the network is down';
+    host.note = 'no heartbeat: the host, its agent or the network is down';
     loop.post({ kind: 'host-lost', host: number });
     events.lost(host);
   }

@@ -9,6 +9,8 @@ import { statusMessage } from '../delivery/answers.ts';
 import type { Delivery } from '../delivery/delivery.ts';
 import { outputsOfCell } from '../delivery/shown-again.ts';
 import { specForImage } from '../grants/environments.ts';
+import type { Hosts } from '../hosts/hosts.ts';
+import { hostShortage } from '../hosts/shortage.ts';
 import { lossAtShutdown, outlives } from '../kernels/detached.ts';
 import { formerKernels, keptBeyond, kernelToReopen, reopeningNotice } from '../kernels/kept.ts';
 import { LiveKernel } from '../kernels/kernel.ts';
@@ -37,7 +39,6 @@ import type { LifecycleRunner } from './lifecycle-runner.ts';
 import {
   failed,
   gatewayEnded,
-  lacksHosts,
   late,
   shutDown,
   tooFewHosts,
@@ -51,6 +52,7 @@ export interface KernelsOptions
     'loop' | 'table' | 'log' | 'limits' | 'specs' | 'isPerCell' | 'isUp' | 'isDraining' | 'onNamed'
   > {
   cells: Cells;
+  hosts: Hosts;
   delivery: Delivery;
   router: Router;
   /** resolves once the kernels of the previous gateway are known */
@@ -234,13 +236,14 @@ export class Kernels implements KernelService {
 
   /** Waits for a usable process. Gives up after as many failed starts as there are replicas. */
   async #started(kernel: LiveKernel, signal: AbortSignal | undefined): Promise<void> {
-    const { loop, lifecycle, limits } = this.#options;
+    const { loop, hosts, lifecycle, limits } = this.#options;
     const { hostsMs, startMs } = limits;
     const isSettled = (): boolean =>
       kernel.everReady || kernel.failedStarts >= kernel.meta.replicas;
     // If there are too few hosts, fail after `hostsMs` instead of waiting for `startMs`.
     const isEarly = await lifecycle.until(kernel, isSettled, Math.min(hostsMs, startMs), signal);
-    if (!isEarly && !signal?.aborted && lacksHosts(loop, kernel)) throw tooFewHosts(loop, kernel);
+    const shortage = hostShortage(loop.core.state, hosts, kernel);
+    if (!isEarly && !signal?.aborted && shortage !== '') throw tooFewHosts(shortage);
     await lifecycle.until(kernel, isSettled, Math.max(0, startMs - hostsMs), signal);
     if (signal?.aborted) throw unwanted(kernel);
     if (kernel.isOver) throw kernel.isDeleted ? shutDown(kernel) : gatewayEnded();

@@ -1,6 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
 import { Periodic } from '../../async/periodic.ts';
+import { allHeldBy } from '../../log/losses.ts';
 import type { Cells } from '../cells/cells.ts';
 import type { Proposals } from '../cells/proposals.ts';
 import type { Reconciler } from '../cells/reconcile.ts';
@@ -109,8 +110,8 @@ export class LifecycleRunner {
     if ((kernel.holds !== '' || kernel.isUnverified) && !force)
       throw new NbosError(
         'change-refused',
-        `the kernel holds what sleep would end: ${kernel.holds || kernel.saving.reason}`,
-        'Ask for it with force (nbos sleep --force) if that may be lost.',
+        `hibernating would lose unsaved state: ${allHeldBy(kernel) || kernel.saving.reason}`,
+        'To hibernate anyway, use nbos sleep --force.',
       );
     this.step(kernel, { kind: 'sleep-asked', force });
     const rest = kernel.members.get(kernel.executor)?.rest;
@@ -142,7 +143,7 @@ export class LifecycleRunner {
         'a process of the kernel is still starting, or moving to another host',
         'The kernel hibernates after that, unless a cell runs first.',
       );
-    const held = force ? '' : kernel.holds;
+    const held = force ? '' : allHeldBy(kernel);
     throw (
       kernel.members.get(kernel.executor)?.rest.refusal ??
       new NbosError('change-refused', `the kernel stays awake: ${held || 'it was used meanwhile'}`)

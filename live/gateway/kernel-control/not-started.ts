@@ -1,4 +1,5 @@
 import { NbosError } from '../../../core/errors.ts';
+import { HOST_SHORTAGE_HINT } from '../../api/admin-types.ts';
 import type { KernelMeta } from '../../log/entries.ts';
 import type { CoreLoop } from '../core-loop.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
@@ -48,19 +49,6 @@ export function late(kernel: LiveKernel, ms: number): NbosError {
   );
 }
 
-/** Whether core has found no hosts for a new kernel, and none are on their way. */
-export function lacksHosts({ core }: CoreLoop, { session }: LiveKernel): boolean {
-  const { sessions, config } = core.state;
-  return config.fixed && (sessions[session]?.waitingSince ?? -1) !== -1;
-}
-
-export function tooFewHosts({ core }: CoreLoop, { id, meta }: LiveKernel): NbosError {
-  const { up, hosts } = core.state;
-  const ones = (count: number, of: string): string => `${count} ${of}${count === 1 ? '' : 's'}`;
-  return new NbosError(
-    'kernel-failed',
-    `kernel ${id} needs ${ones(meta.replicas, 'host')} with room for it; ` +
-      `${up.length} of ${ones(hosts.length, 'host')} ${up.length === 1 ? 'is' : 'are'} up`,
-    '`nbos hosts` shows them: start their agents, or shut down kernels that are not needed.',
-  );
+export function tooFewHosts(shortage: string): NbosError {
+  return new NbosError('kernel-failed', `the kernel ${shortage}`, HOST_SHORTAGE_HINT);
 }

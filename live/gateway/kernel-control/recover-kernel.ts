@@ -2,6 +2,7 @@ import { NbosError } from '../../../core/errors.ts';
 import type { KernelReport, StoredKernel } from '../../wire/messages.ts';
 import type { Reconciler } from '../cells/reconcile.ts';
 import type { Hosts } from '../hosts/hosts.ts';
+import { hostShortage } from '../hosts/shortage.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import { Life, type Member } from '../kernels/life.ts';
 import { kernelOf } from '../kernels/reports.ts';
@@ -130,10 +131,12 @@ export class RecoverKernel {
     if (life.restoreError !== undefined) throw life.restoreError;
     const [member] = members.values();
     if (!kernel.restoring && member !== undefined) return member;
+    const shortage = hostShortage(this.#options.loop.core.state, this.#options.hosts, kernel);
+    const why = shortage ? `it ${shortage}` : kernel.lastFailure || 'no host has room for it';
     throw new NbosError(
       'kernel-failed',
-      `kernel ${kernel.id} did not begin anew: ${kernel.lastFailure || 'no host has room for it'}`,
-      'It does so as soon as a host has room, or with its next cell.',
+      `kernel ${kernel.id} is not restored yet: ${why}`,
+      'It will be restored as soon as enough hosts have room, or with its next cell.',
     );
   }
 

@@ -1,9 +1,11 @@
 // time-limit: 600 s
+
 import { mkdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { holdRunning, runningSystems } from '../../../live/client/running.ts';
+import { DEATH_LOGGED } from '../../../live/exit-diagnosis.ts';
 import { inFolder } from '../../cli/nbos.ts';
 import { FakeGateway, kernelStatus, TOKEN } from './fake-gateway.ts';
 import { refuses, works } from './run-here.ts';
@@ -50,6 +52,8 @@ test('the table shortens the notice of a waiting cell, and the JSON does not', a
   gateway.status.kernels[0]!.queue[1]!.reason = reason;
   assert.match(await works(['status'], gateway.env), '1 waiting: no GPU is free, 2.5 s');
   assert.match(await works(['status', '--json'], gateway.env), reason);
+  gateway.status.kernels[0]!.queue[1]!.reason = 'NotebookOS: waiting for the kernel to start.';
+  assert.match(await works(['kernels'], gateway.env), '1 waiting for the kernel to start, 2.5 s');
 });
 
 test('status, hosts and kernels for people', async () => {
@@ -257,6 +261,28 @@ test('without NBOS_URL the newest running system of the user is found', () =>
     withdrawOther();
     withdraw();
     assert.equal(runningSystems(folder), []);
+  }));
+
+test('explain and recover report a shortage of hosts', async () => {
+  const hostShortage = 'the kernel needs 3 hosts';
+  gateway.status.kernels = [kernelStatus(ID, { path: 'a.ipynb', hostShortage })];
+  gateway.special.set(`GET /nbos/kernels/${ID}/cells`, { status: 200, body: [] });
+  const body = { kernel: ID, host: 'h1', replica: '7b1f/4', hostShortage };
+  gateway.special.set(`POST /nbos/kernels/${ID}/recover`, { status: 200, body });
+  assert.match(await works(['explain', 'a.ipynb'], gateway.env), hostShortage);
+  assert.match(await works(['recover', 'a.ipynb', '--from', 'store'], gateway.env), hostShortage);
+});
+
+test('doctor finds a crash by the name of the notebook, and refuses an unknown name', () =>
+  inFolder(async (data) => {
+    mkdirSync(join(data, 'logs'));
+    const line = { time: 1, part: 'h3', kernel: ID, exit: 'signal SIGKILL', msg: DEATH_LOGGED };
+    writeFileSync(join(data, 'logs', 'h3.ndjson'), JSON.stringify(line));
+    const doctor = ['doctor', '--data', data, '--kernel'];
+    const { stdout } = await runNbos([...doctor, 'train.ipynb'], gateway.env);
+    assert.match(stdout, 'on h3: signal SIGKILL');
+    assert.match(await works([...doctor, 'other.ipynb'], gateway.env), '0 problems, 0 warnings');
+    await refuses([...doctor, 'typo.ipynb'], gateway.env, /^kernel-unknown: --kernel typo/);
   }));
 
 test.run();

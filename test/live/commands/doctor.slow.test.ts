@@ -48,7 +48,7 @@ test('options that contradict each other or mean nothing are refused', async () 
 test('a kernel that has not died here', async () => {
   const { status, stdout } = await runNbos(['doctor', '--kernel', 'abc', ...HERE], env);
   assert.is(status, 0);
-  assert.match(stdout, /no death of a process of abc/);
+  assert.match(stdout, /no crash of kernel abc, which may never have run here/);
 });
 
 test.run();

@@ -39,7 +39,7 @@ testWithPart(test, missingKernel, 'nbos recover goes on from the one replica lef
     });
     const recovered = await system.nbos(['recover', id, '--from', kept!.id]);
     assert.is(recovered.status, 0, recovered.stderr);
-    assert.match(recovered.stdout, new RegExp(`goes on from its replica on ${kept!.host}`));
+    assert.match(recovered.stdout, new RegExp(`recovered from its replica on ${kept!.host}`));
     for (const { host } of lost) system.spawn(['agent', '--host', host, '--data', system.data]);
     const reply = await waiting.done;
     // It may have been on its way to a host that was lost: then nothing of it is kept.

@@ -160,10 +160,7 @@ live('a kernel of three replicas whose logs are all gone comes back from the sto
     await loseAll(system);
     const recovered = await system.nbos(['recover', id, '--from', 'store'], 60_000);
     assert.is(recovered.status, 0, recovered.stderr);
-    assert.match(
-      recovered.stdout,
-      /goes on with what the store has of it, (on h\d|with its next cell)/,
-    );
+    assert.match(recovered.stdout, /restored from the store (on h\d|with its next cell)/);
     assert.is((await client.run(CHECK, WAIT)).text, EXPECTED);
     await system.until(
       'three replicas run again',

@@ -66,9 +66,11 @@ test('the host is lost mid-cell: an error reply once its lease is over', async (
   const behind = client.run('print 1');
   await until(() => kit.controlPlane.table.get(kernel)!.running !== undefined, 'it runs');
   const host = executorHost(kernel);
+  kit.controlPlane.table.get(kernel)!.unreplicated = [{ name: 'g', reason: 'generator' }];
   kit.agents.kill(host);
   const reply = await client.reply(id);
   assert.is(reply['ename'], 'ExecutorLost');
+  assert.match(String(reply['evalue']), /its last nbos\.save\(\)\. Lost with the process.*: g\.$/);
   assert.match(String(reply['evalue']), new RegExp(`${host} was lost`));
   assert.is((await client.reply(behind))['status'], 'aborted');
   assert.is((await client.reply(client.run('print 2')))['status'], 'ok');

@@ -57,7 +57,7 @@ scenario('a kernel that nobody uses has no process, and its next cell brings it 
   const cell = client.run('print 1', { cellId: 'x' });
   assert.is((await client.reply(cell))['execution_count'], 2);
   const said = client.of(cell, 'display_data').map(({ data }) => JSON.stringify(data));
-  assert.match(said.join(), /the kernel had slept/);
+  assert.match(said.join(), /the kernel woke from hibernation/);
   assert.ok(processes(kit, id).filter((each) => each === 'resting').length >= 1, 'one is enough');
 });
 
@@ -140,8 +140,11 @@ scenario(
     assert.throws(send(true), /A cell runs/);
     await kit.controlPlane.kernels.interrupt(id);
     await until(() => kernel.cells.size === 0, 'it is idle');
-    kernel.unreplicated = [{ name: 'f', reason: 'an open file' }];
-    assert.throws(send(false), /f: an open file/);
+    kernel.unreplicated = [
+      { name: 'f', reason: 'an open file' },
+      { name: 's', reason: 'socket of type socket' },
+    ];
+    assert.throws(send(false), /f: an open file; s: socket$/);
     assert.not.ok(kernel.isAsleep);
     send(true)();
     await asleep(id);
@@ -151,7 +154,7 @@ scenario(
     assert.ok(processes(kit, id).every((each) => each === 'resting'));
     const cell = client.run('print 1', { cellId: 'x' });
     assert.is((await client.reply(cell))['status'], 'ok');
-    assert.match(JSON.stringify(client.received), /Sleep ended .*f: an open file/);
+    assert.match(JSON.stringify(client.received), /Lost in hibernation: f: an open file/);
     assert.is(kernel.life.sleep, 'when-idle');
   },
 );

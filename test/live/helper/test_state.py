@@ -210,7 +210,8 @@ def test_what_was_made_again_after_a_move_takes_the_place_of_the_old(tmp_path):
         delta = here.cell(make, {'numbers'}, {})['delta']
         assert [unit['names'] for unit in delta['units']] == [['numbers']]
         there.apply({'reset': False, 'units': delta['units'], 'dropped': [], 'count': 0})
-        assert 'did not come along' in there.run('next(numbers)')
+        error = there.run('next(numbers)')
+        assert '`numbers` (generator' in error and 'did not come along' in error
         assert here.cell('1', {'numbers'}, {})['delta']['units'] == []
 
 

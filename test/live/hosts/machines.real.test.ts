@@ -67,7 +67,7 @@ testWithPart(
       assert.is(text, '[1, 2, 3, 4]\n');
       assert.is.not((await executorOf(id)).replica.host, replica.host);
       const { hosts } = await machines.system.status();
-      assert.match(hosts.find((host) => host.id === replica.host)!.note, /no beats/);
+      assert.match(hosts.find((host) => host.id === replica.host)!.note, /no heartbeat/);
     } finally {
       at.linkUp();
     }

@@ -126,7 +126,8 @@ test('a lost cell names what is lost first, and own data before modules and outp
   assert.is(
     table.survivors(),
     'Lost with the process, in whole or in part: connection, slider. ' +
-      'Kept, as they were before it: x1, x2, x3, x4, x5, x6, x7, np and 1 more.',
+      'Kept, as they were before this cell, or at its last nbos.save(): ' +
+      'x1, x2, x3, x4, x5, x6, x7, np and 1 more.',
   );
   const unread = table.unchanged('no space');
   table.log.apply(2, { v: 1, type: 'state', epoch: 0, delta: unread });

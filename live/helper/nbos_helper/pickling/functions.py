@@ -86,7 +86,7 @@ def reduce_own_function(pickler, function):
     held = dict(zip(function.__code__.co_freevars, function.__closure__ or ()))
     if function.__name__ == 'flush_text' and 'stream' in held:
         return getattr, (held['stream'].cell_contents, 'flush')
-    return pickler.placeholder('part of NotebookOS', 'it lives in its process only')
+    return pickler.placeholder('part of NotebookOS', 'it cannot be saved')
 
 
 def names_used(code):
@@ -175,7 +175,7 @@ def reduce_builtin(pickler, function):
     if what is None or stream_name(owner) or made_again(owner) is not None:
         return NotImplemented
     what = what(owner) if callable(what) else what
-    return pickler.placeholder(what, 'it lives in its process only')
+    return pickler.placeholder(what, 'it cannot be saved')
 
 
 def reduce_module(pickler, module):

@@ -54,7 +54,7 @@ def csv_again(pickler, obj, make, file, *rest):
     if what is not None and made_again(file) is None:
         what = what(file) if callable(what) else what
         return pickler.placeholder(f'{what} behind a csv {make.__name__[4:]}',
-                                   'it lives in its process only')
+                                   'it cannot be saved')
     return make, (file, {name: getattr(obj.dialect, name) for name in CSV_OPTIONS}, *rest)
 
 

@@ -117,7 +117,7 @@ def reduce_refused(pickler, obj):
         return reduced
     what = refusal_of(type(obj))
     what = what(obj) if callable(what) else f'{what} of type {type_name(type(obj))}'
-    return pickler.placeholder(what, 'it lives in its process only')
+    return pickler.placeholder(what, 'it cannot be saved')
 
 
 def reduce_placeholder(pickler, obj):

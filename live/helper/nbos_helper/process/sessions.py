@@ -25,7 +25,7 @@ class Session:
 
     def __init__(self, module: str, what: str, is_open: Callable[[Any], object]) -> None:
         self.module, self.is_open = module, is_open
-        self.state = {'': StaysBehind(what, 'it lives in its process only')}
+        self.state = {'': StaysBehind(what, 'it cannot be saved')}
 
     def take(self) -> dict:
         module = loaded(self.module)

@@ -12,8 +12,8 @@ UNUSED = 'object of type PyCapsule'
 # More names of one cell than this are counted.
 NAMES_SHOWN = 5
 STAYS = (
-    '%s cannot go along when this notebook moves, and keeps it from hibernating. '
-    'Delete it when you are done with it, and make it again after a move.'
+    '%s cannot be saved. Such variables prevent hibernation and are lost if the kernel moves. '
+    'Delete them when you are done, and create them again after a move.'
 )
 OVER_LIMIT = (
     '%s is not saved, and is lost when this notebook moves. '

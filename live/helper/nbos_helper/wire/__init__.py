@@ -89,6 +89,18 @@ class Placeholder:
         refuse_use(self)
 
 
+def described(placeholder: Placeholder) -> str:
+    """What a placeholder replaces, with its name if a caller has it as a global variable."""
+    what = placeholder._nbos_what
+    frame = sys._getframe()
+    while frame := frame.f_back:
+        for name, value in list(frame.f_globals.items()):
+            # `_` and `_3` are IPython's names for earlier results.
+            if value is placeholder and str(name).strip('_0123456789'):
+                return what if what == name else f'`{name}` ({what})'
+    return what
+
+
 def refuse_use(placeholder, *rest, **named):
     # IPython leaves such frames out of the traceback.
     __tracebackhide__ = True
@@ -97,7 +109,7 @@ def refuse_use(placeholder, *rest, **named):
             f'{placeholder._nbos_what} is saved, but was not loaded onto a GPU for this cell. '
             'Use it in a cell that has enough GPUs, with room for it.')
     raise NotCarriedError(
-        f'{placeholder._nbos_what} did not come along when the kernel moved to another process '
+        f'{described(placeholder)} did not come along when the kernel moved to another process '
         f'({placeholder._nbos_reason}). Make it again.'
     )
 

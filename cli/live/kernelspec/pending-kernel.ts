@@ -1,0 +1,100 @@
+import { randomUUID } from 'node:crypto';
+import { parseHeader } from '../../../live/jupyter/fields.ts';
+import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
+import type { Channel, JupyterMessage } from '../../../live/jupyter/message.ts';
+import type { Relay, Relayed } from './relay.ts';
+
+const MOST_QUEUED = 10_000;
+
+interface Request {
+  channel: Channel;
+  message: JupyterMessage;
+  isCell: boolean;
+}
+
+/**
+ * Stands in for a kernel that waits for hosts, so that its notebook can show the reason. Answers
+ * `kernel_info_request`, without which Jupyter sends no cells, and queues all other requests.
+ */
+export class PendingKernel implements Relayed {
+  readonly session = randomUUID();
+  readonly #relay: Pick<Relay, 'answer'>;
+  readonly #language: string;
+  #reason: string;
+  #queue: Request[] = [];
+
+  constructor(relay: Pick<Relay, 'answer'>, language: string, reason: string) {
+    this.#relay = relay;
+    this.#language = language;
+    this.#reason = reason;
+  }
+
+  send(channel: Channel, message: JupyterMessage): void {
+    const header = parseHeader(message.header);
+    const request = { channel, message, isCell: header?.msg_type === 'execute_request' };
+    if (header?.msg_type === 'kernel_info_request') {
+      this.#reply(request, 'kernel_info_reply', {
+        status: 'ok',
+        protocol_version: '5.3',
+        implementation: 'nbos',
+        implementation_version: '',
+        language_info: { name: this.#language },
+        banner: this.#reason,
+        help_links: [],
+      });
+    } else if (this.#queue.length < MOST_QUEUED) {
+      this.#queue.push(request);
+      this.#show(request, 'display_data', `waiting: ${this.#reason}`);
+    } else if (request.isCell) this.#abort(request);
+  }
+
+  /** Updates the notices under the waiting cells. */
+  setReason(reason: string): void {
+    if (reason !== this.#reason) this.#update(`waiting: ${reason}`);
+    this.#reason = reason;
+  }
+
+  /** Forwards the queued requests to the kernel that has started. */
+  handOver(kernel: Pick<Relayed, 'send'>): void {
+    this.#update('the kernel has started.');
+    for (const { channel, message } of this.#queue.splice(0)) kernel.send(channel, message);
+  }
+
+  async interrupt(): Promise<void> {
+    this.#update(`this cell did not run: ${this.#reason}`);
+    for (const request of this.#queue) if (request.isCell) this.#abort(request);
+    this.#queue = this.#queue.filter(({ isCell }) => !isCell);
+  }
+
+  close(): Promise<void> {
+    return this.interrupt();
+  }
+
+  #abort(request: Request): void {
+    this.#reply(request, 'execute_reply', { status: 'aborted' });
+  }
+
+  #update(text: string): void {
+    for (const request of this.#queue) this.#show(request, 'update_display_data', text);
+  }
+
+  #show(request: Request, type: string, text: string): void {
+    if (!request.isCell) return;
+    this.#emit('iopub', request, type, {
+      data: { 'text/plain': `NotebookOS: ${text}` },
+      metadata: {},
+      transient: { display_id: `nbos-wait-${parseHeader(request.message.header)?.msg_id}` },
+    });
+  }
+
+  #reply(request: Request, type: string, content: object): void {
+    this.#emit('iopub', request, 'status', { execution_state: 'busy' });
+    this.#emit(request.channel, request, type, content);
+    this.#emit('iopub', request, 'status', { execution_state: 'idle' });
+  }
+
+  #emit(channel: Channel, { message }: Request, type: string, content: object): void {
+    const header = newHeader(type, this.session);
+    this.#relay.answer(channel, messageOf({ header, parent: message.header, content }), header);
+  }
+}

@@ -1,0 +1,33 @@
+import type { State } from '../../../core/state/state.ts';
+import { HOST_SHORTAGE_HINT } from '../../api/admin-types.ts';
+import type { LiveKernel } from '../kernels/kernel.ts';
+import type { Hosts } from './hosts.ts';
+
+/**
+ * Says how many hosts a kernel needs before it can run cells, as "needs 3 hosts …". Returns '' if
+ * the kernel has enough hosts, or if the cluster requests more by itself.
+ */
+export function hostShortage(state: State, hosts: Hosts, kernel: LiveKernel): string {
+  const session = state.sessions[kernel.session];
+  if (!state.config.fixed || session === undefined || session.waitingSince === -1) return '';
+  const { replicas } = session;
+  const placed = replicas.filter((replica) => replica.state !== 'missing').length;
+  // The replicas of a new kernel are placed all at once. After that, a majority is enough.
+  const needed = placed === 0 ? replicas.length : Math.floor(replicas.length / 2) + 1;
+  if (placed >= needed) return '';
+  const up = state.up.length;
+  // Do not count `state.hosts`: the scheduler adds an entry whenever it replaces a lost host.
+  const known = counted(hosts.all().length);
+  return `needs ${counted(needed)} with room for it; ${up} of ${known} ${up === 1 ? 'is' : 'are'} up`;
+}
+
+/** The shortage with advice, or ''. Also '' after a loss of quorum: new hosts do not help then. */
+export function shortageNotice(state: State, hosts: Hosts, kernel: LiveKernel): string {
+  const shortage = hostShortage(state, hosts, kernel);
+  if (shortage === '' || kernel.lacksMajority((host) => hosts.isUp(host))) return '';
+  return `the kernel ${shortage}. ${HOST_SHORTAGE_HINT}`;
+}
+
+function counted(hosts: number): string {
+  return `${hosts} host${hosts === 1 ? '' : 's'}`;
+}

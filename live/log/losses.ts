@@ -1,0 +1,47 @@
+import { isUnnamed } from './delta.ts';
+import type { Delta } from './entries.ts';
+import { lagOf, type PinFields, pinsOf } from './pins.ts';
+
+/** Messages that tell users what is lost when a kernel's process ends. */
+
+type Held = PinFields & Pick<Delta, 'unreplicated'>;
+
+const MOST_LISTED = 8;
+
+export const ALL_LOST = 'All variables are lost with it: only those of Python can be brought back.';
+export const AS_SAVED = 'as they were before this cell, or at its last nbos.save()';
+
+/** Sentences on the cells and variables that were not saved when a process was lost. */
+export function lossesOf(state: Held): string[] {
+  const names = new Set(state.unreplicated.map(({ name }) => name));
+  const lost = [...names].map((name) => (name === '*' ? 'what the cell before it did' : name));
+  const lag = lagOf(state);
+  return [
+    lag && `Also lost, since the saved state lagged: ${lag}.`,
+    listed('Lost with the process, in whole or in part', lost),
+  ].filter(Boolean);
+}
+
+/** Lists the variables and activities that would be lost if the process ended, or returns ''. */
+export function allHeldBy(state: Held): string {
+  const pins = pinsOf(state).filter(({ kind }) => kind !== 'lag');
+  const values = state.unreplicated.filter(({ isGone }) => !isGone);
+  const all = new Set([
+    ...pins.map(({ reason }) => reason),
+    ...values.map(({ name, reason }) => `${name}: ${reason}`),
+  ]);
+  // Shorten "socket of type socket".
+  return firstFew([...all], '; ').replace(/\b(\w+) of type \1\b/g, '$1');
+}
+
+/** A sentence that lists the first few names, with private ones last; '' if there are none. */
+export function listed(what: string, all: readonly string[]): string {
+  const isPrivate = (name: string): number => Number(name.startsWith('_'));
+  const names = all.filter((name) => !isUnnamed(name)).sort((a, b) => isPrivate(a) - isPrivate(b));
+  return names.length === 0 ? '' : `${what}: ${firstFew(names, ', ')}.`;
+}
+
+function firstFew(items: readonly string[], separator: string): string {
+  const more = items.length > MOST_LISTED ? ` and ${items.length - MOST_LISTED} more` : '';
+  return items.slice(0, MOST_LISTED).join(separator) + more;
+}
