@@ -1,11 +1,13 @@
 /** The default heartbeat interval. Most other intervals are multiples of it. */
 const GRID_MS = 250;
+/** For intervals of several seconds, such as those of each kernel's keepalives. */
+const COARSE_GRID_MS = 1_000;
 
 /**
  * Like `setInterval`, but aligned to multiples of `GRID_MS` if the interval is such a multiple. All
  * these timers then fire together, so an idle process wakes less often; waking costs more CPU than
- * most periodic work. The first call comes up to `GRID_MS` early. Calls missed during a stall are
- * skipped.
+ * most periodic work. The first call comes up to one grid step early. Calls missed during a stall
+ * are skipped.
  */
 export class Periodic {
   readonly #everyMs: number;
@@ -37,7 +39,9 @@ export class Periodic {
     // Node's timers can fire a millisecond early. Count from the due time then, so that the same
     // tick is not scheduled twice.
     const from = Math.max(now, this.#dueAt);
-    this.#dueAt = from - (everyMs % GRID_MS === 0 ? from % GRID_MS : 0) + everyMs;
+    const isCoarse = everyMs > COARSE_GRID_MS && everyMs % COARSE_GRID_MS === 0;
+    const gridMs = isCoarse ? COARSE_GRID_MS : GRID_MS;
+    this.#dueAt = from - (everyMs % gridMs === 0 ? from % gridMs : 0) + everyMs;
     const timer = setTimeout(this.#fire, Math.min(everyMs, Math.ceil(this.#dueAt - now)));
     return this.#keepsAlive ? timer : timer.unref();
   }

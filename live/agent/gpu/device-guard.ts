@@ -275,6 +275,11 @@ export class DeviceGuard {
     return this.#isPolling || this.#claims.size > 0;
   }
 
+  /** Whether the next tick of a replica would poll GPU use. */
+  isPollDue(now: number): boolean {
+    return this.#access !== undefined && !this.#isPolling && now >= this.#nextPollAt;
+  }
+
   get #parks(): boolean {
     return this.#limits.parking === 1 && performance.now() >= this.#parkingOffUntil;
   }
@@ -408,7 +413,7 @@ export class DeviceGuard {
         this.#seen(kernel, pid),
         { kernel },
       );
-    if (this.#isPolling || now < this.#nextPollAt) return;
+    if (!this.isPollDue(now)) return;
     this.#isPolling = true;
     this.poll()
       .then(

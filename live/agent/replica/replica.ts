@@ -88,8 +88,8 @@ export class KernelReplica implements Replica, GroupMachine {
   readonly #teller: Teller;
   readonly #faults: Cell['fault'][] = [];
   #dead = false;
-  /** the last time at which no cell waited for an executor */
-  #noneWaitedAt = 0;
+  /** since when a cell has waited for an executor */
+  #cellWaitsSince: number | undefined;
   /** a client's message came to this replica since the last cell started */
   #addressed = false;
 
@@ -416,9 +416,13 @@ export class KernelReplica implements Replica, GroupMachine {
   /** A cell that no replica has started may be waiting for this process, so speed up its start. */
   #hurryForCells(): void {
     const { open, running } = this.#log;
+    if (open.size === 0 || running !== undefined) {
+      this.#cellWaitsSince = undefined;
+      return;
+    }
     const now = this.#options.now();
-    if (open.size === 0 || running !== undefined) this.#noneWaitedAt = now;
-    else if (now - this.#noneWaitedAt > HURRY_AFTER_MS && this.#process.state !== 'ready') {
+    this.#cellWaitsSince ??= now;
+    if (now - this.#cellWaitsSince >= HURRY_AFTER_MS && this.#process.state !== 'ready') {
       this.#process.prioritize();
       this.#supervisor.send({ kind: 'hurry' });
     }

@@ -1,6 +1,6 @@
 import { execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { closeSync, existsSync, openSync } from 'node:fs';
+import { closeSync, existsSync, openSync, statSync } from 'node:fs';
 import { open, readFile, stat, truncate, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { NbosError } from '../../../../core/errors.ts';
@@ -226,7 +226,8 @@ export class KernelProcess implements StartedProcess {
   /** Keeps the log of a kernel that writes without end from filling the disk. */
   async attend(): Promise<void> {
     const file = join(this.#options.directory, 'kernel.log');
-    const size = (await stat(file).catch(() => undefined))?.size ?? 0;
+    // The file is beside the kernel's sockets. Waking a thread would cost more than the call.
+    const size = statSync(file, { throwIfNoEntry: false })?.size ?? 0;
     if (size > this.#options.logBytes) await truncate(file, 0);
   }
 
