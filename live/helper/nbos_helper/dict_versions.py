@@ -1,11 +1,16 @@
-"""Reads the version that CPython up to 3.13 gives a dict with each change (PEP 509)."""
+"""Reads the version that CPython up to 3.13 gives a dict with each change (PEP 509).
+
+On 3.14, dict_watcher.py keeps a version in the same place.
+"""
 
 from __future__ import annotations
 
 import ctypes
 import operator
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+
+from .dict_watcher import add_watcher
 
 # Offsets in PyDictObject, in a 64-bit build with the GIL.
 VERSION_OFFSET = 24
@@ -16,16 +21,19 @@ def word_at(entries: dict, offset: int) -> ctypes.c_uint64:
     return ctypes.c_uint64.from_address(id(entries) + offset)
 
 
-def has_versions() -> bool:
+def find_tracker() -> Callable[[dict], object] | None:
+    """The function after whose call a dict has a version, or None if no dict can have one."""
     if sys.implementation.name != 'cpython' or dict.__basicsize__ != VALUES_OFFSET + 8:
-        return False
+        return None
+    track = add_watcher() or (lambda entries: None)
     probe = {'key': 0}
+    track(probe)
     before = word_at(probe, VERSION_OFFSET).value
     probe['key'] = 1
-    return word_at(probe, VERSION_OFFSET).value != before
+    return track if word_at(probe, VERSION_OFFSET).value != before else None
 
 
-HAS_VERSIONS = has_versions()
+TRACK = find_tracker()
 
 
 class DictVersions:
@@ -39,7 +47,8 @@ class DictVersions:
         self.untracked: list[int] = []
         for at, entries in enumerate(dicts):
             # An instance's split dict keeps its version when an attribute is set (3.13).
-            if HAS_VERSIONS and not word_at(entries, VALUES_OFFSET).value:
+            if TRACK is not None and not word_at(entries, VALUES_OFFSET).value:
+                TRACK(entries)
                 self.words.append(word_at(entries, VERSION_OFFSET))
                 self.tracked.append(at)
             else:
