@@ -18,6 +18,7 @@ import types
 sys.path.insert(0, os.path.join(os.path.dirname(__file__), '..', '..', '..', 'live', 'helper'))
 from nbos_helper.namespace.apply import apply_state  # noqa: E402
 from nbos_helper.namespace.capture import capture  # noqa: E402
+from nbos_helper.namespace.unit_index import UnitIndex  # noqa: E402
 from nbos_helper.namespace.registry import Registry  # noqa: E402
 
 del sys.path[0]
@@ -89,7 +90,14 @@ class Side:
         started = time.perf_counter()
         delta = capture(self.names, reached, self.registry, self.tracker, limits)
         ms = (time.perf_counter() - started) * 1000
+        self.check_index()
         return {'delta': delta, 'error': error, 'ms': ms, 'written': self.tracker.written}
+
+    def check_index(self) -> None:
+        fresh = UnitIndex()
+        for record in self.registry.units.values():
+            fresh.update(record)
+        assert vars(fresh) == vars(self.registry.index), 'a unit has changed behind the index'
 
     def apply(self, update):
         sys.modules['__main__'] = self.main

@@ -37,7 +37,7 @@ class Backlog:
 
     def begin_cell(self, registry: Any, code: str) -> None:
         self.copies, self.began = None, time.monotonic()
-        on_cards = {key for key, record in registry.units.items() if record.cards}
+        on_cards = {key for key, record in registry.index.notable.items() if record.cards}
         if not on_cards or not CARDS.lease:
             return
         names = names_in(code)

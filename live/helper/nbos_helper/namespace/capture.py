@@ -13,7 +13,7 @@ from ..buffers.packs import Pack
 from ..pickling.pickler import UNIT_SECONDS, SlowCodeWatch, dump_roots
 from ..pickling.reducers import GENERAL_HANDLERS, HANDLERS, classify
 from ..pickling.whole import RandomStates
-from .registry import UnitRecord, cell_numbers, state_bytes, unreplicated_names
+from .registry import Registry, UnitRecord, cell_numbers, unreplicated_names
 from ..pickling.shell_parts import parts_of_shell, reduce_shell_part
 from .units import (
     OUT_BYTES, PatchedDump, dump_all, finish_dump, is_as_known, is_output, join, question_of,
@@ -23,8 +23,6 @@ from .witness import find_witness
 
 # A kernel's log names every buffer in about 170 bytes, and agents read that list whole.
 MOST_PIECES = 60_000
-# A unit takes as much room there as so many buffers.
-UNIT_PIECES = 4
 
 
 class Pass:
@@ -150,7 +148,9 @@ def capture(user_ns, reached, registry, tracker, limits):
         ]
         dropped += drop_unreachable_classes(registry)
         dropped += keep_limits(registry, units, limits)
-        registry.bound = dict(zip(question.names, map(id, question.names.values())))
+        registry.bound.update((name, id(question.names[name])) for name in question.rebound)
+        for name in question.deleted:
+            del registry.bound[name]
         changed = [
             unit_of(run, record) for record in units
             if record.travels and registry.units.get(record.id) is record
@@ -165,7 +165,7 @@ def capture(user_ns, reached, registry, tracker, limits):
         'dropped': dropped,
         'unreplicated': unreplicated_names(registry),
         'pinned': [],
-        'stateBytes': state_bytes(registry),
+        'stateBytes': registry.index.nbytes,
     }
 
 
@@ -219,6 +219,7 @@ def take_patch(run, unit_id, patch):
     record.version = run.registry.clock
     record.digest, record.hashes = dump.digest, dump.hashes
     record.nbytes = record.pickled['bytes'] + len(dump.skeleton)
+    run.registry.index.update(record)
     run.registry.blobs[record.pickled['hash']] = record.pickled
     return record
 
@@ -239,11 +240,13 @@ def replace_unit(registry, record):
     for root in record.roots:
         registry.unit_of[root] = record.id
     registry.units[record.id] = record
+    registry.index.update(record)
 
 
 def remove_unit(registry, unit_id):
     """Whether the kernel's table has the unit."""
     record = registry.units.pop(unit_id)
+    registry.index.remove(unit_id)
     for root in record.roots:
         if registry.unit_of.get(root) == unit_id:
             del registry.unit_of[root]
@@ -252,7 +255,7 @@ def remove_unit(registry, unit_id):
 
 def drop_unreachable_classes(registry):
     """Units of classes that no name leads to any more; their ids."""
-    only_classes = {record.id for record in registry.units.values() if not record.has_names}
+    only_classes = {record.id for record in registry.index.notable.values() if not record.has_names}
     if not only_classes:
         return []
     waiting = [record for key, record in registry.units.items() if key not in only_classes]
@@ -272,33 +275,30 @@ def keep_limits(registry, units, limits):
     units = [record for record in units if registry.units.get(record.id) is record]
     for record in units:
         record.travels = True
-    total = state_bytes(registry) if quota else 0
+        registry.index.update(record)
     for record in sorted(units, key=lambda each: -each.nbytes):
         names = [key for kind, key in record.roots if kind == 'n']
         if record.nbytes > out_bytes and names and all(is_output(name) for name in names):
-            reason = f'an output of more than {out_bytes} bytes'
-        elif quota and total > quota:
+            hold_back(registry, record, f'an output of more than {out_bytes} bytes')
+        elif quota and registry.index.nbytes > quota:
             reason = f'the state of this kernel is over its quota of {quota} bytes'
-        else:
-            continue
-        total -= record.nbytes
-        record.travels = False
-        record.reasons = {name: reason for name in names}
-    if units:
-        keep_pieces(registry, units, limits.get('pieces', MOST_PIECES))
+            hold_back(registry, record, reason)
+    keep_pieces(registry, units, limits.get('pieces', MOST_PIECES))
     return [record.id for record in units if not record.travels and record.id in had]
 
 
 def keep_pieces(registry, units, most):
     """Leaves the changed units with the most buffers behind, until the state has few enough."""
-    total = sum(UNIT_PIECES + len(each.hashes) for each in registry.units.values() if each.travels)
     reason = 'this kernel has too many separate arrays and variables: join them into larger ones'
     for record in sorted(units, key=lambda each: -len(each.hashes)):
-        names = [key for kind, key in record.roots if kind == 'n']
-        if total > most and record.travels and names:
-            total -= UNIT_PIECES + len(record.hashes)
-            record.travels = False
-            record.reasons = dict.fromkeys(names, reason)
+        if registry.index.pieces > most and record.travels and record.has_names:
+            hold_back(registry, record, reason)
+
+
+def hold_back(registry: Registry, record: UnitRecord, reason: str) -> None:
+    record.travels = False
+    record.reasons = {key: reason for kind, key in record.roots if kind == 'n'}
+    registry.index.update(record)
 
 
 def unit_of(run, record):

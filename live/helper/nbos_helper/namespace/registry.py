@@ -27,7 +27,7 @@ apply_state(user_ns, update, registry, read_blob) -> {'failed': [{unit, names, m
     `lost` of the update lists units that ended processes: {id, version, names, message}. A unit
     that needs more cards than the update's `devices` is `waiting`, and must be given again.
 
-unreplicated_names(registry) -> [{name, reason, isGone?}];  state_bytes(registry) -> int
+unreplicated_names(registry) -> [{name, reason, isGone?}]
 """
 
 import os
@@ -35,6 +35,7 @@ import sys
 import weakref
 
 from .derived_keys import DerivedKeys
+from .unit_index import UnitIndex
 
 HIDDEN_NAMES = frozenset(
     'In Out _ih _oh _dh _i _ii _iii exit quit open get_ipython nbos __name__ __doc__ __package__'
@@ -122,6 +123,7 @@ class Registry:
         # unit id -> (unit, id of the class that it waits for)
         self.waiting = {}
         self.units = {}
+        self.index = UnitIndex()
         # root -> unit id
         self.unit_of = {}
         # name -> id() of its object at the last capture: a cheap sign that it was rebound
@@ -190,7 +192,8 @@ class Registry:
         """The agent deletes the file of a blob that no unit uses, so it must be written again."""
         if not self.blobs:
             return
-        used = {each for record in self.units.values() if record.travels for each in record.hashes}
+        records = self.index.notable.values()
+        used = {each for record in records if record.travels for each in record.hashes}
         self.blobs = {key: blob for key, blob in self.blobs.items() if key in used}
 
     def needed_by_waiting(self) -> dict:
@@ -214,6 +217,7 @@ class Registry:
         self.clear()
         for record in kept.values():
             self.units[record.id] = record
+            self.index.update(record)
             self.unit_of.update(dict.fromkeys(record.roots, record.id))
             record.digest = record.witness = None
         if kept:
@@ -233,7 +237,7 @@ def unreplicated_names(registry):
     `isGone` marks a name for which this process, too, has only placeholders.
     """
     found = {}
-    for record in registry.units.values():
+    for record in registry.index.notable.values():
         if not record.reasons:
             continue
         gone = {'isGone': True} if record.travels and not record.has_refused else {}
@@ -241,7 +245,3 @@ def unreplicated_names(registry):
             found[name] = {'reason': reason, **gone}
     found.update((name, {'reason': reason}) for name, reason in registry.excluded.items())
     return [{'name': name, **found[name]} for name in sorted(found)]
-
-
-def state_bytes(registry):
-    return sum(record.nbytes for record in registry.units.values() if record.travels)

@@ -14,6 +14,7 @@ cache in a module); that is found when all are looked at, between cells.
 import gc
 import hashlib
 import itertools
+import operator
 import pickle
 import types
 from typing import Any
@@ -65,6 +66,15 @@ def roots_of_namespace(run):
     return found
 
 
+def changed_names(bound: dict, names: dict) -> tuple[list, list]:
+    """The new or rebound names, and the deleted ones. `bound` has the ids of earlier values."""
+    differs = map(operator.ne, map(bound.get, names), map(id, names.values()))
+    rebound = list(itertools.compress(names, differs))
+    if len(bound) + sum(name not in bound for name in rebound) == len(names):
+        return rebound, []
+    return rebound, list(itertools.filterfalse(names.__contains__, bound))
+
+
 class Question:
     """The roots that one capture looks at, grown by what they lead to."""
 
@@ -73,6 +83,7 @@ class Question:
         self.names = names
         self.units = {}
         self.fresh = set()
+        self.rebound, self.deleted = changed_names(run.registry.bound, names)
         self.used_all = False
         self.left_alone = run.copies.left_alone(run.registry, names)
         # unit id -> its objects, of units that need not be pickled to know what changed
@@ -151,13 +162,7 @@ def question_of(run, reached):
         for root in list(registry.unit_of):
             question.add_root(root)
         reached = names
-    for name in (*reached, *registry.places):
-        question.add_root(('n', name))
-    bound = registry.bound
-    for name, value in names.items():
-        if bound.get(name) != id(value):
-            question.add_root(('n', name))
-    for name in itertools.filterfalse(names.__contains__, bound):
+    for name in (*reached, *registry.places, *question.rebound, *question.deleted):
         question.add_root(('n', name))
     return question
 

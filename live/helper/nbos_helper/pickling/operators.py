@@ -16,6 +16,10 @@ DEFINITIONS = 'torch._library.custom_ops'
 def users_operators() -> dict:
     """By their qualified names. A cell can call them through `torch.ops`, without a variable."""
     known = getattr(loaded(DEFINITIONS), 'OPDEFS', {})
+    # This runs after each cell, and the many operators of libraries come from a few modules.
+    modules = {getattr(each._init_fn, '__module__', None) for each in known.values()}
+    if not any(map(is_users_module, modules)):
+        return {}
     return {name: each for name, each in known.items() if is_users_operator(each)}
 
 

@@ -35,7 +35,7 @@ def place(name):
 def remember_before():
     """What is there before the first cell is none of the user's."""
     Formatters.before = Formatters.take()
-    LogHandlers.before = [each for _, logger in all_loggers() for each in logger.handlers]
+    LogHandlers.before = {id(each): each for _, logger in all_loggers() for each in logger.handlers}
 
 
 def attached_values():
@@ -125,14 +125,14 @@ def all_loggers():
 class LogHandlers:
     """name of a logger → its handlers, but for those of the kernel."""
 
-    before = []
+    # id -> handler, of the kernel's own
+    before = {}
     # Once there were some, none are told of too.
     had = False
 
     @staticmethod
     def of(logger):
-        return [each for each in logger.handlers
-                if not any(each is known for known in LogHandlers.before)]
+        return [each for each in logger.handlers if id(each) not in LogHandlers.before]
 
     @staticmethod
     def take():
