@@ -23,12 +23,15 @@ import { MOST_MOVE_MS } from '../limits.ts';
 import type { ForkAnswer, ForkRequest } from '../wire/fork.ts';
 import { STANDBY } from '../wire/leadership.ts';
 import { refusal, unreachable } from './failures.ts';
+import { CONNECT_TIMEOUT, type HttpAnswer, requestOnce, requestPooled } from './http-request.ts';
 import type { Address } from './running.ts';
 
 /** Default timeout. Requests that wait for a process, and the journal, have longer ones. */
 const ANSWER_MS = 20_000;
 const MIGRATION_MS = MOST_MOVE_MS + 5_000;
 const JOURNAL_MS = 300_000;
+/** Most commands send no more requests than this, so a pool of connections would not pay off. */
+const FEW_REQUESTS = 3;
 
 interface Wanted {
   method?: string;
@@ -38,7 +41,7 @@ interface Wanted {
 }
 
 /** Connection errors which mean that the request was never sent, so a retry is safe. */
-const UNSENT = ['ECONNREFUSED', 'EHOSTUNREACH', 'ENETUNREACH', 'UND_ERR_CONNECT_TIMEOUT'];
+const UNSENT = ['ECONNREFUSED', 'EHOSTUNREACH', 'ENETUNREACH', CONNECT_TIMEOUT];
 
 /**
  * The HTTP client that commands use to call the gateway. Every failure is an NbosError. With two
@@ -47,6 +50,7 @@ const UNSENT = ['ECONNREFUSED', 'EHOSTUNREACH', 'ENETUNREACH', 'UND_ERR_CONNECT_
 export class AdminClient {
   readonly #urls: string[];
   readonly token: string;
+  #requests = 0;
 
   constructor(address: Address) {
     this.#urls = address.url.split(',');
@@ -173,21 +177,20 @@ export class AdminClient {
   }
 
   /** The exported journal, NDJSON. */
-  async journal(): Promise<string> {
-    return (await this.send('/nbos/journal', { timeoutMs: JOURNAL_MS })).text();
+  journal(): Promise<string> {
+    return this.send('/nbos/journal', { timeoutMs: JOURNAL_MS });
   }
 
   /** The journal's parts as NDJSON, newest first. Only admins get other users' names in them. */
   async *journalParts(): AsyncGenerator<string> {
     for (const { name } of (await this.json<{ name: string }[]>('/nbos/parts')).reverse()) {
-      const text = await (await this.send(`/nbos/parts/${name}`, { timeoutMs: JOURNAL_MS })).text();
+      const text = await this.send(`/nbos/parts/${name}`, { timeoutMs: JOURNAL_MS });
       if (text !== '') yield text;
     }
   }
 
   async json<T>(path: string, wanted: Wanted = {}): Promise<T> {
-    const answer = await this.send(path, wanted);
-    const text = await answer.text();
+    const text = await this.send(path, wanted);
     try {
       return JSON.parse(text) as T;
     } catch {
@@ -200,35 +203,35 @@ export class AdminClient {
   }
 
   /**
-   * Sends a request, with failover.
+   * Sends a request, with failover. Resolves with the answer's body.
    * @throws NbosError for a status of 400 or above
    */
-  async send(path: string, wanted: Wanted = {}, others = this.#urls.length - 1): Promise<Response> {
+  async send(path: string, wanted: Wanted = {}, others = this.#urls.length - 1): Promise<string> {
     const limit = AbortSignal.timeout(wanted.timeoutMs ?? ANSWER_MS);
     const signal = wanted.signal === undefined ? limit : AbortSignal.any([limit, wanted.signal]);
     const headers: Record<string, string> = {};
     if (this.token !== '') headers['authorization'] = `token ${this.token}`;
     if (wanted.body !== undefined) headers['content-type'] = 'application/json';
-    let answer: Response;
+    const request = ++this.#requests > FEW_REQUESTS ? requestPooled : requestOnce;
+    let answer: HttpAnswer;
     try {
-      answer = await fetch(`${this.url}${path}`, {
+      answer = await request(`${this.url}${path}`, {
         method: wanted.method ?? 'GET',
         headers,
         signal,
         ...(wanted.body === undefined ? {} : { body: JSON.stringify(wanted.body) }),
       });
     } catch (error) {
-      const code = (error as { cause?: NodeJS.ErrnoException }).cause?.code ?? '';
+      const { code = '' } = ((error as Error).cause ?? error) as NodeJS.ErrnoException;
       if (others > 0 && UNSENT.includes(code)) return this.#sendToNext(path, wanted, others);
       throw unreachable(this.url, error);
     }
-    if (others > 0 && answer.headers.has(STANDBY)) return this.#sendToNext(path, wanted, others);
-    if (answer.status >= 400)
-      throw refusal(this.url, path, answer.status, await answer.text().catch(() => ''));
-    return answer;
+    if (others > 0 && STANDBY in answer.headers) return this.#sendToNext(path, wanted, others);
+    if (answer.status >= 400) throw refusal(this.url, path, answer.status, answer.text);
+    return answer.text;
   }
 
-  #sendToNext(path: string, wanted: Wanted, others: number): Promise<Response> {
+  #sendToNext(path: string, wanted: Wanted, others: number): Promise<string> {
     this.switchGateway();
     return this.send(path, wanted, others - 1);
   }

@@ -1,5 +1,6 @@
 import { pathSecret } from '../../../live/gateway/users.ts';
 import type { ClusterFile } from '../options/cluster-file.ts';
+import { counted } from './status-text.ts';
 
 /** The facts about a started gateway that its startup message tells the user. */
 export interface Connectable {
@@ -69,9 +70,4 @@ function trusted(cluster: ClusterFile): string[] {
     ],
   ];
   return facts.flatMap(([isSo, text]) => (isSo ? [text] : []));
-}
-
-/** Formats a count with a singular or plural noun: "1 host", "2 hosts". */
-export function counted(count: number, noun: string): string {
-  return `${count} ${noun}${count === 1 ? '' : 's'}`;
 }

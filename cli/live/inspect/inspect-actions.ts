@@ -13,11 +13,9 @@ import {
   printResult,
   textOf,
 } from '../../arguments.ts';
-import { counted } from './connect-text.ts';
 import { insertOutputs } from './notebook-file.ts';
-import { keepingTrust } from './notebook-trust.ts';
 import { outputsText } from './outputs-text.ts';
-import { hostsText, kernelsText, statusText } from './status-text.ts';
+import { counted, hostsText, kernelsText, statusText } from './status-text.ts';
 
 const WATCH_MS = 1_000;
 const FOLLOW_MS = 300;
@@ -130,6 +128,7 @@ export async function saveOutput(given: Arguments): Promise<void> {
   const withOutputs = await Promise.all(
     ran.map(async (cell) => ({ ...cell, outputs: await client.outputs(kernel.id, cell.msgId) })),
   );
+  const { keepingTrust } = await import('./notebook-trust.ts');
   let inserted = { filled: 0, missed: 0 };
   const isTrustKept = keepingTrust(file, () => {
     inserted = insertOutputs(file, withOutputs);
