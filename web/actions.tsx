@@ -26,57 +26,57 @@ const ACTIONS = {
   interrupt: {
     title: 'Interrupt',
     warning: () =>
-      'The cell that runs or waits stops with an error, and cells behind it do not run. Variables ' +
-      'stay as they are at that moment.',
+      'The current cell stops with an error, and queued cells are cancelled. Variables ' +
+      'keep their current values.',
     losesHeld: false,
     whyNot: ({ state }) =>
-      ['running', 'waiting', 'suspended'].includes(state) ? '' : 'No cell runs or waits.',
+      ['running', 'waiting', 'suspended'].includes(state) ? '' : 'No cell is running or waiting.',
     doing: 'Interrupting …',
     run: async (id) => {
       await ask(`${kernel(id)}/interrupt`, 'POST');
-      return 'You interrupted it.';
+      return 'Kernel interrupted.';
     },
   },
   restart: {
     title: 'Restart',
     warning: () =>
-      'All variables are lost, and what a running cell is doing. The notebook’s file stays as it is.',
+      'Any running cell stops, and all variables are lost. The notebook file is not changed.',
     losesHeld: false,
     whyNot: (row) => (row.kernel?.job ? 'Start a job again with nbos run.' : ''),
     doing: 'Restarting …',
     run: async (id) => {
       await ask(`${kernel(id)}/restart`, 'POST');
-      return 'You restarted it.';
+      return 'Kernel restarted.';
     },
   },
   move: {
     title: 'Move',
     warning: () =>
-      'One of its copies moves to another host, with all variables. Nothing is lost, and cells run ' +
+      'One replica moves to another host, with all variables. Nothing is lost, and cells run ' +
       'meanwhile.',
     losesHeld: false,
     whyNot: (row) => {
       if (row.kernel?.job) return 'A job stays on its host.';
-      return row.hosts.length === 0 ? 'It is on no host now.' : '';
+      return row.hosts.length === 0 ? 'This kernel has no replica to move.' : '';
     },
     doing: 'Moving …',
     run: async (id, to) => {
       const wanted = to === '' ? {} : { to };
       const moved = await ask<MigrateAnswer>(`${own(id)}/migrate`, 'POST', wanted);
-      return `You moved a copy from ${moved.from} to ${moved.to}.`;
+      return `Moved a replica from ${moved.from} to ${moved.to}.`;
     },
   },
   sleep: {
-    title: 'Sleep',
+    title: 'Hibernate',
     warning: () =>
-      'Its processes end, which frees their memory. Its variables stay, and come back when you run ' +
-      'the next cell, within seconds.',
+      'The kernel’s processes stop, which frees their memory. Saved variables are restored when ' +
+      'you run the next cell.',
     losesHeld: true,
     whyNot: (row) => row.kernel?.noSleep ?? '',
-    doing: 'Falling asleep …',
+    doing: 'Hibernating …',
     run: async (id) => {
       await ask(`${own(id)}/sleep`, 'POST', { force: true });
-      return 'You put it to sleep.';
+      return 'Kernel hibernated.';
     },
   },
   end: {
@@ -84,15 +84,15 @@ const ACTIONS = {
     warning: (row) => {
       if (row.kernel?.job) return 'The job is killed at once. nbos cancel would let it clean up.';
       const days = row.kernel?.keptDays ?? 0;
-      const kept = `Its variables are kept for ${days} days: open the notebook again to have them back.`;
-      return `A cell that runs stops. ${days === 0 ? 'All its variables are lost.' : kept}`;
+      const kept = `Its variables are kept for ${days} days: reopen the notebook to restore them.`;
+      return `Any running cell stops. ${days === 0 ? 'All its variables are lost.' : kept}`;
     },
     losesHeld: true,
     whyNot: () => '',
     doing: 'Shutting down …',
     run: async (id) => {
       await ask(`${kernel(id)}?stop`, 'DELETE');
-      return 'You shut it down.';
+      return 'Kernel shut down.';
     },
   },
 } as const satisfies Record<string, Action>;
@@ -201,7 +201,7 @@ export function Question({ hosts }: { hosts: readonly string[] }) {
           {title}: {row.name}
         </h2>
         <p>
-          {isStuck ? 'It has a replica on every host already, so there is no other.' : warning(row)}
+          {isStuck ? 'Every available host already has a replica of this kernel.' : warning(row)}
         </p>
         {losesHeld && row.held.length > 0 && <Lost held={row.held} />}
         {name === 'move' && !isStuck && <Target hosts={targets} />}
@@ -221,7 +221,7 @@ export function Question({ hosts }: { hosts: readonly string[] }) {
 function Lost({ held }: { held: readonly string[] }) {
   return (
     <>
-      <p>These cannot be kept, and are lost:</p>
+      <p>These cannot be saved, and will be lost:</p>
       <ul class="held">
         {held.map((each) => (
           <li key={each}>{each}</li>
@@ -236,7 +236,7 @@ function Target({ hosts }: { hosts: readonly string[] }) {
     <label>
       To{' '}
       <select name="host">
-        <option value="">the host that fits best</option>
+        <option value="">the best available host</option>
         {hosts.map((host) => (
           <option key={host}>{host}</option>
         ))}

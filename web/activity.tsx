@@ -49,9 +49,9 @@ export function Activity({
           }}
         />
       </div>
-      {lines.length === 0 && <p class="empty">Nothing like that has happened lately.</p>}
+      {lines.length === 0 && <p class="empty">No recent events match.</p>}
       {/* biome-ignore lint/a11y/noNoninteractiveTabindex: keyboard users must scroll the list */}
-      <ol class="activity" tabIndex={0} aria-label="What has happened, newest first">
+      <ol class="activity" tabIndex={0} aria-label="Events, newest first">
         {lines.map((line) => (
           <li key={line.key} class={line.isBad ? 'bad' : ''}>
             <time>{clockText(line.at)}</time>

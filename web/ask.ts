@@ -20,7 +20,7 @@ export async function ask<T>(path: string, method = 'GET', body?: unknown): Prom
   const response = await asked.catch(() => undefined);
   const text = await response?.text().catch(() => undefined);
   if (response === undefined || text === undefined)
-    throw new NbosError('gateway-unreachable', 'The gateway does not answer.');
+    throw new NbosError('gateway-unreachable', 'The gateway is not responding.');
   const answer = (text.startsWith('{') || text.startsWith('[') ? JSON.parse(text) : undefined) as T;
   if (response.ok) return answer;
   const { message = `error ${response.status}`, hint = '' } = Object(answer) as Refused;

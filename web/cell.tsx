@@ -6,15 +6,15 @@ import { Output } from './output.tsx';
 import { type Part, STEP_WORDS, timeText, wayText } from './words.ts';
 
 const STATUS_WORDS = {
-  waiting: 'waits',
-  running: 'runs',
+  waiting: 'waiting',
+  running: 'running',
   completed: 'done',
-  aborted: 'ended without a result',
-  rejected: 'refused',
+  aborted: 'aborted',
+  rejected: 'rejected',
 } as const;
 const PARTS: Readonly<Record<Part, string>> = {
   wait: 'waiting',
-  prepare: 'getting ready',
+  prepare: 'preparing',
   run: 'your code',
   finish: 'saving and replying',
 };

@@ -7,19 +7,19 @@ import { choose } from './state.tsx';
 /** For each host state: the symbol shown on the host's free GPUs, and its meaning. */
 const SIGNS: Readonly<Record<HostRowState, readonly [sign: string, meaning: string]>> = {
   up: ['', 'free'],
-  reserved: ['…', 'kept for a cell that has waited long'],
-  suspect: ['?', 'its host is silent'],
-  draining: ['→', 'its host is being emptied'],
-  lost: ['!', 'its host is lost'],
-  unused: ['–', 'its host is not in use'],
-  coming: ['+', 'its host is starting'],
+  reserved: ['…', 'reserved for a long-waiting cell'],
+  suspect: ['?', 'host is not responding'],
+  draining: ['→', 'host is draining'],
+  lost: ['!', 'host is down'],
+  unused: ['–', 'host is idle or drained'],
+  coming: ['+', 'host is starting'],
 };
 const TITLES: Readonly<Record<HostRowState, string>> = {
   up: '',
-  reserved: 'kept free',
-  suspect: 'silent',
-  draining: 'emptying',
-  lost: 'lost',
+  reserved: 'reserved',
+  suspect: 'unresponsive',
+  draining: 'draining',
+  lost: 'down',
   unused: 'not in use',
   coming: 'starting',
 };
@@ -41,8 +41,8 @@ export function Cluster({
     <section aria-labelledby="cluster">
       <h2 id="cluster">Hosts and GPUs</h2>
       <p class="help">
-        Each square is a GPU, in the colour of the notebook whose cell runs there. Choose one to see
-        where the notebook has copies.
+        Each square is a GPU, coloured by the notebook that is using it. Select one to see that
+        notebook’s replicas.
       </p>
       {hosts.length === 0 && <p class="empty">No host has joined yet.</p>}
       <ul class={hosts.length > MANY ? 'hosts many' : 'hosts'}>
@@ -103,7 +103,7 @@ function Gpu({ gpu, place, note, state, holder }: GpuProps) {
   const isHeld = gpu.state === 'cell' || gpu.state === 'reserved';
   if (isHeld && holder !== undefined) {
     const { name, letters } = holder;
-    const what = gpu.state === 'cell' ? `runs a cell of ${name}` : `kept for ${name}`;
+    const what = gpu.state === 'cell' ? `in use by ${name}` : `reserved for ${name}`;
     const isChosen = chosen.value === notebook;
     return (
       <button
@@ -118,7 +118,7 @@ function Gpu({ gpu, place, note, state, holder }: GpuProps) {
     );
   }
   const [kind, sign, meaning] = isHeld
-    ? ['other', '', 'runs a cell of somebody else']
+    ? ['other', '', 'in use by another user']
     : gpu.state === 'excluded'
       ? ['excluded', '×', note === '' ? 'out of use' : `out of use. ${note}`]
       : ['free', ...SIGNS[state]];
@@ -134,17 +134,16 @@ function Legend() {
   const signs = [SIGNS.reserved, SIGNS.suspect, SIGNS.draining, SIGNS.lost, SIGNS.unused] as const;
   return (
     <details class="legend">
-      <summary>What the squares mean</summary>
+      <summary>Legend</summary>
       <ul>
         <li>
-          <i class="gpu cell colour0" data-letters="ab" /> runs a cell of your notebook “ab…”
+          <i class="gpu cell colour0" data-letters="ab" /> in use by your notebook “ab…”
         </li>
         <li>
-          <i class="gpu other" /> runs a cell of somebody else
+          <i class="gpu other" /> in use by another user
         </li>
         <li>
-          <i class="gpu reserved colour0" data-letters="ab" /> kept for an open notebook that runs
-          nothing
+          <i class="gpu reserved colour0" data-letters="ab" /> reserved for an idle notebook
         </li>
         <li>
           <i class="gpu free" /> free

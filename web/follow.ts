@@ -19,7 +19,7 @@ export async function follow(): Promise<void> {
       const answer = await ask();
       if (answer === undefined) return;
       if (typeof answer === 'string')
-        trouble.value = `${answer} What you see is of ${since.toLocaleTimeString()}.`;
+        trouble.value = `${answer} Last updated at ${since.toLocaleTimeString()}.`;
       else {
         status.value = answer;
         trouble.value = '';
@@ -37,12 +37,12 @@ export async function follow(): Promise<void> {
 async function ask(): Promise<SystemStatus | string | undefined> {
   const asked = fetch('nbos/status', { signal: AbortSignal.timeout(LIMIT_MS) });
   const response = await asked.catch(() => undefined);
-  if (response === undefined) return 'The gateway does not answer; this page goes on when it does.';
+  if (response === undefined) return 'The gateway is not responding. This page will reconnect.';
   if (response.status === 403)
-    return 'Your token has ended: open the address that "nbos up" prints.';
+    return 'Your token is no longer valid: open the URL that "nbos up" prints.';
   if (response.status === 204) return undefined;
-  if (!response.ok) return `The gateway answers with an error (${response.status}).`;
+  if (!response.ok) return `The gateway returned an error (${response.status}).`;
   // The connection may end in the middle of the answer.
-  const cut = (): string => 'The gateway did not finish its answer; this page asks again.';
+  const cut = (): string => 'The gateway sent an incomplete response. Retrying.';
   return (response.json() as Promise<SystemStatus>).catch(cut);
 }

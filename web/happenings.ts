@@ -8,7 +8,7 @@ export const KINDS = {
   cells: 'Cells',
   notebooks: 'Notebooks',
   hosts: 'Hosts',
-  deeds: 'What I did',
+  deeds: 'My actions',
 } as const;
 export type Kind = keyof typeof KINDS;
 
@@ -56,7 +56,7 @@ function lineOf(happening: Happening): Line[] {
   const { number, at, kind: what, host, notebook, path, detail } = happening;
   if (notebook !== '' && path === undefined) return [];
   const text = textOf(happening);
-  const isBad = what === 'replica-lost' || text === 'is lost' || detail === 'aborted';
+  const isBad = what === 'replica-lost' || text === 'went down' || detail === 'aborted';
   const name =
     path === undefined ? `Host ${host.replace(/^host /, '')}` : nameOf({ path, id: notebook });
   return [{ notebook, name, key: String(number), at, kind: KIND_OF[what], text, isBad }];
@@ -65,29 +65,29 @@ function lineOf(happening: Happening): Line[] {
 function textOf({ kind: what, host, gpus, detail }: Happening): string {
   switch (what) {
     case 'host-up':
-      return 'has joined';
+      return 'joined';
     case 'host-down':
-      return detail === 'lost' ? 'is lost' : 'has left';
+      return detail === 'lost' ? 'went down' : 'left';
     case 'host-suspect':
-      return 'was silent for a moment, and gets nothing new until it is heard again';
+      return 'missed heartbeats, and gets no new work until it responds';
     case 'opened':
       return 'was opened';
     case 'closed':
       return 'was shut down';
     case 'migrate':
-      return `moves a copy to ${host}`;
+      return `began moving a replica to ${host}`;
     case 'replica-lost':
-      return `has lost its copy on ${host}`;
+      return `lost its replica on ${host}`;
     case 'wait':
-      return `waits: ${reasonText(detail)}`;
+      return `had to wait: ${reasonText(detail)}`;
     case 'start':
-      return `runs a cell${host === '' ? '' : ` on ${host}`}${gpus === 0 ? '' : ` with ${gpusText(gpus)}`}`;
+      return `started a cell${host === '' ? '' : ` on ${host}`}${gpus === 0 ? '' : ` with ${gpusText(gpus)}`}`;
     case 'suspend':
-      return 'was stopped for a while in favour of others';
+      return 'was suspended for another cell';
     case 'resume':
-      return `goes on with its cell on ${host}`;
+      return `resumed its cell on ${host}`;
     case 'reply':
-      if (detail === 'completed') return 'has finished a cell';
-      return `has a cell that ${detail === 'aborted' ? 'ended without a result' : 'was refused'}`;
+      if (detail === 'completed') return 'finished a cell';
+      return `had a cell ${detail === 'aborted' ? 'aborted' : 'rejected'}`;
   }
 }

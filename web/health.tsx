@@ -19,7 +19,7 @@ export function Health({ hosts, notebooks, totals, asleep, isPast }: HealthProps
   const { gpus = 0, boundGpus = 0, running = 0, waiting = 0 } = totals ?? {};
   const idle = (totals?.notebooks ?? 0) - running - waiting - asleep;
   return (
-    <section class="health" aria-label="State of the system">
+    <section class="health" aria-label="System status">
       <div role="status">
         <Verdict faults={faults} isBusy={waiting > 0 && boundGpus >= gpus} isPast={isPast} />
       </div>
@@ -28,18 +28,13 @@ export function Health({ hosts, notebooks, totals, asleep, isPast }: HealthProps
           <b>
             {boundGpus} <small>of {gpus}</small>
           </b>{' '}
-          GPUs run cells
-          <meter
-            min={0}
-            max={Math.max(1, gpus)}
-            value={boundGpus}
-            aria-label="GPUs that run cells"
-          />
+          GPUs in use
+          <meter min={0} max={Math.max(1, gpus)} value={boundGpus} aria-label="GPUs in use" />
         </li>
-        <Total value={running} what={running === 1 ? 'notebook runs' : 'notebooks run'} />
-        <Total value={waiting} what={waiting === 1 ? 'waits' : 'wait'} />
-        <Total value={Math.max(0, idle)} what={idle === 1 ? 'is idle' : 'are idle'} />
-        <Total value={asleep} what={asleep === 1 ? 'sleeps' : 'sleep'} />
+        <Total value={running} what={running === 1 ? 'notebook running' : 'notebooks running'} />
+        <Total value={waiting} what="waiting" />
+        <Total value={Math.max(0, idle)} what="idle" />
+        <Total value={asleep} what="hibernated" />
         <li>
           <b>
             {hosts.length === 0 ? (totals?.hosts ?? 0) : inUse}{' '}
@@ -70,7 +65,7 @@ function Verdict({ faults, isBusy, isPast }: VerdictProps) {
     return (
       <p class="verdict good">
         <b>Everything is in order.</b>
-        {isBusy && ' All GPUs are busy: cells that wait start when others end or give way.'}
+        {isBusy && ' All GPUs are busy: waiting cells start when others finish or are suspended.'}
       </p>
     );
   return faults.map(({ what, advice }) => (

@@ -10,7 +10,7 @@ import { view } from './model/model.ts';
 import type { CellView } from './model/view.ts';
 import type { NotebookRow } from './rows.ts';
 import { choose, State } from './state.tsx';
-import { bytesText, gpusText, timeText } from './words.ts';
+import { gpusText, savedSizeText, timeText } from './words.ts';
 
 const SHOWN_CELLS = 20;
 /** source code, message id and state of the selected notebook's cells, fetched from the gateway */
@@ -63,7 +63,7 @@ export function Notebook({ row, cells }: { row: NotebookRow; cells: readonly Cel
       {held.length > 0 && (
         <details class="held">
           <summary>
-            {held.length === 1 ? 'One thing' : `${held.length} things`} cannot move to another host
+            {held.length === 1 ? '1 item' : `${held.length} items`} cannot move to another host
           </summary>
           <ul>
             {held.map((each) => (
@@ -110,33 +110,33 @@ function doingText({ state, why, host, idleMs }: NotebookRow, cell: CellView | u
     case 'waiting':
       return why;
     case 'asleep':
-      return 'until its next cell, which brings its variables back';
+      return 'until its next cell, which restores its variables';
     case 'lost':
-      return 'too few of its copies are left: an admin can bring it back with nbos recover';
+      return 'because too few replicas are left. An administrator can run nbos recover';
     default:
       return idleMs < 60_000 ? '' : `for ${timeText(idleMs - (idleMs % 60_000))}`;
   }
 }
 
 function Facts({ row }: { row: NotebookRow }) {
-  const { user, hosts, host, gpus, bytes, kernel } = row;
+  const { user, hosts, host, gpus, kernel } = row;
   const saving = kernel?.job ? undefined : kernel?.saving;
-  const size = bytesText(bytes);
-  const none = view.value?.note ? 'not recorded' : 'no host now';
+  const size = savedSizeText(kernel);
+  const none = view.value?.note ? 'not recorded' : 'none';
   return (
     <dl>
       <dt>Owner</dt>
       <dd>{user}</dd>
-      <dt>Copies on</dt>
+      <dt>Replicas</dt>
       <dd>
         {hosts.length === 0 ? none : hosts.join(', ')}
         {host !== '' && hosts.length > 1 && ` (the last cell ran on ${host})`}
       </dd>
-      <dt>A cell takes</dt>
+      <dt>Each cell uses</dt>
       <dd>{gpus === 0 ? 'no GPU' : gpusText(gpus)}</dd>
       {size !== '' && (
         <>
-          <dt>Variables</dt>
+          <dt>Saved size</dt>
           <dd>{size}</dd>
         </>
       )}

@@ -6,7 +6,7 @@ import { chosen } from './model/model.ts';
 import { COLUMNS, type Column, inOrder, sortBy, sorted } from './order.ts';
 import type { NotebookRow } from './rows.ts';
 import { choose, State } from './state.tsx';
-import { bytesText, timeText } from './words.ts';
+import { savedSizeText, timeText } from './words.ts';
 
 /** Rows shown before "Show all". More would push other sections down and slow the page. */
 const MANY = 25;
@@ -61,11 +61,11 @@ export function Notebooks({ rows, isPast }: { rows: readonly NotebookRow[]; isPa
       {rows.length === 0 && isPast && <p class="empty">No notebook was open.</p>}
       {rows.length === 0 && !isPast && (
         <p class="empty">
-          You have no open notebook. In JupyterLab, choose the kernel “NotebookOS” for one;{' '}
-          <code>nbos up</code> has printed other ways.
+          You have no open notebook. In JupyterLab, choose the “NotebookOS” kernel.{' '}
+          <code>nbos up</code> prints other ways to connect.
         </p>
       )}
-      {rows.length > 0 && shown.length === 0 && <p class="empty">No notebook is like that.</p>}
+      {rows.length > 0 && shown.length === 0 && <p class="empty">No notebooks match.</p>}
     </section>
   );
 }
@@ -89,7 +89,7 @@ function Heading({ by, rows }: { by: Column; rows: readonly NotebookRow[] }) {
  */
 const CALM: readonly SavingState[] = ['saved', 'verifying', 'unverified', 'unsupported'];
 
-function Row({ id, name, user, state, why, host, gpus, bytes, idleMs, kernel }: NotebookRow) {
+function Row({ id, name, user, state, why, host, gpus, idleMs, kernel }: NotebookRow) {
   const saving = state === 'asleep' ? undefined : kernel?.saving;
   const isChosen = chosen.value === id;
   return (
@@ -113,7 +113,7 @@ function Row({ id, name, user, state, why, host, gpus, bytes, idleMs, kernel }: 
       </td>
       <td class="in-host">{host}</td>
       <td class="in-gpus">{gpus || ''}</td>
-      <td class="in-bytes">{bytesText(bytes)}</td>
+      <td class="in-bytes">{savedSizeText(kernel)}</td>
       <td class="in-idleMs">{idleMs < 60_000 ? '' : timeText(idleMs - (idleMs % 60_000))}</td>
     </tr>
   );

@@ -20,7 +20,7 @@ export const COLUMNS = {
   state: { title: 'State', of: ({ state }) => STATES.indexOf(state) },
   host: { title: 'Host', of: ({ host }) => host },
   gpus: { title: 'GPUs', of: ({ gpus }) => gpus, isLargeFirst: true },
-  bytes: { title: 'Variables', of: ({ bytes }) => bytes, isLargeFirst: true },
+  bytes: { title: 'Saved size', of: ({ bytes }) => bytes, isLargeFirst: true },
   idleMs: { title: 'Idle time', of: ({ idleMs }) => idleMs, isLargeFirst: true },
 } as const satisfies Record<string, Sorting>;
 export type Column = keyof typeof COLUMNS;

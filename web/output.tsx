@@ -32,14 +32,14 @@ export function Output({ path, isOpen }: { path: string; isOpen: boolean }) {
   const text = textOf(now).replace(ESCAPES, '');
   const images = now.flatMap(imageOf);
   if (text === '' && images.length === 0)
-    return <p class="help">{isOpen ? 'No output yet.' : 'It printed nothing.'}</p>;
+    return <p class="help">{isOpen ? 'No output yet.' : 'No output.'}</p>;
   return (
     // biome-ignore lint/a11y/noNoninteractiveTabindex: keyboard users must scroll the output
     <div ref={box} class="output" tabIndex={0} role="log" aria-label="Output">
-      {text.length > MOST_CHARS && <p class="help">Earlier output is left out here.</p>}
+      {text.length > MOST_CHARS && <p class="help">Earlier output is not shown.</p>}
       {text !== '' && <pre>{text.slice(-MOST_CHARS)}</pre>}
       {images.map((source) => (
-        <img key={source} src={source} alt="Figure that the cell made" />
+        <img key={source} src={source} alt="Figure from the cell" />
       ))}
     </div>
   );

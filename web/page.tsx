@@ -34,7 +34,7 @@ export function Page() {
             <b>{now.policy}</b>
           </span>
         )}
-        <span class="help">Who uses which GPU, what waits, and why</span>
+        <span class="help">GPU usage and waiting cells</span>
         <span class="help who">
           {told?.user !== undefined &&
             `${told.user.id}${told.user.admin ? ' (sees all notebooks)' : ''}`}{' '}
@@ -56,7 +56,7 @@ export function Page() {
         </p>
       )}
       {now === undefined && told === undefined ? (
-        <p class="help">Asking the gateway …</p>
+        <p class="help">Loading …</p>
       ) : (
         <main>
           <Health

@@ -183,7 +183,7 @@ function whyItWaits(
   if (state !== 'waiting' || cell === undefined) return '';
   const place = waiting.findIndex(({ notebook }) => notebook === id);
   if (cell.isSuspended) return `until it gets its ${gpusText(cell.gpus)} back`;
-  if (place !== -1) return `for ${gpusText(cell.gpus)}, number ${place + 1} in line`;
+  if (place !== -1) return `for ${gpusText(cell.gpus)}, position ${place + 1} in the queue`;
   const told = kernel?.queue[0]?.reason ?? '';
   const [, why = ''] = /^NotebookOS: (?:waiting: |waiting )?(.*?)\.?$/.exec(told) ?? [];
   return why;
@@ -203,8 +203,9 @@ export function faultsOf(hosts: readonly HostRow[], notebooks: readonly Notebook
   const lost = hosts.filter(({ state }) => state === 'lost').map(({ id }) => id);
   if (lost.length > 0)
     faults.push({
-      what: lost.length === 1 ? `Host ${lost[0]} is lost.` : `Hosts are lost: ${lost.join(', ')}.`,
-      advice: 'Notebooks go on from their copies on other hosts. Look whether the machine runs.',
+      what: lost.length === 1 ? `Host ${lost[0]} is down.` : `Hosts ${lost.join(', ')} are down.`,
+      advice:
+        'Kernels fail over to their standbys, if any. Check that each host and its agent are running.',
     });
   else if (
     hosts.every(({ state }) => state === 'unused' || state === 'coming' || state === 'draining')
@@ -212,13 +213,14 @@ export function faultsOf(hosts: readonly HostRow[], notebooks: readonly Notebook
     faults.push({
       what: 'No host is in service, so no cell can start.',
       advice:
-        'An admin adds a host with "nbos invite" and "nbos agent", or undoes a drain with "nbos hosts enable".',
+        'An administrator can add a host with "nbos invite" and "nbos agent", or undo a drain with "nbos hosts enable".',
     });
   const broken = notebooks.filter(({ state }) => state === 'lost').map(({ name }) => name);
   if (broken.length > 0)
     faults.push({
-      what: `Too few copies are left of ${broken.join(', ')}.`,
-      advice: 'Bring lost hosts back. If they are gone for good, an admin uses "nbos recover".',
+      what: `Too few replicas are left for ${broken.join(', ')}.`,
+      advice:
+        'Restart the hosts that are down. If that is impossible, an administrator can run "nbos recover".',
     });
   const unsaved = notebooks.filter(({ state, kernel }) => {
     const saving = kernel?.saving?.state;

@@ -38,13 +38,13 @@ export function TimeBar() {
   return (
     <div class={at === undefined || isOver.value ? 'timebar' : 'timebar past'}>
       <span role="status">
-        {at === undefined && (isOver.value ? 'You see the end of this run.' : 'Live')}
-        {at !== undefined && (isOver.value ? 'You see this run at ' : 'You see the past: ')}
+        {at === undefined && (isOver.value ? 'Viewing the end of this run' : 'Live')}
+        {at !== undefined && (isOver.value ? 'Viewing this run at ' : 'Viewing the past: ')}
         {at !== undefined && <b>{momentText(at)}</b>}
       </span>
       {now !== undefined && <Slider {...now} />}
       <button type="button" disabled={at === undefined} onClick={() => go(undefined)}>
-        {isOver.value ? 'To its end' : 'Back to now'}
+        {isOver.value ? 'Go to end' : 'Back to now'}
       </button>
     </div>
   );
@@ -59,12 +59,12 @@ export function Time() {
   const now = chart.value;
   return (
     <section class="wide time">
-      <h2>Time</h2>
+      <h2>Usage over time</h2>
       <p class="help">
-        Click into the chart, or move the slider at the top: the whole page shows that moment.
+        Click the chart or move the slider at the top to see the dashboard at an earlier time.
       </p>
       <fieldset class="spans">
-        <legend class="hidden">How far back</legend>
+        <legend class="hidden">Time range</legend>
         {SPANS.map(([ms, name]) => (
           <label key={name}>
             <input
@@ -78,7 +78,7 @@ export function Time() {
             {name}
           </label>
         ))}
-        {now?.isLoading && <span class="help">earlier hours are being read …</span>}
+        {now?.isLoading && <span class="help">loading history …</span>}
       </fieldset>
       <Lines />
       {now !== undefined && <Hours {...now} />}
@@ -93,7 +93,7 @@ function Slider({ times }: Chart) {
   return (
     <input
       type="range"
-      aria-label="Moment that the page shows"
+      aria-label="Time shown"
       aria-valuetext={moment.value === undefined ? 'now' : momentText(at)}
       min={first}
       max={last}
@@ -123,12 +123,12 @@ function Hours({ totals }: Chart) {
   const saved = run.value?.saved;
   return (
     <p>
-      In this time, hosts were up for {hours(provisionedGpuHours)}. Cells held {hours(heldGpuHours)}
-      , and the open notebooks asked for {hours(reservedGpuHours)}.{' '}
+      In this period, hosts provided {hours(provisionedGpuHours)}. Cells held {hours(heldGpuHours)},
+      and the open notebooks requested {hours(reservedGpuHours)}.{' '}
       {saved !== undefined && (
         <b>
           {saved.gpuHours < 0 ? 'The whole run needed ' : 'The whole run saved '}
-          {hours(Math.abs(saved.gpuHours))} {saved.gpuHours < 0 ? 'more than' : 'against'}{' '}
+          {hours(Math.abs(saved.gpuHours))} {saved.gpuHours < 0 ? 'more than' : 'compared with'}{' '}
           {saved.against}.
         </b>
       )}
@@ -147,14 +147,14 @@ interface Line {
 
 const LINES: readonly Line[] = [
   { label: 'total GPUs', colour: '--line-there', values: ({ provisioned }) => provisioned },
-  { label: 'GPUs that cells hold', colour: '--line-held', values: ({ bound }) => bound },
+  { label: 'GPUs in use', colour: '--line-held', values: ({ bound }) => bound },
   {
     label: 'GPUs needed if no cell waited',
     colour: '--line-needed',
     dash: [2, 4],
     values: ({ oracle }) => oracle,
   },
-  { label: 'mean delay, s', colour: '--line-delay', scale: 's', values: ({ delay }) => delay },
+  { label: 'mean delay (s)', colour: '--line-delay', scale: 's', values: ({ delay }) => delay },
   {
     label: 'what if: total GPUs',
     colour: '--line-there',
@@ -162,7 +162,7 @@ const LINES: readonly Line[] = [
     values: ({ times }) => tried(times, 'provisioned'),
   },
   {
-    label: 'what if: GPUs that cells hold',
+    label: 'what if: GPUs in use',
     colour: '--line-held',
     dash: [8, 4],
     values: ({ times }) => tried(times, 'bound'),
@@ -228,8 +228,8 @@ function newPlot(place: HTMLElement, width: number): UPlot {
           values: (_, times) =>
             times.map((at) => shortMoment(at * 1000, 1000 * (times[1]! - times[0]!))),
         },
-        axis,
-        { ...axis, side: 1, scale: 's', grid: { show: false } },
+        { ...axis, label: 'GPUs' },
+        { ...axis, label: 'delay (s)', side: 1, scale: 's', grid: { show: false } },
       ],
       series: [
         { value: (_, at) => (at === null ? '' : momentText(at * 1000)) },

@@ -10,9 +10,9 @@ import { answer, chart, view, wanted } from './model/model.ts';
  */
 const CHANGEABLE = {
   bufferHosts: ['spare hosts', 1],
-  replicas: ['copies of each notebook', 1],
-  gpusPerHost: ['GPUs in each host', 1],
-  prewarmPerHost: ['warm processes on each host', 1],
+  replicas: ['replicas per kernel', 1],
+  gpusPerHost: ['GPUs per host', 1],
+  prewarmPerHost: ['prewarmed processes per host', 1],
   scaleInHoldMs: ['minutes until an idle host is released', 60_000],
   reclaimAfterMs: ['minutes until culling stops an idle kernel', 60_000],
   hostStartMeanMs: ['seconds for a host to boot', 1_000],
@@ -47,7 +47,7 @@ export function WhatIfForm() {
       <label>
         the policy were{' '}
         <select onChange={({ currentTarget }) => (policy.value = currentTarget.value)}>
-          <option value="">as it is</option>
+          <option value="">unchanged</option>
           {Object.values(POLICIES).map(({ name, summary }) => (
             <option key={name} value={name} title={summary}>
               {name}
@@ -61,7 +61,7 @@ export function WhatIfForm() {
           type="number"
           min="1"
           max="10000"
-          placeholder="as many"
+          placeholder="current"
           value={hosts.value}
           onInput={({ currentTarget }) => (hosts.value = currentTarget.value)}
         />{' '}
@@ -69,7 +69,7 @@ export function WhatIfForm() {
       </label>
       <OptionFields />
       <button type="submit" disabled={isTrying}>
-        {isTrying ? 'Trying …' : 'Try'}
+        {isTrying ? 'Simulating …' : 'Simulate'}
       </button>
       {wanted.value !== undefined && (
         <button type="button" onClick={() => (wanted.value = undefined)}>
@@ -128,10 +128,10 @@ function Answer({ wanted: tried, trouble, unchanged, ...found }: WhatIfAnswer) {
   const cluster = `${tried.policy} on at most ${tried.hosts} host${tried.hosts === 1 ? '' : 's'}`;
   return (
     <p role="status">
-      Simulated anew with {cluster} (dashed): <b>{figuresText(found)}</b>.{' '}
+      Simulated with {cluster} (dashed): <b>{figuresText(found)}</b>.{' '}
       {typeof unchanged === 'string'
         ? `The unchanged cluster cannot be simulated for comparison. ${unchanged}`
-        : `Compare with the unchanged cluster, simulated too: ${figuresText(unchanged)}.`}{' '}
+        : `Simulated without changes: ${figuresText(unchanged)}.`}{' '}
       {real !== undefined && <span class="help">Recorded: {figuresText(real)}.</span>}
     </p>
   );

@@ -1,6 +1,7 @@
 import type { DelayStep, RunStep } from '../core/cell-steps.ts';
 import { formatDuration } from '../core/config/duration.ts';
 import { reasonText } from '../core/reasons.ts';
+import type { KernelStatus } from '../live/api/admin-types.ts';
 import type { CellView } from './model/view.ts';
 
 /** Labels of notebook states, in sort order: the most active first. */
@@ -9,9 +10,9 @@ export const STATE_WORDS = {
   suspended: 'Suspended',
   waiting: 'Waiting',
   starting: 'Starting',
-  lost: 'Needs help',
+  lost: 'No quorum',
   idle: 'Idle',
-  asleep: 'Asleep',
+  asleep: 'Hibernated',
 } as const;
 
 /** A notebook's display name: its path, else the start of its kernel id. */
@@ -23,8 +24,12 @@ export function gpusText(gpus: number): string {
   return `${gpus} GPU${gpus === 1 ? '' : 's'}`;
 }
 
-export function bytesText(bytes: number): string {
-  if (bytes < 50_000) return '';
+/** The size of a kernel's saved variables; '' if unknown (in the past) or if none can be saved. */
+export function savedSizeText(kernel: KernelStatus | undefined): string {
+  if (kernel === undefined || kernel.job || kernel.saving?.state === 'unsupported') return '';
+  const bytes = kernel.stateBytes;
+  if (bytes < 1e3) return `${bytes} B`;
+  if (bytes < 1e6) return `${(bytes / 1e3).toFixed(1)} kB`;
   if (bytes < 1e9) return `${(bytes / 1e6).toFixed(1)} MB`;
   return `${(bytes / 1e9).toFixed(1)} GB`;
 }
@@ -39,17 +44,17 @@ export type Part = 'wait' | 'prepare' | 'run' | 'finish';
 
 export const STEP_WORDS: Readonly<Record<DelayStep | RunStep, readonly [Part, string]>> = {
   gateway: ['prepare', 'reaching the scheduler'],
-  queue: ['wait', 'waiting in line'],
+  queue: ['wait', 'waiting in the queue'],
   provisioning: ['wait', 'waiting for a new host'],
   container_start: ['prepare', 'starting a process'],
   migration: ['prepare', 'moving to another host'],
   state_read: ['prepare', 'loading variables'],
-  election: ['prepare', 'agreeing on a host'],
+  election: ['prepare', 'electing the executor'],
   device_load: ['prepare', 'preparing the GPU'],
-  lost: ['wait', 'lost with a host'],
+  lost: ['wait', 'lost to a host failure'],
   run: ['run', 'your code'],
-  suspended: ['wait', 'stopped for others'],
-  device_unload: ['finish', 'clearing the GPU'],
+  suspended: ['wait', 'suspended'],
+  device_unload: ['finish', 'releasing the GPU'],
   state_commit: ['finish', 'saving variables'],
   reply: ['finish', 'sending the reply'],
 };
@@ -69,10 +74,10 @@ export function wayText(cell: CellView): string {
   const delayMs = delayOf(cell);
   const delay = timeText(delayMs);
   if (cell.isSuspended)
-    return 'It has given way to another cell, and will continue where it stopped.';
+    return 'It was suspended for another cell, and will resume where it stopped.';
   if (status === 'waiting') return `It has waited for ${delay}: ${reasonText(reason)}.`;
   if (status === 'rejected') return `It did not run: ${reasonText(reason)}.`;
-  if (status === 'aborted') return `It ended without a result: ${reasonText(reason)}.`;
+  if (status === 'aborted') return `It was aborted: ${reasonText(reason)}.`;
   const started = host === '' ? 'It started' : `It started on ${host}`;
   if (delayMs < AT_ONCE_MS) return `${started} at once.`;
   return `${started} after ${delay}: ${reasonText(reason)}.`;

@@ -121,14 +121,14 @@ async function trying(browser: Browser, folder: string): Promise<BenchResult> {
   const page = await newPage(browser);
   await page.goto(address);
   await page.getByLabel('1 day').click();
-  await page.getByText('earlier hours are being read').waitFor();
-  await page.getByText('earlier hours are being read').waitFor({ state: 'hidden' });
+  await page.getByText('loading history').waitFor();
+  await page.getByText('loading history').waitFor({ state: 'hidden' });
   await page.getByLabel('the policy were').selectOption('lcp');
   const times: number[] = [];
   for (let left = RUNS; left > 0; left--) {
     const started = performance.now();
-    await page.getByRole('button', { name: 'Try', exact: true }).click();
-    await page.getByText('instead of').waitFor();
+    await page.getByRole('button', { name: 'Simulate', exact: true }).click();
+    await page.getByText('(dashed)').waitFor();
     times.push((performance.now() - started) / 1000);
     await page.getByRole('button', { name: 'Clear' }).click();
   }

@@ -124,7 +124,7 @@ test('a journal that contradicts itself is left until its next part', async () =
   const { follower, told, tick } = follow(JOURNAL);
   const twice = JOURNAL.find((line) => line.t === 'event' && line.event.kind === 'session-opened')!;
   follower.take('a', [...JOURNAL.slice(0, 2_000), twice, ...JOURNAL.slice(2_000)]);
-  assert.match(told.at(-1)!.trouble!, /contradicts itself/);
+  assert.match(told.at(-1)!.trouble!, /is inconsistent/);
   follower.take('b', JOURNAL);
   assert.is(told.at(-1)!.trouble, '');
   assert.is((await tick()).hosts.length, 3);

@@ -12,7 +12,7 @@ import {
   hostRows,
   notebookRows,
 } from '../../web/rows.ts';
-import { delayOf, wayText } from '../../web/words.ts';
+import { delayOf, savedSizeText, wayText } from '../../web/words.ts';
 import { kernelStatus } from '../live/commands/fake-gateway.ts';
 
 const FREE = { state: 'free', notebook: '' } as const;
@@ -108,7 +108,7 @@ test('a notebook says what it waits for, what it holds, and where its copies are
   assert.equal(
     rows.map(({ name, state, why }) => `${name} ${state} ${why}`.trim()),
     [
-      'a.ipynb waiting for 2 GPUs, number 2 in line',
+      'a.ipynb waiting for 2 GPUs, position 2 in the queue',
       'b.ipynb idle',
       'kernel c1234567 lost',
       'd.ipynb asleep',
@@ -118,7 +118,7 @@ test('a notebook says what it waits for, what it holds, and where its copies are
   assert.equal(rows[3]!.held, [], 'what cannot be kept ends when the notebook falls asleep');
   assert.equal(rows[1]!.hosts, ['h2', 'h10']);
   const faults = faultsOf([hostIn('up')], rows).map(({ what }) => what);
-  assert.equal(faults, ['Too few copies are left of kernel c1234567.']);
+  assert.equal(faults, ['Too few replicas are left for kernel c1234567.']);
 });
 
 test('a suspended cell is called so, and an idle notebook has the GPUs that %gpus chose', () => {
@@ -129,6 +129,14 @@ test('a suspended cell is called so, and an idle notebook has the GPUs that %gpu
     rows.map(({ state, gpus }) => `${state} ${gpus}`),
     ['suspended 2', 'idle 4'],
   );
+});
+
+test('the saved size is shown however small it is, unless it is unknown', () => {
+  const sizes = [0, 1_200, 4e7].map((stateBytes) =>
+    savedSizeText(kernelStatus('a', { stateBytes })),
+  );
+  assert.equal(sizes, ['0 B', '1.2 kB', '40.0 MB']);
+  assert.is(savedSizeText(undefined), '');
 });
 
 function hostIn(state: HostRowState): HostRow {
@@ -194,9 +202,9 @@ test('activity names only notebooks that the user may see', () => {
   const about = { number: 1, at: 0, host: 'h1', cell: 0, gpus: 1, detail: '' };
   const said = (more: Pick<Happening, 'kind' | 'notebook'> & Partial<Happening>): string[] =>
     linesOf([{ ...about, ...more }]).map(({ name, text }) => `${name} ${text}`);
-  assert.equal(said({ ...A, kind: 'start' }), ['a.ipynb runs a cell on h1 with 1 GPU']);
+  assert.equal(said({ ...A, kind: 'start' }), ['a.ipynb started a cell on h1 with 1 GPU']);
   assert.equal(said({ ...A, kind: 'wait', detail: 'waited-for-gpus' }), [
-    'a.ipynb waits: no host had enough GPUs free',
+    'a.ipynb had to wait: no host had enough GPUs free',
   ]);
   assert.equal(said({ kind: 'start', notebook: '#7' }), []);
   const lost = { ...about, kind: 'host-down', notebook: '', detail: 'lost' } as const;
@@ -204,7 +212,7 @@ test('activity names only notebooks that the user may see', () => {
   const later = { ...copy, at: 5 };
   assert.equal(
     linesOf([later, copy, lost]).map(({ name, text }) => `${name} ${text}`),
-    ['a.ipynb has lost its copy on h1', 'Host h1 is lost'],
+    ['a.ipynb lost its replica on h1', 'Host h1 went down'],
     'copies that go with their host are not told one by one',
   );
 });

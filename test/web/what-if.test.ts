@@ -76,7 +76,7 @@ test('what cannot be is refused in words', async () => {
   const one = await tried('notebookos', 1);
   assert.is(
     one.trouble,
-    'No cell would run: a notebook has 3 copies on different hosts, and there would be 1.',
+    "No cell would run: a kernel's 3 replicas need one host each, but the cluster would have 1.",
   );
 });
 

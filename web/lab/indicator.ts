@@ -108,7 +108,7 @@ class Indicator {
     const button = this.#button;
     button.dataset['tone'] = status === undefined ? 'none' : toneOf(status);
     button.title =
-      status === undefined ? 'NotebookOS does not answer.' : detailsOf(status).join('\n');
+      status === undefined ? 'NotebookOS is not responding.' : detailsOf(status).join('\n');
     this.widget.setHidden(false);
     if (parts.join('') === button.textContent) return;
     button.replaceChildren(
@@ -130,6 +130,10 @@ class Indicator {
     const kernel = this.#kernel;
     const reply = kernel && (await ask(kernel, request, CHANGE_MS).catch(() => undefined));
     if (reply?.status === 'ok') this.#show(reply);
-    else await this.#lab.showErrorMessage('NotebookOS', reply?.evalue ?? 'No answer came.');
+    else
+      await this.#lab.showErrorMessage(
+        'NotebookOS',
+        reply?.evalue ?? 'The kernel did not respond.',
+      );
   }
 }

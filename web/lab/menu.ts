@@ -48,7 +48,7 @@ function text(label: string): Command {
 }
 
 function choices({ gpus: { each, most, canChange } }: NotebookStatus, change: Change): Command[] {
-  if (!canChange) return [text(`This kernel keeps what it was started with: ${gpusText(each)}.`)];
+  if (!canChange) return [text(`Fixed when this kernel started: ${gpusText(each)}.`)];
   const counts = new Set([...OFFERED.filter((count) => count < most), most, each]);
   const items = [...counts]
     .sort((a, b) => a - b)
@@ -58,7 +58,7 @@ function choices({ gpus: { each, most, canChange } }: NotebookStatus, change: Ch
       isToggled: () => gpus === each,
       isEnabled: () => gpus <= most,
     }));
-  return [text('Each cell takes:'), ...items];
+  return [text('GPUs per cell:'), ...items];
 }
 
 function actions(lab: Lab, status: NotebookStatus, change: Change): Command[] {

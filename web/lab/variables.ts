@@ -7,7 +7,7 @@ import type { Application, Kernel, Lab, NotebookPanel } from './jupyterlab.ts';
  */
 
 const RESTORE = 'notebookos:restore-variables';
-const BUSY = 'Restoring waits for the running and queued cells, and takes back their changes too.';
+const BUSY = 'Restoring waits for the running and queued cells, and undoes their changes too.';
 const FORCE_HINT = /\n.*--force$/;
 
 /**

@@ -78,7 +78,7 @@ function stateSentence({ state, reason, host, gpus }: NotebookStatus): string {
   if (state === 'starting') return 'The kernel is starting.';
   const on = host === '' ? '' : ` on ${host}`;
   if (gpus.held > 0) return `This notebook holds ${gpusText(gpus.held)}${on}.`;
-  if (state === 'running') return `A cell runs${on} without a GPU.`;
+  if (state === 'running') return `A cell is running${on} without a GPU.`;
   return `Idle${on}. GPUs are held only while a cell runs.`;
 }
 

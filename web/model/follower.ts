@@ -88,7 +88,7 @@ export class Follower {
       // The replayed scheduler rejected this line, so ignore the rest of this journal file. The
       // next file starts with a snapshot of the scheduler, from which the replay resumes.
       this.#live = undefined;
-      const trouble = `The journal contradicts itself: ${error.message}. This page goes on soon.`;
+      const trouble = `The journal is inconsistent: ${error.message}. Updates will resume shortly.`;
       this.#options.tell({ trouble });
     }
   }

@@ -52,7 +52,7 @@ export function startModel(): void {
     if (data.isOutdated) loadAgain();
   };
   worker.onerror = () => {
-    journalTrouble.value = 'This page has failed: load it again.';
+    journalTrouble.value = 'The dashboard stopped working. Reload the page.';
   };
   // Tell the worker when the tab is hidden, so that it closes its event stream from the gateway.
   // Browsers allow only a few connections per server.

@@ -114,7 +114,7 @@ async function whyNotRepeated(start: JournalStart, lines: readonly JournalLine[]
   if (typeof left !== 'object') return left ?? '';
   // Browsers offer SHA-256 only over HTTPS and on the loopback.
   const digest = await crypto.subtle?.digest('SHA-256', new TextEncoder().encode(left.text));
-  if (digest === undefined) return 'a repetition cannot be checked without HTTPS';
+  if (digest === undefined) return 'the replay cannot be verified without HTTPS';
   const hash = Array.from(new Uint8Array(digest), (byte) => byte.toString(16).padStart(2, '0'));
   return hash.join('') === left.hash ? '' : DECIDES_OTHERWISE;
 }

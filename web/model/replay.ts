@@ -72,7 +72,7 @@ export class Replay {
       throw new NbosError(
         'format-version',
         'this page is older than the gateway',
-        'Load it again.',
+        'Reload the page.',
       );
     const policy = policies.get(start.policy);
     if (policy === undefined)

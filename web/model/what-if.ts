@@ -40,7 +40,7 @@ export async function tryOut(
   const wanted = { ...asked, hosts: asked.hosts || asItWas.hosts };
   const work = traceOf(parts, fromMs, untilMs);
   if (work === undefined || work.trace.cells.count === 0)
-    return refused(wanted, 'No cell is recorded in this time.');
+    return refused(wanted, 'No cell was recorded in this period.');
   const tried = await simulated(wanted, work, reality, pause);
   if (typeof tried !== 'object') return tried === undefined ? undefined : refused(wanted, tried);
   const unchanged = await simulated(asItWas, work, reality, pause);
@@ -61,7 +61,7 @@ async function simulated(
   const config = { ...configOf(wanted, policy, reality), loop: work.loop };
   const { hosts, replicas } = config;
   if (hosts < replicas) {
-    const few = `a notebook has ${replicas} copies on different hosts, and there would be ${hosts}`;
+    const few = `a kernel's ${replicas} replicas need one host each, but the cluster would have ${hosts}`;
     return `No cell would run: ${few}.`;
   }
   const seen = new Seen();

@@ -23,9 +23,9 @@ const tell = (message: FromWorker): void => page.postMessage(message);
 
 async function asked(path: string): Promise<Response> {
   const response = await fetch(`../nbos/${path}`).catch(() => undefined);
-  if (response === undefined) throw new NbosError('link-lost', 'The gateway does not answer');
+  if (response === undefined) throw new NbosError('link-lost', 'The gateway is not responding');
   if (!response.ok)
-    throw new NbosError('link-lost', `The gateway answers ${path} with ${response.status}`);
+    throw new NbosError('link-lost', `The gateway returned ${response.status} for ${path}`);
   return response;
 }
 
@@ -76,7 +76,7 @@ function connect(): void {
     follower.end();
   });
   stream.onerror = () => {
-    tell({ trouble: 'The gateway does not answer; this page goes on when it does.' });
+    tell({ trouble: 'The gateway is not responding. This page will reconnect.' });
     // EventSource reconnects by itself, except after an HTTP error.
     if (stream?.readyState === EventSource.CLOSED) void refused();
   };
@@ -88,7 +88,7 @@ async function refused(): Promise<void> {
   const response = await fetch('../nbos/stream', { signal: leave.signal }).catch(() => undefined);
   if (response !== undefined && !response.ok) {
     // A proxy in front of the gateway may send an error that is not JSON.
-    const { message = `The gateway answers with an error (${response.status})`, reason = '' } =
+    const { message = `The gateway returned an error (${response.status})`, reason = '' } =
       (await response.json().catch(() => ({}))) as { message?: string; reason?: string };
     tell({ trouble: `${message}. ${reason}` });
   }

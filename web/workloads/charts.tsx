@@ -16,17 +16,17 @@ export function GpuChart({ live, simulated, endMs }: Workload) {
   const help =
     simulated.length === 0
       ? ''
-      : 'Dashed: simulated at the pace of the trace. The faster it is played, the later is the live run.';
+      : 'Dashed: simulated at the original speed. The faster the replay, the more the live run lags.';
   return (
     <div class="moments">
       <b>GPUs</b>
       <svg class="gpu-chart" viewBox={`0 0 ${CHART_COLUMNS} 42`} preserveAspectRatio="none">
-        <title>{`GPUs that run cells, live and simulated, up to ${most}`}</title>
+        <title>{`GPUs in use, live and simulated, up to ${most}`}</title>
         <polyline class="simulated" points={line(simulated)} />
         <polyline points={line(live)} />
       </svg>
       <span class="help">
-        Up to {Math.round(10 * most) / 10} run cells, over {hours(endMs)} of the trace. {help}
+        Up to {Math.round(10 * most) / 10} in use, over {hours(endMs)} of the trace. {help}
       </span>
     </div>
   );

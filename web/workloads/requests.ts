@@ -59,7 +59,7 @@ async function ask<T>(method: string, path: string, body?: object): Promise<T | 
   }).catch(() => undefined);
   const told = await answer?.json().catch(() => undefined);
   const isTaken = answer !== undefined && (answer.ok || answer.status === 422);
-  const { message = 'The gateway does not answer.', reason = '' } = told ?? {};
+  const { message = 'The gateway is not responding.', reason = '' } = told ?? {};
   refusal.value = isTaken ? '' : reason ? `${message}. ${reason}` : message;
   return isTaken ? (told as T) : undefined;
 }

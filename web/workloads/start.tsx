@@ -17,15 +17,15 @@ const wanted = signal({ trace: '', name: '', speed: 60, oversize: 'clip' as Over
 const madeUp = signal({ sessions: 10, hours: 3, pauses: 1 });
 
 const PRESETS = {
-  'A few people, three hours': { sessions: 10, hours: 3, pauses: 1 },
-  'The same, and they hardly think': { sessions: 10, hours: 3, pauses: 0.2 },
+  'A few users, three hours': { sessions: 10, hours: 3, pauses: 1 },
+  'A few users, short pauses': { sessions: 10, hours: 3, pauses: 0.2 },
   'A working day': { sessions: 48, hours: 17.5, pauses: 1 },
 } as const;
 
 const FIELDS = [
   ['sessions', 'notebooks', 1],
   ['hours', 'hours', 1],
-  ['pauses', 'pauses between cells (1: as usual)', 0],
+  ['pauses', 'pauses between cells (1 = typical)', 0],
 ] as const;
 
 /** True once the user has typed a name, which choosing a trace must not overwrite. */
@@ -55,7 +55,7 @@ export function Start() {
   };
   return (
     <details class="start" onToggle={() => void listTraces()}>
-      <summary>Play a workload</summary>
+      <summary>Replay a trace</summary>
       <form onSubmit={(event) => void begin(event)}>
         <Chosen />
         <MadeUp />
@@ -83,8 +83,8 @@ export function Start() {
             }}
           >
             <option value="clip">take a whole host</option>
-            <option value="drop">are left out</option>
-            <option value="error">are a reason not to start</option>
+            <option value="drop">are skipped</option>
+            <option value="error">cause an error</option>
           </select>
         </label>
         <Speed
@@ -145,14 +145,14 @@ function Chosen() {
 function MadeUp() {
   const make = async (): Promise<void> => {
     const { sessions, hours, pauses } = madeUp.value;
-    const name = `made-up-${sessions}-${hours}-${pauses}`;
+    const name = `synthetic-${sessions}-${hours}-${pauses}`;
     if (await synthesize(name, madeUp.value)) choose(name);
   };
   return (
     <fieldset>
-      <legend>or make one up</legend>
+      <legend>or generate one</legend>
       <select
-        aria-label="A made-up workload"
+        aria-label="Synthetic trace preset"
         onChange={({ currentTarget }) => {
           const { value } = currentTarget;
           madeUp.value = { ...PRESETS[value as keyof typeof PRESETS] };
@@ -177,7 +177,7 @@ function MadeUp() {
         </label>
       ))}
       <button type="button" onClick={() => void make()}>
-        Make it
+        Generate
       </button>
     </fieldset>
   );
@@ -202,7 +202,7 @@ function Checked() {
 }
 
 function sizeOf({ usable, sessions, cells, hours }: TraceCheck): string {
-  if (!usable) return 'This trace cannot be played.';
+  if (!usable) return 'This trace cannot be replayed.';
   const count = (value: number): string => value.toLocaleString('en-US');
   return `${count(sessions)} notebooks run ${count(cells)} cells in ${count(Math.round(hours * 10) / 10)} h.`;
 }

@@ -15,7 +15,7 @@ export function Workloads() {
     <section class="wide workloads">
       <h2>Workloads</h2>
       <p class="help">
-        Play a trace on this cluster: notebooks open, run their cells and close as their users did.
+        A workload opens notebooks on this cluster and runs their cells as recorded in a trace.
       </p>
       <Start />
       <p role="alert" class={refusal.value === '' ? 'hidden' : 'trouble'}>
@@ -38,8 +38,7 @@ export function isActive({ state }: Pick<Workload, 'state'>): boolean {
 /** A workload's state, for display. */
 export function stateText({ state, isPaused, reason, speed }: Workload): string {
   if (state === 'running') return isPaused ? 'paused' : `runs ${speed} times as fast as the trace`;
-  if (state === 'starting') return 'starts';
-  if (state === 'stopping') return 'closes its notebooks';
+  if (state === 'starting' || state === 'stopping') return state;
   return reason === '' || state === 'stopped' ? state : `${state}: ${reason}`;
 }
 
@@ -72,7 +71,7 @@ function Row(workload: Workload) {
             </button>
             <button
               type="button"
-              title="Its notebooks are shut down, and it cannot go on"
+              title="Shuts down the workload’s notebooks. It cannot be resumed."
               onClick={() => void change(name, { isStopped: true })}
             >
               Stop
@@ -97,8 +96,8 @@ function Details(workload: Workload) {
         {name}{' '}
         <span class="help">
           {isActive(workload)
-            ? `plays ${trace}, and is ${hours(atMs)} into it`
-            : `played ${hours(atMs)} of ${trace}`}
+            ? `replaying ${trace}, at ${hours(atMs)}`
+            : `replayed ${hours(atMs)} of ${trace}`}
         </span>
       </h3>
       {isActive(workload) && (
@@ -108,9 +107,9 @@ function Details(workload: Workload) {
       <Sessions {...workload} />
       {comparison !== undefined && (
         <>
-          <h3>Live beside simulated</h3>
+          <h3>Live compared with simulated</h3>
           <p>{comparison.words}</p>
-          <p class="help">Both did all that this system has done since its gateway started.</p>
+          <p class="help">Both cover all activity since the gateway started.</p>
           <div class="scrolls">
             <table>
               <thead>

@@ -11,7 +11,7 @@ const missing = missingKernel || (existsSync(CHROMIUM) ? '' : 'chromium is not t
 const test = suite('the past and what if on the page of a system');
 
 /** What the page says of the shown moment. */
-const BANNER = 'You see the past';
+const BANNER = 'Viewing the past';
 
 async function opened(browser: Browser, { url, token }: System): Promise<Page> {
   const page = await (await browser.newContext()).newPage();
@@ -41,8 +41,8 @@ testWithPart(
       await page.getByText(BANNER).waitFor({ state: 'detached' });
 
       await page.getByLabel('the policy were').selectOption('reservation');
-      await page.getByRole('button', { name: 'Try', exact: true }).click();
-      await page.getByText(/Simulated anew with reservation on at most 3 hosts/).waitFor();
+      await page.getByRole('button', { name: 'Simulate', exact: true }).click();
+      await page.getByText(/Simulated with reservation on at most 3 hosts/).waitFor();
       await page.getByText(/Recorded: .*, 1 cells? answered/).waitFor();
 
       // The gateway that comes next has another page.
@@ -53,14 +53,14 @@ testWithPart(
       });
       const { gateway } = await system.status();
       system.kill(gateway.pid);
-      await page.getByText('The gateway does not answer').first().waitFor();
+      await page.getByText('The gateway is not responding').first().waitFor();
       await system.start(['gateway', '--port', new URL(system.url).port]);
-      await page.getByText('The gateway does not answer').waitFor({ state: 'hidden' });
+      await page.getByText('The gateway is not responding').waitFor({ state: 'hidden' });
       await loaded;
       await (await system.client(id)).run('time.sleep(0)');
       // What was before is still there: both cells are in the chart.
       await page.getByLabel('the policy were').selectOption('reservation');
-      await page.getByRole('button', { name: 'Try', exact: true }).click();
+      await page.getByRole('button', { name: 'Simulate', exact: true }).click();
       await page.getByText(/Recorded: .*, 2 cells answered/).waitFor();
     } finally {
       await browser.close();

@@ -65,14 +65,14 @@ testWithPart(test, missing, 'it says what is wrong, and goes on by itself', asyn
     await page.getByRole('slider').waitFor();
 
     line.isBad = true;
-    await page.getByText('The gateway did not finish its answer').waitFor();
+    await page.getByText('The gateway sent an incomplete response').waitFor();
     await page.getByRole('slider').focus();
     await page.keyboard.press('Home');
-    await page.getByText('You see the past').waitFor();
+    await page.getByText('Viewing the past').waitFor();
     assert.is(await past.count(), 0, 'nobody could say how it was');
     line.isBad = false;
     await past.waitFor();
-    await page.getByText(/The gateway does? not/).waitFor({ state: 'hidden' });
+    await page.getByText(/The gateway is not responding/).waitFor({ state: 'hidden' });
     await page.getByRole('button', { name: 'Back to now' }).click();
     await page.getByText('Everything is in order.').waitFor();
   } finally {
@@ -125,7 +125,7 @@ testWithPart(
       truncateSync(large, 2 * 1024 ** 3);
       const page = await browser.newPage();
       await page.goto(`${system.url}/?token=${system.token}`);
-      await page.getByText('Play a workload').click();
+      await page.getByText('Replay a trace').click();
       const listed = page.waitForResponse(/nbos\/traces$/);
       await page.locator('input[type=file]').setInputFiles(large);
       await listed;

@@ -51,11 +51,11 @@ async function watched(page: Page, system: System) {
   const id = await notebook(system, 'train.ipynb');
   const client = await system.client(id);
   const running = client.execute(CODE, { allowStdin: true });
-  await page.getByRole('button', { name: /GPU \d of h\d: runs a cell of train\.ipynb/ }).click();
+  await page.getByRole('button', { name: /GPU \d of h\d: in use by train\.ipynb/ }).click();
   assert.is(await page.getByText('has a replica').count(), 3);
   const details = page.getByRole('region', { name: 'train.ipynb' });
   await details.getByRole('log').getByText('epoch 1').waitFor();
-  const figure = details.getByAltText('Figure that the cell made');
+  const figure = details.getByAltText('Figure from the cell');
   await figure.waitFor();
   assert.is(await figure.getAttribute('src'), `data:image/png;base64,${PIXEL}`);
   assert.is(
@@ -94,8 +94,8 @@ testWithPart(
       });
       const other = await opened(browser, system, token);
       const { id, answer } = await watched(page, system);
-      await other.getByLabel('runs a cell of somebody else').waitFor();
-      await other.getByText('1 notebook runs').waitFor();
+      await other.getByLabel('in use by another user').waitFor();
+      await other.getByText('1 notebook running').waitFor();
       assert.not.match(await other.content(), /train/);
       await answer();
       await other.setViewportSize({ width: 390, height: 844 });
@@ -105,14 +105,14 @@ testWithPart(
       const before = (await system.kernel(id)).replicas.map(({ host }) => host);
       await act(page, 'Move');
       await page
-        .getByText(/You moved a copy from h\d to h\d/)
+        .getByText(/Moved a replica from h\d to h\d/)
         .first()
         .waitFor();
       const after = (await system.kernel(id)).replicas.map(({ host }) => host);
       assert.is(after.filter((host) => !before.includes(host)).length, 1);
 
-      await act(page, 'Sleep');
-      await page.getByRole('row', { name: /train\.ipynb.*Asleep/ }).waitFor();
+      await act(page, 'Hibernate');
+      await page.getByRole('row', { name: /train\.ipynb.*Hibernated/ }).waitFor();
       assert.is((await system.kernel(id)).state, 'asleep');
       await act(page, 'Shut down');
       await page.getByText('You have no open notebook.').waitFor();
@@ -135,11 +135,11 @@ testWithPart(
       const page = await opened(browser, system, system.token);
       const { hosts, gateway } = await system.status();
       system.kill(hosts.find(({ id }) => id === 'h3')!.pid);
-      await page.getByText('Host h3 is lost.').waitFor();
+      await page.getByText('Host h3 is down.').waitFor();
       system.kill(gateway.pid);
-      await page.getByText('The gateway does not answer').waitFor();
+      await page.getByText('The gateway is not responding').waitFor();
       await system.start(['gateway', '--port', new URL(system.url).port, '--trust-users']);
-      await page.getByText('The gateway does not answer').waitFor({ state: 'hidden' });
+      await page.getByText('The gateway is not responding').waitFor({ state: 'hidden' });
       await notebook(system, 'later.ipynb');
       await page.getByRole('row', { name: /later\.ipynb/ }).waitFor();
     } finally {

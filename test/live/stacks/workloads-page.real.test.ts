@@ -23,15 +23,15 @@ testWithPart(test, missing, 'an admin plays a workload, and changes and stops it
   try {
     const page = await opened(system.token);
     const button = (name: string) => page.getByRole('button', { name, exact: true });
-    await page.getByText('Play a workload').click();
+    await page.getByText('Replay a trace').click();
     await page.locator('input[type=file]').setInputFiles({
       name: 'garbage.csv',
       mimeType: 'text/csv',
       buffer: Buffer.from('this is\nno trace'),
     });
-    await page.getByText('This trace cannot be played.').waitFor();
+    await page.getByText('This trace cannot be replayed.').waitFor();
     assert.ok(await button('Start').isDisabled());
-    await button('Make it').click();
+    await button('Generate').click();
     const name = page.getByRole('textbox', { name: 'Name' });
     await name.fill('demo');
     await page.getByText(/^10 notebooks run \d+ cells in 3 h\.$/).waitFor();
