@@ -129,6 +129,8 @@ function environmentOf(file: string, scale: number): NodeJS.ProcessEnv {
   const env: NodeJS.ProcessEnv = { ...process.env, NBOS_SCALE: String(scale) };
   // Each Node process parses these certificates for 0.1 s, and few tests reach a registry.
   if (!isMarked(file, 'needs-registry')) delete env['NODE_EXTRA_CA_CERTS'];
+  // NumPy's idle threads spin for 2^N cycles. The default costs each import 0.1 s of CPU time.
+  env['OPENBLAS_THREAD_TIMEOUT'] ??= '16';
   return env;
 }
 
