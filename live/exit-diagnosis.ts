@@ -10,10 +10,11 @@ export interface Exit {
   words?: string;
 }
 
+/** An explanation for users of why a kernel's process ended, with advice. */
 export interface ExitDiagnosis {
-  /** one clause: the code or signal and what it means */
+  /** the process's exit code or signal, followed by its usual meaning if that is known */
   cause: string;
-  /** what to do; '' if nothing is wrong or there is no advice */
+  /** how the user can fix the cause of the exit; '' if nothing is wrong or there is no advice */
   advice: string;
 }
 
@@ -65,7 +66,10 @@ const OUT_OF_MEMORY: Meaning = {
   advice: 'Raise --memory-mb, or work on less data at once.',
 };
 
-/** Diagnoses from a process's last output, which override the exit code's. First match wins. */
+/**
+ * Patterns to look for in a dead process's last output, each with its explanation. The first match
+ * takes precedence over the explanation of the exit code.
+ */
 const TOLD: readonly (readonly [RegExp, Meaning])[] = [
   [
     /No module named '?ipykernel/,

@@ -9,13 +9,14 @@ type Written = Readonly<Record<string, readonly [value: number, meaning: string,
 type Limits<W extends Written> = { readonly [K in keyof W]: number };
 
 const MOST = 1e15;
-/** 23 days. Node fires a timer of more than 2 ** 31 ms at once. */
+/** Upper bound for timer durations, about 23 days: Node fires a timer above 2 ** 31 ms at once. */
 const MOST_TIMER_MS = 2e9;
 
+/** Bounds for a limit that may also be set to 0. */
 export const OR_ZERO: Bounds = { min: 0 };
-/** For a duration that is never passed to a timer, and so may exceed MOST_TIMER_MS. */
+/** Bounds for a duration that is never passed to a timer, and so may exceed Node's timer limit. */
 export const NO_TIMER: Bounds = { max: MOST };
-/** For heartbeat intervals: hosts treat a second of silence as a network failure. */
+/** Caps heartbeat intervals at 500 ms: hosts treat a second of silence as a network failure. */
 export const HEARTBEAT_BOUNDS: Bounds = { max: 500 };
 
 /** Default time that the gateway waits for a host's answer to a request (option `hostAnswerMs`). */

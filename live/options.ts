@@ -9,7 +9,7 @@ import { GATEWAY_OPTIONS } from './gateway/limits.ts';
 import { WORKLOAD_OPTIONS } from './gateway/workloads/limits.ts';
 import { INBOX_OPTIONS } from './jupyter/inbox.ts';
 
-/** Every limit of a live system as an option; names are unique among all options. */
+/** All configurable limits of the gateway, hosts and kernels, by their unique option names. */
 export const LIVE_OPTIONS = {
   ...GATEWAY_OPTIONS,
   ...HTTP_OPTIONS,
@@ -37,7 +37,11 @@ const AT_LEAST = [
   ['mostTokenDays', 1, 'tokenDays', 'the usual token would be refused'],
 ] as const;
 
-/** Returns the limits if they fit each other and the defaults. @throws NbosError config-bad-value */
+/**
+ * Checks that related limits, such as a timeout and its heartbeat interval, are consistent, using
+ * defaults for those not given. Returns `given` unchanged.
+ * @throws NbosError config-bad-value
+ */
 export function consistentLimits(given: GivenLimits): GivenLimits {
   const limitOf = (name: string): number => given[name] ?? LIVE_OPTIONS[name]!.default;
   for (const [name, times, other, harm] of AT_LEAST) {

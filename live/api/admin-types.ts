@@ -29,6 +29,7 @@ export interface SystemStatus {
  */
 export type HostState = 'up' | 'draining' | 'drained' | 'idle' | 'down';
 
+/** One host's state and GPU use, as listed by GET /nbos/status. */
 export interface HostStatus {
   id: string;
   pid: number;
@@ -36,7 +37,10 @@ export interface HostStatus {
   state: HostState;
   gpus: number;
   gpusCommitted: number;
-  /** the part of `gpusCommitted` that runs cells now; the rest is reserved for open notebooks */
+  /**
+   * number of allocated GPUs that run cells now; the other allocated GPUs are reserved for open
+   * notebooks
+   */
   gpusRunning?: number;
   /**
    * device numbers of the host's GPUs that are excluded from scheduling; omitted if there are none
@@ -53,14 +57,18 @@ export interface HostStatus {
   replicas: number;
   /** why the host is not in use, or '' */
   note: string;
-  /** why this host cannot enforce GPU leases; omitted if it can */
+  /** why this host cannot keep kernels from using GPUs not assigned to them; omitted if it can */
   unguardedGpus?: string;
 }
 
-/** Advice for a kernel that has too few hosts. The kernelspec relay recognizes the error by it. */
+/**
+ * Hint in the error for a kernel that has too few hosts. The relay between Jupyter and the gateway
+ * recognizes that error by this text.
+ */
 export const HOST_SHORTAGE_HINT =
   '`nbos hosts` shows them: start their agents, or shut down kernels that are not needed.';
 
+/** One kernel's state, replicas and queue of cells, as listed by GET /nbos/status. */
 export interface KernelStatus {
   /** id of the job that the kernel runs; absent for a notebook */
   job?: string;
@@ -86,8 +94,8 @@ export interface KernelStatus {
   /** ms that the last cell's reply waited while its changes were recorded and replicated */
   savedMs: number;
   /**
-   * How far the store's copy of the kernel lags behind. Undefined if the system has no store, or
-   * the kernel has no Raft leader now.
+   * How far the kernel's copy in the object store lags behind its current state. Undefined if the
+   * system has no object store, or the kernel has no Raft leader now.
    */
   store?: StoreStanding;
   /** default number of GPUs for the kernel's cells */
@@ -113,15 +121,16 @@ export interface KernelStatus {
   }[];
 }
 
-/** How far the store's copy of a kernel lags behind. */
+/** How far a kernel's copy in the object store lags behind the kernel's current state. */
 export interface StoreStanding {
   saved: boolean;
   /** ms for which the kernel has had changes that the store lacks; 0 if all are saved */
   behindMs: number;
-  /** size of the files that are not saved yet */
+  /** total size of the kernel's variable files that are not yet saved to the object store */
   bytes: number;
 }
 
+/** The status of one replica: a copy of a kernel on one host. */
 export interface ReplicaStatus {
   /**
    * "KERNEL/MEMBER": the first 8 characters of the kernel's id, and the replica's Raft member id
@@ -133,7 +142,7 @@ export interface ReplicaStatus {
   role: 'leader' | 'follower' | 'learner' | 'candidate' | 'gone';
   applied: number;
   process: ProcessState;
-  /** what the process holds on its host's GPUs; omitted until it has initialized CUDA */
+  /** the state that the kernel process keeps on GPUs; omitted until it has initialized CUDA */
   kept?: KeptGpus;
 }
 
@@ -161,7 +170,7 @@ export type FaultRequest =
  * Body of POST /nbos/kernels/ID/migrate, which moves one of the kernel's replicas to another host.
  */
 export interface MigrateRequest {
-  /** replica to move; by default, a standby if possible */
+  /** id of the replica to move; by default a standby (a replica that runs no cells) if possible */
   replica?: string;
   /** host to move to; by default, the scheduler chooses */
   to?: string;
@@ -173,12 +182,16 @@ export interface SleepRequest {
   force?: boolean;
 }
 
-/** POST /nbos/kernels/ID/recover, for a kernel that has permanently lost its majority. */
+/**
+ * Body of POST /nbos/kernels/ID/recover, which rebuilds a kernel that has permanently lost a
+ * majority of its replicas.
+ */
 export interface RecoverRequest {
   /** id of the replica to continue from, or 'store' for the saved copy */
   from: string;
 }
 
+/** The response of POST /nbos/kernels/ID/recover: where the recovered kernel now runs. */
 export interface RecoverAnswer {
   kernel: string;
   /** new id of the recovered replica; '' if the kernel is restored only at its next cell */
@@ -189,6 +202,7 @@ export interface RecoverAnswer {
   hostShortage?: string;
 }
 
+/** The response of POST /nbos/kernels/ID/migrate: the replica's old and new host. */
 export interface MigrateAnswer {
   kernel: string;
   /** id of the new replica */
@@ -206,17 +220,17 @@ export interface CellRecord {
   state: 'waiting' | 'running' | 'ok' | 'error' | 'aborted';
   /** the cell's source code, which `nbos output` uses to find the cell in a notebook file */
   code?: string;
-  /** id of the notebook's cell where the client sends it (metadata `cellId`) */
+  /** the cell's id in the notebook file, if the client sent it as `cellId` in the metadata */
   cellId?: string;
 }
 
-/** A user's usage and quotas. A `most` of 0 means unlimited. */
+/** A user's resource usage and quotas. A quota (`most`) of 0 means unlimited. */
 export interface UserUsage {
   name: string;
   kernels: Used;
-  /** GPUs of all the user's kernels together */
+  /** number of GPUs that all the user's kernels use together, and the quota for that number */
   gpus: Used;
-  /** GPU-hours in the last seven days */
+  /** GPU-hours that the user has consumed in the last seven days, and the quota for them */
   gpuHours: Used;
   /** total size of the variables of the user's kernels, in MB */
   stateMb: Used;
@@ -249,7 +263,7 @@ export interface EffectiveSettings {
   warnings: string[];
 }
 
-/** One row of GET /nbos/usage. */
+/** The GPU-hours that one user consumed in one month: a row of GET /nbos/usage. */
 export interface MonthlyUsage {
   /** calendar month in UTC, such as 2026-11 */
   month: string;
@@ -257,6 +271,7 @@ export interface MonthlyUsage {
   gpuHours: number;
 }
 
+/** How much of a resource a user consumes (`used`), and the quota (`most`; 0 is unlimited). */
 export interface Used {
   used: number;
   most: number;
@@ -271,12 +286,13 @@ export interface SecretRecord {
   changedAt: string;
 }
 
+/** A user's API token, as listed or created through /nbos/tokens. */
 export interface TokenRecord {
   name: string;
   /** distinguishes a user's tokens; omitted for the first token */
   label?: string;
   admin: boolean;
-  /** ISO time */
+  /** when the token was created, in ISO 8601 format */
   createdAt: string;
   /** ISO time of expiry; omitted for the first admin's token, which never expires */
   endsAt?: string;

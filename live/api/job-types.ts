@@ -9,6 +9,7 @@ export interface TerminalSize {
   columns: number;
 }
 
+/** The status of a job: a command, notebook or shell that a user runs on the cluster. */
 export interface JobStatus {
   id: string;
   user: string;
@@ -21,42 +22,45 @@ export interface JobStatus {
   state: 'waiting' | 'running' | 'suspended' | 'succeeded' | 'failed' | 'cancelled';
   /** why the job waits, is suspended or has ended without an exit code of its own; else '' */
   reason: string;
-  /** as in a shell, 128 + N after signal N; null if the command did not exit */
+  /** the command's exit code, or 128 + N if signal N killed it; null if the command did not exit */
   exitCode: number | null;
   retries: number;
-  /** how many of the retries are used */
+  /** how many times the job has been restarted so far; `retries` is the limit */
   restarts: number;
   kernel: string;
   /** id of the host that runs the job; '' before the job starts */
   host: string;
-  /** ISO 8601 */
+  /** when the job was submitted, in ISO 8601 format */
   submittedAt: string;
   startedAt: string | null;
   endedAt: string | null;
 }
 
+/** One chunk of a job's output. */
 export interface JobOutput {
-  /** `note` is a message from NotebookOS */
+  /** source of the output: the job's stdout or stderr, or `note` for a message from NotebookOS */
   stream: 'stdout' | 'stderr' | 'note';
-  /** base64 */
+  /** the bytes of output, encoded in base64 */
   data: string;
 }
 
+/** One page of a job's output log, with the job's current status. */
 export interface JobLogPage {
   job: JobStatus;
   outputs: JobOutput[];
   /** log position to pass as `from` when requesting the next page */
   next: number;
-  /** position of the log's end at this moment */
+  /** position at which the job's output log currently ends */
   end: number;
-  /** whether output between `from` and this page is no longer kept */
+  /** true if some output between the requested log position and this page has been discarded */
   isCut: boolean;
 }
 
+/** A client's input to a running job: bytes for standard input, or a new terminal size. */
 export interface JobInput {
   /** byte offset of `data` in the job's whole standard input, so that a retry adds no duplicate */
   offset?: number | undefined;
-  /** base64 */
+  /** bytes for the job's standard input, encoded in base64 */
   data?: string | undefined;
   /** closes standard input */
   end?: boolean | undefined;

@@ -10,7 +10,7 @@ import type { SavingStatus } from './saving-status.ts';
 export const FEATURE = 'notebookos';
 export const NOTEBOOK_REQUEST = 'nbos_notebook_request';
 export const NOTEBOOK_REPLY = 'nbos_notebook_reply';
-/** Type of the iopub message that has a cell's `msgId` and its `CellOutputs`. */
+/** Type of the iopub message in which the gateway sends all outputs of one cell so far. */
 export const CELL_OUTPUTS = 'nbos_cell_outputs';
 
 /**
@@ -22,7 +22,10 @@ export interface NotebookRequest {
   gpus?: number;
   /** hibernates the kernel like `nbos sleep`; 'force' does so even if values would be lost */
   hibernate?: true | 'force';
-  /** whether cells continue after a shutdown, as with `# nbos: detach` */
+  /**
+   * sets whether cells keep running after the client shuts the kernel down, like the cell comment
+   * `# nbos: detach`
+   */
   keepsRunning?: boolean;
   /** asks the gateway to list the kernel's unfinished and recently finished cells in the reply */
   cells?: true;
@@ -54,21 +57,24 @@ export interface RecentCell {
   code: string;
 }
 
+/** A cell's outputs so far, for a client that has missed the original messages. */
 export interface CellOutputs {
   isOver: boolean;
   /** the cell's execution count; null until the cell starts */
   count: number | null;
-  /** iopub messages that rebuild the outputs */
+  /** Jupyter iopub messages that recreate the cell's outputs when applied in order */
   messages: { type: string; content: Record<string, unknown> }[];
 }
 
+/** The gateway's reply to a `NotebookRequest`: the kernel's status, or an error. */
 export type NotebookReply =
   | ({ status: 'ok'; cells?: RecentCell[]; fork?: ForkAnswer } & NotebookStatus)
   | { status: 'error'; ename: string; evalue: string; traceback: string[] };
 
+/** A kernel's state, GPUs and variables, as reported to the kernel's own notebook. */
 export interface NotebookStatus {
   state: 'starting' | 'idle' | 'waiting' | 'running' | 'suspended' | 'hibernated';
-  /** why the first cell waits or is suspended; '' otherwise */
+  /** why the first cell in the kernel's queue is waiting or suspended; '' if it is neither */
   reason: string;
   /** host of the process that runs cells; '' when there is none */
   host: string;
@@ -82,7 +88,10 @@ export interface NotebookStatus {
      * the most GPUs that one cell can get, limited by the size of the hosts and the user's quota
      */
     most: number;
-    /** false where the policy gives a kernel the same GPUs for its whole life */
+    /**
+     * whether the notebook can change its GPU count; false if the scheduling policy gives a kernel
+     * the same GPUs for its whole life
+     */
     canChange: boolean;
   };
   /**
@@ -119,6 +128,6 @@ export interface NotebookStatus {
    * message for the user on which cells the last shutdown ended; cleared when the next cell is sent
    */
   loss?: string;
-  /** the input_request that the cell `msgId` is waiting at */
+  /** the Jupyter input_request (a prompt) for which the cell `msgId` awaits the user's answer */
   input?: { msgId: string; header: unknown; content: unknown };
 }

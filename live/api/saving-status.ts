@@ -11,7 +11,7 @@ export interface SavingStatus {
   readonly reason: string;
 }
 
-/** Each state with its label. docs/guarantees.md explains them. */
+/** The label that users see for each saving state of a kernel; see docs/guarantees.md. */
 export const SAVING_LABELS = {
   saved: 'State saved',
   verifying: 'Not verified yet',

@@ -19,6 +19,7 @@ export interface SessionRow {
   host: string;
 }
 
+/** The character that stands for each session state in a workload's timeline chart. */
 export const LETTERS = {
   away: ' ',
   thinking: '.',
@@ -37,7 +38,7 @@ export interface CellCounts {
 
 /** The comparison of a finished workload with its simulation. */
 export interface Comparison {
-  /** a summary of the table in prose */
+  /** a prose summary of the table that compares the live run with its simulation */
   words: string;
   heads: readonly string[];
   rows: readonly (readonly string[])[];
@@ -51,7 +52,7 @@ export interface PlayerReport {
   player: string;
   /** true in the first report, which claims the workload's name */
   isFirst: boolean;
-  /** name of the trace, for people */
+  /** display name of the trace that is being replayed */
   trace: string;
   speed: number;
   /** current position in the trace, in ms of trace time */
@@ -70,7 +71,10 @@ export interface PlayerReport {
   outcome?: { state: Outcome; reason: string; comparison?: Comparison | undefined } | undefined;
 }
 
-/** The gateway's response to a player's report. */
+/**
+ * The gateway's response to a progress report. It tells the process that replays a workload how
+ * fast to run, and whether to pause or stop.
+ */
 export interface PlayerOrders {
   speed: number;
   isPaused: boolean;
@@ -82,10 +86,14 @@ export interface PlayerOrders {
   rows: number;
   /** for the sessions in the report, by session id: the host that ran the session's latest cell */
   hosts: Readonly<Record<string, string>>;
-  /** in the answer to the first report: policy and options of the system, to simulate it */
+  /**
+   * The cluster's scheduling policy and options, with which the replay process simulates the same
+   * trace. Sent only in the response to the first progress report.
+   */
   system?: { policy: string; config: Readonly<Record<string, unknown>> };
 }
 
+/** The state and progress of one replay of a trace, as the gateway lists it. */
 export interface Workload extends Omit<PlayerReport, 'rows' | 'isFirst' | 'outcome'> {
   name: string;
   /** `starting`: the replay process has not reported yet; `stopping`: notebooks are being closed */
@@ -99,6 +107,7 @@ export interface Workload extends Omit<PlayerReport, 'rows' | 'isFirst' | 'outco
   rows?: Readonly<Record<string, SessionRow>>;
 }
 
+/** Body of the request that starts replaying a trace. */
 export interface StartWorkload {
   name: string;
   /** which trace to play, by its name in the list of traces */
@@ -114,6 +123,7 @@ export interface StartWorkload {
  */
 export type Oversize = 'error' | 'drop' | 'clip';
 
+/** Body of the request that changes a running replay's speed, or pauses or stops the replay. */
 export interface ChangeWorkload {
   speed?: number;
   isPaused?: boolean;
@@ -128,10 +138,11 @@ export interface TraceFile {
   isOwn: boolean;
 }
 
+/** Parameters for generating a synthetic trace. */
 export interface SyntheticTrace {
   sessions: number;
   hours: number;
-  /** how long people think between cells, as a multiple of what is usual */
+  /** factor that scales the simulated users' think time between cells; 1 is the usual time */
   pauses: number;
 }
 

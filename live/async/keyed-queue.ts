@@ -23,7 +23,7 @@ export class KeyedQueue<Key> {
     return result;
   }
 
-  /** How many pieces of work of this key run or wait. */
+  /** The number of running and waiting tasks in the queue of `key`. */
   count(key: Key): number {
     return this.#queues.get(key)?.open.size ?? 0;
   }

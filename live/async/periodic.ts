@@ -1,6 +1,9 @@
-/** The default heartbeat interval. Most other intervals are multiples of it. */
+/**
+ * Periodic timers fire on multiples of this time, so that they wake the process together. It is the
+ * default heartbeat interval, of which most other intervals are multiples.
+ */
 const GRID_MS = 250;
-/** For intervals of several seconds, such as those of each kernel's keepalives. */
+/** Timers with an interval of several whole seconds fire on multiples of this time instead. */
 const COARSE_GRID_MS = 1_000;
 
 /**

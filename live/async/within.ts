@@ -1,4 +1,7 @@
-/** Resolves as `work` does or, after `ms`, with `late()`. Rejects if that returns an Error. */
+/**
+ * Awaits `work` with a timeout. After `ms`, calls `late` and resolves with the result, or rejects
+ * with the result if that is an Error.
+ */
 export async function within<T>(work: Promise<T>, ms: number, late: () => T | Error): Promise<T> {
   let timer: NodeJS.Timeout | undefined;
   const limit = new Promise<T>((resolve, reject) => {
@@ -15,7 +18,9 @@ export async function within<T>(work: Promise<T>, ms: number, late: () => T | Er
   }
 }
 
-/** Whether `work` succeeds within `ms`. */
+/**
+ * Resolves true if `work` succeeds within `ms`, false on timeout. Rejects if `work` fails first.
+ */
 export function isOverWithin(work: Promise<unknown>, ms: number): Promise<boolean> {
   return within(
     work.then(() => true),

@@ -26,11 +26,17 @@ import { refusal, unreachable } from './failures.ts';
 import { CONNECT_TIMEOUT, type HttpAnswer, requestOnce, requestPooled } from './http-request.ts';
 import type { Address } from './running.ts';
 
-/** Default timeout. Requests that wait for a process, and the journal, have longer ones. */
+/**
+ * Default timeout of a request to the gateway. Slow requests, such as migrating a kernel or
+ * downloading the event journal, have longer timeouts.
+ */
 const ANSWER_MS = 20_000;
 const MIGRATION_MS = MOST_MOVE_MS + 5_000;
 const JOURNAL_MS = 300_000;
-/** Most commands send no more requests than this, so a pool of connections would not pay off. */
+/**
+ * Number of requests that a client sends on separate connections before it switches to a connection
+ * pool. Most commands send no more than this, so a pool would not pay off for them.
+ */
 const FEW_REQUESTS = 3;
 
 interface Wanted {
@@ -57,7 +63,7 @@ export class AdminClient {
     this.token = address.token;
   }
 
-  /** The gateway that is tried first. */
+  /** URL of the gateway to which requests go first, before any failover to a second gateway. */
   get url(): string {
     return this.#urls[0]!;
   }
@@ -88,7 +94,9 @@ export class AdminClient {
     return this.json(`/nbos/kernels/${kernel}/cells`);
   }
 
-  /** nbformat outputs of a cell so far */
+  /**
+   * Fetches the outputs that a cell has produced so far, in the notebook file format (nbformat).
+   */
   async outputs(kernel: string, msgId: string): Promise<readonly unknown[]> {
     const path = `/nbos/kernels/${kernel}/cells/${encodeURIComponent(msgId)}`;
     return (await this.json<{ outputs: unknown[] }>(path)).outputs;
@@ -137,7 +145,8 @@ export class AdminClient {
   }
 
   /**
-   * Revokes one token. Without `label`, removes the user and, unless `keepsKernels`, the kernels.
+   * Revokes the user's token with this `label`. Without `label`, removes the user altogether, and
+   * also the user's kernels unless `keepsKernels` is set.
    */
   async removeToken(name: string, label?: string, keepsKernels = false): Promise<void> {
     const all = keepsKernels ? '?keepKernels' : '';
@@ -176,12 +185,15 @@ export class AdminClient {
     return this.json(`/nbos/users/${encodeURIComponent(name)}`, { method: 'PUT', body });
   }
 
-  /** The exported journal, NDJSON. */
+  /** Downloads the gateway's journal of scheduling events, as newline-delimited JSON. */
   journal(): Promise<string> {
     return this.send('/nbos/journal', { timeoutMs: JOURNAL_MS });
   }
 
-  /** The journal's parts as NDJSON, newest first. Only admins get other users' names in them. */
+  /**
+   * Downloads the gateway's event journal one file at a time, newest first, as newline-delimited
+   * JSON. Only admins see other users' names in the events.
+   */
   async *journalParts(): AsyncGenerator<string> {
     for (const { name } of (await this.json<{ name: string }[]>('/nbos/parts')).reverse()) {
       const text = await this.send(`/nbos/parts/${name}`, { timeoutMs: JOURNAL_MS });
@@ -239,7 +251,7 @@ export class AdminClient {
 
 type Fits = (kernel: KernelStatus, word: string) => boolean;
 
-/** Ways in which a word can match a kernel, in order of precedence. */
+/** Tests of whether a name that the user typed identifies a kernel, in order of precedence. */
 const WAYS: readonly Fits[] = [
   ({ id }, word) => id === word,
   ({ path }, word) => path !== '' && path === word,

@@ -113,7 +113,10 @@ async function post(
   return answer;
 }
 
-/** A connection whose certificate the caller must check before it sends a secret. */
+/**
+ * Connects to `target` without rejecting untrusted TLS certificates. The caller must check the
+ * certificate before sending a secret.
+ */
 async function opened(target: URL, signal: AbortSignal): Promise<Socket> {
   const host = unbracketed(target.hostname);
   if (target.protocol === 'http:') return connect({ host, port: Number(target.port || 80) });

@@ -29,8 +29,8 @@ export async function requestOnce(url: string, request: HttpRequest): Promise<Ht
   const answer = await exchange(new URL(url), request).catch((error: unknown) => {
     throw request.signal.aborted ? request.signal.reason : error;
   });
-  // Only a proxy redirects API requests. `fetch` has the rules for following it, such as keeping
-  // the token from other origins.
+  // Only a proxy redirects API requests. Repeat a redirected request with `fetch`, which follows
+  // redirects safely: for example, it does not send the token to another origin.
   return REDIRECTS.includes(answer.status) ? requestPooled(url, request) : answer;
 }
 
@@ -43,7 +43,8 @@ export async function requestPooled(url: string, request: HttpRequest): Promise<
 
 async function exchange(url: URL, { body, ...options }: HttpRequest): Promise<HttpAnswer> {
   const isSecure = url.protocol === 'https:';
-  // An import would evaluate all exports, and Node 22 then loads the code of `fetch` after all.
+  // Avoid `import` here: it evaluates all of the HTTP module's exports, which makes Node 22 load
+  // the slow-starting implementation of `fetch`.
   const { request } = isSecure
     ? process.getBuiltinModule('node:https')
     : process.getBuiltinModule('node:http');

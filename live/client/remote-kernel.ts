@@ -15,7 +15,7 @@ const HANDSHAKE_MS = 10_000;
 const PING_MS = 3_000;
 const RETRY_MS = 200;
 const MOST_RETRY_MS = 5_000;
-/** How long a gateway may be away, as after a restart, before its kernels are given up. */
+/** How long to keep reconnecting to an unreachable gateway before reporting the kernel as lost. */
 const AWAY_MS = 60_000;
 /** Most outgoing messages that are queued while disconnected. Further messages are dropped. */
 const MOST_WAITING = 10_000;
@@ -26,22 +26,27 @@ interface Outgoing {
   readonly cell: string;
 }
 
+/** Callbacks through which a `RemoteKernel` delivers messages and reports the kernel's loss. */
 export interface KernelListener {
   onMessage(channel: Channel, message: JupyterMessage, header: MessageHeader): void;
   /** The kernel or the gateway is gone for good. */
   onLost(error: NbosError): void;
 }
 
+/** Options for creating a kernel on a gateway with `RemoteKernel.create`. */
 export interface CreateRemote extends Partial<KernelListener> {
-  /** kernelspec, '' for the gateway's own choice */
+  /** name of the Jupyter kernelspec to start; '' lets the gateway choose */
   spec: string;
-  /** KERNEL_* variables */
+  /** environment variables for the new kernel, with names that begin with KERNEL_ */
   env: Record<string, string>;
   /** notebook that the kernel belongs to; '' for none */
   path: string;
   /** how long to keep reconnecting before the kernel is given up; a minute by default */
   awayMs?: number;
-  /** a key that stays the same across restarts; the next kernel created with it inherits `%gpus` */
+  /**
+   * A key that links a kernel to its replacement after a restart. The next kernel created with the
+   * same key inherits the GPU count that the user set with `%gpus`.
+   */
   successor?: string;
 }
 
@@ -139,7 +144,10 @@ export class RemoteKernel {
     );
   }
 
-  /** Disconnects because the user's client is gone. The cells of a notebook continue. */
+  /**
+   * Disconnects, and tells the gateway that the user's client is gone. If the kernel belongs to a
+   * notebook, its cells keep running.
+   */
   abandon(): Promise<void> {
     return this.#end(`/api/kernels/${this.id}?gone`);
   }

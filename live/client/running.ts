@@ -7,19 +7,22 @@ import { HeldFile } from '../files/held-file.ts';
 /** The record that a running gateway writes, so that its user's commands can find it. */
 export interface RunningSystem {
   v: 1;
-  /** http://127.0.0.1:PORT */
+  /** the gateway's URL, such as http://127.0.0.1:PORT */
   url: string;
   /** the administrator's token */
   token: string;
-  /** process of the gateway */
+  /** process id of the gateway */
   pid: number;
-  /** absolute path of its data directory */
+  /** absolute path of the gateway's data directory */
   data: string;
-  /** ms since the epoch */
+  /** when the gateway started, in ms since the epoch */
   startedAt: number;
 }
 
-/** Holds one 0600 file per running system: ${XDG_STATE_HOME:-~/.local/state}/nbos/running. */
+/**
+ * The directory in which each of this user's running gateways registers itself with a private file:
+ * ${XDG_STATE_HOME:-~/.local/state}/nbos/running.
+ */
 export function runningFolder(env: NodeJS.ProcessEnv = process.env): string {
   const state = env['XDG_STATE_HOME'] || join(homedir(), '.local', 'state');
   return join(state, 'nbos', 'running');
@@ -60,7 +63,7 @@ function withdraw(path: string): void {
   }
 }
 
-/** Systems whose gateway lives, newest first; files of dead ones are removed. */
+/** Lists this user's running gateways, newest first. Deletes the files of gateways that exited. */
 export function runningSystems(folder = runningFolder()): RunningSystem[] {
   let names: string[];
   try {
@@ -69,7 +72,7 @@ export function runningSystems(folder = runningFolder()): RunningSystem[] {
     return [];
   }
   const systems = names.flatMap((name) => {
-    // The file of a system that is still starting is empty.
+    // Skip an unreadable file but keep it: a gateway that is still starting has an empty file.
     if (isAlive(Number.parseInt(name, 10))) return readSystem(join(folder, name)) ?? [];
     rmSync(join(folder, name), { force: true });
     return [];
@@ -97,6 +100,7 @@ function isAlive(pid: number): boolean {
   }
 }
 
+/** The URL and token with which a command reaches a gateway. */
 export interface Address {
   /** the gateway's URL without a trailing slash, or two gateways' URLs joined by a comma */
   url: string;
@@ -152,7 +156,10 @@ export function systemOn(
   );
 }
 
-/** Data directory of the system that `findSystem` finds; undefined when it is not on this machine. */
+/**
+ * The data directory of the gateway that commands talk to (see `findSystem`). Undefined if this
+ * user does not run that gateway on this machine.
+ */
 export function runningData(
   env: NodeJS.ProcessEnv = process.env,
   folder = runningFolder(env),

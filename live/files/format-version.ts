@@ -15,7 +15,10 @@ export function refuseNewer(place: string, stored: unknown, newest: number): voi
   );
 }
 
-/** As `JSON.parse`, but undefined for text that is not JSON. @throws as `refuseNewer` */
+/**
+ * Parses a stored file's JSON text. Returns undefined if the text is not valid JSON.
+ * @throws NbosError format-version if the file's format version is above `newest`
+ */
 export function parseStored(place: string, text: string, newest: number): unknown {
   let stored: unknown;
   try {

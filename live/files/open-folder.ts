@@ -32,7 +32,10 @@ export class OpenFolder {
     this.#path = path;
   }
 
-  /** Opens a folder by a path that nobody else can change. Rejects as node:fs does. */
+  /**
+   * Opens a folder, following symbolic links. The caller must ensure that no other user can change
+   * what `path` points to. Rejects with the errors of node:fs.
+   */
   static async open(path: string): Promise<OpenFolder> {
     return new OpenFolder(await open(path, TO_PASS), path);
   }

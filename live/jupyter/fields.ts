@@ -24,7 +24,7 @@ export function withField(json: Uint8Array, name: string, text: string): Uint8Ar
   return Buffer.concat([json.subarray(0, open), value, json.subarray(end + 1)]);
 }
 
-/** Indexes of the quotes around a string. */
+/** Byte offsets of the opening and closing quotes of a string in JSON text. */
 interface Quotes {
   readonly open: number;
   readonly end: number;

@@ -36,7 +36,7 @@ interface Update {
 
 /** Most bytes of output kept per cell. Later outputs are dropped, with a note. */
 const MAX_BYTES = 32 * 1024 * 1024;
-/** Memory overhead of an output or an update. */
+/** Estimated memory overhead of each stored cell output or display update, beyond its content. */
 const ITEM_BYTES = 400;
 const KINDS = new Set([
   'stream',
@@ -53,7 +53,7 @@ const KINDS = new Set([
  */
 export class FoldedOutputs {
   #shown: Shown[] = [];
-  /** by display id: the latest update that is not applied yet */
+  /** The latest update_display_data message not yet applied to the outputs, by display id. */
   readonly #updates = new Map<string, Update>();
   #updateBytes = 0;
   #clearOnNext = false;
@@ -89,7 +89,7 @@ export class FoldedOutputs {
     else if (id.length < ITEM_BYTES) this.#taking.add(id);
   }
 
-  /** Like `add`, for content that is already parsed. */
+  /** Applies an output message of the given Jupyter type, whose JSON content is already parsed. */
   addOutput(type: string, content: Readonly<Record<string, unknown>>): void {
     if (type === 'clear_output') {
       if (content['wait'] === true) this.#clearOnNext = true;

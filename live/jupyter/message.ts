@@ -14,7 +14,10 @@ export interface JupyterMessage {
   readonly buffers: readonly Uint8Array[];
 }
 
-/** Memory overhead per buffer. It matters because a message may have thousands of empty ones. */
+/**
+ * Estimated memory overhead of each binary buffer of a message. It counts toward the message's
+ * size, because a message may have thousands of empty buffers.
+ */
 export const BUFFER_BYTES = 200;
 
 /** Total bytes of all parts, including the overhead of buffers. */

@@ -32,7 +32,10 @@ export class TerminalText {
     }
   }
 
-  /** Fast path for whole lines without \r and \b; there may be millions. Returns their length. */
+  /**
+   * Appends, in one step, the complete lines at `from` that contain no \r or \b. This fast path
+   * matters for output with millions of lines. Returns the number of characters consumed.
+   */
   #plainLines(text: string, from: number): number {
     PLAIN_LINES.lastIndex = from;
     const lines = PLAIN_LINES.exec(text)?.[0] ?? '';

@@ -38,7 +38,7 @@ export function legacyJson(channel: Channel, message: JupyterMessage): Buffer {
   ]);
 }
 
-/** @throws NbosError message-invalid */
+/** Parses a message's header. @throws NbosError message-invalid if it is not a JSON object */
 export function headerOf({ header }: JupyterMessage): MessageHeader {
   const parsed = parseObject(header);
   if (parsed !== undefined) return parsed as MessageHeader;

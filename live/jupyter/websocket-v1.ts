@@ -4,15 +4,19 @@ import { CHANNELS, type Channel, type JupyterMessage } from './message.ts';
 /** WebSocket subprotocol of this framing. A server must select it when a client offers it. */
 export const V1_SUBPROTOCOL = 'v1.kernel.websocket.jupyter.org';
 
+/** A Jupyter message decoded from a WebSocket frame, with the channel that the frame names. */
 export interface FramedMessage {
   channel: Channel;
   message: JupyterMessage;
 }
 
 const WORD = 8;
-/** Offsets of channel, header, parent, metadata and content, plus the end of the frame. */
+/**
+ * Number of offsets in a frame without binary buffers: one each for the channel, header, parent
+ * header, metadata and content, and one for the end of the frame.
+ */
 const FIXED_OFFSETS = 6;
-/** More binary parts than any client sends; a frame that claims more is garbage. */
+/** Maximum number of binary buffers in a frame. No real client sends this many. */
 const MOST_BUFFERS = 65_536;
 
 /**

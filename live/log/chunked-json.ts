@@ -6,7 +6,7 @@ import { setImmediate as yieldToLoop } from 'node:timers/promises';
 
 /** Characters of JSON to process between two yields to the event loop. */
 export const PIECE_CHARS = 256 * 1024;
-/** Estimated cost of writing one value, in characters. */
+/** Characters added per value when estimating the length of JSON, on top of any string's length. */
 const CHARS_A_VALUE = 16;
 /**
  * Deepest level of JSON nesting that is split into pieces. Each level scans the same text again, so
@@ -18,7 +18,7 @@ const [QUOTE, BACKSLASH, COMMA, OPEN_LIST, CLOSE_LIST, OPEN_OBJECT, CLOSE_OBJECT
   Buffer.from('"\\,[]{}');
 const KEY = /^\s*("[^"\\]*(?:\\.[^"\\]*)*")\s*:/;
 
-/** As `JSON.parse`. @throws SyntaxError */
+/** Like `JSON.parse`, but yields to the event loop while parsing large text. @throws SyntaxError */
 export async function parseInChunks(json: string, level = 0): Promise<unknown> {
   if (json.length <= PIECE_CHARS || level === MOST_LEVELS) return JSON.parse(json);
   const text = json.trim();
@@ -84,7 +84,10 @@ export function isLarge(value: unknown): boolean {
   return roomAfter(value, PIECE_CHARS) < 0;
 }
 
-/** Like `JSON.stringify`. The value must be plain data and must not change meanwhile. */
+/**
+ * Like `JSON.stringify`, but yields to the event loop while serializing a large value. The value
+ * must be plain data, and must not change until the promise settles.
+ */
 export async function stringifyInChunks(value: unknown, level = 0): Promise<string> {
   if (typeof value !== 'object' || level === MOST_LEVELS || !isLarge(value))
     return JSON.stringify(value);

@@ -12,6 +12,10 @@ export interface Difference {
   readonly dropped: string[];
 }
 
+/**
+ * Compares the kernel's saved groups of variables (`table`) with the versions that a process has
+ * loaded (`have`), and returns the groups that the process must load or drop.
+ */
 export function differenceOf(
   table: ReadonlyMap<string, Unit>,
   have: ReadonlyMap<string, number>,
@@ -27,7 +31,7 @@ export function differenceOf(
   return { units, dropped };
 }
 
-/** Combines two consecutive deltas into one. */
+/** Combines two consecutive changes to a kernel's variables into one with the same effect. */
 export function mergeDeltas(first: Delta, second: Delta): Delta {
   const units = new Map(first.units.map((unit) => [unit.id, unit]));
   const dropped = new Set(first.dropped);
@@ -44,7 +48,10 @@ export function mergeDeltas(first: Delta, second: Delta): Delta {
   return { ...changed, unreplicated, ...pinFields(second), stateBytes };
 }
 
-/** The distinct blobs of these units that are stored in files rather than inline. */
+/**
+ * Lists the distinct blobs (serialized data) of these groups of variables that are stored in files,
+ * rather than inline in the Raft log.
+ */
 export function filesOf(units: readonly Unit[]): Blob[] {
   const blobs = new Map<string, Blob>();
   for (const { skeleton, buffers } of units)
@@ -53,7 +60,7 @@ export function filesOf(units: readonly Unit[]): Blob[] {
   return [...blobs.values()];
 }
 
-/** Approximate size of a delta in a log entry. */
+/** Estimates how many bytes these saved groups of variables take up in a Raft log entry. */
 export function inlineBytes({ units }: Pick<Delta, 'units'>): number {
   let sum = 0;
   for (const { skeleton, buffers } of units) {
@@ -74,8 +81,9 @@ function entryBytesOf({ inline }: Blob): number {
 const SMALL_CHARS = 400;
 
 /**
- * Moves the largest inline blobs to files until the delta fits in `most` bytes. `write` must
- * resolve only once the blob is in its file.
+ * Shrinks a state change for the Raft log by moving its largest embedded blobs to files, until it
+ * fits in `most` bytes or only small blobs remain. `write` must resolve only once the blob is in
+ * its file.
  */
 export async function withFewerInline(
   delta: Delta,
@@ -106,7 +114,7 @@ export async function withFewerInline(
   return { ...delta, units };
 }
 
-/** Unit kinds in dependency order: later kinds may need earlier ones to load. */
+/** The kinds of saved kernel state in loading order: a later kind may depend on earlier ones. */
 const KINDS = ['definition', 'ambient', 'modules', 'names'];
 
 export function inLoadingOrder(units: readonly Unit[]): Unit[] {
@@ -132,7 +140,10 @@ export function isUnnamed(name: string): boolean {
   return /^(_{1,3}|Out\[.*)$/.test(name);
 }
 
-/** Whether a unit's name is a variable of the user's, as opposed to `Out[3]` or "log handlers". */
+/**
+ * Whether a name in the saved state is a user's variable, rather than an IPython result such as
+ * `Out[3]` or a description of process state such as "log handlers".
+ */
 export function isVariable(name: string): boolean {
   return !isUnnamed(name) && !name.includes(' ');
 }

@@ -5,7 +5,10 @@ import type { GracePeriod } from './grace-period.ts';
 /** Format version of the entries of a kernel's Raft log. Each entry is one JSON payload. */
 
 export const ENTRY_FORMAT = 1;
-/** PYTHONHASHSEED of prewarmed processes, and so of every kernel that may use one. */
+/**
+ * PYTHONHASHSEED of the Python processes that are started ahead of demand. A kernel must have this
+ * seed to be able to use such a process.
+ */
 export const POOLED_HASH_SEED = 0;
 
 /** An entry of a kernel's Raft log. Comments name the types in capitals, such as START. */
@@ -29,10 +32,13 @@ export interface KernelMeta {
   kernel: string;
   /** kernelspec name */
   spec: string;
-  /** `spec` is a site environment. No process may start once that environment is removed. */
+  /**
+   * True if the kernelspec name refers to an environment that the site's operator has defined. The
+   * kernel cannot start new processes after that environment is removed.
+   */
   isEnvironment?: true;
   language: string;
-  /** argv with {connection_file} */
+  /** command line that starts the kernel process, with Jupyter's {connection_file} placeholder */
   argv: readonly string[];
   userId: string;
   /**
@@ -60,11 +66,14 @@ export interface KernelMeta {
    * True if cells keep running after a client shuts the kernel down. Users set it in the toolbar.
    */
   keepsRunning?: boolean;
-  /** Tells the user which cells the last shutdown ended. '' or absent after the next cell. */
+  /**
+   * Message that tells the user which cells the kernel's last shutdown ended. '' or absent once the
+   * user has sent another cell.
+   */
   loss?: string;
   /**
-   * Version of the session's names and `removedAt`, which grows with each change. It identifies the
-   * newest values, because ANNOTATE entries may commit out of order.
+   * Version number of the mutable metadata, such as the notebook's path, which grows with each
+   * change. It identifies the newest values, because updates may commit to the log out of order.
    */
   annotatedAt?: number;
   /** KERNEL_* and kernelspec variables for the process, already validated */
@@ -72,19 +81,25 @@ export interface KernelMeta {
   cwd: string;
   /** Top-level workspace folders that the user may access. Absent means all. */
   folders?: readonly string[];
-  /** The resources that each replica subscribes to, and the default for cells. */
+  /**
+   * The CPU, memory and GPUs that each replica requests from its host, which may be oversubscribed.
+   * Cells get these resources by default.
+   */
   need: Readonly<ResourceVector>;
-  /** Overrides `need` for cells. Set by `%gpus` or the toolbar. */
+  /** Resources for each cell, if the user changed the default with `%gpus` or the toolbar. */
   cellNeed?: Readonly<ResourceVector>;
   gpuType: string;
   replicas: number;
-  /** one PYTHONHASHSEED for all replicas */
+  /** the value of PYTHONHASHSEED, shared so that all of the kernel's replicas hash strings alike */
   hashSeed: number;
   /** HMAC-SHA256 key that authenticates the kernel's blobs, in hex. */
   stateKey: string;
-  /** ms since the epoch */
+  /** when the kernel was created, in ms since the epoch */
   createdAt: number;
-  /** Session number in the gateway that created the kernel. A later gateway assigns another. */
+  /**
+   * The number of the kernel's session in the gateway process that created the kernel. A gateway
+   * that starts later assigns a different number.
+   */
   session: number;
   /**
    * Marks a per-cell kernel, which has a process only while a cell runs. Between cells its log
@@ -93,6 +108,7 @@ export interface KernelMeta {
   visits?: true;
 }
 
+/** The first entry of a kernel's Raft log, which records the kernel's identity and settings. */
 export interface CreateEntry {
   v: 1;
   type: 'create';
@@ -128,9 +144,10 @@ export interface SubmitEntry {
 }
 
 /**
- * Starts a cell on an executor. Takes effect only if the cell is open and not started, no other
- * cell runs, `epoch` is not stale, and `attempt` is higher than in any earlier START. The cell then
- * runs at most once: only a YIELD of this START lets another take effect.
+ * Log entry that starts a cell on one replica, the executor. Takes effect only if the cell is
+ * waiting, no other cell runs, `epoch` is not older than the log's, and `attempt` is higher than in
+ * any earlier START entry. The cell runs at most once: it can be started again only if the replica
+ * declines it with a YIELD entry.
  */
 export interface StartEntry {
   v: 1;
@@ -157,11 +174,14 @@ export interface StartEntry {
   patience?: GracePeriod;
 }
 
-/** Allows an executor to commit the next cell's START together with the running cell's END. */
+/**
+ * The gateway's advance permission to start the next cell. The replica that runs the current cell
+ * may then commit that cell's END entry and the next cell's START entry together.
+ */
 export interface StartOffer {
-  /** attempt number of the running cell */
+  /** Identifies the running cell that the offered cell may follow, by its start attempt number. */
   readonly after: number;
-  /** The offer lapses if the running cell takes this long or longer. */
+  /** The permission to start the next cell expires if the running cell takes at least this long. */
   readonly withinMs: number;
   readonly start: StartEntry;
 }
@@ -176,11 +196,14 @@ export interface YieldEntry {
   cell: number;
   attempt: number;
   epoch: number;
-  /** The cell uses variables on this many GPUs, and was given fewer. */
+  /** Number of GPUs that the cell's variables need, if it was declined for being given fewer. */
   gpus?: number;
 }
 
-/** State changes outside a cell's END: from timers, threads and comms, or detected late. */
+/**
+ * Log entry for variable changes that are not recorded with a cell's result: changes made by
+ * timers, threads or widget (comm) messages, and changes that were detected late.
+ */
 export interface StateEntry {
   v: 1;
   type: 'state';
@@ -209,11 +232,14 @@ export interface StateEntry {
 export interface HistoryLimits {
   /** Most past states to keep, apart from those named by `%keep`. 0 switches undo off. */
   readonly states: number;
-  /** Most bytes of the blob files that only unnamed past states use. */
+  /** Maximum total size of the files kept only for undo, not counting states named by `%keep`. */
   readonly bytes: number;
 }
 
-/** The effect of `%undo`, `%keep` or `%states`. `drop` without a name drops all states. */
+/**
+ * How a `%undo`, `%keep` or `%states` cell changes the undo history. `drop` deletes the past state
+ * with the given name, or all past states if no name is given.
+ */
 export type HistoryChange =
   | { readonly is: 'none' }
   | { readonly is: 'undo'; readonly replacesProcesses: boolean }
@@ -226,7 +252,7 @@ export interface EndEntry {
   cell: number;
   attempt: number;
   epoch: number;
-  /** content, metadata of the execute_reply as JSON text */
+  /** The content and metadata of the cell's Jupyter execute_reply, each as JSON text. */
   reply: { content: string; metadata: string };
   /** Sequence number of the cell's last output message, or -1 for none. */
   lastOutput: number;
@@ -239,15 +265,18 @@ export interface EndEntry {
   timings: CellTimings;
   history?: HistoryLimits;
   /**
-   * Present if the cell was `%undo`, `%keep` or `%states`. Older agents ignore this field, and
-   * apply an undo as an ordinary `delta`.
+   * The cell's effect on the undo history, if the cell was `%undo`, `%keep` or `%states`. Older
+   * agents ignore this field, and apply an undo as an ordinary change of variables.
    */
   command?: HistoryChange;
 }
 
 /** Durations of the phases of a cell in ms, measured on the host that ran the cell. */
 export interface CellTimings {
-  /** From applying the START entry to sending the execute_request: loading state, leasing GPUs. */
+  /**
+   * Time spent loading variables and acquiring GPUs before the cell's code is sent to the kernel,
+   * counted from when the cell's START log entry is applied.
+   */
   prepareMs: number;
   /** From sending the execute_request until the kernel has replied and is idle. */
   runMs: number;
@@ -261,12 +290,14 @@ export interface CellTimings {
    */
   cards?: GpuWork;
   /**
-   * Attempt number of the offered START that the executor has accepted, and that may follow this
-   * END in the log. It is here because replicas of 0.2.0 report `timings` unchanged.
+   * If the replica has accepted the gateway's offer to start the next cell right after this one,
+   * the attempt number of that start. The field is among the timings because replicas of version
+   * 0.2.0 pass the timings on to the gateway unchanged.
    */
   acceptedOffer?: number;
 }
 
+/** Why a cell was ended without a result. */
 export type AbortReason =
   | 'executor-died'
   | 'host-lost'
@@ -283,15 +314,18 @@ export interface AbortEntry {
   v: 1;
   type: 'abort';
   cell: number;
-  /** Attempt of the cell's current START, or 0. An ABORT of another attempt is ignored. */
+  /**
+   * Which attempt to run the cell is aborted, or 0 if the cell has not started. The log ignores
+   * this entry if the cell is running under a different attempt number.
+   */
   attempt: number;
   epoch: number;
   reason: AbortReason;
-  /** one sentence for the user */
+  /** one sentence that tells the user why the cell was aborted */
   message: string;
 }
 
-/** Records that the store has the state table as of log index `index`, with its blobs. */
+/** Records that the kernel's variables as of log index `index` are saved in the object store. */
 export interface SavedEntry {
   v: 1;
   type: 'saved';
@@ -301,7 +335,10 @@ export interface SavedEntry {
    * higher number than before means that the state must be saved again.
    */
   generation?: number;
-  /** Blobs of past states that neither a host nor the store has. Those states are dropped. */
+  /**
+   * Hashes of undo history data that is missing from both the hosts and the object store. The past
+   * states that need this data are dropped from the history.
+   */
   lost?: readonly string[];
 }
 
@@ -321,6 +358,7 @@ export interface AnnotateEntry extends Annotation {
   type: 'annotate';
 }
 
+/** The fields of `KernelMeta` that can change after the kernel is created. */
 export interface Annotation {
   path?: string;
   name?: string;
@@ -358,18 +396,25 @@ export function usualNeed({ need, cellNeed }: KernelMeta): Readonly<ResourceVect
 export interface Delta {
   /** The complete contents of each unit (group of variables) that is new or changed. */
   units: readonly Unit[];
-  /** Ids of deleted units. */
+  /** Ids of the units (groups of variables) that this change deletes. */
   dropped: readonly string[];
   /** All variables that exist but cannot be replicated, each with a reason for the user. */
   unreplicated: readonly Unreplicated[];
-  /** Why the kernel is pinned to its executor (live threads, open files…); empty if it is not. */
+  /**
+   * Reasons why the kernel cannot leave its current process, such as live threads or open files.
+   * Empty if the kernel is free to move.
+   */
   pinned: readonly string[];
-  /** The `PinKind` of each reason in `pinned`, in the same order. Release 0.2 omits this field. */
+  /**
+   * The category (`PinKind`) of each reason why the kernel is tied to its process, in the order of
+   * `pinned`. Release 0.2 omits this field.
+   */
   pinKinds?: readonly string[] | undefined;
-  /** bytes of state after this delta, as the helper counts them */
+  /** total size of the kernel's variables after this change, as measured in the Python process */
   stateBytes: number;
 }
 
+/** A variable that cannot be copied to the kernel's other replicas, and the reason. */
 export interface Unreplicated {
   name: string;
   reason: string;
@@ -378,15 +423,18 @@ export interface Unreplicated {
 }
 
 /**
- * One unit at one version. `kind` tells the helper what it is: 'names' (bound names and their
- * objects), 'modules' (names of imported modules), 'definition' (a function or class of __main__),
- * 'ambient' (random state, cwd, imports…).
+ * One version of a unit: a part of a kernel's state that is saved and loaded as a whole. `kind` is
+ * 'names' (variables and their objects), 'modules' (names of imported modules), 'definition' (a
+ * function or class of __main__) or 'ambient' (random state, cwd, imports…).
  */
 export interface Unit {
   id: string;
   version: number;
   kind: string;
-  /** Names of the unit's variables. The Python helper deletes a variable that no unit lists. */
+  /**
+   * Names of the variables in this group. The helper code in the Python process deletes a variable
+   * that no group lists.
+   */
   names: readonly string[];
   skeleton: Blob;
   buffers: readonly Blob[];
@@ -394,7 +442,10 @@ export interface Unit {
   writes?: readonly string[];
 }
 
-/** Content-addressed bytes. Inline up to 64 KiB, else a file on each member's host. */
+/**
+ * Serialized variable data, identified by its hash. Up to 64 KiB can be embedded in the log entry;
+ * larger data is a file on each replica's host.
+ */
 export interface Blob {
   /** hex of the content's SHA-256; the file's name */
   hash: string;

@@ -5,6 +5,7 @@ import { parseInChunks, stringifyInChunks } from './chunked-json.ts';
 import { ENTRY_FORMAT, type LogEntry } from './entries.ts';
 import { firstMistake } from './entry-shapes.ts';
 
+/** Serializes a kernel's log entry as the JSON payload of a Raft entry. */
 export function encodeEntry(entry: LogEntry): string {
   return JSON.stringify(entry);
 }
@@ -42,7 +43,10 @@ export async function parseLargeEntry(payload: Payload): Promise<LogEntry> {
   return value;
 }
 
-/** Validates an already parsed value. Throws like `parseEntry`. */
+/**
+ * Checks that parsed JSON is a valid log entry. Throws `entry-invalid` if it is malformed, and
+ * `format-version` if a newer build wrote it.
+ */
 export function checkEntry(value: unknown): asserts value is LogEntry {
   const v = (value as { v?: unknown } | null)?.v;
   refuseNewer("an entry of a kernel's log", value, ENTRY_FORMAT);

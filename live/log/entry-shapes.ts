@@ -193,7 +193,7 @@ export function isEntry(value: unknown): value is LogEntry {
   return firstMistake(value) === '';
 }
 
-/** Name of the first field that is missing or wrong, '' when all are right. */
+/** Validates a log entry. Returns the name of its first missing or invalid field, or '' if none. */
 export function firstMistake(value: unknown): string {
   if (!isObject(value)) return 'entry';
   const type = value['type'];

@@ -1,6 +1,6 @@
 /**
- * Parses the cells `%undo`, `%states` and `%keep`. They work on the kernel's log, so the executor's
- * agent runs them in place of the Python process, and the gateway gives them no GPU.
+ * A parsed `%undo`, `%states` or `%keep` cell. These commands work on the kernel's Raft log, so the
+ * host's agent runs them instead of the Python process, and they get no GPU.
  */
 export interface HistoryCommand {
   readonly name: 'undo' | 'states' | 'keep';
@@ -8,7 +8,10 @@ export interface HistoryCommand {
 }
 
 export const HISTORY_MAGIC = /^%(undo|states|keep)(?=$|[\s?])([^#]*)/;
-/** A quick test that rules out nearly all other cells, also on the JSON text of a request. */
+/**
+ * A cheap pre-check for cells that may contain `%undo`, `%states` or `%keep`. It works on a cell's
+ * code and on the unparsed JSON of an execute_request.
+ */
 export const MAY_BE_COMMAND = /%(undo|states|keep)/;
 
 /** Parses a cell that has only `%undo`, `%states` or `%keep` and comments. Undefined for others. */

@@ -11,7 +11,7 @@ export const HISTORY_FORMAT = 1;
 
 /** Describes the cell that produced a state in the undo history. */
 export interface Origin {
-  /** Execution count, or 0 for the empty state before the first cell. */
+  /** Execution count of the cell that produced the state; 0 for the initial empty state. */
   readonly count: number;
   /** The beginning of the cell's first line of code. */
   readonly code: string;
@@ -24,23 +24,28 @@ export interface Origin {
  */
 export type Condition = Omit<Delta, 'units' | 'dropped'>;
 
+/** Identifies a past state in the undo history by the cells around it and an optional name. */
 export interface StateLabel extends Origin {
   /**
    * Execution count of the last cell after which the variables were in this state, or -1 if the
    * kernel has restarted since.
    */
   readonly last: number;
-  /** The notebook's id of the cell that ran next, or ''. */
+  /** Notebook cell id of the cell that ran right after this state; '' if unknown. */
   readonly nextCellId: string;
   /** The name that the user gave this state with `%keep`. A named state is never evicted. */
   readonly name?: string;
 }
 
+/** A kernel's undo history as plain data, for Raft snapshots and the object store. */
 export interface StoredHistory {
   readonly v: number;
   readonly limits: HistoryLimits;
   readonly head: Origin;
-  /** Past states, oldest first. Applying a state's `back` to the next newer state recreates it. */
+  /**
+   * The past states, oldest first. Each is stored as a reverse diff (`back`), which recreates the
+   * state when applied to the next newer state.
+   */
   readonly states: readonly (StateLabel & { readonly back: Delta })[];
 }
 
@@ -53,7 +58,7 @@ const STATE = {
   back: isDelta,
 };
 
-/** @throws NbosError format-version */
+/** Whether a value is a valid stored undo history. @throws NbosError format-version if too new */
 export function isHistory(value: unknown): value is StoredHistory {
   refuseNewer("a kernel's undo history", value, HISTORY_FORMAT);
   return hasShape(value, {
@@ -63,7 +68,7 @@ export function isHistory(value: unknown): value is StoredHistory {
   });
 }
 
-/** The current units of a stored state, followed by those of its history. */
+/** All groups of variables in a snapshot: the current groups, then those kept for `%undo`. */
 export function allUnits(state: {
   readonly units: readonly Unit[];
   readonly history?: StoredHistory | undefined;

@@ -16,8 +16,8 @@ export interface PastState {
   label: StateLabel;
   readonly condition: Condition;
   /**
-   * By unit id: this state's version of each unit that differs in the next newer state. The value
-   * is undefined if this state does not have the unit.
+   * A reverse diff from the next newer state: maps the id of each unit (group of variables) that
+   * differs to its contents in this state, or to undefined if this state lacks the unit.
    */
   readonly back: Map<string, Unit | undefined>;
 }
@@ -28,9 +28,10 @@ const CELL_ID_CHARS = 64;
 const EMPTY: Origin = { count: 0, code: '', changed: [] };
 
 /**
- * A kernel's table of units, with the earlier states that `%undo` can return to. Each past state is
- * a difference from the next one, so recording a cell costs as much as the cell has changed. It is
- * part of the log's state machine, and therefore gets its limits from entries.
+ * A kernel's current variables, with the earlier states that `%undo` can return to. Each past state
+ * is stored as a diff from the next, so the cost of recording a cell is proportional to its
+ * changes. The history's size limits come from Raft log entries, so that all replicas evict the
+ * same states.
  */
 export class History {
   /** The kernel's current units (groups of variables) by id. Modify them only through `change`. */
@@ -42,7 +43,7 @@ export class History {
   limits: HistoryLimits = { states: 0, bytes: 0 };
   readonly #counts = new BlobCounts();
 
-  /** Size of the blob files that only past states use. */
+  /** Total size of the variable files that only the undo history needs, not the current state. */
   get bytes(): number {
     return this.#counts.pastFileBytes;
   }
@@ -55,7 +56,7 @@ export class History {
     return this.states.flatMap(({ back }) => present(back));
   }
 
-  /** Reconstructs all units of a past state by reverting the later changes, newest first. */
+  /** Reconstructs a past state's groups of variables by reverting later changes, newest first. */
   tableOf(state: PastState): Map<string, Unit> {
     const table = new Map(this.units);
     for (const { back } of this.states.slice(this.states.indexOf(state)).reverse())
@@ -73,7 +74,10 @@ export class History {
     if (limits.states === 0) this.drop(() => true);
   }
 
-  /** Keeps the current state, before the first change by the cell with execution count `count`. */
+  /**
+   * Adds the current state to the undo history, before the cell with execution count `count` makes
+   * its first change.
+   */
   beginCell(count: number, submit: SubmitEntry, condition: Condition): void {
     if (this.limits.states === 0 || count <= this.head.count) return;
     const nextCellId = textField(submit.metadata, 'cellId').slice(0, CELL_ID_CHARS);
@@ -92,7 +96,10 @@ export class History {
     this.states.push({ label, condition, back: new Map() });
   }
 
-  /** Updates the table, and evicts unnamed states until the history fits its limits. */
+  /**
+   * Applies a change to the current variables, then evicts past states until the undo history fits
+   * its limits. States that the user has named are never evicted.
+   */
   change({ units, dropped }: Pick<Delta, 'units' | 'dropped'>): void {
     const before = [...dropped, ...units.map(({ id }) => id)].flatMap(
       (id) => this.units.get(id) ?? [],
@@ -157,7 +164,7 @@ export class History {
     for (const state of this.states.filter(isDropped)) this.#remove(state);
   }
 
-  /** Drops the states that need any of these blobs. */
+  /** Removes from the undo history every past state that needs a lost file with one of `hashes`. */
   dropLost(hashes: readonly string[]): void {
     const lost = new Set(hashes);
     this.drop((state) => filesOf(present(this.tableOf(state))).some(({ hash }) => lost.has(hash)));
@@ -174,20 +181,27 @@ export class History {
     for (const [id, unit] of state.back) {
       this.#remember(previous, id, unit);
       this.#counts.add(unit, 'past', -1);
-      // Forget a unit that neither `previous` nor its new successor has. Otherwise a long-lived
-      // named state would list every unit that was created and deleted after it.
+      // Drop the diff entry for a group of variables that exists neither in `previous` nor in the
+      // state that now follows it. Otherwise the diff of a long-lived state would list every group
+      // that was created and deleted since.
       if (previous && previous.back.get(id) === undefined && !this.#has(at, id))
         previous.back.delete(id);
     }
   }
 
-  /** Whether `states[at]` has the unit. An index past the end stands for the current state. */
+  /**
+   * Whether the past state at index `at` contains the group of variables `id`. An index past the
+   * end stands for the current state.
+   */
   #has(at: number, id: string): boolean {
     const source = this.states.slice(at).find(({ back }) => back.has(id))?.back ?? this.units;
     return source.get(id) !== undefined;
   }
 
-  /** A restart empties the table and leaves only named states, whose cell numbers are now stale. */
+  /**
+   * Handles a kernel restart: clears the variables and all past states except those named by
+   * `%keep`. Marks the remaining states' execution counts as stale, since counting starts over.
+   */
   reset(): void {
     this.drop(({ label }) => label.name === undefined);
     for (const id of [...this.units.keys()]) this.#set(id, undefined);

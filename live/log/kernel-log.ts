@@ -32,7 +32,7 @@ export const REQUESTS_KEPT = 4096;
 const GOES_ON = /"stop_on_error"\s*:\s*false/;
 const UNCOUNTED = /"silent"\s*:\s*true|"store_history"\s*:\s*false/;
 
-/** An accepted cell without an END or ABORT yet. */
+/** A cell that is recorded in the kernel's log and has neither finished nor been aborted. */
 export interface LoggedCell {
   readonly submit: SubmitEntry;
   /** The START entry under which the cell is running, or undefined while the cell waits. */
@@ -52,8 +52,9 @@ export interface Applied {
 }
 
 /**
- * The state machine of one kernel's Raft log: the same entries give the same state on every member.
- * It knows nothing of processes; a member's Python process is a cache of `units`.
+ * The state machine of one kernel's Raft log: the same entries give the same state on every
+ * replica. It holds the cell queue and the saved variables, of which each replica's Python process
+ * is only a cache.
  */
 export class KernelLog {
   meta: KernelMeta | undefined;
@@ -62,11 +63,11 @@ export class KernelLog {
   epoch = 0;
   /** Raft member id of the replica chosen to run the latest cell, or 0 before the first cell. */
   executor = 0;
-  /** Latest execution count. */
+  /** The Jupyter execution count of the kernel's latest cell. */
   count = 0;
   nextCell = 0;
   nextAttempt = 1;
-  /** Highest sequence number of an output message in any END entry, or -1 if there is none yet. */
+  /** Highest sequence number of any finished cell's output messages, or -1 if there is none yet. */
   lastOutput = -1;
   /** The started cell, if any. */
   running: LoggedCell | undefined;
@@ -80,15 +81,18 @@ export class KernelLog {
   pinned: readonly string[] = [];
   pinKinds: readonly string[] | undefined;
   stateBytes = 0;
-  /** Counter that grows whenever `units` changes. It is not replicated, so replicas may differ. */
+  /**
+   * Counter that grows whenever the kernel's saved variables change. It is not replicated, so its
+   * value may differ between replicas.
+   */
   revision = 0;
-  /** Log index up to which the state is in the store. */
+  /** Log index up to which the kernel's state has been saved to the object store. */
   saved = 0;
   /** Index of the last entry whose changes must be saved to the store. */
   changedAt = 0;
   /** Generation number under which this Raft group saves the kernel to the store; see Claims. */
   generation = 0;
-  /** index of the last RESET, 0 for none */
+  /** Log index of the kernel's last restart (RESET entry), or 0 if it was never restarted. */
   resetAt = 0;
   /** when the last cell was started, ms since the epoch at the gateway; 0 where it is not known */
   activeAt = 0;
@@ -230,7 +234,9 @@ export class KernelLog {
     if (found === undefined) return false;
     const { start } = found;
     if (start === undefined) return epoch >= this.epoch;
-    // Compare with the START's epoch: aborting waiting cells may have advanced the log's epoch.
+    // Compare with the epoch in which the cell started, not the log's current epoch. Aborting
+    // other, waiting cells may have advanced the log's epoch, which must not make this abort look
+    // stale.
     return start.attempt === attempt && epoch >= start.epoch;
   }
 
@@ -253,7 +259,8 @@ export class KernelLog {
       this.#enterEpoch(entry.epoch);
     }
     this.#close(cell, submit, start, notice);
-    // A per-cell kernel resumes from the store, which must record that this cell has run.
+    // A kernel that has a process only while a cell runs (`visits`) resumes from the object store.
+    // Mark its state as unsaved, so that the store learns that this cell has run.
     if (start !== undefined && this.meta?.visits === true) this.changedAt = index;
     return { index, entry, changed: true, notice };
   }
@@ -354,7 +361,7 @@ export class KernelLog {
     this.epoch = Math.max(this.epoch, epoch);
   }
 
-  /** The open cells for reports to the gateway, oldest first. */
+  /** Lists the waiting and running cells, oldest first, for reports to the gateway. */
   openCells(): OpenCell[] {
     return [...this.open.values()].map(({ submit, start }) => ({
       submit,

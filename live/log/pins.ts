@@ -5,7 +5,7 @@ import type { Delta } from './entries.ts';
 const PIN_KINDS = [
   /** Another process could not load a variable, or its copy differs from the original. */
   'unverified',
-  /** The helper could not record what a cell changed. */
+  /** The helper code in the Python process could not record which variables a cell changed. */
   'unrecorded',
   /** Saving the GPU state of the last cells was postponed. The agent can save it on demand. */
   'lag',
@@ -21,13 +21,17 @@ const PIN_KINDS = [
 
 export type PinKind = (typeof PIN_KINDS)[number];
 
+/** A reason why a kernel is tied to its current process, such as a running thread. */
 export interface Pin {
   readonly kind: PinKind;
-  /** Text for users. Code must use `kind`. */
+  /** Explains to users why the kernel is tied to its process. Code must test `kind` instead. */
   readonly reason: string;
 }
 
-/** Pins as stored and sent. Release 0.2 reads only `pinned`, so the kinds are a parallel array. */
+/**
+ * The reasons why a kernel is tied to its process, as stored and sent. Their categories are in a
+ * parallel array, because release 0.2 reads only the array of texts, `pinned`.
+ */
 export interface PinFields {
   readonly pinned: readonly string[];
   readonly pinKinds?: readonly string[] | undefined;
@@ -35,6 +39,7 @@ export interface PinFields {
 
 type Held = PinFields & Pick<Delta, 'unreplicated'>;
 
+/** Pairs each reason why a kernel is tied to its process with the reason's category. */
 export function pinsOf({ pinned, pinKinds }: PinFields): Pin[] {
   return pinned.map((reason, at) => {
     const given = pinKinds?.[at] ?? kindOfOldPin(reason);
@@ -54,14 +59,17 @@ export function pinFields({ pinned, pinKinds = [] }: PinFields): PinFields {
 
 const LAG_PREFIX = 'the saved state lags: ';
 
-/** Infers a pin's kind from its reason text, because release 0.2 does not record kinds. */
+/**
+ * Infers the category of a reason to keep a kernel's process from the reason's text, because
+ * release 0.2 does not record categories.
+ */
 function kindOfOldPin(reason: string): PinKind {
   if (reason.startsWith(LAG_PREFIX)) return 'lag';
   if (reason.startsWith('what the last cell changed could not be read')) return 'unrecorded';
   return /^[^:]+: graph of a tensor[^;]*$/.test(reason) ? 'graph' : 'value';
 }
 
-/** The reason of the first pin of that kind, or ''. */
+/** The first reason of category `wanted` why the kernel is tied to its process; '' if none. */
 export function pinReason(state: PinFields, wanted: PinKind): string {
   return pinsOf(state).find(({ kind }) => kind === wanted)?.reason ?? '';
 }

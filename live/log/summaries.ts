@@ -14,7 +14,7 @@ export type AppliedEntry =
       /** The cell's execution count. Absent in version 0.2.0. */
       count?: number;
       won: boolean;
-      /** The cell that is already running, if that is why this START was ignored. */
+      /** Number of the cell that is already running, if that is why the log refused this start. */
       running?: number;
     }
   | {
@@ -34,6 +34,7 @@ export type AppliedEntry =
   | { type: 'reset'; epoch: number }
   | { type: 'other' };
 
+/** A waiting or running cell in a kernel's log, as reported to the gateway. */
 export interface OpenCell {
   submit: SubmitEntry;
   /** Attempt number in the cell's START entry, or 0 while the cell waits. */
@@ -45,6 +46,7 @@ export interface OpenCell {
   startedAt?: number;
 }
 
+/** A finished or aborted cell, remembered so that a client that missed the reply can get it. */
 export interface DecidedCell {
   cell: number;
   session: string;
@@ -63,7 +65,7 @@ export interface DecidedCell {
 
 /** What the gateway knows of a kernel's undo history. */
 export interface HistoryReport {
-  /** Size of the blob files that only past states use. */
+  /** Total size of the variable files that only the undo history needs, not the current state. */
   historyBytes?: number | undefined;
   hasNamedStates?: boolean | undefined;
 }

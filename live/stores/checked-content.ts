@@ -83,19 +83,22 @@ export class Sum {
     this.#hash.update(piece);
   }
 
-  /** Hex of the SHA-256; nothing can be added after it. */
+  /** Returns the stream's SHA-256 in hex. No more data can be added after this call. */
   digest(): string {
     return this.#hash.digest('hex');
   }
 
-  /** Throws `store-corrupt` on a mismatch. An empty `sha256` is not compared. */
+  /**
+   * Throws `store-corrupt` unless the stream had the expected length and SHA-256. An empty `sha256`
+   * skips the hash comparison.
+   */
   check(store: string, key: string, bytes: number, sha256: string): void {
     if (this.bytes !== bytes) throw corrupt(store, key, `${this.bytes} bytes instead of ${bytes}`);
     checkHash(store, key, this.digest(), sha256);
   }
 }
 
-/** Throws `store-corrupt` on a mismatch. An empty `expected` is not compared. */
+/** Throws `store-corrupt` if an object's hash differs from `expected`, unless `expected` is ''. */
 export function checkHash(store: string, key: string, found: string, expected: string): void {
   if (expected !== '' && found !== expected)
     throw corrupt(store, key, 'its SHA-256 is not the one it was stored under');

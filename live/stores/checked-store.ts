@@ -5,6 +5,7 @@ import { type Content, isKey, type ObjectInfo, type ObjectStore, type PutMode } 
 import { corrupt, reasonIn, unreachable } from './store-errors.ts';
 import { ThreadedHash } from './threaded-hash.ts';
 
+/** Retry and timeout settings for operations on an object store. */
 export interface StoreLimits {
   /** Attempts per operation, including the first. */
   tries: number;
@@ -200,7 +201,10 @@ export class CheckedStore {
   }
 }
 
-/** Reports a failure of `take` as `file-unwritable`, because rereading the store would not help. */
+/**
+ * Passes a downloaded chunk to the consumer `take`. Reports the consumer's failure as
+ * `file-unwritable`, which is not retried, because downloading again would not help.
+ */
 async function taken(
   take: (piece: Uint8Array) => Promise<void> | void,
   piece: Uint8Array,

@@ -15,7 +15,7 @@ export interface Claim {
   readonly generation: number;
   /** True once the claimant has taken the kernel over, or the claim has been abandoned. */
   readonly ended: boolean;
-  /** ms since the epoch, on the store's clock */
+  /** when the claim was last written, in ms since the epoch on the object store's clock */
   readonly at: number;
 }
 
@@ -29,14 +29,15 @@ export interface Begun {
 }
 
 const CLAIM = /^kernels\/[^/]+\/claims\/(\d{16})(-end)?$/;
-/** Attempts to claim, since other hosts may be claiming at the same time. */
+/** Most attempts to claim ownership of a kernel. An attempt fails if another host is faster. */
 const MOST_TRIES = 8;
 
 /**
- * Decides which Raft group owns a kernel in the store. A group that restores the kernel claims the
- * next generation, looks up the newest table, and then records that it has begun with that table. A
- * saver of an older generation checks for claims after writing its table, and before reporting the
- * save or deleting anything. So either the claimant sees the table, or the saver sees the claim.
+ * Decides which Raft group owns a kernel's data in the object store. A group that restores the
+ * kernel claims the next generation number, looks up the newest state snapshot, and then records
+ * that it has begun with that snapshot. A host of an older generation checks for claims after
+ * writing a snapshot, and before reporting the save or deleting anything. So either the new owner
+ * sees that snapshot, or the old owner sees the claim.
  *
  * kernels/ID/claims/N and kernels/ID/claims/N-end can each be created only once. The latter settles
  * the race between the claimant and a host that gives the claim up on its behalf.
@@ -55,7 +56,9 @@ export class Claims {
     return claimsIn(await this.#store.list(`kernels/${kernel}/claims/`));
   }
 
-  /** Claims the next free generation and returns its number. */
+  /**
+   * Claims ownership of a stored kernel under the next unused generation number, and returns it.
+   */
   async claim(kernel: string): Promise<number> {
     for (let tried = 0; tried < MOST_TRIES; tried++) {
       const next = ((await this.list(kernel)).at(-1)?.generation ?? 0) + 1;

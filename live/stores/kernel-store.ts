@@ -9,7 +9,10 @@ import { type Begun, type Claim, Claims, claimsIn } from './claims.ts';
 import type { Seal } from './seal.ts';
 import { corrupt } from './store-errors.ts';
 
-/** A kernel's state table as of one log index. With its blobs, it can restore the kernel. */
+/**
+ * A snapshot of a kernel's state at one Raft log index. Together with the data files (blobs) that
+ * it refers to, it is enough to restore the kernel.
+ */
 export interface SavedTable {
   readonly index: number;
   /** A snapshot of the kernel's replicated state, from which `KernelLog.from` rebuilds the log. */
@@ -24,6 +27,7 @@ export interface StoredTable {
   readonly generation: number;
 }
 
+/** The store's listing entry for one blob: a file of a kernel's serialized variables. */
 export interface StoredBlob {
   readonly key: string;
   readonly hash: string;
@@ -34,7 +38,10 @@ export interface StoredBlob {
 
 /** A kernel's objects in the store. */
 export interface SavedObjects {
-  /** Oldest generation first. */
+  /**
+   * The kernel's files of serialized variables, ordered by the generation that saved them. The
+   * generation number rises with each restore of the kernel.
+   */
   readonly blobs: readonly StoredBlob[];
   /** The kernel's saved state snapshots, oldest first. */
   readonly tables: readonly StoredTable[];
@@ -49,17 +56,20 @@ const TABLE = /^kernels\/[^/]+\/tables\/(\d{16})-([0-9a-f]{64})(?:\.(\d{1,16}))?
 const BLOB = /^kernels\/[^/]+\/blobs\/([0-9a-f]{64})(?:\.(\d{1,16}))?$/;
 
 /**
- * Saves and reads kernels in an object store. Keys are kernels/ID/blobs/SHA256 and
- * kernels/ID/tables/INDEX-SHA256. A restored kernel also has kernels/ID/claims/, and its keys end
- * in their generation. Objects are immutable and named by checksum. The newest intact table that
- * `counting` accepts is the kernel's state.
+ * Saves and reads kernels in an object store. Variable data is under kernels/ID/blobs/SHA256, and
+ * state snapshots ("tables") are under kernels/ID/tables/INDEX-SHA256. A restored kernel also has
+ * kernels/ID/claims/, and its keys end in a generation number that rises with each restore. Objects
+ * are immutable and named by checksum. The kernel's state is the newest intact snapshot that no
+ * restore has superseded.
  * @throws NbosError as CheckedStore
  */
 export class KernelStore {
   readonly claims: Claims;
   readonly #store: CheckedStore;
   readonly #seal: Seal;
-  /** Blob keys by kernel and hash, from the last listing. */
+  /**
+   * Cache of each blob's object key, by kernel id and content hash, from the last store listing.
+   */
   readonly #places = new Map<string, ReadonlyMap<string, string>>();
 
   constructor(store: CheckedStore, seal: Seal) {
@@ -216,7 +226,8 @@ export class KernelStore {
   /** Deletes all objects of a kernel. */
   async remove(kernel: string): Promise<void> {
     const objects = await this.#store.list(`${folderOf(kernel)}/`);
-    // Delete tables first, so that an interrupted removal leaves no table without its blobs.
+    // Delete the state snapshots first, so that an interrupted removal leaves no snapshot that
+    // refers to deleted data.
     const keys = objects.map(({ key }) => key).sort((a, b) => order(a) - order(b));
     await this.#store.remove(keys);
   }

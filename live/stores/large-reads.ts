@@ -1,7 +1,10 @@
 import type { OnReadOpts, Socket } from 'node:net';
 
 const READ_BYTES = 2 ** 20;
-/** Raise this once `large-reads.test.ts` passes on a newer version. */
+/**
+ * Newest major version of Node on which sockets are known to share a read buffer safely. Raise it
+ * once `large-reads.test.ts` passes on a newer version.
+ */
 const LAST_KNOWN_NODE = 24;
 
 /**
@@ -14,7 +17,7 @@ export function largeReads(): { onread?: OnReadOpts } {
   const buffer = Buffer.alloc(READ_BYTES);
   function callback(this: Socket, bytes: number): boolean {
     this.emit('data', buffer.subarray(0, bytes));
-    // The HTTP client pauses the socket itself when its reader is slow.
+    // Returning false would pause the socket. The HTTP client does that itself for a slow reader.
     return true;
   }
   return { onread: { buffer, callback } };

@@ -7,6 +7,7 @@ import { parseStored } from '../files/format-version.ts';
 import type { Content, ObjectInfo, ObjectStore, PutMode, Reading, Risk } from './store.ts';
 import { corrupt, denied, reasonIn, storeFull, unreachable } from './store-errors.ts';
 
+/** The address, credentials and key prefix of an object store in Redis. */
 export interface RedisPlace {
   host: string;
   port: number;
@@ -80,7 +81,10 @@ export class RedisStore implements ObjectStore {
   readonly #place: RedisPlace;
   readonly #options: Options;
   #opened: Promise<Redis> | undefined;
-  /** The last connection error, which commands that run out of retries do not report. */
+  /**
+   * The last connection error. Kept for error messages, because a Redis command that runs out of
+   * retries does not report the cause.
+   */
   #lastError: unknown;
 
   constructor(place: RedisPlace, options: Options = {}) {

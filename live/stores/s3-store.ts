@@ -7,19 +7,20 @@ import { largeReads } from './large-reads.ts';
 import type { Content, ObjectInfo, ObjectStore, PutMode, Reading } from './store.ts';
 import { denied, reasonIn, storeFull, unreachable } from './store-errors.ts';
 
+/** The bucket, key prefix and server of an object store in S3. */
 export interface S3Place {
   bucket: string;
   /** Prefix of all object keys: '' or a path that ends in '/'. */
   prefix: string;
   /** URL of the S3 server; '' uses the AWS profile's endpoint, or Amazon's. */
   endpoint: string;
-  /** '' for the region of the AWS profile. */
+  /** AWS region of the bucket; '' uses the region of the AWS profile. */
   region: string;
 }
 
 const PART_BYTES = 8 * 2 ** 20;
 const PARTS_AT_ONCE = 4;
-/** S3 allows at most 10,000 parts per upload. */
+/** Most parts into which an upload is split, safely below S3's limit of 10,000. */
 const MOST_PARTS = 9_000;
 const MOST_REMOVED = 1_000;
 const CONNECT_MS = 5_000;
@@ -169,7 +170,8 @@ export class S3Store implements ObjectStore {
       const { endpoint, region } = this.#place;
       const { requestHandler: handler = {} } = this.#config;
       const client = new sdk.S3Client({
-        // Checksums inside the stream corrupt objects on servers that do not know them.
+        // Send checksums only where required. The SDK embeds them in the upload stream, which
+        // corrupts objects on S3-compatible servers that do not support that encoding.
         requestChecksumCalculation: 'WHEN_REQUIRED',
         responseChecksumValidation: 'WHEN_REQUIRED',
         maxAttempts: 1,

@@ -12,8 +12,9 @@ const TAG_BYTES = 16;
 const KEY = /^[0-9a-f]{64}$/;
 
 /**
- * Authenticated encryption (AES-256-GCM) for data that a store must neither read nor forge. State
- * tables hold the key that authenticates blobs, and loading a blob amounts to running code.
+ * Authenticated encryption (AES-256-GCM) for data that an object store must neither read nor forge.
+ * A kernel's snapshot holds the key that authenticates its serialized variables. Anyone with that
+ * key could forge variables that run code when they are loaded.
  */
 export class Seal {
   readonly #key: Buffer;
@@ -49,6 +50,7 @@ export class Seal {
   }
 }
 
+/** Creates the cipher for stored kernel state from FOLDER/store.json, generating a missing key. */
 export async function sealOf(folder: string): Promise<Seal> {
   return new Seal(Buffer.from(await sealKeyOf(folder), 'hex'));
 }

@@ -26,13 +26,14 @@ export interface ObjectStore {
   head(key: string, signal: AbortSignal): Promise<ObjectInfo | undefined>;
   /** Lists the objects under `prefix`, which ends in '/' or is '', in any order. */
   list(prefix: string, signal: AbortSignal): AsyncIterable<ObjectInfo>;
-  /** Ignores keys that do not exist. */
+  /** Deletes the objects with these keys. Ignores keys that do not exist. */
   remove(keys: readonly string[], signal: AbortSignal): Promise<void>;
   /** Server settings that can lose objects. Only some stores can report them. */
   risks?(): Promise<Risk[]>;
   close(): Promise<void>;
 }
 
+/** A setting of the storage server that can lose data (`found`), and how to fix it (`todo`). */
 export interface Risk {
   /** The store loses objects in normal operation, not only after a failure. */
   readonly isCertain: boolean;
@@ -52,16 +53,18 @@ export interface Content {
   open(): AsyncIterable<Uint8Array>;
 }
 
+/** An object that has been opened for reading: its size and a stream of its bytes. */
 export interface Reading {
   /** Size of the whole object, regardless of the starting offset. */
   readonly bytes: number;
   readonly stream: AsyncIterable<Uint8Array>;
 }
 
+/** The metadata of one stored object, as returned by `head` and `list`. */
 export interface ObjectInfo {
   readonly key: string;
   readonly bytes: number;
-  /** ms since the epoch, on the store's clock */
+  /** when the object was last written, in ms since the epoch on the store's clock */
   readonly modifiedAt: number;
 }
 

@@ -1,7 +1,10 @@
 import { availableParallelism } from 'node:os';
 import { Worker } from 'node:worker_threads';
 
-/** The worker hashes each batch and hands its memory back. `null` asks for the digest. */
+/**
+ * Source code of the worker thread. It hashes each batch of bytes that it receives, and returns the
+ * buffer for reuse. On a `null` message it replies with the digest.
+ */
 const SOURCE = `
 const { parentPort } = require('node:worker_threads');
 const hash = require('node:crypto').createHash('sha256');
@@ -14,7 +17,7 @@ parentPort.on('message', (batch) => {
 
 const BATCH_BYTES = 2 * 2 ** 20;
 const MOST_BATCHES = 8;
-/** One core is left to the event loop. */
+/** Maximum number of hashing threads at a time. One CPU core is left free for the event loop. */
 const MOST_THREADS = Math.min(4, availableParallelism() - 1);
 
 let threads = 0;

@@ -6,11 +6,12 @@ import { NbosError } from '../../core/errors.ts';
 import type { Content, ObjectInfo, ObjectStore, PutMode, Reading } from './store.ts';
 import { corrupt, denied, reasonIn, storeFull, unreachable } from './store-errors.ts';
 
+/** The servers, directory and user name of an object store in HDFS. */
 export interface WebHdfsPlace {
   /** HOST:PORT of each name node, of which one is active at a time; or of an HttpFS server */
   nodes: readonly string[];
   tls: boolean;
-  /** absolute, without '/' at its end */
+  /** absolute path of the HDFS directory that holds the objects, without a trailing '/' */
   folder: string;
   user: string;
 }
@@ -127,7 +128,7 @@ export class WebHdfsStore implements ObjectStore {
 
   async close(): Promise<void> {}
 
-  /** False if the server did not rename the file. */
+  /** Renames the temporary file `part` to the object's key. False if the server did not do so. */
   async #rename(part: string, key: string, mode: PutMode, signal: AbortSignal): Promise<boolean> {
     const query = { op: 'RENAME', destination: `${this.#place.folder}/${key}` };
     const how = mode === 'replace' ? { renameoptions: 'OVERWRITE' } : {};
@@ -176,7 +177,10 @@ export class WebHdfsStore implements ObjectStore {
     return this.#good(await this.#ask(method, path, query, signal));
   }
 
-  /** Sends a request to the active name node. Tries the next after a standby, failure or hang. */
+  /**
+   * Sends a request to the active HDFS name node. Switches to the next name node if this one turns
+   * out to be a standby, fails or hangs.
+   */
   async #ask(method: string, path: string, query: Query, signal: AbortSignal): Promise<Response> {
     const { nodes, tls, folder, user } = this.#place;
     const words = new URLSearchParams({ ...query, 'user.name': user });

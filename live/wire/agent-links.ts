@@ -15,6 +15,7 @@ import type { Nearby } from './nearby.ts';
 import { type Answer, Requests } from './requests.ts';
 import { agentWords } from './vocabularies.ts';
 
+/** Settings and callbacks for the gateway's connections to the hosts' agents. */
 export interface AgentLinksOptions {
   /** tcp endpoint to listen on */
   endpoint: string;
@@ -121,7 +122,7 @@ export class AgentLinks {
     return this.#server?.counts ?? { refused: 0, dropped: 0 };
   }
 
-  /** Hosts that said hello and are not known to be gone. */
+  /** Ids of the hosts whose agents have connected and are not known to have disconnected. */
   hosts(): string[] {
     return [...this.#connections.keys()];
   }
@@ -143,7 +144,9 @@ export class AgentLinks {
     return this.#requests.ask(host, asked, (head) => this.#send(host, head), timeoutMs);
   }
 
-  /** Sends a notice. Without a link to the host, drops the notice and returns false. */
+  /**
+   * Sends a one-way message to a host. If the host is not connected, drops it and returns false.
+   */
   tell(host: string, notice: GatewayNotice, frames: readonly Uint8Array[] = []): boolean {
     return this.#send(host, notice, frames);
   }
@@ -179,7 +182,10 @@ export class AgentLinks {
   }
 }
 
-/** Unpacks the notices of a message. Skips batched items that are malformed or not notices. */
+/**
+ * Extracts an agent's one-way messages (notices) from a message, which may be a batch. Skips
+ * batched items that are malformed or are not notices.
+ */
 function noticesOf(head: Head): AgentNotice[] {
   if (head.t !== 'many' && head.t !== 'answer') return [head as unknown as AgentNotice];
   const { notices } = head as unknown as ManyNotices;

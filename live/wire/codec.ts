@@ -7,8 +7,8 @@ export interface Head {
   t: string;
   rq?: number;
   /**
-   * Allows the agent to attach pending notices to its answer to this request. Older gateways, which
-   * would ignore such notices, do not set this flag.
+   * Allows the agent to attach its queued one-way messages (notices) to its answer to this request.
+   * Older gateways, which would ignore attached notices, do not set this flag.
    */
   takesNotices?: true;
 }
@@ -27,7 +27,10 @@ const TYPES: Readonly<Record<string, (value: unknown) => boolean>> = {
   o: (value) => typeof value === 'object' && value !== null && !Array.isArray(value),
 };
 
-/** Validates the message heads of one direction of a link against their Shapes. */
+/**
+ * Validates the JSON part of incoming messages: the message's kind must be one of those given to
+ * the constructor, and its required fields must have the right types.
+ */
 export class Vocabulary {
   readonly #kinds = new Map<string, readonly (readonly [string, (value: unknown) => boolean])[]>();
 
@@ -45,7 +48,7 @@ export class Vocabulary {
       );
   }
 
-  /** Parses the head in a message's first frame. Undefined if it is invalid for this direction. */
+  /** Parses a message's first frame as JSON. Undefined unless it is a valid, accepted message. */
   read(frame: Uint8Array | undefined): Head | undefined {
     if (frame === undefined) return undefined;
     let value: unknown;
@@ -57,7 +60,10 @@ export class Vocabulary {
     return this.check(value);
   }
 
-  /** Returns the value if it is a valid head for this direction. */
+  /**
+   * Returns `value` if it is a message of an accepted kind with all required fields, or else
+   * undefined.
+   */
   check(value: unknown): Head | undefined {
     if (typeof value !== 'object' || value === null) return undefined;
     const fields = value as Record<string, unknown>;
@@ -71,13 +77,13 @@ export class Vocabulary {
   }
 }
 
-/** The frames that carry a Jupyter message after the head. */
+/** Converts a Jupyter message to the binary frames that follow a link message's JSON part. */
 export function framesOf(message: JupyterMessage): readonly Uint8Array[] {
   const { header, parent, metadata, content, buffers } = message;
   return [header, parent, metadata, content, ...buffers];
 }
 
-/** Inverse of `framesOf`. Undefined if frames are missing. */
+/** Rebuilds a Jupyter message from its binary frames. Undefined if frames are missing. */
 export function jupyterOf(frames: readonly Uint8Array[]): JupyterMessage | undefined {
   const [header, parent, metadata, content] = frames;
   if (header === undefined || parent === undefined) return undefined;

@@ -1,3 +1,4 @@
+/** A request to fork a kernel: to give a copy of its notebook a new kernel with its variables. */
 export interface ForkRequest {
   /** file name of a copy of the notebook, in the same directory */
   name: string;
@@ -9,11 +10,12 @@ export interface ForkRequest {
   force?: boolean;
 }
 
+/** The result of forking a kernel: the new kernel's id and its notebook's path. */
 export interface ForkAnswer {
   kernel: string;
   path: string;
-  /** which state the fork has, such as "after [12]" */
+  /** the point in the original kernel's history that was copied, such as "after [12]" (cell 12) */
   when: string;
-  /** what the fork lacks, or shares with the original */
+  /** messages for the user on what the forked kernel lacks, or shares with the original kernel */
   notes: readonly string[];
 }

@@ -10,6 +10,7 @@ export type PortStep =
   /** `read` fetches data, `end` closes only the client's sending side, and `close` closes both. */
   | { step: 'read' | 'end' | 'close'; connection: string };
 
+/** The agent's answer to one operation on a forwarded TCP connection. */
 export interface PortAnswer {
   /** id of the new connection, in the answer to `open` */
   connection?: string;

@@ -3,7 +3,8 @@ import { createServer } from 'node:net';
 import { NbosError } from '../../core/errors.ts';
 
 /**
- * First port to try. The range is below the ephemeral ports, which the OS could assign meanwhile.
+ * Lowest port of the range to search. The range is below the OS's ephemeral ports, so that the OS
+ * does not hand out the chosen port before the caller binds it.
  */
 const FIRST = 20_000;
 const COUNT = 10_000;

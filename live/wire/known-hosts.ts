@@ -20,7 +20,8 @@ export class KnownHosts implements Gatekeeper {
   learn(hosts: readonly HostAddress[], revoked: readonly string[] = []): void {
     this.#names.clear();
     const shared = this.#first[SHARED_KEYS];
-    // The shared key maps to no single host: each of its holders states its own name.
+    // Skip the key that several hosts share, because it cannot identify a host. Each host that uses
+    // it states its own name.
     for (const { host, key } of hosts) if (key !== shared) this.#names.set(key, host);
     for (const [name, key] of Object.entries(this.#first)) this.#names.set(key, name);
     for (const key of revoked) this.#names.delete(key);

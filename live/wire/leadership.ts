@@ -19,7 +19,7 @@ export type LeadershipRequest =
 
 /** Orders gateway states: by the term of the leader that wrote them, then by change number. */
 export interface StateVersion {
-  /** Increases with each takeover. No two leaders have the same term. */
+  /** Leadership term number. It rises each time a gateway takes over, and is unique to a leader. */
   term: number;
   change: number;
 }
@@ -30,10 +30,11 @@ export interface KeptState extends StateVersion {
   sealed: string;
 }
 
+/** A host's vote on a gateway's request to be its only leader for a time. */
 export interface FollowAnswer {
   /** False if the host has promised to follow another gateway. */
   follows: boolean;
-  /** Version of the state that the host keeps. */
+  /** Version of the backup copy of the gateway's state that this host keeps. */
   kept: StateVersion;
   /** Highest leadership term that any gateway has reserved on this host. */
   claimed: number;

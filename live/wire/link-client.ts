@@ -16,9 +16,10 @@ import {
 } from './pieces.ts';
 import { LINK_SLICE_MS, receiveAll } from './receive.ts';
 
+/** Settings and callbacks for an encrypted connection to the gateway or to another agent. */
 export interface LinkClientOptions {
   endpoint: string;
-  /** the server's public key, Z85 */
+  /** the server's CURVE public key, in ZeroMQ's Z85 text encoding */
   serverKey: string;
   keys: KeyPair;
   words: Vocabulary;
@@ -80,7 +81,7 @@ export class LinkClient {
     return this.#up;
   }
 
-  /** Without a connection, drops the message and returns false. */
+  /** Sends a message to the server. While disconnected, drops the message and returns false. */
   send(head: object, frames: readonly Uint8Array[] = []): boolean {
     if (this.#up) this.#send([JSON.stringify(head), ...frames]);
     return this.#up;

@@ -12,8 +12,9 @@ import { Outbox } from './outbox.ts';
 import { Arriving, inPieces, MAX_MESSAGE_BYTES, TAKES_PIECES } from './pieces.ts';
 import { LINK_SLICE_MS, receiveAll } from './receive.ts';
 
+/** Settings and callbacks for a server that accepts encrypted connections from agents. */
 export interface LinkServerOptions {
-  /** 'tcp://127.0.0.1:0' takes a free port */
+  /** ZeroMQ endpoint to listen on; port 0, as in 'tcp://127.0.0.1:0', picks a free port */
   endpoint: string;
   keys: KeyPair;
   /** Decides which keys may connect; see AllowList. */
@@ -35,10 +36,11 @@ export interface LinkServerOptions {
   onGone(connection: string): void;
 }
 
+/** Counters of the connections and messages that a server has rejected. */
 export interface LinkCounts {
-  /** Handshakes with keys that are not allowed, and hellos with a false identity. */
+  /** Number of connections refused because the key was not allowed or the identity was false. */
   refused: number;
-  /** Messages that were malformed or came before the hello. */
+  /** Number of messages dropped, as when malformed or sent before the client's opening `hello`. */
   dropped: number;
 }
 
@@ -49,7 +51,10 @@ const MAX_HEARTBEATS_MS = 3000;
  */
 const ABANDONED_MS = 60_000;
 
-/** The listening side of links: a ROUTER socket with CURVE that accepts only allowed keys. */
+/**
+ * Accepts connections from agents on a ZeroMQ ROUTER socket with CURVE encryption. Only clients
+ * with an allowed public key can connect.
+ */
 export class LinkServer {
   readonly #socket: Router;
   readonly #options: LinkServerOptions;
@@ -58,7 +63,7 @@ export class LinkServer {
   readonly #greeted = new Set<string>();
   readonly #takePieces = new Set<string>();
   readonly #arriving = new Map<string, Arriving>();
-  /** In-process connections. */
+  /** Connections from clients in this same process, which bypass the socket, by connection id. */
   readonly #near = new Map<string, NearLine>();
   readonly #unlist: () => void;
   #refusedNear = 0;
@@ -133,7 +138,10 @@ export class LinkServer {
     return { refused, dropped: this.#dropped };
   }
 
-  /** Never blocks. A message to a closed connection is lost, and `onGone` is called. */
+  /**
+   * Sends a message to a client without blocking. If the connection has closed, the message is lost
+   * and `onGone` is called.
+   */
   send(connection: string, head: object, frames: readonly Uint8Array[] = []): void {
     const line = this.#near.get(connection);
     const message = [JSON.stringify(head), ...frames];

@@ -26,11 +26,13 @@ export interface MemberAddress {
 
 // Gateway → agent: requests, each answered by {ok: true, …} or {ok: false, code, message}.
 
+/** A request from the gateway to a host's agent. `t` names the operation. */
 export type GatewayRequest =
   | LeadershipRequest
   /**
-   * Starts a replica. `members` are the initial members, or the current ones if `joins`. Answered
-   * once the Raft member exists; `replica-ready` or `replica-failed` follows for its process.
+   * Starts a replica of a kernel. `members` lists the Raft group's initial members, or its current
+   * members if the replica `joins` an existing group. Answered once the Raft member exists; a later
+   * `replica-ready` or `replica-failed` message tells whether the kernel process has started.
    */
   | {
       t: 'start-replica';
@@ -43,7 +45,7 @@ export type GatewayRequest =
        * fails instead of creating an empty Raft log under the same member id.
        */
       wakes?: boolean;
-      /** Start the process at low priority, as for a standby. */
+      /** Start the kernel process at low CPU priority, as for a replica that runs no cells. */
       niced: boolean;
       /** Name of the prewarmed process to use, or ''. */
       pooled: string;
@@ -71,7 +73,10 @@ export type GatewayRequest =
       to: string;
       hosts: readonly string[];
     } & ForkSource)
-  /** Ends the process and Raft member and deletes their files. `closed`: the kernel has ended. */
+  /**
+   * Stops a replica's kernel process and Raft member, and deletes their files. `closed` is set if
+   * the whole kernel has ended, not just this replica.
+   */
   | { t: 'stop-replica'; kernel: string; member: number; closed?: true }
   /** Proposes log entries through the kernel's Raft leader. Answered when committed or refused. */
   | { t: 'propose'; kernel: string; entries: readonly LogEntry[] }
@@ -86,8 +91,9 @@ export type GatewayRequest =
    */
   | { t: 'recover-replica'; kernel: string; member: number; as: number }
   /**
-   * Recreates a kernel whose logs are gone from the store, as a group of one member. Answered by
-   * RestoreAnswer once the member exists; `replica-ready` or `replica-failed` follows.
+   * Restores a kernel from the object store after its Raft logs are gone, as a Raft group of one
+   * member. Answered by RestoreAnswer once the member exists; `replica-ready` or `replica-failed`
+   * follows.
    */
   | ({ t: 'restore-replica'; pooled: string } & Beginning)
   /** Looks a kernel up in the store. Answered by StoredKernel, or nothing if it is not there. */
@@ -104,7 +110,9 @@ export type GatewayRequest =
    * for agents with `suspends` in their hello. Answered by SuspendAnswer.
    */
   | { t: 'suspend-cell'; kernel: string; member: number; attempt: number; mostMb: number }
-  /** Answered by ResumeAnswer once the cell has its GPUs back and is running. */
+  /**
+   * Resumes a suspended cell. Answered by ResumeAnswer once the cell has its GPUs back and runs.
+   */
   | { t: 'resume-cell'; kernel: string; member: number; attempt: number }
   | { t: 'start-pooled'; pooled: string; spec: string; argv: readonly string[] }
   | { t: 'stop-pooled'; pooled: string }
@@ -113,7 +121,7 @@ export type GatewayRequest =
   /** One operation on a connection that is forwarded to a kernel's port. Answered by PortAnswer. */
   | { t: 'forward-port'; kernel: string; request: PortStep }
   | { t: 'report' }
-  /** Answered by the names of the unassigned prewarmed processes. */
+  /** Asks for the names of the host's prewarmed processes that are not assigned to a kernel. */
   | { t: 'list-pooled' }
   | { t: 'fault'; fault: AgentFault };
 
@@ -134,8 +142,11 @@ export type SuspendAnswer = { usedMb?: number | undefined } & (
   | { refused: 'busy' | 'large' | 'unparkable'; reason?: string }
 );
 
+/** The agent's answer to a request to resume a suspended cell. */
 export interface ResumeAnswer {
-  /** false: the cell has ended, or was asked to suspend meanwhile */
+  /**
+   * Whether the cell runs again. False if it has ended, or was asked to suspend again meanwhile.
+   */
   isResumed: boolean;
   cards?: GpuWork | undefined;
 }
@@ -152,7 +163,7 @@ export interface Beginning {
   empty: boolean;
   /** The store has snapshots that the user named with `%keep`. They survive even an empty start. */
   hasNamedStates?: boolean | undefined;
-  /** The kernel was archived, so finding nothing in the store is an error. */
+  /** The kernel was archived to the object store, so finding no saved state there is an error. */
   isStored?: boolean;
   /** Cells that have not started and that the gateway will start later. */
   waiting: readonly number[];
@@ -160,9 +171,12 @@ export interface Beginning {
 
 /** Where the state of a restored kernel came from. */
 export interface Begun {
-  /** Index of the lost log at which the state was saved, or -1 if the state is empty. */
+  /**
+   * Index in the kernel's previous Raft log at which the restored state was saved, or -1 if the
+   * kernel starts with empty state.
+   */
   index: number;
-  /** name of the store, '' for none */
+  /** name of the object store from which the kernel was restored; '' for none */
   store: string;
 }
 
@@ -191,7 +205,10 @@ export type StoredKernel = Pick<
   > & {
     /** The kernel was restarted while archived, so its saved state must not be restored. */
     beginsEmpty?: boolean;
-    /** The kernel was running on hosts when this entry was written. Those hosts may be gone now. */
+    /**
+     * True if the kernel still had replicas on hosts when this description of it was written. Those
+     * hosts may be gone now.
+     */
     wasAwake?: boolean;
   };
 
@@ -203,6 +220,7 @@ export interface WorkspaceSight {
   sees: 'yes' | 'no' | 'unknown';
 }
 
+/** A fault that the gateway asks an agent to inject, to test recovery. */
 export type AgentFault =
   | { kind: 'kill-replica'; kernel: string; member: number }
   | { kind: 'fail-next'; kernel: string }
@@ -213,10 +231,12 @@ export type AgentFault =
 
 // Gateway → agent, without an answer.
 
+/** A one-way message from the gateway to a host's agent. */
 export type GatewayNotice =
   /**
-   * Lists all hosts. Sent first after a hello, and again on every change. `revoked`: revoked public
-   * keys. `grants`: this gateway answers `want-grant`.
+   * Lists all hosts and the `revoked` public keys. Sent first when an agent connects, and again on
+   * every change. `grants` means that the agent can ask this gateway for a kernel process's rights
+   * and secrets, with `want-grant`.
    */
   | { t: 'hosts'; hosts: readonly HostAddress[]; revoked?: readonly string[]; grants?: true }
   /**
@@ -224,7 +244,10 @@ export type GatewayNotice =
    * or the reason why the process may not start (`refusal`).
    */
   | { t: 'grant'; id: number; grant?: Grant; refusal?: string }
-  /** The environments to pull and prewarm. Sent after each hello and on every change. */
+  /**
+   * Lists the kernel environments for which the host should pull images and start processes in
+   * advance. Sent when the agent connects, and on every change.
+   */
   | { t: 'environments'; all: readonly HostEnvironment[] }
   /**
    * A client's message for the kernel's process. Frames: header, parent, metadata, content,
@@ -236,11 +259,18 @@ export type GatewayNotice =
    * cells. The gateway has sent the replies of all cells that ended up to log index `replied`.
    */
   | { t: 'outputs-seen'; kernel: string; upTo: number; replied?: number }
-  /** Only for agents with `takesOffers` in their hello. Replaces the kernel's previous offer. */
+  /**
+   * Permits the agent to start the kernel's next cell as soon as the running cell ends, replacing
+   * any earlier such offer. Sent only to agents that have announced `takesOffers`.
+   */
   | ({ t: 'offer-start'; kernel: string } & StartOffer)
-  /** Heartbeat. `moves`: kernels are migrating away from this host, which is shutting down. */
+  /**
+   * The gateway's heartbeat. `moves` tells a host that is shutting down that its kernels are being
+   * migrated to other hosts.
+   */
   | { t: 'gateway-beat'; at: number; moves?: boolean };
 
+/** The address and public key with which other agents connect to a host. */
 export interface HostAddress {
   host: string;
   /** TCP endpoint on which the host listens for other agents */
@@ -259,7 +289,10 @@ export interface ManyNotices {
   notices: readonly AgentNotice[];
 }
 
-/** Flow control marker: the output bytes sent so far. The gateway echoes it unchanged. */
+/**
+ * Flow control for cell output: the agent sends the number of output bytes that it has sent so far,
+ * and the gateway acknowledges them by echoing this message.
+ */
 export type OutputMark = { t: 'output-mark'; bytes: number };
 
 /** Health metrics of an agent and its machine. */
@@ -279,12 +312,14 @@ export interface HostVitals {
   /** Whether this host can reach the standby gateway. Absent with a single gateway. */
   reachesStandby?: boolean;
   /**
-   * Why this host cannot enforce GPU leases. Repeated after the hello, because an agent may learn
-   * the reason only when it starts its first container.
+   * Why this host cannot keep kernels from using GPUs not assigned to them. Sent in heartbeats as
+   * well as on connecting, because an agent may learn the reason only when it starts its first
+   * container.
    */
   unguardedGpus?: string;
 }
 
+/** A one-way message from a host's agent to the gateway. */
 export type AgentNotice =
   | AgentHello
   | {
@@ -292,12 +327,13 @@ export type AgentNotice =
       at: number;
       positions: readonly KernelPosition[];
       vitals?: HostVitals;
-      /** Absent when all GPUs are healthy. */
+      /** The host's GPUs that should get no new cells. Absent when all GPUs are healthy. */
       unfitGpus?: readonly UnfitGpu[];
       /** The agent is shutting down and wants its kernels moved to other hosts. */
       leaves?: true;
       /**
-       * The host's time limit: it is taken away when the agent's clock, `at`, reaches this value.
+       * When the cluster will lose this host because its allotted time ends, on the same clock as
+       * this heartbeat's timestamp `at`.
        */
       timeLimitMs?: number;
     }
@@ -324,9 +360,9 @@ export type AgentNotice =
    */
   | { t: 'yielded'; kernel: string; cell: number; attempt: number; member: number; gpus?: number }
   /**
-   * An iopub message, sent once and in order. `seq` counts per kernel, across cells and executors.
-   * This replica has no output between `after` and `seq`. `cell` is -1 if the parent is not a
-   * cell's request. Frames as for `to-kernel`.
+   * Carries one Jupyter iopub message in binary frames, sent once and in order. `seq` numbers the
+   * kernel's outputs across all cells and replicas; this replica has no output numbered between
+   * `after` and `seq`. `cell` is -1 if the output does not answer a cell's request.
    */
   | {
       t: 'output';
@@ -337,7 +373,10 @@ export type AgentNotice =
       cell: number;
       attempt: number;
     }
-  /** A reply on shell or control, or an input request on stdin. */
+  /**
+   * Carries a kernel's message for a client: a reply on Jupyter's shell or control channel, or an
+   * input request on the stdin channel.
+   */
   | { t: 'from-kernel'; kernel: string; member: number; channel: 'shell' | 'control' | 'stdin' }
   | { t: 'lost-quorum'; kernel: string; member: number }
   | ({ t: 'kernel-state'; kernel: string; savedMs: number } & StateReport);
@@ -371,7 +410,7 @@ export interface AgentHello {
   pid: number;
   peer: string;
   key: string;
-  /** Proof that the agent holds `key`; see keyProof. */
+  /** Proof that the agent has the secret key that matches its public `key`; see keyProof. */
   proof?: string;
   /** The agent may fail over to another gateway. */
   hasOtherGateways?: boolean;
@@ -384,17 +423,17 @@ export interface AgentHello {
   hasContainers?: boolean | undefined;
   /** The agent can suspend a running cell. */
   suspends?: boolean;
-  /** The agent understands `offer-start`. */
+  /** The agent accepts advance permission to start a kernel's next cell (`offer-start`). */
   takesOffers?: boolean;
   /** The kernels' workspace directory, if the gateway should compare it across hosts. */
   workspace?: string;
-  /** URL of the agent's store from `sharedUrl`, or 'none'. Absent in 0.1. */
+  /** URL of the agent's object store without secrets, or 'none'. Absent in version 0.1. */
   store?: string;
   gpus: number;
   cpuMillis: number;
   memoryMb: number;
   vramMb: number;
-  /** Why this host cannot enforce GPU leases. */
+  /** Why this host cannot keep kernels from using GPUs not assigned to them. Absent if it can. */
   unguardedGpus?: string;
   kernels: readonly KernelReport[];
   pooled: readonly string[];
@@ -409,8 +448,8 @@ export interface KernelPosition {
   role: 'leader' | 'follower' | 'learner' | 'candidate';
   applied: number;
   /**
-   * `ready`: usable and up to date. `behind`: loading newer state. `resting`: no process runs until
-   * the gateway asks for one.
+   * State of the replica's kernel process. `ready`: usable and up to date. `behind`: loading newer
+   * variables. `resting`: no process runs until the gateway asks for one.
    */
   process: ProcessState;
   pid: number;
@@ -421,11 +460,17 @@ export interface KernelPosition {
    * and the agent retries the start.
    */
   startFailure?: string;
-  /** Progress of saving to the store. Only from the leader, and only if there is a store. */
+  /**
+   * Progress of saving the kernel to the object store: whether all is saved, and if not, since when
+   * and how many bytes remain. Sent only by the Raft leader, and only if there is a store.
+   */
   store?: { saved: boolean; since: number; bytes: number };
   /** How long the running cell's GPUs have been idle. Absent while they are busy. */
   gpuIdleMs?: number;
-  /** Memory of the running cell's unshared GPUs, as the driver reported it seconds ago. */
+  /**
+   * Used and total memory of the GPUs that the running cell holds exclusively. The driver's reading
+   * may be a few seconds old.
+   */
   gpuMemory?: { usedMb: number; totalMb: number };
   /** The GPUs on which the process keeps state. Absent until CUDA has started in it. */
   kept?: KeptGpus;
@@ -433,7 +478,7 @@ export interface KernelPosition {
   isSuspended?: boolean;
   /** Total time for which the running cell has been suspended. Absent in version 0.2.0. */
   suspendedMs?: number;
-  /** the part of `suspendedMs` that belongs to the current suspension */
+  /** How long the running cell's current suspension has lasted. Included in `suspendedMs`. */
   suspensionMs?: number;
 }
 
@@ -455,7 +500,7 @@ export interface KernelReport extends KernelPosition, StateReport {
   executor: number;
   nextCell: number;
   nextAttempt: number;
-  /** Latest execution count. */
+  /** The Jupyter execution count of the kernel's latest cell. */
   count: number;
   /** Log index of the kernel's last restart (RESET entry); absent if there was none. */
   resetAt?: number;
@@ -478,12 +523,16 @@ export interface DescribeRequest {
   kernel: string;
   index: number;
   ids: readonly string[];
-  /** A migration or hibernation awaits the result, so even a spare standby must load the values. */
+  /**
+   * True if a migration or hibernation awaits the verification. The receiving replica must then
+   * load the saved values even if it is a spare that normally would not.
+   */
   isUrgent: boolean;
 }
 
+/** A message between two hosts' agents, mainly for Raft and for copying saved variables. */
 export type PeerMessage =
-  /** `proof` shows that the sender holds `key`, as in AgentHello. */
+  /** An agent's first message to another agent. `proof` shows that the sender owns `key`. */
   | { t: 'peer-hello'; v: number; host: string; key?: string; proof?: string }
   /** Heartbeat. `gatewayMs`: time since the sender heard from the gateway; absent if never. */
   | {
@@ -504,7 +553,10 @@ export type PeerMessage =
   | { t: 'forward-large'; id: number; kernel: string }
   /** The result of forwarding log entries. `leader`: the Raft leader's host if known, else ''. */
   | { t: 'forwarded'; id: number; ok: boolean; code: string; leader: string }
-  /** Requests fingerprints of saved values. Only for agents whose heartbeats have `describes`. */
+  /**
+   * Requests fingerprints of a kernel's saved values, to verify them against the originals. Sent
+   * only to agents that announce support with `describes` in their heartbeats.
+   */
   | ({ t: 'describe'; id: number } & DescribeRequest)
   /**
    * The answer to `describe`: one frame with the fingerprints, or no frame if no process on the
@@ -512,9 +564,10 @@ export type PeerMessage =
    */
   | { t: 'described'; id: number }
   /**
-   * Asks which of these blobs the receiver lacks; it keeps the others for a while. A receiver on
-   * the same disk hard-links the missing ones from `folder` instead of having them sent. For a
-   * fork, it first hard-links those that it has of the kernel `origin`.
+   * Asks which of these blobs (files of saved variables) the receiver lacks. The receiver keeps the
+   * blobs that it already has for a while. If it shares the sender's disk, it hard-links the
+   * missing blobs from `folder` instead of having them sent. For a forked kernel, it first
+   * hard-links its copies from the original kernel, `origin`.
    */
   | {
       t: 'offer-blobs';
@@ -531,7 +584,10 @@ export type PeerMessage =
   | { t: 'wanted-blobs'; id: number; missing: readonly string[]; far?: boolean }
   /** Carries one chunk of a blob in a binary frame, starting at byte `offset` of `total` bytes. */
   | { t: 'blob'; kernel: string; hash: string; offset: number; total: number }
-  /** Acknowledges a written chunk. Only a window of chunks may be unacknowledged. */
+  /**
+   * Acknowledges that a chunk of a blob was written. The sender limits how many chunks may be
+   * unacknowledged at a time.
+   */
   | { t: 'blob-ack'; kernel: string; hash: string; offset: number }
   | { t: 'blob-stored'; kernel: string; hash: string; ok: boolean; message: string }
   /**

@@ -9,7 +9,10 @@ export const TAKES_PIECES = JSON.stringify({ t: 'takes-pieces' });
 export const MAX_MESSAGE_BYTES = 2 ** 29;
 
 const PIECE_BYTES = 2 ** 18;
-/** Largest message that is not split. Fits one blob chunk with its head. */
+/**
+ * Size of the largest message that is sent unsplit. It leaves room for one chunk of a file transfer
+ * between hosts, plus the message's JSON part.
+ */
 const WHOLE_BYTES = 2 ** 20 + 2 ** 16;
 const PIECE = JSON.stringify({ t: 'piece' });
 
@@ -33,7 +36,7 @@ export function inPieces(message: Frames): Frames[] {
 
 /** Reassembles a large message from its pieces. */
 export class Arriving {
-  /** performance.now() of the last piece */
+  /** when the message's latest piece arrived, as a `performance.now()` time */
   heardAt = performance.now();
   readonly #sizes: readonly number[];
   readonly #all: Buffer;
@@ -44,7 +47,10 @@ export class Arriving {
     this.#all = Buffer.allocUnsafe(bytes);
   }
 
-  /** Starts from a `pieces` head. Undefined if the sizes are invalid or too large. */
+  /**
+   * Starts reassembling a split message, given the `pieces` message that announces its frame sizes.
+   * Undefined if the sizes are invalid or too large.
+   */
   static announced(head: Head): Arriving | undefined {
     const { sizes } = head as Head & { sizes: number[] };
     if (!sizes.every((size) => Number.isSafeInteger(size) && size >= 0)) return undefined;

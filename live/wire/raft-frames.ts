@@ -6,7 +6,10 @@ export interface RaftFrames {
   frames: readonly Uint8Array[];
 }
 
-/** Stands for a payload in JSON: its frame's index for text, -1 - index for bytes, '' if empty. */
+/**
+ * Placeholder in a Raft message's JSON for a payload that is sent in a separate frame. For frame
+ * number i, it is i if the payload is text and -1 - i if it is binary. '' stands for empty text.
+ */
 type Reference = number | '';
 
 const NOTHING = new Uint8Array(0);
@@ -16,6 +19,7 @@ export function encodedPayload(data: string | Uint8Array): Uint8Array {
   return data === '' ? NOTHING : Buffer.from(data);
 }
 
+/** Encodes several kernels' Raft messages for sending, moving payloads into binary frames. */
 export function packGroups(
   groups: readonly { kernel: string; messages: readonly Message[] }[],
 ): RaftFrames {
@@ -27,7 +31,7 @@ export function packGroups(
   return { groups: packed, frames };
 }
 
-/** Inverse of `packGroups`. Drops anything that is not a valid Raft message. */
+/** Decodes the Raft messages that `packGroups` encoded, by kernel. Drops invalid messages. */
 export function unpackGroups(
   groups: readonly unknown[],
   frames: readonly Uint8Array[],

@@ -19,8 +19,8 @@ export class Requests {
   #next = 0;
 
   /**
-   * Numbers `head`, sends it and waits for the answer. `send` returns false if there is no link.
-   * Rejects with the answered error, `link-timeout` or `link-lost`.
+   * Sends the request `head` with a new request id, and waits for the answer. `send` must return
+   * false if there is no connection. Rejects with the peer's error, `link-timeout` or `link-lost`.
    */
   ask(
     link: string,

@@ -6,12 +6,12 @@
  */
 export type UnfitCause = 'dead' | 'doubtful' | 'foreign';
 
-/** A GPU that the agent of a host has found unfit. */
+/** A GPU that should get no new cells, because its host's agent found it faulty or occupied. */
 export interface UnfitGpu {
   /** The host's number for the GPU. The gateway may use a different one. */
   readonly gpu: number;
   readonly cause: UnfitCause;
-  /** Completes the sentence "GPU 3 is out of use: …". */
+  /** Why the GPU is excluded, as text for users that follows "GPU 3 is out of use: ". */
   readonly reason: string;
   /** Cells that currently hold the GPU. */
   readonly cells: readonly { readonly kernel: string; readonly cell: number }[];

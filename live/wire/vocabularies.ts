@@ -90,6 +90,9 @@ const LINK: Shapes = {
   piece: '',
 };
 
+/** Validates the messages that the gateway sends to agents. */
 export const gatewayWords = new Vocabulary({ ...FROM_GATEWAY, ...LINK });
+/** Validates the messages that agents send to the gateway. */
 export const agentWords = new Vocabulary({ ...FROM_AGENT, ...LINK });
+/** Validates the messages that agents send to each other. */
 export const peerWords = new Vocabulary({ ...AMONG_PEERS, ...LINK });

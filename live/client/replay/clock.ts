@@ -1,4 +1,7 @@
-/** From `realMs` on (since the epoch), workload time ran `rate` times as fast as real time. */
+/**
+ * A change of the replay's speed: from the real time `realMs` (ms since the epoch) on, the
+ * workload's clock ran `rate` times as fast as real time.
+ */
 export interface RateChange {
   readonly realMs: number;
   /** workload time in ms at which the rate changed */
@@ -31,7 +34,7 @@ export class WorkloadClock {
     this.#speed = speed;
   }
 
-  /** how many times as fast as real time; 0 during a pause */
+  /** How many times as fast as real time the clock runs; 0 while paused or not yet started. */
   get rate(): number {
     return this.#isStarted && !this.#isPaused ? this.#speed : 0;
   }

@@ -1,10 +1,10 @@
-/** The results of a live run, from which its run folder is written. */
+/** The results of replaying a workload on a real cluster, and where to write them. */
 export interface LiveRun {
   /** directory to which the run's journal and reports are written */
   folder: string;
   /** whether to overwrite a finished run in the output directory */
   replace: boolean;
-  /** the exported journal, NDJSON */
+  /** the gateway's journal of scheduling events, as newline-delimited JSON */
   journal: string;
   /** name of the workload */
   name: string;
@@ -13,11 +13,11 @@ export interface LiveRun {
 }
 
 /**
- * Writes journal.ndjson and the reports of a live run, with the simulator's columns. Injected,
- * because the code that makes reports from a journal is in a layer above live and sim.
+ * Writes a live run's event journal and reports, in the same format as the simulator's. The
+ * function is injected, because the reporting code is in a higher layer that `live` may not import.
  */
 export type WriteRun = (run: LiveRun) => Promise<{
-  /** the row of summary.csv */
+  /** the run's summary metrics by column name, as written to summary.csv */
   summary: Readonly<Record<string, string | number>>;
   warnings: readonly string[];
 }>;

@@ -8,13 +8,16 @@ import type { WorkloadClock } from './clock.ts';
 import { merged, Usage } from './gpus-in-use.ts';
 import type { PlayedCell, PlayedSession, UserState } from './session-player.ts';
 
-/** Most session rows that are reported. */
+/** Maximum number of sessions whose timeline rows are reported to the gateway. */
 const MOST_ROWS = 200;
 /**
  * Charts span this multiple of the trace's duration, because a live run ends later than its trace.
  */
 const SPARE = 1.05;
-/** State letters by rising precedence: a time slice with several states shows the highest. */
+/**
+ * The letters that stand for session states in the timeline chart, by rising precedence. A time
+ * slice in which a session had several states shows the letter that comes last here.
+ */
 const ORDER = Object.values(LETTERS).join('');
 
 interface Row {
@@ -23,7 +26,7 @@ interface Row {
   gpus: number;
 }
 
-/** What the sessions of a workload have done so far, as the page shows it. */
+/** Tracks a replayed workload's cell counts, GPU use and session timelines for the dashboard. */
 export class Progress {
   readonly cells: CellCounts & { total: number };
   readonly sessions: { total: number; open: number };
@@ -91,7 +94,7 @@ export class Progress {
     return this.#usage.values();
   }
 
-  /** The current rows of the first MOST_ROWS sessions. */
+  /** The up-to-date timeline chart rows of the first MOST_ROWS sessions, with their session ids. */
   rows(): [id: string, row: SessionRow][] {
     const shown = [...this.#rows].slice(0, MOST_ROWS);
     const atMs = this.#now();
@@ -101,7 +104,7 @@ export class Progress {
     });
   }
 
-  /** The workload's time. Widens the charts if the run has outlasted them. */
+  /** Returns the workload's time in ms, and doubles the charts' time axis until that time fits. */
   #now(): number {
     const atMs = this.#clock.at();
     while (atMs > this.endMs) {

@@ -7,7 +7,7 @@ import type { WorkloadClock } from './clock.ts';
 import type { Progress } from './progress.ts';
 
 const EVERY_MS = 1_000;
-/** How long a gateway may be away, as after a restart, before its workload is given up. */
+/** How long progress reports may fail, as during a gateway restart, before the replay stops. */
 const AWAY_MS = 60_000;
 
 export interface ReporterOptions {
@@ -42,8 +42,8 @@ export class Reporter {
   }
 
   /**
-   * Claims the workload's name.
-   * @throws NbosError change-refused if one with this name is running
+   * Sends the first progress report, which registers the workload's name with the gateway.
+   * @throws NbosError change-refused if a workload with this name is already running
    */
   register(): Promise<PlayerOrders> {
     return this.#report({ isFirst: true });
@@ -57,7 +57,10 @@ export class Reporter {
     this.#running = this.#repeat();
   }
 
-  /** Sends the final report. If that fails, the gateway notices the player's end by itself. */
+  /**
+   * Stops the periodic reports and sends the replay's outcome. A failure to send is ignored,
+   * because the gateway detects by itself that the replay process has ended.
+   */
   async end(outcome: PlayerReport['outcome']): Promise<void> {
     this.#end.abort();
     await this.#running;

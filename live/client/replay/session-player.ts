@@ -8,7 +8,7 @@ import type { WorkloadClock } from './clock.ts';
 
 /** One cell of a trace to replay. Durations are in ms of trace time, not real time. */
 export interface PlayedCell {
-  /** number in its session, from 0 */
+  /** position of the cell within its session, counted from 0 */
   readonly index: number;
   /**
    * the user's think time before this cell, counted from the previous reply or the session's start
@@ -18,11 +18,12 @@ export interface PlayedCell {
   readonly gpus: number;
 }
 
+/** One user's notebook session from a trace: when it opens, and which cells it runs. */
 export interface PlayedSession {
   readonly id: string;
   readonly openAtMs: number;
   readonly cells: readonly PlayedCell[];
-  /** from the last reply until the session closes */
+  /** trace time from the reply to the session's last cell until the session closes */
   readonly closeAfterMs: number;
   /** the most GPUs that any cell of the session requests */
   readonly gpus: number;
@@ -38,9 +39,10 @@ export interface PlayedKernel {
 /** What the user of a session does: `away` before it is opened and after it is closed. */
 export type UserState = 'away' | 'thinking' | 'waiting' | 'running';
 
+/** The clock, kernel factory and callbacks that `playSession` needs to replay a session. */
 export interface Player {
   readonly clock: WorkloadClock;
-  /** Opens a session, with a kernel that subscribes to the session's GPUs. */
+  /** Creates a kernel for a replayed session, requesting the session's number of GPUs. */
   open(session: PlayedSession, listener: KernelListener): Promise<PlayedKernel>;
   /** aborts all sessions, on Ctrl-C, a stop request or the replay's time limit */
   readonly signal: AbortSignal;
