@@ -54,7 +54,10 @@ export interface ReplicaParts {
   room: Room;
   log: Logger;
   niced: boolean;
-  /** the kernel slept before this host restarted: start its process only when the gateway asks */
+  /**
+   * True if the kernel was hibernated before this host restarted. The kernel's process then starts
+   * only when the gateway asks for it.
+   */
   rests: boolean;
   /** folder for outputs that do not fit into memory */
   outputs: string;
@@ -90,18 +93,24 @@ export type OpenReplica = (
   fresh: FreshReplica | undefined,
 ) => Promise<Replica>;
 
+/** Settings and dependencies that `startAgent` needs to run one host. */
 export interface AgentOptions {
   /** id of this host */
   host: string;
   /** This host's data directory, DATA/hosts/ID, which holds its Raft logs, blobs and outputs. */
   folder: string;
-  /** Holds each process's directory and sockets. Must have mode 0700 and a short path. */
+  /**
+   * Parent directory of the kernel processes' socket directories. Must have mode 0700, and a path
+   * short enough for Unix sockets.
+   */
   runtimeDir: string;
   gateway: GatewayPlace;
   keys: KeyPair;
-  /** Other servers of the system in this process, if any. */
+  /**
+   * NotebookOS servers, such as the gateway or other agents, that run in this same Node process.
+   */
   nearby?: Nearby | undefined;
-  /** agents that may connect */
+  /** Decides by public key which other agents may connect to this one. */
   allowed: Gatekeeper;
   /** The kernels' workspace directory, if the gateway should compare it across hosts. */
   workspace?: string;
@@ -109,9 +118,9 @@ export interface AgentOptions {
   reach?: Reach | undefined;
   /** Receives the list of hosts: first the copy on disk, then each update from the gateway. */
   onHosts?: ((known: HostsKnown, from: 'memory' | 'gateway') => void) | undefined;
-  /** The gateway has refused this host. The agent keeps retrying. */
+  /** Called when the gateway refuses this host's connection. The agent keeps retrying. */
   onRefused?: ((why: string) => void) | undefined;
-  /** No gateway has been heard for `withoutGatewayMs`. */
+  /** Called on each heartbeat once no gateway has been heard from for `withoutGatewayMs`. */
   onAbandoned?: () => void;
   capacity: Capacity;
   /** Controls access to the GPUs of `capacity`. Undefined if access is not controlled. */
@@ -125,7 +134,10 @@ export interface AgentOptions {
   openReplica: OpenReplica;
   /** The store in which kernel state survives the loss of its hosts, if there is one. */
   store?: KernelStore | undefined;
-  /** The store's URL to report to the gateway, unless the gateway chose the store. */
+  /**
+   * URL of the store for kernel state, which the agent reports to the gateway. Left out if the
+   * gateway itself chose the store.
+   */
   storeUrl?: string;
   log: Logger;
   limits?: Partial<AgentLimits>;
@@ -141,7 +153,7 @@ export interface Agent {
    * `handOverMs`.
    */
   handOver(): Promise<void>;
-  /** Ends processes and links; logs and blobs stay. */
+  /** Ends the kernel processes and closes all connections. Raft logs and blobs stay on disk. */
   close(): Promise<void>;
   /** Closes links at once and leaves processes running, as if the agent had been killed. */
   leave(): Promise<void>;

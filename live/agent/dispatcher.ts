@@ -14,6 +14,7 @@ import { PortForwards } from './port-forwards.ts';
 import { asNbosError, type Replicas } from './replica/replicas.ts';
 import { seesMark } from './workspace-sight.ts';
 
+/** The parts of the agent to which the Dispatcher routes the gateway's messages. */
 export interface DispatcherDependencies {
   replicas: Replicas;
   processes: Processes;

@@ -7,7 +7,7 @@ import type { HostAddress } from '../wire/messages.ts';
 /** What an agent stores beside its logs, so that it can find its peers without a gateway. */
 export interface HostMemory {
   v: 1;
-  /** The agent's own endpoint, as its peers know it. */
+  /** The endpoint on which this agent listens for other agents. It is reused after a restart. */
   peer: string;
   hosts: readonly HostAddress[];
   /** Revoked public keys, if any. */

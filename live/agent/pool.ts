@@ -89,8 +89,8 @@ export class Processes {
   }
 
   /**
-   * Keeps a prewarmed process out of the periodic reminders while its replica starts, which may
-   * take long. A reminder would make the gateway end the process as unused.
+   * Reserves a prewarmed process while its replica starts, which may take long. Otherwise the agent
+   * would keep reporting the process as unassigned, and the gateway would end it.
    */
   keepFor<Result>(pooled: string, start: Promise<Result>): Promise<Result> {
     this.#promised.add(pooled);

@@ -5,7 +5,7 @@ import { FORWARD_STEP_MS, type PortAnswer, type PortStep } from '../wire/forward
 import type { PortBridge } from './kernel/runtime.ts';
 
 const PER_KERNEL = 32;
-/** How long a `read` waits for data. */
+/** How long a read from a forwarded port waits for data before it returns nothing. */
 const POLL_MS = 5_000;
 /** A forwarded connection is closed after this long without a request from its client. */
 const SILENT_MS = 60_000;

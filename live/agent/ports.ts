@@ -19,22 +19,23 @@ import type { PortBridge } from './kernel/runtime.ts';
 
 /** The interfaces between the parts of an agent. Parts depend on these, not on the classes. */
 
-/** Durable logs of all groups on this host. */
+/** Durable storage for the Raft logs of all kernels on this host. */
 export interface LogStore {
   kernels(): Promise<readonly string[]>;
   load(kernel: string): Promise<StoredGroup | undefined>;
   /** Writes a new group's identity and optional snapshot. Durable when it resolves. */
   create(kernel: string, group: StoredGroup): Promise<void>;
   /**
-   * Writes one Raft Ready atomically, and syncs if `mustSync`. Writes of several groups in one
-   * event loop iteration share a batch and a sync. After a failure the group must stop. A group
-   * must not overlap its own writes.
+   * Writes one batch of a kernel's Raft updates atomically, and syncs if `mustSync`. Writes of
+   * several kernels in one event loop iteration share a sync. After a failure the kernel's Raft
+   * group must stop. Writes for the same kernel must not overlap.
    */
   write(kernel: string, update: StoredUpdate): Promise<void>;
   remove(kernel: string): Promise<void>;
   close(): Promise<void>;
 }
 
+/** Everything that this host keeps on disk of one kernel's Raft group. */
 export interface StoredGroup {
   /** The group's GroupIdentity as JSON: own member id, addresses of members… */
   identity: string;
@@ -43,6 +44,7 @@ export interface StoredGroup {
   entries: readonly Entry[];
 }
 
+/** The changes to a kernel's stored Raft log that `LogStore.write` makes atomically. */
 export interface StoredUpdate {
   identity?: string;
   hardState?: HardState;
@@ -78,6 +80,7 @@ export interface Peers {
   hearsGateway(host: string): boolean;
 }
 
+/** Another agent's answer to log entries that were forwarded to it as the Raft leader. */
 export interface ForwardAnswer {
   ok: boolean;
   /** Reason for a refusal: 'not-leader', 'unknown-kernel', or a refusal of core/raft. */
@@ -97,7 +100,10 @@ export interface Blobs {
     hosts: readonly string[],
     quorum: number,
   ): Promise<void>;
-  /** Fetches what is missing here from any of `hosts`; verified. Rejects `blob-lost`. */
+  /**
+   * Fetches the blobs that this host lacks from any of `hosts`, and verifies their hashes. Rejects
+   * `blob-lost` if a blob cannot be found.
+   */
   ensure(kernel: string, blobs: readonly Blob[], hosts: readonly string[]): Promise<void>;
   /**
    * Deletes the kernel's files that are not in `keep` and were not used recently. `cellMs` is the
@@ -139,8 +145,8 @@ export interface Replica {
   resendOutputs(from: number): Promise<void>;
   outputsSeen(upTo: number): void;
   /**
-   * Starts the kernel's process if there is none. For a per-cell kernel, also takes back the right
-   * to save the kernel to the store.
+   * Starts the kernel's process if there is none. If the kernel gets a new process for each cell,
+   * this also takes back from other hosts the right to save the kernel to the store.
    */
   wake(): void;
   /**
@@ -148,7 +154,10 @@ export interface Replica {
    * rejects and keeps the process when its last changes cannot be logged and verified.
    */
   rest(force?: boolean): Promise<void>;
-  /** Commits and verifies all state of the executor's process, including GPU state. */
+  /**
+   * If this replica ran the latest cell, commits all of its process's variables to the log,
+   * including those on GPUs, and checks that another process can load them.
+   */
   flush(): Promise<StateReport>;
   /** The state for a fork of this kernel. Its blobs are on this host when this resolves. */
   fork(source: ForkSource): Promise<ForkedState>;

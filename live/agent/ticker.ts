@@ -5,13 +5,15 @@ export interface TickerDependencies {
   tick(): void;
   /** Reports how much later than planned a timer has fired, also if no tick follows. */
   onTimer(lateMs: number): void;
-  /** Whether even a dormant host must tick at this heartbeat. */
+  /** Whether periodic work is due, so that even a long-idle host must tick at this heartbeat. */
   isDue(): boolean;
   /** Whether any work on the host needs the next tick within `tickMs`. */
   isBusy(): boolean;
 }
 
-/** A host that nothing has woken for this long is dormant. */
+/**
+ * After this long without an event, an idle host counts as dormant and ticks only once a second.
+ */
 const DORMANT_AFTER_MS = 5_000;
 const DORMANT_TICK_MS = 1_000;
 

@@ -45,7 +45,7 @@ export class Vitals {
     this.#deps.log.warn({ ms: Math.round(lateMs) }, 'a slow turn of the loop');
   }
 
-  /** The vitals for a heartbeat. Empty if they were reported less than `POLL_MS` ago. */
+  /** The host's health metrics for a heartbeat. Empty if they were sent less than `POLL_MS` ago. */
   next(): { vitals?: HostVitals } {
     const now = performance.now();
     if (now - this.#polledAt < POLL_MS) return {};

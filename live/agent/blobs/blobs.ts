@@ -15,6 +15,7 @@ import { BlobOffers } from './offers.ts';
 import { BlobReceiver } from './receiver.ts';
 import { BlobSender, type Carry, CHUNK_BYTES, unreachable } from './sender.ts';
 
+/** The agent's limits, plus the settings that only blob transfers use. */
 export interface BlobLimits extends AgentLimits {
   /** Hosts on the same machine hard-link each other's files instead of sending them. */
   link: boolean;
@@ -36,12 +37,16 @@ interface Fetch {
   settle(outcome: 'stored' | 'elsewhere'): void;
 }
 
+/** The messages with which agents offer, request and transfer blobs. */
 export type BlobMessage = Extract<
   PeerMessage,
   { t: 'offer-blobs' | 'wanted-blobs' | 'blob' | 'blob-ack' | 'blob-stored' | 'want-blob' }
 >;
 
-/** Stores this host's blobs, replicates them to peers, and fetches missing ones. */
+/**
+ * Stores this host's blobs (files of kernel state, named by their hash), replicates them to other
+ * hosts, and fetches missing ones.
+ */
 export class PeerBlobs implements Blobs {
   readonly #host: string;
   readonly #files: BlobFiles;
@@ -262,7 +267,10 @@ export class PeerBlobs implements Blobs {
     return open.length > 0 ? unreachable(host, 'this agent ends') : undefined;
   }
 
-  /** The hashes that the host lacks. A single small blob for another machine is assumed missing. */
+  /**
+   * Returns the hashes of the `files` that `host` lacks. A single small blob for another machine is
+   * assumed to be missing there, which saves a round trip.
+   */
   async #missingThere(
     host: string,
     kernel: string,
@@ -406,7 +414,7 @@ export class PeerBlobs implements Blobs {
   }
 }
 
-/** The distinct blobs that are stored in files. */
+/** The blobs that are stored as files instead of inline in the log, without duplicates. */
 function filesOf(blobs: readonly Blob[]): { hash: string; bytes: number }[] {
   const found = new Map<string, number>();
   for (const { hash, bytes, inline } of blobs)

@@ -77,7 +77,7 @@ export class BlobFiles {
     return join(this.#root, kernel, hash);
   }
 
-  /** Whether both names are safe to use in a path. */
+  /** Whether the kernel id and the blob hash are safe to use in a file path. */
   static fits(kernel: string, hash: string): boolean {
     return KERNEL.test(kernel) && HASH.test(hash);
   }

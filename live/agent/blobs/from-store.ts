@@ -1,7 +1,7 @@
 import type { Logger } from 'pino';
 import { type BlobFiles, diskError } from './files.ts';
 
-/** The store, as the source of blobs that no host has any more. */
+/** Read access to the external store, from which a blob is fetched if no host has it any more. */
 export interface BlobSource {
   readonly name: string;
   /** Streams and verifies a blob. False if it is missing; rejects if it cannot be read. */
@@ -32,7 +32,10 @@ export async function restored(
   }
 }
 
-/** Like `restored`, but rejects with the error of the store or disk. */
+/**
+ * Downloads a blob from the store to this host. Returns false if the store lacks the blob, and
+ * rejects if the store or the disk fails.
+ */
 export async function fetchBlob(
   files: BlobFiles,
   store: BlobSource,

@@ -15,7 +15,7 @@ interface Arrival {
   kernel: string;
   hash: string;
   total: number;
-  /** offset of the next chunk */
+  /** Byte offset within the blob at which the next chunk must start. */
   next: number;
   waiting: number;
   failed: boolean;

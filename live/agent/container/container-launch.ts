@@ -19,13 +19,14 @@ import { entriesAt } from './path-probe.ts';
  */
 const USER = 'kernel';
 
+/** The host and image settings from which `launchInside` builds a container's environment. */
 export interface InsideOptions {
   workspace: string;
   /** Whether the workspace is a local directory that the agent can inspect. */
   isHere: boolean;
   /** PATH of the image */
   searched: string;
-  /** The agent's environment. `named` lists the variables that the operator passes to kernels. */
+  /** The agent's own environment variables, some of which are passed on to the container. */
   outer: NodeJS.ProcessEnv;
   named: readonly string[];
 }

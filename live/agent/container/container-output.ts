@@ -5,8 +5,9 @@ import type { Log } from '../kernel/place.ts';
 import { GREETING, PIECE_HEAD_BYTES } from './container-exit.ts';
 import type { Engine } from './engine.ts';
 
+/** Rate limits on copying a container's stdout and stderr to the agent's log. */
 export interface OutputLimits {
-  /** Most lines logged per container and window. Further lines are only counted. */
+  /** Most lines of a container's output logged per `windowMs`. Further lines are only counted. */
   readonly lines: number;
   /** Most bytes of a container's output read per `windowMs`. Further output is skipped. */
   readonly bytes: number;
@@ -117,7 +118,7 @@ export class ContainerOutput {
     this.#bytes = 0;
   }
 
-  /** Logs how many lines were dropped, at the end of a window or of the container. */
+  /** Logs how many output lines were dropped, when a rate limit period or the container ends. */
   #tellRest(): void {
     const lines = this.#lines - this.#limits.lines;
     const isFull = this.#bytes > this.#limits.bytes;

@@ -16,6 +16,7 @@ import { type StateShare, takeBack } from './state-share.ts';
 
 const RETRY_MS = 500;
 
+/** A started container and the dependencies that ContainerProcess needs to control it. */
 export interface ContainerParts {
   engine: Engine;
   id: string;
@@ -33,7 +34,7 @@ export interface ContainerParts {
 /** A container that runs one kernel; see StartedProcess for the contract. */
 export class ContainerProcess implements StartedProcess {
   readonly pid: number;
-  /** The container's init adopts the kernel's orphans. */
+  /** Orphaned child processes of the kernel are adopted by pid 1, the container's init process. */
   readonly anchor = { reaper: 1 };
   readonly #parts: ContainerParts;
   readonly #container: Docker.Container;
@@ -50,7 +51,9 @@ export class ContainerProcess implements StartedProcess {
   #isPaused = false;
   /** Pending until the container is paused or running as requested. */
   #settling: Promise<void> | undefined;
-  /** Counts pause and resume requests. */
+  /**
+   * Counts pause and resume requests, so that `#poll` can discard a state read before the latest.
+   */
   #holds = 0;
   #attending = false;
   /** The container's first process has ended. */
@@ -170,7 +173,10 @@ export class ContainerProcess implements StartedProcess {
     return this.#parts.share.give(name, text);
   }
 
-  /** No cache: a directory that one container writes is not safe for others to read. */
+  /**
+   * Returns '', so that containers share no cache of the compiled Python helper: code that one
+   * container has written is not safe for others to run.
+   */
   async cache(): Promise<string> {
     return '';
   }
@@ -269,7 +275,7 @@ export class ContainerProcess implements StartedProcess {
     }
   }
 
-  /** Whether the container's first process is visibly alive. */
+  /** Whether the container's first process is alive. False if the agent cannot see that process. */
   async #lives(): Promise<boolean> {
     const before = await this.#startedAt;
     return before !== '' && (await startTime(this.pid)) === before;

@@ -19,17 +19,18 @@ export interface ContainerSettings {
   image: string;
   system: string;
   host: string;
-  /** uid:gid */
+  /** The user and group that the container's processes run as, in the form uid:gid. */
   user: string;
-  /** supplementary gids */
+  /** Supplementary group ids of the container's processes. */
   groups?: readonly number[];
   network: string;
   limits: ContainerLimits;
-  /** whether the engine has seccomp */
+  /** Whether the container engine supports seccomp filters for system calls. */
   seccomp: boolean;
   gpus: GpuCreation;
 }
 
+/** The settings that are specific to one container: its name, command and mounts. */
 export interface ContainerRequest {
   name: string;
   kind: ContainerKind;
@@ -96,7 +97,7 @@ function hostConfigOf(settings: ContainerSettings, request: ContainerRequest): H
     NetworkMode: network,
     ...(settings.groups && { GroupAdd: settings.groups.map(String) }),
     Mounts: mounts as NonNullable<HostConfig['Mounts']>,
-    // `exec`, because code that is compiled at run time is loaded from here.
+    // Mount the home directory with `exec`: libraries compile code at run time and load it there.
     Tmpfs: { [HOME]: `rw,exec,nosuid,nodev,mode=1777${size}` },
     ReadonlyRootfs: true,
     CapDrop: ['ALL'],

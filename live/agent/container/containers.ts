@@ -43,8 +43,12 @@ const REMOVED_AT_ONCE = 4;
 /** How long after a timed-out request the engine may still create the container. */
 const LATE_MS = 60_000;
 
+/** A host's settings for running kernels in containers; the input of `containerFactory`. */
 export interface ContainerHost extends SharedWorkspace {
-  /** unix:///PATH or tcp://HOST:PORT; '' for DOCKER_HOST, else the usual socket */
+  /**
+   * Address of the container engine: unix:///PATH or tcp://HOST:PORT. '' means DOCKER_HOST, or the
+   * default Docker socket if that is unset.
+   */
   engine: string;
   image: string;
   /** id of this host, a label of its containers */
@@ -58,12 +62,12 @@ export interface ContainerHost extends SharedWorkspace {
   limits: ContainerLimits;
   /** Overrides of the default kernel and engine limits. */
   waits?: Partial<KernelLimits & EngineLimits>;
-  /** most bytes of state of a kernel, 0 for no limit */
+  /** Largest total size of one kernel's saved variables, in bytes. 0 means no limit. */
   quotaBytes: number;
   gpus: GpuAccess | undefined;
   /**
-   * The host's data directory. State is exchanged through it, because it is on the same file system
-   * as the blobs. Defaults to the directory of the sockets.
+   * The host's data directory. Containers exchange saved variables with the agent below it, so that
+   * the files can be hard-linked to the host's blobs. Defaults to the directory of the sockets.
    */
   data?: string;
   log: Log;

@@ -13,9 +13,10 @@ export function placeOfDataset({ name }: Dataset): string {
 }
 
 /**
- * Rejects `kernel-failed` for a data set that users could redirect, that overlaps a `hidden`
- * folder, or whose file system does not answer within `ms`. A missing data set is left to the
- * engine to refuse, since the engine may see other files than its agent.
+ * Builds the bind mounts for a kernel's data sets. Rejects `kernel-failed` if users could redirect
+ * a data set's path with a symlink, if it overlaps a `hidden` folder, or if its file system does
+ * not answer within `ms`. A missing data set is left to the container engine to refuse, since the
+ * engine may see other files than the agent.
  */
 export async function datasetMountsOf(
   datasets: readonly Dataset[],

@@ -5,7 +5,10 @@ import { DEFAULT_IMAGE } from './names.ts';
  * those are a share of the machine.
  */
 export interface DockerSettings {
-  /** unix:// or tcp:// address; '' for DOCKER_HOST, else the usual socket */
+  /**
+   * Address of the container engine (unix:// or tcp://). '' means DOCKER_HOST, or the default
+   * Docker socket if that is unset.
+   */
   engine: string;
   image: string;
   network: string;

@@ -18,4 +18,5 @@ export const LABELS = {
   directory: 'org.notebookos.directory',
 } as const;
 
+/** What a container is started for: a user's kernel, a prewarmed process, or a check. */
 export type ContainerKind = 'kernel' | 'pooled' | 'probe';

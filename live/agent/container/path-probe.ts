@@ -34,7 +34,8 @@ const KINDS: Readonly<Record<number, Entry['kind']>> = {
 const running = new Map<string, Promise<string>>();
 
 /**
- * The entries of those paths that exist and can be reached, in order.
+ * Returns the type, owner and mode of each path, in order, omitting paths that are missing or
+ * inaccessible.
  * @throws NbosError kernel-failed if there is no answer within `ms`
  */
 export async function entriesAt(paths: readonly string[], ms: number): Promise<Entry[]> {

@@ -25,7 +25,7 @@ export class StateShare {
   readonly spool: string;
   readonly shown: string;
   readonly #user: Owner;
-  /** the path by which the kernel's process reaches `home` */
+  /** Path of the state exchange directory (`home`) as the kernel's process sees it. */
   readonly #inside: string;
   #tidiedAt = Number.NEGATIVE_INFINITY;
 
@@ -62,7 +62,10 @@ export class StateShare {
     return { path, inside: this.#pathInside(path) };
   }
 
-  /** The StateFolders of a kernel whose blobs are in the host directory `blobs`. */
+  /**
+   * Returns the directories through which the kernel's process and the agent exchange saved
+   * variables. `blobs` is the kernel's blob directory on the host.
+   */
   folders(blobs: string): StateFolders {
     const { home, spool, shown } = this;
     return {
@@ -80,7 +83,10 @@ export class StateShare {
     };
   }
 
-  /** Mounts each directory separately, because a container cannot replace a mount point. */
+  /**
+   * Bind mounts for the spool and blob directories. Each is mounted separately, so that the
+   * container cannot replace either directory with a symlink.
+   */
   mounts(): ContainerRequest['mounts'] {
     return [this.spool, this.shown].map((path) => ({
       Type: 'bind',

@@ -15,7 +15,7 @@ export interface SharedWorkspace {
   workspace: string;
   /** '' when `workspace` is a folder of this machine; else nfs:HOST:/PATH or volume:NAME */
   workspaceMount: string;
-  /** id of this system, a label of its containers */
+  /** Id of this NotebookOS installation. Its containers carry the id as a label. */
   system: string;
   /** Directories that kernels must not see, even inside the workspace. */
   hidden?: readonly string[];

@@ -47,7 +47,7 @@ export interface GpuAccess {
   end(container: GpuUser, devices: readonly number[]): Promise<void>;
   /** The devices that each container is using now, in the order of `containers`. */
   usedBy(containers: readonly GpuUser[]): Promise<readonly (readonly number[])[]>;
-  /** Used memory of each device in MB, or undefined where unknown. */
+  /** Used memory of each GPU in MB, or undefined where unknown. */
   usedMb?(): Promise<readonly (number | undefined)[]>;
   /** Free memory of each device in MB. The driver reserves some that is neither used nor free. */
   freeMb?(): Promise<readonly (number | undefined)[]>;
@@ -56,9 +56,9 @@ export interface GpuAccess {
   /** Utilization of each device in percent, or undefined where unknown. */
   busy?(): Promise<readonly (number | undefined)[]>;
   /**
-   * Checks the health of each device; 'nothing' means healthy. A process outside `ours` is a
-   * finding if it holds at least `foreignMb` of memory. Rejects `gpu-unusable` if no device can be
-   * checked.
+   * Checks the health of each GPU; 'nothing' means healthy. A process that belongs to none of the
+   * kernels in `ours` counts as a problem if it holds at least `foreignMb` of GPU memory. Rejects
+   * `gpu-unusable` if no GPU can be checked.
    */
   check?(
     ours: readonly GpuUser[],

@@ -39,8 +39,9 @@ export function loadPrograms(pins: string, nodes: readonly DeviceNode[]): string
 }
 
 /**
- * Attaches the programs of these devices to a cgroup, or detaches them. The engine's own program
- * stays: Linux opens a device only if all programs agree. Calls for one cgroup must not overlap.
+ * Denies a cgroup these devices by attaching their eBPF deny programs, or allows them by detaching
+ * the programs. The container engine's own program stays: Linux opens a device only if all programs
+ * agree. Calls for one cgroup must not overlap.
  */
 export async function changePrograms(
   pins: string,

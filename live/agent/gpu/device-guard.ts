@@ -20,12 +20,15 @@ export interface DeviceClaim {
 
 /** One kernel's view of the host's GPUs. Methods without a comment are described in HostGpus. */
 export interface KernelDevices {
-  /** Host memory for copies of one GPU's state. */
+  /** Most host memory, in MB per GPU, for copies of GPU variables that are waiting to be saved. */
   readonly copyMb: number;
   take(cell: number, allocated: readonly number[], asked: Asked): Taken;
   /** After `take` returned `busy`: whether other processes are freeing the GPUs for the cell. */
   awaitsOthers(): boolean;
-  /** The parking, restoring and restarting that the cell's lease needed, if any. */
+  /**
+   * What was done to give the cell its GPUs: how many other processes were parked (moved to host
+   * memory) or restarted, and whether its own was restored or rebuilt. Undefined if nothing was.
+   */
   work(): GpuWork | undefined;
   shown(devices: readonly number[]): ShownDevices;
   /**
@@ -33,7 +36,10 @@ export interface KernelDevices {
    * Empty if the process stays on the GPUs that it had.
    */
   pairs(devices: readonly number[]): string[][];
-  /** Whether the parked process fits on these devices. A restore without enough memory is fatal. */
+  /**
+   * Whether these GPUs have enough free memory to restore the process's GPU state from host memory.
+   * A restore without enough memory destroys the process.
+   */
   fits(devices: readonly number[]): Promise<boolean>;
   release(cell: number): void;
   roomToSuspendMb(cell: number): number | undefined;
@@ -68,23 +74,29 @@ export interface KernelDevices {
   restored(devices: readonly number[]): void;
   /**
    * Reports a failed CUDA checkpoint. After failures in `parkingFailures` kernels in a row, this
-   * host stops parking processes for `parkingOffMs`.
+   * host stops parking (moving GPU state to host memory) for `parkingOffMs`.
    */
   checkpointFailed(): void;
-  /** For a process without CUDA: frees its GPUs if a poll has found no child process on them. */
+  /**
+   * Marks the kernel's GPUs as free if the last poll found none of its processes using them. For
+   * kernels in which only child processes have used CUDA.
+   */
   vacate(): void;
   /** Asks the driver now, and marks the kernel's GPUs as free if its processes use none of them. */
   vacateNow(): Promise<void>;
-  /** The process is ending. Its GPUs can be leased at once, but opened only after `ended`. */
+  /**
+   * Call when the kernel's process is ending. Other cells can lease its GPUs at once, but get
+   * access to them only after the promise `ended` settles.
+   */
   unbind(ended?: Promise<unknown>): void;
   /**
    * Call on each tick with the pid of the kernel's process, or 0 if there is none. Returns, once,
    * any demand that the process release GPUs that it uses without a lease.
    */
   watch(pid: number, now: number): DeviceClaim | undefined;
-  /** How long all of the kernel's unshared devices have been idle. */
+  /** How long all GPUs that the kernel has leased exclusively have been at 0 % utilization. */
   idleMs?(): number;
-  /** Memory of the running cell's unshared devices at the last poll. */
+  /** Used and total memory of the GPUs that the running cell has to itself, at the last poll. */
   memory?(): { usedMb: number; totalMb: number } | undefined;
   /** Drops the kernel's leases and other GPU records when its replica leaves this host. */
   forget(ended?: Promise<unknown>): void;
@@ -109,7 +121,10 @@ export class DeviceGuard {
   readonly #moves: boolean;
   readonly #freed: FreedMemory;
   readonly #accesses = new Set<{ kernel: string; ids: readonly number[] }>();
-  /** Counts parkings and restores, so that a poll that overlapped one is discarded as stale. */
+  /**
+   * Counts moves of GPU state to and from host memory. A poll of GPU use during which the count
+   * changed is discarded as stale.
+   */
   #changes = 0;
   /**
    * Leases that ended during the current poll of GPU use. The poll may still show these GPUs in
@@ -123,7 +138,7 @@ export class DeviceGuard {
   readonly #log: Logger;
   readonly #claims = new Map<string, DeviceClaim>();
   readonly #pids = new Map<string, number>();
-  /** Resolves when all devices have been denied to the kernel's process. */
+  /** By kernel id: resolves once the kernel's new process has been denied access to all GPUs. */
   readonly #denied = new Map<string, Promise<void> | undefined>();
   /** performance.now() since which each kernel's devices have been idle. */
   readonly #idleSince = new Map<string, number>();
@@ -171,9 +186,10 @@ export class DeviceGuard {
       this.#freed.expectExit(gpus.possiblyUsedBy(kernel), ended);
       gpus.unbind(kernel);
       this.#claims.delete(kernel);
-      // The old process loses its devices now, because the lease may outlive it.
+      // Revoke the old process's GPU access now, because the cell's lease may outlive the process.
       this.#deny(kernel, gpus.leasedTo(kernel));
-      // A poll that is under way describes the old process, and must not count against the next.
+      // Forget the pid, so that a poll in progress does not blame the kernel's next process for the
+      // old process's GPU use.
       this.#pids.delete(kernel);
       this.#unused.delete(kernel);
       this.#measuredMb.delete(kernel);

@@ -3,10 +3,10 @@ import { NbosError } from '../../../core/errors.ts';
 import { type DeviceNode, deviceNode, deviceNodes } from './device-node.ts';
 import { detectNvidiaGpus, NVIDIA_PLACES, type NvidiaPlaces } from './nvidia.ts';
 
-/** One GPU of a host; its number is its place in the inventory. */
+/** One GPU of a host. Its device id is its index in `GpuInventory.gpus`. */
 export interface Gpu {
   readonly name: string;
-  /** The driver's index, or 0 for a simulated GPU. */
+  /** The GPU's index as nvidia-smi reports it, or 0 for a simulated GPU. */
   readonly index: number;
   /** NVIDIA UUID, or '' for a simulated GPU. */
   readonly uuid: string;
@@ -16,6 +16,7 @@ export interface Gpu {
   readonly node: DeviceNode | undefined;
 }
 
+/** The GPUs that a host offers to kernels, as found by `findGpus`. `pretend` GPUs are simulated. */
 export interface GpuInventory {
   readonly kind: 'nvidia' | 'pretend' | 'none';
   readonly gpus: readonly Gpu[];
@@ -23,6 +24,7 @@ export interface GpuInventory {
   readonly leftOut?: readonly string[];
 }
 
+/** The operator's choice of GPUs for a host. */
 export interface GpuWishes {
   /** --gpu-device: character devices that stand in for GPUs, NVIDIA UUIDs, or `nvidia` for all. */
   readonly devices: readonly string[];

@@ -66,7 +66,8 @@ export class FreedMemory {
       let excess = isAlone(id) ? await excessMb() : 0;
       for (; excess > gpuContextMb / 2 && performance.now() < until; excess = await excessMb())
         await sleep(POLL_MS);
-      // Memory that is still in use belongs to a foreign process, which the health checks handle.
+      // Do not wait for this GPU again. Any memory still in use belongs to a process outside
+      // NotebookOS, which the GPU health checks report.
       if (this.#leaving.get(id) === leaving) this.#leaving.delete(id);
       if (excess > gpuContextMb / 2)
         throw new NbosError(

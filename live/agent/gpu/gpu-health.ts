@@ -11,11 +11,13 @@ export interface HealthLimits {
 
 /** Results of the recent health checks of one GPU. */
 interface Judgement {
-  /** The latest finding, or undefined if the GPU was healthy. */
+  /**
+   * The problem that the latest health check found with the GPU, or undefined if there was none.
+   */
   latest: GpuFinding | undefined;
-  /** Consecutive checks that agree with `latest`. */
+  /** Number of consecutive health checks with the same result as the latest one. */
   polls: number;
-  /** The finding reported to the gateway. */
+  /** The GPU's problem as reported to the gateway, or undefined while the GPU counts as healthy. */
   told: GpuFinding | undefined;
 }
 
@@ -92,7 +94,7 @@ export class GpuHealth {
     judgement.polls = latest?.cause === finding?.cause ? polls + 1 : 1;
     judgement.latest = finding;
     if (finding?.cause === told?.cause) {
-      // Update the reason, which may name a different program by now.
+      // The problem is already reported. Refresh its text, which may name another process by now.
       judgement.told = finding;
       return;
     }

@@ -138,8 +138,8 @@ export class HostGpuAccess implements GpuAccess {
 
   async started(container: GpuUser): Promise<void> {
     this.#forgetGone();
-    // A pid missing from /proc means that the process has ended or is in another pid namespace.
-    // Unless cgroup changes are known to work here, leave that case to the first lease.
+    // Deny the new container all GPUs. If its pid is missing from /proc (ended, or in another pid
+    // namespace) and no cgroup change has worked yet, skip this: the first lease checks again.
     if (this.#isSeen(container) || this.#proven) await this.#change(container, 'deny', this.#nodes);
   }
 

@@ -40,7 +40,7 @@ export interface Asked {
   readonly vramMb: number;
 }
 
-/** The host's GPU memory sizes and parking settings. */
+/** The host's GPU memory sizes, and its settings for parking (moving GPU state to host memory). */
 export interface GpuMemory {
   /** Total memory of each GPU in MB. 0 if unknown, which turns off memory checks for that GPU. */
   readonly memoryMb: readonly number[];
@@ -48,7 +48,7 @@ export interface GpuMemory {
   readonly contextMb: number;
   /** MB of host memory that may hold the GPU state of parked processes. Absent disables parking. */
   readonly parkedMb?: number;
-  /** a parked process can be restored on other GPUs of the host */
+  /** Whether GPU state that was moved to host memory may be restored on different GPUs. */
   readonly moves?: boolean;
 }
 
@@ -74,7 +74,10 @@ export class HostGpus {
   readonly #had = new Map<string, { all: Set<number>; latest: readonly number[] }>();
   /** by kernel: a pending request to free its GPUs, and the kernel that made the request */
   readonly #wanted = new Map<string, { way: WayOut; by: string }>();
-  /** by kernel: the parkings, restarts and restores done so that its next cell can start */
+  /**
+   * By kernel id: how many other processes were moved off their GPUs for the kernel's next cell,
+   * and whether the kernel's own process was restored or rebuilt.
+   */
   readonly #work = new Map<string, GpuWork>();
   #leaseCount = 0;
   #dead: readonly number[] = [];
@@ -86,8 +89,9 @@ export class HostGpus {
   }
 
   /**
-   * Stops leasing `dead` devices. An `unwelcome` device is leased only as a last resort, because
-   * the scheduler keeps counting on it until the gateway has excluded it.
+   * Sets the unhealthy GPUs. `dead` GPUs are no longer leased. `unwelcome` GPUs have a lesser
+   * problem, and are still leased as a last resort, because the scheduler keeps assigning cells to
+   * them until the gateway has excluded them.
    */
   avoid(dead: readonly number[], unwelcome: readonly number[]): void {
     this.#dead = dead;
@@ -147,8 +151,8 @@ export class HostGpus {
     const own = keeper.cards.slice(0, keeper.visible).slice(0, allocated.length);
     const needed = keeper.isParked ? keeper.cards : own;
     if (own.length === allocated.length && needed.every((id) => allowed.includes(id))) return own;
-    // An allocated GPU may be busy only briefly: a neighbour's cell has ended and the agent has not
-    // heard yet, or the neighbour runs a short cell without a GPU.
+    // Whether a GPU that the scheduler assigned is probably busy only briefly: the other kernel's
+    // cell has ended and this agent has not heard yet, or that kernel runs a cell without a GPU.
     const isLate = (id: number): boolean =>
       allocated.includes(id) &&
       [...this.#leasing(id), ...this.#residents(id)].some(
@@ -205,8 +209,8 @@ export class HostGpus {
   }
 
   /**
-   * Other kernels whose processes occupy this device without a lease, and must leave it. None must
-   * leave if the request is for a share that fits beside them.
+   * The other kernels that must free this GPU, because they keep memory on it without a lease.
+   * Empty if the cell asks for a fraction of the GPU that fits beside their memory.
    */
   #inTheWay(id: number, kernel: string, asked: Asked): string[] {
     if (asked.shared && this.#hasRoom(id, kernel, asked)) return [];
@@ -314,7 +318,10 @@ export class HostGpus {
     return this.#wanted.delete(kernel);
   }
 
-  /** Returns and resets the tally of parkings, restarts and restores done for the kernel's cell. */
+  /**
+   * Returns and resets the tally of process moves and restarts that were needed to give the
+   * kernel's cell its GPUs.
+   */
   workFor(kernel: string): GpuWork {
     const work = this.#work.get(kernel) ?? NO_WORK;
     this.#work.delete(kernel);
@@ -365,8 +372,8 @@ export class HostGpus {
     this.release(kernel, cell);
     this.#suspended.set(kernel, lease);
     if (usedMb === undefined) return lease.devices;
-    // Record the GPUs as merely observed: CUDA may have started only in a child process of the
-    // cell. The Python helper reports on the main process after the cell.
+    // Tie the kernel to its GPUs without assuming that its main process uses them: CUDA may have
+    // started only in a child. The Python helper reports on the main process after the cell.
     this.bind(kernel, lease.devices, true);
     this.describe(kernel, { usedMb, canPark: true });
     const keeper = this.#keepers.get(kernel)!;
@@ -470,7 +477,8 @@ export class HostGpus {
 
   /** Marks a kernel's GPUs as free after the child processes that used them have left. */
   vacated(kernel: string): void {
-    // Keep a parked process: it only seems to have left, because the driver does not list it.
+    // Keep the record of a process whose GPU state is in host memory. The driver does not list such
+    // a process, but it will need its GPUs again.
     if (this.#keepers.get(kernel)?.isParked) return;
     this.#keepers.delete(kernel);
     this.#wanted.delete(kernel);
@@ -480,7 +488,8 @@ export class HostGpus {
   unbind(kernel: string): void {
     this.#keepers.delete(kernel);
     this.#had.delete(kernel);
-    // The lease belongs to the cell, so the next process may use its devices.
+    // A running lease outlives the process, so record its GPUs as allowed for the kernel's next
+    // one.
     this.#remember(kernel, this.leasedTo(kernel));
     if (this.#gaveWay(kernel, 'restarts')) this.#note(kernel, { process: 'rebuilt' });
   }
@@ -495,9 +504,9 @@ export class HostGpus {
   }
 
   /**
-   * Records that the kernel's process was seen using these devices, and binds it. Returns the
-   * devices that it must not use: those `never` leased to it, and those `taken` by another kernel
-   * since.
+   * Records that the kernel's process was seen using these GPUs, so that they count as occupied by
+   * it. Returns the GPUs that it must not use: those `never` leased to it, and those `taken` by
+   * another kernel since.
    */
   seen(kernel: string, used: readonly number[]): { never: number[]; taken: number[] } {
     const had = this.#had.get(kernel);
@@ -522,7 +531,10 @@ export class HostGpus {
     return { never, taken: fair.filter(lost) };
   }
 
-  /** The state of the kernel's process on its GPUs; undefined until CUDA has started in it. */
+  /**
+   * Which GPUs the kernel's process keeps memory on, how much, and whether it can free them.
+   * Undefined until CUDA has started in the process.
+   */
   keptBy(kernel: string): KeptGpus | undefined {
     const keeper = this.#keepers.get(kernel);
     if (keeper === undefined) return undefined;

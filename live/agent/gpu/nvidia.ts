@@ -18,7 +18,7 @@ export interface NvidiaGpu {
 /** How to query the driver. Tests substitute their own program and paths. */
 export interface NvidiaPlaces {
   readonly program: string;
-  /** Timeout of one query. A failed GPU can block the driver for a long time. */
+  /** Timeout of one nvidia-smi query. A failed GPU can block the driver for a long time. */
   readonly limitMs: number;
   /** The driver's directory with one subdirectory per GPU. */
   readonly cards: string;
@@ -81,7 +81,7 @@ async function gpuOf(places: NvidiaPlaces, line: string): Promise<NvidiaGpu> {
   return { index: Number(index), uuid, memoryMb: Number(memory) || 0, name: name.join(', '), path };
 }
 
-/** UUIDs of GPUs in MIG mode: a process could use one instance, but not the GPU. */
+/** UUIDs of the GPUs in Multi-Instance GPU (MIG) mode, which a process cannot use as a whole. */
 async function dividedGpus(places: NvidiaPlaces): Promise<string[]> {
   const answer = await askNvidia(places, '--query-gpu=uuid,mig.mode.current').catch((error) => {
     // Drivers before version 450 have no Multi-Instance GPU (MIG) mode, and reject this field.

@@ -27,9 +27,9 @@ const OF_ROOT = /^(XDG_|TMPDIR$|IPYTHONDIR$|JUPYTER_DATA_DIR$|MPLCONFIGDIR$|DISP
 const [SOCKETS, STATE] = ['/proc/self/fd/3', '/proc/self/fd/4'];
 
 /**
- * The KernelPlace of an agent that runs as root. Each kernel is a process of the account in its
- * grant, or of root if the site has no accounts. State is exchanged through the host directory
- * `data`.
+ * Starts kernels for an agent that runs as root. Each kernel runs as the Unix account that the
+ * gateway names for it, or as root if the site has no accounts. Saved variables are exchanged
+ * through the host directory `data`.
  */
 export function accountPlace(host: LaunchHost, data: string): KernelPlace {
   const plain = localPlace(host);
@@ -142,7 +142,10 @@ function commandOf({ uid, gid, groups }: Account, { argv, env, cwd, reached }: P
   };
 }
 
-/** @throws NbosError kernel-failed */
+/**
+ * Returns the path of the `setpriv` program.
+ * @throws NbosError kernel-failed
+ */
 export function findSetpriv(): string {
   const path = SETPRIV.find(existsSync);
   if (path !== undefined) return path;

@@ -3,7 +3,7 @@ import { Periodic } from '../../async/periodic.ts';
 import type { Grant, GrantWish } from '../../grants/grant.ts';
 import type { AgentNotice, GatewayNotice } from '../../wire/messages.ts';
 
-/** Retry interval, because a link may lose the request or its answer. */
+/** Interval of repeating unanswered requests to the gateway, since the link may lose messages. */
 const AGAIN_MS = 1_000;
 
 interface Question {
@@ -21,7 +21,10 @@ interface Question {
 export class AskedGrants {
   readonly #tell: (notice: AgentNotice) => void;
   readonly #open = new Map<number, Question>();
-  /** Whether the gateway supports grants. Undefined until its first message. */
+  /**
+   * Whether the gateway answers requests for a process's account, environment and secrets.
+   * Undefined until the gateway's first message.
+   */
   #isGiven: boolean | undefined;
   /**
    * Last request id. Starts at the current time, so that answers meant for an earlier agent match
@@ -36,9 +39,10 @@ export class AskedGrants {
   }
 
   /**
-   * Requests a grant. After a refusal a kernel keeps asking, since its account or environment may
-   * return, and the gateway informs its user. For a prewarmed or temporary process, a refusal
-   * rejects `kernel-failed`. Rejects `kernel-died` once `stop` is aborted.
+   * Asks the gateway for a process's account, environment and secrets. A refused request for a
+   * kernel is repeated, since a missing account or environment may return; the gateway informs the
+   * user. For a prewarmed or temporary process, a refusal rejects `kernel-failed`. Rejects
+   * `kernel-died` once `stop` is aborted.
    */
   of(wish: GrantWish, stop: AbortSignal, isTemporary = false): Promise<Grant> {
     return new Promise((resolve, reject) => {
@@ -68,7 +72,8 @@ export class AskedGrants {
   }
 
   /**
-   * Records whether the gateway supports grants (release 0.1 does not), and retries open requests.
+   * Records whether the gateway answers requests for accounts, environments and secrets (release
+   * 0.1 does not), and repeats the unanswered requests.
    */
   greeted(isGiven: boolean): void {
     this.#isGiven = isGiven;

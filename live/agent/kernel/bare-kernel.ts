@@ -28,7 +28,7 @@ export interface BareOptions extends Launch {
   directory: string;
   niced: boolean;
   pooled: boolean;
-  /** True for Python kernels, which get the helper. */
+  /** True for Python kernels, into which the agent injects the helper code that saves variables. */
   python: boolean;
   limits: KernelLimits;
   log: Log;
@@ -40,7 +40,10 @@ export interface Parent {
   readonly session: string;
 }
 
-/** Receives a BareKernel's events: first the pool, then the runtime of a user's kernel. */
+/**
+ * Receiver of a kernel process's messages and exit. For a prewarmed process this is the pool, until
+ * the runtime of a user's kernel takes the process over.
+ */
 export interface KernelOwner {
   message(channel: KernelChannel, message: JupyterMessage, parent: Parent): void;
   /** Receives iopub messages whose parent is one of the agent's own requests. */
@@ -102,7 +105,7 @@ export class BareKernel {
     return this.#dead;
   }
 
-  /** Why injecting the helper failed, or ''. */
+  /** Why the Python helper could not be loaded into the kernel's process, or ''. */
   get helperError(): string {
     return this.#helperError;
   }
@@ -386,7 +389,10 @@ export class BareKernel {
     await this.#away();
   }
 
-  /** Makes `launch` fail. The directory stays, because an engine may be about to mount it. */
+  /**
+   * Kills the starting process, so that `launch` fails. The process's directory stays, because the
+   * container engine may be about to mount it.
+   */
   async abortLaunch(): Promise<void> {
     this.#ending = true;
     await this.#process?.kill();

@@ -24,7 +24,7 @@ export class BegunMark {
     }
   }
 
-  /** Forgets the previous cell's file, so that the next cell counts as begun from the start. */
+  /** Stops tracking the file that shows a cell has not begun, so the next cell counts as begun. */
   clear(): void {
     this.#file = '';
   }
@@ -33,7 +33,7 @@ export class BegunMark {
     return this.#file !== '' && existsSync(this.#file);
   }
 
-  /** Resolves when the cell has begun, or after the limit. */
+  /** Resolves once the kernel has begun to run the cell's code, or after `limitMs`. */
   async gone(limitMs: number): Promise<void> {
     const until = performance.now() + limitMs;
     while (this.isThere && performance.now() < until) await sleep(POLL_MS);

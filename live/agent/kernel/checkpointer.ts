@@ -4,9 +4,9 @@ import { helperSource } from './injection.ts';
 import type { StartedProcess } from './place.ts';
 
 /**
- * Runs the program that parks and restores GPU state, with a kernel's rights, and returns its
- * unvalidated answer. The state is `refused` if the program did not start, and `failed` if it did
- * not finish.
+ * Runs the program that moves GPU state to and from host memory, with a kernel's permissions, and
+ * returns its unvalidated answer. The answer's `state` is `refused` if the program did not start,
+ * and `failed` if it did not finish.
  */
 export async function runCheckpointer(
   kernel: Pick<StartedProcess, 'runBeside'>,

@@ -2,7 +2,10 @@ import { readdirSync, writeFileSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { setPriority } from 'node:os';
 
-/** Nice values of an executor, of the first standby, and of all other processes. */
+/**
+ * Nice values of kernel processes: the one that runs the cells, the standby replica that is next in
+ * line to take over, and all others.
+ */
 export const SHARES = { cells: 0, next: 3, later: 5 } as const;
 /** Added to a session's nice value so that the agent comes first: a slow agent delays everyone. */
 const BEHIND_AGENT = 5;

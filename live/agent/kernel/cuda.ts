@@ -2,7 +2,10 @@ import { NbosError } from '../../../core/errors.ts';
 import { isOverWithin } from '../../async/within.ts';
 import { isCount } from '../../log/value-checks.ts';
 
-/** Result of parking. After `refused` the process is unchanged; after `failed` it is unusable. */
+/**
+ * Result of moving a process's GPU state to or from host memory. After `refused` the process is
+ * unchanged; after `failed` it is unusable.
+ */
 export interface ParkAnswer {
   readonly state: 'done' | 'refused' | 'failed';
   readonly reason: string;
@@ -21,12 +24,12 @@ export interface CudaFacts {
    */
   readonly state: (typeof STATES)[number];
   readonly usedMb: number;
-  /** False if something is known to prevent parking the kernel's processes. */
+  /** False if something is known to prevent moving the kernel's GPU state to host memory. */
   readonly canPark: boolean;
   /**
-   * GPU state that is not recorded yet. `unchecked`: there may be changes to variables that no cell
-   * named. `copied`: the last cell's changes, all in host memory for the next `collect`. `cells`:
-   * changes of cells whose saving was postponed.
+   * Which changes to GPU variables are not saved yet. `unchecked`: variables that no cell mentioned
+   * may have changed. `copied`: the last cell's changes, which wait in host memory for the next
+   * `collect`. `cells`: the changes of cells whose saving was postponed.
    */
   readonly unsaved: (typeof UNSAVED)[number];
 }
@@ -68,15 +71,21 @@ export interface KernelCuda {
   measure(heldMb?: number): Promise<{ usedMb: number; reason: string }>;
 }
 
-/** Timeout of `measure`. A cell that holds the GIL for longer is asked again later. */
+/**
+ * Timeout of measuring a process's GPU memory. It expires if a cell holds Python's GIL for longer,
+ * and the measurement is then tried again later.
+ */
 const MEASURE_MS = 5_000;
 const CHECK_MS = 30_000;
 /**
- * Ping timeout after which a parked process counts as blocked during a request. It is long because
- * handling the request may itself hold the GIL for a while.
+ * A process whose GPU state is in host memory counts as blocked on CUDA if it answers no ping for
+ * this long during a request. The timeout is long because the request may itself hold the GIL.
  */
 const BLOCKED_MS = 30_000;
-/** How long a restore waits for a helper that may be unable to get the GIL. */
+/**
+ * How long to wait for the Python helper's answer before restoring GPU state anyway. The helper
+ * cannot answer while another thread holds the GIL.
+ */
 const LEND_MS = 1_000;
 /**
  * CUDA facts assumed until the Python helper reports any. Parking is worth trying, because child
@@ -112,11 +121,17 @@ interface ParkedTree {
   readonly roots: unknown;
   readonly parked: unknown;
   readonly stopped: unknown;
-  /** True if the last search for processes that started CUDA after the parking found none. */
+  /**
+   * True if the last search found no process that had started CUDA since the kernel's GPU state was
+   * moved to host memory.
+   */
   readonly foundNone?: boolean;
 }
 
-/** KernelCuda over the helper's messages and the checkpointer. */
+/**
+ * Implements a kernel's GPU operations, by sending requests to the Python helper inside the kernel
+ * and by running the CUDA checkpoint program beside it.
+ */
 export class HelperCuda implements KernelCuda {
   readonly #ask: Ask;
   readonly #deps: CudaDependencies;
@@ -185,7 +200,10 @@ export class HelperCuda implements KernelCuda {
     return answer;
   }
 
-  /** Parks the processes that have started CUDA since their kernel was parked. */
+  /**
+   * Moves to host memory the GPU state of processes that started CUDA after the rest of their
+   * kernel's GPU state was moved there.
+   */
   async #parkLatecomers(tree: ParkedTree, limitMs: number): Promise<ParkAnswer> {
     // `isInCell` keeps the Python helper from calling CUDA in the parked process. The timeout is
     // short because the helper may be unable to get the GIL.

@@ -11,7 +11,7 @@ export interface HelperProgram {
   archive: string;
   /** SHA-256 of `archive`, hex */
   digest: string;
-  /** the Python text that imports the archive */
+  /** Python source of the loader, which imports the helper's modules from `archive`. */
   loader: string;
 }
 

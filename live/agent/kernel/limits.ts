@@ -52,7 +52,7 @@ const OUTPUTS = {
   fileBytes: [256 * 2 ** 20, 'outputs per kernel kept on disk; the oldest are dropped'],
 } as const;
 
-/** Limits on what is kept of outputs, with their defaults. */
+/** Default limits on how many bytes of a kernel's outputs a host buffers in memory and on disk. */
 export const OUTPUT_LIMITS = defaultsOf(OUTPUTS);
 export type OutputLimits = typeof OUTPUT_LIMITS;
 

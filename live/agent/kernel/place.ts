@@ -9,6 +9,7 @@ export interface Log {
   warn(fields: object, text: string): void;
 }
 
+/** Everything that `KernelPlace.start` needs to start one kernel process. */
 export interface ProcessOptions extends Launch {
   /** Private (0700) directory for the connection file, sockets and pid file. */
   directory: string;
@@ -35,19 +36,22 @@ export interface KernelPlace {
   isolates?(rights: Rights): boolean;
   /** The socket directory's path for a kernel with these rights, if it differs from the agent's. */
   socketsOf?(rights: Rights): string | undefined;
-  /** Gets what the environment needs, such as its image. */
+  /** Fetches what kernels of this environment need in order to start, such as a container image. */
   prepare?(environment: HostEnvironment): Promise<void>;
   /** Hint for the error when a kernel does not start. */
   readonly advice: string;
   /** Kills the processes that an earlier agent left. `root` holds one directory per process. */
   endLeftovers(root: string): Promise<readonly number[]>;
-  /** Ends every process of this place, also those that are starting, and starts no more. */
+  /**
+   * Ends every process that `start` has started or is still starting, and refuses further starts.
+   */
   close?(): Promise<void>;
 }
 
+/** A kernel's requested command, environment and user, before they are adapted to this host. */
 export interface LaunchOptions extends KernelUser {
   argv: readonly string[];
-  /** KERNEL_* and the kernelspec's own variables */
+  /** Environment variables of this kernel: KERNEL_* and those of its kernelspec. */
   env: Readonly<Record<string, string>>;
   language: string;
   hashSeed: number;
@@ -56,6 +60,9 @@ export interface LaunchOptions extends KernelUser {
   rights?: Rights | undefined;
 }
 
+/**
+ * The final command, environment and working directory with which a kernel's process is started.
+ */
 export interface Launch {
   argv: readonly string[];
   env: Readonly<Record<string, string>>;
@@ -63,7 +70,10 @@ export interface Launch {
   /** The workspace directories that an isolated kernel can access. */
   reached: readonly string[];
   rights?: Rights | undefined;
-  /** The host's interpreter, which can run the subreaper of a plain process. */
+  /**
+   * The host's Python. For a kernel outside a container, it can run reaper.py, which adopts the
+   * kernel's orphaned child processes.
+   */
   hostPython?: string | undefined;
 }
 
@@ -100,7 +110,10 @@ export interface StartedProcess {
   prioritize(): void;
   /** Raises the process's CPU priority for the first `ms` of a cell, where that is cheap to do. */
   headStart?(ms: number): void;
-  /** Lowers the CPU priority to a standby's. `isNext` ranks it above other standbys. */
+  /**
+   * Lowers the CPU priority, because another replica runs the kernel's cells. `isNext` gives the
+   * replica that is next in line to take over a higher priority than the other standbys.
+   */
   standBy(isNext: boolean): void;
   /** Kills the process and its children, and resolves when they are gone. */
   kill(): Promise<void>;
@@ -117,7 +130,7 @@ export interface StartedProcess {
   attend(): Promise<void>;
   /** Writes a file for the process to read. Returns its paths for the agent and for the process. */
   give(name: string, text: string): Promise<{ path: string; inside: string }>;
-  /** Cache directory for the compiled helper, or ''. */
+  /** Directory in which the process may cache the Python helper's bytecode, or '' for no cache. */
   cache(): Promise<string>;
   /** The directories for exchanging state. `blobs` is this kernel's blob directory on the host. */
   folders(blobs: string): Promise<StateFolders>;
@@ -125,11 +138,11 @@ export interface StartedProcess {
 
 /** Where a process and its agent exchange state that is too large for a message. */
 export interface StateFolders {
-  /** The parent directory of `spool`. */
+  /** Root directory of this process's exchange of state with the agent. It contains `spool`. */
   readonly home: string;
   /** Directory in which the process writes its reports of changed variables, and new blobs. */
   readonly spool: string;
-  /** where the process reads blobs */
+  /** Directory from which the kernel's process reads blobs (files with saved variables). */
   readonly shown: string;
   /**
    * Paths of `home` and `shown` as the kernel process sees them, if not the same as the agent's.

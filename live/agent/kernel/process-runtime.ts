@@ -45,7 +45,7 @@ import { pauseExceptServers } from './tree/partial-pause.ts';
 /** What all kernel processes of a host share. */
 export interface RuntimeHost {
   readonly place: KernelPlace;
-  /** most bytes of state of a kernel, 0 for no limit */
+  /** Largest total size of one kernel's saved variables, in bytes. 0 means no limit. */
   readonly quotaBytes: number;
   readonly limits?: Partial<KernelLimits>;
   readonly log: Log;
@@ -74,7 +74,7 @@ export class ProcessRuntime implements KernelRuntime {
   readonly #host: RuntimeHost;
   readonly #limits: KernelLimits;
   readonly #startQueue: StartQueue;
-  /** aborted once the start must not wait in the queue any longer */
+  /** Aborted to start the process at once, without waiting for a slot in the host's start queue. */
   readonly #hurry = new AbortController();
   readonly #stopped = new AbortController();
   #kernel: BareKernel | undefined;
@@ -115,7 +115,9 @@ export class ProcessRuntime implements KernelRuntime {
     exit: (exit) => this.#exited(exit),
   };
 
-  /** `taken`: a pooled kernel, started with the same argv and hash seed. */
+  /**
+   * `taken` is a prewarmed process to use instead of a new one, with the same argv and hash seed.
+   */
   constructor(
     options: RuntimeOptions,
     host: RuntimeHost,
@@ -145,7 +147,9 @@ export class ProcessRuntime implements KernelRuntime {
     return this.#helper ? this.#cuda : undefined;
   }
 
-  /** Why the helper is unavailable, or ''. */
+  /**
+   * Why the Python helper, which saves and loads variables, is unavailable in the process, or ''.
+   */
   get helperError(): string {
     return this.#kernel?.helperError || this.#setUpError;
   }
@@ -288,7 +292,10 @@ export class ProcessRuntime implements KernelRuntime {
     }
   }
 
-  /** Warns the user once per cause, under the first cell whose changes were not recorded. */
+  /**
+   * Warns the user that variables are not being saved. The warning appears under the first affected
+   * cell, and again only if the error changes.
+   */
   #tellUnrecorded({ request }: CellRun, header: Uint8Array, error: string): void {
     if (error === this.#toldError || parseObject(bytesOf(request.content))?.['silent']) return;
     this.#toldError = error;

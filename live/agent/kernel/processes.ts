@@ -11,7 +11,7 @@ import { userOf } from './user-place.ts';
 /** A package installation counts as finished after this long without a change. */
 const INSTALLED_MS = 3_000;
 
-/** Creates runtimes and prewarmed processes in a KernelPlace. */
+/** Creates kernel runtimes and prewarmed processes, either as plain processes or in containers. */
 export class KernelFactory implements RuntimeFactory {
   readonly #host: RuntimeHost;
   readonly #startQueue: StartQueue;

@@ -26,7 +26,7 @@ export interface KernelRuntime {
    */
   readonly rechecks?: readonly string[];
   readonly state: 'starting' | 'ready' | 'busy' | 'dead';
-  /** GPU operations. Undefined without the helper. */
+  /** The process's GPU operations. Undefined if the Python helper is not loaded in the process. */
   readonly cards?: KernelCuda | undefined;
   /** Resolves once kernel_info is answered and the helper is loaded. Rejects `kernel-failed`. */
   start(): Promise<void>;
@@ -69,7 +69,10 @@ export interface KernelRuntime {
   resume(): void;
   /** Gives the process normal CPU priority from now on. */
   prioritize(): void;
-  /** Lowers the CPU priority to a standby's. `isNext` ranks it above other standbys. */
+  /**
+   * Lowers the CPU priority, because another replica runs the kernel's cells. `isNext` gives the
+   * replica that is next in line to take over a higher priority than the other standbys.
+   */
   standBy(isNext: boolean): void;
   /**
    * Ends the process and removes its directory. Sends shutdown_request, SIGTERM after `shutdownMs`,
@@ -84,7 +87,9 @@ export interface KernelRuntime {
  */
 export type CompareOutcome = 'checked' | 'skipped' | 'outdated';
 
-/** A running `port_bridge.py` of the helper. */
+/**
+ * The stdin and stdout of a `port_bridge.py` process, which relays bytes to a kernel's TCP port.
+ */
 export interface PortBridge {
   readonly input: Writable;
   readonly output: AsyncIterator<Buffer, undefined>;
@@ -95,11 +100,12 @@ export interface PortBridge {
 export interface KernelEvents {
   /** Any kernel message except the helper's traffic, and the reply and idle status of `run`. */
   message(channel: 'shell' | 'control' | 'stdin' | 'iopub', message: JupyterMessage): void;
-  /** The user asked for a save inside the running cell. */
+  /** Receives changes during a cell: a save by the user, or newly imported modules. */
   saved(delta: Delta): void;
   died(exit: string): void;
 }
 
+/** Settings for creating the KernelRuntime of one kernel process. */
 export interface RuntimeOptions {
   events: KernelEvents;
   meta: KernelMeta;
@@ -110,13 +116,14 @@ export interface RuntimeOptions {
   grant?: ((stop: AbortSignal) => Promise<Grant>) | undefined;
   /** 0700 directory for connection file, sockets and helper; short enough for sockets */
   directory: string;
-  /** the host's blob directory for this kernel; spooled blobs are moved here */
+  /** The kernel's blob directory on this host. Blobs that the process writes are moved here. */
   blobs: string;
   niced: boolean;
   /** The process exits after this long without hearing from its agent. */
   orphanMs: number;
 }
 
+/** One attempt to run a cell, as passed to `KernelRuntime.run`. */
 export interface CellRun {
   cell: number;
   attempt: number;
@@ -128,8 +135,9 @@ export interface CellRun {
   request: SubmitEntry;
 }
 
+/** The result of running a cell: the kernel's reply, the changed variables and the timings. */
 export interface CellResult {
-  /** execute_reply as received */
+  /** The kernel's execute_reply message for the cell. */
   reply: JupyterMessage;
   /** The cell's changes to variables. Null if they could not be read; `helperError` says why. */
   delta: Delta | null;
@@ -140,7 +148,7 @@ export interface CellResult {
   captureMs: number;
 }
 
-/** A unit whose loading has crashed or hung a process. */
+/** A unit (group of saved variables) whose loading has crashed or hung a kernel process. */
 export interface LostUnit {
   readonly id: string;
   readonly version: number;
@@ -148,7 +156,7 @@ export interface LostUnit {
   readonly message: string;
 }
 
-/** The units to load and drop so that a process matches the state table. */
+/** The units (groups of variables) that a process must load and drop to match the saved state. */
 export interface StateUpdate extends Partial<ShownDevices> {
   /** Discard all earlier state. If false, `units` and `dropped` are relative to that state. */
   reset: boolean;
@@ -162,10 +170,11 @@ export interface StateUpdate extends Partial<ShownDevices> {
   keepsExcluded?: boolean;
   /** modules whose import has timed out twice: the variables that need them are left out */
   hungImports?: readonly string[];
-  /** Latest execution count. */
+  /** The kernel's latest Jupyter execution count. */
   count: number;
 }
 
+/** What a process is doing while it loads variables, to tell a slow load from a stalled one. */
 export interface LoadProgress {
   /** the module that is being imported, '' for none */
   readonly importing: string;
@@ -173,12 +182,16 @@ export interface LoadProgress {
   readonly cpuMs: number;
 }
 
+/** The result of loading saved variables into a process with `KernelRuntime.apply`. */
 export interface ApplyResult {
-  /** Units that could not be loaded. They keep their old values, and the user is told. */
+  /** Groups of variables that could not be loaded. They keep their old values; the user is told. */
   failed: readonly { unit: string; names: readonly string[]; message: string }[];
-  /** units that failed in an earlier update and are loaded now */
+  /** Ids of the units (groups of variables) that failed to load earlier, and are loaded now. */
   recovered?: readonly string[];
-  /** Units that need more GPUs than the update had. Send them again with a lease. */
+  /**
+   * Ids of the units (groups of variables) that were not loaded because the process had too few
+   * GPUs. Send them again once a cell has leased GPUs.
+   */
   waiting?: readonly string[];
   /**
    * Imported packages that have since been upgraded or removed. If there are any, nothing was
@@ -192,15 +205,18 @@ export interface RuntimeFactory {
   /** Whether kernels are isolated from each other even without Unix accounts. */
   readonly hasContainers?: boolean;
   /**
-   * Creates a runtime without starting it. Uses `pooled` if it matches the kernel's argv and hash
-   * seed, and otherwise ends it and uses a new process.
+   * Creates a runtime without starting it. Uses the prewarmed process `pooled` if that matches the
+   * kernel's argv and hash seed, and otherwise ends it and uses a new process.
    */
   make(options: RuntimeOptions, pooled?: PooledKernel): KernelRuntime;
   /** Starts a prewarmed process and injects the helper. Rejects `kernel-failed`. */
   startPooled(options: PooledOptions): Promise<PooledKernel>;
-  /** Gets what the environment needs, such as its image. */
+  /** Fetches what kernels of this environment need in order to start, such as a container image. */
   prepare?(environment: HostEnvironment): Promise<void>;
-  /** Kills the processes that an earlier agent left in `root`, the parent of all `directory`s. */
+  /**
+   * Kills the kernel processes that an earlier agent left running, and returns their pids. `root`
+   * holds one directory per process.
+   */
   endLeftovers(root: string): Promise<readonly number[]>;
   /**
    * Call when the agent shuts down. Resolves once no process started here can outlive the agent.
@@ -208,12 +224,13 @@ export interface RuntimeFactory {
   close?(): Promise<void>;
 }
 
+/** Settings for starting a prewarmed process. */
 export interface PooledOptions {
   pooled: string;
   spec: string;
   language: string;
   argv: readonly string[];
-  /** Only kernels with the same seed can use the process. */
+  /** The process's PYTHONHASHSEED. Only a kernel with the same seed can take over the process. */
   hashSeed: number;
   /** Only this user's kernels can use the process, since it has loaded that user's packages. */
   user: KernelUser;
@@ -229,6 +246,7 @@ export interface PooledOptions {
   onDeath?: (exit: string) => void;
 }
 
+/** A prewarmed process: started in advance, and not yet assigned to a kernel. */
 export interface PooledKernel {
   readonly pooled: string;
   readonly pid: number;

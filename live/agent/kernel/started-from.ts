@@ -3,7 +3,10 @@ import { basename, join } from 'node:path';
 import { within } from '../../async/within.ts';
 
 const PACKAGES = /^(site|dist)-packages$/;
-/** A folder that does not answer for this long counts as changed, so its process is replaced. */
+/**
+ * Timeout of checking a package directory for changes. After a timeout the directory counts as
+ * changed, so the prewarmed process that uses it is replaced.
+ */
 const SILENT_MS = 30_000;
 
 /**
@@ -28,7 +31,8 @@ export class StartedFrom {
   }
 
   /**
-   * With `quietMs`, a change counts only once the directories have been unchanged for that long.
+   * Whether packages have changed since the process started. With `quietMs`, a change counts only
+   * once the package directories have been unchanged for that long.
    */
   async hasChanged(quietMs = 0): Promise<boolean> {
     const latest = Math.max(0, ...(await Promise.all(this.#folders.map(checked))));

@@ -5,7 +5,7 @@ import type { KernelMeta } from '../../log/entries.ts';
 /** A kernel's user, and the workspace folders that the user may access. */
 export type KernelUser = Pick<KernelMeta, 'userId' | 'folders'>;
 
-/** The default user, assumed until another one uses the system. */
+/** The user for whom processes and packages are prepared until another user starts a kernel. */
 export const OPERATOR: KernelUser = { userId: 'admin' };
 
 export function userOf({ userId, folders }: KernelUser): KernelUser {
@@ -25,6 +25,7 @@ export interface UserPlace {
   readonly earlierPackages?: string;
 }
 
+/** Works out which workspace directories a user's kernels can access, and where packages go. */
 export function placeOf(
   workspace: string,
   { userId, folders }: KernelUser,

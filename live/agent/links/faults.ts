@@ -6,7 +6,7 @@ export class LinkFaults {
   #cutUntil = 0;
   #slowUntil = 0;
   #delayMs = 0;
-  /** Delayed deliveries. */
+  /** Callbacks that deliver the messages held back by a simulated slow link, oldest first. */
   #late: (() => void)[] = [];
   #closed = false;
   readonly #onError: (error: unknown) => void;

@@ -27,8 +27,8 @@ type Memory = z.infer<typeof MEMORY>;
 const NOTHING: Memory = { v: 1, claimed: 0, ...NO_STATE, sealed: '' };
 
 /**
- * This host's role as a voter for a pair of gateways: it follows one gateway at a time, and keeps a
- * durable copy of their state.
+ * This host's vote on which of two gateways leads. The host supports one gateway at a time, and
+ * keeps a durable copy of the gateways' state.
  */
 export class Following {
   readonly #path: string;
@@ -50,7 +50,10 @@ export class Following {
     this.#startedAt = now();
   }
 
-  /** @throws NbosError file-corrupt, format-version */
+  /**
+   * Loads this host's copy of the gateways' state from `folder`, if there is one.
+   * @throws NbosError file-corrupt, format-version
+   */
   static async open(folder: string, now = () => performance.now()): Promise<Following> {
     const path = join(folder, FILE);
     const text = await readFile(path, 'utf8').catch((error: NodeJS.ErrnoException) => {

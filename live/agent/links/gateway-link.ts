@@ -8,6 +8,7 @@ import { gatewayWords } from '../../wire/vocabularies.ts';
 import type { LinkFaults } from './faults.ts';
 import { OutputWindow } from './output-window.ts';
 
+/** Settings and callbacks of the agent's connection to its gateway. */
 export interface GatewayLinkOptions {
   gateway: GatewayPlace;
   keys: KeyPair;
@@ -24,6 +25,7 @@ export interface GatewayLinkOptions {
   onMessage(head: Head, frames: readonly Buffer[]): void;
 }
 
+/** The address and public key with which an agent connects to its gateway. */
 export interface GatewayPlace {
   endpoint: string;
   key: string;
@@ -46,7 +48,7 @@ export class GatewayLink {
   readonly #options: GatewayLinkOptions;
   readonly #client: LinkClient;
   readonly window: OutputWindow;
-  /** Notices batched in this event loop iteration. */
+  /** Messages for the gateway from this event loop iteration, which will be sent as one batch. */
   #batch: AgentNotice[] = [];
   #held: Held[] = [];
   #heldBytes = 0;
@@ -125,7 +127,8 @@ export class GatewayLink {
   }
 
   /**
-   * Sends an answer with this iteration's notices. Answers are not buffered while the link is down.
+   * Answers a request of the gateway, and sends the pending batch of messages along. Answers are
+   * not buffered while the link is down.
    */
   answer(answer: Head, request: Head): void {
     const { faults } = this.#options;

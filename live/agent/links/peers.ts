@@ -25,6 +25,7 @@ import { unreachable } from '../blobs/sender.ts';
 import type { ForwardAnswer, Peers } from '../ports.ts';
 import type { LinkFaults } from './faults.ts';
 
+/** Settings of the connections to other agents, and the handlers of their messages. */
 export interface PeerOptions {
   host: string;
   /** tcp endpoint to listen on */
@@ -34,9 +35,9 @@ export interface PeerOptions {
   log: Logger;
   nearby?: Nearby | undefined;
   faults: LinkFaults;
-  /** Heartbeat interval. */
+  /** Interval of the heartbeats that this agent sends to other agents. */
   beatMs: number;
-  /** Timeout of a forwarded proposal. */
+  /** How long to wait for the answer after forwarding log entries to the Raft leader's host. */
   forwardMs: number;
   onRaft(kernel: string, messages: readonly Message[], from: string): void;
   /** Handles log entries that a peer forwards: proposes them if this host is the Raft leader. */
@@ -62,7 +63,7 @@ interface Peer {
   lastHeartbeat: number;
   /** When the peer last heard from the gateway, on this host's clock. */
   gatewayHeardAt: number;
-  /** The peer supports `forward-large`, which older agents drop. */
+  /** Whether the peer accepts large log entries as `forward-large`, a message older agents drop. */
   takesLarge?: boolean;
   /** Whether the peer supports `describe` requests for fingerprints of a standby's variables. */
   describes?: boolean;

@@ -28,7 +28,10 @@ import type { GroupMachine, GroupOptions } from './options.ts';
 import { Proposals, type ProposalsDependencies } from './proposals.ts';
 import { memoryOf, packed, stoppedError, updateOf } from './storage.ts';
 
-/** In a new group the lowest member campaigns for this many ticks, as its peers may start later. */
+/**
+ * In a new Raft group, the member with the lowest id keeps starting elections for this many ticks,
+ * because the other members may start later.
+ */
 const FRESH_TICKS = 40;
 const FRESH_EVERY_TICKS = 2;
 /** How long one group may process entries before yielding to the event loop. */

@@ -18,6 +18,7 @@ import type { LogStore, StoredGroup } from '../ports.ts';
 
 const FORMAT = 1;
 
+/** What a host stores to reopen a kernel's Raft group: its member id, the kernel and the peers. */
 export interface GroupIdentity {
   readonly member: MemberId;
   readonly meta: KernelMeta;
@@ -29,7 +30,7 @@ export function encodeIdentity({ member, meta, members }: GroupIdentity): string
   return JSON.stringify({ v: FORMAT, member, meta, members });
 }
 
-/** Throws `log-corrupt` or `format-version`. */
+/** Parses a Raft group's stored identity. Throws `log-corrupt` or `format-version`. */
 export function parseIdentity(kernel: string, text: string): GroupIdentity {
   const value = parse(text, `the identity of kernel ${kernel} on this host`);
   const { member, meta, members } = value;
@@ -85,6 +86,7 @@ export async function loadGroup({ kernel, store }: GroupPlace): Promise<FoundGro
   return { identity: parseIdentity(kernel, stored.identity), stored, snapshot };
 }
 
+/** The content of a Raft snapshot: the members' addresses and the kernel's replicated state. */
 export interface SnapshotData {
   readonly members: readonly MemberAddress[];
   /** The KernelLog's state, which is opaque here. */
@@ -113,7 +115,7 @@ export function encodeChange(add: MemberAddress | undefined): string {
   return add === undefined ? '' : JSON.stringify({ v: FORMAT, add });
 }
 
-/** Inverse of `encodeChange`. */
+/** The address of the member that a Raft membership change adds, or undefined if it adds none. */
 export function addressOf(data: Payload): MemberAddress | undefined {
   if (data.length === 0) return undefined;
   const { add } = parse(textOf(data), 'a change of members');

@@ -8,6 +8,7 @@ import { encodedPayload } from '../../wire/raft-frames.ts';
  * JSON followed by the payload's bytes.
  */
 
+/** The LevelDB keys under which one kernel's Raft log is stored. */
 export interface GroupKeys {
   identity: string;
   hardState: string;
@@ -73,7 +74,7 @@ export function decodeJson<Value>(value: Buffer | undefined, where: string): Val
 interface Line {
   /** Payload length in bytes. */
   size: number;
-  /** the payload is text */
+  /** True if the payload is decoded as a string, false if it stays bytes. */
   text: boolean;
 }
 

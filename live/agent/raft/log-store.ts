@@ -48,7 +48,7 @@ export class LevelStore implements LogStore {
   #operations: Operation[] = [];
   #waiting: Waiting[] = [];
   #sync = false;
-  /** a batch is due or being written */
+  /** True while a batch of LevelDB writes is scheduled or in progress. */
   #busy = false;
   /** A write has failed. LevelDB refuses further writes until it is reopened. */
   #failed = false;
@@ -64,7 +64,7 @@ export class LevelStore implements LogStore {
     this.#log = log;
   }
 
-  /** Throws `data-locked` or `log-corrupt`. */
+  /** Opens the host's database of Raft logs in `folder`. Throws `data-locked` or `log-corrupt`. */
   static async open(folder: string, log: Logger): Promise<LevelStore> {
     return new LevelStore(folder, await openDatabase(folder), log);
   }

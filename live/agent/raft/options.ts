@@ -23,6 +23,7 @@ const LOG = {
 } as const;
 
 const DEFAULTS = defaultsOf(LOG);
+/** Timeouts and size limits of a kernel's Raft log. */
 export type GroupLimits = typeof DEFAULTS & { readonly raft: Partial<RaftLimits> };
 export const GROUP_OPTIONS = optionsOf('kernel', LOG);
 
@@ -46,7 +47,7 @@ export const GROUP_LIMITS = groupLimits();
 /** The state machine that a Group drives. The group's loop makes all calls, in log order. */
 export interface GroupMachine {
   apply(index: number, entry: LogEntry): void;
-  /** Plain data of everything applied so far. */
+  /** Returns the state that results from all applied log entries, as serializable data. */
   snapshot(): unknown;
   /** Restores the result of `snapshot` from any member. Undefined means the initial state. */
   restore(state: unknown): void;
@@ -57,6 +58,7 @@ export interface GroupMachine {
   onFailed(error: unknown): void;
 }
 
+/** Dependencies and limits of one kernel's Raft member on this host. */
 export interface GroupOptions {
   readonly kernel: string;
   readonly store: LogStore;

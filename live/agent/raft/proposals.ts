@@ -16,7 +16,7 @@ export interface ProposalsDependencies {
   readonly limits: GroupLimits;
   /** host of a member, undefined when not known */
   hostOf(member: number): string | undefined;
-  /** Processes the node's pending work. */
+  /** Makes the group persist, send and apply whatever the Raft node has pending. */
   pump(): void;
 }
 
@@ -153,7 +153,10 @@ export class Proposals {
     return { ok: reason === undefined, code: reason ?? '', leader };
   }
 
-  /** Appends before it returns, or never. Large entries are refused, as encoding them yields. */
+  /**
+   * Proposes entries once, and resolves with whether they committed. They are appended to the log
+   * synchronously or not at all, so large entries, whose encoding is asynchronous, are refused.
+   */
   async proposeOnce(entries: readonly LogEntry[], limitMs: number): Promise<boolean> {
     return !isLarge(entries) && (await this.proposeHere(entries, limitMs)).ok;
   }

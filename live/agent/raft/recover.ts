@@ -41,6 +41,7 @@ export async function recoverGroup(
   await beginAlone(store, { meta: identity.meta, member: as, host, ...at }, log.state());
 }
 
+/** Parameters for recreating a kernel's Raft group with this host as its only member. */
 export interface AloneGroup {
   meta: KernelMeta;
   member: number;
@@ -49,7 +50,7 @@ export interface AloneGroup {
   index: number;
   /** Raft term of the initial snapshot. */
   term: number;
-  /** The initial current term. The first election uses a higher one. */
+  /** The Raft term in which the new group starts. Its first election uses a higher term. */
   nextTerm: number;
 }
 

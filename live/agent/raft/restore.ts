@@ -8,7 +8,7 @@ import type { Beginning, Begun } from '../../wire/messages.ts';
 import type { LogStore } from '../ports.ts';
 import { BEYOND, beginAlone } from './recover.ts';
 
-/** The store, as the source of a state table that no host has; see KernelStore and Claims. */
+/** Access to the external store, for restoring a kernel's variables when no host has them. */
 export interface TableSource {
   readonly name: string;
   readonly claims?: Pick<Claims, 'claim' | 'begin' | 'giveUp'>;
@@ -19,7 +19,7 @@ export interface TableSource {
 export interface Ground {
   readonly host: string;
   readonly logs: LogStore;
-  /** Downloads the table's blobs to this host. */
+  /** Downloads the blob files of the kernel's saved variables from the store to this host. */
   fetch(files: readonly Blob[]): Promise<void>;
   /** Stops this host's old replica of the kernel, if there is one. */
   clear(): Promise<void>;
@@ -28,9 +28,9 @@ export interface Ground {
 const LOST = 'The hosts that had this kernel were lost before this cell ended.';
 
 /**
- * Recreates a kernel's log as a single-member group, from the store's newest table or else empty.
- * Changes nothing on this host until all blobs are downloaded. From then on, saves by the kernel's
- * former hosts are ignored. Rejects like KernelStore.latestTable and `fetch`, or with
+ * Recreates a kernel's log as a single-member Raft group, from the newest state in the store or
+ * else empty. Changes nothing on this host until all blobs are downloaded. From then on, saves by
+ * the kernel's former hosts are ignored. Rejects like KernelStore.latestTable and `fetch`, or with
  * `format-version`, `log-corrupt`, `change-refused`.
  */
 export async function restoreGroup(

@@ -8,7 +8,7 @@ import {
 } from '../../../core/raft/index.ts';
 import type { StoredGroup, StoredUpdate } from '../ports.ts';
 
-/** The part of a Ready that must be persisted. */
+/** Extracts what must be written to disk from a Ready, the Raft node's batch of pending work. */
 export function updateOf(ready: Ready, hardState: HardState): StoredUpdate {
   const { snapshot, entries } = ready;
   return {

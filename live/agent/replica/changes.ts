@@ -22,7 +22,10 @@ export interface ChangesDependencies {
 interface Change {
   readonly n: number;
   readonly delta: Delta;
-  /** Generation of the process that made the change. The change is lost with that process. */
+  /**
+   * Serial number of the kernel process that made the change. If that process ends before the
+   * change is committed, the change is dropped.
+   */
   readonly generation: number;
   readonly isOfRunningCell: boolean;
 }
@@ -36,9 +39,10 @@ const MOST_DOUBLINGS = 6;
 const SLOW_COPY_MS = 5_000;
 
 /**
- * Commits changes outside a cell's END as STATE entries: those of timers and threads between cells,
- * and saves within a cell. The process reports each change once, and a STATE can be lost, so each
- * STATE and END includes all earlier unconfirmed changes.
+ * Commits the changes to variables that happen before or after the end of a cell, as STATE log
+ * entries: saves within a cell, and changes by timers and threads between cells. The process
+ * reports each change once, and an entry can be lost, so each STATE entry and each cell's END entry
+ * repeats all earlier unconfirmed changes.
  */
 export class Changes {
   readonly #deps: ChangesDependencies;
@@ -66,12 +70,15 @@ export class Changes {
     return this.#pending().length > 0;
   }
 
-  /** Hashes of the blob files of the unconfirmed changes. */
+  /** Hashes of the blob files of the changed variables that are not yet committed to the log. */
   files(): string[] {
     return filesOf(this.#pending().flatMap(({ delta }) => delta.units)).map(({ hash }) => hash);
   }
 
-  /** Sequence number of the latest STATE entry. An END entry with this number supersedes it. */
+  /**
+   * Sequence number of the latest change proposed as a STATE log entry. A cell's END entry that
+   * carries this number includes the change, and supersedes that entry.
+   */
   get n(): number {
     return this.#n;
   }
@@ -110,7 +117,9 @@ export class Changes {
       });
   }
 
-  /** Schedules a collection, because a widget message may run a callback that changes variables. */
+  /**
+   * Schedules a check for changed variables, because a widget message may run a user's callback.
+   */
   expectChange(): void {
     this.#at ??= this.#deps.now() + this.#deps.limits.collectAfterMs;
   }
@@ -163,7 +172,10 @@ export class Changes {
     if (this.#pending().some((each) => each.n === n)) await group.propose([entry]);
   }
 
-  /** Confirms the changes up to STATE `n`. False if that STATE is not from the current process. */
+  /**
+   * Marks the changes up to sequence number `n` as committed to the log. Returns false if change
+   * `n` is not a pending change of the current process.
+   */
   confirmed(n: number | undefined): boolean {
     const at = this.#pending().findIndex((each) => each.n === n);
     this.#unconfirmed = this.#unconfirmed.slice(at + 1);

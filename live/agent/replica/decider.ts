@@ -46,11 +46,17 @@ const MOST_ROUNDS = 200;
 /** Errors that a retry cannot fix. */
 const FINAL: ReadonlySet<string> = new Set(['replica-stopped', 'entry-too-large', 'entry-invalid']);
 
-/** Commits the END, YIELD or ABORT of each cell that was started on this host, with retries. */
+/**
+ * Commits to the log, with retries, the outcome of each cell that was started on this host:
+ * finished (END), given back to the scheduler (YIELD) or aborted (ABORT).
+ */
 export class Decider {
   readonly #deps: DeciderDependencies;
   #offer: StartOffer | undefined;
-  /** The latest accepted offer, and whether the user has interrupted before its cell started. */
+  /**
+   * The latest cell that this replica chose to start with the gateway's advance permission (an
+   * offer), and whether the user has interrupted the kernel since.
+   */
   #accepted: { readonly attempt: number; isInterrupted: boolean } | undefined;
   #abandoned: StartEntry | undefined;
   #stopped = false;
@@ -70,7 +76,10 @@ export class Decider {
     this.#offer = offer;
   }
 
-  /** An accepted offer cannot be taken back, so its cell must be interrupted once it starts. */
+  /**
+   * Drops the gateway's advance permission to start the next cell. If that cell's start is already
+   * proposed it cannot be withdrawn, so the cell is marked to be interrupted once it starts.
+   */
   interrupt(): void {
     this.#offer = undefined;
     if (this.#accepted !== undefined) this.#accepted.isInterrupted = true;
@@ -127,8 +136,9 @@ export class Decider {
     if (next !== undefined) {
       this.#accepted = { attempt: next.attempt, isInterrupted: false };
       entry.timings.acceptedOffer = next.attempt;
-      // Never retry or forward this START: it could then follow an ABORT that has beaten the END.
-      // If only the END commits, the gateway proposes the START.
+      // Propose this cell's end and the next cell's start together, and only once: a retry could
+      // start the next cell although this one was aborted meanwhile. If only the end commits, the
+      // gateway starts the next cell.
       if (await group.proposeNext([entry, next])) return;
     }
     // After `exit()`, clear the kernel's state with a RESET entry. The log ignores that entry once
@@ -137,14 +147,17 @@ export class Decider {
     await this.#propose(start, entry, ...reset);
   }
 
-  /** The offered START, if the next cell may follow this END without a word from the gateway. */
+  /**
+   * The log entry that starts the next cell, if the gateway has permitted that in advance and the
+   * current cell has succeeded in time. Otherwise undefined.
+   */
   #offeredAfter(start: StartEntry, { reply, timings }: EndEntry): StartEntry | undefined {
     const { table, process, outputs } = this.#deps;
     const offer = this.#offer;
     if (this.#stopped || offer?.after !== start.attempt || !table.isInForce(start))
       return undefined;
     if (timings.prepareMs + timings.runMs + timings.saveMs >= offer.withinMs) return undefined;
-    // The cell's outputs and the saving of its GPU state go before the next cell.
+    // Do not start the next cell here while this cell has unsent outputs or unsaved GPU copies.
     const { unsaved } = process.cuda;
     if (outputs.isBehind || unsaved === 'copied' || unsaved === 'partly-copied') return undefined;
     const isOk = parseObject(bytesOf(reply.content))?.['status'] === 'ok';
@@ -171,7 +184,7 @@ export class Decider {
       epoch,
       reply: { content: JSON.stringify(reply), metadata: '{}' },
       lastOutput: outputs.lastOfCell,
-      // Supersede pending STATE entries, which could commit late and bring back undone changes.
+      // Supersede uncommitted changes to variables, which could commit late and reverse the undo.
       ...(result.delta && { n: changes.n }),
       delta,
       history: table.historyLimits,
@@ -211,7 +224,9 @@ export class Decider {
     }
   }
 
-  /** When the local log has failed, asks the other members to propose the ABORT until one does. */
+  /**
+   * When the local Raft log has failed, asks the other replicas to abort the cell until one does.
+   */
   async #askOthers(entry: AbortEntry): Promise<void> {
     const { kernel, group, peers, ticks } = this.#deps;
     for (let round = 0; round < MOST_ROUNDS; round++) {

@@ -46,13 +46,13 @@ export class GpuSaving {
     return heldBy({ ...pinFields(table.log), unreplicated }) || verifier.problem;
   }
 
-  /** The GPU parameters that the helper gets with a cell. */
+  /** Builds the Python helper's parameters for a cell: its GPUs, and when to save their state. */
   forCell(gpus: readonly number[], earlierNotes: readonly string[]): GpuParameters {
     const { devices, limits, table } = this.#deps;
     const { devices: shown, ...spare } = devices.shown(gpus);
     const notes = [...earlierNotes, ...this.#lostCells()];
     if (devices.open === undefined && notes.length === 0) return { devices: shown };
-    // Defer no saving in a per-cell kernel, because its process ends with its cell.
+    // If the kernel's process ends after each cell, all GPU state must be saved before the reply.
     const later = table.log.meta?.visits ? {} : { syncBytes: limits.gpuSyncMb * MB };
     const copyBytes = devices.copyMb * Math.max(1, shown.length) * MB;
     const saveAfterMs = this.#saveAfterMs;

@@ -13,7 +13,10 @@ import { KernelReplica } from './replica.ts';
  */
 const RANDOM_STEPS = 2 ** 47;
 
-/** Returns the agent's OpenReplica, which uses the real clock and randomness. */
+/**
+ * Returns the function with which an agent creates or reopens its replicas, using the real clock
+ * and random numbers.
+ */
 export function replicaOpener(
   limits: Partial<ReplicaLimits & OutputLimits & GroupLimits> = {},
 ): OpenReplica {

@@ -50,6 +50,7 @@ const KERNEL = {
 } as const;
 
 const DEFAULTS = { ...defaultsOf(KERNEL), ...SUPERVISOR_LIMITS };
+/** Timeouts and size limits of a replica, including those of its supervisor and its Raft log. */
 export type ReplicaLimits = typeof DEFAULTS & { readonly group: GroupLimits };
 export const REPLICA_LIMITS: ReplicaLimits = { ...DEFAULTS, group: GROUP_LIMITS };
 export const REPLICA_OPTIONS = optionsOf('kernel', { ...SUPERVISOR, ...KERNEL });
@@ -83,7 +84,7 @@ export interface ReplicaOptions extends Omit<ReplicaParts, 'log' | 'outputs'> {
   readonly outputs: ReplicaOutputs;
   /** Returns a random number in [0, 1), for Raft's election timeouts. */
   readonly random: () => number;
-  /** ms on the clock of Peers.lastContact */
+  /** Returns the time in ms, on the same monotonic clock as `Peers.lastContact`. */
   readonly now: () => number;
   readonly limits: ReplicaLimits;
   readonly afterStep?: SupervisorDependencies['afterStep'];

@@ -88,7 +88,9 @@ export class KernelReplica implements Replica, GroupMachine {
   readonly #teller: Teller;
   readonly #faults: Cell['fault'][] = [];
   #dead = false;
-  /** since when a cell has waited for an executor */
+  /**
+   * Time since which a submitted cell has waited for a replica to start it, if a cell is waiting.
+   */
   #cellWaitsSince: number | undefined;
   /** a client's message came to this replica since the last cell started */
   #addressed = false;
@@ -174,8 +176,8 @@ export class KernelReplica implements Replica, GroupMachine {
   }
 
   /**
-   * Starts the Raft member, and the kernel's process in the background. A reopened replica of a
-   * hibernated or per-cell kernel starts no process.
+   * Starts the Raft member, and the kernel's process in the background. A reopened replica starts
+   * no process if its kernel is hibernated, or gets a new process for each cell.
    */
   start({ snapshot }: FoundGroup, isNew: boolean): void {
     this.#group.start(snapshot);
@@ -228,7 +230,10 @@ export class KernelReplica implements Replica, GroupMachine {
     }
   }
 
-  /** A standby's output is dropped, unless it is answering clients in place of the executor. */
+  /**
+   * Forwards a message of the kernel's process to the gateway. Outputs are dropped unless this
+   * replica ran the latest cell, or has received a client's message since that cell started.
+   */
   #fromKernel(channel: ClientChannel | 'iopub', message: JupyterMessage): void {
     const { kernel, member } = this;
     if (channel !== 'iopub')
@@ -306,7 +311,7 @@ export class KernelReplica implements Replica, GroupMachine {
     // hears of the cell's end.
     if (this.#verifier.status !== undefined) this.#reporter.tellState();
     this.#options.outputs.advanceTo(firstOutput);
-    // A START from before the log was reopened may already have run, and must not run twice.
+    // A cell started before this host reopened the log may already have run. Never run it twice.
     if (index <= this.#group.lastAtOpen) return;
     this.#outputs.begin(start!, submit);
     this.#process.prioritize();

@@ -36,7 +36,7 @@ export interface ReplicasDependencies {
   room: Room;
 }
 
-/** A queued request to start (`comes`) or stop a replica. */
+/** A queued request to start a replica (`comes` is true) or to stop it. */
 interface Asked {
   readonly member: number;
   readonly comes: boolean;
@@ -139,7 +139,10 @@ export class Replicas {
     });
   }
 
-  /** Ends the replica's process and keeps its log. Does nothing if another member is here now. */
+  /**
+   * Hibernates a replica: ends its process and keeps its log. Does nothing if this host's replica
+   * now has a different Raft member id.
+   */
   rest(kernel: string, member: number, force = false): Promise<void> {
     return this.#work.run(kernel, async () => {
       const replica = this.#replicas.get(kernel);
@@ -147,7 +150,7 @@ export class Replicas {
       await this.#resting.add(kernel);
       await replica.rest(force).catch(async (error: unknown) => {
         await this.#resting.remove(kernel);
-        // The next heartbeat tells the gateway that the process is still ready.
+        // Forget the status last sent, so that the next heartbeat reports the process as ready.
         this.#told.delete(kernel);
         throw error;
       });
@@ -175,7 +178,8 @@ export class Replicas {
   }
 
   /**
-   * Rebuilds the kernel from this replica alone, as member `as`, with a new process. Idempotent.
+   * Rebuilds the kernel's Raft group from this replica's log alone, under the new member id `as`
+   * and with a new process. Idempotent.
    */
   recoverFrom(kernel: string, member: number, as: number): Promise<void> {
     return this.#work.run(kernel, async () => {

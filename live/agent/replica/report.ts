@@ -52,7 +52,7 @@ export class Reporter {
     return { kernel, member, role, applied, process: state, pid, ...delay, ...saving.standing() };
   }
 
-  /** All that the replica knows of its kernel. */
+  /** Builds the full report for the gateway: the kernel's members, cells, outputs and variables. */
   report(): KernelReport {
     const { group, table, outputs } = this.#deps;
     const { meta = this.#deps.meta, resetAt, decided } = table.log;
@@ -77,7 +77,10 @@ export class Reporter {
     this.#told = '';
   }
 
-  /** Sends `kernel-state` if this replica is the executor and the report has changed. */
+  /**
+   * Sends the gateway a summary of the kernel's saved variables, if this replica ran the latest
+   * cell and the summary has changed.
+   */
   tellState(savedMs = this.#toldSavedMs): void {
     const { group, table, tell } = this.#deps;
     if (table.log.executor !== group.member) return;

@@ -14,7 +14,7 @@ export class Restarts {
   readonly #now: () => number;
   readonly #limits: AgentLimits;
   #waitMs: number;
-  /** Time of the next attempt. Undefined while no replica is stopped. */
+  /** When to try reopening the stopped replicas next. Undefined while no replica is stopped. */
   #dueAt: number | undefined;
   #triedAt = Number.NEGATIVE_INFINITY;
   #trying: Promise<void> | undefined;

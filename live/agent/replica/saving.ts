@@ -24,7 +24,10 @@ export interface SavingDependencies {
 /** Most save attempts. Repairing one loss in the store may reveal another. */
 const MOST_SAVES = 4;
 
-/** Has the leader's state saved to the store, and garbage-collects a replica's old blobs. */
+/**
+ * Schedules saves of a kernel to the external store while this replica is the Raft leader, and
+ * deletes the replica's unused blob files.
+ */
 export class ReplicaSaving implements Savable {
   readonly #deps: SavingDependencies;
   #hasOldFiles = false;
@@ -41,7 +44,8 @@ export class ReplicaSaving implements Savable {
   follow(entry: LogEntry): void {
     const { type } = entry;
     const hasFiles = (type === 'end' || type === 'state') && filesOf(entry.delta.units).length > 0;
-    // A completed save may release old blobs that it was still using.
+    // Schedule garbage collection: new blobs may replace old ones, and a finished save to the store
+    // no longer needs the blobs that it uploaded.
     if (hasFiles || type === 'saved') this.#hasOldFiles = true;
     const { bytes } = this.#deps.table.log.history;
     if (bytes < this.#historyBytes) this.outdated();
@@ -117,10 +121,10 @@ export class ReplicaSaving implements Savable {
   }
 
   /**
-   * Saves the log's state and checks the store's copy, because the gateway may drop the log next.
-   * For a per-cell kernel only names and sizes are checked, since its next host reads the copy
-   * before this log is deleted. Rejects `change-refused` without a store, or with the store's
-   * error.
+   * Saves the kernel's state to the store and checks the copy, because the gateway may delete the
+   * log next. If the kernel gets a new process for each cell, only object names and sizes are
+   * checked, since its next host reads the copy before this log is deleted. Rejects
+   * `change-refused` without a store, or with the store's error.
    */
   async save(): Promise<SaveAnswer> {
     const { saver, kernel, table } = this.#deps;

@@ -64,13 +64,16 @@ export class KernelTable {
     return before;
   }
 
-  /** Whether this START is still that of the running cell. */
+  /** Whether the log still shows this attempt at the cell as running. */
   isInForce({ cell, attempt, epoch }: StartEntry): boolean {
     const start = this.#log.running?.start;
     return start?.cell === cell && start.attempt === attempt && start.epoch === epoch;
   }
 
-  /** Shrinks a delta to fit an entry, and replicates its files to a majority of `voters`. */
+  /**
+   * Prepares changed variables for a log entry: moves values that do not fit into blob files, and
+   * copies all blob files to a majority of the hosts in `voters`.
+   */
   async keep(delta: Delta, voters: readonly string[]): Promise<Delta> {
     const { kernel, blobs, entryBytes, tableBytes } = this.#deps;
     const folder = blobs.directory(kernel);
@@ -114,7 +117,8 @@ export class KernelTable {
   }
 
   /**
-   * The delta for a cell whose changes could not be recorded. It pins the kernel to its process.
+   * Builds an empty set of changes for a cell whose real changes could not be read. It marks the
+   * kernel's process as holding unsaved state, so that the process is not ended voluntarily.
    */
   unchanged(problem: string): Delta {
     const { unreplicated, stateBytes } = this.#log;
@@ -142,7 +146,7 @@ export class KernelTable {
     return said.trim() || 'There were no variables before it.';
   }
 
-  /** Deletes the blob files that neither the table, its history nor `also` refers to. */
+  /** Deletes the blob files that no current variable or undo state uses, except those in `also`. */
   removeOldFiles(also: Iterable<string>): Promise<void> {
     const keep = new Set(this.files().map(({ hash }) => hash));
     for (const hash of also) keep.add(hash);
@@ -154,7 +158,7 @@ export class KernelTable {
 
 const unitBytes = new WeakMap<Unit, number>();
 
-/** A unit's size in a snapshot. */
+/** Approximate bytes that a unit (group of saved variables) takes in a Raft snapshot. */
 function bytesOf(unit: Unit): number {
   if (!unitBytes.has(unit)) unitBytes.set(unit, JSON.stringify(unit).length);
   return unitBytes.get(unit)!;

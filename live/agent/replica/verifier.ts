@@ -29,7 +29,7 @@ export interface VerifierDependencies {
   readonly limits: ReplicaLimits;
   readonly log: Logger;
   now(): number;
-  /** `preparing`: a cell has started here, and its code has not reached the process. */
+  /** State of this replica's cell. `preparing`: its code has not been sent to the process yet. */
   cellPhase(): 'none' | 'preparing' | 'running';
   /** Creates an unstarted process that is invisible to the gateway and to clients. */
   makeTemporary(niced: boolean): Supervisor;
@@ -42,7 +42,7 @@ interface Run {
   isUrgent: boolean;
   readonly deadline: number;
   readonly abort: AbortController;
-  /** Rejects when the run is aborted or over. */
+  /** Rejects when this verification attempt is aborted or has finished. */
   readonly aborted: Promise<never>;
   temporary?: Supervisor;
 }
@@ -87,8 +87,8 @@ export class Verifier {
   }
 
   /**
-   * How far the saved variables are verified. Undefined if verification is off, as for per-cell
-   * kernels, which have no idle process.
+   * How far the saved variables are verified to load in another process. Undefined if verification
+   * is off, as for kernels whose process ends after each cell.
    */
   get status(): Verification | undefined {
     const { process, table, limits } = this.#deps;
@@ -103,12 +103,15 @@ export class Verifier {
     return hasPending || this.#skipped.size > 0 ? 'skipped' : 'passed';
   }
 
-  /** Text for users on why an urgent verification could not finish, or ''. */
+  /** Text for users on why a verification that a caller waited for could not finish, or ''. */
   get problem(): string {
     return this.#hasWork ? this.#problem : '';
   }
 
-  /** Whether the present process has made changes of its own, and did not only load them. */
+  /**
+   * Whether the kernel's current process has changed variables itself, and so holds originals with
+   * which loaded copies can be compared.
+   */
   get hasOriginals(): boolean {
     return this.#generation === this.#deps.process.generation;
   }
@@ -121,7 +124,7 @@ export class Verifier {
     return pinsOf(this.#deps.table.log).some(({ kind }) => kinds.includes(kind));
   }
 
-  /** The log has applied a change that this replica's process made. */
+  /** Queues variables for verification, once the log has the changes that this process made. */
   recorded({ units: changed, dropped }: Delta, rechecks: readonly string[]): void {
     const { process, table, limits, now } = this.#deps;
     if (!this.hasOriginals) {
@@ -172,7 +175,9 @@ export class Verifier {
     }
   }
 
-  /** Verifies all pending units now. Never rejects: `status` and `problem` have the result. */
+  /**
+   * Verifies all unverified variables now. Never rejects: see `status` and `problem` afterwards.
+   */
   async verify(): Promise<void> {
     if (this.#run !== undefined) {
       this.#run.isUrgent = true;

@@ -17,6 +17,7 @@ import type { Blobs } from '../ports.ts';
 import { type CheckDepth, type Expected, lossIn } from './store-check.ts';
 import { SavingFence } from './store-claim.ts';
 
+/** Timing and concurrency limits for saving kernels to the external store. */
 export interface SaverLimits {
   /** Delay between a change of a kernel's state and its save, so that one save covers several. */
   settleMs: number;
@@ -27,10 +28,11 @@ export interface SaverLimits {
   /** Backoff after a failure of the store. Doubles each time, up to `maxRetryMs`. */
   retryMs: number;
   maxRetryMs: number;
-  /** How long unreferenced objects are kept, for readers of an older table. */
+  /** How long unused blobs stay in the store, for hosts that are still reading an older save. */
   graceMs: number;
   /**
-   * Unused blobs are deleted before `graceMs` once they exceed both this size and the used blobs'.
+   * Unused blobs are deleted from the store without waiting for `graceMs` once their total size
+   * exceeds both this many bytes and the size of the blobs in use.
    */
   garbageBytes: number;
   /** ms between checks that the store still has a kernel that is saved */
@@ -39,7 +41,7 @@ export interface SaverLimits {
 
 /** What the saver needs of a replica. */
 export interface Savable {
-  /** The table to save. Undefined if everything is saved, or another member leads. */
+  /** The kernel state to save. Undefined if all is saved, or another replica is the Raft leader. */
   unsaved(): (SavedTable & { readonly hosts: readonly string[] }) | undefined;
   /**
    * What the store must hold of the kernel now. Undefined while changes are unsaved, or if another
@@ -49,23 +51,24 @@ export interface Savable {
   /** Whether the log records that the change at index `changedAt` has been saved to the store. */
   isSaved(changedAt: number): boolean;
   /**
-   * Records in the log that the table at `index` and its blobs are in the store, and any newly
-   * claimed `generation`.
+   * Records in the log that the kernel's state at log index `index` is in the store. `generation`
+   * is given if this Raft group has claimed the kernel in the store under a new number.
    */
   saved(index: number, generation?: number): Promise<void>;
-  /** Drops the past states that need these blobs. */
+  /** Drops the states of the undo history that need the blobs with these hashes. */
   dropHistory(lost: readonly string[]): Promise<void>;
 }
 
 /** How far a kernel's copy in the store lags behind its Raft log. */
 export interface Standing {
   saved: boolean;
-  /** When the store fell behind, in ms since the epoch, or 0. */
+  /** Since when the kernel has had changes that the store lacks, in epoch ms. 0 if all is saved. */
   since: number;
   /** Size of the blobs that remain to be uploaded. */
   bytes: number;
 }
 
+/** The store, local blobs and clock with which a host saves its kernels. */
 export interface SaverDependencies {
   store: KernelStore;
   blobs: Blobs;
@@ -92,7 +95,10 @@ interface Kept {
 
 type Unsaved = NonNullable<ReturnType<Savable['unsaved']>>;
 
-/** Saves one kernel to the store, checks it and collects its garbage, while this host leads it. */
+/**
+ * Saves one kernel to the store, checks the stored copy and deletes its unused objects, while this
+ * host is the kernel's Raft leader.
+ */
 export class SavedKernel {
   readonly kernel: string;
   readonly savable: Savable;
@@ -110,13 +116,13 @@ export class SavedKernel {
   #running = false;
   /** The running save is not yet recorded in the log. */
   #writing = false;
-  /** Another change arrived during the running operation. */
+  /** True if the kernel must be saved again once the store operation in progress has ended. */
   #again = false;
   #notBefore = 0;
-  /** when the store is checked next, on the saver's clock */
+  /** When to check next that the store still has the kernel, in ms on the monotonic clock. */
   #checkAt: number;
   #abandoned = false;
-  /** Consecutive failures. */
+  /** Number of consecutive failed saves of this kernel, which determines the retry backoff. */
   #failures = 0;
   readonly #fence: SavingFence;
   /** Reusable blobs in the store, by hash. Undefined until the store has been listed. */
@@ -129,7 +135,10 @@ export class SavedKernel {
   #claims: readonly Claim[] = [];
   /** Store keys of the kernel's saved tables of variables, oldest first. */
   #tables: string[] = [];
-  /** Hashes of the previous save's blobs. Garbage collection keeps them for the fallback table. */
+  /**
+   * Hashes of the previous save's blobs. They stay in the store as a fallback, in case the newest
+   * save is unreadable.
+   */
   #before: ReadonlySet<string> = new Set();
 
   constructor(kernel: string, savable: Savable, deps: SaverDependencies, limits: SaverLimits) {
@@ -238,8 +247,8 @@ export class SavedKernel {
   }
 
   /**
-   * Reclaims the kernel for this group on the gateway's order, even if another has claimed it
-   * since, so that this group's saves count again. Resolves once the log records that.
+   * Takes back the right to save the kernel to the store, even if another Raft group has claimed it
+   * since. Called on the gateway's order. Resolves once the log records the new claim.
    */
   async takeBack(generation: number): Promise<void> {
     while (this.#running) await this.ended;
@@ -397,8 +406,8 @@ export class SavedKernel {
   }
 
   /**
-   * Deletes objects that neither this table nor the previous one needs: after `graceMs`, or at once
-   * if there is too much garbage. Failed deletions are retried next time.
+   * Deletes stored objects that neither this save nor the previous one needs: after `graceMs`, or
+   * at once if they take too much space. Failed deletions are retried next time.
    */
   async #collect(used: ReadonlySet<string>, { generation = 0 }: KernelLogState): Promise<void> {
     const { graceMs, garbageBytes } = this.#limits;

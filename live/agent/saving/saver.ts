@@ -27,13 +27,16 @@ interface Removal {
    */
   readonly saving: SavedKernel | undefined;
   readonly failures: number;
-  /** Earliest time of the next attempt, on the saver's clock. */
+  /**
+   * Earliest time to try removing the kernel from the store again, in ms on the monotonic clock.
+   */
   readonly notBefore: number;
 }
 
 /**
- * Saves the kernels that this host leads to the store, in the background. Each kernel is queued at
- * most once and only its newest table is saved, so an outage builds up no backlog.
+ * Saves to the external store, in the background, the kernels whose Raft leader is on this host.
+ * Each kernel is queued at most once and only its newest state is saved, so an outage builds up no
+ * backlog.
  */
 export class Saver {
   readonly #deps: SaverDependencies;
@@ -263,5 +266,8 @@ export class Saver {
 const NOTHING: ReadonlySet<string> = new Set();
 const OF_STORE: ReadonlySet<string> = new Set(['store-unreachable', 'store-denied', 'disk-full']);
 const MOST_DOUBLINGS = 20;
-/** Most saves that `save` waits for. The first may have begun before the change. */
+/**
+ * Most uploads of a kernel that one call of `Saver.save` waits for. One is not enough, because an
+ * upload in progress may have begun before the change that must be saved.
+ */
 const MOST_JOINED = 3;

@@ -4,7 +4,7 @@ import { counting, type KernelStore, type StoredBlob } from '../../stores/kernel
 
 /** What the store must have of a kernel whose log says that everything is saved. */
 export interface Expected {
-  /** Index of the last change. The store needs a table of this index or a later one. */
+  /** Log index of the kernel's last change. The store must have a save of this index or later. */
   readonly changedAt: number;
   readonly generation: number;
   readonly files: readonly Blob[];
@@ -25,8 +25,8 @@ export async function lossIn(
 ): Promise<string> {
   const { blobs, tables, claims } = await store.objects(kernel);
   const begun = await store.claims.begun(kernel, claims);
-  // A missing generation claim is a loss too: without it, a restore would ignore this group's
-  // saves.
+  // The store must still have the claim that names this Raft group as the kernel's owner. Without
+  // that claim, a restore would ignore the group's saves.
   if ((begun?.generation ?? 0) !== generation) return `the claim of generation ${generation}`;
   const table = depth === 'listed' ? counting(tables, begun).at(-1) : await readable(store, kernel);
   if (table === undefined || table.index < changedAt) return 'the newest table of variables';
@@ -42,7 +42,7 @@ export async function lossIn(
   return lost === 0 ? '' : `${lost} of ${files.length} blobs`;
 }
 
-/** The newest table that a restore could read. */
+/** The kernel's newest saved state that can be read from the store, or undefined if none can. */
 export function readable(
   store: KernelStore,
   kernel: string,

@@ -8,7 +8,10 @@ import { readable } from './store-check.ts';
  */
 const PENDING_MS = 60_000;
 
-/** Stops this host from saving a kernel once a newer generation owns it; see Claims. */
+/**
+ * Stops this host from saving a kernel once another Raft group has taken it over in the store. Each
+ * takeover claims a higher generation number; see Claims.
+ */
 export class SavingFence {
   readonly #kernel: string;
   readonly #store: KernelStore;
@@ -28,8 +31,9 @@ export class SavingFence {
   }
 
   /**
-   * Confirms that what `generation` wrote before this call is valid. Rejects `replica-stopped` if a
-   * newer generation has begun, and `not-leader` while another host's claim is pending.
+   * Confirms that no other host has taken over the kernel in the store, so that the saves made so
+   * far are valid. Rejects `replica-stopped` if a takeover newer than `generation` has completed,
+   * and `not-leader` while one is pending.
    */
   async check(generation: number): Promise<void> {
     if (this.isSuperseded) throw this.#stopped();
@@ -48,8 +52,9 @@ export class SavingFence {
   }
 
   /**
-   * Reclaims the kernel for the group that saved as `generation`, and returns its new generation.
-   * Undefined if nobody else had claimed the kernel, or another claim wins the race.
+   * Takes back the right to save the kernel, and returns the new `generation` (the number of this
+   * Raft group's claim in the store). Undefined if no other host had claimed the kernel, or another
+   * claim wins the race.
    */
   async takeBack(generation: number): Promise<number | undefined> {
     const { claims } = this.#store;
@@ -67,8 +72,9 @@ export class SavingFence {
   }
 
   /**
-   * The store has lost something of `generation`. Claims the next one, which starts from the newest
-   * table that is left. Rejects `not-leader` when another host claims the kernel at the same time.
+   * Claims the kernel under a new generation number after the store has lost some of its objects,
+   * starting from the newest readable save. Rejects `not-leader` if another host claims the kernel
+   * at the same time.
    */
   async renew(generation: number): Promise<number> {
     const { claims } = this.#store;

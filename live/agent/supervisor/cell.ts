@@ -10,6 +10,7 @@ export const YIELD: Outcome = { type: 'yield' };
  */
 const MOST_REPLACEMENTS = 5;
 
+/** Takes on a cell that the log has started on this replica, and begins preparing it to run. */
 export function accept(context: Context, asked: Pick<Cell, 'start' | 'submit' | 'fault'>): void {
   const { state, limits, now } = context;
   const { start, submit, fault } = asked;
@@ -64,7 +65,9 @@ export function reject(context: Context, why: string): void {
   conclude(context, { type: 'abort', reason: 'rejected', message });
 }
 
-/** Forgets the cell. Its lease ends once nothing is being moved onto the GPUs any more. */
+/**
+ * Forgets the current cell. Its GPU lease ends once no variables are being loaded onto the GPUs.
+ */
 export function drop(context: Context): void {
   const { state, ledger } = context;
   const { cell } = state;
@@ -88,13 +91,16 @@ function close(context: Context, cell: Cell): void {
     state.task = undefined;
 }
 
-/** Answers a request about a cell that is neither running nor suspended. */
+/** Answers a request to suspend or resume a cell that is neither running nor suspended. */
 export function refuse({ effects }: Context, request: SuspensionRequest, isResumed: boolean): void {
   const answer = request.to === 'suspend' ? ({ refused: 'busy' } as const) : { isResumed };
   effects.push({ kind: 'answer', request, answer });
 }
 
-/** The process is ending. A cell that has not reached it starts over with the next process. */
+/**
+ * Handles the current cell when its process ends. A cell whose code was not yet sent to the process
+ * is prepared again in the next process.
+ */
 export function loseProcess(context: Context, why: string): void {
   const { cell, task } = context.state;
   if (cell === undefined) return;

@@ -9,7 +9,9 @@ import type { Supervised, Task } from './state.ts';
 /** The facts about its replica that the supervisor reads. */
 export interface ReplicaView {
   log(): KernelLog;
-  /** Describes what the end of the process would lose, or ''. */
+  /**
+   * Describes the unsaved state that would be lost if the kernel's process ended, or returns ''.
+   */
   held(): string;
   /** Whether the log has all changes that the process has made. */
   isSaved(): boolean;
@@ -41,7 +43,9 @@ export interface Context {
   readonly replica: ReplicaView;
   readonly facts: ProcessView;
   readonly limits: SupervisorLimits;
-  /** False if the GPUs are only simulated, so that there is nothing to open or park. */
+  /**
+   * False if the GPUs are only simulated, so that there is no device access or memory to manage.
+   */
   readonly hasDevices: boolean;
   readonly now: number;
   readonly effects: SupervisorEffect[];
@@ -51,6 +55,9 @@ export interface Context {
 export const RETRY_MS = 100;
 const MOST_NOTES = 5;
 
+/**
+ * Asks the Supervisor to start an asynchronous task. The result arrives as a `task-ended` event.
+ */
 export function perform({ state, effects }: Context, task: Task): void {
   assert(state.task === undefined, 'a kernel has one task at a time');
   state.task = task;

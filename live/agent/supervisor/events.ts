@@ -6,6 +6,7 @@ import type { ParkAnswer } from '../kernel/cuda.ts';
 import type { CellResult } from '../kernel/runtime.ts';
 import type { Cell, SuspensionRequest, Task } from './state.ts';
 
+/** The inputs of the supervisor's state machine, which `step` handles one at a time. */
 export type SupervisorEvent =
   | { kind: 'tick'; claim: DeviceClaim | undefined }
   /**
@@ -17,11 +18,17 @@ export type SupervisorEvent =
   | { kind: 'hurry' }
   | { kind: 'stop'; isGraceful: boolean }
   | { kind: 'started' }
-  /** `died` is reported to the gateway. `unusable` is a failed start or load. */
+  /**
+   * The kernel's process has exited (`died`, which is reported to the gateway), or has failed to
+   * start or to load variables (`unusable`).
+   */
   | { kind: 'died' | 'unusable'; why: string }
-  /** Resets the backoff: the loader has isolated a failing variable, or a load has succeeded. */
+  /**
+   * Resets the backoff for restarting the process, because the variable or module that made loading
+   * fail is being isolated, or a load has succeeded.
+   */
   | { kind: 'failures-explained' }
-  /** The process has state or modules that the log does not have. */
+  /** The process must be replaced, because its variables or modules differ from the saved state. */
   | { kind: 'outdated' }
   /** The process is outdated and must be replaced, and its cell is no longer running in the log. */
   | { kind: 'reset' }
@@ -36,6 +43,7 @@ export type SupervisorEvent =
   | { kind: 'suspension-asked'; attempt: number; request: SuspensionRequest }
   | { kind: 'task-ended'; task: Task; result: TaskResult };
 
+/** A kernel's measured GPU memory, and whether it can be moved to host memory. */
 export interface Size {
   readonly usedMb: number;
   /**
@@ -52,6 +60,9 @@ export interface CommandResult {
   readonly delta?: Delta;
 }
 
+/**
+ * The result of an asynchronous Task, which returns to the state machine in a `task-ended` event.
+ */
 export type TaskResult =
   | { is: 'commanded'; result: CommandResult }
   | { is: 'done' }
@@ -69,6 +80,7 @@ export type TaskResult =
   | { is: 'measured'; size: Size | undefined }
   | { is: 'parked' | 'restored'; answer: ParkAnswer };
 
+/** The actions that a step of the state machine asks the Supervisor to carry out. */
 export type SupervisorEffect =
   | { kind: 'start-process'; mayUsePrewarmed: boolean }
   | { kind: 'end-process'; why: string; isGraceful: boolean }
@@ -81,7 +93,9 @@ export type SupervisorEffect =
   | { kind: 'report-failure'; why: string; times: number }
   | { kind: 'warn'; message: string; reason: string };
 
-/** The outcome that the executor proposes for a cell. The log has the final say. */
+/**
+ * A cell's outcome as proposed by the replica that ran it. It counts only if the log accepts it.
+ */
 export type Outcome =
   | {
       readonly type: 'end';
@@ -90,6 +104,9 @@ export type Outcome =
       readonly cards?: GpuWork | undefined;
     }
   | { readonly type: 'command'; readonly result: CommandResult }
-  /** The cell has not begun, so it may run elsewhere. `gpus`: its need, if it was given too few. */
+  /**
+   * Gives a cell that has not begun back to the scheduler. `gpus` is the number of GPUs that the
+   * cell needs, if it was given too few.
+   */
   | { readonly type: 'yield'; readonly gpus?: number }
   | { readonly type: 'abort'; readonly reason: AbortReason; readonly message: string };

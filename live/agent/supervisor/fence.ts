@@ -8,7 +8,7 @@ export interface FenceLimits {
    * The cell pauses this long before the grace period ends, to cover a heartbeat and clock skew.
    */
   readonly marginMs: number;
-  /** Contact must last this long before the cell resumes. */
+  /** How long an isolated host must be back in contact before its paused cell resumes. */
   readonly contactMs: number;
 }
 
@@ -43,7 +43,8 @@ export class Fence {
       return 'pause';
     }
     if (!this.#isPaused) return undefined;
-    // Wait, so that an ABORT committed during the isolation arrives first.
+    // Delay the resume, so that this host first learns if the cell was aborted while it was cut
+    // off.
     this.#backAt ??= now;
     if (now - this.#backAt < contactMs) return undefined;
     this.reset();

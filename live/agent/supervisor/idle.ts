@@ -44,8 +44,9 @@ export function tickIdle(context: Context): void {
 }
 
 /**
- * Tells the host's GPU bookkeeping whether the process can be parked or restarted to free its GPUs.
- * It cannot once a cell that has not leased those GPUs has run for over `devicesMs`.
+ * Tells the host's GPU bookkeeping whether the process can free its GPUs, by moving their state to
+ * host memory or by restarting. Neither is possible once a cell that has not leased those GPUs has
+ * run for over `devicesMs`.
  */
 export function describe({ state, ledger, facts, replica, limits, now }: Context): void {
   if (ledger.kept() === undefined) return;
@@ -91,8 +92,8 @@ function wayOut({ state, ledger }: Context): 'park' | 'restart' | undefined {
 
 function giveWay(context: Context): void {
   const way = context.ledger.kept() && wayOut(context);
-  // Park an already parked kernel again, because a background job may have started CUDA since. Skip
-  // measuring and saving, which a parked process cannot do.
+  // If the kernel is already parked (its GPU state is in host memory), park it again: a background
+  // job may have started CUDA since. Skip measuring and saving, which a parked process cannot do.
   if (way === 'park' && context.ledger.kept()?.state === 'parked') park(context);
   else if (way === 'park') measure(context);
   else if (way === 'restart') perform(context, { to: 'verify' });
@@ -128,7 +129,8 @@ function goOn(context: Context, task: Task, result: TaskResult): void {
 
 function measured(context: Context, countedMb: number, size: Size | undefined): void {
   const { state, ledger, facts } = context;
-  // Stop if the process is larger than assumed: the host must check again that it fits `parkedMb`.
+  // Stop if the process uses more GPU memory than was assumed. The host must first check again that
+  // this much fits into the host memory allowed for GPU state (`parkedMb`).
   if (!state.process?.eviction && (ledger.kept()?.keptMb ?? 0) > countedMb) return;
   const reason = size === undefined ? '' : whyNotPark(context, size);
   if (reason !== '')

@@ -21,13 +21,13 @@ import { type FailedUnit, ProcessUnits } from './units.ts';
 
 export interface ProcessDependencies {
   readonly kernel: string;
-  /** The state that the process should have. */
+  /** The kernel's replicated log, which lists the variables that the process should have. */
   readonly table: { readonly log: KernelLog };
   readonly devices: KernelDevices;
   readonly limits: SupervisorLimits;
   readonly log: Logger;
   now(): number;
-  /** Resolves once the files of these units are on this host. */
+  /** Resolves once the blob files of these units (groups of variables) are on this host. */
   ensure(units: readonly Unit[]): Promise<void>;
   tell(event: ProcessEvent): void;
 }
@@ -35,27 +35,30 @@ export interface ProcessDependencies {
 /** Events that a supervisor reports to its replica. */
 export type ProcessEvent =
   | { type: 'message'; channel: ClientChannel | 'iopub'; message: JupyterMessage }
-  /** the user asked for a save inside a cell */
+  /** Changes reported during a cell: a save by the user, or newly imported modules. */
   | { type: 'saved'; delta: Delta }
   /** The process is usable for the first time since its start. */
   | { type: 'ready' }
   /** The process has died, and a replacement will be started. */
   | { type: 'died'; exit: string }
-  /** Starting has failed `maxStarts` times in a row. Retries continue with backoff. */
+  /** Starting has failed more than `maxStarts` times in a row. Retries continue with backoff. */
   | { type: 'failed'; error: NbosError };
 
 export type ClientChannel = 'shell' | 'control' | 'stdin';
 
-/** How long a standby batches changes. Each load takes CPU time from cells on the same host. */
+/**
+ * How long a standby replica collects changed variables before loading them, because each load
+ * takes CPU time from cells on the same host.
+ */
 const STANDBY_MS = 200;
 
-/** One process, from its start to its end. */
+/** The state that belongs to one kernel process, and is discarded when that process ends. */
 interface Life {
   readonly runtime: KernelRuntime;
   isTold: boolean;
   readonly lane: Lane;
   isSyncing: boolean;
-  /** undefined unless the process is loading units */
+  /** The load of saved variables that is in progress in this process, if any. */
   loading: Loading | undefined;
 }
 
@@ -65,16 +68,17 @@ interface Loading {
 }
 
 /**
- * Gives access to whichever process a kernel has now, and loads the state table into it. Only the
- * newest version of each changed unit is loaded: on the agent's ticks, or at once when a cell is
- * about to run here. It reports failures to the supervisor, and never starts or ends a process.
+ * Gives access to a kernel's current process, and loads the saved variables into it. Only the
+ * newest version of each changed unit (group of variables) is loaded: on the agent's ticks, or at
+ * once when a cell is about to run here. This class reports failures to the supervisor, and never
+ * starts or ends a process.
  */
 export class KernelProcess {
   readonly #deps: ProcessDependencies;
   readonly #supervised: Readonly<Supervised>;
   readonly #report: (event: SupervisorEvent) => void;
   #life: Life | undefined;
-  /** loads in a row that timed out */
+  /** Number of consecutive timeouts in loading variables. Each doubles the next load's timeout. */
   #timeouts = 0;
   readonly #units = new ProcessUnits();
   readonly #spare: Spare;
@@ -172,13 +176,13 @@ export class KernelProcess {
     return watch?.isSlow ? watch.activity : '';
   }
 
-  /** Why there is no process, once a second attempt has failed too; '' otherwise. */
+  /** Why the kernel's process failed, if it has failed at least twice in a row; otherwise ''. */
   get startFailure(): string {
     const { failures, failure } = this.#supervised;
     return failures > 1 ? (failure?.why ?? '') : '';
   }
 
-  /** Units that this process could not load. */
+  /** The groups of saved variables that this process could not load. */
   get failed(): Iterable<FailedUnit> {
     return this.#units.failed;
   }
@@ -388,7 +392,10 @@ export class KernelProcess {
     this.giveUp(new NbosError('kernel-timeout', why), why);
   }
 
-  /** After a crash during a load, loads units one at a time to find and quarantine the cause. */
+  /**
+   * Handles a crash while loading variables. The next process loads one group of variables at a
+   * time, and a group that crashes a process by itself is skipped from then on.
+   */
   #blame({ loading }: Life, message: string): void {
     if (!loading?.units.length) return;
     if (this.#oneByOne) this.#units.shun(loading.units, message);

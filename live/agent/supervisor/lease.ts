@@ -10,6 +10,7 @@ import type { Cell } from './state.ts';
 
 const MILLIS_PER_GPU = 1_000;
 
+/** Tries to lease GPUs for a cell. Returns their ids, or the reason why the cell got none. */
 export function takeLease({ state, ledger, replica }: Context, cell: Cell): Taken {
   const { devices: allocated } = cell.start;
   const { gpuMillis, vramMb } = needOf(cell.submit, allocated.length, replica.log().meta);
@@ -32,7 +33,10 @@ function needOf({ need }: SubmitEntry, allocated: number, meta: KernelMeta | und
   return isUsual ? usual : { gpuMillis: allocated * MILLIS_PER_GPU, vramMb: 0 };
 }
 
-/** Gives up the GPUs until `reclaimLease`. `parkedMb` is undefined if nothing was parked. */
+/**
+ * Releases a suspended cell's GPUs until `reclaimLease`. `parkedMb` is the size of the GPU state
+ * that was moved to host memory, or undefined if none was.
+ */
 export function suspendLease(context: Context, cell: Cell, parkedMb: number | undefined) {
   context.state.lease = undefined;
   return context.ledger.suspend(cell.start.cell, parkedMb);

@@ -1,6 +1,6 @@
 import type { KernelRuntime, LoadProgress } from '../kernel/runtime.ts';
 
-/** Polling interval, and the duration after which a load is reported to the user. */
+/** Interval of polling a process that loads variables. A longer load is also shown to the user. */
 const ASK_MS = 1_000;
 /**
  * Valid module names. They are checked because user code supplies them and heartbeats carry them.
@@ -18,7 +18,9 @@ export class LoadWatch {
   readonly #now: () => number;
   readonly #startedAt: number;
   #progressAt: number;
-  /** Time of the next poll. Undefined while a poll is unanswered. */
+  /**
+   * When to ask the process for its loading progress next. Undefined while an answer is pending.
+   */
   #askAt: number | undefined;
   #last: LoadProgress | undefined;
 
@@ -35,7 +37,7 @@ export class LoadWatch {
     return this.#now() - this.#progressAt >= this.#stallMs;
   }
 
-  /** Whether the load has taken long enough to report. */
+  /** Whether loading the variables has taken long enough to tell the user about it. */
   get isSlow(): boolean {
     return this.#now() - this.#startedAt >= ASK_MS;
   }

@@ -27,4 +27,5 @@ export const SUPERVISOR = {
 } as const;
 
 export const SUPERVISOR_LIMITS = { ...defaultsOf(SUPERVISOR), ...INBOX_LIMITS, ...GPU_LIMITS };
+/** Timeouts and retry limits for starting a kernel's process and preparing its cells. */
 export type SupervisorLimits = typeof SUPERVISOR_LIMITS;

@@ -9,6 +9,7 @@ import type { Cell } from './state.ts';
  * cell take the same steps with the same checks: `measure`, `park` and later `restore`.
  */
 
+/** Starts measuring the kernel's GPU memory, the first step in moving it to host memory. */
 export function measure(context: Context, cell?: Cell): void {
   perform(context, { to: 'measure', cell, countedMb: context.ledger.kept()?.keptMb ?? 0 });
 }

@@ -84,7 +84,7 @@ function allocate(context: Context, cell: Cell, phase: Preparing): Next {
   return undefined;
 }
 
-/** Handles the result of a task that `prepare` began. */
+/** Handles the result of a task that prepares a cell to run, such as loading its variables. */
 export function prepared(context: Context, task: Task, phase: Preparing, result: TaskResult): void {
   const cell = task.cell!;
   switch (result.is) {
@@ -137,7 +137,7 @@ function failed(context: Context, { to }: Task, phase: Preparing, why: string): 
   } else conclude(context, YIELD);
 }
 
-/** Yields a cell that uses variables on more GPUs than it was given, so that it gets more. */
+/** Gives a cell back to the scheduler if its variables need more GPUs than it was assigned. */
 function counted(context: Context, cell: Cell, phase: Preparing, gpus: number): void {
   const { silent, store_history } = contentOf(cell);
   phase.borrows = gpus > cell.start.devices.length;

@@ -5,7 +5,10 @@ import { isCellInProcess } from './state.ts';
 
 /** Why a process is replaced by one that loads the saved variables. */
 export type Reason =
-  /** To free GPUs for another kernel, or give a cell other GPUs. Refused if state would be lost. */
+  /**
+   * The process is replaced to free its GPUs for another kernel, or to give its cell other GPUs.
+   * This is refused if unsaved state would be lost.
+   */
   | { readonly is: 'voluntary' }
   /** The process has state that the log has not accepted. */
   | { readonly is: 'outdated' }
@@ -72,7 +75,9 @@ export function wake(context: Context, mayUsePrewarmed: boolean): void {
   startProcess(context, mayUsePrewarmed);
 }
 
-/** Caps the current backoff at that of `maxStarts` failures. */
+/**
+ * Shortens the wait before a failed process restarts to at most that after `maxStarts` failures.
+ */
 export function hurry(context: Context): void {
   const { failure } = context.state;
   if (failure === undefined) return;

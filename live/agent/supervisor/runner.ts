@@ -18,6 +18,7 @@ import {
 import { step } from './step.ts';
 import { performTask, type Saving, type TaskParts } from './tasks.ts';
 
+/** What a Supervisor needs from its replica to create processes, save variables and end cells. */
 export interface SupervisorDependencies extends ProcessDependencies {
   readonly replica: ReplicaView;
   /**
@@ -44,7 +45,7 @@ export class Supervisor {
   readonly state: Readonly<Supervised> = newSupervised();
   readonly #deps: SupervisorDependencies;
   readonly #ledger: GpuLedger;
-  /** The event being handled, and those that its effects have raised. */
+  /** Queue of state machine events: the one being handled, then any sent while it is handled. */
   readonly #events: SupervisorEvent[] = [];
   readonly #askers = new Map<SuspensionRequest, (answer: never) => void>();
   #runtime: KernelRuntime | undefined;
@@ -132,7 +133,7 @@ export class Supervisor {
     await this.#ended;
   }
 
-  /** Ends the process and the lease permanently. */
+  /** Ends the kernel's process and releases its GPUs. No process is started afterwards. */
   async stop(isGraceful: boolean): Promise<void> {
     this.process.retire();
     this.send({ kind: 'stop', isGraceful });

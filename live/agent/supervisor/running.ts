@@ -29,6 +29,9 @@ function isAlone({ replica, limits }: Context): boolean {
   return replica.gatewaySilentMs() > limits.resumeAloneMs;
 }
 
+/**
+ * Handles a running cell's suspend and resume requests, and proposes its result once it has one.
+ */
 export function settleRunning(context: Context, cell: Cell): void {
   const { state, now, effects } = context;
   while (state.task === undefined && cell.requests.length > 0) {

@@ -17,7 +17,7 @@ export class Spare {
   is = false;
   readonly #table: { readonly log: KernelLog };
   readonly #heavyBytes: number;
-  /** units whose files are on this host */
+  /** The units (groups of saved variables) whose blob files have been fetched to this host. */
   readonly #fetched = new WeakSet<Unit>();
 
   constructor(table: { readonly log: KernelLog }, { spareModules }: SupervisorLimits) {
@@ -25,7 +25,10 @@ export class Spare {
     this.#heavyBytes = spareModules * BYTES_A_MODULE;
   }
 
-  /** Whether a process with this list of imports should postpone loading. */
+  /**
+   * Whether this standby should postpone loading variables, to save memory. `loaded` is the list of
+   * imports that its process has loaded so far.
+   */
   putsOff(loaded: Unit | undefined): boolean {
     const { units, running } = this.#table.log;
     const wanted = units.get(IMPORTS);
@@ -35,7 +38,7 @@ export class Spare {
     return running !== undefined || this.#isHeavy(wanted);
   }
 
-  /** Brings the files of all units to this host, as a load would. */
+  /** Fetches the blob files of all saved variables to this host, without loading them. */
   async fetch(ensure: (units: readonly Unit[]) => Promise<void>): Promise<void> {
     const units = this.#unfetched();
     await ensure(units);

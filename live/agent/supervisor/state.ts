@@ -6,18 +6,23 @@ import type { CellResult } from '../kernel/runtime.ts';
 import type { Fence } from './fence.ts';
 
 /**
- * The supervisor's state for one kernel on this host. Only `step` writes it. Where the kernel's GPU
- * memory is (resident, parked or stuck) is recorded in the host's ledger, which neighbours read.
+ * The supervisor's state for one kernel on this host. Only `step` writes it. Whether the kernel's
+ * GPU state is on the GPUs or in host memory is kept in HostGpus, which all kernels share.
  */
 export interface Supervised {
-  /** `resting`: no process until one is needed. `stopped` is final. */
+  /**
+   * Whether the kernel should have a process: now (`running`), only once one is needed (`resting`),
+   * or never again (`stopped`).
+   */
   mode: 'running' | 'resting' | 'stopped';
   process: Process | undefined;
   /** How many processes have been started. */
   generations: number;
-  /** Consecutive processes that ended before they were healthy. */
+  /** Number of consecutive processes that failed to start or to load variables, or died early. */
   failures: number;
-  /** Set from the end of a failed process until the next one is up. */
+  /**
+   * Why and when the last process failed, and when to restart. Cleared once a new process is up.
+   */
   failure: { readonly why: string; readonly at: number; restartAt: number } | undefined;
   cell: Cell | undefined;
   lease: Lease | undefined;
@@ -42,7 +47,7 @@ export interface Process {
   eviction?: string | undefined;
 }
 
-/** A lease belongs to its cell, so it stays in place when the process is replaced. */
+/** The GPUs leased to a cell. The lease stays in place if the kernel's process is replaced. */
 export interface Lease {
   readonly cell: Cell;
   readonly gpus: readonly number[];
@@ -53,19 +58,22 @@ export interface Lease {
 }
 
 /**
- * One attempt to run a cell, from its START entry until an END, YIELD or ABORT entry is applied.
+ * One attempt to run a cell, from its start in the log until the log records it as finished,
+ * aborted or given back to the scheduler.
  */
 export interface Cell {
   readonly start: StartEntry;
   readonly submit: SubmitEntry;
-  /** An injected fault: yields the cell, or kills its process. */
+  /** An injected fault: `yield` gives the cell back to the scheduler, `fail` kills its process. */
   readonly fault: 'yield' | 'fail' | undefined;
   readonly fence: Fence;
   readonly acceptedAt: number;
   phase: Phase;
-  /** Set when the code is sent to a process. */
+  /** When and in which process the cell began to run. Undefined until its code is sent there. */
   run?: Run;
-  /** Set once the cell's code has finished. It is proposed only after any suspension has ended. */
+  /**
+   * The cell's result, once its code has finished. It goes to the log after any suspension ends.
+   */
   result?: CellResult;
   /** Unanswered requests to suspend or resume the cell, oldest first. */
   requests: SuspensionRequest[];
@@ -86,15 +94,20 @@ export interface Run {
   readonly work: GpuWork | undefined;
 }
 
+/** The phases of a cell. In `over`, the cell waits for the log to record its outcome. */
 export type Phase =
   | Preparing
   | { readonly is: 'running' }
   | Suspended
   | { readonly is: 'over'; readonly wasSuspended: boolean };
 
+/** The phase in which a cell's variables are loaded and its GPUs leased, before its code runs. */
 export interface Preparing {
   readonly is: 'preparing';
-  /** The next step, in this order. A new process starts again at `load`. */
+  /**
+   * The next step in preparing the cell. Steps run in the order listed, and begin again at `load`
+   * if the process is replaced.
+   */
   stage: 'load' | 'count' | 'book' | 'open' | 'restore' | 'probe' | 'load-gpu' | 'run';
   stageAt: number;
   /** Time at which this stage stops waiting for GPUs, and gives the cell back to the scheduler. */
@@ -106,18 +119,25 @@ export interface Preparing {
   borrows: boolean;
 }
 
+/** The phase in which a cell's processes are paused and its GPUs are free for other cells. */
 export interface Suspended {
   readonly is: 'suspended';
   readonly answer: SuspendAnswer;
   retryAt: number;
 }
 
-/** `resume-alone` is the supervisor's own request, made while the gateway is silent. */
+/**
+ * A request to suspend or resume a cell. The supervisor itself makes `resume-alone` requests, when
+ * the gateway has been silent for too long.
+ */
 export type SuspensionRequest =
   | { readonly to: 'suspend'; readonly mostMb: number }
   | { readonly to: 'resume' | 'resume-alone' };
 
-/** An operation that the runner performs. `cell` is undefined for work between cells. */
+/**
+ * An asynchronous operation that the Supervisor performs for the state machine. `cell` is undefined
+ * for work between cells.
+ */
 export type Task = { readonly cell?: Cell | undefined } & (
   | { readonly to: 'load' }
   | { readonly to: 'command'; readonly command: HistoryCommand }

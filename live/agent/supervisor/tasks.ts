@@ -22,12 +22,16 @@ export interface TaskParts {
 }
 
 /**
- * Copy speed assumed in parking timeouts: a tenth of the reported speed, so only a hang times out.
+ * Speed of copying between GPU and host memory that timeouts assume. It is a tenth of the reported
+ * speed, so that only a hang times out.
  */
 const SLOW_MB_PER_MS = 0.3;
 const NO_HELPER = 'it has no helper';
 
-/** Does the I/O of one task, and decides nothing. The runner itself performs `run`. */
+/**
+ * Performs the I/O of one task of the supervisor's state machine, and returns the result. The `run`
+ * task is the exception: the Supervisor class runs cells itself.
+ */
 export async function performTask(parts: TaskParts, task: Task): Promise<TaskResult> {
   const { process, devices, saving } = parts;
   switch (task.to) {
@@ -106,7 +110,7 @@ async function checkpoint(
   const mb = Math.max(cards.facts.usedMb, devices.kept()?.keptMb ?? 0);
   const limitMs = Math.round(limits.gpuParkMs + mb / SLOW_MB_PER_MS);
   try {
-    // The driver opens all GPUs of the process, including those that no cell has leased.
+    // Allow access to all of the process's GPUs, leased or not, because the driver opens them all.
     return await devices.withAccess(pid, () => call(cards, limitMs), true);
   } catch (error) {
     const { code, message } = error as Error & { code?: string };

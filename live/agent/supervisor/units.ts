@@ -3,7 +3,7 @@ import type { Delta, Unit } from '../../log/entries.ts';
 import type { ApplyResult, LostUnit } from '../kernel/runtime.ts';
 import { IMPORTS } from './spare.ts';
 
-/** A unit that a process could not load. */
+/** A unit (group of saved variables) that a process could not load, with the error message. */
 export interface FailedUnit {
   readonly names: readonly string[];
   readonly message: string;
@@ -19,27 +19,30 @@ interface Wanted extends Difference {
 
 const IMPORT_TRIES = 2;
 
-/** Tracks which units one process has loaded, and which must not be loaded. */
+/** Tracks which units (groups of saved variables) a process has loaded, and which it must skip. */
 export class ProcessUnits {
   readonly #have = new Map<string, number>();
   readonly #failed = new Map<string, FailedUnit>();
   /**
-   * Error messages of units whose loading crashed a process, by `id@version`. Kept across
-   * processes.
+   * Error messages of the units (groups of variables) whose loading crashed a process, by
+   * `id@version`. Later processes skip these units.
    */
   readonly #quarantine = new Map<string, string>();
   /**
-   * Error messages of units whose loading hung, by `id@version`. They are retried after
-   * hibernation.
+   * Error messages of the units (groups of variables) whose loading hung, by `id@version`. These
+   * units are skipped until the kernel has hibernated.
    */
   readonly #putOff = new Map<string, string>();
   /** Number of import timeouts of each module since the kernel last hibernated. */
   readonly #importTimeouts = new Map<string, number>();
   #imports: Unit | undefined;
-  /** units that the process loads only under a lease of enough GPUs */
+  /** Ids of the units (groups of variables) that can be loaded only once a cell has enough GPUs. */
   readonly #waiting = new Set<string>();
   #behind = false;
-  /** Table revision for which `#behind` is valid, or -1 if the process's units have changed. */
+  /**
+   * Revision of the saved variables for which the cached `#behind` is valid. -1 forces a new
+   * comparison, after the process's variables have changed.
+   */
   #comparedAt = -1;
 
   /** Resets the tracking for a fresh process. */
@@ -68,13 +71,13 @@ export class ProcessUnits {
     return inLoadingOrder([...this.#waiting].flatMap((id) => table.get(id) ?? []));
   }
 
-  /** Whether the process lacks nothing but units that it loads only under a lease. */
+  /** Whether the process has all saved variables except those that need a GPU lease to load. */
   lacksOnlyWaiting(table: ReadonlyMap<string, Unit>): boolean {
     const { units, dropped } = differenceOf(table, this.#have);
     return dropped.length === 0 && units.every(({ id }) => this.#waiting.has(id));
   }
 
-  /** Marks the units that waited for a GPU lease as missing, so that they are loaded now. */
+  /** Marks the variables that waited for a GPU lease as missing, so that the next load has them. */
   retryWaiting(): void {
     for (const id of this.#waiting) this.#have.set(id, -1);
     if (this.hasWaiting) this.#comparedAt = -1;
@@ -90,7 +93,10 @@ export class ProcessUnits {
     return this.#behind;
   }
 
-  /** The units to load next. Quarantined units are marked as loaded and failed instead. */
+  /**
+   * The units (groups of variables) that the process must load or drop to match `table`. Units that
+   * have crashed or hung a process are recorded as failed instead of being loaded again.
+   */
   wanted(table: ReadonlyMap<string, Unit>): Wanted {
     const { units, dropped } = differenceOf(table, this.#have);
     const lost: LostUnit[] = [];
@@ -106,7 +112,7 @@ export class ProcessUnits {
     return { units: inLoadingOrder(wanted), dropped, lost };
   }
 
-  /** Records that the process has these versions, whether it loaded or produced them. */
+  /** Records that the process has these changes to variables, whether it loaded or made them. */
   took({ units, dropped }: Pick<Delta, 'units' | 'dropped'>): void {
     this.#comparedAt = -1;
     this.#imports = units.find(({ id }) => id === IMPORTS) ?? this.#imports;
@@ -122,7 +128,7 @@ export class ProcessUnits {
     }
   }
 
-  /** Records the result of a load. */
+  /** Records which variables a load has failed on, has recovered, or has left waiting for GPUs. */
   note({ failed, recovered = [], waiting = [] }: ApplyResult): void {
     for (const unit of waiting) if (this.#have.has(unit)) this.#waiting.add(unit);
     for (const unit of recovered) this.#failed.delete(unit);

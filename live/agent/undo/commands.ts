@@ -9,21 +9,28 @@ import { planUndo } from './plan.ts';
 import { findTarget, gapsOf, listText, sizeText, type Target, targetBefore } from './target.ts';
 import { statesText, USAGE, undoneText } from './texts.ts';
 
+/** The parts of a replica that the `%undo`, `%keep` and `%states` commands need. */
 export interface CommandDependencies {
-  /** `historyLimits` are those that the command's entry will set; the log may have older ones. */
+  /**
+   * The kernel's log, and the limits of the undo history that will apply once the command is
+   * committed. The log itself may still have older limits.
+   */
   readonly table: { readonly log: KernelLog; readonly historyLimits: HistoryLimits };
   readonly saving: Saving;
-  /** Why this kernel has no history, or ''. */
+  /** Why this kernel keeps no undo history, or '' if it keeps one. */
   readonly whyOff: string;
-  /** Whether the process has state on a GPU, also if it is parked. */
+  /** Whether the kernel's process has GPU state, even if that was moved to host memory. */
   usesGpus(): boolean;
-  /** Resolves once the files of these units are on this host. */
+  /** Resolves once the blob files of these units (groups of variables) are on this host. */
   ensure(units: readonly Unit[]): Promise<void>;
 }
 
 const NAME = /^[\p{L}_][\p{L}\p{N}_.=-]{0,63}$/u;
 
-/** Works out what a history command changes. Nothing happens until the result is committed. */
+/**
+ * Works out the output and the changes of `%undo`, `%keep` or `%states`. The changes take effect
+ * only when the caller commits the result to the log.
+ */
 export async function runCommand(
   parts: CommandDependencies,
   { name, words }: HistoryCommand,

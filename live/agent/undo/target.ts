@@ -6,7 +6,7 @@ import type { Condition } from '../../log/history-format.ts';
 import type { KernelLog } from '../../log/kernel-log.ts';
 import { lagOf, pinsOf } from '../../log/pins.ts';
 
-/** A state that an undo or a fork goes to. */
+/** A state of a kernel's variables that an undo restores, or that a fork starts from. */
 export interface Target {
   /** Completes "the variables as they were …", for example with "after [12]". */
   readonly when: string;
@@ -17,6 +17,7 @@ export interface Target {
 
 const LISTS = '%states lists the states that are kept.';
 
+/** The kernel's latest saved state, as the target of an undo or a fork. */
 export function currentTarget(log: KernelLog): Target {
   const { count } = log.history.limits.states > 0 ? log.history.head : log;
   return { when: after(count), count, units: new Map(log.units), condition: log.condition };

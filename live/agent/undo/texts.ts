@@ -16,6 +16,7 @@ export const USAGE = `%undo               restore the variables as they were bef
 %states drop NAME   drop a named state
 %states clear       drop all states, also the named ones`;
 
+/** The output of `%states`: a table of the states to which the kernel can return. */
 export function statesText({ history, condition }: KernelLog): string {
   const { states, head, limits, bytes } = history;
   if (limits.states === 0) return 'No earlier state is kept yet.';
@@ -43,6 +44,7 @@ export function statesText({ history, condition }: KernelLog): string {
   ].join('\n');
 }
 
+/** The output of a successful `%undo`: what was restored, removed and lost. */
 export function undoneText(
   log: KernelLog,
   target: Target,

@@ -3,10 +3,14 @@ import { bytesOf, messageOf, newHeader } from '../../../jupyter/headers.ts';
 import type { JupyterMessage } from '../../../jupyter/message.ts';
 import type { CellRun } from '../runtime.ts';
 
+/** A cell's execute_request, ready to send to the kernel's process. */
 export interface CellRequest {
   /** The client's request, with the helper's parameters added to its metadata. */
   readonly message: JupyterMessage;
-  /** `busy` and `execute_input` for the clients; empty when the kernel sends them itself */
+  /**
+   * The `busy` status and `execute_input` messages that the agent sends to clients on the kernel's
+   * behalf. Empty if the kernel sends them itself.
+   */
   announcement(session: string): JupyterMessage[];
 }
 

@@ -9,6 +9,7 @@ import type { KernelLimits } from '../limits.ts';
 import type { Log } from '../place.ts';
 import type { Connection } from './connection-file.ts';
 
+/** The Jupyter channels on which a kernel sends messages. */
 export type KernelChannel = 'shell' | 'control' | 'stdin' | 'iopub';
 type SendChannel = Exclude<KernelChannel, 'iopub'>;
 

@@ -20,7 +20,7 @@ const givesName = process.platform === 'linux' ? link : symlink;
 export interface Connection extends Readonly<Record<keyof typeof PORTS, string>> {
   /** path of the connection file, for {connection_file} in argv */
   readonly file: string;
-  /** key of the messages' signatures */
+  /** HMAC key with which the kernel's Jupyter messages are signed. */
   readonly key: string;
 }
 

@@ -76,6 +76,7 @@ const SPARE_FRAMES = 50_000;
 
 let thread: Worker | undefined;
 
+/** A kernel's endpoints behind the relay that limits message sizes. `close` stops the relay. */
 export interface Guarded {
   readonly connection: Connection;
   close(): void;

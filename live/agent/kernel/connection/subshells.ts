@@ -30,7 +30,9 @@ export class Subshells {
   }
 }
 
-/** The same header without a subshell. */
+/**
+ * Removes `subshell_id` from a message header, so that the kernel's main shell gets the message.
+ */
 export function forMainShell(header: Uint8Array): Uint8Array {
   if (readField(header, 'subshell_id') === undefined) return header;
   return bytesOf(JSON.stringify({ ...parseObject(header), subshell_id: undefined }));

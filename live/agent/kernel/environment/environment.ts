@@ -107,17 +107,21 @@ export interface PackagePlace {
   bins: readonly string[];
 }
 
+/** The inputs from which `kernelEnvironment` builds a kernel's environment variables. */
 export interface EnvironmentOptions {
   /** The agent's environment. */
   outer: Variables;
   /** Names of the agent's environment variables to pass to kernels, even if they hold secrets. */
   named?: readonly string[] | undefined;
-  /** KERNEL_* and the kernelspec's own variables, validated */
+  /** Validated environment variables of this kernel: KERNEL_* and those of its kernelspec. */
   kernel: Readonly<Record<string, string>>;
   /** Directory for the packages that the user installs, or ''; see user-place.ts. */
   packages: string;
   hashSeed: number;
-  /** the interpreter's user site, which PYTHONUSERBASE would hide; '' for none */
+  /**
+   * Python's user site-packages directory, or ''. It is added to PYTHONPATH, because setting
+   * PYTHONUSERBASE would hide it.
+   */
   userSite: string;
   /** where a Python kernel's packages go; left out for other kernels */
   place?: PackagePlace;
@@ -180,7 +184,7 @@ export function userBase(packages: string): string {
   return join(packages, 'python');
 }
 
-/** Whether NotebookOS alone decides this variable of a kernel. */
+/** Whether only NotebookOS may set this environment variable of a kernel. */
 export function isReserved(name: string): boolean {
   return RESERVED_VARIABLES.test(name);
 }

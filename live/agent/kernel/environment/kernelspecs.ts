@@ -22,6 +22,7 @@ export interface InstalledSpec {
   folder: string;
 }
 
+/** The kernelspecs found on this machine, by name, and the name of the default one. */
 export interface InstalledSpecs {
   default: string;
   specs: Record<string, InstalledSpec>;
@@ -83,7 +84,10 @@ function specFolders(python: Interpreter, outer: Variables): string[] {
   return [...new Set(folders)];
 }
 
-/** `environment` is the name of the virtual environment, or '' for the default Python. */
+/**
+ * Builds an ipykernel kernelspec for an interpreter. `environment` is the name of its virtual
+ * environment, or '' for the default Python.
+ */
 function specOf(python: Interpreter, environment = ''): InstalledSpec {
   const { path, version, prefix } = python;
   const minor = version.split('.').slice(0, 2).join('.');
@@ -102,7 +106,10 @@ function specOf(python: Interpreter, environment = ''): InstalledSpec {
   };
 }
 
-/** Undefined if kernel.json is missing or is our own relay's; an error text if it is invalid. */
+/**
+ * Reads the kernel.json in `folder`. Returns an error text if it is invalid, and undefined if it is
+ * missing or only connects back to NotebookOS.
+ */
 async function readSpec(
   folder: string,
   name: string,

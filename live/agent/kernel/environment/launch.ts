@@ -50,7 +50,8 @@ export async function launchOf(
     packages: user.packages,
     kernel,
     hashSeed,
-    // Our own package environment already includes the user site.
+    // Pass the user site-packages directory only if there is no package environment, which would
+    // already include that directory.
     userSite: place === undefined ? userSite : '',
     ...(place === undefined ? {} : { place }),
   });
@@ -59,7 +60,8 @@ export async function launchOf(
   return {
     argv: [place?.python ?? argv[0]!, ...argv.slice(1), ...historyOf(argv)],
     env,
-    // Do not check `cwd` for a Unix account: root may be unable to see a folder that it can enter.
+    // If the kernel runs as a Unix account, do not check that `cwd` exists: root may be unable to
+    // see a folder that the account can enter.
     cwd: rights.account === undefined ? await existing(cwd, user.reached[0]!) : cwd,
     reached: user.reached,
     hostPython: host.python,

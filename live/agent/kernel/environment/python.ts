@@ -20,6 +20,7 @@ export interface Interpreter {
   userSite: string;
 }
 
+/** Where `findPython` looks for an interpreter. */
 export interface PythonSearch {
   /** The interpreter from --python, or '' to search for one. */
   python: string;

@@ -226,7 +226,8 @@ export class KernelProcess implements StartedProcess {
   /** Keeps the log of a kernel that writes without end from filling the disk. */
   async attend(): Promise<void> {
     const file = join(this.#options.directory, 'kernel.log');
-    // The file is beside the kernel's sockets. Waking a thread would cost more than the call.
+    // Call stat synchronously: the log is in the local socket directory, where the call is cheaper
+    // than handing it to a thread.
     const size = statSync(file, { throwIfNoEntry: false })?.size ?? 0;
     if (size > this.#options.logBytes) await truncate(file, 0);
   }
@@ -273,7 +274,10 @@ async function logTail(file: string): Promise<string> {
   }
 }
 
-/** The file also holds the start time, so that a process that reuses the pid is not killed. */
+/**
+ * Writes the kernel's pid file. It includes the process's start time, so that a later cleanup does
+ * not kill an unrelated process that reuses the pid.
+ */
 async function writePidFile(directory: string, { pid, anchor }: ProcessTree): Promise<void> {
   const file = join(directory, 'pid');
   const startedAt = await startTime(pid);
@@ -291,7 +295,7 @@ export async function startTime(pid: number): Promise<string> {
   return fields[0] === 'Z' || fields[0] === 'X' ? '' : (fields[19] ?? '');
 }
 
-/** For systems without /proc, such as macOS. */
+/** Reads a process's start time with `ps`, for systems without /proc, such as macOS. */
 export function startTimeByPs(pid: number): Promise<string> {
   const words = ['-o', 'state=', '-o', 'lstart=', '-p', String(pid)];
   const options = { env: { LC_ALL: 'C', TZ: 'UTC' }, timeout: 10_000 };

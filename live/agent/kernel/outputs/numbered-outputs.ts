@@ -17,7 +17,7 @@ export interface SentOutput extends NumberedOutput {
   readonly after: number;
 }
 
-/** Memory overhead per message. */
+/** Estimated bytes of memory that a buffered output message takes beyond its content. */
 const OVERHEAD_BYTES = 400;
 const SEGMENT_BYTES = 1024 * 1024;
 
@@ -55,14 +55,14 @@ export class KernelOutputs {
   #decided = -1;
   #lastLost = -1;
   #lostParent: Uint8Array = bytesOf('{}');
-  /** Size of the segments in memory that are not being written to a file. */
+  /** Bytes of buffered outputs in memory, excluding those that are being written to a file. */
   #memoryBytes = 0;
   readonly #fileQueue = pLimit(1);
   #closed = false;
 
   /**
-   * `directory` holds spilled outputs, and is emptied first. `next` is the first output's number,
-   * above all that earlier executors have used.
+   * `directory` holds the outputs that do not fit in memory, and is emptied first. `next` is the
+   * first output's sequence number, above all numbers that the kernel's replicas have used.
    */
   constructor(directory: string, next: number, limits: Partial<OutputLimits> = {}) {
     this.#directory = directory;
@@ -85,7 +85,9 @@ export class KernelOutputs {
     return this.#seen;
   }
 
-  /** Skips ahead to `next`, because another executor has used the numbers below it. */
+  /**
+   * Continues numbering outputs at `next`, because another replica has used the numbers below it.
+   */
   advanceTo(next: number): void {
     if (next <= this.#next) return;
     this.#next = next;
@@ -116,7 +118,7 @@ export class KernelOutputs {
     this.#forget();
   }
 
-  /** Cells up to `cell` have an END or ABORT. */
+  /** Records that all cells up to number `cell` have finished or were aborted. */
   decided(cell: number): void {
     this.#decided = Math.max(this.#decided, cell);
     this.#forget();
@@ -128,8 +130,8 @@ export class KernelOutputs {
   }
 
   /**
-   * The next outputs from number `from` on, about a megabyte at most. In place of lost ones comes
-   * one note with the number of the last of them.
+   * Reads about a megabyte of outputs at most, starting at sequence number `from`. Lost outputs are
+   * replaced by a single notice, which has the sequence number of the last lost output.
    */
   async read(from: number): Promise<SentOutput[]> {
     if (from <= this.#lastLost) return [{ ...this.#gapBefore(from), after: from - 1 }];
@@ -216,7 +218,7 @@ export class KernelOutputs {
     return bytes === undefined ? undefined : decodeOutputs(bytes);
   }
 
-  /** Drops a segment and all earlier ones, so that there is a single gap to report. */
+  /** Discards a batch of outputs and all earlier batches, so that clients see only a single gap. */
   #lose(segment: Segment): void {
     this.#lostParent = segment.parent;
     this.#lastLost = Math.max(this.#lastLost, segment.last);

@@ -18,24 +18,27 @@ const AT_ONCE_BYTES = 128 * 1024;
 const { O_NOFOLLOW, O_NONBLOCK, O_RDONLY } = constants;
 const RECORD_FORMAT = 1;
 
-/** A record: the helper's report of what a cell has changed. */
+/** The Python helper's report of which variables a cell has changed, after parsing. */
 export interface PickedRecord {
-  /** Null if the helper could not determine the changes. */
+  /** The changes to the kernel's variables. Null if the Python helper could not determine them. */
   delta: Delta | null;
   error: string;
   /** The process's CUDA state as unvalidated CudaFacts. Undefined until it has loaded CUDA. */
   gpu?: unknown;
   /** The process has imported libraries whose replication is untested. */
   hasUntested?: true;
-  /** ids of units to verify again: their pickle is unchanged, but their objects may not be */
+  /**
+   * Ids of the units (groups of variables) to verify again, because the cell may have changed their
+   * objects without changing their pickled bytes.
+   */
   rechecks?: readonly string[];
   captureMs: number;
 }
 
 /**
- * Reads a record from the spool, moves its blobs to the blob directory, and deletes it. Records
- * come from a process that runs user code, so their shape and file names are validated. Throws
- * `kernel-failed` for a damaged record.
+ * Reads and deletes a record (the Python helper's report of changed variables) in the spool
+ * directory, and moves its blobs to the blob directory. The record's shape and file names are
+ * validated, because its process runs user code. Throws `kernel-failed` for a damaged record.
  */
 export async function pickRecord(
   folders: BlobFolders,
@@ -166,7 +169,7 @@ function damaged(file: string, reason: string): NbosError {
   return new NbosError('kernel-failed', `${file}: a record of the helper: ${reason}`);
 }
 
-/** Whether a record name from the helper is safe to use in a path. */
+/** Whether the name that the Python helper gave a report of changes is safe to use in a path. */
 export function isRecordName(name: string): boolean {
   return /^[\w-]{1,100}$/.test(name);
 }

@@ -21,8 +21,8 @@ const { O_NOFOLLOW, O_NONBLOCK, O_RDONLY } = constants;
 const BLOBS_PER_ITERATION = 32;
 
 /**
- * Moves a record's blobs from the spool to the host's directory. Throws `kernel-failed` if one is
- * not a regular file.
+ * Moves blob files from the directory where the kernel's process wrote them to the host's blob
+ * directory. Throws `kernel-failed` if a blob is not a regular file.
  */
 export async function takeBlobs(folders: BlobFolders, blobs: readonly Blob[]): Promise<void> {
   let taken = 0;
@@ -44,7 +44,7 @@ async function takeBlob(folders: BlobFolders, hash: string): Promise<void> {
     if (code === 'ENOENT') return takeAgain(folders, hash);
     await copyFile(from, part);
   }
-  // Check the type only now, under a name that the process cannot replace.
+  // Check the file type only after linking, because the kernel cannot swap the file at this path.
   const found = lstatSync(part);
   const isFile = found.isFile();
   // Trust the file's hash, which the Python helper has just computed. User code that forges a blob

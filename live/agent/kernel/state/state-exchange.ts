@@ -53,7 +53,7 @@ export class StateExchange {
     return again ? { all: true } : {};
   }
 
-  /** The helper's parameters for a cell. */
+  /** Builds the parameters that the Python helper receives in a cell's execute_request. */
   askedOf({ count, devices, cards }: CellRun, record: string): object {
     return { record, count, devices, ...cards, ...this.#again() };
   }
@@ -101,7 +101,7 @@ function outsideOf({ units }: Delta): readonly string[] {
   return filesOf(units.flatMap(({ skeleton, buffers }) => [skeleton, ...buffers]));
 }
 
-/** Hashes of those blobs that are files. */
+/** Hashes of the blobs that are stored as files, as opposed to inline in a message. */
 export function filesOf(blobs: readonly Blob[]): readonly string[] {
   return blobs.filter(({ inline }) => inline === undefined).map(({ hash }) => hash);
 }

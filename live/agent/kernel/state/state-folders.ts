@@ -5,8 +5,9 @@ import type { StateFolders } from '../place.ts';
 import { removeTree } from '../remove-tree.ts';
 
 /**
- * StateFolders for a process of the agent's user, which reads the host's blobs directly. The spool
- * is beside them: renames need one file system, and a /tmp cleaner may delete the socket directory.
+ * Creates the state exchange directories for a kernel that runs as the agent's user, and so reads
+ * the host's blobs directly. The kernel writes new blobs next to the host's: moving them needs one
+ * file system, and a /tmp cleaner may delete the socket directory.
  */
 export async function ownFolders(blobs: string): Promise<StateFolders> {
   const home = join(dirname(blobs), '..', 'spool', randomUUID());

@@ -51,7 +51,10 @@ export async function startUnderReaper(
   return { pid, anchor: { reaper }, exited, members, clear, ...pausing(members) };
 }
 
-/** For systems with neither cgroups nor a subreaper, such as macOS. Detached processes escape. */
+/**
+ * Starts a kernel that is tracked only by its process group and descendants, for systems with
+ * neither cgroups nor a subreaper, such as macOS. Detached processes escape the tracking.
+ */
 export async function startInGroup(command: TreeCommand): Promise<ProcessTree> {
   const { pid, exited } = await spawnLeader(command);
   const members = (): number[] => [pid, ...descendantsOf(pid)];

@@ -17,7 +17,7 @@ const GPU_DEVICE = /^\/dev\/(nvidia|dri\/|kfd)/;
 const LISTEN = '0A';
 
 interface TcpSocket {
-  /** the target of a descriptor's link in /proc */
+  /** The socket's name in the links under /proc/PID/fd, in the form `socket:[INODE]`. */
   readonly link: string;
   readonly isListening: boolean;
   readonly port: string;

@@ -4,13 +4,14 @@ import { once } from 'node:events';
 /** Longest wait for killed processes. One that hangs in a driver or on NFS may never end. */
 export const END_MS = 5_000;
 
+/** The command, environment and file descriptors with which a kernel's process is spawned. */
 export interface TreeCommand {
   readonly argv: readonly string[];
   readonly env: Readonly<Record<string, string>>;
   readonly cwd: string;
   /** File descriptor for stdout and stderr. */
   readonly log: number;
-  /** File descriptors that become 3, 4, … */
+  /** File descriptors of the agent that the kernel's process inherits as descriptors 3, 4, … */
   readonly inherited: readonly number[];
 }
 

@@ -2,13 +2,16 @@ import { startInCgroup } from './cgroup.ts';
 import { startInGroup, startUnderReaper } from './reaper.ts';
 import { type ProcessTree, signalProcess, type TreeCommand } from './tree.ts';
 
-/** Preferred for the subreaper: it is on a local disk, and is no wrapper script. */
+/** Preferred interpreter for reaper.py, because it is on a local disk and is no wrapper script. */
 const SYSTEM_PYTHON = '/usr/bin/python3';
 
 /** The process tree of each kernel by the pid of its main process, until `endTree` finishes. */
 const trees = new Map<number, ProcessTree>();
 
-/** Starts a kernel with the best tracking that the host has. Rejects if it cannot be run. */
+/**
+ * Starts a kernel and tracks its child processes: by cgroup if possible, else under a subreaper,
+ * else by process group. Rejects if the kernel's program cannot be run.
+ */
 export async function startTree(command: TreeCommand, python?: string): Promise<ProcessTree> {
   const tree = (await startTracked(command, python)) ?? (await startInGroup(command));
   trees.set(tree.pid, tree);
