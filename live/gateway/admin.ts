@@ -59,14 +59,16 @@ export interface AdminOptions {
 const SIGHT_MS = 10_000;
 const SHORT_ID = 8;
 
+/** Whether the gateway can take requests. /healthz responds with this. */
 export interface Health {
-  /** false while hosts still report their kernels after a start */
+  /** false after the gateway's start, until the hosts have reported their kernels */
   ready: boolean;
   draining: boolean;
   /** one sentence on why the gateway is not ready or is draining; otherwise '' */
   reason: string;
 }
 
+/** The public members of `Admin`, through which HTTP routes read status and act for operators. */
 export type AdminService = Pick<Admin, keyof Admin>;
 
 /** Implements the admin API: status and operator actions. The /nbos routes check authorization. */
@@ -215,7 +217,8 @@ export class Admin {
     const indexes = session.replicas.flatMap(({ container }, index) =>
       chosen === undefined || chosen === container ? [index] : [],
     );
-    // Try the executor last: it moves only if no standby can, or if the request names it.
+    // Try the replica that ran the latest cell last: it moves only if no other replica can, or if
+    // the request names it.
     indexes.sort((a, b) => Number(a === session.lastReplica) - Number(b === session.lastReplica));
     const reasons = indexes.map((index) => whyNotMoved(state, session, index, target));
     const at = reasons.indexOf('');
@@ -238,7 +241,10 @@ export class Admin {
     return this.#options.controlPlane.fork(this.#known(id), user, request);
   }
 
-  /** Passes a step of `nbos forward` to the kernel's host. Not even admins reach others' ports. */
+  /**
+   * Passes one port forwarding operation of `nbos forward` (open, read, write, end or close) to the
+   * kernel's host. Only the kernel's owner may do this, not even an administrator.
+   */
   async forward(id: string, user: User, request: PortStep): Promise<PortAnswer> {
     const kernel = this.#known(id);
     if (kernel.meta.userId !== user.id)

@@ -53,6 +53,7 @@ import { Quotas, type QuotasOptions } from './quotas.ts';
 import type { Shared } from './shared.ts';
 import { Waiters } from './waiters.ts';
 
+/** The scheduling policy, limits and I/O adapters from which a ControlPlane is built. */
 export interface ControlPlaneOptions {
   policy: Policy;
   config: Config;
@@ -90,11 +91,11 @@ export interface ControlPlaneOptions {
   witness?: ((controlPlane: ControlPlane) => Partial<Witness>) | undefined;
 }
 
-/** Receives what the gateway records or persists, as it happens. */
+/** Callbacks through which the control plane has its events journaled and its changes persisted. */
 export interface Witness {
-  /** Called after core has processed an event, before its effects are performed. */
+  /** Called after the scheduler has processed an event, before its effects are performed. */
   readonly observers: readonly ((event: Event, effects: readonly Effect[]) => void)[];
-  /** A kernel got its session number, or was renamed. */
+  /** Called when a kernel gets its session number in the scheduler, or is renamed. */
   named(kernel: LiveKernel): void;
   /** A kernel was deleted. */
   removed(kernel: string): void;

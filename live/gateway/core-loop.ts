@@ -6,7 +6,7 @@ import type { Core } from '../../core/scheduler.ts';
 import { knowsUsers } from '../../core/state/state.ts';
 
 type WithoutTime<E> = E extends Event ? Omit<E, 'at'> : never;
-/** An event without its timestamp, which the loop adds. */
+/** An event for the scheduler without its timestamp, which CoreLoop adds. */
 export type Occurrence = WithoutTime<Event>;
 
 export interface CoreLoopOptions {
@@ -14,13 +14,13 @@ export interface CoreLoopOptions {
   /** Time in ms. The clock may jump: the loop makes it monotonic. */
   clock: () => number;
   log: Logger;
-  /** The number of the user who owns a session. */
+  /** Maps the scheduler's session number of a kernel to the numeric id of the kernel's owner. */
   userOf?: (session: number) => number | undefined;
-  /** Called with each event that core has accepted, to perform its effects. */
+  /** Called with each event that the scheduler has accepted, to perform its effects. */
   perform: (event: Event, effects: readonly Effect[]) => void;
   /**
-   * Called when core or an effect has thrown. Core's state may be inconsistent, so the loop accepts
-   * no more events.
+   * Called when the scheduler or an effect has thrown. The scheduler's state may be inconsistent,
+   * so the loop accepts no more events.
    */
   onBroken: (error: unknown) => void;
 }
@@ -30,9 +30,9 @@ const MAX_TIMER_MS = 2 ** 31 - 1;
 const MAX_CHAIN = 100_000;
 
 /**
- * Feeds events to core one at a time, timestamps them, and performs their effects in order. Events
- * posted while effects are being performed are queued. An event that contradicts core's state is
- * logged and dropped.
+ * Feeds events to the scheduler one at a time, timestamps them, and performs their effects in
+ * order. Events posted while effects are being performed are queued. An event that contradicts the
+ * scheduler's state is logged and dropped.
  */
 export class CoreLoop {
   readonly core: Core;
@@ -60,7 +60,7 @@ export class CoreLoop {
     this.epochMs = clock();
   }
 
-  /** The current time on core's clock, in ms. */
+  /** The current time on the scheduler's clock, in ms. */
   now(): number {
     this.#at = Math.max(this.#at, Math.floor(this.#clock() - this.epochMs));
     return this.#at;

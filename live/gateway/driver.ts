@@ -24,7 +24,7 @@ export interface DriverOptions extends Uses<'loop' | 'table'> {
 
 const LOSSES: ReadonlySet<string> = new Set(['container-lost', 'host-lost', 'session-closed']);
 
-/** Dispatches core's effects, in order, to the components that perform them. */
+/** Dispatches the scheduler's effects, in order, to the components that perform them. */
 export class Driver {
   readonly #options: DriverOptions;
   /**
@@ -86,7 +86,8 @@ export class Driver {
         default: // rates and checkpoints are not asked for by policies that run here
       }
     }
-    // A prewarmed process has failed to start after core had given its container to a per-cell run.
+    // The container's prewarmed process failed to start after the scheduler had given the container
+    // to a cell. Take the container away from that cell's kernel.
     if (event.kind === 'container-failed' && !loop.core.state.containers.has(event.container))
       this.#takeBack(event.container);
     if (LOSSES.has(event.kind)) this.#forgetLost();
@@ -110,7 +111,7 @@ export class Driver {
       for (const { container } of kernel.members.values())
         if (container !== -1) table.owners.set(container, kernel);
     } else if (event.kind === 'execution-released' || event.kind === 'execution-failed') {
-      // A container that returns to core's pool needs a fresh prewarmed process.
+      // A container that returns to the scheduler's pool needs a fresh prewarmed process.
       const known = loop.core.state.containers.get(this.#runs.get(event.execution) ?? -1);
       this.#runs.delete(event.execution);
       if (known?.role === 'pool') pools.startSpare(known);
@@ -124,7 +125,10 @@ export class Driver {
     return host === undefined ? '' : lossOf(host, event.device);
   }
 
-  /** Runs a cell. A per-cell kernel is first started in the container if it is not there yet. */
+  /**
+   * Runs a cell. A kernel that has a process only while a cell runs is first started in the cell's
+   * container, if it is not there yet.
+   */
   #execute(run: Execute): void {
     const { cells, table, pools, lifecycle } = this.#options;
     const { container, execution, ticket } = run;
@@ -140,7 +144,7 @@ export class Driver {
     if (isHere || !kernel.isPerCell) cells.place(run);
     else {
       const starts = [this.#give(kernel, run, pools.has(container))];
-      // Copy the effect: core owns the object, and it is needed after this step.
+      // Copy the effect: the scheduler owns the object, and it is needed after this step.
       lifecycle.step(kernel, { kind: 'start', starts, run: { ...run } });
     }
   }

@@ -44,6 +44,7 @@ import { firstFolders, type WorkspaceSettings } from './user-folders.ts';
 import { FIRST_USER, openUsers, type Users } from './users.ts';
 import { openWorkloads, type WorkloadParts } from './workloads/open-workloads.ts';
 
+/** Everything that `startGateway` needs: addresses, hosts, scheduling policy and limits. */
 export interface GatewayOptions {
   /** data directory of the system */
   data: string;
@@ -57,13 +58,13 @@ export interface GatewayOptions {
   linkHost?: string;
   /** ids of the hosts that belong to the system, in order */
   hosts: readonly string[];
-  /** most hosts, including those that join later; by default only `hosts` */
+  /** largest number of hosts, including those that join later; by default the length of `hosts` */
   mostHosts?: number;
   /** the site file for hosts that join by invitation; if omitted, invitations are disabled */
   site?: (() => Record<string, unknown>) | undefined;
   /** the settings in force, for administrators */
   settings?: HttpOptions['settings'];
-  /** Called when a host connects, with the store named in its hello. */
+  /** Called when a host connects, with the store for kernel state that the host says it uses. */
   onJoined?: (host: string, store: string | undefined) => void;
   /** leader election between two gateways; undefined for a single gateway */
   leadership?: Leadership | undefined;
@@ -82,12 +83,12 @@ export interface GatewayOptions {
   /** allow several users although all kernels run under one Unix account */
   trustUsers: boolean;
   specs: () => Promise<KernelSpecs>;
-  /** accounts, environments and data sets; none if omitted */
+  /** the Unix accounts, environments and data sets that kernels get; none if omitted */
   grants?: GrantOptions;
   enableFaults: boolean;
   /** what trace replays need; disabled if omitted */
   workloads?: WorkloadParts;
-  /** for testing: change the executor before each cell, if another replica has room */
+  /** for testing: run each cell on another replica than the previous cell, if one has room */
   moveEveryCell?: boolean;
   /** the first admin's token; '' generates one */
   token: string;
@@ -99,6 +100,7 @@ export interface GatewayOptions {
   httpLimits?: Partial<HttpLimits>;
 }
 
+/** Settings for a system that acquires and releases hosts on demand. */
 export interface ElasticOptions {
   /** absolute path of a program that starts and stops hosts; '' if they are always connected */
   command: string;
@@ -108,10 +110,14 @@ export interface ElasticOptions {
 export interface Changeable {
   /** TLS certificate and private key, as PEM text */
   tls?: { cert: string; key: string };
-  /** only limits that are read at each use: user limits, cell limits and hibernation times */
+  /**
+   * New values of limits. Only those that the gateway reads at each use take effect: user limits,
+   * cell limits and hibernation times.
+   */
   limits: Partial<GatewayLimits>;
 }
 
+/** A running gateway, as `startGateway` returns it. */
 export interface Gateway {
   readonly url: string;
   readonly port: number;
@@ -368,7 +374,7 @@ function createControlPlane(
     revoked: () => revokedKeys(join(options.data, 'keys')),
     provisioner: elastic && provisionerOf(elastic, limits.provisionCommandMs, log),
     defaultGpus: config.gpusPerHost > 0 ? 1 : 0,
-    // Monotonic: setting the wall clock back would delay all of core's timers.
+    // Monotonic: setting the wall clock back would delay all of the scheduler's timers.
     clock: () => Math.floor(performance.timeOrigin + performance.now()),
   });
   controlPlane.moveEveryCell = options.moveEveryCell ?? false;
@@ -385,7 +391,8 @@ function provisionerOf({ command: path }: ElasticOptions, runMs: number, log: Lo
 
 /** Why a host's configuration does not match this gateway's; '' if it matches. */
 function foreign(hello: AgentHello, { leadership, workspace: { folder: ours } }: GatewayOptions) {
-  // Two gateways without voters would both lead, each with some of the hosts.
+  // Without hosts that elect a leader (`--voters`), two gateways would both serve, each with some
+  // of the hosts.
   if (hello.hasOtherGateways === true && leadership === undefined)
     return 'its --join names several gateways, and this one has no --voters: two could serve at once';
   // Files and packages must be found under the same path wherever a kernel goes.

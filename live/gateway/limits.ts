@@ -152,12 +152,14 @@ export const GATEWAY_LIMITS = {
   ...defaultsOf({ ...SLEEP, ...CELLS, ...GATEWAY, ...JOBS }),
   ...INBOX_LIMITS,
 };
+/** Timeouts, size limits and default quotas for kernels, cells, jobs and hosts. */
 export type GatewayLimits = typeof GATEWAY_LIMITS;
 export const GATEWAY_OPTIONS = {
   ...optionsOf('sleep', SLEEP),
   ...optionsOf('gateway', { ...CELLS, ...GATEWAY, ...JOBS }),
 };
 
+/** The limits that determine how long kernels wait for a silent host. */
 export function gracePeriodOf(limits: GatewayLimits): GracePeriod {
   const { patienceLeastMs: leastMs, patienceMostMs: mostMs, patienceShare: share } = limits;
   return { leastMs, mostMs, share };

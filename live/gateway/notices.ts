@@ -62,7 +62,8 @@ export class Notices {
           this.#options.recovery.keep(host, notice);
           return;
         }
-        // Ignore notices from a per-cell kernel's former replicas: their logs are stale.
+        // If the kernel has a process per cell, ignore notices from replicas that it no longer has:
+        // their Raft logs are stale.
         if (kernel.isPerCell && 'member' in notice && !kernel.members.has(notice.member)) return;
         if (notice.t === 'applied') this.#applied(kernel, notice);
         else if (notice.t === 'yielded')

@@ -20,6 +20,9 @@ export const KNOWN_USER = z.object({
    */
   removed: z.object({ at: z.string(), keptKernels: z.boolean() }).optional(),
 });
+/**
+ * A current or removed user, with the identity provider accounts that have logged in as that user.
+ */
 export type KnownUser = z.infer<typeof KNOWN_USER>;
 
 /** A copy of `people` in which the user `name` is added or changed. */

@@ -50,15 +50,15 @@ const STORED = z.object({
 type Stored = z.infer<typeof STORED>;
 
 export interface QuotasOptions extends Uses<'loop' | 'table' | 'log' | 'limits'> {
-  /** undefined: quotas and usage are not persisted */
+  /** the file that stores quotas and recent usage; if undefined, they are not persisted */
   file: StateFile<Stored> | undefined;
   history?: UsageHistory | undefined;
 }
 
 /**
  * Tracks usage and enforces per-user quotas. A new kernel is refused if it would exceed a quota,
- * and a GPU cell if its user's GPU-hours are used up. Core enforces the limit on the GPUs that
- * cells hold at once. Running work is never stopped.
+ * and a GPU cell if its user's GPU-hours are used up. The scheduler enforces the limit on the GPUs
+ * that cells hold at once. Running work is never stopped.
  */
 export class Quotas {
   readonly #options: QuotasOptions;
@@ -69,7 +69,7 @@ export class Quotas {
   readonly #own: Map<string, z.infer<typeof OWN>>;
   readonly #days = new Map<number, Map<string, number>>();
   readonly #history: UsageHistory;
-  /** users whose weight and priority were sent to core */
+  /** users whose weight and priority were sent to the scheduler */
   readonly #shared = new Set<string>();
   /** kernels that hold GPUs, by session */
   readonly #held = new Map<number, { user: string; gpuMillis: number; since: number }>();
@@ -199,7 +199,10 @@ export class Quotas {
     return { weight, priority };
   }
 
-  /** Tells core a user's weight and priority, and the first time also the stored recent usage. */
+  /**
+   * Tells the scheduler a user's weight and priority, and the first time also the stored recent
+   * usage.
+   */
   tellShare(name: string, isChanged = false): void {
     const { loop, table } = this.#options;
     const isKnown = this.#shared.has(name);

@@ -18,7 +18,7 @@ export interface Shared {
   limits: GatewayLimits;
   waiters: Waiters;
   specs: () => Promise<KernelSpecs>;
-  /** ids of the configured hosts, in the order of core's first host numbers */
+  /** ids of the configured hosts; a host's index is its preferred host number in the scheduler */
   expected: readonly string[];
   /** true if the policy gives a kernel a process only while a cell runs */
   isPerCell: boolean;
@@ -26,9 +26,12 @@ export interface Shared {
   isHeard: (host: string) => boolean;
   /** the gateway is shutting down, and takes no new work */
   isDraining: () => boolean;
-  /** Records that a kernel got its session number, or was renamed. */
+  /** Records that a kernel got its session number in the scheduler, or was renamed. */
   onNamed: (kernel: LiveKernel) => void;
-  /** Sends an event to the kernel's state machine. For components that LifecycleRunner uses. */
+  /**
+   * Sends an event to the kernel's lifecycle state machine. Components that LifecycleRunner depends
+   * on use this, because calling it directly would be a circular dependency.
+   */
   tellLife: (kernel: LiveKernel, event: LifeEvent) => void;
 }
 

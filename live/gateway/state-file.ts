@@ -7,7 +7,10 @@ const FORMAT = 1;
 
 /** State that must survive a gateway restart and that no agent can report. */
 export interface StateFile<State> {
-  /** undefined when the file is missing or damaged. @throws NbosError format-version */
+  /**
+   * Reads the stored state; undefined if the file is missing or damaged.
+   * @throws NbosError format-version
+   */
   read(): State | undefined;
   /** Throws when the file cannot be written. */
   write(state: State): void;

@@ -40,7 +40,7 @@ interface StoredToken {
   label?: string;
   admin: boolean;
   createdAt: string;
-  /** expiry time; omitted if the token never expires */
+  /** when the token expires, as an ISO 8601 date; omitted if it never expires */
   endsAt?: string;
   /** hex HMAC-SHA256 of the token under the file's salt */
   hash: string;
@@ -55,7 +55,7 @@ export interface Pass {
   user: User;
   /** label of the token that was used; '' for a token without a label */
   label: string;
-  /** expiry time, in ms since the epoch */
+  /** when the token or cookie expires, in ms since the epoch */
   endsAt: number;
   /** the token is short enough to be guessed */
   isGuessable: boolean;
@@ -346,7 +346,7 @@ export class Users {
   }
 }
 
-/** What the rest of the gateway knows about users. */
+/** Settings and lookups that `Users` needs from the rest of the gateway. */
 export interface UsersSite {
   /** The other name of the same person, if there is one: NAME for NAME@domain, and the reverse. */
   twinOf: (name: string) => string | undefined;

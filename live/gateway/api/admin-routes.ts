@@ -49,6 +49,7 @@ export const RECOVER = z.strictObject({ from: NAME });
 export const MARK = z.strictObject({ mark: z.string().regex(WORKSPACE_MARK) });
 const JOURNAL_CHUNK = 65_536;
 
+/** Dependencies of the admin API's routes. */
 export interface AdminParts {
   admin: AdminService;
   service: KernelService;
@@ -58,7 +59,7 @@ export interface AdminParts {
   settings?: (() => EffectiveSettings) | undefined;
 }
 
-/** /nbos: the admin API, which the commands use. */
+/** The routes under /nbos: the admin API, which the `nbos` command line uses. */
 export function adminRoutes(parts: AdminParts): Route[] {
   const { admin, limits } = parts;
   return [

@@ -49,6 +49,7 @@ function apiPolicy(basePath: string): string {
   return `frame-ancestors 'self'; report-uri ${basePath}/api/security/csp-report; default-src 'none'`;
 }
 
+/** The services and settings from which `httpApp` builds the gateway's HTTP routes. */
 export interface AppParts extends ContentsParts {
   accounts?: Accounts | undefined;
   secrets?: Secrets | undefined;
@@ -117,7 +118,7 @@ export function guardedRoutes(parts: AppParts): Route[] {
   ];
 }
 
-/** The undecoded path. Routes decode their own parameters, exactly once. */
+/** The URL's path, still percent-encoded. Routes decode their own parameters, exactly once. */
 function pathnameOf(url: string): string {
   const start = url.indexOf('/', url.indexOf('//') + 2);
   const end = url.search(/[?#]/);
@@ -196,7 +197,8 @@ function guard(app: App, parts: AppParts): void {
     context.header('set-cookie', admission.cookie(incoming, admitted));
     return context.redirect(cleanAddress(url), 303);
   });
-  // Wait for recovery, so that a kernel that is not reported yet does not get a 404.
+  // After the gateway's start, wait until the hosts have reported their kernels. Otherwise a
+  // request for an existing kernel could get a 404.
   for (const path of ['/api/kernels/*', '/api/sessions/*', '/nbos/kernels/*'])
     app.use(path, async (_, next) => {
       await whenReady();

@@ -29,6 +29,7 @@ export function kernelFor(
   });
 }
 
+/** The 504 error for a kernel that did not start, restart or recover (`what`) within `ms`. */
 export function tooLate(what: string, ms: number): Refusal {
   return new Refusal(504, `The kernel did not ${what} within ${Math.round(ms / 1000)} s`);
 }

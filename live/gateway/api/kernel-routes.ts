@@ -11,7 +11,10 @@ import { clientGone, kernelFor, tooLate } from './client-gone.ts';
 const ENV_VALUE_CHARS = 32_768;
 const SUCCESSOR_CHARS = 256;
 const MOST_ENV = 200;
-/** Limits the total size, because each host report repeats the environment of all its kernels. */
+/**
+ * Limit on the total size of the environment variables that a client sets for a kernel. Each report
+ * from a host repeats the variables of all its kernels.
+ */
 const ENV_CHARS = 131_072;
 
 /** The variable in which Jupyter Server passes the notebook's path to kernels. */
@@ -50,6 +53,7 @@ export const CREATE = z.object({
 });
 export const RENAME = z.object({ path: z.string().min(1).max(4096) });
 
+/** Dependencies of the routes /api/kernels and /api/sessions. */
 export interface KernelParts {
   service: KernelService;
   workspace: WorkspaceSettings;

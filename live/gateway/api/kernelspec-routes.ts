@@ -48,7 +48,8 @@ export function kernelspecRoutes(service: KernelService, limits: HttpLimits): Ro
           throw error instanceof Refusal && error.status === 404 ? notFound : error;
         });
         const type = FILE_TYPES[extname(file).toLowerCase()] ?? 'application/octet-stream';
-        // A spec's SVG or page must not run as a page of this server.
+        // Sandbox the kernelspec's file, so that scripts in an SVG cannot run in the gateway's
+        // origin.
         const headers = { 'content-type': type, 'content-security-policy': 'sandbox' };
         return context.body(new Uint8Array(bytes), 200, headers);
       },

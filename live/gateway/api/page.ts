@@ -11,7 +11,10 @@ const TYPES = {
   'worker.js': 'text/javascript',
   'page.css': 'text/css',
 } as const;
-/** Allows data: images, because that is how figures in cell outputs arrive. */
+/**
+ * The dashboard's Content-Security-Policy. It allows data: images, because figures in cell outputs
+ * arrive in that form.
+ */
 const POLICY = "default-src 'self'; img-src 'self' data:; frame-ancestors 'none'";
 const HTML = `<!doctype html>
 <html lang="en">

@@ -29,6 +29,7 @@ import type { Workloads } from '../workloads/workloads.ts';
 import { type AppParts, httpApp } from './app.ts';
 import { Streams } from './stream.ts';
 
+/** The address, authentication settings and services with which `serveHttp` starts the server. */
 export interface HttpOptions
   extends Partial<Pick<AppParts, 'files' | 'accounts' | 'secrets' | 'jobs' | 'trustFile'>> {
   service: KernelService;
@@ -59,6 +60,7 @@ export interface HttpOptions
   limits?: Partial<HttpLimits>;
 }
 
+/** The gateway's running HTTP server, as `serveHttp` returns it. */
 export interface HttpServer {
   readonly port: number;
   /** the URL for programs on this machine, without a trailing slash */

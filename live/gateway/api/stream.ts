@@ -12,8 +12,8 @@ const START = '{"t":"start"';
 const NAMED = '\n{"t":"session"';
 
 /**
- * Serves the journal to dashboards: its tail as server-sent events, and earlier parts whole.
- * Nothing is buffered for slow readers, which continue from the files.
+ * Serves the journal of scheduler events to dashboards: new lines as server-sent events, and
+ * earlier journal files whole. Nothing is buffered for slow readers, which continue from the files.
  */
 export class Streams {
   readonly #parts: () => Parts;
@@ -148,13 +148,19 @@ async function* linesOf(parts: Parts, part: string, user: User): AsyncGenerator<
   }
 }
 
-/** Formats lines as one event with a JSON array. Its id is the position of the next event. */
+/**
+ * Formats journal lines as one server-sent event that holds a JSON array. The event's id is the
+ * journal position after these lines, where a reconnecting reader resumes.
+ */
 function eventOf(lines: string, { part, offset }: Position): Uint8Array {
   const data = lines.trimEnd().replaceAll('\n', ',');
   return Buffer.from(`id: ${part}:${offset}\ndata: [${data}]\n\n`);
 }
 
-/** For non-admins, removes other users' session lines and the directory of the policy file. */
+/**
+ * Filters journal lines for a user who is not an administrator: removes the lines that name other
+ * users' kernels, and the directory in the policy file's path.
+ */
 function visible(lines: string, user: User): string {
   if (user.admin) return lines;
   const all = lines.split('\n').filter((line) => {

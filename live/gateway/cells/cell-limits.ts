@@ -22,7 +22,7 @@ interface Watched {
   outputBytes: number;
   /** limits that the user was already warned about */
   readonly warned: Set<string>;
-  /** performance.now() of the last interrupt */
+  /** performance.now() when the cell was last interrupted for exceeding a limit; 0 if never */
   interruptedAt: number;
 }
 

@@ -24,6 +24,7 @@ import { abortOf, type CellEffect, type CellEvent, step } from './step.ts';
 import type { SuspensionNotices } from './suspension-notices.ts';
 import type { WaitNotices } from './wait-notices.ts';
 
+/** The components through which `Cells` schedules, logs and answers cells. */
 export interface CellsOptions
   extends Uses<'loop' | 'table' | 'links' | 'log' | 'limits' | 'isUp' | 'tellLife'> {
   hosts: Hosts;
@@ -45,8 +46,8 @@ const CLOSED = { reason: 'kernel-closed', message: 'the kernel was shut down' } 
 const LAST_OUTPUTS_MS = 100;
 
 /**
- * The I/O around the cell state machine: turns input from core, Raft logs and users into events for
- * `step`, and performs the effects that it returns.
+ * The I/O around the cell state machine: turns input from the scheduler, Raft logs and users into
+ * events for `step`, and performs the effects that it returns.
  */
 export class Cells {
   readonly #options: CellsOptions;
@@ -100,8 +101,9 @@ export class Cells {
         loop.post(effect.event);
         break;
       case 'tell-started':
-        // Start the new executor's output stream, unless a cell is still waiting for earlier
-        // outputs of that replica.
+        // The cell runs on another replica than the previous cell, so start tracking that replica's
+        // output numbers anew. Skip this while a finished cell still waits for that replica's
+        // outputs.
         if (effect.hasNewExecutor && !kernel.waitsFor(cell.executor))
           kernel.streams.begin(cell.executor, cell.firstOutput);
         this.#options.notices.started(kernel, cell);
@@ -153,7 +155,10 @@ export class Cells {
     return { ...start, startedAt: Date.now(), patience: gracePeriodOf(this.#options.limits) };
   }
 
-  /** Looks for a queued cell whose START can share a commit with the running cell's END. */
+  /**
+   * Looks for a queued cell that can follow the running cell on the same replica. One Raft commit
+   * can then record both the running cell's end and the queued cell's start.
+   */
   #findSuccessor(kernel: LiveKernel): void {
     const { loop, hosts, limits } = this.#options;
     const cell = kernel.running;
@@ -227,7 +232,7 @@ export class Cells {
     return kernel.isPerCell ? kernel.hasLog(this.#options.isUp) : !kernel.restoring;
   }
 
-  /** Handles core's allocation of GPUs to a cell. */
+  /** Handles the scheduler's allocation of GPUs to a cell. */
   bind({ session, cell: number, execution, ticket }: Execute): void {
     const { loop, table } = this.#options;
     const kernel = table.bySession(session);
@@ -280,9 +285,9 @@ export class Cells {
   }
 
   /**
-   * Ends the running cell of a lost replica, if core does not know the run (core aborts the
-   * others). That happens when an earlier gateway proposed the START, and the log accepted it only
-   * after this gateway had collected the hosts' reports.
+   * Ends the cell that ran on a lost replica, if the scheduler does not know of that run and so
+   * will not abort it. That happens when an earlier gateway proposed the cell's START entry, and
+   * the Raft log accepted it only after this gateway had collected the hosts' reports.
    */
   lost(
     kernel: LiveKernel,
@@ -295,7 +300,10 @@ export class Cells {
     this.step(kernel, cell, { kind: 'host-lost', message, isAlone });
   }
 
-  /** Handles core's abort of a run. `loss` names the lost GPU, or is '' if the host was lost. */
+  /**
+   * Handles the scheduler's abort of a run. `loss` names the lost GPU, or is '' if the host was
+   * lost.
+   */
   aborted({ ticket }: Abort, loss: string): void {
     for (const kernel of this.#options.table)
       for (const cell of kernel.cells.values()) {
@@ -308,7 +316,7 @@ export class Cells {
       }
   }
 
-  /** Handles core's reply effect: core has finished or rejected the cell. */
+  /** Handles the scheduler's reply effect: the scheduler has finished or rejected the cell. */
   replied({ session, cell: number, status, execution }: Reply): void {
     const kernel = this.#options.table.bySession(session);
     const cell = kernel?.cells.get(number);
@@ -414,7 +422,10 @@ export class Cells {
     });
   }
 
-  /** Ends withdrawn cells locally, because no log is left to commit their ABORT. */
+  /**
+   * Ends cancelled cells in the gateway alone, because the kernel has no Raft log left that could
+   * commit their ABORT entries.
+   */
   logGone(kernel: LiveKernel): void {
     for (const cell of kernel.waiting())
       if (cell.ending !== undefined)
@@ -437,7 +448,8 @@ export class Cells {
     if (!goesOn) return;
     for (const cell of open) {
       const epoch = cell.attempt === 0 ? kernel.epoch : cell.epoch;
-      // The executor may have started a waiting cell on an offer.
+      // A cell that seems to wait may already run, if its START entry was sent ahead to the replica
+      // that ran the previous cell. Abort that attempt in this case.
       const attempt = cell.attempt || cell.offeredAttempt;
       this.#options.proposals.propose(kernel, abortOf(cell, CLOSED, attempt, epoch));
     }
@@ -451,7 +463,10 @@ function whyKept({ original, saving }: LiveKernel): string {
   );
 }
 
-/** The text of ExecutorLost. `isAlone` means that no other host has the kernel's log. */
+/**
+ * The error message for a cell whose host or GPU was lost while it ran. `isAlone` means that no
+ * other host has the kernel's Raft log.
+ */
 function lossMessage(kernel: LiveKernel, cause: string, isAlone: boolean): string {
   const kept = `Variables are ${isAlone ? 'as they were last saved' : AS_SAVED}.`;
   const outcome = kernel.meta.language === 'python' ? [kept, ...lossesOf(kernel)] : [ALL_LOST];

@@ -4,7 +4,10 @@ import type { OpenCell } from '../../wire/messages.ts';
 import type { CoreLoop } from '../core-loop.ts';
 import type { Cell } from '../kernels/cell.ts';
 
-/** Splits the time since core's `execute` effect into phases that sum to it. */
+/**
+ * Splits the ms since the scheduler gave the cell its GPUs into phases, such as loading and
+ * running, that add up to that time.
+ */
 export function stepsOf(cell: Cell, timings: CellTimings, now: number) {
   let left = Math.max(0, now - cell.executedAt);
   const take = (ms: number): number => {
@@ -36,13 +39,16 @@ export function isSuspended(loop: CoreLoop, cell: Cell | undefined): boolean {
   return turn !== undefined && turn.stoppedAt !== -1;
 }
 
-/** A reported cell's start time on core's clock, or now if the log has no start time. */
+/** A reported cell's start time on the scheduler's clock, or now if the log has no start time. */
 export function startedAtOf(loop: CoreLoop, { startedAt }: OpenCell): number {
   const now = loop.now();
   return startedAt === undefined ? now : Math.min(now, startedAt - loop.epochMs);
 }
 
-/** The submission time on core's clock. Never in the future, even if the wall clock has jumped. */
+/**
+ * The submission time on the scheduler's clock. Never in the future, even if the wall clock has
+ * jumped.
+ */
 export function submittedAtOf(loop: CoreLoop, { receivedAt, submit }: Cell): number {
   return receivedAt === -1 ? Math.min(loop.now(), submit.submittedAt - loop.epochMs) : receivedAt;
 }

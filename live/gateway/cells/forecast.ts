@@ -17,7 +17,10 @@ const CPU_SHARE = 0.02;
 const BURST_MS = 10;
 const RENEW_MS = 5_000;
 
-/** When each waiting cell gets its GPUs, by `keyOf`. Infinity means beyond the horizon. */
+/**
+ * The predicted time at which each waiting cell gets its GPUs, by `keyOf`, in ms on the scheduler's
+ * clock. Infinity means not within HORIZON_MS.
+ */
 type Turns = Map<string, number>;
 
 /**
@@ -37,7 +40,10 @@ export class Forecast {
     this.#options = options;
   }
 
-  /** The ms until the cell's turn. Infinity if none is in sight, undefined if not yet known. */
+  /**
+   * The predicted ms until the waiting cell gets its GPUs. Infinity if that is not within
+   * HORIZON_MS, and undefined if it is not computed yet.
+   */
   waitMs(execution: Execution): number | undefined {
     if (!this.#turns.has(keyOf(execution))) this.#renewAt = 0;
     this.advance();

@@ -12,7 +12,7 @@ const DEBUGGER_QUIET_MS = 2_000;
 interface Stop {
   /** debug requests that the process has yet to answer, which it cannot do while suspended */
   unanswered: number;
-  /** time of the last debugger message, on core's clock */
+  /** time of the last debugger message, on the scheduler's clock */
   activeAt: number;
 }
 

@@ -19,7 +19,7 @@ interface Pending {
 interface Queue {
   /** Log entries that are not committed yet. `#run` is active while this list is not empty. */
   pending: Pending[];
-  /** cuts the current backoff short */
+  /** set to retry the pending log entries at once, instead of waiting for the backoff to end */
   isWoken: boolean;
 }
 
@@ -69,7 +69,10 @@ export class Proposals {
     this.#pauses.changed();
   }
 
-  /** Drops pending SUBMITs when a new log begins. The caller proposes them again, in order. */
+  /**
+   * Drops the uncommitted SUBMIT entries (cell requests) when the kernel gets a new Raft log. The
+   * caller proposes them again, in order.
+   */
   dropRequests(kernel: LiveKernel): void {
     for (const each of this.#queues.get(kernel)?.pending ?? [])
       if (each.entry.type === 'submit') each.dropped = true;

@@ -31,7 +31,10 @@ export class Reconciler {
     this.#options = options;
   }
 
-  /** Fetches a report from a member, because the log has entries that the gateway does not know. */
+  /**
+   * Asks a replica's host for the state of the kernel's cells, because the kernel's Raft log has
+   * entries that the gateway does not know.
+   */
   requestReport(kernel: LiveKernel): void {
     if (this.#asking.has(kernel)) return;
     kernel.needsReport = false;

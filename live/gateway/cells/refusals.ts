@@ -4,7 +4,10 @@ import type { Delivery } from '../delivery/delivery.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { ClientLink } from '../kernels/service.ts';
 
-/** The requests of one Run All arrive less than this far apart. */
+/**
+ * The execute_requests of one "Run All" in a notebook are assumed to arrive less than this many ms
+ * apart.
+ */
 const QUIET_MS = 250;
 const LONGEST_MS = 5_000;
 

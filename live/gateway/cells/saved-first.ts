@@ -34,8 +34,9 @@ const PASSING: ReadonlySet<string> = new Set([
 ]);
 
 /**
- * Saves a kernel's state before it leaves a host. A per-cell kernel continues from the store, so a
- * cell's changes are saved there before its GPUs are freed and its reply is sent.
+ * Saves a kernel's state before it leaves a host. A kernel that gets a new process for each cell
+ * continues from its copy in the store, so a cell's changes are saved there before its GPUs are
+ * freed and its reply is sent.
  */
 export class SavedFirst {
   readonly #options: SavedFirstOptions;
@@ -73,9 +74,9 @@ export class SavedFirst {
   }
 
   /**
-   * Asks the executor to log and verify its pending changes. Resolves when it has done so, has
-   * failed or is lost. Returns undefined if `leaving` is not the executor, or there is nothing to
-   * wait for.
+   * Asks the replica that ran the latest cell to write its pending variable changes to the Raft log
+   * and verify them. Resolves when it has done so, has failed or is lost. Returns undefined if
+   * `leaving` is not that replica's Raft member id, or there is nothing to wait for.
    */
   flush(kernel: LiveKernel, leaving: number | undefined): Promise<unknown> | undefined {
     const { log, waiters, isLost, tellLife } = this.#options;

@@ -23,23 +23,35 @@ export type CellEvent =
   | { kind: 'received' }
   /** The log had accepted the cell under an earlier gateway. */
   | { kind: 'taken-over' }
-  /** Core has bound GPUs for the cell. */
+  /** The scheduler has allocated GPUs to the cell. */
   | { kind: 'bound'; execution: number; ticket: number }
   /** The cell can run on the replica with Raft member id `member`; 0 if that replica was lost. */
   | { kind: 'placed'; member: number; devices: readonly number[]; hasLog: boolean }
-  /** Core has aborted the run: its host is lost. `isAlone`: no other host has the kernel's log. */
+  /**
+   * The scheduler has aborted the run: its host is lost. `isAlone`: no other host has the kernel's
+   * log.
+   */
   | { kind: 'host-lost'; message: string; isAlone: boolean }
-  /** Core is finished with this execution. `refusal`: why core never ran it; '' if it ran. */
+  /**
+   * The scheduler is finished with this execution. `refusal`: why the scheduler never ran it; '' if
+   * it ran.
+   */
   | { kind: 'dismissed'; execution: number; refusal: string; hasLog: boolean }
-  /** The cell is cancelled. Without a log to commit that, it ends at once. */
+  /**
+   * The cell is cancelled before it starts. If the kernel has no Raft log to commit the
+   * cancellation (`hasLog` is false), the cell ends at once.
+   */
   | ({ kind: 'withdrawn'; hasLog: boolean } & Ending)
   /** The user interrupts the kernel. */
   | { kind: 'interrupted' }
-  /** The SUBMIT is committed. `isRepeated`: the log already had this request, as another cell. */
+  /**
+   * The cell's request is committed to the Raft log. `isRepeated`: the log already had the same
+   * request under another cell number.
+   */
   | { kind: 'submitted'; isRepeated: boolean }
   /**
-   * The log has accepted the START, at `at` (default: now). `isAway`: the kernel has since left the
-   * executor's host.
+   * The Raft log has accepted the cell's START entry, at time `at` (default: now). `isAway`: the
+   * replica named in the entry no longer belongs to the kernel.
    */
   | {
       kind: 'started';
@@ -50,11 +62,14 @@ export type CellEvent =
       at?: number;
       isAway: boolean;
     }
-  /** Core would give this running cell's replica and GPUs to `next`. */
+  /** The scheduler would give this running cell's replica and GPUs to `next`. */
   | { kind: 'followed'; next: Cell }
   /** The log has refused the START. `running`: the cell that is running, if that is the reason. */
   | { kind: 'not-started'; attempt: number; running: number | undefined }
-  /** The executor could not take the cell, and ran nothing of it. It may `need` more GPUs. */
+  /**
+   * The chosen replica has returned the cell without running any of it. `need` is set if the cell
+   * needs more GPUs, and `refusal` if it must be rejected instead of placed again.
+   */
   | { kind: 'yielded'; attempt: number; need?: SubmitEntry['need']; refusal?: string }
   /** The log has accepted an END or ABORT. `hasOutputs`: all of the cell's outputs have arrived. */
   | { kind: 'decided'; entry: DecidedEntry; at: number; hasOutputs: boolean }
@@ -77,9 +92,12 @@ export type CellEvent =
 /** Outputs of a cell's state machine, which `Cells` performs. */
 export type CellEffect =
   | { kind: 'propose'; entry: LogEntry }
-  /** Offers the cell's executor the START of the next cell. */
+  /**
+   * Sends the next cell's START entry ahead to the replica that runs this cell. The replica may
+   * commit it together with this cell's END entry.
+   */
   | { kind: 'offer'; start: StartEntry }
-  /** Submits the cell to core for placement. */
+  /** Submits the cell to the scheduler for placement. */
   | { kind: 'schedule' }
   | { kind: 'tell-core'; event: Occurrence }
   /**
@@ -92,14 +110,19 @@ export type CellEffect =
   | { kind: 'save' }
   /** Waits until clients have the outputs, up to `lastOutput` if known; `shown` follows. */
   | { kind: 'show'; lastOutput: number | undefined }
-  /** Removes the executor from the kernel, so that its later messages are ignored. */
+  /**
+   * Removes the replica that ran the cell from the kernel, so that its later messages are ignored.
+   */
   | { kind: 'leave-host' }
   | { kind: 'reply' }
   /** Answers a duplicate request with the original's reply. */
   | { kind: 'reply-as-before' }
   /** Withdraws all cells that have not started. */
   | ({ kind: 'stop-queue' } & QueueEnding)
-  /** Requests a report, because the log holds something that the gateway does not know. */
+  /**
+   * Asks a host for the kernel's state, because the Raft log has entries that the gateway does not
+   * know.
+   */
   | { kind: 'request-report' };
 
 const STOPPED: CellEffect = {
@@ -196,7 +219,7 @@ export function step(line: Line, cell: Cell, event: CellEvent, now: number): Cel
 function bound(line: Line, cell: Cell, event: Of<'bound'>, now: number): CellEffect[] {
   const { execution, ticket } = event;
   const failed = { kind: 'execution-failed', execution, ticket } as const;
-  // The cell has already run, under a START of an earlier gateway.
+  // An earlier gateway started this cell and it has already ended, so give the GPUs back.
   if (cell.endedAt > 0) return [{ kind: 'tell-core', event: failed }];
   // Keep submission order: if an earlier cell was requeued, requeue this one behind it.
   const overtakes = (other: Cell): boolean => hasNoPlace(other) && other.cell < cell.cell;
@@ -212,7 +235,10 @@ function hasNoPlace({ attempt, ticket, ending }: Cell): boolean {
   return attempt === 0 && ticket === 0 && ending === undefined;
 }
 
-/** Whether the cell has its START from an accepted offer. */
+/**
+ * Whether the previous cell's replica has started this cell directly, with a START entry that was
+ * sent to it in advance.
+ */
 function isHandedOver({ attempt, offeredAttempt }: Cell): boolean {
   return attempt > 0 && attempt === offeredAttempt;
 }
@@ -235,7 +261,10 @@ function placed(line: Line, cell: Cell, event: Of<'placed'>, now: number): CellE
   return [];
 }
 
-/** False while a cell runs, or an earlier one is being aborted and may yet stop the queue. */
+/**
+ * Whether the cell may start. It may not while another cell of the kernel runs, or while an earlier
+ * cell is being aborted, which may cancel the cells queued behind it.
+ */
 function isFreeFor(line: Line, { cell }: Cell): boolean {
   const isFailing = (other: Cell): boolean =>
     other.cell < cell && other.attempt > 0 && other.ending !== undefined;
@@ -258,8 +287,9 @@ function start(line: Line, cell: Cell): CellEffect {
 }
 
 /**
- * Offers a START for `next`, without changing that cell's state: the offer may lapse. The START
- * keeps the running cell's epoch, so that every later RESET overrules it.
+ * Sends a START entry for the cell `next` ahead to the replica that runs `cell`. `next` stays
+ * queued, because the replica may not use the entry. The entry keeps the running cell's epoch, so
+ * that any later kernel restart, which has a higher epoch, overrules it.
  */
 function offer(line: Line, cell: Cell, next: Cell): CellEffect[] {
   const { state, epoch, executor, devices } = cell;
@@ -284,8 +314,9 @@ function offer(line: Line, cell: Cell, next: Cell): CellEffect[] {
 }
 
 /**
- * The executor has accepted the offer, so the next cell may be running already. Its START is
- * proposed here too, in case the log got only the END.
+ * Handles the end of a cell whose replica has used the START entry sent ahead for the next cell,
+ * which may therefore be running already. That entry is proposed here too, in case the Raft log got
+ * only the first cell's END entry.
  */
 function handOver(line: Line, cell: Cell, lastOutput: number, now: number): CellEffect[] {
   const { next, start } = cell.offer!;
@@ -296,7 +327,8 @@ function handOver(line: Line, cell: Cell, lastOutput: number, now: number): Cell
   Object.assign(next, { attempt, epoch, executor, count, devices, firstOutput });
   if (cell.ending === undefined)
     return [{ kind: 'propose', entry: { ...start, firstOutput } }, ...ended(cell, now, next.cell)];
-  // Core has given up the executor or its GPU, which the next cell uses too.
+  // The scheduler has declared this cell's replica or GPU lost. The next cell uses them too, so
+  // abort it.
   next.ending = cell.ending;
   const entry = abortOf(next, cell.ending, attempt, line.epoch);
   return [{ kind: 'propose', entry }, ...ended(cell, now)];
@@ -479,6 +511,7 @@ function abort(line: Line, cell: Cell, why: Ending, attempt = cell.attempt): Cel
   return { kind: 'propose', entry: abortOf(cell, why, attempt, epoch) };
 }
 
+/** Builds the Raft log entry that ends a cell without a result. */
 export function abortOf(
   { cell }: Cell,
   { reason, message }: Ending,
@@ -492,7 +525,7 @@ function cancel({ session }: Line, { cell }: Cell): CellEffect {
   return { kind: 'tell-core', event: { kind: 'cell-cancelled', session, cell } };
 }
 
-/** Tells core that the cell does not need GPUs any more. */
+/** Tells the scheduler that the cell does not need GPUs any more. */
 function release(line: Line, cell: Cell): CellEffect {
   const { execution, ticket } = cell;
   leave(line, cell);

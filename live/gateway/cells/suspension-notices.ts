@@ -17,12 +17,12 @@ export interface SuspensionNoticesOptions extends Uses<'loop'> {
   forecast: Forecast;
 }
 
-/** The notice last shown under a cell. Times are on core's clock. */
+/** The notice last shown under a cell. Times are on the scheduler's clock. */
 interface Told {
   readonly text: string;
   readonly at: number;
   readonly id: string;
-  /** the number of the kernel's last output when the notice was placed */
+  /** sequence number of the kernel's last output when the suspension notice was shown */
   readonly after: number;
   /** when the cell's latest suspension began */
   readonly stoppedAt: number;

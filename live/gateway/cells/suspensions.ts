@@ -20,9 +20,9 @@ export interface SuspensionsOptions extends Uses<'loop' | 'table' | 'links' | 'l
 }
 
 /**
- * Suspends and resumes cells on their agents to match core's state. Every heartbeat reconciles the
- * two, so lost requests and gateway restarts need no special handling. In the kernel's log, a
- * suspended cell counts as running.
+ * Suspends and resumes cells on their agents to match the scheduler's state. Every heartbeat
+ * reconciles the two, so lost requests and gateway restarts need no special handling. In the
+ * kernel's log, a suspended cell counts as running.
  */
 export class Suspensions {
   readonly #options: SuspensionsOptions;

@@ -28,11 +28,13 @@ const READ_BYTES = 1024 * 1024;
 const MOST_DEPTH = 64;
 const COPY_MODE_MS = 30_000;
 
+/** A file or directory, identified by its open parent directory and its name there. */
 export interface Named {
   folder: OpenFolder;
   name: string;
 }
 
+/** The bytes to write to a file, whole or in chunks. */
 export type Content = Uint8Array | AsyncIterable<Uint8Array>;
 
 /**
@@ -196,6 +198,7 @@ export interface Tree {
   below: Tree[];
 }
 
+/** The most entries and bytes that a scan of a directory tree accepts. */
 export interface TreeLimits {
   entries: number;
   bytes: number;
@@ -231,7 +234,10 @@ export function treeOf(top: Named, path: string, limits: TreeLimits): Promise<Tr
   return scan(top, 0);
 }
 
-/** Links are copied as links. Sockets and pipes hold no data, and are left out. */
+/**
+ * Copies a scanned directory tree. Symbolic links are copied as links. Sockets and pipes hold no
+ * data, and are left out.
+ */
 export async function copyTree(from: OpenFolder, tree: Tree, to: Named): Promise<void> {
   const { name, stats, below } = tree;
   const source = { folder: from, name };

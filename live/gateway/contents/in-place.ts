@@ -85,7 +85,10 @@ function overwriteOrRestore(file: FileHandle, content: Content, backup: Named): 
   });
 }
 
-/** Truncates last, so that the file keeps the disk blocks that a restore would need. */
+/**
+ * Overwrites the file's content, and truncates it only afterwards. If the write fails, the file
+ * thus still has the disk blocks needed to put its old content back.
+ */
 async function overwrite(file: FileHandle, content: Content): Promise<void> {
   let size = 0;
   for await (const piece of content instanceof Uint8Array ? [content] : content) {

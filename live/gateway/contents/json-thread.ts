@@ -127,12 +127,13 @@ parentPort.on('message', ({ id, task, bytes, ...how }) => {
 export interface ShownContent {
   format: 'json' | 'text' | 'base64';
   mimetype: string | null;
-  /** UTF-8 JSON of the field `content` */
+  /** the value of the Jupyter model's field `content`, serialized as UTF-8 JSON */
   data: Uint8Array;
   /** why a notebook is not valid */
   fault?: string;
 }
 
+/** How a file is converted for a client: as which Jupyter type (`as`), and in which format. */
 export interface Showing {
   as: string;
   format: string | undefined;
@@ -140,9 +141,9 @@ export interface Showing {
   trusted: boolean;
 }
 
-/** The body of a PUT. */
+/** The parsed body of a PUT request that saves a file. */
 export interface SavedContent {
-  /** all fields but `content`, unchecked */
+  /** all fields of the request body except `content`, not yet validated */
   fields: unknown;
   /** the file's bytes; null when `content` does not fit `type` and `format` */
   data: Uint8Array | null;

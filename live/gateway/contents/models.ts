@@ -38,6 +38,7 @@ export function modelOf(entry: Entry, type = typeOf(entry), hash: string | null 
   };
 }
 
+/** A file or directory as Jupyter's contents API describes it. */
 export type Model = ReturnType<typeof modelOf>;
 
 /** The field in which Jupyter reports a notebook that fails validation. */

@@ -46,6 +46,7 @@ const EMPTY_NOTEBOOK = Buffer.from(
 /** Matches the /trust and /checkpoints suffixes of a file's path. */
 const OF_FILE = /^(.+?)\/(?:(trust)|checkpoints(?:\/([\w-]+))?)\/?$/;
 
+/** Dependencies of the routes that serve users' files. */
 export interface ContentsParts {
   files: UserFiles;
   limits: HttpLimits;

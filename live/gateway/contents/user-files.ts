@@ -135,7 +135,7 @@ export class UserFiles {
   async welcome(user: User): Promise<{ folders: string[]; isFolderFound: boolean } | undefined> {
     const account = await this.#accounts?.accountOf(user.id);
     if (foldersOf(user, this.#settings.isShared) === undefined) return undefined;
-    // Not fatal: the user gets the error on the first request.
+    // Ignore a failure to open the user's files here: the user's first request reports it.
     const files = await this.of(user).catch(() => undefined);
     const home = basename(account?.folder ?? user.id);
     const isFolderFound = (await files?.isFilled(home).catch(() => false)) === true;
@@ -145,8 +145,9 @@ export class UserFiles {
 }
 
 /**
- * Refuses to serve files where folders cannot be held open: a containerized kernel could use links
- * to lead the gateway outside the workspace. A plain process has that access anyway.
+ * Refuses to serve files on a system that cannot resolve paths relative to open directories, if
+ * kernels are isolated from this machine. Such a kernel could use symbolic links to lead the
+ * gateway outside the workspace. Other kernels have that access anyway.
  * @throws Refusal 501
  */
 export function refuseUnheld({ isContained }: WorkspaceSettings, holds = holdsFolders): void {

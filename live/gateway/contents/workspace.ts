@@ -41,10 +41,11 @@ const UPLOAD = '.nbos-upload-';
 /** An upload that is idle this long is removed when another begins in its folder. */
 const ABANDONED_MS = 86_400_000;
 
+/** The metadata of a file or directory in the workspace. */
 export interface Entry {
-  /** last part of the path, '' for the folder itself */
+  /** last component of `path`; '' for the workspace itself */
   name: string;
-  /** relative to the workspace, with "/" as separator */
+  /** the file's or directory's path relative to the workspace, with "/" as separator */
   path: string;
   directory: boolean;
   size: number;
@@ -55,7 +56,7 @@ export interface Entry {
 
 /** A piece of an upload. */
 export interface Chunk {
-  /** total bytes of the earlier chunks */
+  /** the chunk's byte offset in the uploaded file */
   offset: number;
   isLast: boolean;
   /** a last chunk with no known predecessor: a whole small file, or the end of a lost upload */

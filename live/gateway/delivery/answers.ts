@@ -4,6 +4,7 @@ import type { AbortEntry } from '../../log/entries.ts';
 
 /** Messages that the gateway sends on a kernel's behalf. `session` is the kernel's id. */
 
+/** A kernel's state, as the gateway announces it to clients in status messages. */
 export type ExecutionState = 'starting' | 'busy' | 'idle' | 'restarting' | 'died' | 'dead';
 
 /**
@@ -15,6 +16,7 @@ const SAID: Partial<Record<ExecutionState, string>> = {
   died: 'restarting',
 };
 
+/** Builds the iopub `status` message that tells clients a kernel's state. */
 export function statusMessage(
   session: string,
   state: ExecutionState,
@@ -27,7 +29,10 @@ export function statusMessage(
   });
 }
 
-/** Answer of type `type` with its content and metadata as JSON text. */
+/**
+ * Builds a Jupyter message that responds to the request with the header `parent`. `content` and
+ * `metadata` are JSON text.
+ */
 export function answerOf(
   type: string,
   session: string,
@@ -42,6 +47,7 @@ export function answerOf(
   };
 }
 
+/** The contents of the Jupyter messages that tell a client that its cell was aborted. */
 export interface AbortAnswer {
   /** content of the execute_reply */
   reply: Record<string, unknown>;
@@ -49,7 +55,7 @@ export interface AbortAnswer {
   error: Record<string, unknown> | null;
 }
 
-/** What a client is told of a cell that ended by an ABORT. */
+/** Builds the reply and error output for a cell that ended without a result. */
 export function abortAnswer(entry: AbortEntry, count: number): AbortAnswer {
   const { reason, message } = entry;
   if (reason === 'stop-on-error' || reason === 'kernel-restarted' || reason === 'kernel-closed') {

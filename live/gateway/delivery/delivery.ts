@@ -25,7 +25,10 @@ export interface DeliveryOptions extends ReplayLimits {
   onStatusAsked: (kernel: LiveKernel, message: JupyterMessage) => void;
 }
 
-/** The agent's numbering of an output; see `OutputStreams.arrive`. */
+/**
+ * Identifies a kernel output: the replica (`member`) and cell that produced it, its sequence number
+ * (`seq`), and that of the replica's previous output (`after`).
+ */
 export interface NumberedOutput {
   member: number;
   seq: number;
@@ -41,7 +44,7 @@ interface Waiter {
   timer: NodeJS.Timeout | undefined;
 }
 
-/** A run of missing outputs. */
+/** Consecutive outputs of a kernel that have not reached the gateway, although a later one has. */
 interface Gap {
   /** number of the first missing output */
   readonly seq: number;
@@ -95,7 +98,8 @@ export class Delivery {
 
   output(kernel: LiveKernel, output: NumberedOutput, message: JupyterMessage): void {
     const { member, seq, after, cell } = output;
-    // Drop what standbys print, unless a cell still waits for this replica's outputs.
+    // Drop the output of a replica that neither ran the latest cell nor serves the clients, unless
+    // a finished cell still waits for this replica's outputs.
     if (member !== kernel.executor && member !== kernel.front()?.member) {
       const waited = this.#waiters.get(kernel)?.some((waiter) => waiter.member === member);
       if (waited !== true) return;
@@ -421,7 +425,8 @@ export class Delivery {
       const isNew = replied > (this.#shared.get(kernel) ?? 0);
       this.#shared.set(kernel, replied);
       const seen = { t: 'outputs-seen' as const, kernel: id, replied };
-      // Tell standbys too, or the next gateway would repeat replies if the executor's host is lost.
+      // Tell the other replicas' hosts too which replies were delivered. Otherwise the next gateway
+      // would repeat those replies if the host that ran the cells is lost.
       for (const each of kernel.members.values())
         if (each.member === member) this.#options.links.tell(each.host, { ...seen, upTo });
         else if (isNew) this.#options.links.tell(each.host, { ...seen, upTo: -1 });

@@ -12,7 +12,8 @@ export function missedBy(kernel: LiveKernel, session: string): ReplayEntry[] {
   if (position === undefined) {
     return kernel.running === undefined ? [] : [...kernel.replay.ofCell(kernel.running.cell)];
   }
-  // Position -1 marks a client of the previous gateway, which already has the `known` entries.
+  // Position -1 marks a client of the previous gateway. Skip the messages that the previous gateway
+  // has already sent to it (`known`).
   return [...kernel.replay.after(position)].filter(
     ({ to, known }) => (to === '' || to === session) && (position !== -1 || !known),
   );

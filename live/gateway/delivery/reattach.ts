@@ -55,8 +55,9 @@ export function notePage({ cells }: LiveKernel, session: string): void {
 }
 
 /**
- * A note for a page without the extension, under the next cell that it sends: what became of the
- * cells of earlier pages, and how to fetch their outputs. '' if there is nothing to tell.
+ * A note for a browser page without the NotebookOS JupyterLab extension, shown under the next cell
+ * that it runs. It says what became of the cells started before the page was loaded, and how to
+ * fetch their outputs. '' if there is nothing to tell.
  */
 export function missedNote(kernel: LiveKernel, { submit }: Cell): string {
   const missed = [...kernel.known.values()].filter(({ outputs }) => outputs === 'missed');

@@ -1,14 +1,18 @@
 import type { ReplayBuffer, ReplayEntry } from '../kernels/replay-buffer.ts';
 import type { GatewayLimits } from '../limits.ts';
 
+/** Limits on the messages that are buffered for reconnecting clients. */
 export type ReplayLimits = Pick<
   GatewayLimits,
   'replayBytes' | 'kernelReplayBytes' | 'kernelReplayMessages'
 >;
 
-/** Entries evicted in one batch, because each batch scans all buffers. */
+/**
+ * How many messages are evicted from a replay buffer at once. Eviction is batched, because finding
+ * the oldest buffer takes a scan of all of them.
+ */
 const ENTRIES_AT_ONCE = 256;
-/** Eviction stops at this share of the budget. */
+/** Once all replay buffers together exceed `replayBytes`, they are cut to this fraction of it. */
 const KEPT_SHARE = 0.9;
 /**
  * Fraction of a kernel's replay buffer limit that may hold the outputs of evicted messages, merged

@@ -33,7 +33,10 @@ export function shownAgain(
   return outputs.map((output) => messageFor(kernel, output, asked.parent));
 }
 
-/** An execute_result becomes display_data, because the asking cell has a result of its own. */
+/**
+ * Converts a stored output to an iopub message. An execute_result becomes display_data, because the
+ * cell that redisplays it has a result of its own.
+ */
 function messageFor(
   kernel: LiveKernel,
   output: NotebookOutput,

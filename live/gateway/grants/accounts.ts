@@ -18,11 +18,12 @@ const ADMISSION_MS = 1_000;
 
 const IDS = z.object({ uid: z.int(), gid: z.int(), groups: z.array(z.int()) });
 export const CLAIMED = z.object({ users: z.array(z.tuple([z.string(), IDS])) });
-/** Providers send LDAP ids as numbers or as strings. */
+/** A uid or gid in a login's claims. Identity providers send it as a number or as a string. */
 const CLAIMED_ID = z
   .union([z.number(), z.string().regex(/^\d+$/).transform(Number)])
   .pipe(z.int().min(0).max(HIGHEST_ID));
 
+/** The settings and data sources from which `Accounts` finds a user's Unix account. */
 export interface AccountsParts {
   settings: () => AccountSettings;
   directory: Directory;

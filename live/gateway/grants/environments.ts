@@ -5,6 +5,7 @@ import type { KernelSpecs } from '../kernels/service.ts';
 
 type Environments = NonNullable<GrantSettings['environments']>;
 
+/** The command line that starts ipykernel with the environment's Python. */
 export function argvOf({ python = 'python3' }: EnvironmentSettings): string[] {
   return [python, '-m', 'ipykernel_launcher', '-f', '{connection_file}'];
 }
@@ -32,6 +33,9 @@ export function specsOf(environments: Environments): KernelSpecs['specs'] {
   return Object.fromEntries(specs);
 }
 
+/**
+ * Converts the site's kernel environments to what hosts need to pull images and prewarm processes.
+ */
 export function forHosts(environments: Environments): HostEnvironment[] {
   return Object.entries(environments).map(([spec, environment]) => {
     const { image, prewarm, env } = environment;

@@ -6,9 +6,10 @@ import { type Accounts, twinOf } from './accounts.ts';
 import { containerOf, forHosts } from './environments.ts';
 import type { Secrets } from './secrets.ts';
 
+/** The sources from which `Grants` takes a kernel's account, container, data sets and secrets. */
 export interface GrantsParts {
   settings: () => GrantSettings;
-  /** undefined if all kernels run as one Unix user */
+  /** maps users to Unix accounts; undefined if all kernels run as one Unix user */
   accounts: Accounts | undefined;
   secrets: Secrets;
   gatewayUser?: Grant['gatewayUser'];
@@ -24,7 +25,10 @@ export class Grants {
     this.#parts = parts;
   }
 
-  /** @throws NbosError account-refused, spec-unknown */
+  /**
+   * The Unix account, container, data sets and secrets with which a user's kernel process starts.
+   * @throws NbosError account-refused, spec-unknown
+   */
   async of({ user: named, spec, isEnvironment, kernel }: GrantWish): Promise<Grant> {
     const { settings, accounts, secrets, gatewayUser, ownerOf } = this.#parts;
     const user = ownerOf?.(named) ?? named;

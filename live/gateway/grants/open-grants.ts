@@ -15,6 +15,7 @@ import { Accounts, CLAIMED } from './accounts.ts';
 import { Grants } from './grants.ts';
 import { Secrets } from './secrets.ts';
 
+/** The site's configuration of the Unix accounts, environments and data sets that kernels get. */
 export interface GrantOptions {
   /** Settings may change at run time, except that accounts cannot be switched on or off. */
   settings: () => GrantSettings;
@@ -51,7 +52,8 @@ function secondHomes({ folder, reached }: WorkspaceSettings, log: Logger) {
 }
 
 /**
- * Opens the components for users' accounts, secrets, files and grants.
+ * Creates the components that manage users' Unix accounts, secrets and files, and the one that
+ * decides which of these a kernel process gets.
  * @throws NbosError file-corrupt, format-version
  */
 export async function openGrants(gateway: Gateway, users: Users, keys: KeyPair) {

@@ -21,7 +21,10 @@ export class DiskForecast {
     while (at - this.#samples[0]!.at > WINDOW_MS) this.#samples.shift();
   }
 
-  /** Days from the last sample until full; Infinity if not filling, or if samples are too few. */
+  /**
+   * Days from the last sample until the disk is full. Infinity if its free space is not shrinking,
+   * or the samples span too short a time.
+   */
   daysLeft(): number {
     const samples = this.#samples;
     const [first, last] = [samples[0], samples.at(-1)];
@@ -32,7 +35,10 @@ export class DiskForecast {
   }
 }
 
-/** Least-squares slope in bytes per ms, which short-lived files hardly affect. */
+/**
+ * The change of free disk space in bytes per ms. It is a least-squares fit, which short-lived files
+ * hardly affect.
+ */
 function slopeOf(samples: readonly Sample[]): number {
   const meanAt = samples.reduce((sum, { at }) => sum + at, 0) / samples.length;
   const meanFree = samples.reduce((sum, each) => sum + each.freeBytes, 0) / samples.length;

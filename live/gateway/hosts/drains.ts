@@ -9,9 +9,9 @@ const FILE = 'drained-hosts.json';
 const DRAINED = z.object({ v: z.literal(1), hosts: z.array(z.string()).readonly() });
 
 /**
- * Hosts that an operator has drained. Core empties and releases them, and drains them again if they
- * reconnect. A host whose agent is shutting down is drained too, until an agent connects from it
- * again.
+ * Hosts that an operator has drained. The scheduler empties and releases them, and drains them
+ * again if they reconnect. A host whose agent is shutting down is drained too, until an agent
+ * connects from it again.
  */
 export class Drains {
   readonly #ids = new Set<string>();
@@ -69,12 +69,15 @@ export class Drains {
     );
   }
 
-  /** Ends the drain that `leaves` began, because an agent has connected from the host. */
+  /**
+   * Returns a host to service that was drained only because its agent was shutting down. Called
+   * when an agent connects from the host again.
+   */
   returns(host: LiveHost): void {
     if (this.#leaving.delete(host.id) && !this.#ids.has(host.id)) this.#ask(host, false);
   }
 
-  /** Drains a host that has come up in core, if it is marked as drained. */
+  /** Drains a host that has come up in the scheduler, if it is marked as drained. */
   cameUp(host: LiveHost): void {
     const { state } = this.#loop.core.state.hosts[host.number] ?? {};
     if (this.#ids.has(host.id) && state === 'up') this.#ask(host, true);

@@ -19,7 +19,7 @@ export interface EnrolmentOptions {
   /** the gateway's key pair */
   keys: KeyPair;
   allowed: AllowList;
-  /** most hosts that may have keys */
+  /** largest number of hosts whose keys may be on the allow list */
   most: number;
   site: () => Record<string, unknown>;
   log: Logger;
@@ -49,7 +49,10 @@ export class Enrolment {
     return certificateProof(ticketOf(this.#options.keys, request), pin, request.challenge ?? '');
   }
 
-  /** @throws NbosError token-invalid, change-refused */
+  /**
+   * Admits a host that asks to join, and returns the keys and site settings that it needs.
+   * @throws NbosError token-invalid, change-refused
+   */
   async answer(request: JoinRequest): Promise<JoinAnswer> {
     const { keysFolder, keys, allowed, site } = this.#options;
     if (!hasTicket(keys, request)) await this.#queue(() => this.#allow(request));

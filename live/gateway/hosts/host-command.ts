@@ -71,7 +71,7 @@ export class HostCommand implements Provisioner {
     }
   }
 
-  /** Waits for the agent's hello. Takes the machine down again if none comes. */
+  /** Waits until the started host's agent connects. Stops the machine again if it does not. */
   async #heard(host: string, signal: AbortSignal): Promise<void> {
     const { hosts, log, path } = this.#options;
     if (await hosts.until(() => hosts.isHeard(host), signal)) return;
@@ -117,7 +117,10 @@ function allowed(outer: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
   return Object.fromEntries(Object.entries(outer).filter(([name]) => isAllowed(name)));
 }
 
-/** Logs the first lines, and keeps reading so that background children can still write. */
+/**
+ * Passes the first MOST_LINES lines of the program's output to `tell`. Keeps reading after that, so
+ * that the program's background children can still write.
+ */
 function report(stream: Readable & { unref?: () => void }, tell: (line: string) => void): void {
   let lines = 0;
   createInterface({ input: stream }).on('line', (line) => {

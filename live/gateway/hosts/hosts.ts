@@ -13,7 +13,7 @@ export interface HostsOptions
   loop: CoreLoop;
   links: Agents;
   log: Logger;
-  /** ids of the configured hosts, in the order of core's first host numbers */
+  /** ids of the configured hosts; a host's index is its preferred host number in the scheduler */
   expected: readonly string[];
   /** silence after which a host gets no new work */
   suspectMs: number;
@@ -34,7 +34,10 @@ interface OutOfUse extends UnfitGpu {
   readonly device: number;
 }
 
-/** A host and its agent. `number` is core's host number, or -1 while core does not use it. */
+/**
+ * A host and its agent. `number` is the scheduler's host number, or -1 while the scheduler does not
+ * use it.
+ */
 export interface LiveHost {
   readonly id: string;
   number: number;
@@ -49,7 +52,10 @@ export interface LiveHost {
   /** the host was declared lost, and has not reported since */
   isLost: boolean;
   hello: AgentHello | undefined;
-  /** `hello` may be out of date, because the host was lost or released after sending it */
+  /**
+   * The host's last report of its kernels (`hello`) may be out of date, because the host was lost
+   * or released after sending it.
+   */
   stale: boolean;
   note: string;
   /** health figures, such as free disk space, from the host's latest heartbeat */
@@ -60,15 +66,18 @@ export interface LiveHost {
   readonly unfit: Map<number, OutOfUse>;
 }
 
+/**
+ * Callbacks by which `Hosts` tells the rest of the gateway about hosts, and asks how to treat them.
+ */
 export interface HostEvents {
-  /** The agent has reported, and core uses the host. */
+  /** The agent has reported, and the scheduler uses the host. */
   reported(host: LiveHost, hello: AgentHello): void;
   positions(host: LiveHost, positions: readonly KernelPosition[]): void;
-  /** The agent has reported, but core does not need the host now. */
+  /** The agent has reported, but the scheduler does not need the host now. */
   idle(host: LiveHost, hello: AgentHello): void;
   /** Whether any kernel is still within its grace period for this silent host. */
   awaits(host: LiveHost, silentMs: number): boolean;
-  /** The host was silent for too long. Core has already been told. */
+  /** The host was silent for too long. The scheduler has already been told. */
   lost(host: LiveHost): void;
   /** Whether the host may be given work. */
   accepts(host: LiveHost): boolean;
@@ -77,8 +86,8 @@ export interface HostEvents {
 }
 
 /**
- * Maps agents' host ids to core's host numbers, and detects failures by heartbeat. A silent host is
- * first suspect, then lost. A lost host that returns is a new host to core.
+ * Maps agents' host ids to the scheduler's host numbers, and detects failures by heartbeat. A
+ * silent host is first suspect, then lost. A lost host that returns is a new host to the scheduler.
  */
 export class Hosts {
   readonly #options: HostsOptions;
@@ -140,7 +149,7 @@ export class Hosts {
     return this.#byNumber.get(number);
   }
 
-  /** Whether the host has a number in core. It may be suspect; see `isHeard`. */
+  /** Whether the scheduler uses the host, even if it has missed heartbeats; see `isHeard`. */
   isUp(id: string): boolean {
     return (this.#hosts.get(id)?.number ?? -1) !== -1;
   }
@@ -153,7 +162,8 @@ export class Hosts {
   /** Records the scheduler's request for a host. The next free host is assigned `number`. */
   wanted(number: number): void {
     this.#wanted.push(number);
-    // Deferred: core is in the middle of a step, and reports must be handled between steps.
+    // Deferred: the scheduler is in the middle of a step, and reports must be handled between
+    // steps.
     queueMicrotask(() => this.match());
   }
 
@@ -161,7 +171,10 @@ export class Hosts {
     return this.#wanted.includes(number);
   }
 
-  /** Cancels core's request for a host. Returns false if a host already has the number. */
+  /**
+   * Cancels the scheduler's request for a host with this host number. Returns false if the request
+   * is no longer pending.
+   */
   withdraw(number: number): boolean {
     const at = this.#wanted.indexOf(number);
     if (at === -1) return false;
@@ -178,7 +191,10 @@ export class Hosts {
     host.hello = { ...host.hello!, kernels: [], pooled: [] };
   }
 
-  /** Why a hello is refused: a live host at another address has its id. '' if there is none. */
+  /**
+   * Why a connecting agent is refused if a live host at another address has the same host id; '' if
+   * there is no such host.
+   */
   rivalOf({ host: id, peer }: AgentHello): string {
     const host = this.#hosts.get(id);
     if (host?.hello === undefined || host.hello.peer === peer || !this.#isHeard(host)) return '';
@@ -226,14 +242,20 @@ export class Hosts {
     if (host !== undefined && host.number !== -1) host.lastHeartbeatAt = this.#options.monotone();
   }
 
-  /** Core gives a suspect host no new work until it has reported. */
+  /**
+   * Sets whether the host is suspected to have failed, and tells the scheduler, which gives such a
+   * host no new work.
+   */
   #suspect(host: LiveHost, on: boolean): void {
     if (host.isSuspect === on) return;
     host.isSuspect = on;
     this.#options.loop.post({ kind: 'host-suspected', host: host.number, on });
   }
 
-  /** Refreshes an outdated hello by asking the host for its kernels and prewarmed processes. */
+  /**
+   * Asks the host for its current kernels and prewarmed processes, and handles the answer as if the
+   * host had just connected.
+   */
   #askReport(host: LiveHost): void {
     if (this.#asked.has(host.id)) return;
     this.#asked.add(host.id);
@@ -254,8 +276,8 @@ export class Hosts {
   }
 
   /**
-   * Connected hosts without a number that may be given work and whose report is current. Hosts with
-   * kernels come first, so that their replicas are kept.
+   * Connected hosts that the scheduler does not use yet, that may be given work, and whose report
+   * is current. Hosts with kernels come first, so that their replicas are kept.
    */
   free(): LiveHost[] {
     const free = this.all().filter(
@@ -270,7 +292,7 @@ export class Hosts {
     return free.sort((a, b) => isEmpty(a) - isEmpty(b));
   }
 
-  /** Assigns the numbers that core has asked for to free hosts. */
+  /** Fills the scheduler's pending requests for hosts with connected hosts that are unused. */
   match(): void {
     if (this.#closed) return;
     for (const host of this.free()) {
@@ -291,7 +313,9 @@ export class Hosts {
     }
   }
 
-  /** Core assumes the same GPU count on all hosts, so exclude those that this host lacks. */
+  /**
+   * The scheduler assumes the same GPU count on all hosts, so exclude those that this host lacks.
+   */
   #excludeMissing(host: LiveHost, { gpus }: AgentHello): void {
     const { loop, log } = this.#options;
     const { number: at, id } = host;
@@ -304,8 +328,8 @@ export class Hosts {
   }
 
   /**
-   * Exponential backoff for a flapping host. Replacing its replicas loads all other hosts, which
-   * could make them miss heartbeats too.
+   * Whether a host that was lost repeatedly has waited out its exponential backoff. Each loss makes
+   * the other hosts replace its replicas, and that load could make them miss heartbeats too.
    */
   #isSteady({ lostAt, losses }: LiveHost): boolean {
     const { unsteadyWaitMs, unsteadyMostMs } = this.#options;
@@ -356,7 +380,8 @@ export class Hosts {
 
   /** Declares a host with a revoked key lost, and tells the other hosts. */
   revoke(id: string): LiveHost {
-    // A key can be stolen before its host has ever joined.
+    // Add the host if it is unknown: a key may be stolen and revoked before its host has ever
+    // joined.
     const host = this.#hosts.get(id) ?? this.#add(id);
     if (host.number !== -1) this.#lose(host, this.#options.monotone());
     host.hello = undefined;

@@ -3,7 +3,7 @@ import type { KernelPosition } from '../../wire/messages.ts';
 import type { CoreLoop } from '../core-loop.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 
-/** Tells core which GPUs a process keeps according to a heartbeat, if that has changed. */
+/** Tells the scheduler which GPUs a process keeps according to a heartbeat, if that has changed. */
 export function reportKept(
   loop: CoreLoop,
   kernel: LiveKernel,

@@ -8,7 +8,9 @@ export interface PoolsOptions extends Uses<'loop' | 'links' | 'log' | 'limits' |
   hosts: Hosts;
 }
 
-/** Starts and stops the prewarmed processes of core's pool, all of the default kernelspec. */
+/**
+ * Starts and stops the prewarmed processes of the scheduler's pool, all of the default kernelspec.
+ */
 export class Pools {
   readonly #options: PoolsOptions;
   /** containers whose prewarmed process is running or starting */
@@ -28,7 +30,7 @@ export class Pools {
     this.#there.delete(Number(pooled.split('-')[1]));
   }
 
-  /** A prewarmed process of the host, for a replica that wakes. */
+  /** Finds an unused prewarmed process on the host, for a replica that wakes from hibernation. */
   freeOn(host: string): { container: number; pooled: string } | undefined {
     const { loop, hosts } = this.#options;
     const number = hosts.get(host)?.number ?? -1;
@@ -56,8 +58,8 @@ export class Pools {
   }
 
   /**
-   * Prewarms a process in a container that has returned to core's pool. The old process belongs to
-   * its kernel, so the container's next kernel would otherwise start cold.
+   * Prewarms a process in a container that has returned to the scheduler's pool. The old process
+   * belongs to its kernel, so the container's next kernel would otherwise start cold.
    */
   startSpare({ id: container, host }: Container): void {
     if (!this.#there.has(container)) void this.#start(container, host);
@@ -100,7 +102,10 @@ export class Pools {
       this.#options.loop.post({ kind: 'container-started', container: known.id });
   }
 
-  /** The process failed to start, or died. A container that has had kernels stays usable. */
+  /**
+   * Handles a prewarmed process that failed to start, or died. Its container is reported to the
+   * scheduler as lost, unless a kernel has used that container before.
+   */
   failed(pooled: string): void {
     const known = this.#containerOf(pooled);
     if (known === undefined) return;

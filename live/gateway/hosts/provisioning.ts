@@ -12,7 +12,7 @@ export interface ProvisioningOptions extends Uses<'loop' | 'table' | 'log' | 'li
   drains: Drains;
   /** undefined if the set of hosts is fixed: the gateway then just waits for hosts to connect */
   provisioner: ((hosts: KnownHosts) => Provisioner) | undefined;
-  /** most hosts at once */
+  /** largest number of hosts that the system may have at once */
   most: number;
   /** resolves when it is known which hosts have kernels */
   recovered: () => Promise<void>;
@@ -20,7 +20,9 @@ export interface ProvisioningOptions extends Uses<'loop' | 'table' | 'log' | 'li
   isDiscardingOn: (host: string) => boolean;
 }
 
-/** Acquires hosts when core asks for them, and stops them when core releases them. */
+/**
+ * Acquires hosts when the scheduler asks for them, and stops them when the scheduler releases them.
+ */
 export class Provisioning {
   readonly #options: ProvisioningOptions;
   readonly #provisioner: Provisioner | undefined;
@@ -28,7 +30,7 @@ export class Provisioning {
   /** hosts that the provisioner is stopping */
   readonly #leaving = new Set<string>();
   #failures = 0;
-  /** requests that the provisioner is working on */
+  /** number of host starts that the provisioner is working on */
   #underWay = 0;
   #ready: Promise<void> | undefined;
 
@@ -135,7 +137,7 @@ export class Provisioning {
     const isEmpty = (): boolean => !isDiscardingOn(host.id) && this.#kernelsOn(host).length === 0;
     await waiters.until(isEmpty, releaseMs, this.#closing.signal);
     this.#closing.signal.throwIfAborted();
-    // The host was lost meanwhile, and core has been told.
+    // The host was lost meanwhile, and the scheduler has been told.
     if (host.number !== number) return;
     hosts.unbind(host);
     const kernels = this.#kernelsOn(host);
@@ -172,7 +174,10 @@ export class Provisioning {
       .map((kernel) => kernel.id);
   }
 
-  /** Handles a connected host that core does not use. One with kernels is offered to core. */
+  /**
+   * Handles a connected host that the scheduler does not use. One with kernels is offered to the
+   * scheduler.
+   */
   idle(host: LiveHost): void {
     const { drains, hosts, loop } = this.#options;
     if (this.#provisioner === undefined || this.#leaving.has(host.id)) return;
@@ -187,7 +192,7 @@ export class Provisioning {
       host.note = 'not needed now';
   }
 
-  /** Offers core a host that an operator has enabled. */
+  /** Offers the scheduler a host that an operator has enabled. */
   enable(host: LiveHost): void {
     const { hosts, loop } = this.#options;
     hosts.match();

@@ -21,7 +21,10 @@ export function hostShortage(state: State, hosts: Hosts, kernel: LiveKernel): st
   return `needs ${counted(needed)} with room for it; ${up} of ${known} ${up === 1 ? 'is' : 'are'} up`;
 }
 
-/** The shortage with advice, or ''. Also '' after a loss of quorum: new hosts do not help then. */
+/**
+ * Tells the user that the kernel has too few hosts, and what to do; '' if it has enough. Also '' if
+ * the kernel has lost its Raft majority, because new hosts do not help then.
+ */
 export function shortageNotice(state: State, hosts: Hosts, kernel: LiveKernel): string {
   const shortage = hostShortage(state, hosts, kernel);
   if (shortage === '' || kernel.lacksMajority((host) => hosts.isUp(host))) return '';

@@ -30,7 +30,8 @@ export class TimeLimits {
     const expiring = state.up.filter((id) => this.#expiring.has(state.hosts[id]!)).length;
     const hasSuccessor = state.up.length - expiring >= state.config.replicas;
     const isLate = leftMs <= Math.min(limits.vacateMs, limitMs / 4);
-    // A draining host starts no cells, so the host stays in service while its successor is queued.
+    // A draining host starts no cells. So drain this host only once a replacement is up, its time
+    // is nearly over, or it is empty.
     if (hasSuccessor || isLate || allocated.containers.length === 0) drains.leaves(host);
     else if (state.pending.length < expiring && mayProvision(state))
       loop.post({ kind: 'host-offered' });

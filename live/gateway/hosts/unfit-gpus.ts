@@ -7,14 +7,14 @@ import type { LiveHost } from './hosts.ts';
 type Parts = Uses<'loop' | 'table' | 'log'>;
 
 /**
- * Excludes in core the GPUs that agents report as unusable, and restores those that recover. Core
- * decides how many GPUs a cell gets and the agent chooses which, so any free device can be excluded
- * without losing a cell. Only a dead GPU that is in use ends its cell.
+ * Excludes in the scheduler the GPUs that agents report as unusable, and restores those that
+ * recover. The scheduler decides how many GPUs a cell gets and the agent chooses which, so any free
+ * device can be excluded without losing a cell. Only a dead GPU that is in use ends its cell.
  */
 export function excludeUnfit(parts: Parts, host: LiveHost, unfit: readonly UnfitGpu[]): void {
   const { loop, log } = parts;
   const { id, number, unfit: known } = host;
-  // Core does not use this host at the moment, so there is nothing to exclude.
+  // The scheduler does not use this host at the moment, so there is nothing to exclude.
   if (number === -1) known.clear();
   if (number === -1) return;
   for (const [gpu, { device }] of known) {
@@ -55,7 +55,7 @@ function deviceFor({ loop, table }: Parts, host: number, { gpu, cause, cells }: 
   return free.includes(gpu) ? gpu : (free.at(-1) ?? -1);
 }
 
-/** Describes the GPU failure for which this device was excluded in core, or ''. */
+/** Describes the GPU failure for which this device was excluded in the scheduler, or ''. */
 export function lossOf({ id, unfit }: LiveHost, device: number): string {
   const found = [...unfit.values()].find((each) => each.device === device);
   return found === undefined ? '' : `GPU ${found.gpu} of ${id} failed (${found.reason})`;

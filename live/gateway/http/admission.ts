@@ -18,12 +18,13 @@ export interface AdmissionOptions {
   /** the gateway's public URL, if known */
   publicUrl?: string | undefined;
   metrics: HttpMetrics;
-  /** asked about tokens that the gateway does not know */
+  /** the JupyterHub that checks tokens which the gateway does not know */
   hub?: JupyterHub | undefined;
-  /** set if users have Unix accounts */
+  /** refuses users whose Unix account is disabled; set only if users have Unix accounts */
   accounts?: { refuseDisabled(user: string): Promise<void> } | undefined;
 }
 
+/** The user and token of an authenticated request, and how the secret was presented. */
 export interface Admitted extends Pass {
   /** the secret was in the URL, which browsers store and show */
   isInAddress: boolean;
@@ -40,6 +41,7 @@ export class Admission {
   }
 
   /**
+   * Authenticates a request.
    * @throws Refusal 403; 429 for an address that has tried too many wrong tokens; 503 if JupyterHub
    * does not answer
    */
@@ -123,7 +125,7 @@ export class Admission {
 
   #addressOf({ headers, socket }: IncomingMessage): string {
     const told = this.#options.behindProxy ? headers['x-forwarded-for'] : undefined;
-    // Only the last entry comes from the proxy. The client can forge the others.
+    // Use the last address in X-Forwarded-For, which the proxy added. Clients can forge the others.
     return [told ?? ''].flat().join().split(',').at(-1)?.trim() || (socket.remoteAddress ?? '');
   }
 }

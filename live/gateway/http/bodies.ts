@@ -41,7 +41,10 @@ function jsonOf(body: Buffer): unknown {
   }
 }
 
-/** @throws Refusal 413, 429 */
+/**
+ * Reads a request's body.
+ * @throws Refusal 413 above `limit` bytes, 429 if the user is sending too much at once
+ */
 export async function readBody(context: ApiContext, limit: number): Promise<Buffer> {
   const request = context.req.raw;
   const tooLarge = (): Refusal =>

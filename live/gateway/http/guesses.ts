@@ -1,7 +1,10 @@
 import { isIPv4 } from 'node:net';
 import type { HttpLimits } from './limits.ts';
 
-/** Most addresses tracked. Beyond that, the least recently seen is forgotten. */
+/**
+ * Most client addresses whose wrong tokens are counted. Beyond that, the least recently seen
+ * address is forgotten.
+ */
 const MOST_ADDRESSES = 10_000;
 /** Secrets are truncated to this length: longer tokens cannot be guessed anyway. */
 const SECRET_CHARS = 64;

@@ -15,6 +15,7 @@ const OWNER = z.object({
   scopes: z.array(z.string()).default([]),
 });
 
+/** Settings for accepting the tokens of a JupyterHub. */
 export interface HubSettings {
   /** address of the hub's API, without a slash at the end */
   api: string;

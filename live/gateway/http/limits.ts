@@ -65,5 +65,6 @@ const HTTP = {
 
 /** Limits of the HTTP side, with their defaults. */
 export const HTTP_LIMITS = defaultsOf(HTTP);
+/** Size limits, counts and timeouts of the gateway's HTTP and WebSocket server. */
 export type HttpLimits = typeof HTTP_LIMITS;
 export const HTTP_OPTIONS = optionsOf('http', HTTP);

@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import type { Server } from 'node:http';
 import { NbosError } from '../../../core/errors.ts';
 
-/** @throws NbosError port-taken, config-bad-value */
+/** Makes the server listen at the given address. @throws NbosError port-taken, config-bad-value */
 export async function listen(server: Server, at: { host: string; port: number }): Promise<void> {
   const { host, port } = at;
   await once(server.listen(port, host), 'listening').catch((error: NodeJS.ErrnoException) => {

@@ -10,8 +10,10 @@ export interface HttpMetrics {
   dropped: Counter<'why'>;
 }
 
+/** Why a request or connection was refused: the label `why` of nbos_http_refused_total. */
 export type Refused = 'token' | 'host' | 'body' | 'handshake' | 'limit' | 'kernel' | 'garbage';
 
+/** Registers the Prometheus metrics for HTTP requests and WebSockets. */
 export function httpMetrics(registry: Registry): HttpMetrics {
   const registers = [registry];
   return {

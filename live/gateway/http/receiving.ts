@@ -25,6 +25,7 @@ export class Receiving {
 
 const ALWAYS_BYTES = 16_384;
 
+/** Counts one request's or connection's incoming bytes against its user's limit. */
 export interface Share {
   /**
    * Counts received bytes. Returns false if the user is over the limit, and the caller must then

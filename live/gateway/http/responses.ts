@@ -6,6 +6,7 @@ import { type ErrorCode, NbosError } from '../../../core/errors.ts';
 import type { User } from '../kernels/service.ts';
 import type { Share } from './receiving.ts';
 
+/** The types of the per-request values that Hono passes to the gateway's handlers. */
 export interface ApiEnvironment {
   Bindings: HttpBindings;
   Variables: {
@@ -18,8 +19,10 @@ export interface ApiEnvironment {
     share: Share;
   };
 }
+/** Hono's context of one HTTP request to the gateway. */
 export type ApiContext = Context<ApiEnvironment>;
 
+/** An HTTP endpoint that requires authentication, and its handler. */
 export interface Route {
   method: 'GET' | 'POST' | 'PUT' | 'PATCH' | 'DELETE';
   path: string;

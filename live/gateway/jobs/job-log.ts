@@ -13,7 +13,10 @@ import type { JobLogPage, JobOutput } from '../../api/job-types.ts';
 import { refuseNewer } from '../../files/format-version.ts';
 
 const FORMAT = 1;
-/** A full log has this many files, and drops the oldest one. */
+/**
+ * A job's log at its size limit consists of about this many files. The oldest file is deleted to
+ * make room.
+ */
 const SEGMENTS = 8;
 /**
  * Longer outputs are truncated, so that every log line fits into one read of PAGE_BYTES. The

@@ -18,12 +18,13 @@ import { cellOf, EXITED } from './job-cell.ts';
 import type { JobLog } from './job-log.ts';
 import type { JobRecord } from './record.ts';
 
+/** The services and callbacks that `Jobs` gives to each job. */
 export interface JobParts {
   controlPlane: ControlPlane;
   log: Logger;
   /** Stores the records of all jobs. Returns false if that failed. */
   save: () => boolean;
-  /** Schedules `advance` of all jobs. */
+  /** Schedules a pass in which every unfinished job takes its next step. */
   changed: () => void;
 }
 
@@ -44,7 +45,7 @@ export function newKernelId(job: string): string {
 export class Job {
   readonly record: JobRecord;
   readonly output: JobLog;
-  /** notified of new output and of changes of the status */
+  /** callers that wait for new output of the job, or for a change of its status */
   readonly waiters = new Waiters();
   /** when the job's owner last sent input; clients send empty input as a heartbeat */
   #clientSeenAt = Date.now();

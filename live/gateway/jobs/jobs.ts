@@ -15,6 +15,7 @@ import { Job, newKernelId } from './job.ts';
 import { JobLog } from './job-log.ts';
 import { type JobRecord, type JobRequest, type JobsFile, jobsFile } from './record.ts';
 
+/** Dependencies of `Jobs`, the manager of batch jobs. */
 export interface JobsOptions {
   controlPlane: ControlPlane;
   /** the directory `gateway` in the data directory, which holds the job list and job logs */
@@ -53,7 +54,7 @@ export class Jobs {
     void controlPlane.recovery.done.then(() => this.#advance());
   }
 
-  /** Jobs keep running, and the next gateway takes them over. */
+  /** Stops managing jobs. They keep running, and the next gateway takes them over. */
   close(): void {
     this.#isClosed = true;
     this.#timer.stop();
@@ -70,7 +71,10 @@ export class Jobs {
     throw new NbosError('job-unknown', `no job has the id "${id}"`, 'nbos jobs lists them.');
   }
 
-  /** @throws NbosError request-invalid, quota, account-refused, file-unwritable */
+  /**
+   * Checks a user's request for a job, then stores and queues the job.
+   * @throws NbosError request-invalid, quota, account-refused, file-unwritable
+   */
   async submit(request: JobRequest, user: User): Promise<Job> {
     const { controlPlane, locate } = this.#options;
     const { environment, gpus } = await this.#environmentOf(request);

@@ -35,6 +35,7 @@ export const JOB_REQUEST = FIELDS.refine(
     ({ command: length > 0, notebook: length === 2, shell: length === 0 })[kind],
   'expected a command, the two files of a notebook, or a shell without a command',
 ).refine(({ stdin, retries }) => !stdin || retries === 0, 'input cannot be repeated for a retry');
+/** A user's validated request to run a command, a notebook or a shell as a job. */
 export type JobRequest = z.infer<typeof JOB_REQUEST>;
 
 const RECORD = z.object({
@@ -54,11 +55,13 @@ const RECORD = z.object({
   cancelledAt: z.number().optional(),
   end: z.object({ at: z.number(), exitCode: z.int().nullable(), reason: z.string() }).optional(),
 });
+/** A job's request and progress, which are stored so that the job survives a gateway restart. */
 export type JobRecord = z.infer<typeof RECORD>;
 
 const STORED = z.object({ v: z.literal(1), jobs: z.array(RECORD) });
 export type JobsFile = StateFile<z.infer<typeof STORED>>;
 
+/** Gives access to jobs.json in `folder`, the file that stores all users' jobs. */
 export function jobsFile(folder: string, log: Logger): JobsFile {
   return stateFile(join(folder, 'jobs.json'), STORED, (fields) =>
     log.error(fields, 'the list of jobs is damaged; running jobs continue as plain kernels'),

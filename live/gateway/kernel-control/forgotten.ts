@@ -146,6 +146,7 @@ const STORED = z.object({
   kernels: z.array(z.looseObject({ meta: z.looseObject({ kernel: z.string() }) })),
 });
 
+/** Gives access to stored-kernels.json, which lists the kernels that are archived in the store. */
 export function forgottenFile(folder: string, log: Logger): ForgottenFile {
   const file = stateFile(join(folder, 'stored-kernels.json'), STORED, (fields) =>
     log.error(fields, 'kernels in the store are not known'),

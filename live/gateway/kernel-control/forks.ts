@@ -18,9 +18,10 @@ export interface ForkDependencies extends Uses<'links' | 'limits' | 'isUp'> {
 }
 
 /**
- * Forks a kernel: starts an empty one, has the original's agent give its hosts the blobs, and then
- * commits the variables as one entry. The notebook gets the kernel only after that, so a failure
- * never leaves it with a part of the variables. The caller copies the notebook's file.
+ * Forks a kernel: starts an empty kernel, has the original's agent copy the variables' data to the
+ * new kernel's hosts, and then commits the variables as one Raft log entry. The notebook gets the
+ * kernel only after that, so a failure never leaves it with a part of the variables. The caller
+ * copies the notebook's file.
  */
 export async function forkKernel(
   parts: ForkDependencies,

@@ -58,7 +58,7 @@ export interface KernelsOptions
   /** resolves once the kernels of the previous gateway are known */
   recovered: Promise<void>;
   locate: Locate;
-  /** GPUs that a kernel subscribes to by default */
+  /** number of GPUs for a kernel if neither the client nor the kernelspec specifies one */
   defaultGpus: number;
   replicas: number;
   /** whether processes of the default kernelspec are prewarmed */
@@ -68,7 +68,7 @@ export interface KernelsOptions
   lifecycle: LifecycleRunner;
 }
 
-/** Notice for a per-cell kernel in a language whose state cannot be saved. */
+/** Warning for a non-Python kernel under a policy that ends the process after each cell. */
 const FORGETS =
   'NotebookOS: state of this language is not carried between cells, and this policy ends the ' +
   'process after each.\n';
@@ -87,8 +87,8 @@ const NOTE_MS = 2_000;
 export class Kernels implements KernelService {
   readonly #options: KernelsOptions;
   /**
-   * Settings (`%gpus` and `keepsRunning`) to pass on when a relay restarts a kernel by replacing
-   * it, keyed by user and by the `successor` value of the request.
+   * Settings (`%gpus` and `keepsRunning`) to pass on when a client restarts a kernel by deleting it
+   * and creating another. Keyed by user and by the `successor` value that both requests carry.
    */
   readonly #inheritances = new Map<string, Annotation>();
 
@@ -129,7 +129,7 @@ export class Kernels implements KernelService {
 
   /**
    * Starts an empty kernel for a fork, which no notebook can claim yet. It shares the original's
-   * key and hash seed, because it must accept the same blobs.
+   * `stateKey` and hash seed, because it must load the original's saved variables.
    */
   startCopy({ meta: original }: LiveKernel, path: string): Promise<LiveKernel> {
     this.#refuseIfDraining();
@@ -346,8 +346,9 @@ export class Kernels implements KernelService {
   }
 
   /**
-   * A relay restarts a kernel by replacing it, which would delete its named states. Such a kernel
-   * is restarted in place instead, and released so that the next relay reopens it.
+   * The relay between Jupyter and the gateway restarts a kernel by replacing it, which would delete
+   * the states that the user named with `%keep`. Such a kernel is restarted in place instead, and
+   * released so that the next relay reopens it.
    */
   async #restartForRelay(kernel: LiveKernel): Promise<void> {
     const { table, lifecycle, delivery } = this.#options;

@@ -128,7 +128,8 @@ export class LifecycleRunner {
    */
   async #untilAsleep(kernel: LiveKernel, force: boolean, hasEnded = false): Promise<void> {
     const { isHeard, limits } = this.#view;
-    // A silent host cannot be told to stop its standby, and must not delay the answer.
+    // Ignore replicas on hosts that miss heartbeats: they cannot be told to stop their processes,
+    // and must not delay the answer.
     const isCold = (): boolean =>
       kernel.reachable(isHeard).every(({ rest, leaving }) => rest.isCold || leaving) &&
       (kernel.isAsleep || kernel.members.get(kernel.executor)?.rest.isCold === true);
@@ -172,7 +173,8 @@ export class LifecycleRunner {
       failed(error as NbosError);
       return;
     }
-    // Synchronous, so that no event comes between a change of the archive list and its outcome.
+    // Report a synchronous effect's result at once, so that no other event comes between a change
+    // to the list of archived kernels and the event that confirms it.
     if (work === undefined) ended({});
     else
       work

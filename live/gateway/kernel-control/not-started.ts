@@ -6,6 +6,7 @@ import type { LiveKernel } from '../kernels/kernel.ts';
 
 /** Errors that tell the user why a kernel could not be started. */
 
+/** The error for a kernel that asks for more GPUs than any host has. */
 export function tooLarge({ core }: CoreLoop, { need, gpuType }: KernelMeta): NbosError {
   const types = core.state.hostTypes.filter((type) => gpuType === '' || type.gpuType === gpuType);
   const most = Math.max(0, ...types.map(({ gpus }) => gpus));
@@ -17,7 +18,7 @@ export function tooLarge({ core }: CoreLoop, { need, gpuType }: KernelMeta): Nbo
   );
 }
 
-/** The client has disconnected, or its request has timed out. */
+/** The error for a kernel start whose client has disconnected or timed out. */
 export function unwanted({ id }: LiveKernel): NbosError {
   return new NbosError('request-refused', `nobody waits for kernel ${id} any more`);
 }
@@ -38,7 +39,7 @@ export function failed({ lastFailure }: LiveKernel): NbosError {
   );
 }
 
-/** No replica became ready within `ms`. */
+/** The error for a kernel of which no replica became ready within `ms`. */
 export function late(kernel: LiveKernel, ms: number): NbosError {
   const failure = kernel.refusal || kernel.lastFailure || kernel.startFailure;
   const why = failure === '' ? '' : `: ${failure}`;

@@ -62,7 +62,7 @@ const UNSAVED_NAMED = 20;
  */
 export class NotebookRequests {
   readonly #options: NotebookRequestsOptions;
-  /** by kernel: header of its process's latest unanswered request */
+  /** by kernel: the message header of the latest unanswered `nbos.status()` call */
   readonly #asked = new Map<LiveKernel, Uint8Array>();
   readonly #hibernating = new Set<LiveKernel>();
 

@@ -60,9 +60,9 @@ export class RecoverKernel {
   }
 
   /**
-   * Restores the kernel from the store, on a host already assigned to it or else where core places
-   * it. The other replicas are discarded afterwards. Resolves with the new member, or undefined if
-   * the restore waits for the kernel's next cell.
+   * Restores the kernel from the store, on a host already assigned to it or else where the
+   * scheduler places it. The other replicas are discarded afterwards. Resolves with the new member,
+   * or undefined if the restore waits for the kernel's next cell.
    */
   async fromStore(kernel: LiveKernel): Promise<Member | undefined> {
     const { loop, lifecycle, hosts, limits } = this.#options;

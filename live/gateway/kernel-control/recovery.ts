@@ -24,11 +24,11 @@ export interface RecoveryOptions
   delivery: Delivery;
   forgotten: Forgotten;
   lifecycle: LifecycleRunner;
-  /** handles a notice that was buffered */
+  /** handles an agent's notice that was buffered until this gateway had taken over its kernel */
   onNotice: (host: string, notice: AgentNotice) => void;
 }
 
-/** Most notices buffered for a kernel that is not adopted yet. */
+/** Most agent notices buffered for a kernel that this gateway has not taken over yet. */
 const MOST_KEPT = 10_000;
 
 interface Kept {
@@ -43,9 +43,12 @@ interface Kept {
 export class Recovery {
   readonly #options: RecoveryOptions;
   readonly #early = new Map<string, AgentHello>();
-  /** reports of kernels that lack a majority so far, by kernel and host */
+  /**
+   * Hosts' reports on kernels of which no majority of replicas has reported yet, by kernel and
+   * host.
+   */
   readonly #awaited = new Map<string, Map<string, KernelReport>>();
-  /** buffered notices of kernels that are not adopted yet */
+  /** agents' notices about kernels that this gateway has not taken over yet, by kernel id */
   readonly #kept = new Map<string, Kept[]>();
   #done = false;
   #timer: NodeJS.Timeout | undefined;
@@ -75,7 +78,7 @@ export class Recovery {
     for (const timer of this.#timers) clearTimeout(timer);
   }
 
-  /** Buffers a notice about an unknown kernel that may be adopted soon. */
+  /** Buffers an agent's notice about an unknown kernel that this gateway may soon take over. */
   keep(host: string, notice: AgentNotice & { kernel: string }): void {
     if (notice.t !== 'applied' && notice.t !== 'yielded') return;
     const { kernel } = notice;
@@ -85,7 +88,7 @@ export class Recovery {
     if (kept.length < MOST_KEPT) kept.push({ host, notice });
   }
 
-  /** Handles a host's report. After recovery, ignores a host until core uses it. */
+  /** Handles a host's report. After recovery, ignores a host until the scheduler uses it. */
   reported(host: LiveHost, hello: AgentHello): void {
     this.#options.pools.reported(host.id, hello.pooled);
     if (!this.#done) this.#take(host, hello);
@@ -110,8 +113,9 @@ export class Recovery {
     this.#done = true;
     for (const [host, { kernels }] of this.#early)
       for (const report of kernels) if (!this.#isDiscarded(host, report)) this.#await(host, report);
-    // Oldest first, so that queues are as they were. Kernels whose cells only wait come last, or
-    // those cells would take GPUs and quota from running cells that are not adopted yet.
+    // Take over the oldest kernels first, to keep the order of the scheduler's queues. Kernels
+    // whose cells only wait come last, or those cells would take the GPUs and quota of running
+    // cells that the scheduler does not know yet.
     const onlyWaits = (reports: Reports): number => {
       const { open } = latestOf(reports);
       return Number(open.length > 0 && open.every(({ attempt }) => attempt === 0));
@@ -226,8 +230,8 @@ export class Recovery {
   }
 
   /**
-   * Whether the kernel was created under the other kind of policy, per-cell or not. Such a kernel
-   * cannot be adopted, and stays untouched on its hosts.
+   * Whether the kernel and the current policy differ in whether a process lives only for one cell.
+   * This gateway cannot take over such a kernel, which stays untouched on its hosts.
    */
   #isForeign({ kernel, meta }: KernelReport): boolean {
     const { log } = this.#options;

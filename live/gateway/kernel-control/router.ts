@@ -34,7 +34,9 @@ export interface RouterOptions extends Uses<'table' | 'links' | 'log' | 'limits'
 }
 
 const ASKED_MOST = 4096;
-/** A kernel_info_reply larger than this is forwarded without adding the feature flag. */
+/**
+ * A kernel_info_reply above this size is forwarded without the flag that marks NotebookOS kernels.
+ */
 const INFO_BYTES = 65_536;
 /** Requests that clients send on their own. They do not count as kernel activity. */
 const PASSIVE: ReadonlySet<string> = new Set([

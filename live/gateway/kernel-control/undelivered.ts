@@ -7,7 +7,10 @@ const MARK_BYTES = 2 ** 20;
  */
 const MARK_MS = 600_000;
 
-/** Counts each user's message bytes that may still be queued on links, which have no limit. */
+/**
+ * Counts the bytes of each user's messages that may still be queued on the connections to hosts.
+ * Those queues have no limit of their own.
+ */
 export class Undelivered {
   readonly #links: Agents;
   readonly #byUser = new Map<string, number>();

@@ -8,7 +8,7 @@ import type { ClientLink } from '../kernels/service.ts';
 
 type Contents = Record<string, (request: Record<string, unknown>, kernel: LiveKernel) => object>;
 
-/** Empty replies, by request type. */
+/** Contents of the placeholder replies for a kernel without a process, by Jupyter request type. */
 const ANSWERS: Contents = {
   kernel_info_request: (_, { meta }) => infoOf(meta.language),
   complete_request: ({ cursor_pos: at }) => ({
@@ -27,8 +27,8 @@ const EVALUE = 'the kernel has a process while a cell runs only';
 const REFUSAL = { status: 'error', ename: 'NoProcess', evalue: EVALUE, traceback: [] };
 
 /**
- * Answers requests for a per-cell kernel while it has no process, instead of making clients wait
- * for a cell. Messages that are not requests, such as comm messages, are dropped.
+ * Answers requests between cells for a kernel that has a process only while a cell runs, so that
+ * clients need not wait. Messages that are not requests, such as comm messages, are dropped.
  */
 export class WithoutProcess {
   readonly #delivery: Delivery;

@@ -15,7 +15,10 @@ export type CellState =
    * the cell is in the Raft log, so it is answered despite failures; the scheduler is placing it
    */
   | 'accepted'
-  /** the cell is placed; its START is being proposed, or waits for the previous cell's reply */
+  /**
+   * The scheduler has given the cell its GPUs; its START entry is being proposed to the Raft log,
+   * or waits for the previous cell's reply.
+   */
   | 'waiting'
   /** the Raft log has the cell's START: only the replica named in that entry may run the cell */
   | 'running'
@@ -27,6 +30,7 @@ export type CellState =
   /** the cell's execute_reply has been sent */
   | 'answered';
 
+/** The Raft log entry that finishes a cell: END with a result, or ABORT without one. */
 export type DecidedEntry = Extract<AppliedEntry, { type: 'end' | 'abort' }>;
 
 /** Why a cell ends without a result, and what its user is told. */
@@ -44,7 +48,7 @@ export interface QueueEnding {
   readonly message: string;
 }
 
-/** One execute_request. */
+/** The gateway's state for one execute_request, from its arrival until its reply. */
 export interface Cell {
   readonly cell: number;
   readonly submit: SubmitEntry;
@@ -70,9 +74,15 @@ export interface Cell {
   ending: Ending | undefined;
   /** true if the cell must be interrupted as soon as it runs */
   interrupt: boolean;
-  /** the next cell, and the START for it that this cell's executor may commit with its END */
+  /**
+   * The next queued cell and its START entry. The entry was sent ahead to the replica that runs
+   * this cell, which may commit it to the Raft log together with this cell's END entry.
+   */
   offer: { readonly next: Cell; readonly start: StartEntry } | undefined;
-  /** attempt number of the latest START that was offered for this cell; 0 for none */
+  /**
+   * Attempt number in the latest START entry sent ahead for this cell while the previous cell ran;
+   * 0 for none.
+   */
   offeredAttempt: number;
   decision: DecidedEntry | undefined;
   /** Raft log index of the cell's END or ABORT entry; 0 if unknown */
@@ -107,7 +117,9 @@ export interface Line {
   readonly isPerCell: boolean;
   /** the cell that has started and is not answered yet */
   running: Cell | undefined;
-  /** the cell that is placed, and starts once `running` is answered */
+  /**
+   * The cell that already has its replica and GPUs, and starts once the running cell is answered.
+   */
   deferred: Cell | undefined;
   nextAttempt: number;
   epoch: number;
@@ -117,7 +129,7 @@ export interface Line {
   executor: number;
   /** number of cells that ended with a result, as opposed to being aborted */
   executed: number;
-  /** number of the last output that clients have */
+  /** sequence number of the kernel's last output that was delivered to clients */
   readonly lastOutput: number;
   /** cells that have not started, oldest first */
   waiting(): readonly Cell[];
@@ -133,6 +145,7 @@ export function isUnstarted({ state }: Cell): boolean {
   return state === 'received' || state === 'accepted' || state === 'waiting';
 }
 
+/** Creates the state of a cell whose request has just been received. */
 export function newCell(submit: SubmitEntry, link: ClientLink | undefined): Cell {
   return {
     cell: submit.cell,

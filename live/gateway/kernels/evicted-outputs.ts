@@ -10,8 +10,9 @@ interface OfCell {
 }
 
 /**
- * The outputs of messages that a replay buffer has evicted, by cell. A progress bar fills the
- * buffer within hours, but folds into one line, so a long training keeps all of its output.
+ * The outputs of messages that a replay buffer has evicted, by cell, merged as a notebook shows
+ * them. A progress bar's updates fill the buffer within hours but merge into one line, so a long
+ * training run keeps all of its output.
  */
 export class EvictedOutputs {
   readonly #cells = new Map<number, OfCell>();

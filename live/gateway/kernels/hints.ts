@@ -8,7 +8,7 @@ import { HISTORY_MAGIC, historyCommandOf } from '../../log/history-command.ts';
 export interface Hints {
   /** number of GPUs for this cell; below 1, a share of one GPU */
   gpus?: number;
-  /** the cell takes only GPUs that would idle */
+  /** the cell runs only on GPUs that would otherwise be idle */
   background?: true;
   /** this cell and the kernel's queued cells continue after the client asks for a shutdown */
   detach?: true;

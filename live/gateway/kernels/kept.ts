@@ -39,7 +39,10 @@ export function reopeningNotice({ notice, meta, history, restarting, count }: Li
     : `${REOPENED}, with its variables. Restart the kernel to begin without them.\n`;
 }
 
-/** Retained kernels that the same notebook had before. They must not come back after a restart. */
+/**
+ * The same notebook's earlier kernels that are shut down but still have their variables. Callers
+ * delete them, so that the notebook cannot get old variables back after a restart.
+ */
 export function formerKernels(table: KernelTable, { meta }: LiveKernel): LiveKernel[] {
   if (meta.file === undefined) return [];
   const notebook = { file: meta.file, isBlank: false };

@@ -17,6 +17,7 @@ export const DECIDED_KEPT = 64;
 /** Limit on the total size of the requests of a kernel's remembered finished cells. */
 export const DECIDED_BYTES = 4 * 2 ** 20;
 
+/** One kernel in the gateway's memory: its metadata, replicas, cells and connected clients. */
 export class LiveKernel implements Line {
   readonly life: Life;
   meta: KernelMeta;
@@ -34,7 +35,10 @@ export class LiveKernel implements Line {
   savedIndex = 0;
   /** Raft log index of the kernel's last restart (RESET entry); 0 for none */
   resetAt = 0;
-  /** A replica has been ready at least once, or there is none to start before the first cell. */
+  /**
+   * True once a replica of the kernel has had a usable process. True from the start if the kernel
+   * gets no process before its first cell.
+   */
   everReady: boolean;
   failedStarts = 0;
   lastFailure = '';
@@ -61,11 +65,14 @@ export class LiveKernel implements Line {
   /** Raft member id of the replica that got the latest client message; 0 before the first */
   addressed = 0;
   appliedIndex = 0;
-  /** highest log index that any member has reported */
+  /** highest index of the kernel's Raft log that any replica has reported as applied */
   heardIndex = 0;
   /** the kernel's Raft log has entries that the gateway must fetch with a host's report */
   needsReport = false;
-  /** cells that an earlier gateway proposed, whose details must be fetched with a report */
+  /**
+   * Numbers of cells that an earlier gateway submitted, and whose details this gateway has yet to
+   * fetch from a host.
+   */
   readonly unknown = new Set<number>();
   /** duplicate requests that wait for the outcome of the original */
   readonly dropped: Cell[] = [];
@@ -82,7 +89,10 @@ export class LiveKernel implements Line {
    * -1 for a client of an earlier gateway.
    */
   readonly positions = new Map<string, number>();
-  /** the client session that last fetched the outputs of earlier cells by itself */
+  /**
+   * Id of the client session that last asked for the list of earlier cells to refill its page; it
+   * needs no note about missed outputs.
+   */
   reattached: string | undefined;
   readonly replay = new ReplayBuffer();
   readonly streams = new OutputStreams();
@@ -164,7 +174,7 @@ export class LiveKernel implements Line {
     return this.life.restart !== undefined;
   }
 
-  /** Whether this gateway is finished with the kernel. */
+  /** Whether the kernel was deleted, or this gateway is exiting and leaves it to the next one. */
   get isOver(): boolean {
     return this.isDeleted || this.isHandedOver;
   }
@@ -206,8 +216,9 @@ export class LiveKernel implements Line {
   }
 
   /**
-   * The replica that clients' messages go to: the executor, else the one that got the last message,
-   * else the first that is ready. A replica that has not joined the log has no variables yet.
+   * The replica that clients' messages go to: the one that ran the latest cell, else the one that
+   * got the last message, else the first that is ready. A replica that has not joined the Raft
+   * group has no variables yet.
    */
   front(): Member | undefined {
     const executor = this.members.get(this.executor);
@@ -254,7 +265,10 @@ export class LiveKernel implements Line {
     return (this.isForgotten || isCold) && !this.isNeeded;
   }
 
-  /** Whether the executor's process is stopping. Its last changes may not be in the log yet. */
+  /**
+   * Whether the process that ran the latest cell is stopping. Its last changes to variables may not
+   * be in the Raft log yet.
+   */
   get isFallingAsleep(): boolean {
     return this.members.get(this.executor)?.rest.endingSince !== undefined;
   }
@@ -277,7 +291,10 @@ export class LiveKernel implements Line {
     return this.verification !== undefined && executor?.ready ? executor : undefined;
   }
 
-  /** The executor's process may have the only working copy of a variable. */
+  /**
+   * Whether the process that ran the latest cell may have the only working copy of a variable,
+   * because the test load of the saved variables is pending or has failed.
+   */
   get isUnverified(): boolean {
     const { original, verification } = this;
     return original !== undefined && (verification === 'pending' || verification === 'failed');

@@ -4,7 +4,7 @@ import type { KernelPosition, MemberAddress } from '../../wire/messages.ts';
 
 /** A kernel's lifecycle state. Only `lifecycle/` writes it. Times are on the monotonic clock. */
 
-/** A replica: a Raft member on a host, in one of core's containers. */
+/** A replica: a Raft member on a host, in one of the scheduler's containers. */
 export interface Member {
   /** Raft member number, never reused within a kernel */
   readonly member: number;
@@ -19,7 +19,7 @@ export interface Member {
   leaving: boolean;
   /** the replica's host was silent beyond its grace period; cleared when the host reports again */
   givenUp: boolean;
-  /** a heartbeat's `ready` counts only once the replica has applied this log index */
+  /** Raft log index that the replica must have applied before a heartbeat can mark it as ready */
   readyFrom: number;
   readonly rest: Rest;
   position: KernelPosition | undefined;
@@ -49,7 +49,7 @@ export interface Rest {
   wokenAt: number;
 }
 
-/** A container that core wants a replica in. */
+/** A container that the scheduler wants a replica in. */
 export interface Start {
   readonly container: number;
   readonly host: string;
@@ -62,11 +62,14 @@ export interface Start {
 interface CatchUp {
   readonly container: number;
   readonly at: number;
-  /** verification of the executor's variables, if this replica is to replace the executor */
+  /**
+   * Progress of the check that the kernel's saved variables load. Set only if the migration
+   * replaces the replica whose process has the original variables.
+   */
   verification?: 'asked' | 'answered';
 }
 
-/** A Raft membership change. An added replica replaces one that core has dropped. */
+/** A Raft membership change. An added replica replaces one that the scheduler has dropped. */
 export interface Change {
   readonly add?: Member;
   remove: Member | undefined;
@@ -90,12 +93,12 @@ export interface Restore {
   isStored: boolean;
 }
 
-/** Where the kernel's log is. */
+/** Where the kernel's Raft log is: on hosts, in the store, or on its way between them. */
 export type LogPlace =
   | { readonly is: 'on-hosts' }
   /** The log is still on its hosts, while save number `op` is written to the store and checked. */
   | { readonly is: 'archiving'; readonly op: number }
-  /** In the store only, and on the list of archived kernels. */
+  /** The kernel's Raft log is only in the store, and the kernel is listed as archived. */
   | { readonly is: 'archived' }
   /** No host that is up has the log. The kernel will continue from its copy in the store. */
   | { readonly is: 'lost' }
@@ -113,6 +116,7 @@ export interface Restart {
   until: number;
 }
 
+/** Where a kernel's Raft log is, and which starts, restarts and membership changes are pending. */
 export class Life {
   log: LogPlace;
   /** The user restarted this kernel while it had no log. Restore it without variables. */
@@ -136,18 +140,27 @@ export class Life {
   /** serial number of the latest attempt to archive the kernel, to recognize stale results */
   lastOp = 0;
 
-  /** starts that core has requested and that are not sent to a host yet, oldest first */
+  /** starts that the scheduler has requested and that are not sent to a host yet, oldest first */
   starts: Start[] = [];
   /** pending Raft membership changes, oldest first; only the first is under way */
   readonly changes: Change[] = [];
-  /** Blocks replica changes during adoption and during an operator's recovery. */
+  /**
+   * Blocks changes to the kernel's replicas while this gateway takes the kernel over from an
+   * earlier one, and while an operator recovers it.
+   */
   isFrozen = false;
-  /** A running cell whose host has not reported. Replacing its replica would end the cell. */
+  /**
+   * A running cell whose host has not reported to this gateway, and until when (monotonic ms) the
+   * host is awaited. No replica starts meanwhile, because replacing that one would end the cell.
+   */
   absent: { readonly cell: number; readonly until: number } | undefined;
 
   /** A request is in flight to start the process of a kernel that has a process per cell. */
   isWaking = false;
-  /** by container: runs that core has begun, which wait until the kernel has a process there */
+  /**
+   * By container: cells that the scheduler has placed there, and that wait for the kernel's
+   * process.
+   */
   readonly runs = new Map<number, Execute>();
   /** by host: Raft member id of the last unknown replica that the host was told to discard */
   readonly strangers = new Map<string, number>();

@@ -21,6 +21,7 @@ export type Locate = (
   request: CreateKernel,
 ) => Promise<{ folder: KernelFolder; notebook: Notebook | undefined }>;
 
+/** Returns the function that finds a new kernel's working directory and notebook in a workspace. */
 export function locateIn(workspace: WorkspaceSettings, ofAccount?: readonly string[]): Locate {
   return async (request) => {
     const folder = await kernelFolder(request, workspace, ofAccount);

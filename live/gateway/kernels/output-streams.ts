@@ -36,8 +36,9 @@ export class OutputStreams {
   }
 
   /**
-   * The replica becomes the executor, and numbers its outputs from `first` on. Lower numbers are
-   * dropped: they were delivered already, or were printed while it was a standby.
+   * Records that the replica now runs the kernel's cells, and numbers its outputs from `first` on.
+   * Outputs with lower numbers are dropped: they were delivered already, or were printed while it
+   * was a standby.
    */
   begin(member: number, first: number): void {
     this.#next.delete(member);

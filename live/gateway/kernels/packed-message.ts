@@ -1,6 +1,6 @@
 import type { JupyterMessage } from '../../jupyter/message.ts';
 
-/** Larger messages are not packed. */
+/** Messages whose JSON parts exceed this size are stored as they are, not as one string. */
 const MAX_BYTES = 32 * 1024;
 
 /**
@@ -12,11 +12,12 @@ export type PackedMessage = JupyterMessage | PackedText;
 interface PackedText {
   /** header, parent, metadata and content in latin1, one character per byte */
   readonly text: string;
-  /** end offsets of header, parent and metadata */
+  /** offsets in `text` at which the message's header, parent header and metadata end */
   readonly ends: readonly [number, number, number];
   readonly buffers: readonly Uint8Array[];
 }
 
+/** Converts a message to the compact form in which replay buffers keep it. */
 export function pack(message: JupyterMessage): PackedMessage {
   const { header, parent, metadata, content, buffers } = message;
   const [first, second] = [header.length, header.length + parent.length];

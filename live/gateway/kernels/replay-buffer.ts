@@ -25,7 +25,7 @@ interface Kept extends Omit<ReplayEntry, 'message'> {
 
 /** How many of the latest finished cells keep their messages in the replay buffer. */
 const MAX_CELLS = 64;
-/** Memory overhead of an entry. */
+/** Estimated bytes of memory that a replay buffer entry takes in addition to its message. */
 const ENTRY_BYTES = 200;
 
 /**

@@ -49,11 +49,12 @@ function countsAsCell({ silent, store_history: stored }: Wanted): boolean {
   return silent !== true && stored !== false;
 }
 
+/** Whether an execute_request gets an execution count: it is not silent, and is kept in history. */
 export function isCounted(submit: Pick<SubmitEntry, 'content'>): boolean {
   return countsAsCell(parse(submit.content) as Wanted);
 }
 
-/** The fields that mark background cells and jobs in core's events. */
+/** The fields that mark background cells and jobs in the scheduler's events. */
 export function fairShareFieldsOf(submit: SubmitEntry): { background?: true; isJob?: true } {
   return {
     ...(hintsOf(submit).background && { background: true }),

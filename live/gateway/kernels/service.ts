@@ -10,7 +10,7 @@ export interface KernelService {
    */
   create(request: CreateKernel): Promise<KernelModel>;
   list(user: User): KernelModel[];
-  /** undefined if the kernel is unknown or belongs to another user */
+  /** Looks up a kernel. Returns undefined if it is unknown, or the user may not see it. */
   get(kernel: string, user: User): KernelModel | undefined;
   /**
    * Shuts a kernel down. Its notebook gets it back when reopened, unless `isFinal`, which also
@@ -38,21 +38,27 @@ export interface KernelService {
   outputsOf(kernel: string, msgId: string): readonly unknown[] | undefined;
 }
 
-/** `gone`: the client has ended without asking for a shutdown, and its relay reports that. */
+/**
+ * How a client leaves its kernel. `shutdown`: it asked for one. `gone`: it ended without asking, as
+ * reported by the relay between Jupyter and the gateway.
+ */
 export type Departure = 'shutdown' | 'gone';
 
 export const KERNEL_ID = /^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/;
 
+/** An authenticated user; `id` is the user's name. */
 export interface User {
   id: string;
   admin: boolean;
 }
 
+/** The kernelspecs that the gateway offers, by name, and the name of the default one. */
 export interface KernelSpecs {
   default: string;
   specs: Record<string, KernelSpec>;
 }
 
+/** A kind of kernel that clients can start. `spec` has the fields of Jupyter's kernel.json. */
 export interface KernelSpec {
   name: string;
   spec: Record<string, unknown>;
@@ -64,6 +70,7 @@ export interface KernelSpec {
   environment?: { prewarm: number };
 }
 
+/** A request to create a kernel. */
 export interface CreateKernel extends SessionFields {
   spec: string;
   user: User;
@@ -79,6 +86,7 @@ export interface CreateKernel extends SessionFields {
   signal?: AbortSignal;
 }
 
+/** The fields of a Jupyter session, which ties a kernel to a notebook or console. */
 export interface SessionFields {
   path: string;
   name: string;
@@ -87,6 +95,7 @@ export interface SessionFields {
   id: string;
 }
 
+/** A kernel as Jupyter's /api/kernels describes it. */
 export interface KernelModel {
   id: string;
   name: string;
@@ -108,7 +117,7 @@ export interface KernelClient {
   send(channel: Channel, message: JupyterMessage): boolean;
   /** the client has stopped answering, like a sleeping laptop: messages to it may be lost */
   readonly isAway: boolean;
-  /** bytes accepted and not yet on the wire */
+  /** bytes queued for this client that are not yet written to the network */
   readonly backlog: number;
   close(code: 1001 | 1011 | 1012, reason: string): void;
 }
@@ -119,14 +128,15 @@ export interface ClientLink {
   /** the client's session id; '' if it has none */
   readonly session: string;
   open: boolean;
-  /** index of the last replay entry sent to the client */
+  /** index, in the kernel's replay buffer, of the last message sent to the client */
   position: number;
 }
 
+/** The handle through which a connected client sends messages to its kernel, and disconnects. */
 export interface Attachment {
   /** Handles a message from the client. Throws NbosError `message-invalid` if it is malformed. */
   receive(channel: Channel, message: JupyterMessage): void;
-  /** index of the last replay entry sent to the client */
+  /** The index, in the kernel's replay buffer, of the last message sent to the client. */
   position(): number;
   /**
    * Disconnects. `received` is the last replay entry known to have arrived; by default, all sent.

@@ -2,11 +2,11 @@ import type { LiveKernel } from './kernel.ts';
 
 const REMOVED_KEPT = 100_000;
 
-/** All kernels, indexed by id and by core's session number. */
+/** All kernels, indexed by id and by the scheduler's session number. */
 export class KernelTable {
   readonly #byId = new Map<string, LiveKernel>();
   readonly #bySession = new Map<number, LiveKernel>();
-  /** the kernel that each of core's containers was given to last */
+  /** the kernel that each of the scheduler's containers was given to last */
   readonly owners = new Map<number, LiveKernel>();
   #nextSession = 0;
   readonly #userNumbers = new Map<string, number>();

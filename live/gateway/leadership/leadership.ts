@@ -20,12 +20,13 @@ import { StateSeal, sharedFiles, takeFiles } from './shared-state.ts';
 import { Standby, type StandbyOptions } from './standby.ts';
 import { Voters } from './voters.ts';
 
+/** Settings of the leader election between two gateways. */
 export interface LeadershipOptions extends Pick<StandbyOptions, 'data' | 'log'> {
   /** ids of the hosts that elect the leading gateway and store its state */
   voters: readonly string[];
   /** URL of the other gateway, or '' if unknown */
   other: string;
-  /** duration of a voter's promise to follow this gateway (its lease) */
+  /** how long a voting host's promise to accept this gateway as leader (its lease) lasts */
   followMs: number;
   /** Reports a change of leadership to the operator. */
   tell(text: string): void;
@@ -36,6 +37,7 @@ export interface LeadershipOptions extends Pick<StandbyOptions, 'data' | 'log'> 
 /** The part of AgentLinks used here. The links are recreated each time the gateway starts. */
 export type Links = Pick<AgentLinks, 'hosts' | 'request' | 'close'>;
 
+/** What a gateway gets when it is elected leader. */
 export interface Gained {
   /** ids of the connected hosts */
   hosts: string[];
@@ -45,7 +47,10 @@ export interface Gained {
 
 /** How many times per `followMs` the gateway asks the voting hosts to renew its leader lease. */
 const ASKS = 20;
-/** Interval for replicating changes that no HTTP request caused. */
+/**
+ * Interval at which the leading gateway copies changed state files to the voting hosts. This covers
+ * the changes that no HTTP request caused.
+ */
 const KEEP_MS = 2_000;
 
 /**
@@ -66,12 +71,14 @@ export class Leadership {
   readonly #waiters = new Waiters();
   readonly #sending = new Set<string>();
   #state: KeptState = { ...NO_STATE, sealed: '' };
-  /** JSON of the files in #state, once a majority of voters has stored them */
+  /** JSON of the gateway's state files, as a majority of the voting hosts last stored them */
   #text = '';
   readonly #keepQueue = pLimit(1);
   #nextKeep: Promise<void> | undefined;
   #lose: ((why: NbosError) => void) | undefined;
-  /** a standby asks for votes until this time, even without a majority */
+  /**
+   * performance.now() until which this gateway, while it is not the leader, asks hosts for votes
+   */
   #campaignUntil = 0;
   #isClosed = false;
 
@@ -122,7 +129,10 @@ export class Leadership {
     }
   }
 
-  /** Switches to the links of the gateway that is now serving. */
+  /**
+   * Continues renewing the leader lease over the serving gateway's connections to hosts, which
+   * replace those used while standing by.
+   */
   serves(links: Links): void {
     this.#links = links;
   }
@@ -179,7 +189,7 @@ export class Leadership {
       this.#waiters.changed();
       if (follows && this.#lose !== undefined) await this.#bringUpToDate(host, kept, links);
     } catch {
-      // The next poll asks again.
+      // Ignore a failed request: the next poll asks this host for its vote again.
     }
   }
 

@@ -8,6 +8,7 @@ import { AgentLinks } from '../../wire/agent-links.ts';
 import { listen } from '../http/listen.ts';
 import type { Refusal } from '../http/responses.ts';
 
+/** The addresses and keys with which a gateway listens while it is not the leader. */
 export interface StandbyOptions {
   data: string;
   keys: KeyPair;

@@ -4,16 +4,17 @@ import { foldedName } from '../user-names.ts';
 /** What a provider says about a person, in an ID token or at its userinfo endpoint. */
 export type Claims = Readonly<Record<string, unknown>>;
 
+/** The operator's rules for who may log in through OpenID, and under which user name. */
 export interface Rules {
   /** the claim that names the user */
   claim: string;
-  /** allowed values by claim; a person needs one match in any claim */
+  /** who may log in: allowed values by claim name, of which a person's claims must match one */
   allow: 'everyone' | Record<string, string[]>;
 }
 
 /** Claims that hold addresses or domains, which are compared case-insensitively. */
 const CASELESS = ['email', 'upn', 'hd', 'preferred_username'];
-/** Entra and Cognito may send a boolean as text. */
+/** Claim values that mean true. Microsoft Entra and Amazon Cognito may send a boolean as text. */
 const YES: readonly unknown[] = [true, 'true', '1'];
 
 /** Merges both sets of claims; the ID token's win. `email` is kept only if it is verified. */

@@ -61,6 +61,7 @@ export function loginPage(context: ApiContext, trouble: string): Response | Prom
   return page(context, 403, content);
 }
 
+/** The page on which a logged-in user creates tokens and signs out. */
 export function accountPage(
   context: ApiContext,
   { url, mostDays }: { url: string; mostDays: number },
@@ -93,6 +94,7 @@ export function accountPage(
   return page(context, trouble === '' ? 200 : 409, content);
 }
 
+/** The page that shows a newly created token, once. */
 export function tokenPage(
   context: ApiContext,
   url: string,

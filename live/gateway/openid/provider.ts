@@ -19,7 +19,7 @@ const CLAIM = z.string().min(1);
 export const OPENID_SETTINGS = z.strictObject({
   issuer: SAFE_URL,
   clientId: z.string().min(1),
-  /** omitted for a public client */
+  /** the gateway's OAuth client secret; omitted if it is registered as a public client */
   clientSecret: z.string().min(1).exactOptional(),
   /** the gateway's public URL */
   url: SAFE_URL.transform((text) => text.replace(/\/+$/, '')),
@@ -32,6 +32,7 @@ export const OPENID_SETTINGS = z.strictObject({
   /** who may log in: allowed values by claim, of which a person needs one */
   allow: z.union([z.literal('everyone'), z.record(CLAIM, z.array(z.string()))]),
 });
+/** The OpenID provider, the gateway's client credentials there, and who may log in. */
 export type OpenIdSettings = z.infer<typeof OPENID_SETTINGS>;
 
 /** The secrets of one login attempt, which are stored only in the browser's cookie. */

@@ -27,7 +27,9 @@ const WISH = z.object({
 interface SignInParts {
   settings: OpenIdSettings;
   users: Users;
-  /** set if users have Unix accounts */
+  /**
+   * Is told of each login, to map the user to a Unix account; set only if users have such accounts.
+   */
   accounts?: Pick<Accounts, 'signedIn'> | undefined;
   admission: Admission;
   limits: HttpLimits;

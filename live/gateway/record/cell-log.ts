@@ -8,7 +8,7 @@ import type { KernelTable } from '../kernels/table.ts';
 const RUN = STEPS.indexOf('run');
 const LOST = STEPS.indexOf('lost');
 
-/** Returns an observer of core's events that logs one line for each cell that ends. */
+/** Returns an observer of the scheduler's events that logs one line for each cell that ends. */
 export function cellLog(table: KernelTable, hosts: Hosts, log: Logger) {
   return (_event: Event, effects: readonly Effect[]): void => {
     for (const effect of effects) {

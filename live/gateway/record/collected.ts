@@ -1,5 +1,6 @@
 import { Counter, Gauge, type Registry } from 'prom-client';
 
+/** A Prometheus metric whose value is computed at each scrape. */
 export type Collected = readonly [name: string, help: string, value: () => number];
 
 /** Registers metrics that are read at each scrape. Names ending in `_total` are counters. */

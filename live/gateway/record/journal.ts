@@ -19,6 +19,7 @@ import {
 import type { Core } from '../../../core/scheduler.ts';
 import { Parts, type Position, partName, partsIn } from './parts.ts';
 
+/** When the journal of scheduler events begins a new file, and how long old files are kept. */
 export interface JournalLimits {
   /** number of events after which a new journal file (part) begins, with a snapshot */
   partEvents: number;
@@ -63,7 +64,10 @@ const HASH_EVERY = 1000;
 export class Journal {
   readonly #options: JournalOptions;
   readonly #limits: JournalLimits;
-  /** lines that name the open sessions, repeated at the start of each journal file */
+  /**
+   * Journal lines that map the scheduler's open session numbers to kernels and users; repeated at
+   * the start of each journal file.
+   */
   readonly #sessions = new Map<number, JournalSession>();
   /** lines that name the hosts in use, repeated at the start of each journal file */
   readonly #hosts = new Map<number, JournalHost>();

@@ -36,7 +36,7 @@ const LOOP_RESOLUTION_MS = 250;
 
 /**
  * Registers the Prometheus metrics for kernels, cells, hosts and the event loop. The returned
- * `observe` must be called after every event of core.
+ * `observe` must be called after every event of the scheduler.
  */
 export function gatewayMetrics(options: MetricsOptions) {
   const { registry, table } = options;

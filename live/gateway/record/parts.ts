@@ -82,7 +82,10 @@ export class Parts {
     return last && { part: last.name, offset: 0 };
   }
 
-  /** The lines after a position, in its part or the next; undefined if there are none yet. */
+  /**
+   * Reads the journal lines after a position, from the same file or the next one. Returns undefined
+   * if there are none yet.
+   */
   async read(from: Position): Promise<Piece | undefined> {
     const last = this.#last;
     if (last !== undefined && last.part === from.part) {

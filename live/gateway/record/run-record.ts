@@ -42,7 +42,9 @@ interface SessionSums {
 
 const MS_PER_HOUR = 3_600_000;
 const GPU_MS_PER_HOUR = 1000 * MS_PER_HOUR;
-/** The folder of the current run. It replaces FOLDER/run when the gateway exits. */
+/**
+ * The directory of the running gateway's reports. It is renamed to `run` when the gateway exits.
+ */
 const UNFINISHED = 'run-now';
 
 /** Writes CSV reports of this gateway's run, with the same columns as a simulation's. */
@@ -130,7 +132,7 @@ export class RunRecord {
     this.#attempt(() => this.#cells?.row(cellRow(this.#row, execution, facts)));
   }
 
-  /** Completes the folder FOLDER/run: once, when the gateway ends. */
+  /** Finishes the CSV reports and moves them to the directory `run`. Called once, at shutdown. */
   async write(journal: Journal): Promise<void> {
     const { folder, policy, version, loop } = this.#options;
     const run = this.#run;

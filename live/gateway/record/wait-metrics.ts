@@ -22,6 +22,7 @@ function reasonOf(kernel: LiveKernel, at: number): Reason {
   if (kernel.lostQuorum) return 'no-majority';
   if (kernel.front() !== undefined) return 'scheduler';
   if (kernel.refusal !== '' || kernel.startFailure !== '') return 'start-failed';
-  // A per-cell kernel gets a process only after the scheduler has placed its cell.
+  // A kernel with a process per cell gets that process only after the scheduler has placed the
+  // cell.
   return kernel.isPerCell ? 'scheduler' : 'starting';
 }

@@ -17,6 +17,7 @@ const REASON_BYTES = 123;
 /** Bytes of frame header and mask in a client's ping or pong. */
 const CONTROL_BYTES = 6;
 
+/** The socket, user, kernel and services of one client's WebSocket connection. */
 export interface ConnectionParts {
   ws: WebSocket;
   socket: Duplex;
@@ -43,7 +44,7 @@ export class Connection implements KernelClient {
   readonly page: string;
   /** expiry of the user's token, in ms since the epoch */
   readonly endsAt: number;
-  /** performance.now() of the last message, ping or pong */
+  /** performance.now() of the last message, ping or pong received from the client */
   heardAt = performance.now();
   readonly #pings = new Pings();
   readonly #parts: ConnectionParts;

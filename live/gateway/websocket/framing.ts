@@ -9,6 +9,7 @@ import {
 import { decodeV1, encodeV1, type FramedMessage } from '../../jupyter/websocket-v1.ts';
 import { BINARY_LEFT_OUT, BinaryNotes } from './binary-notes.ts';
 
+/** The payload of a WebSocket frame, and whether it is sent as binary or as text. */
 export interface Frame {
   data: Buffer;
   binary: boolean;

@@ -38,8 +38,9 @@ export class Pings {
   }
 
   /**
-   * The last confirmed replay entry of a client that is away. Undefined if the client is responsive
-   * or has never answered a ping: it is then assumed to have everything.
+   * For a client that has stopped answering pings: the replay buffer index of the last message that
+   * it is known to have received. Undefined if the client is responsive or has never answered a
+   * ping: it is then assumed to have everything.
    */
   lastReceived(): number | undefined {
     const [oldest] = this.#open;

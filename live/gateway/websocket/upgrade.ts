@@ -20,6 +20,7 @@ const CHANNELS_PATH = /^\/api\/kernels\/([^/]+)\/channels$/;
 const CLOSE_HANDSHAKE_MS = 10_000;
 const SESSION_CHARS = 256;
 
+/** Dependencies of `Channels`, which accepts clients' WebSockets to kernels. */
 export interface ChannelsParts {
   service: KernelService;
   admission: Admission;

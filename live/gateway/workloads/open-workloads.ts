@@ -6,6 +6,7 @@ import { Program } from './program.ts';
 import { Traces } from './traces.ts';
 import { Workloads } from './workloads.ts';
 
+/** What the gateway needs to replay recorded or synthetic usage traces against itself. */
 export interface WorkloadParts {
   /** the command line that starts nbos */
   program: readonly string[];

@@ -5,7 +5,7 @@ import { writeWholeFile } from '../../../traces/files/output.ts';
 import type { SessionRow, Workload } from '../../api/workload-types.ts';
 import { refuseNewer } from '../../files/format-version.ts';
 
-/** A workload as the gateway keeps it. */
+/** The gateway's state for one workload, which is a replay of a usage trace against this system. */
 export interface Entry {
   readonly workload: Workload;
   rows: Record<string, SessionRow>;

@@ -26,7 +26,7 @@ const END_MS = 10_000;
 const EVERYONE = { id: '', admin: true };
 
 export interface WorkloadsOptions {
-  /** holds the workloads' records, logs and reports */
+  /** the directory that holds each trace replay's saved state, log and reports */
   folder: string;
   program: Program;
   traces: Traces;

@@ -88,7 +88,7 @@ async function perform(call: Call, settings: WorkspaceSettings, account: Account
 }
 
 async function serve(given: BrokerSettings, account: Account): Promise<void> {
-  // Open the workspace as root: the account may be unable to traverse its parent folders.
+  // Open the workspace as root: the user's account may be unable to traverse its parent folders.
   const top = await OpenFolder.open(given.workspace).catch(() => undefined);
   held.push(top);
   const canChown = top !== undefined && account.folder !== '';

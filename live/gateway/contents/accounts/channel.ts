@@ -5,7 +5,10 @@ import type { Account } from '../../../grants/grant.ts';
 
 /** The protocol between the gateway, the broker and the account processes. */
 
-/** Given to the broker while the gateway is still root, and never changed. */
+/**
+ * Settings of the broker, the root process that starts file-serving processes for Unix accounts.
+ * They are sent while the gateway is still root, and never changed.
+ */
 export interface BrokerSettings {
   workspace: string;
   isShared: boolean;
@@ -24,6 +27,7 @@ export interface Call {
   seesAll: boolean;
 }
 
+/** The answer of an account's process to the Call with this `id`: a value, or an HTTP error. */
 export interface Outcome {
   id: number;
   value?: unknown;
@@ -32,6 +36,7 @@ export interface Outcome {
 
 const HEAD_BYTES = 4;
 
+/** Serializes a message and writes it to the socket, prefixed with its length. */
 export function send(socket: Socket, message: object): void {
   const body = serialize(message);
   const head = Buffer.alloc(HEAD_BYTES);
@@ -40,10 +45,11 @@ export function send(socket: Socket, message: object): void {
   socket.write(body);
 }
 
+/** Calls `take` with each message that `send` writes at the other end of the socket. */
 export function receive<Message>(socket: Socket, take: (message: Message) => void): void {
   let pieces: Buffer[] = [];
   let held = 0;
-  /** length of the next body; undefined while waiting for a header */
+  /** length in bytes of the next message; undefined until its length prefix has been read */
   let wanted: number | undefined;
   socket.on('data', (piece: Buffer) => {
     pieces.push(piece);

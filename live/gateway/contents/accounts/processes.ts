@@ -18,7 +18,7 @@ interface BrokerAnswer {
   failure?: string;
 }
 
-/** The gateway's end of one account's process. */
+/** The gateway's connection to the process that accesses files as one Unix account. */
 interface Served {
   socket: Promise<Socket>;
   /** callbacks for the results of pending calls, by call id */

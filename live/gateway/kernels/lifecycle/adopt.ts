@@ -17,17 +17,19 @@ import { pinEventOf, takeStateReport } from './verification.ts';
 /** The hosts' reports on one kernel, by host id. */
 export type Reports = ReadonlyMap<string, KernelReport>;
 
+/** The report of the replica that has applied the most of the kernel's Raft log. */
 export function latestOf(reports: Reports): KernelReport {
   return [...reports.values()].reduce((a, b) => (b.applied > a.applied ? b : a));
 }
 
+/** Whether a majority of the kernel's Raft members have reported. */
 export function hasMajority(reports: Reports): boolean {
   const { members } = latestOf(reports);
   const told = members.filter(({ member, host }) => reports.get(host)?.member === member);
   return told.length * 2 > members.length;
 }
 
-/** Adopts a kernel that predates this gateway, and registers it with core. */
+/** Adopts a kernel that predates this gateway, and registers it with the scheduler. */
 export function beginAdoption(context: Context, reports: Reports): void {
   const { kernel, view } = context;
   const { session, meta, executed } = kernel;
@@ -38,7 +40,8 @@ export function beginAdoption(context: Context, reports: Reports): void {
   if (kernel.isPerCell)
     tellCore(context, { kind: 'session-opened', session, need, gpuType, replicas: replicaCount });
   else {
-    // Only `replicaCount` get a container: the executor first, then those that have reported.
+    // Register at most `replicaCount` replicas with the scheduler. Prefer the one that ran the
+    // latest cell, then those whose hosts have reported them.
     const rank = ({ member, position }: Member): number =>
       member === kernel.executor ? 0 : position === undefined ? 2 : 1;
     const chosen = kernel.reachable(view.isUp).sort((a, b) => rank(a) - rank(b));
@@ -75,7 +78,10 @@ function addReplicas(context: Context, reports: Reports): void {
       effects.push({ kind: 'discard', host, member });
 }
 
-/** Tells core of a running cell. If its host has not reported, it gets the usual grace period. */
+/**
+ * Tells the scheduler of a cell that was already running when this gateway started. If the cell's
+ * host has not reported, waits for the host as for any silent one.
+ */
 export function adoptRun(context: Context, { cell, submittedAt }: Of<'run-adopted'>): void {
   const { kernel, view, effects } = context;
   const { session, isPerCell } = kernel;
@@ -126,6 +132,7 @@ export function awaitExecutor({ kernel, view, now, effects }: Context): void {
   life.absent = undefined;
 }
 
+/** Finishes taking over an earlier gateway's kernel, and allows changes to its replicas again. */
 export function endAdoption(context: Context, reports: Reports): void {
   const { kernel } = context;
   kernel.life.isFrozen = false;
@@ -197,7 +204,10 @@ function majorityReported(context: Context, reports: Reports, last: string): voi
   dropUnreported(context, reports);
 }
 
-/** Ends an operator's recovery. With a report, that replica is the group's only member. */
+/**
+ * Ends an operator's recovery of a kernel from one replica. If it succeeded, `report` is set, and
+ * the replica that it describes becomes the Raft group's only member.
+ */
 export function recovered(context: Context, { replica, report }: Of<'recovery-ended'>): void {
   const { kernel } = context;
   kernel.life.isFrozen = false;

@@ -63,7 +63,10 @@ function stateDied({ kernel, effects }: Context, exit: string): void {
   effects.push({ kind: 'tell-state', state: 'died' });
 }
 
-/** Handles a RESET at log index `index`: each replica must report ready again. */
+/**
+ * Handles a kernel restart (RESET entry) that was applied at Raft log index `index`. Each replica
+ * counts as not ready until its host reports it as ready again.
+ */
 export function resetApplied(context: Context, index: number, epoch: number): void {
   const { kernel } = context;
   const { restart } = kernel.life;
@@ -74,12 +77,17 @@ export function resetApplied(context: Context, index: number, epoch: number): vo
   }
   if (restart === undefined || epoch < restart.epoch) return;
   restart.isApplied = true;
-  // The kernel is leaving this log, with a state that may have been saved before the RESET.
+  // The kernel is being restored from a copy that may predate this restart, so its new Raft log
+  // must begin without variables.
   if (kernel.isPerCell && kernel.moving) kernel.life.beginsEmpty = true;
-  // A per-cell kernel has no process to wait for.
+  // A kernel that has a process only while a cell runs has none to wait for: the restart is done.
   if (kernel.isPerCell) restarted(context);
 }
 
+/**
+ * Handles a replica's state in a host's heartbeat, and discards replicas that the kernel does not
+ * have.
+ */
 export function heartbeat(context: Context, { host, position }: Of<'position'>): void {
   const { kernel, view, effects } = context;
   const { member } = position;
@@ -106,7 +114,8 @@ function positioned(context: Context, replica: Member, position: KernelPosition)
     const isIdle = replica.joined && kernel.running?.executor !== replica.member;
     if (isIdle && process !== 'resting' && process !== 'dead') rest(context, replica);
   } else if (kernel.isPerCell && process === 'resting' && !isOnItsWay(kernel)) {
-    // The process has ended, and the notice of that was lost with a link or an agent.
+    // The replica's process has ended, but the agent's notice of that was lost in a connection
+    // outage or an agent failure.
     loseContainer(context, replica);
   }
   const isEnding = replica.rest.isCold || replica.rest.endingSince !== undefined;
@@ -151,6 +160,7 @@ export function missing(context: Context, replica: Member): void {
   if (kernel.isPerCell) kernel.members.delete(replica.member);
 }
 
+/** Handles a replica whose host is lost, or was silent for longer than this kernel waits. */
 export function hostLost(context: Context, { kind, replica }: Of<'host-lost' | 'given-up'>): void {
   const { container } = replica;
   replica.container = -1;

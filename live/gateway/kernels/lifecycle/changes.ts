@@ -7,16 +7,18 @@ import { newProcessNotice } from './status.ts';
 import { askToVerify } from './verification.ts';
 
 /**
- * Raft membership changes, one at a time per kernel. A replica that core has dropped stays in the
- * group until another replaces it, so that a host that comes back can resume.
+ * Raft membership changes, one at a time per kernel. A replica that the scheduler has dropped stays
+ * in the group until another replaces it, so that a host that comes back can resume.
  */
 
 const RETRY_MS = 500;
 
+/** Queues the addition of a replica to the kernel's Raft group. */
 export function admit({ kernel }: Context, add: Member): void {
   kernel.life.changes.push({ add, remove: undefined, attempts: 0, isBusy: false });
 }
 
+/** Queues the removal of a replica from the kernel's Raft group. */
 export function dismiss({ kernel: { life } }: Context, remove: Member): void {
   if (life.changes.some((each) => each.add === undefined && each.remove === remove)) return;
   life.changes.push({ remove, attempts: 0, isBusy: false });
@@ -36,7 +38,7 @@ export function dismissSurplus(context: Context): void {
   for (const replica of forgotten.slice(0, surplus)) dismiss(context, replica);
 }
 
-/** Whether this replica is the target of a migration in core. */
+/** Whether this replica is the target of a migration in the scheduler. */
 export function isMove({ kernel, view }: Context, { container }: Member): boolean {
   const { migrations = [] } = view.core.sessions[kernel.session] ?? {};
   return migrations.some((migration) => migration.container === container);
@@ -94,6 +96,7 @@ function votersToAsk({ kernel, view }: Context, remove: Member | undefined): Mem
     .sort((a, b) => rank(a) - rank(b) || a.member - b.member);
 }
 
+/** Handles the result of a Raft membership change, and schedules a retry if it failed. */
 export function changed(context: Context, { change, error }: Of<'changed'>): void {
   const { kernel, effects } = context;
   if (error !== undefined) {
@@ -113,7 +116,7 @@ export function changed(context: Context, { change, error }: Of<'changed'>): voi
   if (add.ready) dismissSurplus(context);
 }
 
-/** Adds a migration's target to the group. Core waits until it has caught up. */
+/** Adds a migration's target to the group. The scheduler waits until it has caught up. */
 export function join(context: Context, replica: Member): void {
   replica.catchUp = { container: replica.container, at: context.coreMs };
   if (replica.joined) awaitFiles(context.kernel, replica);
@@ -140,7 +143,11 @@ function replacedOriginal({ kernel, view }: Context, replica: Member): Member | 
   return isReplaced ? original : undefined;
 }
 
-/** Tells core that a migration's target has joined, once it votes, is ready and is verified. */
+/**
+ * Tells the scheduler that a migration's target replica has joined, once that replica is a Raft
+ * voter and its process is ready. If it replaces the process with the original variables, first
+ * checks that their saved copies load.
+ */
 export function reportJoined(context: Context): void {
   for (const replica of context.kernel.members.values()) {
     const { catchUp, container, joined, ready } = replica;

@@ -5,7 +5,7 @@ import type { GatewayLimits } from '../../limits.ts';
 import type { LiveKernel } from '../kernel.ts';
 import type { LifeEffect, Outcome } from './events.ts';
 
-/** The state machine's read-only view of hosts, core and limits. */
+/** The state machine's read-only view of hosts, the scheduler and limits. */
 export interface View {
   /** when this gateway started, ms since the epoch */
   readonly startedMs: number;
@@ -13,9 +13,9 @@ export interface View {
   readonly core: Readonly<State>;
   isUp(host: string): boolean;
   isHeard(host: string): boolean;
-  /** core's number of the host; -1 when it is not up */
+  /** the scheduler's number of the host; -1 when it is not up */
   numberOf(host: string): number;
-  /** whether the container exists in core, and is assigned to this kernel */
+  /** whether the container exists in the scheduler, and is assigned to this kernel */
   holds(kernel: LiveKernel, container: number): boolean;
   /** a prewarmed process that is free on the host */
   prewarmedOn(host: string): { container: number; pooled: string } | undefined;
@@ -27,7 +27,7 @@ export interface View {
 export interface Context {
   readonly kernel: LiveKernel;
   readonly view: View;
-  /** ms since the epoch, for times that outlive the gateway */
+  /** the current time in ms since the epoch, for timestamps that must survive a gateway restart */
   readonly dateMs: number;
   /** the current time in ms on the monotonic clock */
   readonly now: number;
@@ -36,10 +36,12 @@ export interface Context {
   readonly effects: LifeEffect[];
 }
 
+/** Adds an effect that sends an event to the scheduler. */
 export function tellCore({ effects }: Context, event: Occurrence): void {
   effects.push({ kind: 'tell-core', event });
 }
 
+/** Adds an effect that sends a request to a host. The result comes back as the event `outcome`. */
 export function ask(
   { effects, view }: Context,
   host: string,

@@ -12,6 +12,7 @@ import type { Occurrence } from '../../core-loop.ts';
 import type { Cell } from '../cell.ts';
 import type { Change, Member, Start } from '../life.ts';
 
+/** The notices from agents that a kernel's lifecycle state machine handles. */
 export type ReplicaNotice = Extract<
   AgentNotice,
   { t: 'replica-ready' | 'replica-failed' | 'process-died' | 'lost-quorum' | 'kernel-state' }
@@ -30,6 +31,7 @@ export type Outcome = { error?: NbosError; answer?: unknown } & (
   | { kind: 'tick' }
 );
 
+/** Inputs of a kernel's lifecycle state machine. */
 export type LifeEvent =
   | Outcome
   // Events from clients and operators.
@@ -76,7 +78,7 @@ export type LifeEvent =
   | { kind: 'cell-answered' }
   /** The only replica was lost while it ran a cell. */
   | { kind: 'executor-gone'; member: number }
-  /** The effect `delete` has ended all cells. */
+  /** The kernel is being deleted and its cells have been ended, so its replicas can be removed. */
   | { kind: 'deleted' };
 
 export type Of<Kind extends LifeEvent['kind']> = LifeEvent & { kind: Kind };
@@ -93,7 +95,7 @@ export type LifeEffect = { outcome?: Outcome } & (
   | { kind: 'discard'; host: string; member: number }
   /** Adds the kernel to the list of archived kernels, updates its entry, or removes it. */
   | { kind: 'list' | 'update-list' | 'unlist' }
-  /** Sends the replica the messages and entries that have waited for a process. */
+  /** Sends the client messages and Raft log entries that were waiting for a replica to be ready. */
   | { kind: 'use'; replica: Member }
   /** Starts a cell that was waiting for the kernel to have a process in its container. */
   | { kind: 'place'; run: Execute }
@@ -101,7 +103,7 @@ export type LifeEffect = { outcome?: Outcome } & (
   | { kind: 'yield'; cell: number; attempt: number }
   /** Ends the cell that was running on a lost replica, unless the scheduler aborts it. */
   | { kind: 'executor-lost'; member: number }
-  /** Tell the waiting cells that no log is left, or that an empty one begins. */
+  /** Tells the waiting cells that the kernel has no Raft log left, or has a new, empty one. */
   | { kind: 'log-gone' | 'log-begun' }
   /** Reconciles the cells with the log restored from the store. */
   | { kind: 'restored'; answer: RestoreAnswer }

@@ -57,7 +57,8 @@ export function wakeFirst(context: Context): void {
   if (!kernel.reachable(view.isHeard).every(({ rest }) => rest.isCold)) return;
   const cold = wakeable(context);
   // If only a client message waits, and no cell, any host has room because no GPU is needed. That
-  // favours the executor, the only replica that logs what a message changes.
+  // favours the replica that ran the latest cell, the only one that saves a message's changes to
+  // variables.
   const hasRoom = ({ host }: Member): boolean =>
     kernel.cells.size === 0 ||
     (view.core.hosts[view.numberOf(host)]?.idle.gpuMillis ?? -1) >= kernel.meta.need.gpuMillis;
@@ -67,8 +68,8 @@ export function wakeFirst(context: Context): void {
 }
 
 /**
- * Starts the other processes once the first is up, since a cell may need their GPUs or lose its
- * executor. Also starts them when the first takes long: its host may be in trouble.
+ * Wakes the kernel's other replicas once the first has a process, since a cell may need their GPUs
+ * or lose its replica. Also wakes them if the first is slow: its host may be in trouble.
  */
 function wakeOthers(context: Context): void {
   const isComing = ({ ready, rest }: Member): boolean =>
@@ -78,8 +79,8 @@ function wakeOthers(context: Context): void {
 }
 
 /**
- * The replicas to wake. While the executor is stopping, only the executor: a cell on a standby
- * would discard the executor's last changes.
+ * The hibernated replicas that may be woken. While the replica that ran the latest cell is
+ * stopping, only that one may: a cell on another replica would discard its last changes.
  */
 function wakeable({ kernel, view }: Context): Member[] {
   const all = kernel.reachable(view.isHeard);
@@ -122,6 +123,7 @@ function restAll(context: Context, except?: Member): void {
   }
 }
 
+/** Handles the result of a request to stop a replica's process. */
 export function restEnded(
   { kernel, view, now }: Context,
   { replica, error }: Of<'rest-ended'>,
@@ -137,7 +139,8 @@ export function restEnded(
 }
 
 /**
- * Has the leader save the kernel to the store and read it back. The logs stay until it succeeds.
+ * Begins archiving: the Raft leader saves the kernel to the store and reads the copy back. The Raft
+ * logs stay on the hosts until that succeeds.
  */
 function archive({ kernel, view, now, effects }: Context): void {
   const { life } = kernel;

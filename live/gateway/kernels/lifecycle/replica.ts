@@ -11,7 +11,10 @@ import { pinEventOf } from './verification.ts';
 
 const NO_PROCESS = { process: 'starting', pid: 0 } as const;
 
-/** Adds a replica as a voter that core does not know yet, as when an earlier gateway started it. */
+/**
+ * Adds a replica as a voter that the scheduler does not know yet, as when an earlier gateway
+ * started it.
+ */
 export function knownReplica({ kernel }: Context, member: number, host: string): Member {
   const replica: Member = {
     member,
@@ -36,7 +39,10 @@ export function newReplica(context: Context, host: string, container: number): M
   return Object.assign(replica, { container, joined: false, startedAt: context.now });
 }
 
-/** Tells core and clients whether a voter has a usable process. */
+/**
+ * Tells the scheduler whether the replica has a usable process. If it has, also resumes the work
+ * that was waiting for one.
+ */
 export function announce(context: Context, replica: Member): void {
   const { kernel } = context;
   const { container, ready } = replica;
@@ -82,7 +88,9 @@ export function rest(context: Context, replica: Member, force = false): void {
   ask(context, host, request, { kind: 'rest-ended', replica });
 }
 
-/** Takes the container from the replica, and tells core unless core already knows. */
+/**
+ * Takes the container from the replica, and tells the scheduler unless the scheduler already knows.
+ */
 export function loseContainer(context: Context, replica: Member): void {
   const { kernel, view, effects } = context;
   const { life } = kernel;

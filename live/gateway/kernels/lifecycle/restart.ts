@@ -37,6 +37,7 @@ export function beginEmpty(context: Context): void {
   if (isListed(kernel)) context.effects.push({ kind: 'update-list' });
 }
 
+/** Marks the kernel's restart as finished, and tells clients the kernel's state. */
 export function restarted({ kernel, effects }: Context): void {
   kernel.life.restart = undefined;
   effects.push({ kind: 'tell-state' });

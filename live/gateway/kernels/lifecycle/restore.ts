@@ -15,12 +15,16 @@ import { takeStateReport } from './verification.ts';
  * until that has succeeded, and further replicas start only then.
  */
 
-/** Delay before reporting a transient store error: core retries at once, and only a few times. */
+/**
+ * Delay before reporting a transient store error: the scheduler retries at once, and only a few
+ * times.
+ */
 const REST_MS = 1_000;
 const PASSING: ReadonlySet<string> = new Set(['store-unreachable', 'store-denied']);
 /** Errors from saving the old log which mean that there is nothing left to save. */
 const NOTHING_THERE: ReadonlySet<string> = new Set(['kernel-unknown', 'link-lost', 'link-timeout']);
 
+/** Begins restoring a kernel from the store into a new replica on the host of `start`. */
 export function beginRestore(context: Context, start: Omit<Start, 'isOccupied'>): void {
   const { kernel, view, effects } = context;
   const { life } = kernel;
@@ -74,6 +78,7 @@ export function askStore(context: Context): void {
   ask(context, replica.host, request, { kind: 'store-read', replica }, view.limits.restoreMs);
 }
 
+/** Advances a kernel's restore from the store when one of its steps has succeeded or failed. */
 export function restoring(
   context: Context,
   { kind, replica, error, answer }: Of<'old-log-saved' | 'store-read' | 'restore-ended'>,

@@ -7,7 +7,10 @@ import { announce, evict, failed, newReplica, rest, use } from './replica.ts';
 import { beginRestore } from './restore.ts';
 import { hasLivingLog } from './status.ts';
 
-/** Puts replicas into the containers that core has started, as soon as the log allows. */
+/**
+ * Starts replicas in the containers that the scheduler has assigned to the kernel. Does nothing
+ * while the kernel is being restored or its Raft membership is uncertain.
+ */
 export function startReplicas(context: Context): void {
   const { kernel, view } = context;
   const { life } = kernel;
@@ -60,6 +63,7 @@ export function found(context: Context, replica: Member, pooled: string, niced: 
   });
 }
 
+/** Handles the result of starting one of the Raft group's initial members. */
 export function founded(context: Context, { replica, error }: Of<'founded'>): void {
   const { kernel } = context;
   if (error !== undefined) {
@@ -104,8 +108,8 @@ function startOne(context: Context, { container, host, pooled }: Start): boolean
 export function started(context: Context, { replica, error }: Of<'started'>): void {
   const { container } = replica;
   if (error !== undefined) failed(context, replica, error);
-  // For a migration, tell the scheduler, which answers with `join`. The old replica serves until
-  // then.
+  // If the new replica is a migration's target, tell the scheduler, which then orders it to join
+  // the Raft group. The old replica serves until then.
   else if (isMove(context, replica)) tellCore(context, { kind: 'container-started', container });
   else admit(context, replica);
 }
@@ -132,6 +136,7 @@ function startPerCellProcess(context: Context, start: Start): void {
   }
 }
 
+/** Handles the result of a request to start the process of an existing replica. */
 export function woken(context: Context, { replica, container, error }: Of<'woken'>): void {
   context.kernel.life.isWaking = false;
   if (error === undefined) return;
@@ -139,7 +144,7 @@ export function woken(context: Context, { replica, container, error }: Of<'woken
   else if (replica.container === container) failed(context, replica, error);
 }
 
-/** Core has stopped the container. */
+/** The scheduler has stopped the container. */
 export function stop(context: Context, container: number): void {
   const { kernel, view } = context;
   kernel.life.runs.delete(container);

@@ -55,7 +55,10 @@ export function hasLivingLog(kernel: LiveKernel, { isUp }: View): boolean {
     .some(({ position }) => position?.process !== 'dead' || position.startFailure !== undefined);
 }
 
-/** Whether a per-cell kernel is being started in a container, or is about to be. */
+/**
+ * For a kernel that has a process only while a cell runs: whether that process is being started in
+ * a container, or is about to be.
+ */
 export function isOnItsWay({ life, moving }: LiveKernel): boolean {
   return moving || life.isWaking || life.starts.length > 0;
 }

@@ -132,7 +132,8 @@ export function step(context: Context, event: LifeEvent): LifeEffect[] {
 function settle(context: Context): void {
   const { kernel, view } = context;
   const { life } = kernel;
-  // A per-cell kernel's log is on one host, so it is available exactly while that host is up.
+  // A kernel with a process per cell has its Raft log on one host only, so the log is available
+  // exactly while that host is up.
   if (kernel.isPerCell && kernel.created && !kernel.moving)
     life.log = { is: kernel.hasLog(view.isUp) ? 'on-hosts' : 'lost' };
   else if (life.log.is === 'lost' && hasLivingLog(kernel, view)) life.log = { is: 'on-hosts' };
@@ -149,7 +150,8 @@ function tick(context: Context): void {
   const { life, isKept, links } = kernel;
   if (links.size > 0 && !isKept) kernel.lastOpenMs = context.dateMs;
   if (life.restart !== undefined && context.now > life.restart.until) restarted(context);
-  // With its log lost, no host would commit a per-cell kernel's RESET before the next cell.
+  // A kernel with a process per cell has lost its Raft log during a restart. No host would commit
+  // the restart before the next cell, so finish it here.
   if (life.restart !== undefined && kernel.isPerCell && life.log.is === 'lost') beginEmpty(context);
   // The previous gateway shut the kernel down, but exited before it had ended the cells.
   if (isKept && (kernel.running !== undefined || kernel.waiting().length > 0))

@@ -9,7 +9,10 @@ import { isBoundToProcess } from './status.ts';
 
 /** Verification: the process with the original variables stays until another has loaded them. */
 
-/** Stores the executor's state report, and tells core if the kernel's pinning has changed. */
+/**
+ * Stores an agent's report on the kernel's variables. Tells the scheduler if the report changes
+ * whether the kernel must keep its current process.
+ */
 export function takeStateReport(context: Context, report: StateReport): void {
   const { kernel } = context;
   const before = JSON.stringify(pinEventOf(kernel));
@@ -20,6 +23,10 @@ export function takeStateReport(context: Context, report: StateReport): void {
   if (JSON.stringify(pinEventOf(kernel)) !== before) tellCore(context, pinEventOf(kernel));
 }
 
+/**
+ * The event that tells the scheduler whether the kernel should keep its current process, because
+ * some of its state is not saved or not known to load.
+ */
 export function pinEventOf(kernel: LiveKernel): Occurrence {
   const { session, verification, hasUntested } = kernel;
   const pinned = kernel.pinned.length > 0 || isBoundToProcess(kernel);
@@ -36,6 +43,7 @@ export function askToVerify(context: Context, { host, member }: Member, joining?
   ask(context, host, request, { kind: 'verified', member, joining }, context.view.limits.restoreMs);
 }
 
+/** Handles the result of the check that a kernel's saved variables can be loaded. */
 export function verified(context: Context, { member, joining, answer }: Of<'verified'>): void {
   const { kernel, view, now } = context;
   if (answer !== undefined && member === kernel.executor)
