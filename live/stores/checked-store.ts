@@ -76,19 +76,27 @@ export class CheckedStore {
     }
   }
 
+  /** A retry resumes after the bytes received or, if `onRestart` is given, starts again. */
   async #stream(
     key: string,
     bytes: number | undefined,
     take: (piece: Uint8Array) => Promise<void>,
+    onRestart?: () => void,
   ): Promise<boolean> {
     let received = 0;
     let whole = bytes;
     const found = await this.#tried(key, async (signal, moved) => {
+      if (onRestart !== undefined) {
+        [received, whole] = [0, bytes];
+        onRestart();
+      }
       const reading = await this.#store.get(key, received, signal);
       if (reading === undefined) return false;
       whole ??= reading.bytes;
       if (reading.bytes !== whole) throw wrongLength(this.name, key, reading.bytes, whole);
       for await (const piece of reading.stream) {
+        // An attempt that was given up must not add to the next one.
+        signal.throwIfAborted();
         moved();
         if (received + piece.byteLength > whole)
           throw wrongLength(this.name, key, received + piece.byteLength, whole);
@@ -107,7 +115,11 @@ export class CheckedStore {
   /** Reads a small object into memory. Undefined if it does not exist. */
   async readWhole(key: string, sha256: string): Promise<Buffer | undefined> {
     const pieces: Uint8Array[] = [];
-    const found = await this.read(key, { sha256 }, (piece) => void pieces.push(piece));
+    const take = async (piece: Uint8Array): Promise<void> => void pieces.push(piece);
+    // Without a checksum, a resumed read could join two versions of the object unnoticed.
+    const found = await (sha256 === ''
+      ? this.#stream(key, undefined, take, () => pieces.splice(0))
+      : this.read(key, { sha256 }, take));
     return found ? Buffer.concat(pieces) : undefined;
   }
 

@@ -44,6 +44,18 @@ test('a large object is verified in another thread, also when its read is resume
   assert.not.ok(await store.read('missing', content, () => undefined));
 });
 
+test('a read without a checksum does not join two versions of an object', async () => {
+  const { raw, store } = pair();
+  const get = raw.get.bind(raw);
+  let version = 0;
+  raw.get = (...request) => {
+    raw.objects.set('k', { data: Buffer.alloc(8, ++version), modifiedAt: 0 });
+    return get(...request);
+  };
+  Object.assign(raw, { pieceBytes: 2, trouble: 'short', times: 1 });
+  assert.equal(await store.readWhole('k', ''), Buffer.alloc(8, 2));
+});
+
 test('what another try does not mend is told at once', async () => {
   for (const [trouble, code] of [
     ['denied', 'store-denied'],
