@@ -14,7 +14,7 @@ const GROUPS = [
   {
     title: 'For researchers and planners',
     commands: 'demo trace simulate compare plan experiment report view policy step replay fidelity',
-    example: 'nbos compare --trace jobs.csv --policies culling,notebookos',
+    example: 'nbos compare --trace results/day --policies culling,notebookos',
   },
 ];
 
@@ -33,6 +33,6 @@ export function groupedHelp(help: string): string {
       for (const name of names) entries.delete(name);
       return `${title}:\n${own}  Example: ${example}\n\n`;
     });
-    return `${sections.join('')}For everybody:\n${[...entries.values()].join('')}`;
+    return `${sections.join('')}For everybody:\n${[...entries.values()].join('')}  Example: nbos config --all\n`;
   });
 }

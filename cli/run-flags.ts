@@ -1,9 +1,8 @@
 import type { PartialConfig } from '../core/config/options.ts';
 import { suggestion } from '../core/config/suggest.ts';
 import { NbosError } from '../core/errors.ts';
-import { REPORTS, type ReportName } from '../core/record/columns.ts';
+import { DEFAULT_REPORTS, REPORTS, type ReportName } from '../core/record/columns.ts';
 import { IDEAL } from '../sim/chance/ideal.ts';
-import { DEFAULT_REPORTS } from '../sim/record/output.ts';
 import { modelsOf, SCENARIOS, type ScenarioName } from '../sim/scenarios.ts';
 import {
   type Arguments,

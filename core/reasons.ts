@@ -30,7 +30,7 @@ export type Reason = keyof typeof REASONS;
 /** Why one host was refused for one piece of work; `explain` prints them host by host. */
 export const REFUSALS = {
   'not-up': 'the host does not answer',
-  draining: 'the host is being emptied',
+  draining: 'the host is draining',
   'replica-present': 'it holds another replica of this kernel',
   'gpu-type': 'its GPUs are of another type',
   'idle-gpus': 'too few GPUs are free',

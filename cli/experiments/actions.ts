@@ -38,7 +38,7 @@ import {
 } from '../arguments.ts';
 import { deprecatedMeasureFields } from '../deprecated.ts';
 import { configLayers, reportsAsked } from '../run-flags.ts';
-import { comparisonText, cullingHint, demoText, withoutSales } from '../text/compare.ts';
+import { briefText, comparisonText, cullingHint, demoText, withoutSales } from '../text/compare.ts';
 import { startProgress } from '../text/progress.ts';
 import { printImportNotes, withReadingBar } from '../trace/actions.ts';
 import { warnOfModelSize } from '../trace/model-size.ts';
@@ -86,7 +86,9 @@ export async function comparePolicies(given: Arguments): Promise<void> {
   const where = out === undefined ? '' : `\nreport: ${join(out, 'report.html')}`;
   const all = withoutDeprecatedMeasures(compared);
   const isOwned = config.fixed === true || site !== undefined;
-  const text = comparisonText(isOwned ? withoutSales(all) : all, compared.differingOptions);
+  const text = isSet(given, 'brief')
+    ? briefText(all)
+    : comparisonText(isOwned ? withoutSales(all) : all, compared.differingOptions);
   printResult(given, text + cullingHint(policies) + where, plainComparison(compared));
 }
 

@@ -79,6 +79,7 @@ export function addExperimentCommands(program: Program): void {
       out: word('folder of results: CSV files, report.html and a folder for each run'),
       replace: flag('take the place of earlier results in that folder'),
       events: flag('write events.csv too'),
+      brief: flag('print only the main measures and one finding'),
       ...NAMES,
       ...DEPRECATED_COMPARE_FLAGS,
       ...WINDOW_FLAGS,

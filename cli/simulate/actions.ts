@@ -151,6 +151,11 @@ export async function showConfig(given: Arguments): Promise<void> {
     ...row,
     internal: INTERNAL_OPTIONS.has(row.option),
   }));
+  const ofUp = await (await import('../live/options/up-defaults.ts')).defaultsOfUp();
+  const prefixOf = ({ option, internal, default: usual }: (typeof rows)[number]): string => {
+    const live = shown(ofUp[option] ?? usual);
+    return internal ? 'internal: ' : live === shown(usual) ? '' : `(nbos up: ${live}) `;
+  };
   const listed = rows.filter(({ internal }) => !internal || isSet(given, 'all'));
   const text = textTable(
     ['option', 'unit', 'default', 'source', 'meaning; values'],
@@ -159,7 +164,7 @@ export async function showConfig(given: Arguments): Promise<void> {
       row.unit,
       shown(row.default),
       row.source,
-      `${row.internal ? 'internal: ' : ''}${row.meaning} (${briefly(row.values)})`,
+      `${prefixOf(row)}${row.meaning} (${briefly(row.values)})`,
     ]),
     { width: process.stdout.columns ?? 140 },
   );
@@ -167,7 +172,7 @@ export async function showConfig(given: Arguments): Promise<void> {
   const lines = [
     text,
     `Times in ms may be given as ${DURATION_FORM}.`,
-    'Policies and nbos up change some defaults; --effective shows those of a running gateway.',
+    'Policies change some defaults; --effective shows those of a running gateway.',
     ...(hidden > 0 ? [`--all also lists ${hidden} internal options of the live system.`] : []),
   ];
   printResult(given, lines.join('\n'), rows);

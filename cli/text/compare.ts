@@ -8,6 +8,8 @@ import {
   traceNotesOf,
   workRemarksOf,
 } from '../../experiments/report/overview.ts';
+import { inWords } from '../../experiments/report/sentences.ts';
+import { verdictsOf } from '../../experiments/report/verdict.ts';
 import { textTable } from '../../traces/files/text-table.ts';
 import { isAboutWork } from '../../traces/native/notes.ts';
 
@@ -45,12 +47,25 @@ export function cullingHint(policies: readonly string[]): string {
   return `To compare with stopping idle kernels: --policies ${policies.join(',')},culling,culling-saved\n`;
 }
 
-/** The demo's main measures, and a sentence that says what they mean. */
-export function demoText(comparison: Comparison): string {
-  const policies = comparison.policies.map((each) => ({
+function mainMeasures({ policies }: Comparison): Comparison['policies'] {
+  return policies.map((each) => ({
     ...each,
     measures: each.measures.filter(({ measure }) => HEADLINE.has(measure.name)),
   }));
+}
+
+/** A comparison's main measures, the finding that opens its report, and any caveats. */
+export function briefText(comparison: Comparison): string {
+  const all = [comparison];
+  const { values } = overviewOf({ ...comparison, policies: mainMeasures(comparison) });
+  const { findings, caveats } = inWords(verdictsOf(all));
+  const remarks = [...workRemarksOf(all), ...traceNotesOf(all).filter(isAboutWork)];
+  return [tableText(values), ...findings.slice(0, 1), ...caveats, ...remarks, ''].join('\n');
+}
+
+/** The demo's main measures, and a sentence that says what they mean. */
+export function demoText(comparison: Comparison): string {
+  const policies = mainMeasures(comparison);
   const shown = (name: string, of = 'notebookos'): string => {
     const { measures } = policies.find(({ policy }) => policy === of)!;
     return shownInterval(measures.find(({ measure }) => measure.name === name)!.value, name);

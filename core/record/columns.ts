@@ -325,3 +325,12 @@ export const REPORTS = {
   'summary.csv': SUMMARY_COLUMNS,
 } as const;
 export type ReportName = keyof typeof REPORTS;
+
+/** Reports that a run writes unless told otherwise: all but events.csv. */
+export const DEFAULT_REPORTS: readonly ReportName[] = [
+  'cells.csv',
+  'sessions.csv',
+  'hosts.csv',
+  'timeline.csv',
+  'summary.csv',
+];

@@ -167,8 +167,8 @@ export function traceNotesOf(comparisons: readonly Comparison[]): string[] {
 
 export function sameWorkNote(baseline: string): string {
   return (
-    'GPU-hours and money count until every cell is answered and every session closed (or until ' +
-    `--until), so that policies are compared for the same work; "saved" is against ${baseline}.`
+    'GPU-hours and money count until all work is done or the time limit is reached, so that ' +
+    `policies are compared for the same work; "saved" is against ${baseline}.`
   );
 }
 
@@ -180,8 +180,8 @@ export function notesOf({ policies, baseline, seeds, varies }: Comparison): stri
   if (policies.length > 1) notes.push(sameWorkNote(baseline));
   if (policies.some((policy) => measured(policy, 'state_losses').value.mean > 0))
     notes.push(
-      'To get lost variables back, users are taken to run again all cells of the stopped kernel that ' +
-        'took at most rerunLongestMs (10 min by default). That work is in no other row.',
+      'Users who lost their variables are assumed to rerun their short cells (up to 10 minutes ' +
+        'each by default). The GPU-hours paid do not include those reruns.',
     );
   if (seeds > 1)
     notes.push(

@@ -1,6 +1,6 @@
 import type { Config } from '../../core/config/options.ts';
 import type { Policy } from '../../core/policies/policy.ts';
-import type { ReportName } from '../../core/record/columns.ts';
+import { DEFAULT_REPORTS, type ReportName } from '../../core/record/columns.ts';
 import type { CsvWriter } from '../../traces/files/csv.ts';
 import type { Oracle } from '../../traces/inspect/oracle.ts';
 import type { Trace } from '../../traces/native/trace.ts';
@@ -9,15 +9,6 @@ import type { RecorderTargets } from './recorder.ts';
 import { type EndedRun, writeHosts, writeSessions, writeSummary } from './reports.ts';
 import type { Summary } from './summary.ts';
 import { Timeline } from './timeline.ts';
-
-/** Reports that a run writes unless told otherwise: all but events.csv. */
-export const DEFAULT_REPORTS: readonly ReportName[] = [
-  'cells.csv',
-  'sessions.csv',
-  'hosts.csv',
-  'timeline.csv',
-  'summary.csv',
-];
 
 /** The inputs of a simulation run, and where its reports are written. */
 export interface OutputOptions {

@@ -1,11 +1,9 @@
 import { isDeepStrictEqual } from 'node:util';
 import { INTERNAL_OPTIONS } from '../../cli/live/options/internal-options.ts';
-import { describedCluster, liveConfig } from '../../cli/live/options/system-options.ts';
+import { defaultsOfUp } from '../../cli/live/options/up-defaults.ts';
 import type { Option, OptionGroup } from '../../core/config/option.ts';
 import { OPTIONS } from '../../core/config/options.ts';
-import { liveConfig as gatewayConfig } from '../../live/gateway/gateway.ts';
 import { LIVE_OPTIONS } from '../../live/options.ts';
-import { configFor, resolvePolicy } from '../../sim/policy-file.ts';
 import { formOf } from '../../traces/files/config-schema.ts';
 import { code, page, table } from './markdown.ts';
 
@@ -30,16 +28,6 @@ const HEADINGS: Readonly<Record<OptionGroup, string>> = {
   host: 'Live system: hosts',
   kernel: 'Live system: kernels',
 };
-
-/** The scheduler's options under `nbos up` without flags, in a new data directory. */
-async function defaultsOfUp(): Promise<Readonly<Record<string, unknown>>> {
-  const cluster = await describedCluster({}, '/nonexistent');
-  const { config } = await liveConfig(cluster, async (name, layers) => {
-    const { policy } = await resolvePolicy(name);
-    return { policy, config: configFor(policy, ...layers) };
-  });
-  return { ...gatewayConfig(config, config.hosts) };
-}
 
 const UP_DEFAULTS = await defaultsOfUp();
 

@@ -40,7 +40,7 @@ export async function migrateReplica(given: Arguments): Promise<void> {
 export async function putToSleep(given: Arguments): Promise<void> {
   const { client, kernel } = await connectToKernel(given);
   await client.sleep(kernel.id, { force: isSet(given, 'force') });
-  const text = `${kernel.id}: sleeps; its next cell brings its variables back`;
+  const text = `${kernel.id}: hibernated; its next cell brings its variables back`;
   printResult(given, text, { kernel: kernel.id });
 }
 

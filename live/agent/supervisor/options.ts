@@ -14,7 +14,7 @@ export const SUPERVISOR = {
     'about so many imported modules keep standbys after the first from loading ahead; 0: all load',
     OR_ZERO,
   ],
-  maxStarts: [5, 'consecutive failed starts after which a replica counts as failed'],
+  maxStarts: [5, 'consecutive failed starts beyond which a replica counts as failed'],
   restartMs: [250, 'backoff before restarting a process; doubles each time'],
   mostRestartMs: [300_000, 'longest backoff before restarting a process'],
   healthyMs: [10_000, 'uptime after which a process counts as started successfully'],

@@ -74,16 +74,16 @@ function noteOf(
         ({ running, members }) => members.get(running?.executor ?? -1)?.host === host.id,
       );
       if (replicas === 0) return 'is being given back';
-      if (runs.length > 0) return `is being emptied; kernels whose cells run here: ${runs.length}`;
+      if (runs.length > 0) return `is draining; kernels whose cells run here: ${runs.length}`;
       const kept = [...controlPlane.table]
         .filter(
           ({ original, verification }) => original?.host === host.id && verification === 'failed',
         )
         .map(({ id }) => id.slice(0, 8));
       if (kept.length > 0)
-        return `is being emptied; kernels that cannot leave, because their variables are not saved correctly: ${kept.join(', ')}`;
+        return `is draining; kernels that cannot leave, because their variables are not saved correctly: ${kept.join(', ')}`;
       return controlPlane.loop.core.state.policy.migrates
-        ? 'is being emptied; a replica that stays has no other host to go to'
+        ? 'is draining; a replica that stays has no other host to go to'
         : 'waits until its kernels are shut down: the policy moves none';
     }
     case 'down':

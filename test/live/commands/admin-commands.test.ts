@@ -89,7 +89,7 @@ test('a kernel is named by its id, the beginning of it, or its notebook', async 
 
 test('a kernel is put to sleep, also if something is lost', async () => {
   gateway.special.set(`POST /nbos/kernels/${ID}/sleep`, { status: 204, body: undefined });
-  assert.match(await works(['sleep', 'train.ipynb', '--force'], gateway.env), /sleeps/);
+  assert.match(await works(['sleep', 'train.ipynb', '--force'], gateway.env), /hibernated/);
   assert.equal(asked('POST', `/nbos/kernels/${ID}/sleep`), { force: true });
 });
 

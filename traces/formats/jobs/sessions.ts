@@ -29,7 +29,8 @@ export function isGrouped({ submit, count }: Jobs): boolean {
 /** Describes each rule for grouping jobs into sessions. An import prints the rule that it used. */
 export const RULE_MEANINGS: Readonly<Record<SessionRule, string>> = {
   jobs: 'each job is a session of its own (--sessions users or gaps joins them)',
-  users: 'all jobs of a user are one session (--sessions jobs keeps each alone)',
+  users:
+    'all jobs of a user are one session, so overlapping ones run one after another (--sessions jobs keeps each alone)',
   gaps: 'jobs that follow each other, each user alone, are one notebook session (--sessions jobs keeps each alone)',
   given: "sessions are those of the table's own column",
 };

@@ -1,0 +1,13 @@
+import { liveConfig as gatewayConfig } from '../../../live/gateway/gateway.ts';
+import { configFor, resolvePolicy } from '../../../sim/policy-file.ts';
+import { describedCluster, liveConfig } from './system-options.ts';
+
+/** The scheduler's options under `nbos up` without flags, in a new data directory. */
+export async function defaultsOfUp(): Promise<Readonly<Record<string, unknown>>> {
+  const cluster = await describedCluster({}, '/nonexistent');
+  const { config } = await liveConfig(cluster, async (name, layers) => {
+    const { policy } = await resolvePolicy(name);
+    return { policy, config: configFor(policy, ...layers) };
+  });
+  return { ...gatewayConfig(config, config.hosts) };
+}
