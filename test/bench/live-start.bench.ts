@@ -1,32 +1,34 @@
-import { mkdtempSync } from 'node:fs';
+import { existsSync, mkdtempSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { dirname, join } from 'node:path';
+import { join } from 'node:path';
 import { System } from '../live/e2e/system.ts';
 import { PROGRAM } from '../program.ts';
+import { PROJECT_ROOT } from '../skip.ts';
 import { type BenchResult, costRatio, median } from './bench.ts';
 import { hasModule, PYTHON } from './live-peers.ts';
 import { cpuMs, ownCpuMs, untilQuiet } from './process-tree.ts';
 
 const ROUNDS = 5;
-const UNBUNDLED = join(dirname(PROGRAM), 'program.js');
+const RELEASE = join(PROJECT_ROOT, '.cache', 'release', 'dist', 'cli', 'main.js');
 
 interface StartMs {
   readonly up: number;
   readonly status: number;
 }
 
-/** CPU time of starting the shipped command, against the same code in separate modules. */
+/** CPU time of starting the shipped command, against the last release. */
 export async function run(): Promise<BenchResult[] | string> {
   if (!hasModule('ipykernel')) return `${PYTHON} has no ipykernel; NBOS_BENCH_PYTHON names another`;
+  if (!existsSync(RELEASE)) return 'the last release is not built; run .ci/release';
   const ours: StartMs[] = [];
   const peer: StartMs[] = [];
   for (let round = 0; round < ROUNDS; round++) {
     ours.push(await measure(PROGRAM));
-    peer.push(await measure(UNBUNDLED));
+    peer.push(await measure(RELEASE));
   }
   const row = (command: keyof StartMs, target: number): BenchResult => {
     const ms = (runs: StartMs[]): number => median(runs.map((each) => each[command]));
-    return costRatio(`nbos ${command}, CPU against no bundle`, ms(ours), ms(peer), 'ms', target);
+    return costRatio(`nbos ${command}, CPU against the last release`, ms(ours), ms(peer), 'ms', target);
   };
   return [row('up', 0.5), row('status', 0.6)];
 }
