@@ -408,7 +408,7 @@ export class Cells {
 
   /** Interrupts the running cell, or else the first waiting cell. */
   interrupt(kernel: LiveKernel): void {
-    const cell = kernel.running ?? kernel.waiting()[0];
+    const cell = kernel.running?.state === 'running' ? kernel.running : kernel.waiting()[0];
     if (cell !== undefined) this.step(kernel, cell, { kind: 'interrupted' });
   }
 

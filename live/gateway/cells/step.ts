@@ -181,7 +181,7 @@ export function step(line: Line, cell: Cell, event: CellEvent, now: number): Cel
       if (cell.ending !== undefined && event.hasLog) return [];
       return [cancel(line, cell), ...end(line, cell, event, event.hasLog, now)];
     case 'interrupted':
-      return interrupted(cell);
+      return interrupted(line, cell);
     case 'submitted':
       return submitted(line, cell, event);
     case 'started':
@@ -357,7 +357,8 @@ function hostLost(line: Line, cell: Cell, event: Of<'host-lost'>, now: number): 
   return [{ kind: 'leave-host' }, ...giveUp(line, cell, why, now)];
 }
 
-function interrupted(cell: Cell): CellEffect[] {
+function interrupted(line: Line, cell: Cell): CellEffect[] {
+  cell.stopsQueue = line.waiting().some((other) => other !== cell);
   if (cell.state === 'running') return [{ kind: 'interrupt' }];
   if (!isUnstarted(cell)) return [];
   // A proposed START cannot be cancelled, so the cell is interrupted once it runs.
@@ -435,6 +436,12 @@ function reschedule(line: Line, cell: Cell): CellEffect[] {
   return [ticket === 0 ? { kind: 'schedule' } : { kind: 'tell-core', event }];
 }
 
+/**
+ * A cell that succeeds this quickly despite an interrupt has ended before the signal reached it, so
+ * the interrupt passes to the queue. A longer cell may have caught KeyboardInterrupt on purpose.
+ */
+const BRIEF_MS = 100;
+
 function decided(line: Line, cell: Cell, event: Of<'decided'>, now: number): CellEffect[] {
   const { entry, at, hasOutputs } = event;
   if (cell.state === 'deciding') return [];
@@ -446,10 +453,15 @@ function decided(line: Line, cell: Cell, event: Of<'decided'>, now: number): Cel
       : answer(line, cell, now);
   cell.executor = entry.executor;
   line.executed++;
-  if (cell.offer !== undefined && cell.offer.start.attempt === entry.timings.acceptedOffer)
+  const missedInterrupt =
+    cell.stopsQueue && entry.timings.runMs < BRIEF_MS && !isFailure(entry.reply.content);
+  if (cell.offer !== undefined && cell.offer.start.attempt === entry.timings.acceptedOffer) {
+    if (missedInterrupt) Object.assign(cell.offer.next, { interrupt: true, stopsQueue: true });
     return handOver(line, cell, entry.lastOutput, now);
+  }
   const fails = isFailure(entry.reply.content) && stopsOnError(cell.submit);
   const after: CellEffect[] = line.isPerCell ? [{ kind: 'save' }] : ended(cell, now);
+  if (missedInterrupt) return [INTERRUPTED, ...after];
   return fails ? [STOPPED, ...after] : after;
 }
 

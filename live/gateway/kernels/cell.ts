@@ -74,6 +74,8 @@ export interface Cell {
   ending: Ending | undefined;
   /** true if the cell must be interrupted as soon as it runs */
   interrupt: boolean;
+  /** true if the cell was interrupted while other cells were queued behind it */
+  stopsQueue: boolean;
   /**
    * The next queued cell and its START entry. The entry was sent ahead to the replica that runs
    * this cell, which may commit it to the Raft log together with this cell's END entry.
@@ -154,6 +156,7 @@ export function newCell(submit: SubmitEntry, link: ClientLink | undefined): Cell
     ...{ attempt: 0, epoch: 0, executor: 0, count: 0, devices: [], firstOutput: 0 },
     ...{ execution: -1, ticket: 0, receivedAt: -1, executedAt: 0, startedAt: 0, endedAt: 0 },
     ...{ ending: undefined, interrupt: false, decision: undefined, decidedAt: 0 },
+    stopsQueue: false,
     offer: undefined,
     offeredAttempt: 0,
     link,

@@ -59,6 +59,22 @@ test('a failure stops the queue, and the lapsed offer uses no execution count', 
   assert.equal(await runAll(client, ['print 1'], 'execution_count'), [3]);
 });
 
+for (const sharedCommitMs of [0, 100])
+  test(`an interrupt that misses a short cell stops the queue (${sharedCommitMs} ms)`, async () => {
+    start({ limits: { sharedCommitMs } });
+    const client = await open();
+    const { agents, controlPlane } = kit;
+    const request = agents.request.bind(agents);
+    let signals = 0;
+    agents.request = async (host, asked) =>
+      asked.t === 'interrupt' && signals++ === 0 ? ({} as never) : request(host, asked);
+    const all = runAll(client, ['slow 20', 'slow 20', 'slow 20']);
+    await pause(10);
+    await controlPlane.kernels.interrupt(client.session);
+    assert.equal(await all, ['ok', 'error', 'aborted']);
+    assert.equal(await runAll(client, ['print 1']), ['ok']);
+  });
+
 test('a cell that needs other GPUs gets no offer', async () => {
   start();
   await runAll(await open(), ['slow 5', '# nbos: gpus=2\nslow 5', 'slow 5']);
