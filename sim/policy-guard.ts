@@ -79,9 +79,10 @@ export function guardPolicy(policy: Policy, where: string): Policy {
 
 function failure(error: unknown, name: string, where: string): NbosError {
   const { stack = '' } = error instanceof Error ? error : {};
-  // Find the first stack frame with a file path, line and column. Node's internal frames have no
-  // path.
-  const place = /\(?((?:file:\/\/)?\/[^()\n]+:\d+:\d+)\)?$/m.exec(stack)?.[1];
+  // Find the first stack frame in the user's code. Node's internal frames have no path.
+  const place = [...stack.matchAll(/\(?((?:file:\/\/)?\/[^()\n]+:\d+:\d+)\)?$/gm)]
+    .map((frame) => frame[1]!)
+    .find((path) => !/\/dist\/(core|sim|bundle)\//.test(path));
   return new NbosError(
     'policy-failed',
     `${place?.replace('file://', '') ?? where}: ${name}() threw ${String(error)}`,

@@ -6,7 +6,7 @@ import { delayOf, type Execution } from '../state/execution.ts';
 import { freeShares, type Host } from '../state/host.ts';
 import type { Session } from '../state/session.ts';
 import { type State, viewOf } from '../state/state.ts';
-import { Cluster, hostViews, notebookView } from './view-builders.ts';
+import { clusterView, hostViews, notebookView } from './view-builders.ts';
 
 /** Calls the policy's optional hooks. An undefined result leaves the choice to the scheduler. */
 
@@ -29,7 +29,7 @@ export function askExecutor(
       startMs: startEstimateMs(state, session, able[at]!, execution.need.gpuMillis),
     }),
   );
-  const view = new Cluster(state, executor);
+  const view = clusterView(state, executor);
   const chosen = state.policy.executor!(candidates, viewOf(execution), view, state.policyState);
   return chosen === undefined ? undefined : able[placeIn(state, 'executor', ids, chosen)];
 }
@@ -49,7 +49,7 @@ export function askTarget(
   const ids = state.up.filter((id) => admits(state.hosts[id]!));
   if (ids.length < 2) return undefined;
   const request = { notebook: notebookView(state, session, target), purpose };
-  const view = new Cluster(state, target);
+  const view = clusterView(state, target);
   const chosen = target(hostViews(state, ids, target), request, view, state.policyState);
   return chosen === undefined
     ? undefined
@@ -69,7 +69,7 @@ export function askPlace(
   if (place === undefined) return undefined;
   const ids = state.up.filter((id) => admitsExecution(state, state.hosts[id]!, session, execution));
   if (ids.length === 0) return undefined;
-  const view = new Cluster(state, place);
+  const view = clusterView(state, place);
   const chosen = place(hostViews(state, ids, place), viewOf(execution), view, state.policyState);
   if (typeof chosen !== 'object') return chosen;
   const host = state.hosts[ids[placeIn(state, 'place', ids, chosen.host)]!]!;
@@ -99,7 +99,7 @@ function placeIn(state: State, name: string, ids: readonly number[], chosen: num
 
 /** The fewest hosts that the policy wants, and the most that it would keep. */
 export function askHosts(state: State): readonly [least: number, most: number] | undefined {
-  const wanted = state.policy.hosts?.(new Cluster(state, state.policy.hosts), state.policyState);
+  const wanted = state.policy.hosts?.(clusterView(state, state.policy.hosts), state.policyState);
   return typeof wanted === 'number' ? [wanted, wanted] : wanted;
 }
 

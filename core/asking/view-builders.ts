@@ -33,7 +33,7 @@ const BUILT_IN = new Set<unknown>(
  * A policy's view of the cluster. The lists of cells, hosts and notebooks are built when the policy
  * first reads them, so the view is valid during one call of the policy only.
  */
-export class Cluster implements IndexedView {
+class Cluster implements IndexedView {
   readonly nowMs: number;
   readonly config: Config;
   readonly options: PolicyOptions;
@@ -83,17 +83,40 @@ export class Cluster implements IndexedView {
     return (this.#notebooks ??= notebookLists(this.#state).open.map(copyNotebook));
   }
 
-  get idleGroups(): readonly IdleGroup[] | undefined {
-    return BUILT_IN.has(this.#reader) ? notebookLists(this.#state).idleGroups : undefined;
+  get idleGroups(): readonly IdleGroup[] {
+    return notebookLists(this.#state).idleGroups;
   }
 }
+
+/** The view for one call. A user's function gets a plain object, which it may spread or wrap. */
+export function clusterView(state: State, reader: Reader): ClusterView {
+  const cluster = new Cluster(state, reader);
+  if (BUILT_IN.has(reader)) return cluster;
+  const view = { ...cluster };
+  for (const name of LAZY_MEMBERS)
+    Object.defineProperty(view, name, {
+      get: () => cluster[name],
+      enumerable: true,
+      configurable: true,
+    });
+  return view as ClusterView;
+}
+
+const LAZY_MEMBERS = [
+  'running',
+  'waiting',
+  'gpuMillis',
+  'idleGpuMillis',
+  'hosts',
+  'notebooks',
+] as const;
 
 /**
  * The view for `onTimer`. Policies written for earlier releases may spread or keep the view, so the
  * members that existed then are computed at once and made enumerable.
  */
 export function timerView(state: State): ClusterView {
-  const view = new Cluster(state, state.policy.onTimer!);
+  const view = clusterView(state, state.policy.onTimer!);
   if (state.policy.whileIdle === true) return view;
   for (const name of ['running', 'waiting', 'gpuMillis', 'idleGpuMillis'] as const)
     Object.defineProperty(view, name, { value: view[name], enumerable: true });

@@ -41,6 +41,15 @@ test('a function that replaces a built-in one may spread and keep its views', as
   for (const [view, text] of kept) assert.is(JSON.stringify(view), text);
 });
 
+test('a policy may spread or wrap the view of the cluster', async () => {
+  const wrapped = await summaryOf({
+    ...ahead,
+    onTimer: (view, state) => ahead.onTimer({ ...view }, state),
+    hosts: (view, state) => ahead.hosts(Object.create(new Proxy(view, {})), state),
+  });
+  assert.equal(wrapped, await summaryOf(ahead));
+});
+
 test('changing a view changes nothing', async () => {
   const changed = await summaryOf({
     ...ahead,
