@@ -102,7 +102,7 @@ class LibraryTables:
         self.after_import: list[Callable[[], None]] = []
 
     def start(self, ignored_packages: frozenset) -> None:
-        """Of the modules that are loaded already, only the namespaces are watched."""
+        """Of the modules that are loaded already, only namespaces and classes are watched."""
         self.ignored = ignored_packages
         self.adopt(is_deep=False)
         watch_imports(self.begin_import, self.end_import)
@@ -153,8 +153,10 @@ class LibraryTables:
 
     def tables_of(self, module: str, names: dict, is_deep: bool) -> Iterator[Table]:
         yield from self.new_table((module,), names, True)
-        for name, value in list(names.items()) if is_deep else ():
+        for name, value in list(names.items()):
             kind = type(value)
+            if not is_deep and not issubclass(kind, type):
+                continue
             if kind is types.FunctionType or type(name) is not str or name[:2] == '__':
                 continue
             if name.endswith('_MAPPING') and not issubclass(kind, (type, types.ModuleType)):

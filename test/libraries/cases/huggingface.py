@@ -167,3 +167,12 @@ model.max_seq_length = 2
 print(model.encode('red'))
 # %%
 print(model.encode(['red fox', 'fox red fox']))
+
+# case: activation added to a table that converts its values
+# libraries: transformers
+import torch, transformers.activations as activations
+activations.ACT2FN['mine'] = torch.nn.Tanh
+# %%
+print(activations.ACT2FN['mine'])
+# %%
+print(activations.ACT2FN['mine'](torch.zeros(1)))

@@ -10,6 +10,7 @@ import logging
 import sys
 import types
 import warnings
+from collections import OrderedDict
 
 from ..class_making import BY_NAME_ONLY
 from ..kernel import HELPER
@@ -273,7 +274,9 @@ class ModuleValues:
     @staticmethod
     def read(owner, kind, key):
         if kind == '[]':
-            return owner[key]
+            # Read the stored value: a subclass may convert it on reading, as ACT2FN does.
+            stores_plainly = getattr(type(owner), '__setitem__', None) in PLAIN_SETTERS
+            return dict.get(owner, key, Absent) if stores_plainly else owner[key]
         # Functions of a class as they were put there, not as they are called.
         return vars(owner)[key] if isinstance(owner, type) else getattr(owner, key)
 
@@ -302,6 +305,7 @@ def is_of_kernel(value):
 
 
 FUNCTIONS = (types.FunctionType, types.BuiltinFunctionType)
+PLAIN_SETTERS = (dict.__setitem__, OrderedDict.__setitem__)
 # Carried by adapters, or a process's own.
 OWN_PACKAGES = frozenset(('os', 'nbos'))
 OWN_VALUES = frozenset('path modules meta_path stdin stdout stderr rcParams'.split())

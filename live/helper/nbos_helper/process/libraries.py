@@ -76,8 +76,12 @@ def changes_of(table: Table) -> tuple:
     has_built = any(
         key not in code and key not in plain and key in before and not callable(value)
         for key, value in changed.items())
-    if has_built or table.address[0] in START['modules']:
+    if has_built:
         return {}, code
+    if table.address[0] in START['modules']:
+        # The kernel itself changes these modules, so only new attributes of classes are the user's.
+        is_class = len(table.address) > 1
+        plain = {key: value for key, value in plain.items() if is_class and key not in before}
     return {key: value for key, value in plain.items()
             if (key[0] != '_' or SWITCH_NAME.search(key)) and not PROCESS_NAME.search(key)}, code
 
