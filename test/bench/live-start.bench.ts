@@ -28,7 +28,13 @@ export async function run(): Promise<BenchResult[] | string> {
   }
   const row = (command: keyof StartMs, target: number): BenchResult => {
     const ms = (runs: StartMs[]): number => median(runs.map((each) => each[command]));
-    return costRatio(`nbos ${command}, CPU against the last release`, ms(ours), ms(peer), 'ms', target);
+    return costRatio(
+      `nbos ${command}, CPU against the last release`,
+      ms(ours),
+      ms(peer),
+      'ms',
+      target,
+    );
   };
   return [row('up', 0.5), row('status', 0.6)];
 }
