@@ -92,6 +92,8 @@ class Placeholder:
 def described(placeholder: Placeholder) -> str:
     """What a placeholder replaces, with its name if a caller has it as a global variable."""
     what = placeholder._nbos_what
+    if 'value of ' in what:
+        return what
     frame = sys._getframe()
     while frame := frame.f_back:
         for name, value in list(frame.f_globals.items()):
