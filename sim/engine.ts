@@ -193,7 +193,8 @@ export class Engine {
         break;
       case KIND.suspension: {
         const { ticket, suspension } = this.cluster.runs[a]!;
-        if (ticket === b) this.dispatch({ ...suspension!, at, execution: a, ticket });
+        // A literal that begins with a spread would get a new hidden class from V8 each time.
+        if (ticket === b) this.dispatch({ at, execution: a, ticket, ...suspension! });
         break;
       }
       case KIND.hibernated:

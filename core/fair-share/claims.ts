@@ -5,7 +5,14 @@ import { couldHold } from '../hosts/admission.ts';
 import { endExecutionReservations, reserveForExecution } from '../hosts/reservations.ts';
 import { exceedsLimit } from '../hosts/subscription.ts';
 import type { Execution } from '../state/execution.ts';
-import { countBits, devicesAreFree, devicesServe, type Host, releaseOn } from '../state/host.ts';
+import {
+  type Allocations,
+  countBits,
+  devicesAreFree,
+  devicesServe,
+  type Host,
+  releaseOn,
+} from '../state/host.ts';
 import { keeperOf } from '../state/keeper.ts';
 import { markHost } from '../state/marks.ts';
 import { copyVector, fitsIn } from '../state/resources.ts';
@@ -14,7 +21,7 @@ import { URGENCY } from '../state/share.ts';
 import { fact, type State } from '../state/state.ts';
 import { haveSameUser, isJobInLine } from './jobs.ts';
 import { priorityOf, standingOf } from './ranks.ts';
-import { givesWayAtOnce, mostMbOf, servedMs, type Verdict, verdictOn } from './victims.ts';
+import { givesWayAtOnce, hasRoom, mostMbOf, servedMs, type Verdict, verdictOn } from './victims.ts';
 
 /**
  * Preemption under fair sharing. Waiting cells claim hosts in queue order. A claim reserves its
@@ -43,6 +50,9 @@ interface Place {
   readonly effort: 0 | 1 | 2;
 }
 
+/** The weakest verdict that is of use to a claimant: 'now' if it cannot wait for its victims. */
+type Consent = Exclude<Verdict, 'never'>;
+
 interface Claim extends Place {
   readonly victims: readonly Execution[];
   /** true if all running cells in `victims` may be suspended now, without further waiting */
@@ -60,15 +70,15 @@ export function makeWay(state: State): void {
   const claimants = new Map<Host, Execution>();
   for (const execution of waiting)
     for (const id of execution.reserved)
-      if (runningOn(state, id).some((each) => each.state === 'suspending'))
+      if (state.runs!.on(id).some((each) => each.state === 'suspending' && holdsGpus(each)))
         claimants.set(state.hosts[id]!, execution);
   const served = new Set(claimants.values());
   // Reserved GPUs stand idle, so only one cell at a time may wait for others' time slices to end.
-  let mayAwait = true;
+  let mayAwait: boolean = true;
   for (const execution of waiting.slice(0, MOST_CLAIMANTS)) {
     if (served.has(execution) || execution.isOverQuota) continue;
-    const places = placesOf(state, execution).filter(({ host }) => !claimants.has(host));
-    const claim = bestClaim(state, execution, places);
+    const least = mayAwait && hasWaitedTooLong(state, execution) ? 'later' : 'now';
+    const claim = bestClaim(state, execution, claimants, least);
     if (claim === undefined) continue;
     const { host, victims, isDue } = claim;
     if (victims.length === 0 && host.reservedFor === -1) continue;
@@ -81,7 +91,6 @@ export function makeWay(state: State): void {
       victims[0]!.need.gpuMillis >= 1000
     )
       continue;
-    if (!isDue && !(mayAwait && hasWaitedTooLong(state, execution))) continue;
     // Only a job that is first among its user's waiting work may reserve a host in advance.
     // Otherwise the reservation would let the job overtake that work.
     if (!isDue && isJobInLine(execution))
@@ -110,19 +119,24 @@ function reserve(state: State, waiting: readonly Execution[], claimants: Map<Hos
   }
 }
 
-function runningOn({ runs }: State, host: number): Execution[] {
-  return runs!.on(host).filter(({ state, need }) => state !== 'suspended' && need.gpuMillis > 0);
+function holdsGpus({ state, need }: Execution): boolean {
+  return state !== 'suspended' && need.gpuMillis > 0;
 }
 
-function placesOf(state: State, execution: Execution): Place[] {
-  const isOpen = ({ host }: Place): boolean => host.state === 'up' && !host.isSuspect;
+function isOpen({ state, isSuspect }: Host): boolean {
+  return state === 'up' && !isSuspect;
+}
+
+/** The places where the cell's kernel has a replica, and whether one may migrate to another host. */
+function ownPlaces(state: State, execution: Execution): { places: Place[]; mayMigrate: boolean } {
   if (execution.state === 'suspended') {
+    const host = state.hosts[execution.ranOn]!;
     const cards = gpusToResume(state, execution);
-    return [{ host: state.hosts[execution.ranOn]!, cards, effort: 0 as const }].filter(isOpen);
+    return { places: [{ host, cards, effort: 0 }], mayMigrate: false };
   }
   const session = state.sessions[execution.session]!;
   const { gpuMillis } = execution.need;
-  if (!isUsable(session)) return [];
+  if (!isUsable(session)) return { places: [], mayMigrate: false };
   const places: Place[] = [];
   for (const [index, { host: id, container, state: at }] of session.replicas.entries()) {
     const hasYielded = (execution.yielded & (1 << index)) !== 0;
@@ -134,42 +148,61 @@ function placesOf(state: State, execution: Execution): Place[] {
       suits(keeper, gpuMillis) && keeper.isKnown && !isMovable(state, keeper, gpuMillis);
     const home: Place = { host, cards: isBound ? keeper.devices : 0, effort: isLast ? 0 : 1 };
     const isPinned = session.pinned || (isBound && !keeper.canRestart);
-    if (isLast && isOpen(home) && (isPinned || awaitsOwnGpu(state, session, execution)))
-      return [home];
+    if (isLast && isOpen(host) && (isPinned || awaitsOwnGpu(state, session, execution)))
+      return { places: [home], mayMigrate: false };
     places.push(home);
     if (isBound && keeper.canRestart) places.push({ host, cards: 0, effort: 1 });
   }
   const isWhole = session.replicas.every(({ state: at }) => at !== 'recovering');
-  if (state.policy.migrates && session.migrations.length === 0 && isWhole)
-    for (const host of state.up.map((id) => state.hosts[id]!))
-      if (couldHold(state, host, session) && !exceedsLimit(state, host, session))
-        places.push({ host, cards: 0, effort: 2 });
-  return places.filter(isOpen);
+  const mayMigrate = state.policy.migrates === true && session.migrations.length === 0 && isWhole;
+  return { places, mayMigrate };
 }
 
-function bestClaim(state: State, claimant: Execution, places: readonly Place[]): Claim | undefined {
+/** The cheapest claim on a host that is not `taken`. */
+function bestClaim(
+  state: State,
+  claimant: Execution,
+  taken: ReadonlyMap<Host, Execution>,
+  least: Consent,
+): Claim | undefined {
   let best: { claim: Claim; cost: number[] } | undefined;
-  for (const place of places) {
-    if (best?.claim.isDue && leastHarmAt(state, claimant, place) > best.cost[HARM]!) continue;
-    const claim = claimOn(state, claimant, place, runningOn(state, place.host.id));
-    if (claim === undefined) continue;
+  const couldWin = (host: Host, effort: Place['effort']): boolean =>
+    !(best?.claim.isDue && leastHarmAt(state, claimant, host, effort) > best.cost[HARM]!) &&
+    isOpen(host) &&
+    !taken.has(host);
+  const consider = (place: Place): void => {
+    const claim = claimOn(state, claimant, place, best?.claim.isDue ? 'now' : least);
+    if (claim === undefined) return;
     const cost = costOf(state, claimant, claim);
     const at = cost.findIndex((each, index) => each !== best?.cost[index]);
     if (best === undefined || cost[at]! < best.cost[at]!) best = { claim, cost };
+  };
+  const { places, mayMigrate } = ownPlaces(state, claimant);
+  for (const place of places) if (couldWin(place.host, place.effort)) consider(place);
+  if (!mayMigrate) return best?.claim;
+  const session = state.sessions[claimant.session]!;
+  for (const id of state.up) {
+    const host = state.hosts[id]!;
+    if (couldWin(host, 2) && couldHold(state, host, session) && !exceedsLimit(state, host, session))
+      consider({ host, cards: 0, effort: 2 });
   }
   return best?.claim;
 }
 
 /**
- * A cheap lower bound on the harm (see `harmOf`) to the cells that would be suspended on this host.
- * It lets `bestClaim` skip most hosts without working out which cells to suspend.
+ * A cheap lower bound on the harm (see `harmOf`) to the cells that would be suspended on this host:
+ * one of them must go, and together they must free the GPUs that the claimant lacks. It lets
+ * `bestClaim` skip most hosts without working out which cells to suspend.
  */
-function leastHarmAt(state: State, { need }: Execution, { host, effort }: Place): number {
+function leastHarmAt(state: State, { need }: Execution, host: Host, effort: number): number {
   const lacking = need.gpuMillis - host.idle.gpuMillis - 1000 * countBits(host.heldDevices);
   if (lacking <= 0) return 0;
   let least = Number.POSITIVE_INFINITY;
-  for (const each of state.runs!.on(host.id))
-    least = Math.min(least, givesWayAtOnce(each) ? 0 : harmOf(state, each));
+  for (const each of state.runs!.on(host.id)) {
+    if (!holdsGpus(each)) continue;
+    const harm = givesWayAtOnce(each) ? 0 : harmOf(state, each);
+    least = Math.min(least, Math.max(harm, (harm * lacking) / each.need.gpuMillis));
+  }
   return least * (1 + effort / 2);
 }
 
@@ -228,18 +261,25 @@ function claimOn(
   state: State,
   claimant: Execution,
   place: Place,
-  running: readonly Execution[],
+  least: Consent,
 ): Claim | undefined {
+  const runs = state.runs!.on(place.host.id);
+  // The usual case for a suspended cell: the cell that has one of its GPUs may keep it.
+  for (const each of runs) {
+    if ((each.devices & place.cards) === 0 || !holdsGpus(each)) continue;
+    if (verdictFor(state, each, claimant, least) === 'never') return undefined;
+  }
   const willing: Execution[] = [];
   const due: Execution[] = [];
-  for (const each of running) {
-    const verdict = verdictFor(state, each, claimant);
+  for (const each of runs) {
+    if (!holdsGpus(each)) continue;
+    const verdict = verdictFor(state, each, claimant, least);
     if (verdict !== 'never') willing.push(each);
     if (verdict === 'now') due.push(each);
   }
   const fits = (victims: readonly Execution[]) => fitsWithout(claimant, place, victims);
   const isDue = fits(due);
-  if (!isDue && !fits(willing)) return undefined;
+  if (!isDue && (willing.length === due.length || !fits(willing))) return undefined;
   let victims = (isDue ? due : willing).sort((a, b) => bySacrifice(state, a, b));
   for (const spared of victims.toReversed()) {
     const others = victims.filter((each) => each !== spared);
@@ -248,11 +288,13 @@ function claimOn(
   return { host: place.host, cards: place.cards, effort: place.effort, victims, isDue };
 }
 
-function verdictFor(state: State, victim: Execution, claimant: Execution): Verdict {
+function verdictFor(state: State, victim: Execution, claimant: Execution, least: Consent): Verdict {
   const verdict = verdictOn(state, victim, claimant);
+  if (least === 'now' && verdict !== 'now') return 'never';
   // The running cell cannot be suspended. A cell that has waited beyond `starvationMs` may still
   // reserve the host, and wait there until the running cell ends.
-  if (verdict === 'never') return claimant.turn!.urgency === URGENCY.starved ? 'later' : verdict;
+  if (verdict === 'never' || !hasRoom(state, victim, claimant))
+    return claimant.turn!.urgency === URGENCY.starved && least === 'later' ? 'later' : 'never';
   // If the waiting cell's GPU state cannot be moved to host memory, that cell can never be
   // suspended, so a cell that it preempts would wait until it ends. Allow that only if the running
   // cell is background work or the waiting cell is starving.
@@ -284,8 +326,10 @@ function fitsWithout(claimant: Execution, { host, cards }: Place, victims: reado
   const held = 1000 * countBits(host.heldDevices);
   const most = victims.reduce((sum, each) => sum + each.need.gpuMillis, host.idle.gpuMillis + held);
   if (most < need.gpuMillis) return false;
-  const left: Host = {
-    ...host,
+  const left: Allocations = {
+    id: host.id,
+    freeDevices: host.freeDevices,
+    excludedDevices: host.excludedDevices,
     idle: copyVector(host.idle),
     allocated: copyVector(host.allocated),
     sharedMillis: [...host.sharedMillis],

@@ -1,7 +1,7 @@
 import { NbosError } from '../errors.ts';
 import type { UserShared } from '../events.ts';
 import type { Execution } from '../state/execution.ts';
-import { type Share, shareOf, shareToChange, URGENCY, userOf } from '../state/share.ts';
+import { type Share, shareOf, shareToChange, URGENCY, usageNow, userOf } from '../state/share.ts';
 import type { State } from '../state/state.ts';
 import { rankJobs } from './jobs.ts';
 
@@ -42,8 +42,8 @@ export function shareOfCell(state: State, { session }: Execution): Readonly<Shar
 
 /** The recent usage of the cell's user, divided by the user's weight. */
 export function standingOf(state: State, execution: Execution): number {
-  const { lately, weight } = shareOfCell(state, execution);
-  return lately / weight;
+  const share = state.shares.get(userOf(state.sessions[execution.session]!));
+  return share === undefined ? 0 : usageNow(state, share) / share.weight;
 }
 
 export function priorityOf({ shares, sessions }: State, { session }: Execution): number {
@@ -55,29 +55,38 @@ export function priorityOf({ shares, sessions }: State, { session }: Execution):
  */
 export function rankCells(state: State): void {
   if (state.queue.size + state.marks.cells.length === 0) return;
-  const { contenders, sessions, totals } = state;
-  const active = [...contenders!.notRunning];
-  const suspended = new Map<number, number>();
-  for (const { state: at, turn, session } of active) {
-    if (at !== 'suspended' || turn!.isBackground || turn!.isJob) continue;
-    const user = userOf(sessions[session]!);
-    suspended.set(user, (suspended.get(user) ?? 0) + 1);
-  }
+  const { contenders, totals } = state;
+  const active = contenders!.notRunning;
+  let hasJobs = false;
+  let suspended: Map<number, number> | undefined;
   const weights = contenders!.totalWeight();
   for (const execution of active) {
     const share = shareOfCell(state, execution);
     const turn = execution.turn!;
     const dueGpuMillis = (totals.provisionedGpuMillis * share.weight) / weights;
+    hasJobs ||= turn.isJob === true;
     const pilesUp =
-      execution.state !== 'suspended' && (suspended.get(share.user) ?? 0) >= MOST_SUSPENDED;
+      execution.state !== 'suspended' &&
+      ((suspended ??= suspendedByUser(state)).get(share.user) ?? 0) >= MOST_SUSPENDED;
     const earlyShare = turn.isJob ? JOB_EARLY_SHARE : EARLY_SHARE;
     const hasCredit = share.early <= earlyShare * dueGpuMillis && !pilesUp;
     turn.urgency = urgencyOf(state, execution, hasCredit);
     turn.priority = share.priority;
     turn.standing = share.lately / share.weight;
   }
-  if (active.some(({ turn }) => turn!.isJob)) rankJobs(state, active);
+  if (hasJobs) rankJobs(state, [...active]);
   state.queue.sortAgain();
+}
+
+/** The number of each user's suspended cells, without jobs and background cells. */
+function suspendedByUser({ contenders, sessions }: State): Map<number, number> {
+  const counts = new Map<number, number>();
+  for (const { state, turn, session } of contenders!.notRunning) {
+    if (state !== 'suspended' || turn!.isBackground || turn!.isJob) continue;
+    const user = userOf(sessions[session]!);
+    counts.set(user, (counts.get(user) ?? 0) + 1);
+  }
+  return counts;
 }
 
 /**

@@ -20,7 +20,7 @@ export type Verdict = 'now' | 'later' | 'never';
 
 /**
  * Decides whether and when the running cell `victim` may be suspended for the waiting cell
- * `claimant`.
+ * `claimant`, provided that `hasRoom` holds.
  */
 export function verdictOn(state: State, victim: Execution, claimant: Execution): Verdict {
   const { now, config } = state;
@@ -32,7 +32,6 @@ export function verdictOn(state: State, victim: Execution, claimant: Execution):
   if (!givesWay && !outranks(state, claimant, victim)) return 'never';
   const hasSlices = givesWay || config.timeSliceMs > 0;
   if (!hasSlices || own.refusedUntil > now + config.timeSliceMs) return 'never';
-  if (own.usedMb >= roomMb(state, victim, claimant)) return 'never';
   const isBusy =
     own.stoppedAt !== -1 || own.refusedUntil > now || (own.protectedUntil > now && !isIdle);
   if (isBusy) return 'later';
@@ -41,6 +40,11 @@ export function verdictOn(state: State, victim: Execution, claimant: Execution):
   // cells must let it run a whole slice since it last resumed.
   const ranMs = other.urgency > URGENCY.fresh ? now - own.runsSince : servedMs(state, victim);
   return ranMs >= config.timeSliceMs && own.usedMb <= worthMb(state, victim) ? 'now' : 'later';
+}
+
+/** Whether the host has the memory to hold the victim's GPU state during a suspension. */
+export function hasRoom(state: State, victim: Execution, claimant: Execution): boolean {
+  return victim.state === 'suspending' || victim.turn!.usedMb < roomMb(state, victim, claimant);
 }
 
 export function outranks(state: State, claimant: Execution, victim: Execution): boolean {

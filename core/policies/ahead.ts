@@ -256,9 +256,9 @@ interface Destinations {
   /**
    * the hosts with enough idle GPUs that could also take another replica, best for packing first
    */
-  readonly all: readonly HostView[];
+  readonly all: HostView[];
   /** the candidate hosts in `all` on which some GPUs are already in use */
-  readonly busy: readonly HostView[];
+  readonly busy: HostView[];
 }
 
 function destinationsFor(
@@ -280,14 +280,14 @@ function destinationsFor(
   return { fitting, all, busy: all.filter((host) => !isIdle(host)) };
 }
 
-const NO_HOSTS: readonly HostView[] = [];
+const NO_HOSTS: HostView[] = [];
 
 /**
  * The hosts that would suit the notebook's next cell better than its own. If the cell already fits
  * on a replica's host, a move helps only if that host is idle and the destination is busy, which
  * packs cells more tightly.
  */
-function betterHosts({ hosts }: NotebookView, destinations: Destinations): readonly HostView[] {
+function betterHosts({ hosts }: NotebookView, destinations: Destinations): HostView[] {
   let open = hosts.length < 2 ? NO_HOSTS : destinations.all;
   for (let at = 0; at < hosts.length && open.length > 0; at++) {
     const host = destinations.fitting.get(hosts[at]!);
@@ -300,7 +300,7 @@ function betterHosts({ hosts }: NotebookView, destinations: Destinations): reado
 interface Misplaced {
   readonly notebook: NotebookView;
   readonly rate: number;
-  readonly open: readonly HostView[];
+  readonly open: HostView[];
 }
 
 /**
@@ -344,12 +344,13 @@ function moves(view: ClusterView, misplaced: readonly Misplaced[]): PolicyAction
   const actions: PolicyAction[] = [];
   const taken = new Map<HostView, number>();
   const ids = view.hosts.map(({ id }) => id);
+  const hasSpare = (host: HostView) => host.prewarmed - (taken.get(host) ?? 0) > KEPT_PREWARMED;
   for (const { notebook, open } of misplaced) {
+    // Notebooks share these lists, so later ones need not pass over the exhausted hosts again.
+    while (open.length > 0 && !hasSpare(open[0]!)) open.shift();
+    if (open.length === 0) continue;
     const { session, gpuMillis, executor, hosts } = notebook;
-    const to = open.find(
-      (host) =>
-        host.prewarmed - (taken.get(host) ?? 0) > KEPT_PREWARMED && !hosts.includes(host.id),
-    );
+    const to = open.find((host) => !hosts.includes(host.id) && hasSpare(host));
     if (to === undefined) continue;
     const standbys = hosts
       .map((id) => (id === executor ? -1 : ids.indexOf(id)))

@@ -17,7 +17,7 @@ export interface IndexedView extends ClusterView {
 
 /**
  * The view's idle notebooks in groups. A policy file that calls a built-in policy's functions
- * passes a view without the index, and then each notebook is a group of its own.
+ * passes a view without `idleGroups`, and then each notebook is a group of its own.
  */
 export function idleGroupsOf(view: IndexedView): readonly IdleGroup[] {
   if (view.idleGroups !== undefined) return view.idleGroups;

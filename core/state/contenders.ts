@@ -48,6 +48,8 @@ export class Contenders {
 
   /** The sum of the fair-share weights of the users who have a running or waiting cell. */
   totalWeight(): number {
+    if (this.usersByWeight.size === 1)
+      for (const [weight, users] of this.usersByWeight) return weight * users;
     const weights = [...this.usersByWeight.keys()].sort((a, b) => a - b);
     return weights.reduce((sum, weight) => sum + weight * this.usersByWeight.get(weight)!, 0);
   }

@@ -139,6 +139,12 @@ export function newHost(id: number, typeIndex: number, type: HostType, at: numbe
   };
 }
 
+/** The part of a host that says which of its resources are taken. */
+export type Allocations = Pick<
+  Host,
+  'id' | 'idle' | 'allocated' | 'freeDevices' | 'excludedDevices' | 'sharedMillis'
+>;
+
 /** The GPU devices that an execution or replica holds on a host, if device ids are tracked. */
 export interface Lease {
   /** bit set of the GPUs that are leased as a whole */
@@ -178,7 +184,7 @@ export function wholeIdleGpus(host: Host): number {
  * Whether the host's individual GPUs can hold a request of `gpuMillis`. A fraction needs room on a
  * single GPU; a request for one GPU or more needs entirely free GPUs.
  */
-export function devicesServe(host: Host, gpuMillis: number): boolean {
+export function devicesServe(host: Allocations, gpuMillis: number): boolean {
   if (gpuMillis === 0) return true;
   if (gpuMillis >= 1000) return countBits(host.freeDevices) * 1000 >= gpuMillis;
   return host.freeDevices !== 0 || bestSharedDevice(host, gpuMillis) !== -1;
@@ -188,7 +194,7 @@ export function devicesServe(host: Host, gpuMillis: number): boolean {
  * Id of the fullest partly used GPU that still has room for `gpuMillis`, or -1 if none has. Ties go
  * to the lower id.
  */
-function bestSharedDevice(host: Host, gpuMillis: number): number {
+function bestSharedDevice(host: Allocations, gpuMillis: number): number {
   let best = -1;
   let most = 0;
   for (let device = 0; device < host.sharedMillis.length; device++) {
@@ -204,7 +210,7 @@ function bestSharedDevice(host: Host, gpuMillis: number): number {
 }
 
 /** Whether the specific devices in the bit set `wanted` can be leased. */
-export function devicesAreFree(host: Host, gpuMillis: number, wanted: number): boolean {
+export function devicesAreFree(host: Allocations, gpuMillis: number, wanted: number): boolean {
   if ((host.freeDevices & wanted) === wanted) return true;
   const used = host.sharedMillis[lowestOf(wanted)] ?? 0;
   return gpuMillis < 1000 && used > 0 && used + gpuMillis <= 1000;
@@ -242,7 +248,7 @@ function takeDevices(host: Host, gpuMillis: number, lease: Lease, wanted: number
   lease.devices = taken;
 }
 
-function returnDevices(host: Host, gpuMillis: number, lease: Lease): void {
+function returnDevices(host: Allocations, gpuMillis: number, lease: Lease): void {
   if (lease.sharedDevice !== -1) {
     const device = lease.sharedDevice;
     host.sharedMillis[device]! -= gpuMillis;
@@ -273,7 +279,7 @@ export function allocateOn(
 
 /** Returns to the host the resources and GPU devices that `allocateOn` took for `lease`. */
 export function releaseOn(
-  host: Host,
+  host: Allocations,
   need: Readonly<ResourceVector>,
   lease: Lease,
   deviceIds: boolean,
@@ -323,6 +329,6 @@ export function countBound(host: Host, gpuMillis: number, at: number): void {
  * Throws an assertion error about the host. Callers run for every cell, so they use this instead of
  * `assert` to avoid building the message each time.
  */
-function fail(host: Host, what: string): void {
+function fail(host: Allocations, what: string): void {
   assert(false, `host ${host.id} ${what}`);
 }

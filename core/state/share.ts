@@ -126,15 +126,21 @@ export function userOf({ id, user }: { readonly id: number; readonly user: numbe
  * A copy of the user's share, with its averages as of now. The stored share stays as it is: the
  * decay is approximate, so storing it would make usage depend on how often it is read.
  */
-export function shareOf({ config, now, shares }: ShareContext, user: number): Readonly<Share> {
+export function shareOf(state: ShareContext, user: number): Readonly<Share> {
+  const { config, now, shares } = state;
   const share = shares.get(user);
   if (share === undefined)
     return { user, weight: 1, priority: 0, charged: 0, lately: 0, early: 0, at: now };
   const { weight, priority, charged, at } = share;
-  const kept = keptAfter(now - at, config.usageMemoryMs);
-  const lately = share.lately * kept + charged * (1 - kept);
+  const lately = usageNow(state, share);
   const early = share.early * keptAfter(now - at, EARLY_SLICES * Math.max(1, config.timeSliceMs));
   return { user, weight, priority, charged, lately, early, at: now };
+}
+
+/** The moving average `lately` of a stored share, as of now. */
+export function usageNow({ config, now }: ShareContext, { lately, charged, at }: Share): number {
+  const kept = keptAfter(now - at, config.usageMemoryMs);
+  return lately * kept + charged * (1 - kept);
 }
 
 /**

@@ -1,6 +1,6 @@
 import { gpusToResume, isUnparkable } from '../../../core/cells/suspension.ts';
 import { priorityOf, shareOfCell, standingOf } from '../../../core/fair-share/ranks.ts';
-import { outranks, verdictOn } from '../../../core/fair-share/victims.ts';
+import { hasRoom, outranks, verdictOn } from '../../../core/fair-share/victims.ts';
 import { stuckGpus } from '../../../core/gpus/keeping.ts';
 import type { Execution } from '../../../core/state/execution.ts';
 import { devicesOf } from '../../../core/state/host.ts';
@@ -67,7 +67,9 @@ function causeOf(state: State, execution: Execution, rivals: readonly Execution[
 
 /** Why a cell still waits although it outranks running cells. */
 function whyNotYet(state: State, execution: Execution, outranked: readonly Execution[]): string {
-  const willing = outranked.filter((each) => verdictOn(state, each, execution) !== 'never');
+  const willing = outranked.filter(
+    (each) => verdictOn(state, each, execution) !== 'never' && hasRoom(state, each, execution),
+  );
   if (willing.length === 0) return 'The host has no room to park the running cells.';
   const later = willing.filter((each) => verdictOn(state, each, execution) === 'later');
   if (later.some(({ turn }) => state.now - turn!.runsSince < state.config.timeSliceMs))
