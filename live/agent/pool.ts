@@ -132,8 +132,8 @@ export class Processes {
     user: KernelUser,
     onDeath: (exit: string) => void,
   ): Promise<PooledKernel> {
-    const wish = { user: user.userId, spec };
-    const rights = await this.#grants?.of(wish, this.#closed.signal);
+    const request = { user: user.userId, spec };
+    const rights = await this.#grants?.of(request, this.#closed.signal);
     return this.#runtimes.startPooled({
       ...{ pooled, spec, argv, env, user, rights, onDeath },
       language: 'python',

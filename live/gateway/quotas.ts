@@ -291,9 +291,9 @@ export class Quotas {
 function refuse(usage: UserUsage, kind: Kind, more: number): void {
   const { used, most } = usage[kind];
   if (most === 0 || (more === 0 ? used < most : used + more <= most)) return;
-  const wish = more === 0 || kind === 'kernels' ? '' : `, and this kernel takes ${more} more`;
+  const excess = more === 0 || kind === 'kernels' ? '' : `, and this kernel takes ${more} more`;
   const { name } = usage;
-  throw new NbosError('quota', `${usedUp(name, kind, usage[kind])}${wish}`, hint(name, kind));
+  throw new NbosError('quota', `${usedUp(name, kind, usage[kind])}${excess}`, hint(name, kind));
 }
 
 function usedUp(user: string, kind: Kind, { used, most }: Used): string {

@@ -55,7 +55,7 @@ export interface Dataset {
 /**
  * An agent's request to the gateway for the rights and secrets of a kernel process about to start.
  */
-export interface GrantWish {
+export interface GrantRequest {
   user: string;
   spec: string;
   /**

@@ -1,6 +1,6 @@
 import type { GpuWork, KeptGpus } from '../../core/gpus/kept.ts';
 import type { Message } from '../../core/raft/index.ts';
-import type { Grant, GrantWish, HostEnvironment } from '../grants/grant.ts';
+import type { Grant, GrantRequest, HostEnvironment } from '../grants/grant.ts';
 import type { Delta, KernelMeta, LogEntry, StartOffer, Unreplicated } from '../log/entries.ts';
 import type { PinFields } from '../log/pins.ts';
 import type { AppliedEntry, DecidedCell, HistoryReport, OpenCell } from '../log/summaries.ts';
@@ -344,7 +344,7 @@ export type AgentNotice =
   /**
    * Asks for the rights and secrets of a kernel process about to start. Repeated until answered.
    */
-  | { t: 'want-grant'; id: number; wish: GrantWish }
+  | { t: 'want-grant'; id: number; wish: GrantRequest }
   | { t: 'pooled-ready'; pooled: string }
   | { t: 'pooled-failed'; pooled: string; message: string }
   /**

@@ -9,7 +9,7 @@ import type { Trace } from '../../traces/native/trace.ts';
 import { writeNativeTrace } from '../../traces/native/writer.ts';
 import { pythonWithTorch } from '../gpu/device.ts';
 import { COPIED_MB, OneHost } from '../gpu/one-host.ts';
-import { PATIENT, System } from '../live/e2e/system.ts';
+import { LONG_HOST_TIMEOUT, System } from '../live/e2e/system.ts';
 import { type BenchResult, median } from './bench.ts';
 
 const NOTEBOOKS = 20;
@@ -60,7 +60,7 @@ async function replayed(settings: readonly string[]): Promise<Fidelity> {
   writeNativeTrace(randomOrder(), join(files, 'trace'));
   process.env['IPYTHONDIR'] = files;
   const system = await System.up([
-    ...['--hosts', '1', '--replicas', '1', '--gpu-device', 'nvidia', ...PATIENT],
+    ...['--hosts', '1', '--replicas', '1', '--gpu-device', 'nvidia', ...LONG_HOST_TIMEOUT],
     ...['--workspace', join(files, 'work')],
     ...['--python', await pythonWithTorch(), ...settings.flatMap((each) => ['--set', each])],
   ]);

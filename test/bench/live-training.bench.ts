@@ -3,7 +3,7 @@ import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
-import { PATIENT, System } from '../live/e2e/system.ts';
+import { LONG_HOST_TIMEOUT, System } from '../live/e2e/system.ts';
 import { PROJECT_ROOT } from '../skip.ts';
 import { type BenchResult, median } from './bench.ts';
 import { BareKernel } from './live-peers.ts';
@@ -185,7 +185,7 @@ async function onSystem(folder: string): Promise<Costs & { savedMs: number }> {
     '--workspace',
     folder,
     ...noPool,
-    ...PATIENT,
+    ...LONG_HOST_TIMEOUT,
   ]);
   try {
     const { id, client } = await system.notebook();

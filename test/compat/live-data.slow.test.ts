@@ -8,7 +8,7 @@ import * as assert from 'uvu/assert';
 import { Following } from '../../live/agent/links/following.ts';
 import { NotebookClient } from '../live/e2e/notebook-client.ts';
 import { missingKernel } from '../live/e2e/parts.ts';
-import { PATIENT, System } from '../live/e2e/system.ts';
+import { LONG_HOST_TIMEOUT, System } from '../live/e2e/system.ts';
 import { PROJECT_ROOT, testWithPart } from '../skip.ts';
 import { CHECK, FILE_TEXT, type SiteFacts, surfaceOf, VOTER_STATE } from './live-site.ts';
 import { assertOnlyGrows } from './snapshot.ts';
@@ -37,7 +37,7 @@ async function withSite(release: string, use: (site: Site) => Promise<void>) {
 
 function upWords({ folder }: Site) {
   const place = ['--port', '0', '--workspace', join(folder, 'workspace')];
-  return ['up', ...place, '--trust-users', '--set', 'forgetAfterDays=0', ...PATIENT];
+  return ['up', ...place, '--trust-users', '--set', 'forgetAfterDays=0', ...LONG_HOST_TIMEOUT];
 }
 
 function get({ system, token }: Site, path: string) {
@@ -107,7 +107,7 @@ testWithPart(
   missingKernel,
   'JSON fields and metrics of a live system only grow',
   async () => {
-    const system = await System.up(['--hosts', '3', '--trust-users', ...PATIENT]);
+    const system = await System.up(['--hosts', '3', '--trust-users', ...LONG_HOST_TIMEOUT]);
     try {
       await system.json('/nbos/tokens', { method: 'POST', body: '{"name":"ann"}' });
       const body = JSON.stringify({

@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import type { Following } from '../../live/agent/links/following.ts';
 import { NotebookClient } from '../live/e2e/notebook-client.ts';
-import { PATIENT, System } from '../live/e2e/system.ts';
+import { LONG_HOST_TIMEOUT, System } from '../live/e2e/system.ts';
 import { PROJECT_ROOT } from '../skip.ts';
 import { CELLS, FILE_TEXT, type SiteFacts, surfaceOf, VOTER_STATE } from './live-site.ts';
 
@@ -81,7 +81,11 @@ try {
   const hasUpkeep = (await nbos('--help')).includes('nbos backup');
   mkdirSync(join(site, 'workspace'));
   const settings = ['forgetAfterDays=0.00005', `mostTokenDays=${TOKEN_DAYS}`];
-  const later = ['--trust-users', ...settings.flatMap((each) => ['--set', each]), ...PATIENT];
+  const later = [
+    '--trust-users',
+    ...settings.flatMap((each) => ['--set', each]),
+    ...LONG_HOST_TIMEOUT,
+  ];
   const gateway = await system.start([
     ...['up', '--port', '0', '--hosts', '4', '--workspace', join(site, 'workspace')],
     ...(hasUpkeep ? later : []),

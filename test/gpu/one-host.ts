@@ -6,7 +6,7 @@ import * as assert from 'uvu/assert';
 import { nvidiaGpus } from '../../live/agent/gpu/nvidia.ts';
 import { startEngines } from '../live/container/engines.ts';
 import { type NotebookClient, textOf } from '../live/e2e/notebook-client.ts';
-import { PATIENT, System } from '../live/e2e/system.ts';
+import { LONG_HOST_TIMEOUT, System } from '../live/e2e/system.ts';
 import { skipAloud } from '../skip.ts';
 import { pythonWithTorch } from './device.ts';
 
@@ -88,7 +88,7 @@ export class OneHost {
       return (await engines?.stop()) ?? [];
     };
     const system = await System.up([
-      ...['--hosts', String(hosts), '--replicas', '1', ...PATIENT, ...settings, ...place],
+      ...['--hosts', String(hosts), '--replicas', '1', ...LONG_HOST_TIMEOUT, ...settings, ...place],
       ...['--workspace', workspace, '--gpu-device', ...GPUS.map(({ uuid }) => uuid)],
     ]).catch(async (error) => {
       await end();

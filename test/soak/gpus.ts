@@ -13,7 +13,7 @@ import type { TokenRecord } from '../../live/api/admin-types.ts';
 import { DEATH_LOGGED } from '../../live/exit-diagnosis.ts';
 import { missingMachine, onPretendMachine } from '../gpu/pretend-machine.ts';
 import { NotebookClient } from '../live/e2e/notebook-client.ts';
-import { PATIENT, System } from '../live/e2e/system.ts';
+import { LONG_HOST_TIMEOUT, System } from '../live/e2e/system.ts';
 import { LIBRARY, TORCH_WORK, WORK } from './gpu-cells.ts';
 
 const USERS = 10;
@@ -113,7 +113,7 @@ async function readRecords(system: System): Promise<void> {
 async function soak(): Promise<void> {
   const workspace = mkdtempSync(join(tmpdir(), 'nbos-gpu-soak-'));
   const system = await System.up([
-    ...['--hosts', '1', '--replicas', '1', '--policy', 'fair', ...PATIENT],
+    ...['--hosts', '1', '--replicas', '1', '--policy', 'fair', ...LONG_HOST_TIMEOUT],
     ...['timeSliceMs=5s', 'parkedMb=30000'].flatMap((option) => ['--set', option]),
     ...['--trust-users', '--workspace', workspace, '--python', process.env['NBOS_TEST_PYTHON']!],
     ...['--gpu-device', ...(await nvidiaGpus()).map(({ uuid }) => uuid)],

@@ -5,7 +5,7 @@ import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { EffectiveSettings } from '../../live/api/admin-types.ts';
 import { missingKernel } from '../live/e2e/parts.ts';
-import { PATIENT, System } from '../live/e2e/system.ts';
+import { LONG_HOST_TIMEOUT, System } from '../live/e2e/system.ts';
 import { ownCache } from '../live/own-cache.ts';
 import { PROJECT_ROOT, testWithPart } from '../skip.ts';
 import { assertPrinted, nbosArguments, readSteps } from './page.ts';
@@ -20,7 +20,12 @@ process.env['JUPYTER_DATA_DIR'] = join(workspace, '.jupyter');
 test.before(async () => {
   if (missingKernel) return;
   if (start?.kind !== 'command') throw new Error('the tutorial must begin with nbos up');
-  await system.start([...nbosArguments(start.line), '--workspace', workspace, ...PATIENT]);
+  await system.start([
+    ...nbosArguments(start.line),
+    '--workspace',
+    workspace,
+    ...LONG_HOST_TIMEOUT,
+  ]);
 });
 
 test.after(async () => {

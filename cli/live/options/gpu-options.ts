@@ -4,7 +4,7 @@ import { NbosError } from '../../../core/errors.ts';
 import type { Capacity } from '../../../live/agent/agent-options.ts';
 import type { DockerSettings } from '../../../live/agent/container/docker-settings.ts';
 import type { GpuAccess } from '../../../live/agent/gpu/access.ts';
-import { cellMemoryMb, findGpus, type GpuWishes } from '../../../live/agent/gpu/discovery.ts';
+import { cellMemoryMb, findGpus, type GpuSelection } from '../../../live/agent/gpu/discovery.ts';
 import { HostGpuAccess } from '../../../live/agent/gpu/host-access.ts';
 import { AGENT_LIMITS, type AgentLimits } from '../../../live/agent/limits.ts';
 import type { Settings } from '../settings/settings.ts';
@@ -21,20 +21,20 @@ export interface HostGpus {
  * @throws NbosError usage, gpu-device-invalid, gpu-unusable
  */
 export async function gpusOf(
-  wishes: GpuWishes,
+  selection: GpuSelection,
   docker: DockerSettings | undefined,
   log: Logger,
   { gpuContextMb = AGENT_LIMITS.gpuContextMb }: Partial<AgentLimits> = {},
 ): Promise<HostGpus> {
   const engine = docker === undefined ? '' : docker.engine || process.env['DOCKER_HOST'] || '';
   const isElsewhere = engine.startsWith('tcp:');
-  if (isElsewhere && wishes.devices.length > 0)
+  if (isElsewhere && selection.devices.length > 0)
     throw new NbosError(
       'usage',
       `--gpu-device: kernels run on the engine at ${engine}, which has other devices`,
       'Run the agent on the machine of its engine, with --docker unix:///var/run/docker.sock.',
     );
-  const { devices, count = isElsewhere ? 0 : undefined } = wishes;
+  const { devices, count = isElsewhere ? 0 : undefined } = selection;
   const inventory = await findGpus({ devices, count });
   const { kind, gpus } = inventory;
   const capacity = capacityOf(gpus.length);
@@ -57,7 +57,7 @@ function capacityOf(gpus: number): Capacity {
 }
 
 /** The GPUs requested for one host. By default, all that the driver reports. */
-export function describedGpus(given: Settings): GpuWishes {
+export function describedGpus(given: Settings): GpuSelection {
   return { devices: given['gpu-device'] ?? [], count: given['gpus-per-host'] };
 }
 

@@ -25,7 +25,7 @@ export interface GpuInventory {
 }
 
 /** The operator's choice of GPUs for a host. */
-export interface GpuWishes {
+export interface GpuSelection {
   /** --gpu-device: character devices that stand in for GPUs, NVIDIA UUIDs, or `nvidia` for all. */
   readonly devices: readonly string[];
   /** Number of simulated GPUs. Undefined means to detect real ones. */
@@ -38,8 +38,11 @@ const MOST_GPUS = 31;
  * Finds this host's GPUs: the named devices, `count` simulated ones, or all NVIDIA GPUs.
  * @throws NbosError gpu-device-invalid, gpu-unusable
  */
-export async function findGpus(wishes: GpuWishes, places = NVIDIA_PLACES): Promise<GpuInventory> {
-  const { devices, count } = wishes;
+export async function findGpus(
+  selection: GpuSelection,
+  places = NVIDIA_PLACES,
+): Promise<GpuInventory> {
+  const { devices, count } = selection;
   if (devices.length > 0 && count !== undefined && count !== devices.length)
     throw invalid(`${count} GPUs were asked for, and ${devices.length} --gpu-device named`);
   const instance = devices.find((name) => name.startsWith('MIG-'));

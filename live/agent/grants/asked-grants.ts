@@ -1,13 +1,13 @@
 import { NbosError } from '../../../core/errors.ts';
 import { Periodic } from '../../async/periodic.ts';
-import type { Grant, GrantWish } from '../../grants/grant.ts';
+import type { Grant, GrantRequest } from '../../grants/grant.ts';
 import type { AgentNotice, GatewayNotice } from '../../wire/messages.ts';
 
 /** Interval of repeating unanswered requests to the gateway, since the link may lose messages. */
 const AGAIN_MS = 1_000;
 
 interface Question {
-  wish: GrantWish;
+  wish: GrantRequest;
   /** Whether to repeat the request after the gateway has refused it. */
   persists: boolean;
   settle(answer: Grant | Error): void;
@@ -44,7 +44,7 @@ export class AskedGrants {
    * user. For a prewarmed or temporary process, a refusal rejects `kernel-failed`. Rejects
    * `kernel-died` once `stop` is aborted.
    */
-  of(wish: GrantWish, stop: AbortSignal, isTemporary = false): Promise<Grant> {
+  of(wish: GrantRequest, stop: AbortSignal, isTemporary = false): Promise<Grant> {
     return new Promise((resolve, reject) => {
       const id = ++this.#ids;
       const stopped = (): void => settle(new NbosError('kernel-died', 'the start was given up'));

@@ -282,7 +282,7 @@ export class KernelReplica implements Replica, GroupMachine {
   }
 
   #recorded(delta: Delta, hasRun: boolean, rechecks: readonly string[] = []): void {
-    this.#process.took(delta);
+    this.#process.markApplied(delta);
     // Verify the changes only if user code may have made them. Without a cell or a client's
     // message, the process has merely pickled again what it had loaded.
     if (hasRun || this.#addressed || this.#verifier.hasOriginals)

@@ -260,8 +260,8 @@ export class KernelProcess {
   }
 
   /** Records a change that this process made itself, and so need not load. */
-  took(delta: Delta): void {
-    this.#units.took(delta);
+  markApplied(delta: Delta): void {
+    this.#units.markApplied(delta);
   }
 
   /** Resolves once the process has the log's variables. Rejects `kernel-failed`, `kernel-died`. */
@@ -352,7 +352,7 @@ export class KernelProcess {
     life.loading = undefined;
     // Imported packages were upgraded, and their old modules would mix with the new files.
     if (result.outdated?.length) return this.#report({ kind: 'outdated' });
-    this.#units.took({ units: taken, dropped });
+    this.#units.markApplied({ units: taken, dropped });
     this.#units.note(result);
   }
 

@@ -113,7 +113,7 @@ export class ProcessUnits {
   }
 
   /** Records that the process has these changes to variables, whether it loaded or made them. */
-  took({ units, dropped }: Pick<Delta, 'units' | 'dropped'>): void {
+  markApplied({ units, dropped }: Pick<Delta, 'units' | 'dropped'>): void {
     this.#comparedAt = -1;
     this.#imports = units.find(({ id }) => id === IMPORTS) ?? this.#imports;
     for (const id of dropped) {

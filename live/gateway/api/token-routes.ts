@@ -25,7 +25,7 @@ export function tokenRoutes(
   parts: DepartureParts & { limits: HttpLimits; admission: Admission },
 ): Route[] {
   const { users, limits, files, accounts, admission, dropUser } = parts;
-  const wish = tokenRequest(limits);
+  const schema = tokenRequest(limits);
   const userIn = (context: ApiContext): string => users.nameFor(context.req.param('name') ?? '');
   return [
     {
@@ -39,7 +39,7 @@ export function tokenRoutes(
       path: '/nbos/tokens',
       admin: true,
       handle: async (context) => {
-        const { name, admin, days, label } = await readJson(context, wish, limits.bodyBytes);
+        const { name, admin, days, label } = await readJson(context, schema, limits.bodyBytes);
         await accounts?.of(users.nameFor(name));
         await refuseInheritance(parts, users.nameFor(name));
         const record = await users.add(name, admin, days, label);

@@ -1,5 +1,5 @@
 import { NbosError } from '../../../core/errors.ts';
-import type { Account, Dataset, Grant, GrantWish } from '../../grants/grant.ts';
+import type { Account, Dataset, Grant, GrantRequest } from '../../grants/grant.ts';
 import type { DatasetSettings, GrantSettings } from '../../grants/settings.ts';
 import type { AgentHello, AgentNotice, GatewayNotice } from '../../wire/messages.ts';
 import { type Accounts, twinOf } from './accounts.ts';
@@ -29,7 +29,7 @@ export class Grants {
    * The Unix account, container, data sets and secrets with which a user's kernel process starts.
    * @throws NbosError account-refused, spec-unknown
    */
-  async of({ user: named, spec, isEnvironment, kernel }: GrantWish): Promise<Grant> {
+  async of({ user: named, spec, isEnvironment, kernel }: GrantRequest): Promise<Grant> {
     const { settings, accounts, secrets, gatewayUser, ownerOf } = this.#parts;
     const user = ownerOf?.(named) ?? named;
     const { environments = {}, datasets: all = {} } = settings();

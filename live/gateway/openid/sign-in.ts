@@ -19,7 +19,7 @@ import { type Attempt, type OpenIdSettings, Provider } from './provider.ts';
 const LABEL = 'openid';
 const DAY_MS = 86_400_000;
 const ATTEMPT = /^([\w-]{20,128})\.([\w-]{20,128})\.([\w-]{20,128})$/;
-const WISH = z.object({
+const TOKEN_FORM = z.object({
   label: z.string().trim().min(1).max(64),
   days: z.coerce.number().int().min(1),
 });
@@ -133,8 +133,8 @@ export class SignIn {
     const { users, limits, settings } = this.#parts;
     const { id } = context.get('user');
     this.#forOwner(context);
-    const wish = WISH.safeParse(await context.req.parseBody());
-    if (!wish.success || wish.data.days > limits.tokenDays)
+    const form = TOKEN_FORM.safeParse(await context.req.parseBody());
+    if (!form.success || form.data.days > limits.tokenDays)
       throw new Refusal(400, `A token needs a name and 1 to ${limits.tokenDays} days`);
     // Require a recent login to create a token. The identity provider is not asked again while a
     // login lasts, and may have disabled the account since.
@@ -146,7 +146,7 @@ export class SignIn {
         trouble: `You have ${limits.ownTokens} tokens already. An administrator can remove some.`,
       });
     try {
-      const made = await users.add(id, false, wish.data.days, wish.data.label, true);
+      const made = await users.add(id, false, form.data.days, form.data.label, true);
       return tokenPage(context, settings.url, made);
     } catch (error) {
       if (!(error instanceof NbosError)) throw error;

@@ -35,7 +35,7 @@ export interface ChannelsParts {
   whenReady: () => Promise<void>;
 }
 
-interface Wish {
+interface AdmittedClient {
   pass: Pass;
   kernel: string;
   session: string;
@@ -75,11 +75,11 @@ export class Channels {
     };
     socket.on('error', onError);
     this.#admit(request).then(
-      (wish) => {
+      (admitted) => {
         socket.removeListener('error', onError);
         if (socket.destroyed) return;
         this.#server.handleUpgrade(request, socket, head, (ws) =>
-          this.#opened(ws, request, socket, wish),
+          this.#opened(ws, request, socket, admitted),
         );
       },
       (error) => this.#refuse(request, socket, refusalOf(error, this.#parts.log)),
@@ -92,7 +92,7 @@ export class Channels {
     await this.connections.closeAll(withinMs);
   }
 
-  async #admit(request: IncomingMessage): Promise<Wish> {
+  async #admit(request: IncomingMessage): Promise<AdmittedClient> {
     const { service, admission, limits, checkHost, whenReady } = this.#parts;
     const { host = '' } = request.headers;
     if (checkHost && !hostAllowed(host)) throw this.#counted('host', wrongHost());
@@ -111,7 +111,7 @@ export class Channels {
     return { pass, kernel, session: session.slice(0, SESSION_CHARS) };
   }
 
-  #opened(ws: WebSocket, request: IncomingMessage, socket: Duplex, wish: Wish): void {
+  #opened(ws: WebSocket, request: IncomingMessage, socket: Duplex, admitted: AdmittedClient): void {
     const { service, limits, metrics, log } = this.#parts;
     if ('setNoDelay' in socket)
       (socket as Duplex & { setNoDelay(on: boolean): void }).setNoDelay(true);
@@ -120,12 +120,12 @@ export class Channels {
       request.headers['user-agent'] ?? '',
       limits.tornadoFrameBytes,
     );
-    const share = this.#parts.receiving.shareOf(wish.pass.user.id);
+    const share = this.#parts.receiving.shareOf(admitted.pass.user.id);
     const connection = new Connection({
       ws,
       socket,
       share,
-      ...wish,
+      ...admitted,
       page: this.#parts.publicUrl ?? pageOf(request),
       framing,
       limits,
@@ -135,9 +135,9 @@ export class Channels {
     this.connections.add(connection);
     ws.on('close', () => this.connections.delete(connection));
     try {
-      connection.attach(service.attach(wish.kernel, connection));
+      connection.attach(service.attach(admitted.kernel, connection));
     } catch (error) {
-      log.warn({ err: error, kernel: wish.kernel }, 'a client could not be attached');
+      log.warn({ err: error, kernel: admitted.kernel }, 'a client could not be attached');
       connection.close(1011, (error as Error).message);
     }
   }

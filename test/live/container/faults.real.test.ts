@@ -6,7 +6,7 @@ import * as assert from 'uvu/assert';
 import { DEFAULT_IMAGE, LABELS } from '../../../live/agent/container/names.ts';
 import { testWithPart } from '../../skip.ts';
 import { textOf } from '../e2e/notebook-client.ts';
-import { PATIENT, System } from '../e2e/system.ts';
+import { LONG_HOST_TIMEOUT, System } from '../e2e/system.ts';
 import { Witness } from '../e2e/witness.ts';
 import { missingEngines, startEngines, type TestEngine, type TestEngines } from './engines.ts';
 import { giveToKernels } from './kernel-user.ts';
@@ -28,7 +28,7 @@ test.before(async () => {
   files = join(engines.folder, 'workspace');
   mkdirSync(files);
   giveToKernels(files);
-  const limits = ['--memory-mb', String(MEMORY_MB), ...PATIENT];
+  const limits = ['--memory-mb', String(MEMORY_MB), ...LONG_HOST_TIMEOUT];
   system = await System.up(['--docker', machine.engine, '--workspace', files, ...limits]);
   neighbour = await ready('kept = "the neighbour"');
 });

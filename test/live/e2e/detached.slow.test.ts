@@ -4,14 +4,21 @@ import { startTime } from '../../../live/agent/kernel/local/os-process.ts';
 import { testWithPart } from '../../skip.ts';
 import { NotebookClient } from './notebook-client.ts';
 import { missingKernel } from './parts.ts';
-import { PATIENT, System } from './system.ts';
+import { LONG_HOST_TIMEOUT, System } from './system.ts';
 
 const DAEMON = `import subprocess
 print(int(subprocess.check_output('env -i setsid sleep 600 >/dev/null 2>&1 & echo $!', shell=True)))`;
 const missing = missingKernel || (process.platform === 'linux' ? '' : 'there is no /proc');
 
 testWithPart(test, missing, 'a daemon pins its kernel, and ends with it', async () => {
-  const system = await System.up(['--hosts', '1', '--replicas', '1', '--trust-users', ...PATIENT]);
+  const system = await System.up([
+    '--hosts',
+    '1',
+    '--replicas',
+    '1',
+    '--trust-users',
+    ...LONG_HOST_TIMEOUT,
+  ]);
   const runs = async (pid: number): Promise<boolean> => (await startTime(pid)) !== '';
   const daemons: number[] = [];
   const kernels: string[] = [];

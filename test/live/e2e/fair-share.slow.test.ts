@@ -9,7 +9,7 @@ import { isStopped } from '../kernel/is-stopped.ts';
 import { gateIn } from './gate.ts';
 import { textOf } from './notebook-client.ts';
 import { missingKernel } from './parts.ts';
-import { isAlive, PATIENT, System } from './system.ts';
+import { isAlive, LONG_HOST_TIMEOUT, System } from './system.ts';
 
 const test = suite('taking turns on one GPU');
 const live = (name: string, body: () => Promise<void>) =>
@@ -24,7 +24,7 @@ test.before(async () => {
   if (missingKernel !== '') return;
   system = await System.up([
     ...['--policy', 'fair', '--hosts', '1', '--replicas', '1', '--gpus-per-host', '1', '--split'],
-    ...['--workspace', files, ...PATIENT, ...SETTINGS.flatMap((each) => ['--set', each])],
+    ...['--workspace', files, ...LONG_HOST_TIMEOUT, ...SETTINGS.flatMap((each) => ['--set', each])],
   ]);
   long = await system.notebook({ KERNEL_GPUS: '1' });
   quick = await system.notebook({ KERNEL_GPUS: '1' });

@@ -7,7 +7,7 @@ import * as assert from 'uvu/assert';
 import { testWithPart } from '../../skip.ts';
 import { ECHO_SERVER } from './echo-server.ts';
 import { missingKernel } from './parts.ts';
-import { PATIENT, System } from './system.ts';
+import { LONG_HOST_TIMEOUT, System } from './system.ts';
 
 testWithPart(
   test,
@@ -20,7 +20,7 @@ testWithPart(
       '--set',
       'replicas=1',
       '--trust-users',
-      ...PATIENT,
+      ...LONG_HOST_TIMEOUT,
     ]);
     try {
       const { id, client } = await system.notebook();

@@ -15,14 +15,20 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { JobStatus } from '../../../live/api/job-types.ts';
-import { PATIENT, System } from './system.ts';
+import { LONG_HOST_TIMEOUT, System } from './system.ts';
 
 const folder = realpathSync(mkdtempSync(join(tmpdir(), 'nbos-jobs-')));
 let system: System;
 
 test.before(async () => {
   const flags = ['--split', '--hosts', '1', '--gpus-per-host', '2', '--workspace', folder];
-  system = await System.up([...flags, ...PATIENT, '--trust-users', '--set', 'jobKillMs=120000']);
+  system = await System.up([
+    ...flags,
+    ...LONG_HOST_TIMEOUT,
+    '--trust-users',
+    '--set',
+    'jobKillMs=120000',
+  ]);
 });
 test.after(async () => {
   await system.stop();

@@ -7,7 +7,7 @@ import { statusText } from '../../../cli/live/inspect/status-text.ts';
 import { testWithPart } from '../../skip.ts';
 import { ownCache } from '../own-cache.ts';
 import { missingKernel } from './parts.ts';
-import { PATIENT, System } from './system.ts';
+import { LONG_HOST_TIMEOUT, System } from './system.ts';
 
 /** The import takes as long as the file `hold` exists, and uses no CPU meanwhile. */
 const SLOW_MODULE = `
@@ -39,7 +39,7 @@ test.before(async () => {
   Object.assign(process.env, { LAB_NAMED: 'a', LAB_UNNAMED: 'b', HF_HUB_OFFLINE: '1' });
   const options = [`applyMs=${APPLY_MS}`, 'prewarmPool=none'].flatMap((each) => ['--set', each]);
   const place = ['--hosts', '1', '--workspace', workspace, '--kernel-env', 'LAB_NAMED'];
-  system = await System.up([...place, ...options, ...PATIENT]);
+  system = await System.up([...place, ...options, ...LONG_HOST_TIMEOUT]);
 });
 
 test.after(async () => {

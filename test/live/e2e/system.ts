@@ -11,7 +11,7 @@ import { NotebookClient, WAIT_MS } from './notebook-client.ts';
 /** A start may pull an image first. */
 const READY_MS = 240_000;
 /** Options for tests that lose no host: on a busy machine an agent may be silent for seconds. */
-export const PATIENT = ['--set', 'patienceLeastMs=30000'];
+export const LONG_HOST_TIMEOUT = ['--set', 'patienceLeastMs=30000'];
 /** ms in which what was ended is buried; a kernel that was forgotten ends itself only later */
 const BURIED_MS = 8_000;
 /**

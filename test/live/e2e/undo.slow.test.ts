@@ -8,7 +8,7 @@ import { testWithPart } from '../../skip.ts';
 import { ownCache } from '../own-cache.ts';
 import type { NotebookClient } from './notebook-client.ts';
 import { missingKernel } from './parts.ts';
-import { PATIENT, System } from './system.ts';
+import { LONG_HOST_TIMEOUT, System } from './system.ts';
 
 ownCache();
 const test = suite('undo and fork');
@@ -25,7 +25,14 @@ test.before(async () => {
   if (missingKernel) return;
   workspace = mkdtempSync(join(tmpdir(), 'nbos-undo-'));
   const options = ['undoMb=3', 'forgetAfterDays=0.00005'].flatMap((each) => ['--set', each]);
-  system = await System.up(['--hosts', '3', '--workspace', workspace, ...PATIENT, ...options]);
+  system = await System.up([
+    '--hosts',
+    '3',
+    '--workspace',
+    workspace,
+    ...LONG_HOST_TIMEOUT,
+    ...options,
+  ]);
 });
 
 test.after(async () => {

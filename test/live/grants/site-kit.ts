@@ -13,7 +13,7 @@ import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
 import * as assert from 'uvu/assert';
 import { NotebookClient } from '../e2e/notebook-client.ts';
-import { PATIENT, System } from '../e2e/system.ts';
+import { LONG_HOST_TIMEOUT, System } from '../e2e/system.ts';
 import { fetched } from '../gateway/http-server.ts';
 
 export const [ANN, BOB, LAB] = [61_001, 61_002, 61_100];
@@ -76,7 +76,7 @@ export class Site {
       (name) => `mount --bind "$0/${name}" /etc/${name}`,
     );
     const script = `${binds.join(' && ')} && exec "$@"`;
-    const up = ['up', '--port', '0', '--workspace', this.homes, ...words, ...PATIENT];
+    const up = ['up', '--port', '0', '--workspace', this.homes, ...words, ...LONG_HOST_TIMEOUT];
     await this.system.start(up, ['unshare', '--mount', 'sh', '-c', script, this.folder]);
   }
 

@@ -9,7 +9,7 @@ import type { Trace } from '../../../traces/native/trace.ts';
 import { writeNativeTrace } from '../../../traces/native/writer.ts';
 import { startEngines } from '../container/engines.ts';
 import { giveToKernels } from '../container/kernel-user.ts';
-import { PATIENT, System } from '../e2e/system.ts';
+import { LONG_HOST_TIMEOUT, System } from '../e2e/system.ts';
 import { Machines } from '../hosts/machines.ts';
 
 /**
@@ -142,7 +142,7 @@ async function upOn(
 ): Promise<System> {
   const gpus = ['--gpus-per-host', String(gpusPerHost)];
   const all = ['--hosts', String(HOSTS), ...gpus, '--policy', policy, '--workspace', files];
-  return System.up([...all, ...PATIENT, ...words]);
+  return System.up([...all, ...LONG_HOST_TIMEOUT, ...words]);
 }
 
 async function processes(plan: LivePlan): Promise<Place> {

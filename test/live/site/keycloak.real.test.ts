@@ -17,7 +17,7 @@ import * as assert from 'uvu/assert';
 import { freePort } from '../../../live/wire/free-port.ts';
 import { skipAloud } from '../../skip.ts';
 import { missingKernel } from '../e2e/parts.ts';
-import { PATIENT, System } from '../e2e/system.ts';
+import { LONG_HOST_TIMEOUT, System } from '../e2e/system.ts';
 import { Keycloak, missingKeycloak } from './keycloak.ts';
 import { blocksOfManual, NO_OPENSSL, writeCertificate } from './kit.ts';
 
@@ -83,7 +83,7 @@ async function startGateway(secret: string): Promise<void> {
   writeFileSync(join(folder, 'trusted.pem'), Buffer.concat(trusted));
   process.env['NODE_EXTRA_CA_CERTS'] = join(folder, 'trusted.pem');
   system.spawn([
-    ...['up', '--hosts', '1', '--replicas', '1', ...PATIENT],
+    ...['up', '--hosts', '1', '--replicas', '1', ...LONG_HOST_TIMEOUT],
     ...['--data', system.data, '--workspace', join(folder, 'work'), '--openid', file],
     ...['--tls-cert', join(folder, 'cert.pem'), '--tls-key', join(folder, 'key.pem')],
     ...['--port', new URL(system.url).port, '--set', `freshSignInMs=${FRESH_MS}`, '--trust-users'],

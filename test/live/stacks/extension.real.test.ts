@@ -10,7 +10,7 @@ import * as assert from 'uvu/assert';
 import { freePort } from '../../../live/wire/free-port.ts';
 import { testWithPart } from '../../skip.ts';
 import { works } from '../commands/run-nbos.ts';
-import { PATIENT, System } from '../e2e/system.ts';
+import { LONG_HOST_TIMEOUT, System } from '../e2e/system.ts';
 import { JUPYTER_PYTHON, missingJupyter } from './python.ts';
 
 /**
@@ -52,7 +52,7 @@ test.before(async () => {
     'gpuHoursPerWeek=20',
     '--policy',
     'fair',
-    ...PATIENT,
+    ...LONG_HOST_TIMEOUT,
   ];
   system = await System.up(['--python', JUPYTER_PYTHON, '--hosts', '1', ...settings]);
   writeNotebook('train.ipynb', 'nbos', [

@@ -9,7 +9,7 @@ import { freePort } from '../../../live/wire/free-port.ts';
 import { testWithPart } from '../../skip.ts';
 import { WAIT_MS } from '../e2e/notebook-client.ts';
 import { missingKernel } from '../e2e/parts.ts';
-import { PATIENT, System } from '../e2e/system.ts';
+import { LONG_HOST_TIMEOUT, System } from '../e2e/system.ts';
 
 const CHROMIUM = process.env['NBOS_CHROMIUM'] ?? '/usr/bin/chromium';
 const missing = missingKernel || (existsSync(CHROMIUM) ? '' : 'chromium is not there');
@@ -87,7 +87,7 @@ testWithPart(test, missing, 'it names the module whose slow import a cell waits 
   const waits = "import os, time\nwhile os.path.exists('hold'):\n    time.sleep(0.1)\n";
   writeFileSync(join(workspace, 'slowlib.py'), waits);
   const place = ['--hosts', '1', '--workspace', workspace];
-  const system = await System.up([...place, '--set', 'prewarmPool=none', ...PATIENT]);
+  const system = await System.up([...place, '--set', 'prewarmPool=none', ...LONG_HOST_TIMEOUT]);
   const browser = await chromium.launch({ executablePath: CHROMIUM, args: ['--no-sandbox'] });
   try {
     const { id, client } = await system.notebook();
