@@ -5,9 +5,11 @@ that are as they were at the start are not sent.
 """
 
 import contextlib
+import gc
 import os
 import pickle
 import sys
+from collections.abc import Iterator
 from os import chdir, getcwd  # A cell may replace those of the module.
 
 from ..shell.activity import BENIGN_PACKAGES
@@ -203,6 +205,20 @@ def put_variable(key, text):
         os.environ[key] = text
 
 
+@contextlib.contextmanager
+def few_collections() -> Iterator[None]:
+    """Imports make many objects and little garbage, so collecting it wastes their time."""
+    before = gc.get_threshold()
+    raised = (100 * before[0], *before[1:]) if before[0] < 10_000 else before
+    gc.set_threshold(*raised)
+    try:
+        yield
+    finally:
+        # A module may have set its own.
+        if gc.get_threshold() == raised:
+            gc.set_threshold(*before)
+
+
 @adapter('imports', early=True)
 class Imports:
     """Modules loaded since the start, in order; loading them again runs their effects again."""
@@ -232,7 +248,7 @@ class Imports:
         missing = [name for name in value if name not in sys.modules]
         if not missing:
             return
-        with packages_at_rest():
+        with packages_at_rest(), few_collections():
             for name in missing:
                 # What is not found here is told by the unit that needs it.
                 with contextlib.suppress(BaseException):

@@ -45,16 +45,13 @@ class Logging:
 
     @staticmethod
     def take():
-        loggers = {}
-        for name, logger in list(logging.root.manager.loggerDict.items()):
-            if isinstance(logger, logging.Logger) and Logging.is_set(logger):
-                loggers[name] = Logging.state_of(logger)
+        loggers = {
+            name: Logging.state_of(each)
+            for name, each in logging.root.manager.loggerDict.copy().items()
+            if isinstance(each, logging.Logger)
+            and (each.level != 0 or each.disabled or not each.propagate)}
         loggers[''] = Logging.state_of(logging.root)
         return {'loggers': loggers, 'disable': logging.root.manager.disable}
-
-    @staticmethod
-    def is_set(logger):
-        return logger.level != 0 or logger.disabled or not logger.propagate
 
     @staticmethod
     def state_of(logger):
