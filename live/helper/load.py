@@ -35,7 +35,7 @@ class Archive(importlib.abc.MetaPathFinder, importlib.abc.InspectLoader):
 
 
 def read_archive(source, digest, cache):
-    """Compiled by the first kernel of its Python, later only read: that takes 60 ms less."""
+    """Compiled by the first kernel of its Python, and later only read."""
     compiled = os.path.join(cache, '%s-%s.bin' % (digest, importlib.util.MAGIC_NUMBER.hex()))
     if cache:
         with contextlib.suppress(Exception), open(compiled, 'rb') as file:

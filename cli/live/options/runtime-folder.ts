@@ -1,14 +1,13 @@
 import { createHash } from 'node:crypto';
 import { chmodSync, lstatSync, mkdirSync } from 'node:fs';
-import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
+import { userRuntimePath } from '../../../live/files/user-runtime.ts';
 import { unwritable } from '../../../traces/files/output.ts';
 
 /** The folder for a system's Unix sockets, inside a per-user folder. */
 export function runtimePath(data: string, env = process.env): string {
-  const base = join(env['XDG_RUNTIME_DIR'] || tmpdir(), `nbos-${process.getuid?.() ?? 0}`);
-  return join(base, createHash('sha256').update(data).digest('hex').slice(0, 8));
+  return join(userRuntimePath(env), createHash('sha256').update(data).digest('hex').slice(0, 8));
 }
 
 /**

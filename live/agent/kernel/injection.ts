@@ -1,9 +1,10 @@
 import { createHash } from 'node:crypto';
 import { existsSync } from 'node:fs';
-import { lstat, mkdir, readdir, readFile } from 'node:fs/promises';
+import { lstat, mkdir, readdir, readFile, rm } from 'node:fs/promises';
 import { dirname, join, sep } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { NbosError } from '../../../core/errors.ts';
+import { userRuntimePath } from '../../files/user-runtime.ts';
 
 /** The Python helper, packaged for injection into a kernel. */
 export interface HelperProgram {
@@ -71,16 +72,28 @@ export function injection(program: HelperProgram, source: string, cache: string)
   return `exec(${JSON.stringify(`${program.loader}\nload(**given)`)}, {'given': ${given}})`;
 }
 
+/** How long the compiled helper of another version is kept, which may still be running. */
+const STALE_MS = 3_600_000;
+
 /**
- * Cache directory for the compiled helper. Returns '' unless the directory is private to this user,
- * because its contents are executed.
+ * Cache directory for the compiled helper, shared by this user's agents and kept across restarts.
+ * Returns '' unless the directory is private to this user, because its contents are executed.
  */
-export async function compiledCache(directory: string): Promise<string> {
-  const cache = join(dirname(directory), '.compiled');
+export async function compiledCache(base = userRuntimePath()): Promise<string> {
+  const cache = join(base, 'compiled');
   try {
-    await mkdir(cache, { recursive: true, mode: 0o700 });
-    const { uid, mode } = await lstat(cache);
-    return uid === process.getuid?.() && (mode & 0o777) === 0o700 ? cache : '';
+    for (const folder of [base, cache]) {
+      await mkdir(folder, { recursive: true, mode: 0o700 });
+      const { uid, mode } = await lstat(folder);
+      if (uid !== process.getuid?.() || (mode & 0o777) !== 0o700) return '';
+    }
+    const { digest } = await helperProgram();
+    for (const name of await readdir(cache)) {
+      const path = join(cache, name);
+      if (!name.startsWith(digest) && (await lstat(path)).mtimeMs < Date.now() - STALE_MS)
+        await rm(path, { force: true });
+    }
+    return cache;
   } catch {
     return '';
   }

@@ -20,6 +20,7 @@ each scenario with what it gave. A scenario is blocks of a command, its code, `-
 
 import contextlib
 import glob
+import hashlib
 import json
 import os
 import queue
@@ -33,6 +34,7 @@ import time
 from jupyter_client.manager import KernelManager
 
 HELPER = os.path.join(os.path.dirname(__file__), '..', '..', '..', 'live', 'helper')
+CACHE = os.path.abspath(os.path.join(HELPER, '..', '..', 'dist', 'test', 'compiled-helper'))
 KEY = '07' * 32
 LIMIT_S = 120
 # Removed in scenarios with real libraries: the cases in test/libraries decide which it names.
@@ -51,7 +53,10 @@ def injection(folder):
         json.dump(texts, file)
     with open(os.path.join(HELPER, 'load.py')) as file:
         loader = file.read() + '\nload(**given)'
-    return 'exec(%r, {"given": %r})' % (loader, {'source': source, 'digest': '', 'cache': ''})
+    os.makedirs(CACHE, exist_ok=True)
+    digest = hashlib.sha256(json.dumps(texts, sort_keys=True).encode()).hexdigest()
+    given = {'source': source, 'digest': digest, 'cache': CACHE}
+    return 'exec(%r, {"given": %r})' % (loader, given)
 
 
 class Kernel:

@@ -46,7 +46,7 @@ function ownFiles(directory: string): ProcessFiles {
       await writeFile(path, text, { mode: 0o600 });
       return { path, inside: path };
     },
-    cache: () => compiledCache(directory),
+    cache: () => compiledCache(),
     folders: ownFolders,
     remove: async () => {},
   };
