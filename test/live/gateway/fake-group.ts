@@ -100,7 +100,7 @@ export function reportOf(kernel: string, group: FakeGroup, member: number): Kern
     nextAttempt: log.nextAttempt,
     count: log.count,
     open: log.openCells(),
-    decided: log.decided,
+    decided: [...log.decided],
     outputs: {
       ...numbersOf(group, member),
       seen: group.seen.get(member) ?? -1,
