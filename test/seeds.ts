@@ -10,3 +10,9 @@ export function seedCount(usual: number): number {
   if (NBOS_SEEDS) return Number(NBOS_SEEDS);
   return NBOS_SEED ? 1 : Math.round(usual * Number(NBOS_SCALE ?? 1));
 }
+
+/** `count` seeds from the first, and those that once found a fault unless NBOS_SEED is set. */
+export function seedsWith(count: number, regressions: readonly number[]): Set<number> {
+  const seeds = Array.from({ length: count }, (_, at) => FIRST_SEED + at);
+  return new Set(process.env['NBOS_SEED'] ? seeds : [...seeds, ...regressions]);
+}

@@ -285,9 +285,9 @@ export class Cells {
   }
 
   /**
-   * Ends the cell that ran on a lost replica, if the scheduler does not know of that run and so
-   * will not abort it. That happens when an earlier gateway proposed the cell's START entry, and
-   * the Raft log accepted it only after this gateway had collected the hosts' reports.
+   * Ends the cell that ran on a lost replica, if the scheduler will not abort it because it has the
+   * cell queued or on another replica. That happens when an earlier gateway proposed the cell's
+   * START entry, and the Raft log accepted it only after this gateway had the hosts' reports.
    */
   lost(
     kernel: LiveKernel,
@@ -295,9 +295,13 @@ export class Cells {
     isAlone = kernel.isPerCell && !this.#hasLog(kernel),
   ): void {
     const cell = kernel.running;
-    if (cell?.executor !== member || cell.ticket > 0) return;
+    if (cell?.executor !== member) return;
+    const execution = executionOf(this.#options.loop, cell);
+    const assigned = execution && kernel.memberOfContainer(execution.container);
+    const isAllocated = assigned !== undefined && assigned.member !== member;
+    if (cell.ticket > 0 && !isAllocated) return;
     const message = lossMessage(kernel, 'its host was lost', isAlone);
-    this.step(kernel, cell, { kind: 'host-lost', message, isAlone });
+    this.step(kernel, cell, { kind: 'host-lost', message, isAlone, isAllocated });
   }
 
   /**

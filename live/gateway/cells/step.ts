@@ -28,10 +28,10 @@ export type CellEvent =
   /** The cell can run on the replica with Raft member id `member`; 0 if that replica was lost. */
   | { kind: 'placed'; member: number; devices: readonly number[]; hasLog: boolean }
   /**
-   * The scheduler has aborted the run: its host is lost. `isAlone`: no other host has the kernel's
-   * log.
+   * The host of the run is lost. `isAlone`: no other host has the kernel's log. `isAllocated`: the
+   * scheduler still holds GPUs for the cell, on another host.
    */
-  | { kind: 'host-lost'; message: string; isAlone: boolean }
+  | { kind: 'host-lost'; message: string; isAlone: boolean; isAllocated?: boolean }
   /**
    * The scheduler is finished with this execution. `refusal`: why the scheduler never ran it; '' if
    * it ran.
@@ -344,7 +344,7 @@ function startNext(line: Line): CellEffect[] {
 }
 
 function hostLost(line: Line, cell: Cell, event: Of<'host-lost'>, now: number): CellEffect[] {
-  cell.ticket = 0;
+  if (!event.isAllocated) cell.ticket = 0;
   if (cell.state === 'deciding') return [];
   const why = { reason: 'host-lost', message: event.message } as const;
   if (cell.attempt === 0) return reschedule(line, cell);

@@ -1,11 +1,13 @@
 // time-limit: 600 s
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { FIRST_SEED, seedCount } from '../../seeds.ts';
+import { FIRST_SEED, seedCount, seedsWith } from '../../seeds.ts';
 import { inVirtualTime } from '../../virtual-time.ts';
 import { Swarm } from './swarm/swarm.ts';
 
 const SEEDS = seedCount(2_000);
+/** An earlier gateway's cell starts late, and then loses its host. */
+const REGRESSIONS = [54_841, 75_497];
 const FAILURES_SHOWN = 20;
 
 /** What was done, and what the gateway asked of its agents. */
@@ -26,7 +28,7 @@ function live(seed: number): Promise<string[]> {
 
 test('kernels keep their cells and variables through random lives and failures', async () => {
   const failures: string[] = [];
-  for (let seed = FIRST_SEED; seed < FIRST_SEED + SEEDS; seed++)
+  for (const seed of seedsWith(SEEDS, REGRESSIONS))
     await live(seed).catch((error) => {
       if (SEEDS === 1) throw error;
       const found = error.actual === undefined ? '' : JSON.stringify(error.actual);
