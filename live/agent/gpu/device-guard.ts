@@ -122,8 +122,8 @@ export class DeviceGuard {
   readonly #freed: FreedMemory;
   readonly #accesses = new Set<{ kernel: string; ids: readonly number[] }>();
   /**
-   * Counts moves of GPU state to and from host memory. A poll of GPU use during which the count
-   * changed is discarded as stale.
+   * Counts the times that a process left its GPUs or was restored to them. A poll of GPU use during
+   * which the count changed is discarded as stale.
    */
   #changes = 0;
   /**
@@ -270,7 +270,9 @@ export class DeviceGuard {
       vacateNow: async () => {
         const users = this.users().filter(({ id }) => id === kernel);
         const used = await this.#access?.usedBy(users).catch(() => undefined);
-        if (used?.[0]?.length === 0) gpus.vacated(kernel);
+        if (used?.[0]?.length !== 0) return;
+        gpus.vacated(kernel);
+        this.#changes++;
       },
       unbind,
       watch: (pid, now) => this.#watch(kernel, pid, now),

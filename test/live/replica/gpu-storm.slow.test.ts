@@ -5,13 +5,15 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { DeviceGuard } from '../../../live/agent/gpu/device-guard.ts';
 import type { LogEntry } from '../../../live/log/entries.ts';
-import { FIRST_SEED, seedCount } from '../../seeds.ts';
+import { seedCount, seedsWith } from '../../seeds.ts';
 import { inVirtualTime } from '../../virtual-time.ts';
 import { decisionOf, nextEpoch, notices } from './driver.ts';
 import { FakeGpus, GPUS, GpuProcess } from './fake-gpus.ts';
 import { type Host, startOf, submitOf, World } from './world.ts';
 
 const SEEDS = seedCount(120);
+/** A slow poll still shows a background job that has ended, and whose GPU was given away. */
+const REGRESSIONS = [2039];
 const KERNELS = ['a', 'b', 'c', 'd'];
 const CELLS = 8;
 const WORDS = ['', 'cuda', 'cuda', 'cuda', 'cuda', 'script', 'job', 'cuda;managed', 'cuda;assert'];
@@ -171,7 +173,7 @@ class Notebook {
 
 test('kernels share two GPUs through parking, suspension, restarts and crashes', async () => {
   const failures: string[] = [];
-  for (let seed = FIRST_SEED; seed < FIRST_SEED + SEEDS; seed++) {
+  for (const seed of seedsWith(SEEDS, REGRESSIONS)) {
     const storm = new Storm(seed);
     await inVirtualTime(async () => {
       await Promise.all(KERNELS.map((name) => new Notebook(storm, name).live()));
