@@ -191,7 +191,7 @@ export function step(line: Line, cell: Cell, event: CellEvent, now: number): Cel
     case 'not-started':
       return notStarted(line, cell, event);
     case 'yielded':
-      return yielded(line, cell, event);
+      return [...yielded(line, cell, event), ...requeueDeferred(line, cell)];
     case 'decided':
       return decided(line, cell, event, now);
     case 'saved':
@@ -420,6 +420,16 @@ function yielded(line: Line, cell: Cell, event: Of<'yielded'>): CellEffect[] {
   Object.assign(cell, { attempt: 0, state: 'accepted', submit: { ...cell.submit, need } });
   // Resubmit before releasing, so that later cells cannot overtake this one.
   return [{ kind: 'schedule' }, release(line, cell)];
+}
+
+/**
+ * A later cell may hold the kernel's allocation while it waits for one that an earlier gateway
+ * started. If that one is queued again, the later cell must give way, or each waits for the other.
+ */
+function requeueDeferred(line: Line, queued: Cell): CellEffect[] {
+  const { deferred, running } = line;
+  if (deferred === undefined || running !== undefined || !hasNoPlace(queued)) return [];
+  return deferred.ticket > 0 ? reschedule(line, deferred) : [];
 }
 
 /**

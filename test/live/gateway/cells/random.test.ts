@@ -1,10 +1,12 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { Dice } from '../../../random-run.ts';
-import { FIRST_SEED, seedCount } from '../../../seeds.ts';
+import { seedCount, seedsWith } from '../../../seeds.ts';
 import { World } from './world.ts';
 
 const COUNT = seedCount(2000);
+/** A host returns an earlier gateway's cell while a later one waits for it. */
+const REGRESSIONS = [27_831];
 const STEPS = 150;
 /** More than any queue of cells needs. */
 const MOST_CALM = 10_000;
@@ -22,7 +24,7 @@ for (const isPerCell of [false, true]) {
   const what = isPerCell ? 'a process for its cells only' : 'replicas';
   test(`${what}: every cell is answered once, and runs before that`, () => {
     const seen = new Set<string>();
-    for (let seed = FIRST_SEED; seed < FIRST_SEED + COUNT; seed++) {
+    for (const seed of seedsWith(COUNT, REGRESSIONS)) {
       const world = new World(new Dice(seed), isPerCell);
       try {
         run(world);
