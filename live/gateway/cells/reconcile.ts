@@ -98,6 +98,7 @@ export class Reconciler {
     kernel.epoch = Math.max(kernel.epoch, report.epoch);
     kernel.nextAttempt = Math.max(kernel.nextAttempt, report.nextAttempt);
     for (const decided of report.decided) this.#decide(kernel, decided);
+    this.#takeYield(kernel, report);
     // Ignore the unfinished cells that a lagging replica reports: they may have ended by now.
     const isLate = report.applied < kernel.appliedIndex;
     for (const open of isLate ? [] : report.open) {
@@ -111,6 +112,17 @@ export class Reconciler {
     }
     if (!isLate) kernel.unknown.clear();
     if (kernel.deferred !== undefined) cells.step(kernel, kernel.deferred, { kind: 'free' });
+  }
+
+  /**
+   * Requeues the running cell if its own replica has applied its START and has it waiting again.
+   * That replica has yielded the cell, and the notice was lost.
+   */
+  #takeYield(kernel: LiveKernel, { member, nextAttempt, open }: KernelReport): void {
+    const cell = kernel.running;
+    if (cell?.executor !== member || nextAttempt <= cell.attempt) return;
+    if (open.some(({ submit, attempt }) => submit.cell === cell.cell && attempt === 0))
+      this.#options.cells.yielded(kernel, cell.cell, cell.attempt);
   }
 
   /** Reconciles the cells after the kernel's log was restored from the store. */

@@ -91,6 +91,19 @@ test('a cell that is refused when its turn comes stops those behind it', async (
   assert.equal(await statuses(client, codes), ['ok', 'error', 'aborted']);
 });
 
+test('a cell runs although the notice of its yield was lost with a link', async () => {
+  const { client } = await notebook({});
+  const { controlPlane, agents } = kit;
+  const deliver = controlPlane.notice.bind(controlPlane);
+  controlPlane.notice = (host, notice, frames) => {
+    if (notice.t !== 'yielded') return deliver(host, notice, frames);
+    controlPlane.notice = deliver;
+    agents.hello(host);
+  };
+  assert.equal(await statuses(client, ['print reaches 2 cards', 'print 1']), ['ok', 'ok']);
+  assert.equal([...agents.runs.values()], [1, 1]);
+});
+
 /** Notebooks that were started without GPUs, so that only their cells count against a limit. */
 async function withoutGpus(count: number) {
   const all = [];

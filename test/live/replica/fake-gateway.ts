@@ -137,6 +137,10 @@ export class FakeGateway {
     const { cell, code, attempt, epoch } = asked;
     if (asked.state === 'running') {
       const host = hosts.find(({ member }) => member === asked.executor);
+      // Like the real gateway, it learns of a yield from the executor's report too.
+      const own = host && this.#reaches(host) ? host.replica!.report() : undefined;
+      const open = own?.open.find(({ submit }) => submit.cell === cell);
+      if (open?.attempt === 0 && own!.nextAttempt > attempt) asked.state = 'waiting';
       const gone = host === undefined ? 0 : this.#goneSince.get(host.name);
       if (gone === undefined || now - gone < HOST_LEASE_MS) return;
       asked.askedAt = now;

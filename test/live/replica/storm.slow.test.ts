@@ -37,7 +37,7 @@ class Mover {
 
   begin(): void {
     const { hosts, random } = this.#world;
-    const spare = hosts.find(({ member, up }) => member === 0 && up);
+    const spare = hosts.find(({ member, up, store }) => member === 0 && up && !store.failing);
     const placed = hosts.filter(({ member }) => member !== 0);
     const victim = placed[Math.floor(random() * placed.length)]!;
     if (this.busy || spare === undefined) return;
@@ -125,17 +125,6 @@ async function storm(seed: number): Promise<void> {
   );
   await world.run(5_000);
   await sound(world);
-  if (process.env['DBG'])
-    for (const h of world.hosts)
-      console.log(
-        h.name,
-        h.member,
-        h.up,
-        JSON.stringify(h.replica?.position()),
-        JSON.stringify(h.replica?.report().members),
-        h.replica?.report().leader,
-        [...(h.python?.versions ?? [])].join(' '),
-      );
   inStep(world);
   checkOffers(world, gateway);
   await world.close();
