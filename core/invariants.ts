@@ -14,33 +14,40 @@ import {
 import { isBeingMoved } from './state/session.ts';
 import type { State } from './state/state.ts';
 
+/** What sessions, executions and processes hold of one host, counted anew. */
+interface Sums {
+  readonly allocated: ResourceVector;
+  readonly subscribed: ResourceVector;
+  devices: number;
+  running: number;
+}
+
+type SumsOn = (host: number) => Sums;
+
 /** Asserts the invariants that must hold after every step. Costs a pass over the whole state. */
 export function checkInvariants(state: State): void {
-  const allocated = state.hosts.map(() => vector(0, 0, 0, 0));
-  const subscribed = state.hosts.map(() => vector(0, 0, 0, 0));
-  const devices = state.hosts.map(() => 0);
-  const running = state.hosts.map(() => 0);
-  sumSessions(state, allocated, subscribed, devices);
-  sumExecutions(state, allocated, devices, running);
-  for (const host of state.hosts) {
-    if (host.state === 'gone') continue;
-    sumKeepers(state, host, allocated, devices);
-    checkHost(state, host, allocated[host.id]!, subscribed[host.id]!, devices[host.id]!);
-    assert(host.running === running[host.id], `host ${host.id}: count of running executions`);
+  // In a long run, nearly all hosts are gone.
+  const hosts = state.hosts.filter((host) => host.state !== 'gone');
+  const sums = new Map<number, Sums>();
+  const on: SumsOn = (host) => sums.get(host) ?? sums.set(host, noSums()).get(host)!;
+  sumSessions(state, on);
+  sumExecutions(state, on);
+  for (const host of hosts) {
+    sumKeepers(state, host, on);
+    checkHost(state, host, on(host.id));
   }
-  checkContainers(state);
-  checkTotals(state);
+  checkContainers(state, hosts);
+  checkTotals(state, hosts);
   checkRunIndex(state);
   checkContenders(state);
   checkNotebookLists(state);
 }
 
-function sumSessions(
-  state: State,
-  allocated: ResourceVector[],
-  subscribed: ResourceVector[],
-  devices: number[],
-): void {
+function noSums(): Sums {
+  return { allocated: vector(0, 0, 0, 0), subscribed: vector(0, 0, 0, 0), devices: 0, running: 0 };
+}
+
+function sumSessions(state: State, on: SumsOn): void {
   for (const session of state.sessions) {
     if (session === undefined || session.state === 'closed') continue;
     const hosts = new Set<number>();
@@ -48,18 +55,18 @@ function sumSessions(
       if (replica.state === 'missing') continue;
       assert(!hosts.has(replica.host), `session ${session.id}: two replicas on ${replica.host}`);
       hosts.add(replica.host);
-      addInto(subscribed[replica.host]!, session.need);
+      addInto(on(replica.host).subscribed, session.need);
       const container = state.containers.get(replica.container);
       assert(container?.host === replica.host, `session ${session.id}: replica ${index} astray`);
       if (state.reserves) {
-        addInto(allocated[replica.host]!, session.need);
-        claimDevices(devices, replica.host, replica.devices, session.id);
+        addInto(on(replica.host).allocated, session.need);
+        claimDevices(on, replica.host, replica.devices, session.id);
       }
     }
     for (const migration of session.migrations) {
       assert(!hosts.has(migration.host), `session ${session.id}: migrates to a host it is on`);
       hosts.add(migration.host);
-      addInto(subscribed[migration.host]!, session.need);
+      addInto(on(migration.host).subscribed, session.need);
     }
     const forgotten = session.replicas.some(
       ({ state: place }, index) =>
@@ -76,12 +83,7 @@ function sumSessions(
   }
 }
 
-function sumExecutions(
-  state: State,
-  allocated: ResourceVector[],
-  devices: number[],
-  running: number[],
-): void {
+function sumExecutions(state: State, on: SumsOn): void {
   let waiting = 0;
   for (const execution of state.executions.slots) {
     if (execution.state === 'done') continue;
@@ -102,7 +104,7 @@ function sumExecutions(
       `execution ${execution.id}: waits without being in the queue`,
     );
     const runs = execution.state === 'running' || execution.state === 'suspending';
-    if (runs) for (const { host } of partsOf(execution)) running[host]!++;
+    if (runs) for (const { host } of partsOf(execution)) on(host).running++;
     assert(!runs || isActive, `execution ${execution.id}: runs beside another of its kernel`);
     if (execution.state === 'kernel-wait' && isActive) {
       const coming = session.waitingSince !== -1 || session.replicas.length > 0;
@@ -112,8 +114,8 @@ function sumExecutions(
     let gpuMillis = 0;
     for (const part of partsOf(execution)) {
       gpuMillis += part.need.gpuMillis;
-      addInto(allocated[part.host]!, part.need);
-      claimDevices(devices, part.host, part.devices, execution.session);
+      addInto(on(part.host).allocated, part.need);
+      claimDevices(on, part.host, part.devices, execution.session);
     }
     assert(gpuMillis === execution.need.gpuMillis, `execution ${execution.id}: lacks a part`);
   }
@@ -129,18 +131,11 @@ function checkSuspended(state: State, execution: Execution): void {
   assert(failed === 0, `execution ${id}: waits for a GPU that is excluded`);
 }
 
-function sumKeepers(state: State, host: Host, allocated: ResourceVector[], devices: number[]) {
-  allocated[host.id]!.gpuMillis += 1000 * countBits(host.heldDevices);
-  claimDevices(devices, host.id, host.heldDevices, -1);
-  for (const {
-    container,
-    held,
-    isKnown,
-    isParked,
-    canPark,
-    canRestart,
-    ...keeper
-  } of host.keepers) {
+function sumKeepers(state: State, host: Host, on: SumsOn): void {
+  on(host.id).allocated.gpuMillis += 1000 * countBits(host.heldDevices);
+  claimDevices(on, host.id, host.heldDevices, -1);
+  for (const keeper of host.keepers) {
+    const { container, held, isKnown, isParked, canPark, canRestart } = keeper;
     const place = `host ${host.id}: the keeper in container ${container}`;
     assert(state.containers.get(container)?.host === host.id, `${place} is astray`);
     assert((held & ~host.heldDevices) === 0, `${place} holds what is not allocated`);
@@ -149,19 +144,15 @@ function sumKeepers(state: State, host: Host, allocated: ResourceVector[], devic
   }
 }
 
-function claimDevices(devices: number[], host: number, mask: number, session: number): void {
-  assert((devices[host]! & mask) === 0, `host ${host}: a device is leased twice (${session})`);
-  devices[host]! |= mask;
+function claimDevices(on: SumsOn, host: number, mask: number, session: number): void {
+  assert((on(host).devices & mask) === 0, `host ${host}: a device is leased twice (${session})`);
+  on(host).devices |= mask;
 }
 
-function checkHost(
-  state: State,
-  host: Host,
-  allocated: ResourceVector,
-  subscribed: ResourceVector,
-  devices: number,
-): void {
+function checkHost(state: State, host: Host, sums: Sums): void {
+  const { allocated, subscribed, devices, running } = sums;
   const place = `host ${host.id}`;
+  assert(host.running === running, `${place}: count of running executions`);
   assert(isNonNegative(host.idle), `${place}: negative idle`);
   assert(
     equalVectors(host.allocated, allocated),
@@ -182,10 +173,9 @@ function checkHost(
   assert(whole + shares === host.allocated.gpuMillis, `${place}: devices and GPUs differ`);
 }
 
-function checkContainers(state: State): void {
+function checkContainers(state: State, hosts: readonly Host[]): void {
   let pooled = 0;
-  for (const host of state.hosts) {
-    if (host.state === 'gone') continue;
+  for (const host of hosts) {
     pooled += host.pool.length;
     for (const id of [...host.pool, ...host.containers]) {
       assert(state.containers.get(id)?.host === host.id, `host ${host.id}: container ${id} astray`);
@@ -195,13 +185,13 @@ function checkContainers(state: State): void {
   assert(pooled === state.totals.poolContainers, 'count of prewarmed containers');
 }
 
-function checkTotals(state: State): void {
+function checkTotals(state: State, hosts: readonly Host[]): void {
   const { totals } = state;
   let provisioned = 0;
   let leased = 0;
   let subscribed = 0;
-  for (const host of state.hosts) {
-    if (host.state === 'gone' || host.state === 'pending') continue;
+  for (const host of hosts) {
+    if (host.state === 'pending') continue;
     provisioned += host.spec.gpuMillis;
     leased += host.allocated.gpuMillis;
     subscribed += host.subscribed.gpuMillis;
