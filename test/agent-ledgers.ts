@@ -92,8 +92,8 @@ export class AgentLedgers implements Observer {
     if (keeps !== undefined) gpus.describe(kernel, keeps);
     gpus.release(kernel, run.cell);
     const last = this.#last.get(run.session) ?? run;
-    if (last.container !== run.container)
-      this.#ledgerOf(last).describe(`${last.container}`, { canRestart: true });
+    // An agent replaces a process that holds GPU memory once another replica runs a cell.
+    if (last.container !== run.container) this.#ledgerOf(last).unbind(`${last.container}`);
     this.#last.set(run.session, run);
   }
 }
