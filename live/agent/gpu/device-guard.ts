@@ -69,7 +69,7 @@ export interface KernelDevices {
   hasDeadGpu(): boolean;
   wayOut(): WayOut | undefined;
   /** Clears the request to free this kernel's GPUs. A cell that still needs them must ask again. */
-  dropWish(): void;
+  dropRequest(): void;
   parked(): void;
   restored(devices: readonly number[]): void;
   /**
@@ -251,7 +251,7 @@ export class DeviceGuard {
       leasesAll: () => resident().every((id) => this.#leases(kernel, id)),
       hasDeadGpu: () => gpus.keptBy(kernel)?.cards.some((id) => gpus.isDead(id)) === true,
       wayOut: () => gpus.wayOut(kernel),
-      dropWish: () => gpus.dropWish(kernel),
+      dropRequest: () => gpus.dropRequest(kernel),
       parked: () => {
         this.#freed.expect(resident());
         gpus.parked(kernel);

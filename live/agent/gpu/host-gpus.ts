@@ -421,7 +421,7 @@ export class HostGpus {
     return this.#wanted.get(kernel)?.way;
   }
 
-  dropWish(kernel: string): void {
+  dropRequest(kernel: string): void {
     this.#wanted.delete(kernel);
   }
 

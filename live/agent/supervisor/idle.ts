@@ -112,7 +112,7 @@ export function idleTaskEnded(context: Context, task: Task, result: TaskResult):
   if (state.task !== undefined) return;
   // Clear the request to free the GPUs. A kernel that still needs them asks again, and the choice
   // between parking and restarting is then made with current data.
-  ledger.dropWish();
+  ledger.dropRequest();
   endEviction(context, result.is === 'parked' && result.answer.state === 'done');
 }
 
