@@ -28,6 +28,11 @@ function youngBytesNow(): number {
   );
 }
 
+/** A collection between a reading and the profiler's start or stop would be counted twice. */
+function collectYoung(): void {
+  globalThis.gc!({ type: 'minor' });
+}
+
 const traces = SIZES.map(dayOf);
 const counts: Record<string, number> = {};
 for (const policy of Object.values(POLICIES)) {
@@ -39,9 +44,11 @@ for (const policy of Object.values(POLICIES)) {
       untilMs: UNTIL_MS,
     });
     const profiler = new GCProfiler();
+    collectYoung();
     profiler.start();
     const before = youngBytesNow();
     const { events, summary } = await simulate({ trace: traces[at]!, policy, config });
+    collectYoung();
     let bytes = youngBytesNow() - before;
     for (const { beforeGC, afterGC } of profiler.stop().statistics)
       bytes += youngBytes(beforeGC.heapSpaceStatistics) - youngBytes(afterGC.heapSpaceStatistics);

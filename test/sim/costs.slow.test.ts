@@ -10,6 +10,7 @@ import { assertCountsHold } from '../support/counts.ts';
  * bytes under any load.
  */
 const V8_FLAGS = [
+  '--expose-gc',
   '--no-opt',
   '--no-maglev',
   '--no-sparkplug',
