@@ -26,7 +26,7 @@ type SumsOn = (host: number) => Sums;
 
 /** Asserts the invariants that must hold after every step. Costs a pass over the whole state. */
 export function checkInvariants(state: State): void {
-  // In a long run, nearly all hosts are gone.
+  // Skip released hosts for speed: in a long run they are nearly the whole list.
   const hosts = state.hosts.filter((host) => host.state !== 'gone');
   const sums = new Map<number, Sums>();
   const on: SumsOn = (host) => sums.get(host) ?? sums.set(host, noSums()).get(host)!;

@@ -346,7 +346,7 @@ function moves(view: ClusterView, misplaced: readonly Misplaced[]): PolicyAction
   const ids = view.hosts.map(({ id }) => id);
   const hasSpare = (host: HostView) => host.prewarmed - (taken.get(host) ?? 0) > KEPT_PREWARMED;
   for (const { notebook, open } of misplaced) {
-    // Notebooks share these lists, so later ones need not pass over the exhausted hosts again.
+    // Drop hosts without a spare container from `open`, a list that later notebooks share.
     while (open.length > 0 && !hasSpare(open[0]!)) open.shift();
     if (open.length === 0) continue;
     const { session, gpuMillis, executor, hosts } = notebook;

@@ -115,8 +115,8 @@ export class Reconciler {
   }
 
   /**
-   * Requeues the running cell if its own replica has applied its START and has it waiting again.
-   * That replica has yielded the cell, and the notice was lost.
+   * Requeues a cell that the gateway thinks is running, but that its replica reports as declined.
+   * This happens when the replica's `yielded` notice is lost with a connection.
    */
   #takeYield(kernel: LiveKernel, { member, nextAttempt, open }: KernelReport): void {
     const cell = kernel.running;
