@@ -7,6 +7,7 @@ import { whyNoGpu } from './gpu/device.ts';
 import type { FileResult } from './run-file.ts';
 import type { Skip } from './skip.ts';
 import { spareCpu } from './spare-cpu.ts';
+import { withoutDebugger } from './support/debugger.ts';
 
 const USAGE = `node dist/test/run.js [--slow] [--real] [--gpu] [OPTION …] [PART OF A FILE'S NAME …]
 
@@ -23,7 +24,8 @@ Without a kind it runs the quick files; with part of a name, the slow files of t
 A file raises its time limit with a comment of its own line: // time-limit: 600 s
 One that overloads the machine, or whose parts leave ports to chance, runs after the others, with
 at most one such file beside it: // runs-last
-One that downloads packages keeps NODE_EXTRA_CA_CERTS: // needs-registry`;
+One that downloads packages keeps NODE_EXTRA_CA_CERTS: // needs-registry
+One whose kernels should load debugpy, which slows their start: // needs-debugger`;
 
 const DEFAULT_LIMIT_S = 300;
 const LAST_JOBS = 2;
@@ -103,7 +105,7 @@ function limitSeconds(file: string): number {
   return marked ? Number(marked[1]) : DEFAULT_LIMIT_S;
 }
 
-function isMarked(file: string, mark: 'runs-last' | 'needs-registry'): boolean {
+function isMarked(file: string, mark: 'runs-last' | 'needs-registry' | 'needs-debugger'): boolean {
   return readFileSync(file, 'utf8').split('\n').includes(`// ${mark}`);
 }
 
@@ -129,6 +131,7 @@ function environmentOf(file: string, scale: number): NodeJS.ProcessEnv {
   const env: NodeJS.ProcessEnv = { ...process.env, NBOS_SCALE: String(scale) };
   // Each Node process parses these certificates for 0.1 s, and few tests reach a registry.
   if (!isMarked(file, 'needs-registry')) delete env['NODE_EXTRA_CA_CERTS'];
+  if (!isMarked(file, 'needs-debugger')) env['PYTHONPATH'] = withoutDebugger(env['PYTHONPATH']);
   // NumPy's idle threads spin for 2^N cycles. The default costs each import 0.1 s of CPU time.
   env['OPENBLAS_THREAD_TIMEOUT'] ??= '16';
   return env;

@@ -145,7 +145,7 @@ test('a part that CI must have fails there and is skipped aloud elsewhere', () =
 
 test('time limits and other marks survive the build', () => {
   const sources = readdirSync(join(PROJECT_ROOT, 'test'), { recursive: true }) as string[];
-  const marked = /^\/\/ (time-limit: \d+ s|runs-last|needs-registry)$/gm;
+  const marked = /^\/\/ (time-limit: \d+ s|runs-last|needs-registry|needs-debugger)$/gm;
   for (const source of sources.filter((file) => file.endsWith('.test.ts'))) {
     const marks = readFileSync(join(PROJECT_ROOT, 'test', source), 'utf8').match(marked);
     const built = join(PROJECT_ROOT, 'dist', 'test', source.replace(/\.ts$/, '.js'));

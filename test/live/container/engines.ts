@@ -1,9 +1,10 @@
 import { execFileSync, spawn, spawnSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
-import { closeSync, existsSync, mkdirSync, openSync, readdirSync } from 'node:fs';
+import { closeSync, existsSync, mkdirSync, openSync, readdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import Docker from 'dockerode';
 import { PROJECT_ROOT } from '../../skip.ts';
+import { isDebuggerHidden } from '../../support/debugger.ts';
 import {
   claim,
   endContainers,
@@ -20,6 +21,7 @@ import {
 
 /** The data root of an engine that has the image of kernels. */
 const READY = join(PROJECT_ROOT, '.cache', 'kernel-engine');
+const DEBUGPY = 'usr/lib/python3/dist-packages/debugpy';
 const START_MS = 30_000;
 const PROGRAMS = ['dockerd', 'containerd', 'ip', 'nsenter'];
 const SEARCH = ['/usr/sbin', '/usr/bin', '/sbin', '/usr/local/sbin', '/usr/local/bin'];
@@ -126,6 +128,14 @@ export class TestEngine {
     for (const part of readdirSync(from))
       if (part !== 'overlay2' || linked.status !== 0)
         execFileSync('cp', ['-a', join(from, part), to]);
+    // Containers do not inherit the runner's PYTHONPATH. This removes only this engine's links.
+    if (isDebuggerHidden())
+      for (const layer of readdirSync(join(to, 'overlay2'), { withFileTypes: true }))
+        if (layer.isDirectory())
+          rmSync(join(to, 'overlay2', layer.name, 'diff', DEBUGPY), {
+            recursive: true,
+            force: true,
+          });
   }
 
   /** Nothing reaches the machine any more, and it reaches nobody. */

@@ -1,3 +1,4 @@
+// needs-debugger
 // time-limit: 540 s
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';

@@ -1,3 +1,4 @@
+// needs-debugger
 // time-limit: 900 s
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,3 +1,4 @@
+// needs-debugger
 // time-limit: 600 s
 // runs-last
 // Its clients choose ports for kernels and leave them free until a kernel takes them.

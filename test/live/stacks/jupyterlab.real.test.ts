@@ -1,3 +1,4 @@
+// needs-debugger
 // time-limit: 400 s
 import { type ChildProcess, spawn } from 'node:child_process';
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
