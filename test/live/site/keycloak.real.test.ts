@@ -111,6 +111,8 @@ const textOf = (page: Page): Promise<string> => page.innerText('body');
 /** Clicks, and returns the text of the page that follows. */
 async function click(page: Page, role: 'link' | 'button', name: string): Promise<string> {
   await Promise.all([page.waitForEvent('load'), page.getByRole(role, { name }).click()]);
+  // Chromium cancels its requests when a network interface appears, as in tests of containers.
+  assert.not.match(page.url(), 'chrome-error:', `the request behind "${name}" failed`);
   return textOf(page);
 }
 
