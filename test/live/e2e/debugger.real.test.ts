@@ -4,7 +4,7 @@ import * as assert from 'uvu/assert';
 import { testWithPart } from '../../skip.ts';
 import { missingEngines, startEngines } from '../container/engines.ts';
 import { JUPYTER_PYTHON, missingJupyter } from '../stacks/python.ts';
-import type { NotebookClient } from './notebook-client.ts';
+import type { Message, NotebookClient } from './notebook-client.ts';
 import { LONG_HOST_TIMEOUT, System } from './system.ts';
 
 const CELL = 'x += 1\ny = x * 2';
@@ -41,17 +41,30 @@ async function debugCell(client: NotebookClient): Promise<void> {
   await evaluate('unnamed.append(2)');
   await debug(client, 'continue', { threadId });
   assert.is((await cell.done)['status'], 'ok');
-  await debug(client, 'disconnect', { restart: false, terminateDebuggee: false });
 }
 
-async function debugsAndSaves(words: readonly string[]): Promise<void> {
+async function debugCellWithPdb(client: NotebookClient): Promise<void> {
+  const cell = client.execute('import pdb\npdb.set_trace()\ny = 42', { allowStdin: true });
+  const answered = new Set<Message>();
+  for (const value of ['!x = 21', '!unnamed.append(2)', 'continue']) {
+    const prompt = await client.next((each) => each.channel === 'stdin' && !answered.has(each));
+    answered.add(prompt);
+    client.send('stdin', 'input_reply', { value }, {}, prompt.header);
+  }
+  assert.is((await cell.done)['status'], 'ok');
+}
+
+async function debugsAndSaves(words: readonly string[], change = debugCell): Promise<void> {
   const system = await System.up(['--hosts', '1', ...words, ...LONG_HOST_TIMEOUT]);
   try {
     const { id, client } = await system.notebook();
     await client.run('x, unnamed = 1, [1]');
-    await debugCell(client);
-    await system.json(`/nbos/kernels/${id}/sleep`, { method: 'POST', body: '{}' });
-    await system.until('it sleeps', async () => (await system.kernel(id)).state === 'asleep');
+    const pid = async (): Promise<number> => (await system.kernel(id)).replicas[0]!.pid;
+    const first = await pid();
+    await change(client);
+    // At once, since an idle kernel would look at all its variables anyway.
+    system.kill(first);
+    await system.until('a new process runs', async () => ![0, first].includes(await pid()));
     assert.is((await client.run('print(x, y, unnamed)')).text, '21 42 [1, 2]\n');
   } finally {
     await system.stop();
@@ -60,6 +73,10 @@ async function debugsAndSaves(words: readonly string[]): Promise<void> {
 
 testWithPart(test, missingJupyter, 'what the user changes at a breakpoint is saved', () =>
   debugsAndSaves(['--python', JUPYTER_PYTHON]),
+);
+
+testWithPart(test, missingJupyter, 'the same with pdb', () =>
+  debugsAndSaves(['--python', JUPYTER_PYTHON], debugCellWithPdb),
 );
 
 testWithPart(test, missingEngines, 'the same in the default image', async () => {

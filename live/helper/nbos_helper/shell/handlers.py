@@ -7,6 +7,7 @@ import inspect
 import os
 import platform
 import sys
+from collections.abc import Callable
 
 from .ahead import Loaded, loaded_record, tell_imports
 from ..process.ambient import START, remember_start
@@ -36,6 +37,8 @@ from .told import Told, waiting_note
 from .user_module import add_user_module, say
 from ..verify.failures import remember_unloaded
 from .verification import handle_compare, handle_describe
+
+CHANGING_DEBUG_COMMANDS = ('evaluate', 'setVariable', 'setExpression', 'copyToGlobals')
 
 
 def answering(handle):
@@ -250,6 +253,31 @@ def marks_foreign(original):
     return handler
 
 
+def marks_debugging(original: Callable[..., object]) -> Callable[..., object]:
+    """Code that the user gives a debugger can change variables that the cell does not name."""
+
+    async def handler(stream: object, ident: object, parent: dict) -> None:
+        try:
+            await finished(original(stream, ident, parent))
+        finally:
+            if parent['content'].get('command') in CHANGING_DEBUG_COMMANDS:
+                HELPER.foreign, HELPER.verified = True, False
+
+    return handler
+
+
+def marks_prompts(original: Callable[[str], dict]) -> Callable[[str], dict]:
+    """The same for pdb, which prompts for its commands. Wraps the making of a message's header,
+    because a wrapper of `input` would appear in tracebacks."""
+
+    def msg_header(msg_type: str) -> dict:
+        if msg_type == 'input_request':
+            HELPER.foreign, HELPER.verified = True, False
+        return original(msg_type)
+
+    return msg_header
+
+
 def install():
     kernel = HELPER.kernel
     shell, control = kernel.shell_handlers, kernel.control_handlers
@@ -273,6 +301,9 @@ def install():
     for kind in ('comm_open', 'comm_msg', 'comm_close'):
         if kind in shell:
             shell[kind] = marks_foreign(shell[kind])
+    if 'debug_request' in control:
+        control['debug_request'] = marks_debugging(control['debug_request'])
+    kernel.session.msg_header = marks_prompts(kernel.session.msg_header)
     kernel.do_execute = wrap_do_execute(kernel.do_execute)
     # Makes the debugger skip the helper's frames, where it skips ipykernel's own.
     with contextlib.suppress(AttributeError):
