@@ -27,7 +27,7 @@ export async function run(): Promise<BenchResult[] | string> {
   const { kernel: bare } = await BareKernel.start();
   try {
     const results = await latencies(system, bare, stock);
-    if (existsSync(RELEASE)) results.push(await againstRelease(system));
+    results.push(...(await againstRelease(system, ['--python', PYTHON])));
     results.push(...(await starts(system)));
     results.push(...(await outputs(system, stock)));
     results.push(await failover(system));
@@ -74,11 +74,15 @@ async function latencies(
 }
 
 /** The same cell on the last release, in turns of one cell so that both meet the same load. */
-export async function againstRelease(system: System): Promise<BenchResult> {
+export async function againstRelease(
+  system: System,
+  words: readonly string[],
+): Promise<BenchResult[]> {
+  if (!existsSync(RELEASE)) return [];
   const old = System.on(mkdtempSync(join(tmpdir(), 'nbos-test-')));
   old.program = RELEASE;
   try {
-    await old.start(['up', '--port', '0', '--python', PYTHON]);
+    await old.start(['up', '--port', '0', ...words]);
     const [now, then] = [await settledNotebook(system), await settledNotebook(old)];
     const [ours, theirs]: number[][] = [[], []];
     for (let cell = 0; cell < ROUNDS * CELLS_A_ROUND; cell++) {
@@ -87,7 +91,7 @@ export async function againstRelease(system: System): Promise<BenchResult> {
     }
     const [name, peer] = ['pass, p50 against the last release', median(theirs!)];
     const value = median(ours!) / peer;
-    return { name, value, unit: 'x', target: 1, less: true, peer, note: 'peer in ms' };
+    return [{ name, value, unit: 'x', target: 1, less: true, peer, note: 'peer in ms' }];
   } finally {
     await old.stop();
   }

@@ -12,7 +12,7 @@ import {
 import type { NotebookClient } from '../live/e2e/notebook-client.ts';
 import { System } from '../live/e2e/system.ts';
 import { type BenchResult, median } from './bench.ts';
-import { replyMs } from './live-cell.bench.ts';
+import { againstRelease, replyMs } from './live-cell.bench.ts';
 import { BareKernel, type LaunchBare, percentile } from './live-peers.ts';
 
 const ROUNDS = 8;
@@ -40,6 +40,7 @@ export async function run(): Promise<BenchResult[] | string> {
   try {
     const system = await up();
     const results = await latencies(system, asContainer);
+    results.push(...(await againstRelease(system, ['--docker', at.engine, '--workspace', files])));
     const cold = await up('--set', 'prewarmPool=none');
     results.push(...(await starts(system, cold, asContainer)));
     await cold.stop();

@@ -10,19 +10,27 @@ const SMALL = { notebooks: 200, runs: 30 };
 const LARGE = { notebooks: 2000, runs: 6 };
 const UNTIL_MS = 12 * 3_600_000;
 
+/** Sizes and policies take turns, so that a slow minute of the machine does not decide a ratio. */
+const ROUNDS = 3;
+
 /** The CPU time for a cell under each policy in its fastest run, in µs. */
-function costsOf({ notebooks, runs }: typeof SMALL): Map<string, number> {
-  return inScratch((folder) => {
-    const trace = join(folder, 'trace');
-    writeNativeTrace(dayOf(notebooks), trace);
-    const costs = new Map<string, number>();
-    for (const policy of Object.keys(POLICIES)) {
-      const config = { ...clusterFor(policy, notebooks), untilMs: UNTIL_MS };
-      const { cpuMs, summary } = engineTimes(trace, policy, runs, config);
-      costs.set(policy, (1000 * Math.min(...cpuMs)) / Number(summary['cells']));
-    }
-    return costs;
+type Costs = Map<string, number>;
+
+function measure(folder: string): [small: Costs, large: Costs] {
+  const sizes = [SMALL, LARGE].map((size) => {
+    const trace = join(folder, String(size.notebooks));
+    writeNativeTrace(dayOf(size.notebooks), trace);
+    return { ...size, trace, costs: new Map<string, number>() };
   });
+  for (let round = 0; round < ROUNDS; round++)
+    for (const policy of Object.keys(POLICIES))
+      for (const { notebooks, runs, trace, costs } of sizes) {
+        const config = { ...clusterFor(policy, notebooks), untilMs: UNTIL_MS };
+        const { cpuMs, summary } = engineTimes(trace, policy, runs, config);
+        const cost = (1000 * Math.min(...cpuMs)) / Number(summary['cells']);
+        costs.set(policy, Math.min(cost, costs.get(policy) ?? cost));
+      }
+  return [sizes[0]!.costs, sizes[1]!.costs];
 }
 
 function ratio(name: string, own: number, peer: number, target: number): BenchResult {
@@ -32,7 +40,7 @@ function ratio(name: string, own: number, peer: number, target: number): BenchRe
 
 /** What a cell costs under each built-in policy, at ten times the notebooks and hosts. */
 export async function run(): Promise<BenchResult[]> {
-  const [small, large] = [costsOf(SMALL), costsOf(LARGE)];
+  const [small, large] = inScratch(measure);
   return [
     ...['ahead', 'fair'].map((name) =>
       ratio(`2,000 notebooks: ${name} / notebookos`, large.get(name)!, large.get('notebookos')!, 3),

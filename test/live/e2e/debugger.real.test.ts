@@ -28,6 +28,8 @@ async function debugCell(client: NotebookClient): Promise<void> {
     breakpoints: [{ line: 2 }],
   });
   await debug(client, 'configurationDone');
+  // Attaching runs code in the kernel, so the first cell after it looks at all variables.
+  await client.run('pass');
   const cell = client.execute(CELL);
   const stopped = await client.next(({ content }) => content['event'] === 'stopped');
   const { threadId } = stopped.content['body'] as { threadId: number };
