@@ -1,3 +1,4 @@
+// needs-debugger
 // time-limit: 300 s
 
 import { existsSync, readdirSync, statSync } from 'node:fs';
