@@ -1,6 +1,6 @@
 /**
- * ipykernel imports debugpy at each start if it is installed, which takes a quarter of the start's
- * CPU time. The tests start over a thousand kernels, so the runner hides it from most files.
+ * ipykernel imports debugpy at each start if it is installed, which slows the start.
+ * The tests start over a thousand kernels, so the runner hides it from most files.
  */
 import { delimiter } from 'node:path';
 import { fileURLToPath } from 'node:url';

@@ -267,8 +267,8 @@ def marks_debugging(original: Callable[..., object]) -> Callable[..., object]:
 
 
 def marks_prompts(original: Callable[[str], dict]) -> Callable[[str], dict]:
-    """The same for pdb, which prompts for its commands. Wraps the making of a message's header,
-    because a wrapper of `input` would appear in tracebacks."""
+    """Makes a cell that prompted for input check all variables, since pdb's commands can change
+    any. Wraps `Session.msg_header`, because a wrapper of `input` would appear in tracebacks."""
 
     def msg_header(msg_type: str) -> dict:
         if msg_type == 'input_request':
