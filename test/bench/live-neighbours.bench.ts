@@ -25,7 +25,15 @@ xs = [np.random.randint(0, 255, (128, 128, 3), dtype=np.uint8) for _ in range(76
 export async function run(): Promise<BenchResult[] | string> {
   for (const name of ['ipykernel', 'numpy'])
     if (!hasModule(name)) return `${PYTHON} has no ${name}; NBOS_BENCH_PYTHON names another`;
-  const room = ['--set', 'maxSubscriptionRatio=1000'];
+  const without = await slowdown(['--set', 'headStartMs=0']);
+  return [
+    await slowdown([]),
+    { ...without, name: 'the same with headStartMs=0, as in containers' },
+  ];
+}
+
+async function slowdown(settings: readonly string[]): Promise<BenchResult> {
+  const room = ['--set', 'maxSubscriptionRatio=1000', ...settings];
   const system = System.on(mkdtempSync(join(tmpdir(), 'nbos-bench-')));
   try {
     // In a session of its own, as a service.
@@ -65,7 +73,7 @@ export async function run(): Promise<BenchResult[] | string> {
     const name = `pass in ${others.length} notebooks beside two bad neighbours, p99 against without`;
     const load = `${cells} cells of 370 MB, ${printedMb.toFixed(0)} MB printed`;
     const note = `${p99.toFixed(0)} ms against ${before.toFixed(0)} ms; ${load}`;
-    return [{ name, value: p99 / before, unit: 'x', target: 2, less: true, note }];
+    return { name, value: p99 / before, unit: 'x', target: 2, less: true, note };
   } finally {
     await system.stop();
   }

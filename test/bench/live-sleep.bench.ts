@@ -1,3 +1,4 @@
+import { readFileSync } from 'node:fs';
 import type { KernelStatus } from '../../live/api/admin-types.ts';
 import { NotebookClient } from '../live/e2e/notebook-client.ts';
 import { System } from '../live/e2e/system.ts';
@@ -91,11 +92,21 @@ async function memoryOf(system: System, how: string, processes: number): Promise
   const { gateway, hosts, kernels } = await system.status();
   for (const { id } of kernels) await until(system, id, processes);
   const areGone = async (): Promise<boolean> =>
-    hosts.flatMap(({ pid }) => childrenOf(pid)).length === kernels.length * processes;
+    hosts.flatMap(({ pid }) => childrenOf(pid)).filter(isKernel).length ===
+    kernels.length * processes;
   await system.until('the other processes have ended', areGone, SETTLE_MS);
   const value = [gateway, ...hosts].reduce((sum, { pid }) => sum + proportionalMb(pid), 0);
   const note = 'gateway, 4 agents and all kernels; shared pages counted once';
   return { name: `memory of ${kernels.length} notebooks, ${how}`, value, unit: 'MB', note };
+}
+
+/** An agent has one other child, which watches its cgroup. */
+function isKernel(pid: number): boolean {
+  try {
+    return !readFileSync(`/proc/${pid}/cmdline`, 'utf8').includes('nbos-watcher');
+  } catch {
+    return false;
+  }
 }
 
 function until(system: System, id: string, processes: number): Promise<unknown> {
