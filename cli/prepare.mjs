@@ -35,6 +35,12 @@ function undoGlobalLink() {
   mkdirSync(installed);
 }
 
+/** An install from Git keeps only the package, so it needs neither the tests nor a type check. */
+function build() {
+  if (!process.env._PACOTE_NO_PREPARE_) return run('npm run build --global=false');
+  run('tsc -b cli web --noCheck && npm run page --global=false && node cli/bundle.mjs');
+}
+
 /** Without this link `npx nbos` in a checkout would look the name up in the registry. */
 function linkCommand() {
   const link = join('node_modules', '.bin', 'nbos');
@@ -57,6 +63,6 @@ function copyChart() {
 undoGlobalLink();
 if (!existsSync(join('node_modules', '.bin', 'tsc')))
   run('npm ci --global=false --include=dev --ignore-scripts --dry-run=false --no-audit --no-fund');
-run('npm run build --global=false');
+build();
 linkCommand();
 copyChart();
