@@ -1,20 +1,20 @@
 import { type ChildProcess, fork } from 'node:child_process';
-import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { pino } from 'pino';
-import { type Browser, chromium, type Page } from 'playwright-core';
+import type { Browser, Page } from 'playwright-core';
 import { notebookos } from '../../core/policies/notebookos.ts';
 import { Core } from '../../core/scheduler.ts';
 import { Journal } from '../../live/gateway/record/journal.ts';
 import { Parts } from '../../live/gateway/record/parts.ts';
 import { configFor } from '../../sim/policy-file.ts';
 import { served } from '../live/gateway/http-server.ts';
+import { launchChromium, missingChromium } from '../support/chromium.ts';
 import { type BenchResult, median } from './bench.ts';
 import { writeBusyDay } from './busy-day.ts';
 
-const CHROMIUM = process.env['NBOS_CHROMIUM'] ?? '/usr/bin/chromium';
 /** Three events each. */
 const MANY_CELLS = 340_000;
 const DAY_CELLS = 100_000;
@@ -24,8 +24,8 @@ const LONG_MS = 120_000;
 
 /** What the page costs: in the browser, and at the gateway. */
 export async function run(): Promise<BenchResult[] | string> {
-  if (!existsSync(CHROMIUM)) return 'chromium is not there';
-  const browser = await chromium.launch({ executablePath: CHROMIUM, args: ['--no-sandbox'] });
+  if (missingChromium !== '') return missingChromium;
+  const browser = await launchChromium();
   const folder = mkdtempSync(join(tmpdir(), 'nbos-bench-'));
   try {
     return [

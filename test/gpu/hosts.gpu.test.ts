@@ -7,7 +7,7 @@ import * as assert from 'uvu/assert';
 import { nvidiaGpus } from '../../live/agent/gpu/nvidia.ts';
 import { freePort } from '../../live/wire/free-port.ts';
 import type { NotebookClient } from '../live/e2e/notebook-client.ts';
-import { System } from '../live/e2e/system.ts';
+import { NO_POOL, System } from '../live/e2e/system.ts';
 import { skipAloud } from '../skip.ts';
 import { pythonWithTorch, seesUsers } from './device.ts';
 import { CELL_MS, LAGGING } from './one-host.ts';
@@ -29,6 +29,7 @@ test.before(async () => {
   await system.start([
     ...['gateway', '--listen', address, '--port', '0', '--workspace', workspace],
     ...['--enable-faults', '--replicas', '3', '--gpus-per-host', String(devices.length)],
+    ...NO_POOL,
   ]);
   const python = await pythonWithTorch();
   for (const host of HOSTS) {

@@ -6,7 +6,7 @@ import * as assert from 'uvu/assert';
 import { REPLICA_LIMITS } from '../../../live/agent/replica/options.ts';
 import { testWithPart } from '../../skip.ts';
 import { missingKernel } from '../e2e/parts.ts';
-import { System } from '../e2e/system.ts';
+import { NO_POOL, System } from '../e2e/system.ts';
 import { ownCache } from '../own-cache.ts';
 import { decisionOf, nextEpoch, notices, started } from '../replica/driver.ts';
 import { startOf, submitOf } from '../replica/world.ts';
@@ -57,7 +57,7 @@ testWithPart(
   async () => {
     const folder = mkdtempSync(join(tmpdir(), 'nba-'));
     const witness = join(folder, 'witness');
-    const system = await System.up();
+    const system = await System.up(NO_POOL);
     try {
       const { client } = await system.notebook();
       await client.run(`witness = ${JSON.stringify(witness)}`);

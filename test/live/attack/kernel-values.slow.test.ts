@@ -4,7 +4,7 @@ import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { testWithPart } from '../../skip.ts';
 import { missingKernel } from '../e2e/parts.ts';
-import { System } from '../e2e/system.ts';
+import { NO_POOL, System } from '../e2e/system.ts';
 import { ownCache } from '../own-cache.ts';
 
 ownCache();
@@ -15,7 +15,7 @@ testWithPart(
   missingKernel,
   'KERNEL_* values with shell signs are text, and run nothing',
   async () => {
-    const system = await System.up(['--hosts', '1']);
+    const system = await System.up([...NO_POOL, '--hosts', '1']);
     const mark = join(system.data, 'made-by-a-shell');
     const signs = `$(touch ${mark}); \`touch ${mark}\` | touch ${mark} & "' > ${mark}\n\\`;
     let left: unknown[] = [];

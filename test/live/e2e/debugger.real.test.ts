@@ -5,7 +5,7 @@ import { testWithPart } from '../../skip.ts';
 import { missingEngines, startEngines } from '../container/engines.ts';
 import { JUPYTER_PYTHON, missingJupyter } from '../stacks/python.ts';
 import type { Message, NotebookClient } from './notebook-client.ts';
-import { LONG_HOST_TIMEOUT, System } from './system.ts';
+import { LONG_HOST_TIMEOUT, NO_POOL, System } from './system.ts';
 
 const CELL = 'x += 1\ny = x * 2';
 let sequence = 0;
@@ -57,7 +57,7 @@ async function debugCellWithPdb(client: NotebookClient): Promise<void> {
 }
 
 async function debugsAndSaves(words: readonly string[], change = debugCell): Promise<void> {
-  const system = await System.up(['--hosts', '1', ...words, ...LONG_HOST_TIMEOUT]);
+  const system = await System.up([...NO_POOL, '--hosts', '1', ...words, ...LONG_HOST_TIMEOUT]);
   try {
     const { id, client } = await system.notebook();
     await client.run('x, unnamed = 1, [1]');

@@ -7,7 +7,7 @@ import * as assert from 'uvu/assert';
 import { testWithPart } from '../../skip.ts';
 import { ECHO_SERVER } from './echo-server.ts';
 import { missingKernel } from './parts.ts';
-import { LONG_HOST_TIMEOUT, System } from './system.ts';
+import { LONG_HOST_TIMEOUT, NO_POOL, System } from './system.ts';
 
 testWithPart(
   test,
@@ -15,6 +15,7 @@ testWithPart(
   "nbos forward reaches ports of one's own kernel only",
   async () => {
     const system = await System.up([
+      ...NO_POOL,
       '--hosts',
       '1',
       '--set',

@@ -4,13 +4,13 @@ import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { testWithPart } from '../../skip.ts';
 import { missingKernel } from './parts.ts';
-import { System } from './system.ts';
+import { NO_POOL, System } from './system.ts';
 
 const test = suite<Record<string, never>>('recover');
 
 /** Two of three hosts are lost with their disks; variables live on in the third's log. */
 testWithPart(test, missingKernel, 'nbos recover goes on from the one replica left', async () => {
-  const system = await System.up(['--split']);
+  const system = await System.up([...NO_POOL, '--split']);
   try {
     const { client, id } = await system.notebook();
     await client.run('kept = {"a": 1}');

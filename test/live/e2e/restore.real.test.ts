@@ -8,7 +8,7 @@ import { freePort } from '../../../live/wire/free-port.ts';
 import { testWithPart } from '../../skip.ts';
 import { missingKernel } from './parts.ts';
 import { untilSaved } from './stored.ts';
-import { System } from './system.ts';
+import { NO_POOL, System } from './system.ts';
 
 const test = suite<Record<string, never>>('restore');
 const WAIT = { limitMs: 60_000 };
@@ -22,7 +22,7 @@ async function within(
   args: readonly string[],
   work: (system: System) => Promise<void>,
 ): Promise<void> {
-  const system = await System.up(['--split', ...args]);
+  const system = await System.up([...NO_POOL, '--split', ...args]);
   try {
     await work(system);
   } finally {

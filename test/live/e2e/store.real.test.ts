@@ -7,13 +7,13 @@ import { freePort } from '../../../live/wire/free-port.ts';
 import { testWithPart } from '../../skip.ts';
 import { missingKernel } from './parts.ts';
 import { storeOf, untilSaved } from './stored.ts';
-import { System } from './system.ts';
+import { NO_POOL, System } from './system.ts';
 
 const test = suite<Record<string, never>>('store');
 let system: System;
 
 test.before(async () => {
-  if (missingKernel === '') system = await System.up(['--split']);
+  if (missingKernel === '') system = await System.up([...NO_POOL, '--split']);
 });
 test.after(async () => {
   if (missingKernel === '') assert.equal(await system.stop(), [], 'processes left behind');
@@ -80,7 +80,7 @@ live('a kernel that was shut down leaves nothing in the store', async () => {
 
 live('a store that is out holds nobody up, and is told of', async () => {
   const endpoint = `http://127.0.0.1:${await freePort()}`;
-  const other = await System.up(['--store', `s3://bucket/nbos?endpoint=${endpoint}`]);
+  const other = await System.up([...NO_POOL, '--store', `s3://bucket/nbos?endpoint=${endpoint}`]);
   try {
     const { id, client } = await other.notebook();
     await client.run(BIG);
@@ -100,7 +100,7 @@ live('a store that is out holds nobody up, and is told of', async () => {
 });
 
 live('a system without a store runs as well, and keeps to that', async () => {
-  const other = await System.up(['--store', 'none']);
+  const other = await System.up([...NO_POOL, '--store', 'none']);
   try {
     const { id, client } = await other.notebook();
     await client.run(BIG);

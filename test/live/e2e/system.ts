@@ -12,7 +12,12 @@ import { NotebookClient, WAIT_MS } from './notebook-client.ts';
 const READY_MS = 240_000;
 /** Options for tests that lose no host: on a busy machine an agent may be silent for seconds. */
 export const LONG_HOST_TIMEOUT = ['--set', 'patienceLeastMs=30000'];
-/** ms in which what was ended is buried; a kernel that was forgotten ends itself only later */
+/**
+ * Options for tests that are not about kernel processes. Each host would otherwise keep one process
+ * ready, which the test never uses.
+ */
+export const NO_POOL = ['--set', 'prewarmPool=none'];
+/** Time for stopped processes to exit. An orphaned kernel exits later, and so is noticed. */
 const BURIED_MS = 8_000;
 /**
  * `nbos up` gives its children CHILD_END_MS, and then closes the agents in its own process. If it

@@ -6,7 +6,7 @@ import * as assert from 'uvu/assert';
 import { testWithPart } from '../../skip.ts';
 import { ownCache } from '../own-cache.ts';
 import { missingKernel } from './parts.ts';
-import { LONG_HOST_TIMEOUT, System } from './system.ts';
+import { LONG_HOST_TIMEOUT, NO_POOL, System } from './system.ts';
 
 /** Its pickle forgets `steps`, without an error. */
 const LOSSY = `class Model:
@@ -21,7 +21,7 @@ const test = suite('verification');
 
 function withSystem(what: string, words: string[], body: (system: System) => Promise<void>): void {
   testWithPart(test, missingKernel, what, async () => {
-    const system = await System.up([...words, ...LONG_HOST_TIMEOUT]);
+    const system = await System.up([...NO_POOL, ...words, ...LONG_HOST_TIMEOUT]);
     let left: unknown[] = [];
     try {
       await body(system);

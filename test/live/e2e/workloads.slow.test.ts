@@ -9,7 +9,7 @@ import { TraceBuilder } from '../../../traces/native/build.ts';
 import { writeNativeTrace } from '../../../traces/native/writer.ts';
 import { testWithPart } from '../../skip.ts';
 import { missingKernel } from './parts.ts';
-import { isAlive, System } from './system.ts';
+import { isAlive, NO_POOL, System } from './system.ts';
 
 const MINUTE_MS = 60_000;
 
@@ -56,7 +56,7 @@ testWithPart(
     writeTrace(join(traces, 'large'), 1, 3, 1);
     writeTrace(join(traces, 'long'), 3, 2, 600);
     const shape = ['--hosts', '1', '--gpus-per-host', '2', '--split'];
-    const system = await System.up([...shape, '--traces', traces]);
+    const system = await System.up([...NO_POOL, ...shape, '--traces', traces]);
     const workloads = workloadsOf(system);
     try {
       await workloads.start({ name: 'too-large', trace: 'large', speed: 100 });

@@ -1,11 +1,11 @@
 import { spawnSync } from 'node:child_process';
-import { chmodSync, existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { chmodSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { delimiter, join } from 'node:path';
-import { chromium } from 'playwright-core';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { testWithPart } from '../../skip.ts';
+import { launchChromium, missingChromium } from '../../support/chromium.ts';
 import { System } from '../e2e/system.ts';
 
 /** An nvidia-smi with two GPUs; those that `lost` names have fallen off the bus. */
@@ -22,14 +22,11 @@ done < cards ;;
 esac
 `;
 
-const CHROMIUM = process.env['NBOS_CHROMIUM'] ?? '/usr/bin/chromium';
-const missing =
-  (process.getuid?.() === 0 ? '' : 'device files need root') ||
-  (existsSync(CHROMIUM) ? '' : 'chromium is not there');
+const missing = (process.getuid?.() === 0 ? '' : 'device files need root') || missingChromium;
 
 /** What the page says of a GPU that is out of use. */
 async function shownOnPage({ url, token }: System): Promise<string | null> {
-  const browser = await chromium.launch({ executablePath: CHROMIUM, args: ['--no-sandbox'] });
+  const browser = await launchChromium();
   try {
     const page = await browser.newPage();
     await page.goto(`${url}/?token=${token}`);

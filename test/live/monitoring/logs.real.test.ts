@@ -8,7 +8,7 @@ import * as assert from 'uvu/assert';
 import { freePort } from '../../../live/wire/free-port.ts';
 import { PROJECT_ROOT, testWithPart } from '../../skip.ts';
 import { missingKernel } from '../e2e/parts.ts';
-import { System } from '../e2e/system.ts';
+import { NO_POOL, System } from '../e2e/system.ts';
 
 const test = suite('logs');
 const PROGRAMS = join(PROJECT_ROOT, '.cache/logs');
@@ -72,7 +72,7 @@ testWithPart(test, missing || missingKernel, LIVE, async () => {
     if (child.exitCode !== null || !child.kill('SIGTERM')) return;
     await once(child, 'exit');
   };
-  const system = await System.up(['--hosts', '3', '--gpus-per-host', '2']);
+  const system = await System.up([...NO_POOL, '--hosts', '3', '--gpus-per-host', '2']);
   try {
     const port = await freePort();
     const store = `http://127.0.0.1:${port}`;

@@ -10,7 +10,7 @@ import * as assert from 'uvu/assert';
 import { freePort } from '../../../live/wire/free-port.ts';
 import { testWithPart } from '../../skip.ts';
 import { NotebookClient } from '../e2e/notebook-client.ts';
-import { LONG_HOST_TIMEOUT, System } from '../e2e/system.ts';
+import { LONG_HOST_TIMEOUT, NO_POOL, System } from '../e2e/system.ts';
 import { JUPYTER_BIN, JUPYTER_PYTHON, missingJupyter } from '../stacks/python.ts';
 import { blocksOfManual } from './kit.ts';
 
@@ -58,6 +58,7 @@ testWithPart(
     const hubUrl = `http://127.0.0.1:${hubPort}`;
     const server = `http://127.0.0.1:${serverPort}/user/ann`;
     const system = await System.up([
+      ...NO_POOL,
       ...['--hosts', '1', '--replicas', '1', '--trust-users', ...LONG_HOST_TIMEOUT],
       ...['--jupyterhub', hubUrl],
     ]);

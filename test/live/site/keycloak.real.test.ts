@@ -1,27 +1,19 @@
 // time-limit: 900 s
 import { randomBytes } from 'node:crypto';
-import {
-  existsSync,
-  mkdirSync,
-  mkdtempSync,
-  readFileSync,
-  renameSync,
-  rmSync,
-  writeFileSync,
-} from 'node:fs';
+import { mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import type { APIRequestContext, Browser, Page } from 'playwright-core';
+import { type APIRequestContext, type Browser, type Page, request } from 'playwright-core';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { freePort } from '../../../live/wire/free-port.ts';
 import { skipAloud } from '../../skip.ts';
+import { launchChromium, missingChromium } from '../../support/chromium.ts';
 import { missingKernel } from '../e2e/parts.ts';
 import { LONG_HOST_TIMEOUT, System } from '../e2e/system.ts';
 import { Keycloak, missingKeycloak } from './keycloak.ts';
 import { blocksOfManual, NO_OPENSSL, writeCertificate } from './kit.ts';
 
-const CHROMIUM = process.env['NBOS_CHROMIUM'] ?? '/usr/bin/chromium';
 const WANTED = process.env['NBOS_KEYCLOAK'] === '1';
 /** Replaces the default of ten minutes, which one test has to wait for. */
 const FRESH_MS = 30_000;
@@ -38,11 +30,9 @@ function nightly(name: string, body: () => Promise<void>): void {
 }
 
 async function start(): Promise<void> {
-  const missingBrowser = existsSync(CHROMIUM) ? '' : `${CHROMIUM} is missing: set NBOS_CHROMIUM`;
-  assert.is(missingKeycloak || missingBrowser || missingKernel || NO_OPENSSL, '');
+  assert.is(missingKeycloak || missingChromium || missingKernel || NO_OPENSSL, '');
   folder = mkdtempSync(join(tmpdir(), 'nbos-keycloak-'));
   for (const name of ['keycloak', 'work']) mkdirSync(join(folder, name));
-  const { chromium, request } = await import('playwright-core');
   http = await request.newContext({ ignoreHTTPSErrors: true, timeout: 120_000 });
   keycloak = new Keycloak(join(folder, 'keycloak'), await freePort(), http);
   await keycloak.started;
@@ -51,7 +41,7 @@ async function start(): Promise<void> {
   const secret = randomBytes(16).toString('hex');
   await addRealm(secret);
   await startGateway(secret);
-  browser = await chromium.launch({ executablePath: CHROMIUM });
+  browser = await launchChromium();
 }
 
 async function addRealm(secret: string): Promise<void> {

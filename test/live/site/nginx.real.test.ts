@@ -10,7 +10,7 @@ import * as assert from 'uvu/assert';
 import { freePort } from '../../../live/wire/free-port.ts';
 import { testWithPart } from '../../skip.ts';
 import { missingKernel } from '../e2e/parts.ts';
-import { LONG_HOST_TIMEOUT, System } from '../e2e/system.ts';
+import { LONG_HOST_TIMEOUT, NO_POOL, System } from '../e2e/system.ts';
 import { runProgram } from '../stacks/python.ts';
 import { blocksOfManual, NO_OPENSSL, RUN_CELL, writeCertificate } from './kit.ts';
 
@@ -50,6 +50,7 @@ testWithPart(
     const port = await freePort();
     const url = `https://127.0.0.1:${port}/notebooks`;
     const system = await System.up([
+      ...NO_POOL,
       ...['--hosts', '1', '--replicas', '1', '--workspace', workspace, ...LONG_HOST_TIMEOUT],
       ...['--behind-proxy', '--url', url],
     ]);

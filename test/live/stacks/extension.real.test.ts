@@ -4,11 +4,12 @@ import { once } from 'node:events';
 import { existsSync, mkdirSync, mkdtempSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { type Browser, chromium, type Page } from 'playwright-core';
+import type { Browser, Page } from 'playwright-core';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { freePort } from '../../../live/wire/free-port.ts';
 import { testWithPart } from '../../skip.ts';
+import { launchChromium, missingChromium } from '../../support/chromium.ts';
 import { works } from '../commands/run-nbos.ts';
 import { LONG_HOST_TIMEOUT, System } from '../e2e/system.ts';
 import { JUPYTER_PYTHON, missingJupyter } from './python.ts';
@@ -18,8 +19,7 @@ import { JUPYTER_PYTHON, missingJupyter } from './python.ts';
  * it in gateway mode. NBOS_PICTURES names a folder for screenshots.
  */
 const test = suite('the extension in a browser');
-const CHROMIUM = process.env['NBOS_CHROMIUM'] ?? '/usr/bin/chromium';
-const missing = missingJupyter || (existsSync(CHROMIUM) ? '' : `no Chromium at ${CHROMIUM}`);
+const missing = missingJupyter || missingChromium;
 const WAIT = { timeout: 60_000 };
 const folder = mkdtempSync(join(tmpdir(), 'nbos-extension-'));
 
@@ -93,10 +93,7 @@ test.before(async () => {
     server = spawn(JUPYTER_PYTHON, [...words, ...offline], { cwd: folder, env, stdio: 'ignore' });
     return system.untilAvailable('JupyterLab serves', async () => (await fetch(`${url}/api`)).ok);
   };
-  browser = await chromium.launch({
-    executablePath: CHROMIUM,
-    args: ['--no-sandbox', '--disable-gpu', '--disable-background-networking', '--disable-sync'],
-  });
+  browser = await launchChromium();
   page = await browser.newPage({ viewport: { width: 1280, height: 460 } });
   page.on('pageerror', ({ stack = '' }) => stack.includes('notebookos') && errors.push(stack));
   await startServer();

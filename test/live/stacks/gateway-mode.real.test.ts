@@ -12,7 +12,7 @@ import { freePort } from '../../../live/wire/free-port.ts';
 import { testWithPart } from '../../skip.ts';
 import { NotebookClient, textOf } from '../e2e/notebook-client.ts';
 import { missingKernel } from '../e2e/parts.ts';
-import { System } from '../e2e/system.ts';
+import { NO_POOL, System } from '../e2e/system.ts';
 import { DEBIAN_PYTHON, JUPYTER_PYTHON, missingDebianJupyter, missingJupyter } from './python.ts';
 
 const test = suite<Record<string, never>>('Jupyter servers in gateway mode');
@@ -21,7 +21,7 @@ let system: System;
 
 test.before(async () => {
   if (missingKernel !== '') return;
-  system = await System.up();
+  system = await System.up(NO_POOL);
   await system.until(
     'it has printed how to connect',
     async () => 'JUPYTER_GATEWAY_RETRY_MAX' in printedSettings(),

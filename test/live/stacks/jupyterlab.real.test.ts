@@ -1,21 +1,21 @@
 // needs-debugger
 // time-limit: 400 s
 import { type ChildProcess, spawn } from 'node:child_process';
-import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { type Browser, chromium, type Page } from 'playwright-core';
+import type { Browser, Page } from 'playwright-core';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { freePort } from '../../../live/wire/free-port.ts';
 import { testWithPart } from '../../skip.ts';
+import { launchChromium, missingChromium } from '../../support/chromium.ts';
 import { works } from '../commands/run-nbos.ts';
 import { System } from '../e2e/system.ts';
 import { kernelIsIdle } from './lab-page.ts';
 import { JUPYTER_PYTHON, missingJupyter } from './python.ts';
 
-const CHROMIUM = process.env['NBOS_CHROMIUM'] ?? '/usr/bin/chromium';
-const missing = missingJupyter || (existsSync(CHROMIUM) ? '' : `no Chromium at ${CHROMIUM}`);
+const missing = missingJupyter || missingChromium;
 const test = suite<Record<string, never>>('JupyterLab in a browser');
 
 let system: System;
@@ -80,10 +80,7 @@ test.before(async () => {
     async () => (await fetch(`${labUrl}/api`)).ok,
     60_000,
   );
-  browser = await chromium.launch({
-    executablePath: CHROMIUM,
-    args: ['--no-sandbox', '--disable-gpu', '--disable-background-networking', '--disable-sync'],
-  });
+  browser = await launchChromium();
   page = await browser.newPage();
 });
 

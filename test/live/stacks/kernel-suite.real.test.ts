@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { testWithPart } from '../../skip.ts';
-import { System } from '../e2e/system.ts';
+import { NO_POOL, System } from '../e2e/system.ts';
 import { KERNEL_SUITE } from './kernel-suite.ts';
 import {
   DEBIAN_PYTHON,
@@ -22,7 +22,7 @@ writeFileSync(join(folder, 'suite.py'), KERNEL_SUITE);
 test.after(() => rmSync(folder, { recursive: true }));
 
 async function passes(python: string, way: string): Promise<void> {
-  const system = await System.up(['--python', python]);
+  const system = await System.up([...NO_POOL, '--python', python]);
   try {
     const env: NodeJS.ProcessEnv = {
       ...process.env,

@@ -1,13 +1,12 @@
-import { existsSync } from 'node:fs';
-import { type Browser, chromium, type Page } from 'playwright-core';
+import type { Browser, Page } from 'playwright-core';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { testWithPart } from '../../skip.ts';
+import { launchChromium, missingChromium } from '../../support/chromium.ts';
 import { missingKernel } from '../e2e/parts.ts';
-import { System } from '../e2e/system.ts';
+import { NO_POOL, System } from '../e2e/system.ts';
 
-const CHROMIUM = process.env['NBOS_CHROMIUM'] ?? '/usr/bin/chromium';
-const missing = missingKernel || (existsSync(CHROMIUM) ? '' : 'chromium is not there');
+const missing = missingKernel || missingChromium;
 const test = suite('the past and what if on the page of a system');
 
 /** What the page says of the shown moment. */
@@ -28,8 +27,8 @@ testWithPart(
   missing,
   'goes back in time by keyboard, tries another policy, and lives on after a gateway has ended',
   async () => {
-    const system = await System.up(['--hosts', '3', '--gpus-per-host', '2', '--split']);
-    const browser = await chromium.launch({ executablePath: CHROMIUM, args: ['--no-sandbox'] });
+    const system = await System.up([...NO_POOL, '--hosts', '3', '--gpus-per-host', '2', '--split']);
+    const browser = await launchChromium();
     try {
       const { id, client } = await system.notebook();
       await client.run('import time; time.sleep(1)');

@@ -1,18 +1,17 @@
-import { existsSync, mkdtempSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
 import { connect, createServer, type Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { chromium } from 'playwright-core';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { freePort } from '../../../live/wire/free-port.ts';
 import { testWithPart } from '../../skip.ts';
+import { launchChromium, missingChromium } from '../../support/chromium.ts';
 import { WAIT_MS } from '../e2e/notebook-client.ts';
 import { missingKernel } from '../e2e/parts.ts';
-import { LONG_HOST_TIMEOUT, System } from '../e2e/system.ts';
+import { LONG_HOST_TIMEOUT, NO_POOL, System } from '../e2e/system.ts';
 
-const CHROMIUM = process.env['NBOS_CHROMIUM'] ?? '/usr/bin/chromium';
-const missing = missingKernel || (existsSync(CHROMIUM) ? '' : 'chromium is not there');
+const missing = missingKernel || missingChromium;
 const test = suite('the page in trouble');
 
 /** Between a browser and the gateway; while it is bad, it ends each answer soon after its head. */
@@ -53,8 +52,8 @@ class Line {
 }
 
 testWithPart(test, missing, 'it says what is wrong, and goes on by itself', async () => {
-  const system = await System.up(['--hosts', '3', '--gpus-per-host', '2']);
-  const browser = await chromium.launch({ executablePath: CHROMIUM, args: ['--no-sandbox'] });
+  const system = await System.up([...NO_POOL, '--hosts', '3', '--gpus-per-host', '2']);
+  const browser = await launchChromium();
   const port = await freePort();
   const line = new Line(port, Number(new URL(system.url).port));
   try {
@@ -87,8 +86,8 @@ testWithPart(test, missing, 'it names the module whose slow import a cell waits 
   const waits = "import os, time\nwhile os.path.exists('hold'):\n    time.sleep(0.1)\n";
   writeFileSync(join(workspace, 'slowlib.py'), waits);
   const place = ['--hosts', '1', '--workspace', workspace];
-  const system = await System.up([...place, '--set', 'prewarmPool=none', ...LONG_HOST_TIMEOUT]);
-  const browser = await chromium.launch({ executablePath: CHROMIUM, args: ['--no-sandbox'] });
+  const system = await System.up([...NO_POOL, ...place, ...LONG_HOST_TIMEOUT]);
+  const browser = await launchChromium();
   try {
     const { id, client } = await system.notebook();
     await client.run('import slowlib');
@@ -116,8 +115,8 @@ testWithPart(
   missing,
   'a trace that is too large is refused, and signing out closes the page',
   async () => {
-    const system = await System.up(['--hosts', '1', '--gpus-per-host', '2']);
-    const browser = await chromium.launch({ executablePath: CHROMIUM, args: ['--no-sandbox'] });
+    const system = await System.up([...NO_POOL, '--hosts', '1', '--gpus-per-host', '2']);
+    const browser = await launchChromium();
     const folder = mkdtempSync(join(tmpdir(), 'nbos-upload-'));
     try {
       const large = join(folder, 'large.csv');

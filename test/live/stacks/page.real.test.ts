@@ -1,15 +1,14 @@
-import { existsSync } from 'node:fs';
-import { type Browser, chromium, type Page } from 'playwright-core';
+import type { Browser, Page } from 'playwright-core';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { testWithPart } from '../../skip.ts';
+import { launchChromium, missingChromium } from '../../support/chromium.ts';
 import { missingKernel } from '../e2e/parts.ts';
-import { System } from '../e2e/system.ts';
+import { NO_POOL, System } from '../e2e/system.ts';
 
-const CHROMIUM = process.env['NBOS_CHROMIUM'] ?? '/usr/bin/chromium';
-const missing = missingKernel || (existsSync(CHROMIUM) ? '' : 'chromium is not there');
+const missing = missingKernel || missingChromium;
 const test = suite('the page of a system');
-const UP = ['--hosts', '4', '--gpus-per-host', '2', '--trust-users', '--split'];
+const UP = [...NO_POOL, '--hosts', '4', '--gpus-per-host', '2', '--trust-users', '--split'];
 
 /** A picture of one pixel. */
 const PIXEL =
@@ -85,7 +84,7 @@ testWithPart(
   'a user sees his notebook at work, moves it, and lets it sleep',
   async () => {
     const system = await System.up(UP);
-    const browser = await chromium.launch({ executablePath: CHROMIUM, args: ['--no-sandbox'] });
+    const browser = await launchChromium();
     try {
       const page = await opened(browser, system, system.token);
       const { token } = await system.json<{ token: string }>('/nbos/tokens', {
@@ -130,7 +129,7 @@ testWithPart(
   'a page that stays open tells of a lost host, and of a gateway that restarts',
   async () => {
     const system = await System.up(UP);
-    const browser = await chromium.launch({ executablePath: CHROMIUM, args: ['--no-sandbox'] });
+    const browser = await launchChromium();
     try {
       const page = await opened(browser, system, system.token);
       const { hosts, gateway } = await system.status();

@@ -1,19 +1,19 @@
 // time-limit: 400 s
 import { type ChildProcess, spawn } from 'node:child_process';
-import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { type Browser, chromium, type Locator } from 'playwright-core';
+import type { Browser, Locator } from 'playwright-core';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { freePort } from '../../../live/wire/free-port.ts';
 import { testWithPart } from '../../skip.ts';
-import { System } from '../e2e/system.ts';
+import { launchChromium, missingChromium } from '../../support/chromium.ts';
+import { NO_POOL, System } from '../e2e/system.ts';
 import { kernelIsIdle } from './lab-page.ts';
 import { JUPYTER_PYTHON, missingJupyter } from './python.ts';
 
-const CHROMIUM = process.env['NBOS_CHROMIUM'] ?? '/usr/bin/chromium';
-const missing = missingJupyter || (existsSync(CHROMIUM) ? '' : `no Chromium at ${CHROMIUM}`);
+const missing = missingJupyter || missingChromium;
 const test = suite<Record<string, never>>('widgets with binary data in JupyterLab');
 const PAGE_MS = 60_000;
 const SHOWN_MS = 30_000;
@@ -34,11 +34,10 @@ const folder = mkdtempSync(join(tmpdir(), 'nbos-widgets-'));
 
 test.before(async () => {
   if (missing !== '') return;
-  system = await System.up(['--python', JUPYTER_PYTHON]);
+  system = await System.up([...NO_POOL, '--python', JUPYTER_PYTHON]);
   const installed = await system.nbos(['kernelspec', 'install', '--prefix', folder]);
   assert.is(installed.status, 0, installed.stderr);
-  const args = ['--no-sandbox', '--disable-gpu', '--disable-background-networking'];
-  browser = await chromium.launch({ executablePath: CHROMIUM, args });
+  browser = await launchChromium();
 });
 test.after(async () => {
   await browser?.close();

@@ -1,19 +1,23 @@
-// time-limit: 240 s
-import { existsSync } from 'node:fs';
-import { chromium } from 'playwright-core';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { testWithPart } from '../../skip.ts';
+import { launchChromium, missingChromium } from '../../support/chromium.ts';
 import { missingKernel } from '../e2e/parts.ts';
-import { System } from '../e2e/system.ts';
+import { NO_POOL, System } from '../e2e/system.ts';
 
-const CHROMIUM = process.env['NBOS_CHROMIUM'] ?? '/usr/bin/chromium';
-const missing = missingKernel || (existsSync(CHROMIUM) ? '' : 'chromium is not there');
+const missing = missingKernel || missingChromium;
 const test = suite('workloads in the page');
 
 testWithPart(test, missing, 'an admin plays a workload, and changes and stops it', async () => {
-  const system = await System.up(['--hosts', '1', '--gpus-per-host', '2', '--trust-users']);
-  const browser = await chromium.launch({ executablePath: CHROMIUM, args: ['--no-sandbox'] });
+  const system = await System.up([
+    ...NO_POOL,
+    '--hosts',
+    '1',
+    '--gpus-per-host',
+    '2',
+    '--trust-users',
+  ]);
+  const browser = await launchChromium();
   const opened = async (token: string) => {
     const page = await (await browser.newContext()).newPage();
     await page.goto(`${system.url}/?token=${token}`);

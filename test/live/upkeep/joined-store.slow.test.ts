@@ -6,7 +6,7 @@ import * as assert from 'uvu/assert';
 import { sharedUrl } from '../../../live/stores/open-store.ts';
 import { freePort } from '../../../live/wire/free-port.ts';
 import { works as worksHere } from '../commands/run-here.ts';
-import { System } from '../e2e/system.ts';
+import { NO_POOL, System } from '../e2e/system.ts';
 
 test('backup, restore and gc take the store that the agent reports', async () => {
   const folder = mkdtempSync(join(tmpdir(), 'nbos-joined-'));
@@ -21,7 +21,7 @@ test('backup, restore and gc take the store that the agent reports', async () =>
     const link = `127.0.0.1:${await freePort()}`;
     const place = ['--workspace', mkdtempSync(join(folder, 'work-'))];
     const store = join(folder, 'elsewhere');
-    await system.start(['gateway', '--listen', link, ...place]);
+    await system.start(['gateway', '--listen', link, ...place, ...NO_POOL]);
     const keys = ['--keys', join(folder, 'agents.keys'), '--data', join(folder, 'h1')];
     const own = ['--host', 'h1', '--store', `file:${store}`, '--trust-network'];
     system.spawn(['agent', '--join', link, ...keys, ...own, ...place]);

@@ -2,7 +2,7 @@ import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { testWithPart } from '../../skip.ts';
 import { missingKernel } from '../e2e/parts.ts';
-import { System } from '../e2e/system.ts';
+import { NO_POOL, System } from '../e2e/system.ts';
 import { ownCache } from '../own-cache.ts';
 
 ownCache();
@@ -14,7 +14,7 @@ testWithPart(
   missingKernel,
   'a cell that puts out too much ends, not its kernel',
   async () => {
-    const system = await System.up(['--hosts', '1', '--set', 'maxOutputMb=0.2']);
+    const system = await System.up([...NO_POOL, '--hosts', '1', '--set', 'maxOutputMb=0.2']);
     let left: unknown[] = [];
     try {
       const { client } = await system.notebook();

@@ -5,7 +5,7 @@ import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { testWithPart } from '../../skip.ts';
 import { missingKernel } from '../e2e/parts.ts';
-import { System } from '../e2e/system.ts';
+import { NO_POOL, System } from '../e2e/system.ts';
 import { ownCache } from '../own-cache.ts';
 
 ownCache();
@@ -16,7 +16,7 @@ testWithPart(
   missingKernel,
   'a gateway in an empty folder goes on from a backup',
   async () => {
-    const system = await System.up(['--split', '--hosts', '3', '--trust-users']);
+    const system = await System.up([...NO_POOL, '--split', '--hosts', '3', '--trust-users']);
     const folder = mkdtempSync(join(tmpdir(), 'nbos-second-'));
     const [file, data] = [join(folder, 'backup'), join(folder, 'data')];
     let left: unknown[] = [];

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { freePort } from '../../../live/wire/free-port.ts';
-import { System } from '../e2e/system.ts';
+import { NO_POOL, System } from '../e2e/system.ts';
 
 test('a host that knows two gateways is refused by one that may not be the only one', async () => {
   const folder = mkdtempSync(join(tmpdir(), 'nbos-voters-'));
@@ -14,7 +14,7 @@ test('a host that knows two gateways is refused by one that may not be the only 
     assert.is(made.status, 0, made.stderr);
     const [link, other] = [await freePort(), await freePort()].map((port) => `127.0.0.1:${port}`);
     const place = ['--workspace', mkdtempSync(join(folder, 'work-'))];
-    await system.start(['gateway', '--listen', link!, ...place]);
+    await system.start(['gateway', '--listen', link!, ...place, ...NO_POOL]);
     const keys = ['--keys', join(folder, 'agents.keys'), '--data', join(folder, 'h1')];
     const agent = ['agent', '--host', 'h1', ...keys, '--trust-network', ...place];
     system.spawn([...agent, '--join', `${link},${other}`]);

@@ -1,0 +1,15 @@
+import { existsSync } from 'node:fs';
+import { type Browser, chromium } from 'playwright-core';
+
+/** Debian's package `chromium-headless-shell`, which takes less CPU time than the full browser. */
+const HEADLESS_SHELL = '/usr/lib/chromium/chromium-headless-shell';
+const PATH =
+  process.env['NBOS_CHROMIUM'] ??
+  (existsSync(HEADLESS_SHELL) ? HEADLESS_SHELL : '/usr/bin/chromium');
+
+/** Why no browser can be started here; '' if one can. */
+export const missingChromium = existsSync(PATH) ? '' : `${PATH} is missing: set NBOS_CHROMIUM`;
+
+export function launchChromium(): Promise<Browser> {
+  return chromium.launch({ executablePath: PATH, args: ['--no-sandbox', '--disable-gpu'] });
+}
