@@ -1,5 +1,7 @@
 """Ambient adapters: random generators, settings of the standard library, of IPython."""
 
+import _csv
+import _socket
 import logging
 import sys
 import warnings
@@ -98,6 +100,30 @@ class Logging:
 
 # While state is applied sys.stdout is a sink; handlers shall write to what it is otherwise.
 REAL_STREAMS = {'stdout': sys.stdout, 'stderr': sys.stderr}
+
+
+@adapter('native-limits', is_setting=True)
+class NativeLimits:
+    """Limits that Python keeps in C, where no comparison of a module's variables finds them."""
+
+    # name → (getter, setter)
+    ACCESSORS = {
+        'recursion': (sys.getrecursionlimit, sys.setrecursionlimit),
+        'csv-field': (_csv.field_size_limit, _csv.field_size_limit),
+        'socket-timeout': (_socket.getdefaulttimeout, _socket.setdefaulttimeout),
+    }
+    if hasattr(sys, 'get_int_max_str_digits'):
+        ACCESSORS['int-digits'] = (sys.get_int_max_str_digits, sys.set_int_max_str_digits)
+
+    @staticmethod
+    def take() -> dict:
+        return {name: read() for name, (read, _) in NativeLimits.ACCESSORS.items()}
+
+    @staticmethod
+    def give(value: dict) -> None:
+        for name, (_, write) in NativeLimits.ACCESSORS.items():
+            if name in value:
+                write(value[name])
 
 
 @adapter('decimal')
