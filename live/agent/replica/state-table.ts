@@ -1,7 +1,7 @@
 import { join } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
 import { writeWhole } from '../../files/write-whole.ts';
-import { filesOf, inlineBytes, withFewerInline } from '../../log/delta.ts';
+import { filesOf, inlineBytes, isVariable, withFewerInline } from '../../log/delta.ts';
 import type { Blob, Delta, HistoryLimits, StartEntry, Unit } from '../../log/entries.ts';
 import { KernelLog } from '../../log/kernel-log.ts';
 import { ALL_LOST, AS_SAVED, listed, lossesOf } from '../../log/losses.ts';
@@ -141,7 +141,9 @@ export class KernelTable {
     const isLost = new Set(unreplicated.map(({ name }) => name));
     const isModule = ({ kind }: Unit): boolean => kind === 'modules';
     const all = [...units.values()].sort((a, b) => Number(isModule(a)) - Number(isModule(b)));
-    const kept = all.flatMap(({ names }) => names).filter((name) => !isLost.has(name));
+    const kept = all
+      .flatMap(({ names }) => names)
+      .filter((name) => isVariable(name) && !name.startsWith('__') && !isLost.has(name));
     const said = [...lossesOf(this.#log), listed(`Kept, ${AS_SAVED}`, kept)].join(' ');
     return said.trim() || 'There were no variables before it.';
   }

@@ -112,7 +112,7 @@ function decided(context: Context, isCommitted: boolean): void {
 function interrupt(context: Context): void {
   const { cell } = context.state;
   if (cell?.phase.is === 'preparing') {
-    const message = 'The cell was interrupted before it ran.';
+    const message = 'interrupted while it waited; nothing of it ran';
     conclude(context, { type: 'abort', reason: 'interrupted', message });
   } else if (cell?.suspendedAt !== undefined) cell.isInterrupted = true;
   else context.effects.push({ kind: 'interrupt' });

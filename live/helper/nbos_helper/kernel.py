@@ -2,7 +2,6 @@
 
 import contextlib
 import io
-import os
 import signal
 import sys
 import threading
@@ -70,32 +69,24 @@ INLINE_BYTES = 64 * 1024
 # no record above 16 MB.
 RECORD_INLINE_BYTES = 4 * 1024 * 1024
 CROWDED_INLINE_BYTES = 256
-# Seconds after which an interrupt that came too early for the user's code is given again.
-INTERRUPT_AGAIN = 0.02
 # `signal.signal` without its conversion to enums, which raises and catches two errors a call.
 set_handler, DEFAULT_HANDLER = sys.modules['_signal'].signal, sys.modules['_signal'].SIG_DFL
 
 
 @contextlib.contextmanager
-def no_interrupts(repeat=False):
+def no_interrupts():
     """Inside, SIGINT is taken and forgotten: an interrupt stops the user's code, never ours.
 
     A blocked signal would be delivered afterwards, to ipykernel, and cost the cell its reply.
-    With `repeat` the user's code comes next, and gets the interrupt then.
     """
     if not on_main_thread():
         yield
         return
-    taken = []
-    before = set_handler(signal.SIGINT, lambda number, frame: taken.append(number))
+    before = set_handler(signal.SIGINT, lambda number, frame: None)
     try:
         yield
     finally:
         set_handler(signal.SIGINT, DEFAULT_HANDLER if before is None else before)
-        if repeat and taken:
-            again = threading.Timer(INTERRUPT_AGAIN, os.kill, (os.getpid(), signal.SIGINT))
-            again.name, again.daemon = 'nbos-interrupt', True
-            again.start()
 
 
 @contextlib.contextmanager

@@ -261,6 +261,42 @@ del activity, jobs, waitid, child, job
     return text_of(*kernel.execute(code, store_history=False))
 
 
+INTERRUPT_AT_CALL = """
+import signal, sys
+def interrupt_at(target):
+    calls = [None]
+    def count(frame, event, argument):
+        name = frame.f_code.co_name
+        if calls[0] is None:
+            calls[0] = 0 if name == 'pre_handler_hook' else None
+        elif name == 'post_handler_hook':
+            sys.setprofile(None)
+        elif event == 'call' and frame.f_back.f_code.co_name in ('do_execute', 'execute_request'):
+            calls[0] += 1
+            if calls[0] == target:
+                sys.setprofile(None)
+                sys.interrupted_at = target
+                signal.raise_signal(signal.SIGINT)
+    sys.setprofile(count)
+"""
+
+
+def interrupts(kernel):
+    """SIGINT at each step of a request's handlers: the cell gets a reply and a record."""
+    kernel.execute(INTERRUPT_AT_CALL, store_history=False)
+    outcomes = set()
+    for step in range(1, 200):
+        kernel.execute('ran = False; interrupt_at(%d)' % step, store_history=False)
+        reply, _ = kernel.execute('ran = True', {'record': 'hit', 'count': 20 + step})
+        kernel.record('hit')
+        assert reply['execution_count'] == 20 + step
+        shown = kernel.execute('print(sys.interrupted_at, ran)', store_history=False)
+        last, ran = text_of(*shown).split()
+        if int(last) != step:
+            return sorted(outcomes)
+        outcomes.add('%s, ran: %s' % (reply.get('ename', 'ok'), ran))
+
+
 def orphan(kernel):
     """With words from the agent it lives, without it ends itself; returns [lived, ended]."""
     content = {'key': KEY, 'directory': kernel.directory, 'blobs': kernel.blobs, 'orphanMs': 3_000}
@@ -284,7 +320,8 @@ if __name__ == '__main__':
     try:
         for case in (setup_answer, unseen, answers_in_cell, loaded_in_cell, whole_before_reply,
                      own_failures, no_room, after_no_room, tampered, devices, bad_requests,
-                     counted_before, syntax_warnings, hung_import, displays, without_proc, orphan):
+                     counted_before, syntax_warnings, hung_import, displays, interrupts,
+                     without_proc, orphan):
             found[case.__name__] = case(kernel)
     finally:
         kernel.stop()

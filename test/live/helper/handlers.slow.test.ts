@@ -39,6 +39,11 @@ testWithPart(test, missing, 'the helper keeps to its protocol', async () => {
       syntax_warnings: [seen.syntax_warnings[1], seen.syntax_warnings[1]],
       // An older ipykernel flushes both streams each time.
       displays: [Number.parseInt(ipykernel, 10) < 7 ? '5' : '1', true],
+      interrupts: [
+        'KeyboardInterrupt, ran: False',
+        'KeyboardInterrupt, ran: True',
+        'ok, ran: True',
+      ],
       without_proc: 'True sleep 61',
       orphan: [true, true],
     });

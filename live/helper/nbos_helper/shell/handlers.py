@@ -14,8 +14,9 @@ from ..process.ambient import START, remember_start
 from ..process.attached import remember_before
 from ..process.secrets import take_secrets
 from ..process.history import begin_input
-from ..kernel import HELPER, no_interrupts, on_main_thread
+from ..kernel import HELPER, on_main_thread
 from ..gpu.cards import CARDS, guard_environment
+from .interrupts import defer_interrupts, run_interruptibly
 from .jobs import mark_descendants
 from .magics import add_magics, code_without_hints
 from .orphan import start_orphan_timer
@@ -159,7 +160,7 @@ def wrap_execute_request(original):
         HELPER.cell = cell
         # Programs that run a notebook name no cell, and compare what they get.
         HELPER.is_watched = 'cellId' in metadata or 'deletedCells' in metadata
-        with contextlib.suppress(Exception), no_interrupts(repeat=True):
+        with contextlib.suppress(Exception):
             prepare_cell(cell)
         try:
             await finished(original(stream, ident, parent))
@@ -206,23 +207,26 @@ def wrap_do_execute(original):
         code, reached = '', ALL_NAMES
         if is_recorded:
             code = code_without_hints(kwargs['code'] if 'code' in kwargs else args[0])
-            with contextlib.suppress(Exception), no_interrupts(repeat=True):
+            with contextlib.suppress(Exception):
                 reached = names_reached(code)
                 begin_on_cards(code)
                 look_before(code)
                 expect_imports(code)
                 Told.waiting += take_untested_notes()
             begin_cell(cell['record'])
-            with contextlib.suppress(Exception), no_interrupts(repeat=True):
+            with contextlib.suppress(Exception):
                 Loaded.count, Loaded.coming = len(sys.modules), []
                 tell_imports(code)
-        reply = await finished(original(*args, **kwargs))
+        if cell is None:
+            reply = await finished(original(*args, **kwargs))
+        else:
+            reply = await run_interruptibly(lambda: finished(original(*args, **kwargs)))
         Changes.is_put_off = True
         if is_recorded:
             Changes.is_due |= any(mark in code for mark in '(.@')
-            with contextlib.suppress(Exception), no_interrupts():
+            with contextlib.suppress(Exception):
                 note_set_up(code, reply['status'] == 'error')
-            with contextlib.suppress(Exception), no_interrupts():
+            with contextlib.suppress(Exception):
                 end_on_cards(reply)
             with contextlib.suppress(OSError):
                 add_record(reply, cell['record'], reached)
@@ -308,6 +312,7 @@ def install():
     # Makes the debugger skip the helper's frames, where it skips ipykernel's own.
     with contextlib.suppress(AttributeError):
         kernel.debugger.kernel_modules.append('**/nbos_helper/**')
+    defer_interrupts(kernel)
     keep_all_output(kernel)
     leave_out_huge_output(kernel)
     take_shortcuts(kernel)

@@ -118,7 +118,7 @@ def write_record(name, reached):
 
 def add_record(reply, name, reached):
     """Captures a record and puts it into the reply, or into the spool if either is large."""
-    with HELPER.lock, no_interrupts(), contexts_aside():
+    with HELPER.lock, contexts_aside():
         record = make_record(lambda: delta_after_cell(reached))
         text = json.dumps(record)
         if isinstance(reply, dict) and max(len(text), len(str(reply))) <= REPLY_RECORD_BYTES:
