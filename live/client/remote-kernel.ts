@@ -5,6 +5,7 @@ import { parseHeader } from '../jupyter/fields.ts';
 import type { Channel, JupyterMessage, MessageHeader } from '../jupyter/message.ts';
 import { decodeV1, encodeV1, V1_SUBPROTOCOL } from '../jupyter/websocket-v1.ts';
 import type { AdminClient } from './admin-client.ts';
+import { ReceivedMessages } from './received-messages.ts';
 
 /**
  * Timeout for creating a kernel. The gateway may wait up to a minute for hosts before it answers.
@@ -71,6 +72,8 @@ export class RemoteKernel {
    * may not have read them. The gateway deduplicates them, so no cell runs twice.
    */
   readonly #unanswered = new Map<string, Outgoing>();
+  readonly #received = new ReceivedMessages();
+  #wasDisconnected = false;
   #awaySince = 0;
   #retry: NodeJS.Timeout | undefined;
   #closed = false;
@@ -165,7 +168,8 @@ export class RemoteKernel {
   #connect(): Promise<void> {
     const { url, token } = this.#client;
     const at = `${url.replace(/^http/, 'ws')}/api/kernels/${this.id}/channels`;
-    const socket = new WebSocket(`${at}?session_id=${this.session}`, [V1_SUBPROTOCOL], {
+    const query = `session_id=${this.session}${this.#wasDisconnected ? '&reconnect' : ''}`;
+    const socket = new WebSocket(`${at}?${query}`, [V1_SUBPROTOCOL], {
       headers: token === '' ? {} : { authorization: `token ${token}` },
       perMessageDeflate: false,
       handshakeTimeout: HANDSHAKE_MS,
@@ -202,7 +206,9 @@ export class RemoteKernel {
       const header = parseHeader(message.header);
       if (channel === 'shell' && this.#unanswered.size > 0)
         this.#unanswered.delete(parseHeader(message.parent)?.msg_id ?? '');
-      if (header !== undefined) this.#listener.onMessage?.(channel, message, header);
+      if (header === undefined) return;
+      const isNew = this.#received.add(message, header);
+      if (isNew || !this.#wasDisconnected) this.#listener.onMessage?.(channel, message, header);
     } catch (error) {
       // Skip a malformed frame: later ones may be valid.
       if (!(error instanceof NbosError)) throw error;
@@ -211,6 +217,7 @@ export class RemoteKernel {
 
   #away(socket: WebSocket): void {
     if (this.#closed || socket !== this.#socket) return;
+    this.#wasDisconnected = true;
     this.#waiting.unshift(...this.#unanswered.values());
     this.#unanswered.clear();
     this.#client.switchGateway();

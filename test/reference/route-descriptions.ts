@@ -68,9 +68,11 @@ const JUPYTER: Descriptions = {
     summary: 'Restart without variables; the state `restarting` means that it is still pending',
   },
   'GET /api/kernels/{id}/channels': {
-    summary: 'WebSocket, with or without the subprotocol `v1.kernel.websocket.jupyter.org`',
+    summary:
+      'WebSocket, with or without the subprotocol `v1.kernel.websocket.jupyter.org`. ' +
+      'With `reconnect`, a restarted gateway sends the outputs that its predecessor did not deliver',
     status: 101,
-    query: ['session_id'],
+    query: ['session_id', 'reconnect'],
   },
   'GET /api/sessions': { summary: 'List your sessions' },
   'POST /api/sessions': { summary: 'Open a session', status: 201, body: sessions.CREATE },

@@ -263,7 +263,7 @@ export class Delivery {
   }
 
   #give(kernel: LiveKernel, link: ClientLink, entry: ReplayEntry): void {
-    if (!link.open) return;
+    if (!link.open || (entry.known && link.isTakenOver)) return;
     if (link.client.send(entry.channel, entry.message)) link.position = entry.index;
     else this.detach(kernel, link);
   }
@@ -271,12 +271,22 @@ export class Delivery {
   attach(kernel: LiveKernel, connection: KernelClient): ClientLink {
     const client = inOneSession(kernel, connection);
     const { session } = client;
-    const link: ClientLink = { client, session, open: true, position: kernel.replay.next - 1 };
     for (const other of [...kernel.links]) {
       if (session === '' || other.session !== session) continue;
       other.client.close(1001, 'replaced by another connection of the same client');
       this.detach(kernel, other);
     }
+    const { positions, replay } = kernel;
+    if (connection.reconnects && session !== '' && !positions.has(session))
+      positions.set(session, -1);
+    const isTakenOver = positions.get(session) === -1;
+    const link: ClientLink = {
+      client,
+      session,
+      isTakenOver,
+      open: true,
+      position: replay.next - 1,
+    };
     const missed = missedBy(kernel, session);
     kernel.links.add(link);
     for (const cell of kernel.cells.values())

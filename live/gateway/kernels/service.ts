@@ -111,6 +111,11 @@ export interface KernelClient {
   readonly user: User;
   /** the session id from the URL; '' if none was sent */
   readonly session: string;
+  /**
+   * The client says that it was connected before. A new gateway otherwise recognises only clients
+   * whose cells carry the session id of their connection, which a relay's cells do not.
+   */
+  readonly reconnects?: boolean;
   /** address of the dashboard, as this client reaches the gateway */
   readonly page?: string | undefined;
   /** Sends a message. Returns false if the client is not reading and is being dropped. */
@@ -127,6 +132,8 @@ export interface ClientLink {
   readonly client: KernelClient;
   /** the client's session id; '' if it has none */
   readonly session: string;
+  /** the client was connected to the previous gateway, and has what that gateway delivered */
+  readonly isTakenOver?: boolean;
   open: boolean;
   /** index, in the kernel's replay buffer, of the last message sent to the client */
   position: number;

@@ -26,6 +26,7 @@ export interface ConnectionParts {
   pass: Pass;
   kernel: string;
   session: string;
+  reconnects: boolean;
   page: string;
   framing: Framing;
   limits: HttpLimits;
@@ -41,6 +42,7 @@ export class Connection implements KernelClient {
   readonly user: User;
   readonly kernel: string;
   readonly session: string;
+  readonly reconnects: boolean;
   readonly page: string;
   /** expiry of the user's token, in ms since the epoch */
   readonly endsAt: number;
@@ -59,6 +61,7 @@ export class Connection implements KernelClient {
     this.endsAt = parts.pass.endsAt;
     this.kernel = parts.kernel;
     this.session = parts.session;
+    this.reconnects = parts.reconnects;
     this.page = parts.page;
     this.#uncork = () => {
       this.#corked = false;

@@ -39,6 +39,7 @@ interface AdmittedClient {
   pass: Pass;
   kernel: string;
   session: string;
+  reconnects: boolean;
 }
 
 /** WebSockets of GET /api/kernels/ID/channels: access is checked before the upgrade. */
@@ -108,7 +109,8 @@ export class Channels {
     if (service.get(kernel, pass.user) === undefined)
       throw this.#counted('kernel', noSuchKernel(kernel));
     const session = url.searchParams.get('session_id') ?? '';
-    return { pass, kernel, session: session.slice(0, SESSION_CHARS) };
+    const reconnects = url.searchParams.has('reconnect');
+    return { pass, kernel, session: session.slice(0, SESSION_CHARS), reconnects };
   }
 
   #opened(ws: WebSocket, request: IncomingMessage, socket: Duplex, admitted: AdmittedClient): void {

@@ -87,4 +87,40 @@ test('a cell that a gateway did not answer before it ended is sent again, others
   }
 });
 
+test('messages that a gateway repeats after a reconnect are passed on once', async () => {
+  const gateway = await FakeGateway.start();
+  const client = new AdminClient({ url: gateway.url, token: TOKEN });
+  const types: string[] = [];
+  const kernel = await RemoteKernel.create(client, {
+    spec: '',
+    env: {},
+    path: '',
+    onMessage: (_channel, _message, header) => types.push(header.msg_type),
+  });
+  const request = messageOf({ header: newHeader('execute_request', 'me') });
+  const answer = (type: string) =>
+    messageOf({ header: newHeader(type, 'k'), parent: request.header });
+  const [output, prompt] = [answer('stream'), answer('input_request')];
+  gateway.respond = (_channel, _message, send) => {
+    send('iopub', output);
+    send('stdin', prompt);
+    if (types.length === 0) return;
+    for (const _ of [1, 2]) {
+      send('iopub', answer('error'));
+      send('shell', answer('execute_reply'));
+    }
+    send('iopub', answer('status'));
+  };
+  try {
+    kernel.send('shell', request);
+    await eventually(() => types.length === 2);
+    for (const socket of gateway.sockets) socket.terminate();
+    await eventually(() => types.includes('status'));
+    assert.equal(types, ['stream', 'input_request', 'error', 'execute_reply', 'status']);
+  } finally {
+    await kernel.close().catch(() => undefined);
+    await gateway.stop();
+  }
+});
+
 test.run();

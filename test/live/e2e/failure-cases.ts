@@ -2,7 +2,12 @@ import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
+import { AdminClient } from '../../../live/client/admin-client.ts';
+import { RemoteKernel } from '../../../live/client/remote-kernel.ts';
+import { parseObject } from '../../../live/jupyter/fields.ts';
+import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
 import { testWithPart } from '../../skip.ts';
+import { gateIn } from './gate.ts';
 import type { NotebookClient } from './notebook-client.ts';
 import { textOf, WAIT_MS } from './notebook-client.ts';
 import { isAlive, type System } from './system.ts';
@@ -215,6 +220,34 @@ for (const deleted of [false, true]) {
     },
   );
 }
+
+live('a relayed cell that ends without a gateway: every output arrives once', async () => {
+  const seen: string[] = [];
+  const kernel = await RemoteKernel.create(new AdminClient(system), {
+    spec: '',
+    env: { KERNEL_GPUS: '0' },
+    path: '',
+    onMessage(_channel, message, { msg_type: type }) {
+      if (type === 'stream') seen.push(String(parseObject(message.content)!['text']));
+      if (type === 'error' || type === 'execute_reply') seen.push(type);
+    },
+  });
+  try {
+    await allReady(kernel.id);
+    const gate = gateIn(files);
+    const code = `print("before", end="")\n${gate.waits}\nprint("after", end="")\n1 / 0`;
+    const header = newHeader('execute_request', 'not the session of the connection');
+    kernel.send('shell', messageOf({ header, content: { code, silent: false } }));
+    await system.until('it prints', async () => seen.includes('before'));
+    system.kill((await system.status()).gateway.pid);
+    gate.open();
+    await system.start(['gateway', '--port', new URL(system.url).port, '--enable-faults']);
+    await system.until('it is answered', async () => seen.includes('execute_reply'));
+    assert.equal(seen, ['before', 'after', 'error', 'execute_reply']);
+  } finally {
+    await kernel.close();
+  }
+});
 
 live('a minority partition: the executor is fenced, the cell is answered once', async () => {
   const { client, id } = await system.notebook();
