@@ -148,7 +148,7 @@ function decapitalize(text: string): string {
   return text.charAt(0).toLowerCase() + text.slice(1);
 }
 
-/** Prints an error on one line; only a bug shows its stack. */
+/** Prints an error on one line; a stack follows only for a bug, or with NBOS_LOG=debug. */
 function complain(thrown: unknown): void {
   const error = lackOfMemory(thrown) ?? thrown;
   if (interruption.signal.aborted) {
@@ -167,6 +167,8 @@ function complain(thrown: unknown): void {
     const hint = error.hint === '' ? '' : ` ${error.hint}`;
     const stop = error.hint !== '' && /\w$|["')\]>]$/.test(error.message) ? '.' : '';
     process.stderr.write(`${error.code}: ${oneLine(`${error.message}${stop}${hint}`)}\n`);
+    if (isDebugging && error.cause instanceof Error)
+      process.stderr.write(`caused by ${sourceStack(error.cause.stack ?? '')}\n`);
     return;
   }
   const system = systemFault(error);
@@ -207,6 +209,8 @@ function quietOnClosedPipe(stream: NodeJS.WriteStream): void {
   });
 }
 
+const isDebugging = ['debug', 'trace'].includes(process.env['NBOS_LOG'] ?? '');
+if (isDebugging) Error.stackTraceLimit = 50;
 quietOnClosedPipe(process.stdout);
 quietOnClosedPipe(process.stderr);
 for (const signal of ['SIGINT', 'SIGTERM'] as const)

@@ -101,8 +101,8 @@ export class NbosError extends Error {
   /** Advice to the user on how to fix the error; printed after the message, on the same line. */
   readonly hint: string;
 
-  constructor(code: ErrorCode, message: string, hint = '') {
-    super(message);
+  constructor(code: ErrorCode, message: string, hint = '', options?: { cause?: unknown }) {
+    super(message, options);
     this.name = 'NbosError';
     this.code = code;
     this.hint = hint;

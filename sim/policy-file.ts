@@ -12,6 +12,7 @@ import { type Policy, SHAPES } from '../core/policies/policy.ts';
 import { checkConfig, parseConfig } from '../traces/files/config.ts';
 import { noteForesight } from './foresight.ts';
 import { guardPolicy } from './policy-guard.ts';
+import { throwSite } from './policy-stack.ts';
 
 /** A loaded policy, with the path and hash of its source file if it is not built in. */
 export interface ResolvedPolicy {
@@ -98,11 +99,13 @@ async function loadPolicyFile(path: string): Promise<ResolvedPolicy> {
     const { require } = await import('tsx/cjs/api');
     loaded = require(file, import.meta.url);
   } catch (error) {
-    const first = String((error as Error).message ?? error)
+    const first = String((error as Error | undefined)?.message ?? error)
       .split('\n')
       .filter(Boolean);
     const reason = first.find((line) => /:\d+:\d+/.test(line)) ?? first[0];
-    throw new NbosError('policy-invalid', `${path}: it cannot be loaded: ${reason}`);
+    const { place = path, details } = throwSite(error, loadPolicyFile.name);
+    const message = `${place}: it cannot be loaded: ${reason}${details}`;
+    throw new NbosError('policy-invalid', message, '', { cause: error });
   }
   const own = checkPolicy(unwrapDefault(loaded), path);
   const policy = noteForesight(guardPolicy(own, path), own, readFileSync(file, 'utf8'));

@@ -1,6 +1,7 @@
 import { NbosError } from '../core/errors.ts';
 import type { Place, Policy } from '../core/policies/policy.ts';
 import { noteForesight } from './foresight.ts';
+import { throwSite } from './policy-stack.ts';
 
 type Pure = (...values: never[]) => unknown;
 
@@ -59,7 +60,7 @@ export function guardPolicy(policy: Policy, where: string): Policy {
   for (const [name, [words, fits]] of Object.entries(RETURNS)) {
     const own = guarded[name] as Pure | undefined;
     if (own === undefined) continue;
-    guarded[name] = (...values: never[]): unknown => {
+    guarded[name] = function guardedCall(...values: never[]): unknown {
       let value: unknown;
       try {
         value = own(...values);
@@ -78,15 +79,12 @@ export function guardPolicy(policy: Policy, where: string): Policy {
 }
 
 function failure(error: unknown, name: string, where: string): NbosError {
-  const { stack = '' } = error instanceof Error ? error : {};
-  // Find the first stack frame in the user's code. Node's internal frames have no path.
-  const place = [...stack.matchAll(/\(?((?:file:\/\/)?\/[^()\n]+:\d+:\d+)\)?$/gm)]
-    .map((frame) => frame[1]!)
-    .find((path) => !/\/dist\/(core|sim|bundle)\//.test(path));
+  const { place = where, details } = throwSite(error, 'guardedCall');
   return new NbosError(
     'policy-failed',
-    `${place?.replace('file://', '') ?? where}: ${name}() threw ${String(error)}`,
+    `${place}: ${name}() threw ${String(error)}${details}`,
     'Correct the policy.',
+    { cause: error },
   );
 }
 

@@ -1,6 +1,6 @@
 import { type ErrorCode, NbosError } from '../../core/errors.ts';
 import { runPool } from '../../experiments/run/pool.ts';
-import type { PlainError } from '../../experiments/run/worker-loop.ts';
+import { causeOf, type PlainError } from '../../experiments/run/worker-loop.ts';
 import { policyChecks, type SuiteOutcome } from '../../sim/policy-suite.ts';
 import {
   type Arguments,
@@ -74,9 +74,10 @@ export async function checkPolicyFile(given: Arguments): Promise<void> {
  * Returns the error to throw if the worker could not load the policy. Returns undefined if the
  * worker crashed or timed out, which counts as a failed check instead.
  */
-function loadingError({ code, message, hint }: PlainError): NbosError | undefined {
+function loadingError(error: PlainError): NbosError | undefined {
+  const { code, message, hint } = error;
   const isOfProcess = code === '' || code === 'experiment-failed';
-  return isOfProcess ? undefined : new NbosError(code as ErrorCode, message, hint);
+  return isOfProcess ? undefined : new NbosError(code as ErrorCode, message, hint, causeOf(error));
 }
 
 function report(

@@ -13,7 +13,7 @@ import { runHere } from './execute.ts';
 import { longestFirst } from './order.ts';
 import { type PoolOptions, runPool } from './pool.ts';
 import { type Shard, shareOf } from './shard.ts';
-import type { PlainError } from './worker-loop.ts';
+import { causeOf, type PlainError } from './worker-loop.ts';
 
 /**
  * Options of `runExperiment`: where to store results, and which runs to do in how many processes.
@@ -133,7 +133,7 @@ async function perform(
   store: ResultStore,
   options: ExperimentOptions,
 ): Promise<void> {
-  const failures: { run: PlannedRun; text: string }[] = [];
+  const failures: { run: PlannedRun; error: PlainError }[] = [];
   const { jobs = 1 } = options;
   const pool: PoolOptions<PlannedRun, RunOutcome> = {
     jobs,
@@ -143,7 +143,7 @@ async function perform(
     orderOf: (run) => ({ run, folder: store.temporary(run.key) }),
     onDone: ({ key, title }, outcome) => store.keep({ key, title, ...outcome }),
     onFailure: (run, error) => {
-      failures.push({ run, text: failureText(run, error) });
+      failures.push({ run, error });
       return failures.length < MOST_FAILURES;
     },
     onProgress: options.onProgress,
@@ -161,8 +161,9 @@ async function perform(
   const only = study.takesOnly === false ? '' : ` --out ${options.out} --only ${first.run.key}`;
   throw new NbosError(
     'experiment-failed',
-    `${first.text}${more}`,
+    `${failureText(first.run, first.error)}${more}`,
     `Repeat it: ${study.command}${only}`,
+    causeOf(first.error),
   );
 }
 

@@ -22,6 +22,8 @@ export interface PlainError {
   readonly hint: string;
   /** the error's stack trace; '' for an expected error, such as invalid input */
   readonly stack: string;
+  /** the exception behind this error, such as the one that a policy threw */
+  readonly cause?: Pick<Error, 'name' | 'message' | 'stack'>;
 }
 
 const PROGRESS_MS = 200;
@@ -60,12 +62,23 @@ function send(message: FromWorker<unknown>): void {
   process.send?.(message, undefined, {}, () => undefined);
 }
 
+/** Rebuilds the cause of a worker's error, as options for the constructor of an error. */
+export function causeOf({ cause }: PlainError): ErrorOptions {
+  return cause === undefined ? {} : { cause: Object.assign(new Error(), cause) };
+}
+
 export function plainError(thrown: unknown): PlainError {
   const error = lackOfMemory(thrown) ?? thrown;
   if (error instanceof NbosError) {
     const isBug = error.code === 'invariant-violated';
     const stack = isBug ? (error.stack ?? '') : '';
-    return { code: error.code, message: error.message, hint: error.hint, stack };
+    const { code, message, hint, cause } = error;
+    const plain = { code, message, hint, stack };
+    if (!(cause instanceof Error)) return plain;
+    return {
+      ...plain,
+      cause: { name: cause.name, message: cause.message, stack: cause.stack ?? '' },
+    };
   }
   const { message, stack } = error instanceof Error ? error : new Error(String(error));
   return { code: '', message, hint: '', stack: stack ?? '' };

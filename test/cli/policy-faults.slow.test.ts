@@ -1,9 +1,10 @@
 // time-limit: 300 s
+import { spawnSync } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { inFolder, nbos, refuses, TIRESIAS } from './nbos.ts';
+import { inFolder, nbos, PROGRAM, refuses, TIRESIAS } from './nbos.ts';
 
 const TRAITS = `
   name: 'mine', summary: 'Mine.', container: 'execution', commit: 'placement', replicated: false,
@@ -70,6 +71,22 @@ test('time in which a policy does not get the CPU fails no check', () =>
     writeFileSync(join(dir, 'mine.ts'), waits + policy('order: () => 0,'));
     const { stdout } = nbos(['policy', 'check', './mine.ts', '--timeout', '4s'], dir);
     assert.match(stdout, /: (\d+) of \1 checks passed/);
+  }));
+
+test('NBOS_LOG=debug adds the stack trace of a policy, also from a worker process', () =>
+  inFolder((dir) => {
+    writeFileSync(join(dir, 'mine.csv'), CONTENDED);
+    writeFileSync(join(dir, 'mine.ts'), policy('order: (a: any) => a.job.size,'));
+    writeFileSync(join(dir, 'top.ts'), policy('order: (null as any).order,'));
+    const options = { cwd: dir, env: { ...process.env, NBOS_LOG: 'debug' } };
+    for (const command of [
+      'simulate --trace mine.csv --hosts 1 --policy ./mine.ts',
+      'compare --trace mine.csv --hosts 1 --policies ./mine.ts --jobs 1',
+      'policy check ./top.ts',
+    ]) {
+      const { stderr } = spawnSync(process.execPath, [PROGRAM, ...command.split(' ')], options);
+      assert.match(String(stderr), /^caused by TypeError: .*\n +at .*\.ts:5:\d+/m, command);
+    }
   }));
 
 test.run();

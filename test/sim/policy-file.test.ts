@@ -1,6 +1,7 @@
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
+import { fileURLToPath } from 'node:url';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { NbosError } from '../../core/errors.ts';
@@ -94,7 +95,8 @@ test('a file that is no policy is refused with file and member', async () => {
     ['export const x = 1;', /policy-invalid .*mine\.ts: name: expected a name, found nothing/],
     ['export default 7;', /policy-invalid .*its default export is not a policy/],
     ['export default {', /policy-invalid .*it cannot be loaded: .*mine\.ts:1:\d+/],
-    ['throw new Error("boom");', /policy-invalid .*it cannot be loaded: boom/],
+    ['throw new Error("boom");', /policy-invalid .*mine\.ts:1:\d+: it cannot be loaded: boom $/],
+    ['throw undefined;', /policy-invalid .*mine\.ts: it cannot be loaded: undefined/],
     ['import "./absent.ts";', /policy-invalid .*it cannot be loaded/],
     [GOOD.replace("'mine'", "'My Policy'"), /name: expected lower-case words joined by hyphens/],
     [GOOD.replace("'mine'", "'lcp'"), /"lcp" is a built-in policy/],
@@ -139,6 +141,22 @@ test('a configuration layers defaults, policy, file and settings, and is checked
   );
   const { policy: plain } = await resolvePolicy('reservation');
   assert.match(await fault(() => configFor(plain, { replicas: 3 })), 'does not replicate');
+});
+
+test('an exception in an inherited function has its line, its callers and a cause', async () => {
+  const builtIn = fileURLToPath(new URL('../../core/policies/index.js', import.meta.url));
+  const text = `import { POLICIES } from '${builtIn}';
+    const inherited = () => POLICIES.ahead.hosts();
+    export default { ...POLICIES.ahead, name: 'mine', hosts: () => inherited() };`;
+  await withFiles({ 'copy (1)/mine.ts': text }, async (dir) => {
+    const { policy } = await resolvePolicy(join(dir, 'copy (1)/mine.ts'));
+    const { hosts, onTimer } = policy as unknown as Record<'hosts' | 'onTimer', () => void>;
+    const wrapped = await fault(hosts);
+    assert.match(wrapped, `policy-failed ${dir}/copy (1)/mine.ts:2:`);
+    assert.match(wrapped, /built-in code at \S+ahead\.js[:\d]+; called from [^;]+mine\.ts:3:\d+\)/);
+    assert.match(await fault(onTimer), /mine\.ts: onTimer\(\) threw .* at \S+ahead\.js[:\d]+\)/);
+    assert.throws(hosts, (error: Error) => error.cause instanceof TypeError);
+  });
 });
 
 test.run();

@@ -1,6 +1,7 @@
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { type Logger, pino } from 'pino';
+import { NbosError } from '../../../core/errors.ts';
 import { AGENT_LIMITS } from '../../../live/agent/limits.ts';
 import { unwritable } from '../../../traces/files/output.ts';
 import { sourceStack } from '../../source-stack.ts';
@@ -45,6 +46,8 @@ export function openLog(data: string, name: string, { logMb = AGENT_LIMITS.logMb
 function loggedError(error: Error): unknown {
   const logged = pino.stdSerializers.err(error);
   if (error instanceof Error && !('code' in error)) logged.stack = sourceStack(logged.stack);
+  // Pino appends the cause's message, which the message of an NbosError already quotes.
+  if (error instanceof NbosError) logged.message = error.message;
   return logged;
 }
 
