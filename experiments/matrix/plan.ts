@@ -28,6 +28,8 @@ export interface PlannedRun {
    */
   readonly policy: string | Policy;
   readonly policyName: string;
+  /** the policy's name in tables and warnings, which for a file may differ from `policyName` */
+  readonly policyLabel: string;
   readonly policyHash: string;
   readonly config: Config;
   readonly seed: number;
@@ -115,6 +117,7 @@ async function planRun(
     trace: trace.spec,
     policy: policyToRun(point.policy.policy, resolved),
     policyName,
+    policyLabel: point.policy.label,
     policyHash: resolved.hash,
     config,
     seed,

@@ -4,6 +4,7 @@ import type { PartialConfig } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
 import type { Policy } from '../../core/policies/policy.ts';
 import { DEFAULT_REPORTS, type ReportName } from '../../core/record/columns.ts';
+import { resolvePolicy } from '../../sim/policy-file.ts';
 import type { Summary } from '../../sim/record/summary.ts';
 import { scriptConfig, warnOfUnknownKeys } from '../../traces/files/script-input.ts';
 import type { Trace } from '../../traces/native/trace.ts';
@@ -89,7 +90,7 @@ export interface ComparedPolicies extends Comparison {
 export async function compare(options: CompareOptions): Promise<ComparedPolicies> {
   const { out, replace = false, signal, jobs = 0, onProgress } = options;
   warnOfUnknownKeys('compare()', options, KEYS.split(' '));
-  const matrix = matrixOf({ ...options, config: scriptConfig('compare()', options.config) });
+  const matrix = await matrixOf({ ...options, config: scriptConfig('compare()', options.config) });
   if (out !== undefined && holdsResults(out) && !replace)
     throw new NbosError(
       'file-exists',
@@ -120,12 +121,12 @@ export async function compare(options: CompareOptions): Promise<ComparedPolicies
     jobs,
     signal,
     onProgress,
-    onWarning: ({ policyName, seed }, text) => warnOfRun(policyName, seed, text),
+    onWarning: (run, text) => warnOfRun(run.policyLabel, run.seed, text),
   });
   // Report the stored warnings too: runs reused from `out` were not simulated, so they emitted
   // none.
   for (const row of rows)
-    for (const text of row.warnings) warnOfRun(String(row.summary['policy']), row.seed, text);
+    for (const text of row.warnings) warnOfRun(row.policy.label, row.seed, text);
   const floor = hostFloorWarning(rows);
   // The warning `floor` says that the cluster's minimum size determined the GPU-hours. Keep it out
   // of the returned `warnings`, because scripts take any entry there to mean unfinished work.
@@ -154,7 +155,7 @@ function holdsResults(out: string): boolean {
   return readComparisonIndex(out) !== undefined || existsSync(join(out, REPORT_INDEX));
 }
 
-function matrixOf({
+async function matrixOf({
   trace,
   policies,
   config = {},
@@ -165,13 +166,11 @@ function matrixOf({
 }: CompareOptions) {
   const spec = 'sessions' in trace ? { atHand: new TraceInMemory(trace) } : trace;
   const { hosts, gpusPerHost, fixed } = config;
+  const labels = await labelsOf(policies);
   const matrix: Matrix = {
     name: 'compare',
     traces: [{ label: nameOf(spec), spec }],
-    policies: policies.map((policy) => {
-      const label = typeof policy === 'string' ? policyLabel(policy) : policy.name;
-      return { label, policy, config: {} };
-    }),
+    policies: policies.map((policy, at) => ({ label: labels[at]!, policy, config: {} })),
     clusters: [{ label: clusterLabel({ hosts, gpusPerHost, fixed }), config }],
     options: NO_OPTIONS,
     seeds: seedList(seeds, config.seed ?? 1),
@@ -180,7 +179,7 @@ function matrixOf({
     reports: reports ?? DEFAULT_REPORTS,
     check,
   };
-  checkPolicies(matrix.policies.map(({ label }) => label));
+  checkPolicies(labels);
   return matrix;
 }
 
@@ -189,11 +188,30 @@ function nameOf(spec: TraceSpec): string {
   return 'path' in spec ? basename(spec.path) : 'synthetic';
 }
 
+/**
+ * The policies' names in tables and warnings. A policy file is labelled with its file name, or with
+ * its declared `name` if another policy has the same label.
+ */
+function labelsOf(policies: CompareOptions['policies']): Promise<string[]> {
+  const usual = policies.map((each) => (typeof each === 'string' ? policyLabel(each) : each.name));
+  return Promise.all(
+    policies.map(async (each, at) => {
+      const label = usual[at]!;
+      const isShared = usual.indexOf(label) !== usual.lastIndexOf(label);
+      return isShared && typeof each === 'string' ? (await resolvePolicy(each)).policy.name : label;
+    }),
+  );
+}
+
 function checkPolicies(labels: readonly string[]): void {
   if (labels.length === 0) throw new NbosError('usage', 'compare: no policy is named');
   const twice = labels.find((label, at) => labels.indexOf(label) !== at);
   if (twice !== undefined)
-    throw new NbosError('usage', `compare: the policy ${twice} is named twice`);
+    throw new NbosError(
+      'usage',
+      `compare: the policy ${twice} is named twice`,
+      'List each policy once, or give your own policy another file name and `name`.',
+    );
 }
 
 function seedList(seeds: number | readonly number[] = 1, from: number): readonly number[] {

@@ -263,4 +263,29 @@ test('requests that make no sense are refused', async () => {
   );
 });
 
+test('tables and warnings use the file name of a policy, or its `name` after a clash', async () => {
+  const file = join(SCRATCH, 'reservation.ts');
+  const mine = { ...POLICIES['reservation'], name: 'mine' };
+  writeFileSync(file, `export default ${JSON.stringify(mine)};`);
+  for (const [given, labels] of [
+    [[file], ['reservation']],
+    [
+      ['reservation', file],
+      ['reservation', 'mine'],
+    ],
+  ] as const) {
+    const { runs, warnings } = await compare({
+      trace: twoPeople(),
+      policies: given,
+      config: { hosts: 1 },
+    });
+    assert.equal(
+      runs.map(({ policy }) => policy),
+      labels,
+    );
+    assert.equal([...new Set(warnings.map((text) => text.split(':')[0]))], labels);
+    assert.is(runs.at(-1)!.summary['policy'], 'mine');
+  }
+});
+
 test.run();
