@@ -20,7 +20,7 @@ const TITLES: Readonly<Record<HostRowState, string>> = {
   suspect: 'unresponsive',
   draining: 'draining',
   lost: 'down',
-  unused: 'not in use',
+  unused: 'not in service',
   coming: 'starting',
 };
 

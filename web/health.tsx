@@ -1,6 +1,8 @@
 import type { ViewTotals } from './model/view.ts';
 import { type Fault, faultsOf, type HostRow, type NotebookRow } from './rows.ts';
 
+const IN_SERVICE: readonly HostRow['state'][] = ['up', 'reserved', 'suspect'];
+
 interface HealthProps {
   hosts: readonly HostRow[];
   notebooks: readonly NotebookRow[];
@@ -15,7 +17,7 @@ interface HealthProps {
 /** The health summary: faults with advice, and the cluster's load. */
 export function Health({ hosts, notebooks, totals, asleep, isPast }: HealthProps) {
   const faults = isPast ? [] : faultsOf(hosts, notebooks);
-  const inUse = hosts.filter(({ state }) => !['lost', 'unused', 'coming'].includes(state)).length;
+  const inService = hosts.filter(({ state }) => IN_SERVICE.includes(state)).length;
   const { gpus = 0, boundGpus = 0, running = 0, waiting = 0 } = totals ?? {};
   const idle = (totals?.notebooks ?? 0) - running - waiting - asleep;
   return (
@@ -23,26 +25,30 @@ export function Health({ hosts, notebooks, totals, asleep, isPast }: HealthProps
       <div role="status">
         <Verdict faults={faults} isBusy={waiting > 0 && boundGpus >= gpus} isPast={isPast} />
       </div>
-      <ul class="totals">
-        <li>
-          <b>
-            {boundGpus} <small>of {gpus}</small>
-          </b>{' '}
-          GPUs in use
-          <meter min={0} max={Math.max(1, gpus)} value={boundGpus} aria-label="GPUs in use" />
-        </li>
-        <Total value={running} what={running === 1 ? 'notebook running' : 'notebooks running'} />
-        <Total value={waiting} what="waiting" />
-        <Total value={Math.max(0, idle)} what="idle" />
-        <Total value={asleep} what="hibernated" />
-        <li>
-          <b>
-            {hosts.length === 0 ? (totals?.hosts ?? 0) : inUse}{' '}
-            <small>of {hosts.length || (totals?.hosts ?? 0)}</small>
-          </b>{' '}
-          hosts in use
-        </li>
-      </ul>
+      {totals === undefined ? (
+        <p class="help">Loading …</p>
+      ) : (
+        <ul class="totals">
+          <li>
+            <b>
+              {boundGpus} <small>of {gpus}</small>
+            </b>{' '}
+            GPUs in use
+            <meter min={0} max={Math.max(1, gpus)} value={boundGpus} aria-label="GPUs in use" />
+          </li>
+          <Total value={running} what={running === 1 ? 'notebook running' : 'notebooks running'} />
+          <Total value={waiting} what="waiting" />
+          <Total value={Math.max(0, idle)} what="idle" />
+          <Total value={asleep} what="hibernated" />
+          <li>
+            <b>
+              {hosts.length === 0 ? totals.hosts : inService}{' '}
+              <small>of {hosts.length || totals.hosts}</small>
+            </b>{' '}
+            hosts in service
+          </li>
+        </ul>
+      )}
     </section>
   );
 }

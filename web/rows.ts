@@ -58,7 +58,7 @@ export function hostRows(view: View | undefined, status: SystemStatus | undefine
   const rows = told.map((host) => {
     const seen = allocated.get(host.id);
     allocated.delete(host.id);
-    return liveHost(host, seen);
+    return liveHost(host, seen, view === undefined);
   });
   // The scheduler requests a replacement for each lost host. Do not list it as an extra host.
   let missing = rows.filter(({ state }) => state === 'lost').length;
@@ -68,22 +68,24 @@ export function hostRows(view: View | undefined, status: SystemStatus | undefine
   return [...rows, ...others].sort((a, b) => NATURAL.compare(a.id, b.id));
 }
 
-function liveHost(host: HostStatus, seen: HostView | undefined): HostRow {
+function liveHost(host: HostStatus, seen: HostView | undefined, isLoading: boolean): HostRow {
   const { id, note } = host;
   // Show only the host's real GPUs: the scheduler pads small hosts to `gpusPerHost` with dummies.
   const gpus =
     seen?.gpus.slice(0, host.gpus || undefined) ?? Array.from({ length: host.gpus }, () => FREE);
-  return { id, note, gpus, replicas: seen?.replicas ?? [], state: stateOf(host, seen) };
+  return { id, note, gpus, replicas: seen?.replicas ?? [], state: stateOf(host, seen, isLoading) };
 }
 
 const FREE: GpuView = { state: 'free', notebook: '' };
 
-function stateOf(host: HostStatus, seen: HostView | undefined): HostRowState {
+function stateOf(host: HostStatus, seen: HostView | undefined, isLoading: boolean): HostRowState {
   if (host.state === 'down') return 'lost';
   if (host.state === 'drained' || host.state === 'idle') return 'unused';
   if (host.state === 'draining') return 'draining';
   if (host.isSuspect === true) return 'suspect';
   if (host.isReserved === true) return 'reserved';
+  // Until the scheduler's view has loaded, a host's absence from it does not mean that it boots.
+  if (isLoading) return 'up';
   return seen === undefined ? 'coming' : scheduledState(seen);
 }
 

@@ -223,4 +223,10 @@ test('squares of notebooks with similar names have different letters', () => {
   assert.equal([...letters.values()], ['07', '58', 's3', '12', 'tr', 'tl']);
 });
 
+test('hosts raise no false alarm while the view of the scheduler is loading', () => {
+  const faults = (host: HostStatus) => faultsOf(hostRows(undefined, status([host])), []);
+  assert.equal(faults(told('h1')), []);
+  assert.match(faults(told('h1', { state: 'drained' }))[0]!.what, /^No host is in service/);
+});
+
 test.run();

@@ -25,6 +25,7 @@ async function opened(browser: Browser, system: System, token: string): Promise<
   page.on('pageerror', (error) => wrong.push(String(error)));
   await page.goto(`${system.url}/?token=${token}`);
   await page.getByText('Everything is in order.').waitFor();
+  await page.getByText('hosts in service').waitFor();
   assert.equal(wrong, []);
   assert.is(page.url(), `${system.url}/`, 'the token is not in the address');
   return page;
@@ -52,6 +53,7 @@ async function watched(page: Page, system: System) {
   const running = client.execute(CODE, { allowStdin: true });
   await page.getByRole('button', { name: /GPU \d of h\d: in use by train\.ipynb/ }).click();
   assert.is(await page.getByText('has a replica').count(), 3);
+  await page.getByRole('button', { name: 'GPUs requested' }).waitFor();
   const details = page.getByRole('region', { name: 'train.ipynb' });
   await details.getByRole('log').getByText('epoch 1').waitFor();
   const figure = details.getByAltText('Figure from the cell');
