@@ -51,6 +51,7 @@ test('its figure and savings are those of the demo; `npm run figure` writes the 
       [false, true],
     );
     const [, culled, losses] = /(\d+)\s% fewer GPU-hours than culling\D+(\d+)/.exec(report)!;
+    assert.is(/([\d.]+) %/.exec(printed)![1], culled, 'the terminal leads with the same finding');
     for (const said of [`saves ${Math.round(plain)} %`, `saves ${culled} %`, `${losses} times`])
       assert.match(README, said);
     for (const percent of [plain.toFixed(1), culled])

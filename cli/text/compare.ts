@@ -63,7 +63,7 @@ export function briefText(comparison: Comparison): string {
   return [tableText(values), ...findings.slice(0, 1), ...caveats, ...remarks, ''].join('\n');
 }
 
-/** The demo's main measures, and a sentence that says what they mean. */
+/** The finding that opens the demo's report, the main measures, and what they mean. */
 export function demoText(comparison: Comparison): string {
   const policies = mainMeasures(comparison);
   const shown = (name: string, of = 'notebookos'): string => {
@@ -71,9 +71,11 @@ export function demoText(comparison: Comparison): string {
     return shownInterval(measures.find(({ measure }) => measure.name === name)!.value, name);
   };
   return (
+    `${inWords(verdictsOf([comparison])).findings[0]!.replace('; ', ';\n')}\n\n` +
     `${tableText(overviewOf({ ...comparison, policies }).values)}\n` +
-    `Against reserving GPUs for whole sessions, notebookos saves ${shown('saved_share')} of the GPU-hours and starts\n` +
-    `99 % of the cells within ${shown('delay_p99_ms')}, while stopping idle kernels (culling) saves ${shown('saved_share', 'culling')}.\n`
+    `The table's savings are against reservation, which holds GPUs for whole sessions:\n` +
+    `notebookos saves ${shown('saved_share')} of the GPU-hours and starts 99 % of the cells within ${shown('delay_p99_ms')},\n` +
+    `while stopping idle kernels (culling) saves ${shown('saved_share', 'culling')}.\n`
   );
 }
 

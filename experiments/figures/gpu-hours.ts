@@ -12,7 +12,7 @@ export function gpusFigure(runs: readonly RunColumns[]): Figure {
   return {
     name: 'gpus',
     title,
-    caption: 'In full colour the GPUs that run cells, faint those that are up and stand by.',
+    caption: 'The solid area shows GPUs that run cells, and the pale area shows idle GPUs.',
     policies: runs.map((run) => run.label),
     draw: (styles) => [rowsPanel(title, renamed(runs, styles), styles)],
   };

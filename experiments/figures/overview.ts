@@ -20,7 +20,7 @@ export function overviewFigure(runs: readonly RunColumns[]): Figure {
     name: 'overview',
     title,
     caption:
-      'GPU-hours are those of all hosts that are up or boot; in full colour those that ran cells, faint those that stood by. The delay of a cell lasts from its submission until its code runs.',
+      'GPU-hours count all hosts that are up or booting. The solid part of a bar is time spent running cells, and the pale part is idle time. The delay of a cell lasts from its submission until its code runs. The dot marks the median delay, and the line ends at the 99th percentile (p99).',
     policies: runs.map(({ label }) => label),
     draw: (styles) => [rowsPanel(title, renamed(runs, styles), styles)],
   };
@@ -62,7 +62,7 @@ function hoursAxes(
   const text = { y: 'label', fontSize: 12 } as const;
   return {
     title: 'GPU-hours',
-    note: 'full colour: running cells',
+    note: 'solid: running, pale: idle',
     options: {
       ...shared,
       marginLeft,
@@ -106,13 +106,13 @@ function delayAxes(
   // A logarithmic axis has no zero: delays below 1 ms are drawn at 1 ms.
   const place = (ms: number) => Math.log10(Math.max(1, ms) / 1000);
   const half = (run: RunColumns) => place(numberOf(run, 'delay_p50_ms'));
-  const most = (run: RunColumns) => place(numberOf(run, 'delay_p95_ms'));
+  const most = (run: RunColumns) => place(numberOf(run, 'delay_p99_ms'));
   const domain = [Math.floor(Math.min(-1, ...runs.map(half))), Math.max(0, ...runs.map(most))];
   const ticks = durationTicks(domain[0]!, domain[1]!, 110);
   const color = (run: RunColumns) => styles.get(run.label)!.color;
   return {
     title: 'Delay until code runs',
-    note: 'dot: half of cells, line: 95 %',
+    note: 'dot: median, line: to p99',
     options: {
       ...shared,
       marginLeft: 18,
@@ -151,7 +151,7 @@ function delayAxes(
 }
 
 function wordsOf(run: RunColumns): string {
-  const [half, most] = ['delay_p50_ms', 'delay_p95_ms'].map((name) => roughly(numberOf(run, name)));
+  const [half, most] = ['delay_p50_ms', 'delay_p99_ms'].map((name) => roughly(numberOf(run, name)));
   const hours = shortNumber(paidGpuHours(run.summary));
-  return `${run.label}: ${hours} GPU-hours; half of the cells started within ${half}, 95 % within ${most}.`;
+  return `${run.label}: ${hours} GPU-hours; half of the cells started within ${half}, 99 % within ${most}.`;
 }

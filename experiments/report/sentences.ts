@@ -46,9 +46,9 @@ function about(policies: ReadonlySet<string>, predicate: string): string[] {
   return policies.size === 0 ? [] : [`${joined([...policies])} ${predicate}`];
 }
 
+/** The times that a finding may quote. The percentiles are those of the main table and chart. */
 const TIMES = [
   ['medianDelayMs', 'half of the cells started within'],
-  ['p95DelayMs', '95 % of the cells started within'],
   ['p99DelayMs', '99 % of the cells started within'],
   ['meanTctMs', 'a cell was answered on average after'],
 ] as const;
@@ -65,7 +65,7 @@ interface Gap {
    * their times; negative if the first policy is faster.
    */
   readonly size: number;
-  /** the difference in words, such as '95 % of the cells started within 26 s, against 2 h' */
+  /** the difference in words, such as '99 % of the cells started within 26 s, against 2 h' */
   readonly text: string;
 }
 
@@ -127,9 +127,10 @@ function againstCulling(verdicts: readonly Verdict[]): string[] | undefined {
     return [...largestDifference(verdicts), `Under ${culling.policy}, ${lost}.`];
   const saved = 1 - other.gpuHours / culling.gpuHours;
   const range = { policy: other.policy, low: saved, high: saved };
-  const than = `${fewer(range, percentForm([range]))} GPU-hours than ${culling.policy}`;
+  const than = hoursAgainst(range, percentForm([range]), culling.policy);
   const gap = timeGap(other, culling);
-  return [`${other.policy} needed ${than}, under which ${lost}${gap ? `; ${gap.text}` : ''}.`];
+  const delay = gap ? `; ${gap.text} under ${culling.policy}` : '';
+  return [`${other.policy} needed ${than}, under which ${lost}${delay}.`];
 }
 
 type Form = (value: number) => string;
@@ -170,12 +171,27 @@ function rangesOf(verdicts: readonly Verdict[], of: (verdict: Verdict) => number
 function savedSentence(saved: readonly Range[], baseline: string): string {
   if (saved.length > MOST_NAMED) {
     const most = saved.reduce((a, b) => (b.high > a.high ? b : a));
+    if (isTie(most, percentForm([most])))
+      return `No policy needed fewer GPU-hours than ${baseline} for the same work.`;
     return `${most.policy} needed the fewest GPU-hours: ${fewer(most, percentForm([most]))} than ${baseline} for the same work.`;
   }
   const [first, ...rest] = saved;
   const percent = percentForm(saved);
-  const start = `${first!.policy} needed ${fewer(first!, percent)} GPU-hours than ${baseline} for the same work`;
-  return `${joined([start, ...rest.map((each) => `${each.policy} ${fewer(each, percent)}`)])}.`;
+  const start = `${first!.policy} needed ${hoursAgainst(first!, percent, baseline)} for the same work`;
+  const amount = (each: Range): string =>
+    isTie(each, percent) ? `as many as ${baseline}` : fewer(each, percent);
+  return `${joined([start, ...rest.map((each) => `${each.policy} ${amount(each)}`)])}.`;
+}
+
+/** True if the whole range of savings rounds to 0 %. */
+function isTie({ low, high }: Range, percent: Form): boolean {
+  return percent(low) === '0' && percent(high) === '0';
+}
+
+function hoursAgainst(saved: Range, percent: Form, other: string): string {
+  return isTie(saved, percent)
+    ? `as many GPU-hours as ${other}`
+    : `${fewer(saved, percent)} GPU-hours than ${other}`;
 }
 
 /**
@@ -185,7 +201,7 @@ function savedSentence(saved: readonly Range[], baseline: string): string {
 function fewer({ low, high }: Range, percent: Form): string {
   if (low < 0 && high > 0) return `between ${percent(-low)} % more and ${percent(high)} % fewer`;
   const [from, to] = (high > 0 ? [low, high] : [-high, -low]).map(percent);
-  const word = high > 0 || low === 0 ? 'fewer' : 'more';
+  const word = high > 0 ? 'fewer' : 'more';
   return from === to ? `${to} % ${word}` : `${from} to ${to} % ${word}`;
 }
 

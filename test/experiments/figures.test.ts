@@ -147,7 +147,7 @@ test('the same data give the same bytes, whatever was drawn before', () => {
 });
 
 test('a run without a single completed cell can be drawn', () => {
-  const summary = { ...RUNS[0]!.summary, delay_p50_ms: Number.NaN, delay_p95_ms: Number.NaN };
+  const summary = { ...RUNS[0]!.summary, delay_p50_ms: Number.NaN, delay_p99_ms: Number.NaN };
   const none = new Float64Array(0);
   const empty = [{ ...RUNS[0]!, delaysMs: none, tctsMs: none, summary }];
   const { figures } = drawFigures([delayFigure(empty), overviewFigure(empty)]);
@@ -180,6 +180,12 @@ test('numbers and durations are short', () => {
     [0.001, 0.1, 1, 60, 300, 3600, 172_800].map((s) => durationLabel(s)),
     ['1 ms', '0.1 s', '1 s', '1 min', '5 min', '1 h', '2 d'],
   );
+});
+
+test('the overview shows the p99 of delays, as the main table does', () => {
+  const summary = { ...RUNS[0]!.summary, delay_p99_ms: 42_000 };
+  const { figures } = drawFigures([overviewFigure([{ ...RUNS[0]!, summary }])]);
+  assert.match(figures[0]!.panels[0]!, /99\s% within 42\ss/);
 });
 
 test.run();

@@ -69,13 +69,13 @@ test('a run alone is told by itself, and an experiment without verdicts has no s
 });
 
 test('the largest difference comes first, whichever measure it is in', () => {
-  const base = { ...BASE, p95DelayMs: 7_200_000 };
-  const quick = { ...verdict('a', 0.004, 3), p95DelayMs: 26_000 };
+  const base = { ...BASE, p95DelayMs: 7_000_000, p99DelayMs: 7_200_000 };
+  const quick = { ...verdict('a', 0.004, 3), p95DelayMs: 3, p99DelayMs: 26_000 };
   assert.equal(allSentences([base, quick]).slice(0, 2), [
-    'Under a, 95 % of the cells started within 26 s, against 2 h under reservation.',
+    'Under a, 99 % of the cells started within 26 s, against 2 h under reservation.',
     'a needed 0.4 % fewer GPU-hours than reservation for the same work.',
   ]);
-  const cheap = { ...verdict('a', 0.6, 3), p95DelayMs: 7_000_000 };
+  const cheap = { ...verdict('a', 0.6, 3), p99DelayMs: 7_000_000 };
   assert.match(allSentences([base, cheap])[0]!, 'a needed 60 % fewer');
 });
 
@@ -89,6 +89,19 @@ test('different numbers never look alike', () => {
 test('a policy that knows the future is named', () => {
   const sentences = allSentences([BASE, { ...verdict('a', 0.5, 3), knowsFuture: true }]);
   assert.match(sentences.at(-1)!, 'a knew how long each cell would run');
+});
+
+test('a tie is not told as a saving of 0 %', () => {
+  const first = (...others: Verdict[]): string => allSentences([BASE, ...others])[0]!;
+  const tied = verdict('a', 0, 3);
+  assert.is(
+    first(tied, verdict('b', -1e-12, 3)),
+    'a needed as many GPU-hours as reservation for the same work and b as many as reservation.',
+  );
+  const culling = { ...verdict('culling', 0, 3), stateLosses: 1 };
+  assert.match(first(tied, culling), 'a needed as many GPU-hours as culling,');
+  const many = [...'abcdef'].map((name) => verdict(name, 0, 3));
+  assert.match(first(...many), 'No policy needed fewer GPU-hours than reservation');
 });
 
 test.run();
