@@ -155,7 +155,9 @@ function addExperimentGroup(program: Program): void {
           [1, MOST_JOBS],
           'worker processes at once; by default one per core, as memory allows',
         ),
-        resume: flag('demand that the folder holds this experiment, begun before'),
+        resume: flag(
+          'fail unless --out holds this experiment, unchanged; finished runs are reused even without this flag',
+        ),
         shard: word('i/n: do the i-th of n parts; auto: as Slurm or Kubernetes says'),
         only: word('the one run with this key'),
         timeout: duration('timeout', 'longest time of one run, such as 1h'),
