@@ -18,6 +18,7 @@ On the machine of the gateway, as the user who started it:
 From elsewhere, with the address of this page and your token, which "nbos up" printed or an
 administrator gave you:
 
+  export JUPYTER_GATEWAY_ALLOWED_ENVS=JPY_SESSION_NAME JUPYTER_GATEWAY_RETRY_MAX=1000
   JUPYTER_GATEWAY_AUTH_TOKEN=TOKEN jupyter lab --gateway-url=ADDRESS
 
 ADDRESS/?token=TOKEN shows in a browser what runs. VS Code takes it as an existing Jupyter server.

@@ -103,7 +103,8 @@ export function tokenPage(
   const content = html`<p>This is your token "${label}" until ${endsAt.slice(0, 10)}.</p>
     <pre id="token">${token}</pre>
     <p>Keep it now: it is not shown again. With it, any JupyterLab runs its kernels here:</p>
-    <pre>JUPYTER_GATEWAY_AUTH_TOKEN=${token} jupyter lab --gateway-url=${url}</pre>
+    <pre>export JUPYTER_GATEWAY_ALLOWED_ENVS=JPY_SESSION_NAME JUPYTER_GATEWAY_RETRY_MAX=1000
+JUPYTER_GATEWAY_AUTH_TOKEN=${token} jupyter lab --gateway-url=${url}</pre>
     <p><a href="${url}/">See what runs</a></p>`;
   return page(context, 200, content);
 }
