@@ -3,6 +3,7 @@
 import _csv
 import _socket
 import logging
+import os
 import sys
 import warnings
 
@@ -107,7 +108,7 @@ class NativeLimits:
     """Limits that Python keeps in C, where no comparison of a module's variables finds them."""
 
     # name → (getter, setter)
-    ACCESSORS = {
+    ACCESSORS: dict = {
         'recursion': (sys.getrecursionlimit, sys.setrecursionlimit),
         'csv-field': (_csv.field_size_limit, _csv.field_size_limit),
         'socket-timeout': (_socket.getdefaulttimeout, _socket.setdefaulttimeout),
@@ -124,6 +125,23 @@ class NativeLimits:
         for name, (_, write) in NativeLimits.ACCESSORS.items():
             if name in value:
                 write(value[name])
+
+
+@adapter('umask')
+class Umask:
+    # Reading the mask sets it for a moment. With the last value, other threads see no change.
+    last = 0o077
+
+    @staticmethod
+    def take() -> int:
+        Umask.last = os.umask(Umask.last)
+        os.umask(Umask.last)
+        return Umask.last
+
+    @staticmethod
+    def give(value: int) -> None:
+        os.umask(value)
+        Umask.last = value
 
 
 @adapter('decimal')

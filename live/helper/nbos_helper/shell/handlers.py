@@ -220,7 +220,7 @@ def wrap_do_execute(original):
         if cell is None:
             reply = await finished(original(*args, **kwargs))
         else:
-            reply = await run_interruptibly(lambda: finished(original(*args, **kwargs)))
+            reply = await run_interruptibly(lambda: original(*args, **kwargs))
         Changes.is_put_off = True
         if is_recorded:
             Changes.is_due |= any(mark in code for mark in '(.@')

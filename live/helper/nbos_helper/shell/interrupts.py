@@ -5,8 +5,9 @@ Run All of short cells, an interrupt often arrives just before or after the user
 """
 
 import asyncio
+import inspect
 import signal
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from typing import Any
 
 from ..kernel import HELPER, set_handler
@@ -42,22 +43,28 @@ def is_from_agent(kernel: Any) -> bool:
     return request['msg_type'].startswith('nbos_')
 
 
-async def run_interruptibly(execute: Callable[[], Awaitable[dict]]) -> dict:
+async def run_interruptibly(execute: Callable[[], Any]) -> dict:
     """Runs a cell and returns its reply, even if the interrupt hits IPython or ipykernel."""
     shell = HELPER.shell
-    count = shell.execution_count
+    count, running = shell.execution_count, None
     try:
         try:
             set_handler(signal.SIGINT, signal.default_int_handler)
             if Interrupt.is_pending:
                 raise KeyboardInterrupt
-            return await execute()
+            running = execute()
+            reply = await running if inspect.isawaitable(running) else running
         finally:
             set_handler(signal.SIGINT, defer)
     except (KeyboardInterrupt, asyncio.CancelledError) as error:
         # The interrupt may have hit the `finally` clause.
         set_handler(signal.SIGINT, defer)
+        if inspect.iscoroutine(running):
+            running.close()
         shell.showtraceback(exception_only=True)
-        return {'status': 'error', 'ename': type(error).__name__, 'evalue': '',
-                'traceback': shell._last_traceback or [], 'execution_count': count,
-                'user_expressions': {}, 'payload': []}
+        reply = {'status': 'error', 'ename': type(error).__name__, 'evalue': '',
+                 'traceback': shell._last_traceback or [], 'user_expressions': {}, 'payload': []}
+    if reply.get('ename') in ('KeyboardInterrupt', 'CancelledError'):
+        # IPython may not have counted the cell yet.
+        reply['execution_count'] = count
+    return reply
