@@ -1,8 +1,9 @@
-import { parseHeader } from '../jupyter/fields.ts';
+import { parseHeader, readField } from '../jupyter/fields.ts';
 import type { JupyterMessage, MessageHeader } from '../jupyter/message.ts';
 
 /** Half of the most messages that are remembered. Only the last moments' messages are repeated. */
 const GENERATION = 16_384;
+const REBUILT = ['execute_reply', 'error', 'status'];
 
 /**
  * Remembers a client's latest messages. A new gateway repeats the messages that its predecessor had
@@ -14,18 +15,26 @@ export class ReceivedMessages {
 
   /** Records a message. Returns false if it was received before. */
   add(message: JupyterMessage, header: MessageHeader): boolean {
-    const key = identity(message, header);
-    if (this.#newer.has(key) || this.#older.has(key)) return false;
+    if (!this.#remember(`${header.msg_id} ${header.date}`)) return false;
+    // Gateways build replies, abort errors and statuses anew, so their request identifies them.
+    const { msg_type: type, username } = header;
+    if (username !== 'nbos' || !REBUILT.includes(type)) return true;
+    const request = parseHeader(message.parent);
+    if (request?.msg_type !== 'execute_request') return true;
+    const key = `${type} ${request.msg_id} ${request.date}`;
+    // A cell can have several statuses, of which `idle` is the last.
+    const isLast = type !== 'status' || readField(message.content, 'execution_state') === 'idle';
+    return isLast ? this.#remember(key) : !this.#has(key);
+  }
+
+  #has(key: string): boolean {
+    return this.#newer.has(key) || this.#older.has(key);
+  }
+
+  #remember(key: string): boolean {
+    if (this.#has(key)) return false;
     if (this.#newer.size >= GENERATION) [this.#older, this.#newer] = [this.#newer, new Set()];
     this.#newer.add(key);
     return true;
   }
-}
-
-/** Gateways build a cell's reply and abort error anew each time, so the request identifies them. */
-function identity({ parent }: JupyterMessage, header: MessageHeader): string {
-  const { msg_type: type, username } = header;
-  const isRebuilt = type === 'execute_reply' || (type === 'error' && username === 'nbos');
-  const { msg_id, date } = (isRebuilt && parseHeader(parent)) || header;
-  return `${type} ${msg_id} ${date}`;
 }

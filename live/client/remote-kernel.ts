@@ -74,6 +74,10 @@ export class RemoteKernel {
   readonly #unanswered = new Map<string, Outgoing>();
   readonly #received = new ReceivedMessages();
   #wasDisconnected = false;
+  /** The latest `input()` prompt. Its answer is sent again if the gateway repeats the prompt. */
+  #prompt: { id: string; header: Uint8Array; answer?: JupyterMessage } | undefined;
+  /** An interrupt that was requested while the gateway was unreachable. */
+  #pendingInterrupt: { mayShutDown: boolean } | undefined;
   #awaySince = 0;
   #retry: NodeJS.Timeout | undefined;
   #closed = false;
@@ -108,12 +112,23 @@ export class RemoteKernel {
     return kernel;
   }
 
-  send(channel: Channel, message: JupyterMessage): void {
+  send(channel: Channel, given: JupyterMessage): void {
+    const message = channel === 'stdin' ? this.#asAnswer(given) : given;
     const header = channel === 'shell' ? parseHeader(message.header) : undefined;
     const cell = header?.msg_type === 'execute_request' ? header.msg_id : '';
     const outgoing = { frame: encodeV1(channel, message), cell };
     if (this.#socket?.readyState === WebSocket.OPEN) this.#transmit(this.#socket, outgoing);
     else if (this.#waiting.length < MOST_WAITING) this.#waiting.push(outgoing);
+  }
+
+  /** Names the prompt in an answer, as jupyter_client does not, so that a repetition is harmless. */
+  #asAnswer(message: JupyterMessage): JupyterMessage {
+    const prompt = this.#prompt;
+    if (prompt === undefined) return message;
+    const named = parseHeader(message.parent);
+    if (named?.msg_type === 'input_request' && named.msg_id !== prompt.id) return message;
+    prompt.answer = { ...message, parent: prompt.header };
+    return prompt.answer;
   }
 
   #transmit(socket: WebSocket, outgoing: Outgoing): void {
@@ -123,9 +138,14 @@ export class RemoteKernel {
 
   /**
    * Interrupts the kernel. Set `mayShutDown` if this may be the interrupt that Jupyter sends before
-   * each shutdown, which must not stop cells that are meant to outlive the client.
+   * each shutdown, which must not stop cells that are meant to outlive the client. While the gateway
+   * is unreachable, an interrupt of unanswered cells is sent after the reconnect.
    */
   async interrupt(mayShutDown = false): Promise<void> {
+    if (this.#waiting.some(({ cell }) => cell !== '')) {
+      this.#pendingInterrupt = { mayShutDown };
+      return;
+    }
     const query = mayShutDown ? '?may_shut_down' : '';
     await this.#client.send(`/api/kernels/${this.id}/interrupt${query}`, { method: 'POST' });
   }
@@ -183,6 +203,9 @@ export class RemoteKernel {
       socket.once('open', () => {
         this.#awaySince = 0;
         for (const outgoing of this.#waiting.splice(0)) this.#transmit(socket, outgoing);
+        const pending = this.#pendingInterrupt;
+        this.#pendingInterrupt = undefined;
+        if (pending) this.interrupt(pending.mayShutDown).catch(() => undefined);
         resolve();
       });
       socket.on('error', (error) =>
@@ -208,7 +231,12 @@ export class RemoteKernel {
         this.#unanswered.delete(parseHeader(message.parent)?.msg_id ?? '');
       if (header === undefined) return;
       const isNew = this.#received.add(message, header);
-      if (isNew || !this.#wasDisconnected) this.#listener.onMessage?.(channel, message, header);
+      if (channel === 'stdin' && isNew)
+        this.#prompt = { id: header.msg_id, header: message.header };
+      else if (header.msg_id === this.#prompt?.id && this.#prompt.answer)
+        this.send('stdin', this.#prompt.answer);
+      if (isNew || (!this.#wasDisconnected && channel !== 'stdin'))
+        this.#listener.onMessage?.(channel, message, header);
     } catch (error) {
       // Skip a malformed frame: later ones may be valid.
       if (!(error instanceof NbosError)) throw error;

@@ -116,7 +116,7 @@ export type GatewayRequest =
   | { t: 'resume-cell'; kernel: string; member: number; attempt: number }
   | { t: 'start-pooled'; pooled: string; spec: string; argv: readonly string[] }
   | { t: 'stop-pooled'; pooled: string }
-  /** Resends the kernel's outputs from number `from` on, as `output` notices. */
+  /** Resends the kernel's outputs from number `from` on, and then an open `input()` prompt. */
   | { t: 'resend-outputs'; kernel: string; from: number }
   /** One operation on a connection that is forwarded to a kernel's port. Answered by PortAnswer. */
   | { t: 'forward-port'; kernel: string; request: PortStep }

@@ -4,6 +4,7 @@ import { type Message, NOBODY, type RoleStatus } from '../../../core/raft/index.
 import { inBackground } from '../../async/background.ts';
 import { readField } from '../../jupyter/fields.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
+import { OpenPrompt } from '../../jupyter/open-prompt.ts';
 import { filesOf } from '../../log/delta.ts';
 import type {
   AbortEntry,
@@ -87,6 +88,7 @@ export class KernelReplica implements Replica, GroupMachine {
   readonly #ticks: Ticks;
   readonly #teller: Teller;
   readonly #faults: Cell['fault'][] = [];
+  readonly #prompt = new OpenPrompt();
   #dead = false;
   /**
    * Time since which a submitted cell has waited for a replica to start it, if a cell is waiting.
@@ -236,6 +238,7 @@ export class KernelReplica implements Replica, GroupMachine {
    */
   #fromKernel(channel: ClientChannel | 'iopub', message: JupyterMessage): void {
     const { kernel, member } = this;
+    if (channel === 'stdin') this.#prompt.open(message);
     if (channel !== 'iopub')
       this.#options.tell({ t: 'from-kernel', kernel, member, channel }, framesOf(message));
     else if (this.#isExecutor || this.#addressed) this.#outputs.add(message);
@@ -293,6 +296,7 @@ export class KernelReplica implements Replica, GroupMachine {
     const { start, submit } = this.#log.running!;
     const { executor, firstOutput = 0 } = start!;
     this.#addressed = false;
+    this.#prompt.withdraw();
     if (executor !== this.member) {
       this.#verifier.forget();
       // The cell runs on another replica. Restart the local process if it has threads, unsaved
@@ -464,7 +468,10 @@ export class KernelReplica implements Replica, GroupMachine {
 
   toKernel(channel: ClientChannel, message: JupyterMessage): void {
     this.#addressed = true;
-    if (readField(message.header, 'msg_type') === 'comm_msg') this.#changes.expectChange();
+    if (channel === 'stdin' && !this.#prompt.accept(message)) return;
+    const type = readField(message.header, 'msg_type');
+    if (type === 'interrupt_request') this.#prompt.withdraw();
+    if (type === 'comm_msg') this.#changes.expectChange();
     const send = (): void => this.#process.send(channel, message);
     // A standby must have the variables before it answers in the place of the executor.
     if (this.#isExecutor || this.#process.state !== 'behind') send();
@@ -472,6 +479,7 @@ export class KernelReplica implements Replica, GroupMachine {
   }
 
   async interrupt(): Promise<void> {
+    this.#prompt.withdraw();
     this.#decider.interrupt();
     this.#supervisor.send({ kind: 'interrupt' });
   }
@@ -485,8 +493,10 @@ export class KernelReplica implements Replica, GroupMachine {
     return this.#supervisor.resume(attempt);
   }
 
-  resendOutputs(from: number): Promise<void> {
-    return this.#outputs.sendFrom(from);
+  async resendOutputs(from: number): Promise<void> {
+    await this.#outputs.sendFrom(from);
+    const { request } = this.#prompt;
+    if (request !== undefined && this.#isCellInProcess) this.#fromKernel('stdin', request);
   }
 
   outputsSeen(upTo: number): void {

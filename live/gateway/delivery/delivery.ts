@@ -200,7 +200,7 @@ export class Delivery {
       this.#options.links.tell(host, { t: 'outputs-seen', kernel: id, upTo: -1, replied });
   }
 
-  /** Asks a reconnected agent for the outputs that it could not send while it had no link. */
+  /** Asks a reconnected agent for the outputs and the prompt that it could not send meanwhile. */
   catchUp(kernel: LiveKernel, host: string, { member, outputs }: KernelReport): void {
     if (kernel.toldReplied > (outputs.replied ?? 0)) this.tellReplied(kernel, host);
     if (member !== kernel.executor) return;
@@ -208,7 +208,7 @@ export class Delivery {
     const missed = Math.max(outputs.first, outputs.seen + 1, streams.first(member));
     const from = streams.expected(member) ?? missed;
     streams.expect(member, from);
-    if (outputs.next > from) this.resend(kernel, member, from);
+    if (outputs.next > from || kernel.running !== undefined) this.resend(kernel, member, from);
   }
 
   /** Sends a message to all clients on iopub, and buffers it for replay. */
@@ -287,7 +287,7 @@ export class Delivery {
       open: true,
       position: replay.next - 1,
     };
-    const missed = missedBy(kernel, session);
+    const missed = missedBy(kernel, connection).filter(({ channel }) => channel !== 'stdin');
     kernel.links.add(link);
     for (const cell of kernel.cells.values())
       if (cell.submit.session === session && cell.link?.open !== true) cell.link = link;

@@ -2,20 +2,24 @@ import { streamNote } from '../../jupyter/headers.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { ReplayEntry } from '../kernels/replay-buffer.ts';
+import type { KernelClient } from '../kernels/service.ts';
 
 /**
  * The buffered messages that a reconnecting client has missed. A new client gets the messages of
  * the running cell.
  */
-export function missedBy(kernel: LiveKernel, session: string): ReplayEntry[] {
+export function missedBy(kernel: LiveKernel, { session, reconnects }: KernelClient): ReplayEntry[] {
   const position = session === '' ? undefined : kernel.positions.get(session);
   if (position === undefined) {
     return kernel.running === undefined ? [] : [...kernel.replay.ofCell(kernel.running.cell)];
   }
+  // A relay's cells carry other session ids than its connection, so it gets all cells' replies.
+  const isForClient = ({ to, cell }: ReplayEntry): boolean =>
+    to === '' || to === session || (reconnects === true && cell !== -1);
   // Position -1 marks a client of the previous gateway. Skip the messages that the previous gateway
   // has already sent to it (`known`).
   return [...kernel.replay.after(position)].filter(
-    ({ to, known }) => (to === '' || to === session) && (position !== -1 || !known),
+    (entry) => isForClient(entry) && (position !== -1 || !entry.known),
   );
 }
 

@@ -5,6 +5,7 @@ import { parseObject, readField } from '../../jupyter/fields.ts';
 import { messageOf, newHeader } from '../../jupyter/headers.ts';
 import { isFull, refusalOf } from '../../jupyter/inbox.ts';
 import { type Channel, type JupyterMessage, sizeOf } from '../../jupyter/message.ts';
+import { answersPrompt } from '../../jupyter/open-prompt.ts';
 import { framesOf } from '../../wire/codec.ts';
 import type { Cells } from '../cells/cells.ts';
 import type { Intake } from '../cells/intake.ts';
@@ -78,7 +79,8 @@ export class Router {
     const isAlone =
       kernel.front() === undefined && (kernel.isPerCell || (kernel.isAsleep && PASSIVE.has(type)));
     if (channel === 'stdin') {
-      kernel.pendingInput = undefined;
+      if (kernel.pendingInput && answersPrompt(message, kernel.pendingInput))
+        kernel.pendingInput = undefined;
       if (!isAlone) this.#forward(kernel, link, channel, message);
     } else if (channel === 'shell' && type === 'execute_request') {
       this.#options.intake.submit(kernel, link, message);
@@ -211,6 +213,9 @@ export class Router {
   #question(kernel: LiveKernel, member: number, message: JupyterMessage): void {
     const cell = kernel.running;
     if (cell === undefined || member !== kernel.executor) return;
+    // The agent repeats an open prompt whenever it resends outputs.
+    const shown = kernel.pendingInput?.header;
+    if (shown !== undefined && Buffer.compare(shown, message.header) === 0) return;
     kernel.pendingInput = message;
     const asker = { link: cell.link, session: cell.submit.session };
     this.#options.delivery.answer(kernel, asker, 'stdin', message, cell.cell);

@@ -5,6 +5,7 @@ import * as assert from 'uvu/assert';
 import { AWAY_MS } from '../../../cli/live/kernelspec/actions.ts';
 import { AdminClient } from '../../../live/client/admin-client.ts';
 import { RemoteKernel } from '../../../live/client/remote-kernel.ts';
+import { statusMessage } from '../../../live/gateway/delivery/answers.ts';
 import { parseHeader, parseObject } from '../../../live/jupyter/fields.ts';
 import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
 import { eventually } from '../wire/eventually.ts';
@@ -108,15 +109,39 @@ test('messages that a gateway repeats after a reconnect are passed on once', asy
     for (const _ of [1, 2]) {
       send('iopub', answer('error'));
       send('shell', answer('execute_reply'));
+      send('iopub', statusMessage('k', 'idle', request.header));
+      send('iopub', statusMessage('k', 'busy', request.header));
     }
-    send('iopub', answer('status'));
+    send('iopub', answer('last'));
   };
   try {
     kernel.send('shell', request);
     await eventually(() => types.length === 2);
     for (const socket of gateway.sockets) socket.terminate();
-    await eventually(() => types.includes('status'));
-    assert.equal(types, ['stream', 'input_request', 'error', 'execute_reply', 'status']);
+    await eventually(() => types.includes('last'));
+    assert.equal(types, ['stream', 'input_request', 'error', 'execute_reply', 'status', 'last']);
+  } finally {
+    await kernel.close().catch(() => undefined);
+    await gateway.stop();
+  }
+});
+
+test('an interrupt during an outage is sent after the reconnect', async () => {
+  const gateway = await FakeGateway.start();
+  const client = new AdminClient({ url: gateway.url, token: TOKEN });
+  const kernel = await RemoteKernel.create(client, { spec: '', env: {}, path: '' });
+  gateway.respond = () => undefined;
+  // The kernel calls this as soon as it has lost its connection.
+  const disconnected = new Promise<void>((resolve) => {
+    client.switchGateway = resolve;
+  });
+  try {
+    kernel.send('shell', messageOf({ header: newHeader('execute_request', 'me') }));
+    for (const socket of gateway.sockets) socket.terminate();
+    await disconnected;
+    await kernel.interrupt();
+    assert.is(gateway.interrupts, 0);
+    await eventually(() => gateway.interrupts === 1);
   } finally {
     await kernel.close().catch(() => undefined);
     await gateway.stop();

@@ -221,7 +221,7 @@ for (const deleted of [false, true]) {
   );
 }
 
-live('a relayed cell that ends without a gateway: every output arrives once', async () => {
+live('a relayed cell prompts and ends without a gateway: every message arrives once', async () => {
   const seen: string[] = [];
   const kernel = await RemoteKernel.create(new AdminClient(system), {
     spec: '',
@@ -229,21 +229,38 @@ live('a relayed cell that ends without a gateway: every output arrives once', as
     path: '',
     onMessage(_channel, message, { msg_type: type }) {
       if (type === 'stream') seen.push(String(parseObject(message.content)!['text']));
-      if (type === 'error' || type === 'execute_reply') seen.push(type);
+      if (['input_request', 'error', 'execute_reply'].includes(type)) seen.push(type);
     },
   });
   try {
     await allReady(kernel.id);
-    const gate = gateIn(files);
-    const code = `print("before", end="")\n${gate.waits}\nprint("after", end="")\n1 / 0`;
-    const header = newHeader('execute_request', 'not the session of the connection');
-    kernel.send('shell', messageOf({ header, content: { code, silent: false } }));
-    await system.until('it prints', async () => seen.includes('before'));
-    system.kill((await system.status()).gateway.pid);
-    gate.open();
-    await system.start(['gateway', '--port', new URL(system.url).port, '--enable-faults']);
-    await system.until('it is answered', async () => seen.includes('execute_reply'));
-    assert.equal(seen, ['before', 'after', 'error', 'execute_reply']);
+    const [first, second] = [gateIn(files), gateIn(files)];
+    const code = [
+      'print("before", end="")',
+      first.waits,
+      'print(input(), end="")',
+      second.waits,
+      'print("after", end=""); 1 / 0',
+    ].join('\n');
+    const until = (text: string) => system.until(text, async () => seen.includes(text));
+    const withoutGateway = async (act: () => void): Promise<void> => {
+      system.kill((await system.status()).gateway.pid);
+      act();
+      await system.start(['gateway', '--port', new URL(system.url).port, '--enable-faults']);
+    };
+    const header = (type: string) => newHeader(type, 'not the session of the connection');
+    const content = { code, silent: false, allow_stdin: true };
+    kernel.send('shell', messageOf({ header: header('execute_request'), content }));
+    await until('before');
+    await withoutGateway(first.open);
+    await until('input_request');
+    // The client has not noticed the gateway's end yet, so this answer is lost.
+    const answer = messageOf({ header: header('input_reply'), content: { value: 'typed' } });
+    await withoutGateway(() => kernel.send('stdin', answer));
+    await until('typed');
+    await withoutGateway(second.open);
+    await until('execute_reply');
+    assert.equal(seen, ['before', 'input_request', 'typed', 'after', 'error', 'execute_reply']);
   } finally {
     await kernel.close();
   }
