@@ -121,7 +121,7 @@ export class RemoteKernel {
     else if (this.#waiting.length < MOST_WAITING) this.#waiting.push(outgoing);
   }
 
-  /** Names the prompt in an answer, as jupyter_client does not, so that a repetition is harmless. */
+  /** Names the prompt in an answer, so that the agent can drop a repeated answer. */
   #asAnswer(message: JupyterMessage): JupyterMessage {
     const prompt = this.#prompt;
     if (prompt === undefined) return message;
