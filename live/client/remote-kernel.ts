@@ -138,8 +138,8 @@ export class RemoteKernel {
 
   /**
    * Interrupts the kernel. Set `mayShutDown` if this may be the interrupt that Jupyter sends before
-   * each shutdown, which must not stop cells that are meant to outlive the client. While the gateway
-   * is unreachable, an interrupt of unanswered cells is sent after the reconnect.
+   * each shutdown, which must not stop cells that are meant to outlive the client. While the
+   * gateway is unreachable, an interrupt of unanswered cells is sent after the reconnect.
    */
   async interrupt(mayShutDown = false): Promise<void> {
     if (this.#waiting.some(({ cell }) => cell !== '')) {
