@@ -46,7 +46,7 @@ function about(policies: ReadonlySet<string>, predicate: string): string[] {
   return policies.size === 0 ? [] : [`${joined([...policies])} ${predicate}`];
 }
 
-/** The times that a finding may quote. The percentiles are those of the main table and chart. */
+/** The delays that a report's summary may quote, with the percentiles of its table and chart. */
 const TIMES = [
   ['medianDelayMs', 'half of the cells started within'],
   ['p99DelayMs', '99 % of the cells started within'],

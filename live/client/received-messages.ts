@@ -1,7 +1,10 @@
 import { parseHeader, readField } from '../jupyter/fields.ts';
 import type { JupyterMessage, MessageHeader } from '../jupyter/message.ts';
 
-/** Half of the most messages that are remembered. Only the last moments' messages are repeated. */
+/**
+ * Most message ids in each of the two sets below. Older ids can be forgotten, because a restarted
+ * gateway repeats only what was sent just before the restart.
+ */
 const GENERATION = 16_384;
 const REBUILT = ['execute_reply', 'error', 'status'];
 
