@@ -276,6 +276,7 @@ class RunningAgent implements Agent {
         this.#ticker?.wake();
         this.#link?.answer(answer, request);
       },
+      reconnect: () => this.#link?.reconnect(),
       setHosts: (known) => this.#learnHosts(known),
       setFull: (full) => {
         this.#isFullByFault = full;

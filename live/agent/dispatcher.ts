@@ -23,6 +23,8 @@ export interface DispatcherDependencies {
   following: Following;
   log: Logger;
   answer(answer: Answer, request: Head): void;
+  /** Replaces the connection to the gateway by a new one. */
+  reconnect(): void;
   setHosts(known: HostsKnown): void;
   /** The kernels' workspace directory, if known. */
   workspace: string | undefined;
@@ -40,6 +42,7 @@ const MOST_FAULT_MS = 600_000;
 export class Dispatcher {
   readonly #deps: DispatcherDependencies;
   #fullTimer: NodeJS.Timeout | undefined;
+  #cutTimer: NodeJS.Timeout | undefined;
   #isMovedFrom = false;
   readonly #forwards = new PortForwards((kernel, port) =>
     this.#deps.replicas.get(kernel).bridge(port),
@@ -112,6 +115,7 @@ export class Dispatcher {
   close(): void {
     this.#forwards.close();
     clearTimeout(this.#fullTimer);
+    clearTimeout(this.#cutTimer);
   }
 
   async #request(rq: number, request: GatewayRequest): Promise<void> {
@@ -176,7 +180,8 @@ export class Dispatcher {
       case 'disconnect':
         // Delay the simulated disconnect, so that the gateway gets the answer to this request
         // first.
-        setTimeout(() => faults.cut(boundedMs(fault.forMs)), 20);
+        clearTimeout(this.#cutTimer);
+        this.#cutTimer = setTimeout(() => this.#cut(boundedMs(fault.forMs)), 20);
         return;
       case 'slow':
         faults.slow(boundedMs(fault.delayMs), boundedMs(fault.forMs));
@@ -187,6 +192,16 @@ export class Dispatcher {
       default:
         replicas.get(fault.kernel).fault(fault);
     }
+  }
+
+  /**
+   * A connection that has lost messages must end, as a real one does. Otherwise the gateway would
+   * wait for the lost answers until they time out, and the buffered notices would not be sent.
+   */
+  #cut(forMs: number): void {
+    const { faults, reconnect } = this.#deps;
+    faults.cut(forMs);
+    this.#cutTimer = setTimeout(reconnect, forMs);
   }
 
   #diskFull(forMs: number): void {

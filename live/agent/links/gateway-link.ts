@@ -154,6 +154,10 @@ export class GatewayLink {
     this.#client.reconnect(endpoint);
   }
 
+  reconnect(): void {
+    this.#client.reconnect(this.#endpoints[this.#at]!);
+  }
+
   /** Where the other gateway of a pair should be standing by; undefined with one gateway. */
   get standbyEndpoint(): string | undefined {
     const { length } = this.#endpoints;

@@ -237,6 +237,14 @@ test('hosts learn of each other, and a silent one is told to all groups once', a
   await eventually(() => replica.said.filter((each) => each === 'gone h2').length === 2);
 });
 
+test('a request that a cut link has lost fails when the cut ends', async () => {
+  await ask({ t: 'fault', fault: { kind: 'disconnect', forMs: 300 } });
+  let code = '';
+  while (code === '' && system.hellos.length === 1) code = await codeOf(ask({ t: 'list-pooled' }));
+  assert.is(code, 'link-lost');
+  await eventually(() => system.hellos.length === 2);
+});
+
 test('a full disk refuses writes for a while, and what stopped comes back', async () => {
   await ask(start(K1));
   const before = one.replicas.get(K1)!;
