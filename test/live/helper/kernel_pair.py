@@ -124,6 +124,7 @@ class Kernel:
             try:
                 output = self.client.get_iopub_msg(timeout=0.2)
             except queue.Empty:
+                assert self.manager.is_alive(), 'the kernel died in: ' + code
                 continue
             if output['parent_header'].get('msg_id') != message['header']['msg_id']:
                 continue

@@ -112,11 +112,11 @@ class UnitRecord:
 class Registry:
     """See the interface above. Objects are known by weak references and ids only."""
 
-    def __init__(self, user_ns=None, places=(), attached=dict):
+    def __init__(self, user_ns=None, places=frozenset(), attached=dict):
         if user_ns is None:
             user_ns = shell_namespace()
         # Names of what is state too, but in no namespace, and the function that gives name → value.
-        self.places = frozenset(places)
+        self.places = places
         self.attached = attached
         # name -> value of those that came with an update
         self.to_attach = {}

@@ -11,6 +11,7 @@ import sys
 import types
 import warnings
 from collections import OrderedDict
+from collections.abc import Mapping
 
 from ..class_making import BY_NAME_ONLY
 from ..kernel import HELPER
@@ -311,25 +312,32 @@ OWN_PACKAGES = frozenset(('os', 'nbos'))
 OWN_VALUES = frozenset('path modules meta_path stdin stdout stderr rcParams'.split())
 
 
-def watch_target(target):
+def watch_target(target, names: 'Mapping | None' = None):
     """From now on the value of `module.name = …` or `module.name['key'] = …` is carried."""
     if not isinstance(target, (ast.Attribute, ast.Subscript)):
         return
     with contextlib.suppress(Exception):
-        library = library_of(target)
+        if isinstance(target, ast.Subscript) and is_call_of('vars', target.value):
+            name = ast.literal_eval(portable(target.slice, names))
+            target = ast.Attribute(target.value.args[0], name)
+        library = library_of(target, names)
         if library is None or package_of_library(library) in OWN_PACKAGES:
             return
         kind, key = '.', getattr(target, 'attr', None)
         if isinstance(target, ast.Subscript):
             try:
-                kind, key = '[]', ast.literal_eval(portable(target.slice))
+                kind, key = '[]', ast.literal_eval(portable(target.slice, names))
             except (SyntaxError, ValueError):
                 # A part of a list, or a key that only the process knows: all of it.
-                watch_target(target.value)
+                watch_target(target.value, names)
                 return
-        names = [getattr(node, 'attr', '') for node in ast.walk(target)]
-        if OWN_VALUES.isdisjoint(names) or is_made_by_hand(sys.modules.get(key)):
-            watch(portable(target.value), kind, key)
+        attributes = [getattr(node, 'attr', '') for node in ast.walk(target)]
+        if OWN_VALUES.isdisjoint(attributes) or is_made_by_hand(sys.modules.get(key)):
+            watch(portable(target.value, names), kind, key)
+
+
+def is_call_of(name: str, node: ast.AST) -> bool:
+    return isinstance(node, ast.Call) and getattr(node.func, 'id', '') == name
 
 
 def watch_changes(text, now, before):

@@ -64,7 +64,7 @@ def changes_of(table: Table) -> tuple:
     if not table.is_namespace and ('hook' in name.lower() or name.endswith(SHARED_STATE)):
         return {}, changed
     code = {key: value for key, value in changed.items()
-            if is_users(key) or is_users(value) or is_extended(key, value)}
+            if is_users(key) or is_users(value) or is_accessor(value) or is_extended(key, value)}
     plain = {key: value for key, value in changed.items() if type(key) is str and is_setting(value)}
     if table in LIBRARIES.registries:
         # Constructors register their classes, and unpickling calls no constructor.
@@ -131,6 +131,12 @@ def is_users(value: Any) -> bool:
     if kind is functools.partial:
         return is_users(value.func)
     return is_users(value.fget) if kind is property else not is_of_library(kind)
+
+
+def is_accessor(value: Any) -> bool:
+    """A library's descriptor around the user's class, as `register_series_accessor` makes one."""
+    return '__get__' in vars(type(value)) and not callable(value) and any(
+        callable(each) and is_users(each) for each in namespace_of(value).values())
 
 
 def put_changes(wanted: dict, present: dict) -> None:

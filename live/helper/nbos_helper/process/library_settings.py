@@ -11,6 +11,7 @@ from .ambient import ABSENT, adapter
 from .attached import place
 from ..gpu.torch_settings import DefaultDevice, give_old_states
 from ..kernel import HELPER
+from ..library_tables import LIBRARIES, Table
 from ..naming import is_plain, loaded
 
 
@@ -181,6 +182,35 @@ class MatplotlibSettings:
             matplotlib.interactive(settings.get('interactive', True))
         elif isinstance(backend, str):
             matplotlib.use(backend)
+
+
+@place('colormaps of matplotlib')
+class Colormaps:
+    """name → colormap, of those that no import has registered."""
+
+    table: 'Table | None' = None
+
+    @staticmethod
+    def learn() -> None:
+        entries = getattr(getattr(loaded('matplotlib.cm'), '_colormaps', None), '_cmaps', None)
+        if Colormaps.table is None and entries is not None:
+            Colormaps.table = Table(('matplotlib.cm', '_colormaps', '_cmaps'), entries, False)
+            LIBRARIES.registries[Colormaps.table] = len(entries)
+
+    @staticmethod
+    def take() -> dict:
+        table = Colormaps.table
+        if table is None:
+            return {}
+        return {name: each for name, each in table.entries.items() if name not in table.at_import}
+
+    @staticmethod
+    def give(value: dict) -> None:
+        if Colormaps.table is not None:
+            Colormaps.table.entries.update(value)
+
+
+LIBRARIES.after_import.append(Colormaps.learn)
 
 
 @adapter('torch-random')

@@ -1,10 +1,13 @@
 """Expressions of a cell as text that gives the same in another process."""
 
 import ast
+import copy
 import types
+from collections.abc import Mapping
 
 from ..kernel import HELPER
 from ..naming import is_importable, is_listed_module, is_plain, place_in_library
+from .called import CODE
 
 IMPORT = '__import__("importlib").import_module(%r)'
 # Longer text than this is data rather than a setting.
@@ -17,8 +20,11 @@ class Portable(ast.NodeTransformer):
     What is left of names are the user's own functions, classes and objects.
     """
 
+    def __init__(self, names: Mapping) -> None:
+        self.names = names
+
     def visit_Name(self, node):
-        value = HELPER.shell.user_ns.get(node.id, node)
+        value = self.names.get(node.id, node)
         place = place_in_library(node.id, value)
         text = text_of(value) if place is None else f'{IMPORT % place[0]}.{place[1]}'
         return node if text is None else ast.parse(text, mode='eval').body
@@ -30,8 +36,9 @@ class Portable(ast.NodeTransformer):
     visit_ListComp = visit_SetComp = visit_DictComp = visit_GeneratorExp = visit_Lambda
 
 
-def portable(expression):
-    return ast.unparse(Portable().visit(expression))
+def portable(expression: ast.AST, names: 'Mapping | None' = None) -> str:
+    """`names` are those that the expression sees, by default the notebook's variables."""
+    return ast.unparse(Portable(names or HELPER.shell.user_ns).visit(copy.deepcopy(expression)))
 
 
 def text_of(value):
@@ -52,7 +59,7 @@ def text_of(value):
     return None
 
 
-def library_of(expression):
+def library_of(expression, names: 'Mapping | None' = None):
     """The module or object of a library that `a.b[0].c` or `a.get_b().c` begins with.
 
     None for all else.
@@ -71,11 +78,10 @@ def library_of(expression):
             return None
     if expression.id == 'get_ipython':
         return HELPER.shell
-    found = HELPER.shell.user_ns.get(expression.id)
+    found = (names or HELPER.shell.user_ns).get(expression.id)
     if found is HELPER.shell or place_in_library(expression.id, found) is not None:
         return found
-    is_code = isinstance(found, (types.ModuleType, type, types.FunctionType))
-    return found if is_code and text_of(found) is not None else None
+    return found if isinstance(found, CODE) and text_of(found) is not None else None
 
 
 def leads_to_variables(expression):

@@ -103,7 +103,7 @@ class Logging:
 REAL_STREAMS = {'stdout': sys.stdout, 'stderr': sys.stderr}
 
 
-@adapter('native-limits', is_setting=True)
+@adapter('native-limits')
 class NativeLimits:
     """Limits that Python keeps in C, where no comparison of a module's variables finds them."""
 

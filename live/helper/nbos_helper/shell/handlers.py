@@ -12,6 +12,7 @@ from collections.abc import Callable
 from .ahead import Loaded, loaded_record, tell_imports
 from ..process.ambient import START, remember_start
 from ..process.attached import remember_before
+from ..process.executor_only import ExecutorOnly
 from ..process.secrets import take_secrets
 from ..process.history import begin_input
 from ..kernel import HELPER, on_main_thread
@@ -183,6 +184,7 @@ def prepare_cell(cell):
     if isinstance(count, int):
         begin_input(count)
         HELPER.shell.execution_count = count
+    ExecutorOnly.install()
     prepare_cards(cell)
 
 

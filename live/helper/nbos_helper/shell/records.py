@@ -37,7 +37,8 @@ from .told import NAMES_SHOWN, Told, note_jobs, note_unreplicated
 from ..buffers.tracker import BufferTracker
 from ..verify.failures import failed_units, remaining_failures, take_notes
 
-REGISTRY = Registry(places=PLACES, attached=attached_values)
+# A view, so that it includes the places of modules that are imported later.
+REGISTRY = Registry(places=PLACES.keys(), attached=attached_values)
 TRACKER = BufferTracker()
 
 

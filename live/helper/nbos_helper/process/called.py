@@ -1,0 +1,163 @@
+"""Finds the statements that a call of the user's function must have run, from its source.
+
+Tracing would find more, but would slow down every cell.
+"""
+
+import ast
+import contextlib
+import functools
+import inspect
+import linecache
+import re
+import sys
+import textwrap
+import types
+from collections import ChainMap, defaultdict
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from ..naming import is_users_module
+from ..shell.reach import no_syntax_warnings
+
+UNKNOWN = object()
+SCALARS = (type(None), bool, int, float, str, bytes)
+CODE = (types.ModuleType, type, types.FunctionType, types.BuiltinFunctionType)
+# Calling such a function runs none of its body.
+DEFERRED = inspect.CO_GENERATOR | inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR
+CALLED_NAME = re.compile(r'(?<![\w.])([\w.]+)\(')
+CONDITION = (ast.Name, ast.Load, ast.Constant, ast.Tuple, ast.Compare, ast.cmpop, ast.BoolOp,
+             ast.boolop, ast.UnaryOp, ast.unaryop)
+
+
+def sources_called(text: str, names: Mapping, seen: set) -> Iterator[str]:
+    """The source of the user's functions that `text` calls by name, directly or not."""
+    for path in set(CALLED_NAME.findall(text)):
+        function = look_up(path, names)
+        source = source_of(function)
+        if source and function not in seen:
+            seen.add(function)
+            yield source
+            yield from sources_called(source, function.__globals__, seen)
+
+
+def look_up(path: str, names: Mapping) -> Any:
+    """The value of `name` or `module.name`. Runs no code."""
+    first, *attributes = path.split('.')
+    value = names.get(first, UNKNOWN)
+    for name in attributes:
+        is_module = issubclass(type(value), types.ModuleType)
+        value = object.__getattribute__(value, '__dict__').get(name, UNKNOWN) if is_module \
+            else UNKNOWN
+    return value
+
+
+def source_of(function: Any) -> str:
+    """Empty unless this is an ordinary function of the notebook, or of a module beside it."""
+    if type(function) is not types.FunctionType or function.__code__.co_flags & DEFERRED:
+        return ''
+    is_users = is_users_module(function.__globals__.get('__name__'))
+    return checked_source(function.__code__) if is_users else ''
+
+
+@functools.lru_cache(256)
+def checked_source(code: types.CodeType) -> str:
+    """Empty if the source no longer matches the code, as in a file edited after its import."""
+    def outline(each: types.CodeType) -> tuple:
+        constants = [value for value in each.co_consts if type(value) is not types.CodeType
+                     and '<locals>' not in repr(value)]
+        return each.co_name, each.co_names, constants
+
+    with contextlib.suppress(Exception), no_syntax_warnings():
+        lines = linecache.getlines(code.co_filename)[code.co_firstlineno - 1:]
+        source = ''.join(inspect.getblock(lines))
+        source = textwrap.dedent(source) if source[0].isspace() else source
+        if code.co_name != '<lambda>' and any(
+                type(each) is types.CodeType and outline(each) == outline(code)
+                for each in compile(source, '<nbos>', 'exec').co_consts):
+            return source
+    return ''
+
+
+def enter(call: ast.Call, names: Mapping) -> 'tuple[list[ast.stmt], ChainMap] | None':
+    """The body of the called function, and the names that it sees: its own, then its globals.
+
+    A local name has a known value only if everything that binds it gives that same value.
+    """
+    function = value_of(call.func, names)
+    source = source_of(function)
+    if not source:
+        return None
+    with no_syntax_warnings():
+        definition: Any = ast.parse(source).body[0]
+    values = defaultdict(list)
+    for name, value in (*arguments(function, call, names).items(), *bindings(definition.body)):
+        values[name].append(value)
+    own = {name: first if all(each is first for each in rest) else UNKNOWN
+           for name, (first, *rest) in values.items()}
+    return definition.body, ChainMap(own, function.__globals__)
+
+
+def arguments(function: types.FunctionType, call: ast.Call, names: Mapping) -> dict:
+    signature = inspect.signature(function, follow_wrapped=False)
+    keywords: dict = {each.arg: value_of(each.value, names) for each in call.keywords}
+    if None in keywords or any(isinstance(each, ast.Starred) for each in call.args):
+        return dict.fromkeys(signature.parameters, UNKNOWN)
+    bound = signature.bind(*[value_of(each, names) for each in call.args], **keywords)
+    bound.apply_defaults()
+    return {name: constant(value) for name, value in bound.arguments.items()}
+
+
+def bindings(body: list) -> Iterator[tuple]:
+    """(name, value or UNKNOWN) for each place in these statements that binds a name."""
+    assigned: dict = {}
+    for node in ast.walk(ast.Module(body, [])):
+        if isinstance(node, ast.Assign):
+            assigned.update(dict.fromkeys(node.targets, node.value))
+        elif isinstance(node, ast.Name) and not isinstance(node.ctx, ast.Load):
+            yield node.id, value_of(assigned[node], {}) if node in assigned else UNKNOWN
+        elif isinstance(node, ast.Import):
+            for each in node.names:
+                module = each.name if each.asname else each.name.partition('.')[0]
+                yield each.asname or module, sys.modules.get(module, UNKNOWN)
+        elif isinstance(node, ast.ImportFrom):
+            source = {'module': None if node.level else sys.modules.get(node.module or '')}
+            for each in node.names:
+                yield each.asname or each.name, look_up('module.' + each.name, source)
+        elif isinstance(node, ast.Global):
+            yield from dict.fromkeys(node.names, UNKNOWN).items()
+        elif not isinstance(node, ast.alias) and 'name' in node._fields:
+            yield vars(node)['name'], UNKNOWN
+
+
+def value_of(expression: ast.expr, names: Mapping) -> Any:
+    if isinstance(expression, (ast.Name, ast.Attribute)):
+        return constant(look_up(ast.unparse(expression), names))
+    try:
+        return constant(ast.literal_eval(expression))
+    except (ValueError, TypeError):
+        return UNKNOWN
+
+
+def constant(value: Any) -> Any:
+    """UNKNOWN for a value that the function could have changed in place."""
+    parts = value if type(value) is tuple else (value,)
+    is_constant = all(type(each) in SCALARS or issubclass(type(each), CODE) for each in parts)
+    return value if is_constant else UNKNOWN
+
+
+def statements(body: list, known: Mapping) -> Iterator[ast.stmt]:
+    """The statements of a body. An `if` that `known` decides is replaced by the branch it took."""
+    for statement in body:
+        outcome = decide(statement.test, known) if isinstance(statement, ast.If) else None
+        if isinstance(statement, ast.If) and outcome is not None:
+            yield from statements(statement.body if outcome else statement.orelse, known)
+        else:
+            yield statement
+
+
+def decide(test: ast.expr, known: Mapping) -> 'bool | None':
+    if all(isinstance(node, CONDITION) for node in ast.walk(test)):
+        scalars = {name: value for name, value in known.items() if type(value) in SCALARS}
+        with contextlib.suppress(NameError, TypeError), no_syntax_warnings():
+            return bool(eval(ast.unparse(test), {'__builtins__': {}}, scalars))
+    return None
