@@ -21,7 +21,6 @@ from .called import CODE, UNKNOWN, bindings, enter, sources_called, statements
 from ..kernel import HELPER
 from .portable import MOST_CHARACTERS, library_of, package_of_library, portable
 from ..shell.reach import READ_CHARACTERS, no_syntax_warnings
-from .secrets import without_secrets
 
 SETS_UP = re.compile(
     r'(?:un)?(?:set|use|register|enable|disable|install|reset|reload|switch|activate|patch'
@@ -99,7 +98,7 @@ def note_set_up(code, failed):
                     later = [each for each in tree.body if each.lineno >= statement.lineno]
                     rebound = {name: UNKNOWN for name, value in bindings(later)
                                if value is not names.get(name)}
-                    note_function(call, ChainMap(rebound, names))
+                    note_function(call, ChainMap(rebound, excluded_names(), names))
     for node in ast.walk(tree):
         watch_targets(node, names)
         if is_call_of('setattr', node):
@@ -148,6 +147,7 @@ def calls_inside(call: ast.Call, names: Mapping, has_run: bool, entered: list) -
         return
     entered.append(call)
     body, names = function
+    names.maps.insert(1, excluded_names())
     for statement in statements(body, names.maps[0]):
         certain = list(calls_of(statement)) if has_run else []
         for node in ast.walk(statement):
@@ -162,13 +162,18 @@ def calls_inside(call: ast.Call, names: Mapping, has_run: bool, entered: list) -
                 yield package_of_library(library_of(callee(node), names)), text
 
 
+def excluded_names() -> dict:
+    """Hides the variables of `nbos.exclude`, whose values must not be stored in a call's text."""
+    return dict.fromkeys(HELPER.excluded, UNKNOWN)
+
+
 def is_factory(call: ast.Call, statement: ast.stmt) -> bool:
     """Whether this is the first half of `register('name')(cls)`."""
     return any(each.func is call for each in calls_of(statement))
 
 
 def repeatable(call: ast.Call, names: Mapping) -> 'str | None':
-    """The text of a function's call, unless it needs a variable or would store a secret."""
+    """The text of a function's call, unless it needs a variable."""
     text, user_ns = portable(call, names), HELPER.shell.user_ns
     nodes = list(ast.walk(ast.parse(text)))
     parameters = {node.arg for node in nodes if isinstance(node, ast.arg)}
@@ -179,7 +184,7 @@ def repeatable(call: ast.Call, names: Mapping) -> 'str | None':
             is_code = isinstance(value, CODE) and value is user_ns.get(node.id)
             if node.id != 'get_ipython' and (node in called or not is_code):
                 return None
-    return text if without_secrets(text) == text and not LEFT_OUT.search(text) else None
+    return None if LEFT_OUT.search(text) else text
 
 
 class Patched:
