@@ -14,11 +14,12 @@ export function Activity({
   happenings,
   open,
 }: {
-  happenings: readonly Happening[];
+  /** undefined while the page is loading */
+  happenings: readonly Happening[] | undefined;
   /** ids of the open notebooks, whose names are clickable in the log */
   open: ReadonlySet<string>;
 }) {
-  const lines = [...linesOf(happenings), ...deeds.value.map(ofDeed)]
+  const lines = [...linesOf(happenings ?? []), ...deeds.value.map(ofDeed)]
     .filter((line) => kind.value === 'all' || line.kind === kind.value)
     .filter(({ name, text }) => `${name} ${text}`.toLowerCase().includes(wanted.value))
     .sort((a, b) => b.at - a.at)
@@ -49,7 +50,7 @@ export function Activity({
           }}
         />
       </div>
-      {lines.length === 0 && <p class="empty">No recent events match.</p>}
+      {happenings && lines.length === 0 && <p class="empty">No recent events match.</p>}
       {/* biome-ignore lint/a11y/noNoninteractiveTabindex: keyboard users must scroll the list */}
       <ol class="activity" tabIndex={0} aria-label="Events, newest first">
         {lines.map((line) => (

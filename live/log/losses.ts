@@ -14,7 +14,9 @@ export const AS_SAVED = 'as they were before this cell, or at its last nbos.save
 /** Sentences on the cells and variables that were not saved when a process was lost. */
 export function lossesOf(state: Held): string[] {
   const names = new Set(state.unreplicated.map(({ name }) => name));
-  const lost = [...names].map((name) => (name === '*' ? 'what the cell before it did' : name));
+  const lost = [...names].map((name) =>
+    name === '*' ? 'all changes since the last saved cell' : name,
+  );
   const lag = lagOf(state);
   return [
     lag && `Also lost, since the saved state lagged: ${lag}.`,

@@ -27,7 +27,7 @@ export interface UndoPlan {
  * Ids of saved state that `%undo` leaves alone: the input history, so that cells keep their
  * numbers, and the notes already shown to the user, so that they are not repeated.
  */
-const NEVER_UNDONE = /^ambient:(history-\d+|told|untested)$/;
+const NEVER_UNDONE = /^ambient:(history-\d+|told|untested|unrepeated)$/;
 /**
  * Ids of saved interpreter settings that can be undone in a live process, because loading an old
  * version fully overwrites a newer one. Loading any other setting only adds to what is there.

@@ -131,7 +131,7 @@ test('a lost cell names what is lost first, and own data before modules and outp
   );
   const unread = table.unchanged('no space');
   table.log.apply(2, { v: 1, type: 'state', epoch: 0, delta: unread });
-  assert.match(table.survivors(), /slider, what the cell before it did\. Kept/);
+  assert.match(table.survivors(), /slider, all changes since the last saved cell\. Kept/);
   table.log.apply(3, { v: 1, type: 'create', meta: { ...META, language: 'R' } });
   assert.match(table.survivors(), /All variables are lost/);
 });

@@ -112,6 +112,9 @@ class UnitRecord:
 class Registry:
     """See the interface above. Objects are known by weak references and ids only."""
 
+    # Places that a cell does not reach. What their code changes is found when the kernel is idle.
+    callbacks: frozenset = frozenset()
+
     def __init__(self, user_ns=None, places=frozenset(), attached=dict):
         if user_ns is None:
             user_ns = shell_namespace()

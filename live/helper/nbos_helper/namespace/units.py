@@ -162,7 +162,8 @@ def question_of(run, reached):
         for root in list(registry.unit_of):
             question.add_root(root)
         reached = names
-    for name in (*reached, *registry.places, *question.rebound, *question.deleted):
+    places = registry.places - registry.callbacks
+    for name in (*reached, *places, *question.rebound, *question.deleted):
         question.add_root(('n', name))
     return question
 

@@ -116,7 +116,8 @@ def reduce_refused(pickler, obj):
         pickler.findings.writes.update(written_paths(reduced))
         return reduced
     what = refusal_of(type(obj))
-    what = what(obj) if callable(what) else f'{what} of type {type_name(type(obj))}'
+    name = type_name(type(obj))
+    what = what(obj) if callable(what) else what if what == name else f'{what} of type {name}'
     return pickler.placeholder(what, 'it cannot be saved')
 
 

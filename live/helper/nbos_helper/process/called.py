@@ -12,7 +12,7 @@ import re
 import sys
 import textwrap
 import types
-from collections import ChainMap, defaultdict
+from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from typing import Any
 
@@ -25,6 +25,10 @@ CODE = (types.ModuleType, type, types.FunctionType, types.BuiltinFunctionType)
 # Calling such a function runs none of its body.
 DEFERRED = inspect.CO_GENERATOR | inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR
 CALLED_NAME = re.compile(r'(?<![\w.])([\w.]+)\(')
+DEFINITIONS = (ast.FunctionDef, ast.AsyncFunctionDef, ast.ClassDef, ast.Lambda)
+# Nodes that evaluate each of their parts exactly once.
+UNCONDITIONAL = (ast.Expr, ast.Assign, ast.AnnAssign, ast.AugAssign, ast.Return, ast.Call,
+                 ast.keyword, ast.Tuple, ast.List, ast.BinOp, ast.Attribute, ast.Subscript)
 CONDITION = (ast.Name, ast.Load, ast.Constant, ast.Tuple, ast.Compare, ast.cmpop, ast.BoolOp,
              ast.boolop, ast.UnaryOp, ast.unaryop)
 
@@ -78,8 +82,8 @@ def checked_source(code: types.CodeType) -> str:
     return ''
 
 
-def enter(call: ast.Call, names: Mapping) -> 'tuple[list[ast.stmt], ChainMap] | None':
-    """The body of the called function, and the names that it sees: its own, then its globals.
+def enter(call: ast.Call, names: Mapping) -> 'tuple | None':
+    """The called function, its body, and its local names with their values.
 
     A local name has a known value only if everything that binds it gives that same value.
     """
@@ -90,11 +94,12 @@ def enter(call: ast.Call, names: Mapping) -> 'tuple[list[ast.stmt], ChainMap] | 
     with no_syntax_warnings():
         definition: Any = ast.parse(source).body[0]
     values = defaultdict(list)
-    for name, value in (*arguments(function, call, names).items(), *bindings(definition.body)):
+    bound = bindings(ast.walk(ast.Module(definition.body, [])))
+    for name, value in (*arguments(function, call, names).items(), *bound):
         values[name].append(value)
     own = {name: first if all(each is first for each in rest) else UNKNOWN
            for name, (first, *rest) in values.items()}
-    return definition.body, ChainMap(own, function.__globals__)
+    return function, definition.body, own
 
 
 def arguments(function: types.FunctionType, call: ast.Call, names: Mapping) -> dict:
@@ -107,10 +112,10 @@ def arguments(function: types.FunctionType, call: ast.Call, names: Mapping) -> d
     return {name: constant(value) for name, value in bound.arguments.items()}
 
 
-def bindings(body: list) -> Iterator[tuple]:
-    """(name, value or UNKNOWN) for each place in these statements that binds a name."""
+def bindings(nodes: Iterator[ast.AST]) -> Iterator[tuple]:
+    """(name, value or UNKNOWN) for each of these nodes that binds a name."""
     assigned: dict = {}
-    for node in ast.walk(ast.Module(body, [])):
+    for node in nodes:
         if isinstance(node, ast.Assign):
             assigned.update(dict.fromkeys(node.targets, node.value))
         elif isinstance(node, ast.Name) and not isinstance(node.ctx, ast.Load):
@@ -143,6 +148,24 @@ def constant(value: Any) -> Any:
     parts = value if type(value) is tuple else (value,)
     is_constant = all(type(each) in SCALARS or issubclass(type(each), CODE) for each in parts)
     return value if is_constant else UNKNOWN
+
+
+def nodes_in_scope(node: ast.AST) -> Iterator[ast.AST]:
+    """Like `ast.walk`, without the inside of definitions or the variables of comprehensions."""
+    yield node
+    if not isinstance(node, DEFINITIONS):
+        for child in ast.iter_child_nodes(node):
+            if not isinstance(node, ast.comprehension) or child is not node.target:
+                yield from nodes_in_scope(child)
+
+
+def calls_made(node: ast.AST) -> Iterator[ast.Call]:
+    """The calls that a completed statement must have made, in their order."""
+    if isinstance(node, UNCONDITIONAL):
+        for child in ast.iter_child_nodes(node):
+            yield from calls_made(child)
+    if isinstance(node, ast.Call):
+        yield node
 
 
 def statements(body: list, known: Mapping) -> Iterator[ast.stmt]:

@@ -14,6 +14,7 @@ from ..pickling.pickler import SlowCodeWatch
 from .attached import place
 from .libraries import is_users
 
+HANDLERS_AND_LIMITS = 'signal handlers and resource limits'
 SIGNALS = {name: getattr(signal, name) for name in
            'SIGALRM SIGHUP SIGPROF SIGQUIT SIGTERM SIGUSR1 SIGUSR2 SIGVTALRM SIGXCPU'.split()}
 # Without RLIMIT_CPU, which counts from the start of each process.
@@ -41,31 +42,36 @@ def set_soft_limit(number: int, soft: int) -> None:
     resource.setrlimit(number, (min(finite, default=hard), hard))
 
 
-@place('signal handlers and resource limits')
+@place(HANDLERS_AND_LIMITS)
 class ExecutorOnly:
     """name of a signal → the user's handler; name of a resource → its changed soft limit."""
 
     first_limits = soft_limits()
+    first_handlers = {name: get_handler(number) for name, number in SIGNALS.items()}
     held_back: 'dict | None' = None
-    # Once there were some, their absence is recorded too.
-    had = False
+    # The last value. It is replaced only by a different one, which tells a capture to save it.
+    last: dict = {}
 
     @staticmethod
     def in_effect() -> dict:
         handlers = {name: handler_of(number) for name, number in SIGNALS.items()}
-        found = {name: each for name, each in handlers.items() if callable(each) and is_users(each)}
+        found = {name: each for name, each in handlers.items()
+                 if each is not ExecutorOnly.first_handlers[name]
+                 and (is_users(each) if callable(each) else each == signal.SIG_IGN)}
         found.update(sorted(soft_limits().items() - ExecutorOnly.first_limits.items()))
         return found
 
     @staticmethod
     def take() -> dict:
         found = ExecutorOnly.held_back or ExecutorOnly.in_effect()
-        ExecutorOnly.had |= bool(found)
-        return {'': None, **found} if ExecutorOnly.had else {}
+        # Once there were some, their absence is recorded too.
+        if (found or ExecutorOnly.last) and {'': None, **found} != ExecutorOnly.last:
+            ExecutorOnly.last = {'': None, **found}
+        return ExecutorOnly.last
 
     @staticmethod
     def give(value: dict) -> None:
-        ExecutorOnly.held_back, ExecutorOnly.had = value, True
+        ExecutorOnly.held_back = ExecutorOnly.last = value
 
     @staticmethod
     def install() -> None:

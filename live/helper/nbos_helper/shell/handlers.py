@@ -29,7 +29,7 @@ from .records import (
     REGISTRY, TRACKER, add_record, apply_update, collect_record, cuda_facts, forget_captured,
 )
 from ..process.libraries import Changes
-from ..process.set_up import look_before, note_set_up
+from ..process.set_up import Unrepeated, look_before, note_set_up
 from ..process.untested import expect_imports, take_untested_notes
 from .shortcuts import KEEPALIVE, can_skip_announcement, take_shortcuts
 from .lease import (
@@ -214,7 +214,7 @@ def wrap_do_execute(original):
                 begin_on_cards(code)
                 look_before(code)
                 expect_imports(code)
-                Told.waiting += take_untested_notes()
+                Told.waiting += take_untested_notes() + Unrepeated.take_notes()
             begin_cell(cell['record'])
             with contextlib.suppress(Exception):
                 Loaded.count, Loaded.coming = len(sys.modules), []

@@ -13,6 +13,7 @@ from ..process.attached import PLACES, attach, attached_values
 from ..namespace.apply import apply_state
 from ..buffers.blobs import write_whole
 from ..namespace.capture import capture
+from ..process.executor_only import HANDLERS_AND_LIMITS
 from ..process.history import HistoryRecord, apply_history, capture_history
 from ..kernel import (
     HELPER, RECORD_FORMAT, RECORD_INLINE_BYTES, REPLY_RECORD_BYTES, no_interrupts, no_output,
@@ -39,6 +40,7 @@ from ..verify.failures import failed_units, remaining_failures, take_notes
 
 # A view, so that it includes the places of modules that are imported later.
 REGISTRY = Registry(places=PLACES.keys(), attached=attached_values)
+REGISTRY.callbacks = frozenset([HANDLERS_AND_LIMITS])
 TRACKER = BufferTracker()
 
 
