@@ -1,4 +1,5 @@
 import { notebookLists } from './asking/notebook-lists.ts';
+import { HostWindow, hostWindows } from './asking/windows.ts';
 import { assert } from './errors.ts';
 import { isFailing } from './kernels/kernel.ts';
 import { Contenders } from './state/contenders.ts';
@@ -40,6 +41,7 @@ export function checkInvariants(state: State): void {
   checkTotals(state, hosts);
   checkRunIndex(state);
   checkContenders(state);
+  checkHostWindows(state);
   checkNotebookLists(state);
 }
 
@@ -216,6 +218,19 @@ function checkRunIndex({ runs, hosts, executions }: State): void {
   const indexed = hosts.reduce((sum, { id }) => sum + runs.on(id).length, 0);
   const hasAll = underWay.every((each) => runs.on(each.ranOn).includes(each));
   assert(hasAll && indexed === underWay.length, 'index of the runs on each host');
+}
+
+/** Fails if a host was changed without a call of `HostIndex.touch`. */
+function checkHostWindows(state: State): void {
+  if (state.runs === undefined) return;
+  for (const cached of hostWindows(state, state.up.concat(state.pending, state.draining))) {
+    const fresh = new HostWindow(state, state.hosts[cached.id]!).refresh(0);
+    const isCurrent =
+      cached.state === fresh.state &&
+      cached.idleGpuMillis === fresh.idleGpuMillis &&
+      cached.subscriptionRatio === fresh.subscriptionRatio;
+    assert(isCurrent, 'cached view of a host');
+  }
 }
 
 function checkNotebookLists(state: State): void {

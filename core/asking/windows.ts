@@ -9,12 +9,22 @@ import type { Session } from '../state/session.ts';
 import type { State } from '../state/state.ts';
 
 /**
- * A window is a view whose members read the scheduler's current state. It is made once and never
- * goes stale, but it cannot be spread, changed, or kept as a record of the past.
+ * A window is a view of the scheduler's current state. It is made once and reused for every call of
+ * a policy, so it cannot be spread, changed, or kept as a record of the past.
  */
 
+/**
+ * A policy's view of one host. The members that policies read from every host are cached in fields,
+ * which `hostWindows` refreshes. The other members are getters.
+ */
 export class HostWindow implements ExecutorView {
   readonly id: number;
+  readonly gpuMillis: number;
+  state: ExecutorView['state'] = 'starting';
+  idleGpuMillis = 0;
+  subscriptionRatio = 0;
+  upAtMs = -1;
+  private revision = -1;
   /**
    * whether this host's replica ran the kernel's last cell; set for each call of `policy.executor`
    */
@@ -26,26 +36,30 @@ export class HostWindow implements ExecutorView {
 
   constructor(state: State, host: Host) {
     this.id = host.id;
+    this.gpuMillis = host.spec.gpuMillis;
     this.schedulerState = state;
     this.host = host;
   }
 
-  get state(): ExecutorView['state'] {
-    const { state } = this.host;
-    return state === 'up' ? 'up' : state === 'pending' ? 'starting' : 'draining';
+  /** Updates the cached members, unless the host's revision in the host index is unchanged. */
+  refresh(revision: number): this {
+    if (revision === this.revision) return this;
+    const { host } = this;
+    const isPending = host.state === 'pending';
+    // The index does not track the GPUs promised on a pending host, so never cache such a host.
+    this.revision = isPending ? -1 : revision;
+    this.state = host.state === 'up' ? 'up' : isPending ? 'starting' : 'draining';
+    this.idleGpuMillis = host.idle.gpuMillis - (isPending ? host.nominated.gpuMillis : 0);
+    this.subscriptionRatio = ratioWith(this.schedulerState, host, ZERO);
+    this.upAtMs = host.upAt;
+    return this;
   }
+
   get type(): HostType {
     return this.schedulerState.hostTypes[this.host.type]!;
   }
   get gpuType(): string {
     return this.host.gpuType;
-  }
-  get gpuMillis(): number {
-    return this.host.spec.gpuMillis;
-  }
-  get idleGpuMillis(): number {
-    const { host } = this;
-    return host.idle.gpuMillis - (host.state === 'pending' ? host.nominated.gpuMillis : 0);
   }
   get freeGpuMillis(): number[] {
     return this.schedulerState.config.deviceIds ? freeShares(this.host) : [];
@@ -58,9 +72,6 @@ export class HostWindow implements ExecutorView {
   }
   get idleVramMb(): number {
     return this.host.idle.vramMb;
-  }
-  get subscriptionRatio(): number {
-    return ratioWith(this.schedulerState, this.host, ZERO);
   }
   get replicas(): number {
     return this.host.containers.length;
@@ -76,9 +87,6 @@ export class HostWindow implements ExecutorView {
   }
   get requestedAtMs(): number {
     return this.host.requestedAt;
-  }
-  get upAtMs(): number {
-    return this.host.upAt;
   }
 }
 
@@ -159,5 +167,5 @@ export function hostWindows(state: State, ids: readonly number[]): HostWindow[] 
   }
   while (hosts.length < state.hosts.length)
     hosts.push(new HostWindow(state, state.hosts[hosts.length]!));
-  return ids.map((id) => hosts[id]!);
+  return ids.map((id) => hosts[id]!.refresh(state.index.revisionOf(id)));
 }

@@ -98,6 +98,8 @@ export class HostIndex {
    * tree leaves whose host has changed since `winners`, the best host of each subtree, was updated
    */
   private staleWinners = new LeafSet(0);
+  /** number of changes to each host, by host id */
+  private readonly revisions: number[] = [];
 
   constructor(comparators: readonly HostComparator[]) {
     this.comparators = comparators;
@@ -111,18 +113,19 @@ export class HostIndex {
     if (this.owners.length === this.capacity) this.compact();
     host.leaf = this.owners.length;
     this.owners.push(host);
+    while (this.revisions.length <= host.id) this.revisions.push(0);
   }
 
   /** Makes a host that is up visible to searches. */
   add(host: Host): void {
     this.leaves[host.leaf] = host;
-    this.mark(host.leaf);
+    this.mark(host);
   }
 
   /** Hides a host from searches. The host keeps its leaf, so that `add` can bring it back. */
   remove(host: Host): void {
     this.leaves[host.leaf] = undefined;
-    this.mark(host.leaf);
+    this.mark(host);
   }
 
   /** Removes a host permanently, so that its leaf of the tree can be reused. */
@@ -134,7 +137,12 @@ export class HostIndex {
 
   /** Marks the host for re-indexing. Call this after changing its resources or its pool. */
   touch(host: Host): void {
-    if (host.leaf !== -1) this.mark(host.leaf);
+    if (host.leaf !== -1) this.mark(host);
+  }
+
+  /** A number that grows whenever the host is added, removed or touched, for validating caches. */
+  revisionOf(host: number): number {
+    return this.revisions[host]!;
   }
 
   /**
@@ -242,7 +250,8 @@ export class HostIndex {
     );
   }
 
-  private mark(leaf: number): void {
+  private mark({ id, leaf }: Host): void {
+    this.revisions[id]!++;
     this.staleBounds.add(leaf);
     this.staleWinners.add(leaf);
   }
