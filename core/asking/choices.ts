@@ -1,6 +1,7 @@
 import { NbosError } from '../errors.ts';
 import { startEstimateMs } from '../gpus/own-gpu.ts';
 import { admitsExecution } from '../hosts/admission.ts';
+import { ahead } from '../policies/ahead.ts';
 import type { TargetRequest } from '../policies/views.ts';
 import { delayOf, type Execution } from '../state/execution.ts';
 import { freeShares, type Host } from '../state/host.ts';
@@ -46,9 +47,14 @@ export function askTarget(
 ): Host | undefined {
   const { target } = state.policy;
   if (target === undefined) return undefined;
-  const ids = state.up.filter((id) => admits(state.hosts[id]!));
-  if (ids.length < 2) return undefined;
-  const request = { notebook: notebookView(state, session, target), purpose };
+  const isAdmitted = (id: number) => admits(state.hosts[id]!);
+  const first = state.up.find(isAdmitted);
+  if (first === undefined || first === state.up.findLast(isAdmitted)) return undefined;
+  const notebook = notebookView(state, session, target);
+  // Testing every host costs more than ranking them, so `ahead` tests only its best candidates.
+  const isLazy = target === ahead.target;
+  const ids = isLazy ? state.up : state.up.filter(isAdmitted);
+  const request = isLazy ? { notebook, purpose, isAdmitted } : { notebook, purpose };
   const view = clusterView(state, target);
   const chosen = target(hostViews(state, ids, target), request, view, state.policyState);
   return chosen === undefined

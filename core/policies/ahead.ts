@@ -12,6 +12,7 @@ import type {
   Policy,
   PolicyAction,
   PolicyState,
+  TargetRequest,
 } from './policy.ts';
 
 const HOUR_MS = 3_600_000;
@@ -144,12 +145,24 @@ function packingRank(host: HostView, nowMs: number): number {
   return host.idleGpuMillis / 1000 - Math.log2(1 + minutes);
 }
 
-function best<H extends HostView>(hosts: readonly H[], rank: (host: H) => number): H | undefined {
+/** A request whose list of hosts may be unfiltered. Policy files always get a filtered list. */
+interface LazyRequest extends TargetRequest {
+  /** whether the host with this id can take the replica; absent if all listed hosts can */
+  readonly isAdmitted?: (host: number) => boolean;
+}
+
+/** The first host of the lowest rank. Calls `isAdmitted` only for a host that is best so far. */
+function best<H extends HostView>(
+  hosts: readonly H[],
+  rank: (host: H) => number,
+  isAdmitted?: (host: number) => boolean,
+): H | undefined {
   let found: H | undefined;
   let least = 0;
   for (const host of hosts) {
     const own = rank(host);
     if (found !== undefined && !(own < least)) continue;
+    if (isAdmitted?.(host.id) === false) continue;
     found = host;
     least = own;
   }
@@ -296,73 +309,81 @@ function betterHosts({ hosts }: NotebookView, destinations: Destinations): HostV
   return open;
 }
 
-/** An idle notebook whose next cell would be better off on one of the hosts in `open`. */
-interface Misplaced {
-  readonly notebook: NotebookView;
-  readonly rate: number;
-  readonly open: HostView[];
+/** The cohorts that expect a cell soon, grouped by their rate of cells, highest rate first. */
+function cohortsByRate(cohorts: readonly Cohort[], learnt: Learnt): [number, Cohort[]][] {
+  const byRate = new Map<number, Cohort[]>();
+  for (const cohort of cohorts) {
+    const rate = rateOf(learnt, cohort.bucket);
+    if (1 / rate > SOON_MS) continue;
+    if (!byRate.has(rate)) byRate.set(rate, []);
+    byRate.get(rate)!.push(cohort);
+  }
+  return [...byRate].sort((a, b) => b[0] - a[0]);
 }
 
 /**
- * The idle notebooks whose next cell would benefit from moving a standby replica to another host.
- * Notebooks whose next cell is expected soonest come first.
+ * The host of the standby replica that is least useful to the notebook. `ids` has the id of each
+ * host in `all`, whose order breaks ties.
  */
-function misplacedNotebooks(view: ClusterView, cohorts: Cohort[], learnt: Learnt): Misplaced[] {
+function hostToLeave(notebook: NotebookView, all: readonly HostView[], ids: readonly number[]) {
+  const { gpuMillis, executor, hosts } = notebook;
+  let found = -1;
+  let least = Number.POSITIVE_INFINITY;
+  for (const id of hosts) {
+    const at = id === executor ? -1 : ids.indexOf(id);
+    if (at === -1 || all[at]!.state !== 'up') continue;
+    const rank = all[at]!.idleGpuMillis >= gpuMillis ? LAST : -all[at]!.subscriptionRatio;
+    if (rank > least || (rank === least && at > found)) continue;
+    found = at;
+    least = rank;
+  }
+  return ids[found];
+}
+
+/**
+ * Builds the actions that move standby replicas of idle notebooks to better hosts, starting with
+ * the notebooks whose next cell is expected soonest. Each move takes a prewarmed container. Those
+ * usually run out early, and the remaining notebooks are then skipped without being read.
+ */
+function moves(view: ClusterView, cohorts: readonly Cohort[], learnt: Learnt): PolicyAction[] {
   const { config, hosts } = view;
   // Filter out full hosts once: most hosts are full, and can take only notebooks that need no GPUs.
   const roomy = hosts.filter((host) => host.idleGpuMillis > 0);
-  const found: Misplaced[] = [];
+  const ids = hosts.map(({ id }) => id);
   const bySize = new Map<number, Destinations>();
-  for (const { group, bucket, from, to } of cohorts) {
-    const rate = rateOf(learnt, bucket);
-    const untilCellMs = 1 / rate;
-    if (untilCellMs > SOON_MS) continue;
-    const { gpuMillis, notebooks } = group;
-    let destinations = bySize.get(gpuMillis);
-    if (destinations === undefined) {
-      destinations = destinationsFor(view, gpuMillis > 0 ? roomy : hosts, gpuMillis);
-      bySize.set(gpuMillis, destinations);
+  const taken = new Map<HostView, number>();
+  const hasSpare = (host: HostView) => host.prewarmed - (taken.get(host) ?? 0) > KEPT_PREWARMED;
+  // Also drops leading hosts without a spare container from `open`, which later notebooks share.
+  const isUsedUp = (open: HostView[]): boolean => {
+    while (open.length > 0 && !hasSpare(open[0]!)) open.shift();
+    return open.length === 0;
+  };
+  const actions: PolicyAction[] = [];
+  for (const [rate, peers] of cohortsByRate(cohorts, learnt)) {
+    const misplaced: { notebook: NotebookView; open: HostView[] }[] = [];
+    for (const { group, from, to } of peers) {
+      const { gpuMillis, notebooks } = group;
+      if (!bySize.has(gpuMillis))
+        bySize.set(gpuMillis, destinationsFor(view, gpuMillis > 0 ? roomy : hosts, gpuMillis));
+      const destinations = bySize.get(gpuMillis)!;
+      if (isUsedUp(destinations.all)) continue;
+      for (let at = from; at < to; at++) {
+        const open = betterHosts(notebooks[at]!, destinations);
+        if (open.length > 0) misplaced.push({ notebook: notebooks[at]!, open });
+      }
     }
-    for (let at = from; at < to && destinations.all.length > 0; at++) {
-      const notebook = notebooks[at]!;
-      const open = betterHosts(notebook, destinations);
-      if (open.length === 0 || notebook.state !== 'idle' || notebook.isMoving) continue;
+    misplaced.sort((a, b) => a.notebook.session - b.notebook.session);
+    for (const { notebook, open } of misplaced) {
+      if (isUsedUp(open) || notebook.state !== 'idle' || notebook.isMoving) continue;
       // A migration takes as long as transferring the model, and should end before the next cell.
       const moveMs = (1000 * notebook.modelMb) / config.storeReadMbPerS;
-      if (untilCellMs >= 2 * moveMs) found.push({ notebook, rate, open });
+      if (1 / rate < 2 * moveMs) continue;
+      const to = open.find((host) => !notebook.hosts.includes(host.id) && hasSpare(host));
+      const from = hostToLeave(notebook, hosts, ids);
+      if (to === undefined || from === undefined) continue;
+      taken.set(to, (taken.get(to) ?? 0) + 1);
+      actions.push({ kind: 'move', session: notebook.session, from, to: to.id });
     }
-  }
-  return found.sort((a, b) => b.rate - a.rate || a.notebook.session - b.notebook.session);
-}
-
-/**
- * Builds the actions that move one standby replica of each notebook in `misplaced` to a better
- * host. Skips a notebook if none of its better hosts has a prewarmed container to spare.
- */
-function moves(view: ClusterView, misplaced: readonly Misplaced[]): PolicyAction[] {
-  if (misplaced.length === 0) return [];
-  const actions: PolicyAction[] = [];
-  const taken = new Map<HostView, number>();
-  const ids = view.hosts.map(({ id }) => id);
-  const hasSpare = (host: HostView) => host.prewarmed - (taken.get(host) ?? 0) > KEPT_PREWARMED;
-  for (const { notebook, open } of misplaced) {
-    // Drop hosts without a spare container from `open`, a list that later notebooks share.
-    while (open.length > 0 && !hasSpare(open[0]!)) open.shift();
-    if (open.length === 0) continue;
-    const { session, gpuMillis, executor, hosts } = notebook;
-    const to = open.find((host) => !hosts.includes(host.id) && hasSpare(host));
-    if (to === undefined) continue;
-    const standbys = hosts
-      .map((id) => (id === executor ? -1 : ids.indexOf(id)))
-      .filter((at) => at !== -1 && view.hosts[at]!.state === 'up')
-      .sort((a, b) => a - b)
-      .map((at) => view.hosts[at]!);
-    const from = best(standbys, (host) =>
-      host.idleGpuMillis >= gpuMillis ? LAST : -host.subscriptionRatio,
-    );
-    if (from === undefined) continue;
-    taken.set(to, (taken.get(to) ?? 0) + 1);
-    actions.push({ kind: 'move', session, from: from.id, to: to.id });
   }
   return actions;
 }
@@ -425,13 +446,13 @@ export const ahead = {
     return best(candidates, rank)?.id;
   },
 
-  target: (hosts, { notebook, purpose }, { nowMs }) => {
+  target: (hosts, { notebook, purpose, isAdmitted }: LazyRequest, { nowMs }) => {
     // Put standby replicas on hosts that are in use, so that idle hosts stay easy to release.
     if (purpose === 'drain' || (purpose === 'kernel' && notebook.hosts.length > 0))
-      return best(hosts, (host) => host.subscriptionRatio + (isIdle(host) ? 3 : 0))?.id;
+      return best(hosts, (host) => host.subscriptionRatio + (isIdle(host) ? 3 : 0), isAdmitted)?.id;
     const fitting = hosts.filter((host) => host.idleGpuMillis >= notebook.gpuMillis);
     const rank = (host: HostView) => packingRank(host, nowMs) + (host.prewarmed > 0 ? 0 : 2 * LAST);
-    return best(fitting, rank)?.id;
+    return best(fitting, rank, isAdmitted)?.id;
   },
 
   hosts: (view, state) => {
@@ -460,6 +481,6 @@ export const ahead = {
     const cohorts = cohortsOf(view);
     for (const { bucket, from, to } of cohorts) learnt.idleMs[bucket]! += (to - from) * EVERY_MS;
     learnt.slowness = slownessOf(leadMsOf(view));
-    return moves(view, misplacedNotebooks(view, cohorts, learnt));
+    return moves(view, cohorts, learnt);
   },
 } satisfies Policy;
