@@ -74,11 +74,14 @@ export function makeWay(state: State): void {
         claimants.set(state.hosts[id]!, execution);
   const served = new Set(claimants.values());
   // Reserved GPUs stand idle, so only one cell at a time may wait for others' time slices to end.
-  let mayAwait: boolean = true;
+  let mayAwait = true;
   for (const execution of waiting.slice(0, MOST_CLAIMANTS)) {
     if (served.has(execution) || execution.isOverQuota) continue;
     const least = mayAwait && hasWaitedTooLong(state, execution) ? 'later' : 'now';
-    const claim = bestClaim(state, execution, claimants, least);
+    const claim =
+      execution.state === 'suspended'
+        ? claimToResume(state, execution, claimants, least)
+        : bestClaim(state, execution, claimants, least);
     if (claim === undefined) continue;
     const { host, victims, isDue } = claim;
     if (victims.length === 0 && host.reservedFor === -1) continue;
@@ -95,7 +98,7 @@ export function makeWay(state: State): void {
     // Otherwise the reservation would let the job overtake that work.
     if (!isDue && isJobInLine(execution))
       if (waiting.find((each) => haveSameUser(state, each, execution)) !== execution) continue;
-    mayAwait &&= isDue;
+    if (!isDue) mayAwait = false;
     claimants.set(host, execution);
     for (const victim of isDue ? victims : [])
       if (victim.state === 'running') suspend(state, victim, mostMbOf(state, victim, execution));
@@ -129,11 +132,6 @@ function isOpen({ state, isSuspect }: Host): boolean {
 
 /** The places where the cell's kernel has a replica, and whether one may migrate to another host. */
 function ownPlaces(state: State, execution: Execution): { places: Place[]; mayMigrate: boolean } {
-  if (execution.state === 'suspended') {
-    const host = state.hosts[execution.ranOn]!;
-    const cards = gpusToResume(state, execution);
-    return { places: [{ host, cards, effort: 0 }], mayMigrate: false };
-  }
   const session = state.sessions[execution.session]!;
   const { gpuMillis } = execution.need;
   if (!isUsable(session)) return { places: [], mayMigrate: false };
@@ -158,7 +156,19 @@ function ownPlaces(state: State, execution: Execution): { places: Place[]; mayMi
   return { places, mayMigrate };
 }
 
-/** The cheapest claim on a host that is not `taken`. */
+/** The claim of a suspended cell, which can resume only on the GPUs that it had. */
+function claimToResume(
+  state: State,
+  claimant: Execution,
+  taken: ReadonlyMap<Host, Execution>,
+  least: Consent,
+): Claim | undefined {
+  const host = state.hosts[claimant.ranOn]!;
+  if (!isOpen(host) || taken.has(host)) return undefined;
+  return claimOn(state, claimant, { host, cards: gpusToResume(state, claimant), effort: 0 }, least);
+}
+
+/** The cheapest claim on a host that is not `taken`, for a cell that is not suspended. */
 function bestClaim(
   state: State,
   claimant: Execution,
@@ -173,7 +183,7 @@ function bestClaim(
   const consider = (place: Place): void => {
     const claim = claimOn(state, claimant, place, best?.claim.isDue ? 'now' : least);
     if (claim === undefined) return;
-    const cost = costOf(state, claimant, claim);
+    const cost = costOf(state, claim);
     const at = cost.findIndex((each, index) => each !== best?.cost[index]);
     if (best === undefined || cost[at]! < best.cost[at]!) best = { claim, cost };
   };
@@ -213,7 +223,7 @@ const HARM = 3;
  * The cost of making room for a waiting cell on one host, as a list that is compared
  * lexicographically. Lower is better.
  */
-function costOf(state: State, claimant: Execution, claim: Claim): number[] {
+function costOf(state: State, claim: Claim): number[] {
   const { host, victims, isDue, effort } = claim;
   const ordinary = victims.filter((each) => !givesWayAtOnce(each));
   const gpuMillis = ordinary.reduce((sum, { need }) => sum + need.gpuMillis, 0);
@@ -222,7 +232,7 @@ function costOf(state: State, claimant: Execution, claim: Claim): number[] {
     1e300,
   );
   const harm = ordinary.reduce((sum, each) => sum + harmOf(state, each), 0);
-  const isCrowded = claimant.state !== 'suspended' && awaitedGpus(state, host) !== 0;
+  const isCrowded = awaitedGpus(state, host) !== 0;
   return [
     Number(!isDue),
     Number(victims.length > 0),

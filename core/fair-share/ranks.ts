@@ -50,6 +50,10 @@ export function priorityOf({ shares, sessions }: State, { session }: Execution):
   return shares.get(userOf(sessions[session]!))?.priority ?? 0;
 }
 
+export function weightOf({ shares, sessions }: State, { session }: Execution): number {
+  return shares.get(userOf(sessions[session]!))?.weight ?? 1;
+}
+
 /**
  * Recomputes the fair-share sort keys of the cells that are not running, and sorts the wait queue.
  */
@@ -67,6 +71,7 @@ export function rankCells(state: State): void {
     hasJobs ||= turn.isJob === true;
     const pilesUp =
       execution.state !== 'suspended' &&
+      contenders!.cellsOf(share.user) > MOST_SUSPENDED &&
       ((suspended ??= suspendedByUser(state)).get(share.user) ?? 0) >= MOST_SUSPENDED;
     const earlyShare = turn.isJob ? JOB_EARLY_SHARE : EARLY_SHARE;
     const hasCredit = share.early <= earlyShare * dueGpuMillis && !pilesUp;

@@ -5,7 +5,7 @@ import { keeperOf } from '../state/keeper.ts';
 import { URGENCY } from '../state/share.ts';
 import type { State } from '../state/state.ts';
 import { haveSameUser, isJobInLine } from './jobs.ts';
-import { priorityOf, shareOfCell, standingOf } from './ranks.ts';
+import { priorityOf, standingOf, weightOf } from './ranks.ts';
 
 /** Decides whether a running cell (the victim) is suspended for a waiting cell (the claimant). */
 
@@ -57,9 +57,11 @@ export function outranks(state: State, claimant: Execution, victim: Execution): 
   const victimPriority = priorityOf(state, victim);
   if (priority !== victimPriority) return priority > victimPriority;
   if (urgency === URGENCY.fresh) return true;
+  const victimStanding = standingOf(state, victim);
+  if (standing >= victimStanding) return false;
   const { timeSliceMs, usageMemoryMs } = state.config;
   const turnGpuMillis = (claimant.need.gpuMillis * TURN_SLICES * timeSliceMs) / usageMemoryMs;
-  return standing + turnGpuMillis / shareOfCell(state, claimant).weight < standingOf(state, victim);
+  return standing + turnGpuMillis / weightOf(state, claimant) < victimStanding;
 }
 
 /**

@@ -46,6 +46,11 @@ export class Contenders {
     count(this.usersByWeight, weight, 1);
   }
 
+  /** The number of the user's kernels that have a cell in progress. */
+  cellsOf(user: number): number {
+    return this.cellsByUser.get(user) ?? 0;
+  }
+
   /** The sum of the fair-share weights of the users who have a running or waiting cell. */
   totalWeight(): number {
     if (this.usersByWeight.size === 1)
