@@ -90,14 +90,16 @@ function placeWaiting(state: State): void {
   const unmatched = new Set<string>();
   const smallest: Session[] = [];
   for (let at = 0; at < placementQueue.length; ) {
-    if (refused.size === placementNeeds.size && !renews && !state.marks.round) return;
+    const isAllRefused = refused.size === placementNeeds.size;
+    if (isAllRefused && !renews && !state.marks.round) return;
     const session = state.sessions[placementQueue[at]!]!;
     // Other kernels' failures say nothing about a kernel that has reserved hosts, avoids hosts or
     // may exceed the subscription limit, so always try such a kernel.
     const isAlone =
       session.reserved.length > 0 || session.avoided.length > 0 || isOverLimit(state, session);
-    if (!isAlone && (refused.has(session.waitingAs) || smallest.some(isWithin(session)))) {
-      refused.add(session.waitingAs);
+    const isRefused = isAllRefused || refused.has(session.waitingAs);
+    if (!isAlone && (isRefused || smallest.some(isWithin(session)))) {
+      if (!isRefused) refused.add(session.waitingAs);
       if (renews && session.nominated === -1 && !unmatched.has(session.waitingAs)) {
         nominate(state, session);
         if (session.nominated === -1) unmatched.add(session.waitingAs);
