@@ -110,7 +110,8 @@ export function newHost(id: number, typeIndex: number, type: HostType, at: numbe
     idle: copyVector(spec),
     allocated: vector(0, 0, 0, 0),
     subscribed: vector(0, 0, 0, 0),
-    freeDevices: type.gpus > MAX_DEVICES ? 0 : 2 ** type.gpus - 1,
+    // Shift instead of using `**`, whose float result would make V8 box this field in every host.
+    freeDevices: type.gpus > MAX_DEVICES ? 0 : ~(-1 << type.gpus),
     excludedDevices: 0,
     heldDevices: 0,
     keepers: [],

@@ -16,7 +16,20 @@ export function vector(
   gpuMillis: number,
   vramMb: number,
 ): ResourceVector {
-  return { cpuMillis, memoryMb, gpuMillis, vramMb };
+  return {
+    cpuMillis: unboxed(cpuMillis),
+    memoryMb: unboxed(memoryMb),
+    gpuMillis: unboxed(gpuMillis),
+    vramMb: unboxed(vramMb),
+  };
+}
+
+/**
+ * The same number, as a V8 small integer if possible. Once any vector gets a whole number that was
+ * computed as a float, V8 stores that field of every vector in a separate heap object.
+ */
+function unboxed(value: number): number {
+  return (value | 0) === value ? value | 0 : value;
 }
 
 export const ZERO: Readonly<ResourceVector> = Object.freeze(vector(0, 0, 0, 0));
