@@ -43,8 +43,8 @@ class SetUp:
     calls = []
     last = 0
     is_sent = True
-    # `sys.last_traceback` before the running cell.
-    earlier_error: object = None
+    # The id of `sys.last_traceback` before the running cell, which must be able to free it.
+    earlier_error = 0
 
 
 @adapter('unrepeated')
@@ -77,7 +77,6 @@ class Unrepeated:
 def note_set_up(code, failed):
     """Finds the calls in a cell that has run; `failed`: it ended with an error."""
     names = HELPER.shell.user_ns
-    earlier_error, SetUp.earlier_error = SetUp.earlier_error, None
     if len(code) > READ_CHARACTERS or not is_worth_reading(code, names):
         return
     code, magics = CELL_MAGICS.subn('', code)
@@ -87,7 +86,7 @@ def note_set_up(code, failed):
     except (SyntaxError, ValueError, RecursionError, MemoryError):
         return
     error = getattr(sys, 'last_traceback', None)
-    error = None if error is earlier_error else error
+    error = None if id(error) == SetUp.earlier_error else error
     # `%%capture` shows an error, but does not fail.
     failure = frames_of(error, bool(magics)) if failed or magics and error else []
     for found in search_cell(tree, failure):
@@ -107,7 +106,7 @@ class Patched:
 
 def look_before(code):
     """Called before a cell: names that are made as it runs are not in its text."""
-    Patched.before, SetUp.earlier_error = {}, getattr(sys, 'last_traceback', None)
+    Patched.before, SetUp.earlier_error = {}, id(getattr(sys, 'last_traceback', None))
     if 'setattr(' not in code or len(code) > READ_CHARACTERS:
         return
     owners = []
