@@ -15,37 +15,37 @@ const CLUSTER: Board = {
   title: 'cluster',
   description: 'Hosts and their GPUs, and what runs on them.',
   panels: [
-    number({ title: 'Hosts', description: 'Hosts in use' }, 'nbos_hosts_up'),
+    number({ title: 'Hosts', description: 'Hosts in service' }, 'nbos_hosts_up'),
     number(
-      { title: 'Lost hosts', description: 'Hosts that fell silent and have not come back' },
+      { title: 'Lost hosts', description: 'Hosts that were lost and have not reconnected' },
       'sum(nbos_host_lost)',
     ),
-    number({ title: 'GPUs', description: 'GPUs of hosts in use' }, 'nbos_gpus'),
-    number({ title: 'GPUs at work', description: 'GPUs bound to cells' }, 'nbos_gpus_committed'),
+    number({ title: 'GPUs', description: 'GPUs of hosts in service' }, 'nbos_gpus'),
+    number({ title: 'Busy GPUs', description: 'GPUs bound to cells' }, 'nbos_gpus_committed'),
     number({ title: 'Cells running', description: 'Cells that hold GPUs' }, 'nbos_cells_running'),
-    number({ title: 'Cells waiting', description: 'For GPUs' }, 'nbos_cells_waiting'),
+    number({ title: 'Cells waiting', description: 'Waiting for GPUs' }, 'nbos_cells_waiting'),
     graph(
       {
         title: 'GPUs',
         description:
-          'A reservation would need all that open notebooks ask for. Here GPUs are bound only while a cell runs.',
+          'Reserving GPUs would take all that open notebooks request. NotebookOS binds them only while a cell runs.',
       },
-      ['nbos_gpus_asked', 'asked for by open notebooks'],
-      ['nbos_gpus', 'of hosts in use'],
+      ['nbos_gpus_asked', 'requested by open notebooks'],
+      ['nbos_gpus', 'total'],
       ['nbos_gpus_committed', 'bound to cells'],
     ),
     graph(
       {
-        title: 'GPUs at work by host',
+        title: 'Busy GPUs by host',
         description: 'Share of the GPUs of each host',
         unit: 'percentunit',
       },
       ['nbos_host_gpus_committed / (nbos_host_gpus > 0)', '{{host}}'],
     ),
     graph(
-      { title: 'Hosts', description: 'Those that belong to the system may be idle or drained.' },
-      ['nbos_hosts', 'belong to the system'],
-      ['nbos_hosts_up', 'in use'],
+      { title: 'Hosts', description: 'Registered hosts include released and drained ones.' },
+      ['nbos_hosts', 'registered'],
+      ['nbos_hosts_up', 'in service'],
       ['sum(nbos_host_lost)', 'lost'],
       ['sum(nbos_host_reaches_standby) or vector(0)', 'reach a standby gateway'],
     ),
@@ -66,7 +66,7 @@ const CLUSTER: Board = {
       'free',
     ),
     table(
-      { title: 'GPUs out of use', description: 'They failed, or a foreign program uses them.' },
+      { title: 'Unavailable GPUs', description: 'They failed, or another program uses them.' },
       'sum by (host) (nbos_host_gpus_unfit)',
       'GPUs',
     ),
@@ -76,20 +76,20 @@ const CLUSTER: Board = {
 const NOTEBOOKS: Board = {
   name: 'notebooks',
   title: 'notebooks and users',
-  description: 'Who uses the system, and what a notebook has gone through.',
+  description: 'Who uses the system, and the log of each notebook.',
   texts: [{ name: 'kernel', label: 'Kernel' }],
   panels: [
     number({ title: 'Notebooks', description: 'Kernels of open notebooks' }, 'nbos_kernels'),
     number(
       {
-        title: 'Asleep',
-        description: 'Nobody uses them: they have no process until their next cell',
+        title: 'Hibernated',
+        description: 'Idle kernels, which have no process until their next cell',
       },
       'nbos_kernels_asleep',
     ),
     number(
       {
-        title: 'Without majority',
+        title: 'Without quorum',
         description: 'Too few of their replicas answer: no cell can run',
       },
       'nbos_kernels_without_majority',
@@ -98,39 +98,36 @@ const NOTEBOOKS: Board = {
       { title: 'Users', description: 'Users with an open notebook' },
       'count(nbos_user_kernels)',
     ),
+    number({ title: 'Connections', description: 'Open WebSockets' }, 'nbos_websocket_connections'),
     number(
-      { title: 'Pages and clients', description: 'Open WebSockets' },
-      'nbos_websocket_connections',
-    ),
-    number(
-      { title: 'Cells in 24 hours', description: 'Cells that ended' },
+      { title: 'Cells in 24 hours', description: 'Finished cells' },
       'sum(increase(nbos_cells_total[24h]))',
     ),
-    graph({ title: 'Notebooks by user', description: 'Open notebooks, also those that sleep' }, [
+    graph({ title: 'Notebooks by user', description: 'Open notebooks, hibernated or not' }, [
       'nbos_user_kernels',
       '{{user}}',
     ]),
-    graph({ title: 'GPUs at work by user', description: 'GPUs bound to cells' }, [
+    graph({ title: 'Busy GPUs by user', description: 'GPUs bound to cells' }, [
       'nbos_user_gpus_committed',
       '{{user}}',
     ]),
     table(
       {
         title: 'GPU-hours by user',
-        description: 'Used by cells within the time that is shown above',
+        description: 'Used by cells in the selected time range',
         unit: 'h',
       },
       'sort_desc(sum by (user) (increase(nbos_user_gpu_seconds_total[$__range])) / 3600)',
       'GPU-hours',
     ),
     graph(
-      { title: 'GPUs asked for by user', description: 'What a reservation would hold for them' },
+      { title: 'Requested GPUs by user', description: 'What a reservation would hold for them' },
       ['nbos_user_gpus_asked', '{{user}}'],
     ),
     logTable(
       {
         title: 'Notebooks that ran cells',
-        description: 'A click on a row shows the lines of that notebook below.',
+        description: 'Click a row to show the log of that notebook below.',
       },
       `sum by (notebook, user, kernel) (count_over_time(${LINES} |= "a cell ended" | json [$__range]))`,
       'cells',
@@ -138,9 +135,9 @@ const NOTEBOOKS: Board = {
     ).span(16),
     logs(
       {
-        title: 'Lines of the kernel',
+        title: 'Kernel log',
         description:
-          'Of gateway and hosts. Choose a notebook above, or write the id of its kernel at the top.',
+          'From the gateway and the hosts. Choose a notebook above, or enter a kernel id at the top.',
       },
       `${LINES} |= "$kernel" | json | kernel=~"$kernel.*" | line_format "{{.part}} {{.level}} {{.msg}} {{.err_message}}"`,
     ),
@@ -154,9 +151,9 @@ const WAITS: Board = {
   panels: [
     graph(
       { title: 'Delay', description: 'From submission until user code starts', unit: 's' },
-      [percentile(0.5, 'nbos_cell_delay_seconds'), 'half of the cells start within'],
-      [percentile(0.95, 'nbos_cell_delay_seconds'), '95 %'],
-      [percentile(0.99, 'nbos_cell_delay_seconds'), '99 %'],
+      [percentile(0.5, 'nbos_cell_delay_seconds'), 'median'],
+      [percentile(0.95, 'nbos_cell_delay_seconds'), 'p95'],
+      [percentile(0.99, 'nbos_cell_delay_seconds'), 'p99'],
     ),
     graph(
       {
@@ -170,8 +167,8 @@ const WAITS: Board = {
     ).span(16),
     graph(
       {
-        title: 'Started at once',
-        description: 'Share of the cells that no replica, host or GPU had to be awaited for',
+        title: 'Started immediately',
+        description: 'Share of the cells that did not wait for a replica, host or GPU',
         unit: 'percentunit',
       },
       [
@@ -182,37 +179,37 @@ const WAITS: Board = {
     graph(
       {
         title: 'Waiting now',
-        description: 'Cells in line for GPUs, and all waiting cells by reason',
+        description: 'Cells queued for GPUs, and all waiting cells by reason',
       },
-      ['nbos_cells_waiting', 'in line for GPUs'],
+      ['nbos_cells_waiting', 'queued for GPUs'],
       ['nbos_cells_pending', '{{reason}}'],
     ),
     graph(
       { title: 'Longest wait', description: 'Of a cell that still waits for GPUs', unit: 's' },
-      ['nbos_cells_longest_wait_seconds', 'waits since'],
+      ['nbos_cells_longest_wait_seconds', 'longest wait'],
     ),
     graph(
-      { title: 'Until the reply', description: 'From submission until the reply', unit: 's' },
-      [percentile(0.5, 'nbos_cell_completion_seconds'), 'half of the cells'],
-      [percentile(0.95, 'nbos_cell_completion_seconds'), '95 %'],
+      { title: 'Completion time', description: 'From submission until the reply', unit: 's' },
+      [percentile(0.5, 'nbos_cell_completion_seconds'), 'median'],
+      [percentile(0.95, 'nbos_cell_completion_seconds'), 'p95'],
     ),
-    graph({ title: 'Outcomes', description: 'Cells a minute by how they ended', unit: 'cpm' }, [
+    graph({ title: 'Outcomes', description: 'Cells per minute, by outcome', unit: 'cpm' }, [
       `60 * sum by (status) (${rate('nbos_cells_total')})`,
       '{{status}}',
     ]),
     graph(
       {
-        title: 'Executors named and replicas moved',
-        description: 'A minute. Many moves mean that hosts are too full for the notebooks on them.',
+        title: 'Executor elections and migrations',
+        description: 'Per minute. Many migrations mean that hosts are too heavily oversubscribed.',
         unit: 'cpm',
       },
-      [`60 * ${rate('nbos_elections_total')}`, 'executors'],
-      [`60 * ${rate('nbos_migrations_total')}`, 'moves'],
+      [`60 * ${rate('nbos_elections_total')}`, 'elections'],
+      [`60 * ${rate('nbos_migrations_total')}`, 'migrations'],
     ),
   ],
 };
 
-/** PromQL expression for the price of one GPU-hour, averaged over the hosts in use. */
+/** PromQL expression for the price of one GPU-hour, averaged over the hosts in service. */
 const GPU_HOUR = '(nbos_price_per_hour / (nbos_gpus > 0))';
 
 const MONEY: Board = {
@@ -222,13 +219,13 @@ const MONEY: Board = {
     'What the hosts cost, and what a reservation would. Prices are those of the option hostPricePerHour: set yours with `nbos gateway --set hostPricePerHour=…`.',
   panels: [
     number(
-      { title: 'Cost', description: 'Of the hosts in use, within the time that is shown above' },
+      { title: 'Cost', description: 'Cost of the hosts in service, in the selected time range' },
       `${over('nbos_price_per_hour')} ${HOURS}`,
     ),
     number(
       {
         title: 'Cost of a reservation',
-        description: 'Of as many GPUs as open notebooks ask for, at the same price of a GPU-hour',
+        description: 'Cost of all GPUs that open notebooks request, at the same price',
       },
       `${over('nbos_gpus_asked')} ${HOURS} * ${GPU_HOUR}`,
     ),
@@ -241,27 +238,27 @@ const MONEY: Board = {
       `(${over('nbos_gpus_asked')} * ${GPU_HOUR} - ${over('nbos_price_per_hour')}) ${HOURS}`,
     ),
     number(
-      { title: 'GPU-hours', description: 'Of hosts in use', unit: 'h' },
+      { title: 'GPU-hours', description: 'Total of the hosts in service', unit: 'h' },
       `${over('nbos_gpus')} ${HOURS}`,
     ),
     number(
-      { title: 'GPU-hours at work', description: 'While a cell had the GPU', unit: 'h' },
+      { title: 'Busy GPU-hours', description: 'While a cell had the GPU', unit: 'h' },
       `${over('nbos_gpus_committed')} ${HOURS}`,
     ),
     number(
       {
-        title: 'At work',
-        description: 'Share of the GPU-hours that were paid for and used',
+        title: 'Utilisation',
+        description: 'Share of the paid GPU-hours in which cells held the GPU',
         unit: 'percentunit',
       },
       `${over('nbos_gpus_committed')} / (${over('nbos_gpus')} > 0)`,
     ),
     graph(
-      { title: 'Cost an hour', description: 'Of hosts in use, and of a reservation' },
-      ['nbos_price_per_hour', 'hosts in use'],
+      { title: 'Hourly cost', description: 'Actual cost, and the cost of reserving GPUs' },
+      ['nbos_price_per_hour', 'actual'],
       [`nbos_gpus_asked * ${GPU_HOUR}`, 'reservation'],
     ).span(12),
-    graph({ title: 'Cost an hour by user', description: 'Of the GPUs that their cells hold' }, [
+    graph({ title: 'Hourly cost by user', description: 'Cost of the GPUs that their cells hold' }, [
       `nbos_user_gpus_committed * on () group_left () ${GPU_HOUR}`,
       '{{user}}',
     ]).span(12),
@@ -271,12 +268,12 @@ const MONEY: Board = {
 const HEALTH: Board = {
   name: 'health',
   title: 'health of gateway and agents',
-  description: 'For operators: what to look at when the system is slow or an alert came.',
+  description: 'For operators: what to look at when the system is slow or an alert fires.',
   panels: [
     graph(
       {
-        title: 'Gateway: processor',
-        description: 'At 100 % of a core the gateway answers late.',
+        title: 'Gateway: CPU',
+        description: 'At 100 % of a core the gateway responds slowly.',
         unit: 'percentunit',
       },
       [rate('process_cpu_seconds_total{job="nbos"}'), 'of a core'],
@@ -288,39 +285,39 @@ const HEALTH: Board = {
     graph(
       {
         title: 'Gateway: event loop',
-        description: 'Since the start: how long turns took, and how late timers were',
+        description: 'Since the start: duration of iterations, and timer delay',
         unit: 's',
       },
-      ['nbos_loop_turn_seconds{percentile="99.9"}', 'a turn (99.9 %)'],
-      ['nbos_loop_late_seconds{percentile="99.9"}', 'late (99.9 %)'],
+      ['nbos_loop_turn_seconds{percentile="99.9"}', 'iteration, p99.9'],
+      ['nbos_loop_late_seconds{percentile="99.9"}', 'timer delay, p99.9'],
     ),
-    graph({ title: 'Requests', description: 'A second, by answer', unit: 'reqps' }, [
+    graph({ title: 'Requests', description: 'Per second, by HTTP status', unit: 'reqps' }, [
       `sum by (status) (${rate('nbos_http_requests_total')})`,
       '{{status}}',
     ]),
     graph(
-      { title: 'Messages of clients', description: 'A second, through WebSockets', unit: 'cps' },
+      { title: 'Client messages', description: 'Per second, through WebSockets', unit: 'cps' },
       [`sum by (direction) (${rate('nbos_websocket_messages_total')})`, '{{direction}}'],
     ),
     graph(
       {
         title: 'Refused',
-        description: 'In an hour: requests without a good token, hosts without a good key',
+        description: 'Per hour: requests without a valid token, hosts without a valid key',
       },
       ['sum(increase(nbos_http_refused_total[1h])) or vector(0)', 'requests'],
-      ['increase(nbos_links_refused_total[1h])', 'links of agents'],
+      ['increase(nbos_links_refused_total[1h])', 'agent connections'],
     ),
     graph(
       {
-        title: 'Agents: late',
-        description: 'How late timers were; beyond 1 s a host seems lost',
+        title: 'Agents: event loop delay',
+        description: 'Timer delay; beyond 1 s a host seems lost',
         unit: 's',
       },
       ['nbos_host_loop_late_seconds', '{{host}}'],
     ),
     graph(
       {
-        title: 'Agents: sync',
+        title: 'Agents: disk sync',
         description: 'Longest sync of the logs; cells wait for it',
         unit: 's',
       },
@@ -338,41 +335,40 @@ const HEALTH: Board = {
       'nbos_host_disk_free_bytes',
       '{{host}}',
     ]),
-    graph({ title: 'Stopped replicas', description: 'As on a full disk' }, [
+    graph({ title: 'Stopped replicas', description: 'For example, because of a full disk' }, [
       'nbos_host_replicas_stopped',
       '{{host}}',
     ]),
     graph(
       {
-        title: 'Store: behind',
-        description:
-          'How long state has been on its way to the store. Until then it is on hosts only.',
+        title: 'Store: lag',
+        description: 'How long state has been waiting for upload. Until then it is on hosts only.',
         unit: 's',
       },
       ['nbos_store_lag_seconds', 'longest'],
     ),
     graph(
       {
-        title: 'Store: on its way',
+        title: 'Store: pending bytes',
         description: 'State that the store does not have yet',
         unit: 'bytes',
       },
       ['nbos_store_unsaved_bytes', 'bytes'],
     ),
-    graph({ title: 'Store: kernels behind', description: 'Kernels with state on its way' }, [
+    graph({ title: 'Store: pending kernels', description: 'Kernels with pending uploads' }, [
       'nbos_store_unsaved_kernels',
       'kernels',
     ]),
-    graph({ title: 'Store: losses', description: 'State that the store lost, and got again' }, [
+    graph({ title: 'Store: losses', description: 'Times that lost state was saved again' }, [
       'nbos_host_store_losses',
       '{{host}}',
     ]),
-    graph({ title: 'Variables', description: 'Kernels that are awake, by state of saving' }, [
+    graph({ title: 'Variables', description: 'Awake kernels, by save status' }, [
       'nbos_kernels_saving',
       '{{state}}',
     ]).span(24),
     logs(
-      { title: 'Warnings and errors', description: 'Of gateway and agents' },
+      { title: 'Warnings and errors', description: 'From the gateway and the agents' },
       `${LINES} | json | level=~"warn|error" | line_format "{{.part}} {{.level}} {{.msg}} {{.err_message}}"`,
     ),
   ],

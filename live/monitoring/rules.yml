@@ -1,4 +1,4 @@
-# What operators of NotebookOS are called for. `runbook` says what to do.
+# Alerts for operators of NotebookOS. `runbook` says what to do.
 groups:
   - name: nbos
     rules:
@@ -8,7 +8,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: No gateway serves. Cells that run go on, but nobody sees their outputs.
+          summary: No gateway is serving. Running cells continue, but users cannot see their output.
           runbook: >-
             Look at the end of DATA/logs/gateway.ndjson and start `nbos gateway` again: it finds its
             kernels through their hosts. If it runs, check the token that Prometheus sends. Of two
@@ -39,7 +39,7 @@ groups:
         expr: nbos_host_lost == 1
         labels: {severity: warning}
         annotations:
-          summary: Host {{ $labels.host }} fell silent and was given up. Its notebooks go on elsewhere.
+          summary: Host {{ $labels.host }} stopped sending heartbeats. Its notebooks continue on other hosts.
           runbook: >-
             Is the machine up, and does its agent run? Start the agent with its old data directory, and
             its replicas catch up. If the machine is gone for good: `nbos hosts revoke {{ $labels.host }}`.
@@ -49,10 +49,10 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "GPUs of host {{ $labels.host }} that failed or serve a foreign program: {{ $value }}."
+          summary: "GPUs of host {{ $labels.host }} that failed or that another program uses: {{ $value }}."
           runbook: >-
-            `nbos hosts` says why. End the foreign program, or empty the host with
-            `nbos hosts drain {{ $labels.host }}` and reset the card (`nvidia-smi -r`) or the machine.
+            `nbos hosts` says why. Stop the other program, or empty the host with
+            `nbos hosts drain {{ $labels.host }}` and reset the GPU (`nvidia-smi -r`) or the machine.
 
       - alert: NbosDiskNearlyFull
         expr: nbos_host_disk_free_bytes >= 0 and nbos_host_disk_free_bytes < 5e9
@@ -81,7 +81,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "Kernels that cannot run cells, because most of their replicas are away: {{ $value }}."
+          summary: "Kernels that cannot run cells, because most of their replicas are down: {{ $value }}."
           runbook: >-
             `nbos status` marks them `lost-quorum` and names the hosts. Bring one of those hosts back;
             if they are gone for good, `nbos recover KERNEL --from REPLICA` continues from what is left.
@@ -122,7 +122,7 @@ groups:
         annotations:
           summary: "The store has been behind for {{ $value | humanizeDuration }}: that work is on hosts only."
           runbook: >-
-            Is the store reachable and has it room? `nbos doctor --store ADDRESS` tries it from a
+            Check that the store is reachable and has free space. `nbos doctor --store ADDRESS` tries it from a
             host. Take no host out of service until this alert has ended.
 
       - alert: NbosCellsWaitLong
@@ -132,16 +132,16 @@ groups:
           summary: "A cell has waited for GPUs for {{ $value | humanizeDuration }}."
           runbook: >-
             `nbos hosts` shows whether all hosts are in use: enable those that are drained, or add some.
-            `nbos status` shows who holds GPUs. If this comes often, the dashboard of waits says why.
+            `nbos status` shows who holds GPUs. If this recurs, see the dashboard "why people wait".
 
       - alert: NbosLoopLate
         expr: nbos_host_loop_late_seconds > 1
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "The agent of host {{ $labels.host }} is late by {{ $value | humanizeDuration }} again and again."
+          summary: "The agent's event loop on host {{ $labels.host }} lags by {{ $value | humanizeDuration }}."
           runbook: >-
-            Its machine has too little processor time, or swaps. Look for kernels that use all cores,
+            The machine is short of CPU time, or is swapping. Look for kernels that use all cores,
             and limit kernels with `--cpus` and `--memory-mb` of `nbos agent`.
 
       - alert: NbosGatewayBusy
@@ -149,7 +149,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: The gateway needs a whole core, and answers late.
+          summary: The gateway uses a whole CPU core, and responds slowly.
           runbook: >-
-            The dashboard of health shows whether requests, messages or cells have grown. Look in
-            DATA/logs/gateway.ndjson for a client that asks again and again.
+            The health dashboard shows whether requests, messages or cells have grown. Look in
+            DATA/logs/gateway.ndjson for a client that keeps repeating requests.

@@ -42,13 +42,13 @@ export function httpMetrics(registry: Registry): HttpMetrics {
     }),
     invalid: new Counter({
       name: 'nbos_websocket_invalid_total',
-      help: 'Frames of clients that were no message, and were dropped',
+      help: 'Malformed client frames, which were dropped',
       labelNames: ['framing'],
       registers,
     }),
     dropped: new Counter({
       name: 'nbos_websocket_dropped_total',
-      help: 'Connections that the gateway gave up, by cause',
+      help: 'Connections that the gateway dropped, by cause',
       labelNames: ['why'],
       registers,
     }),

@@ -20,15 +20,15 @@ export function storeMetrics(table: KernelTable): [string, string, () => number]
       return store === undefined || store.saved ? [] : [store];
     });
   return [
-    ['nbos_store_unsaved_kernels', 'Kernels that the store is behind of', () => unsaved().length],
+    ['nbos_store_unsaved_kernels', 'Kernels with pending uploads', () => unsaved().length],
     [
       'nbos_store_unsaved_bytes',
-      'State on its way to the store',
+      'State not yet uploaded to the store',
       () => unsaved().reduce((sum, { bytes }) => sum + bytes, 0),
     ],
     [
       'nbos_store_lag_seconds',
-      'How long the store has been behind of the kernel for which that is longest',
+      'Longest time for which the stored copy of a kernel has been out of date',
       () => unsaved().reduce((most, { behindMs }) => Math.max(most, behindMs), 0) / 1_000,
     ],
   ];

@@ -43,7 +43,7 @@ export function gatewayMetrics(options: MetricsOptions) {
   const registers = [registry];
   const cells = new Counter({
     name: 'nbos_cells_total',
-    help: 'Ended cells by outcome, and by why they waited',
+    help: 'Finished cells, by outcome and reason for waiting',
     labelNames: ['status', 'reason'],
     registers,
   });
@@ -61,7 +61,7 @@ export function gatewayMetrics(options: MetricsOptions) {
   });
   const elections = new Counter({
     name: 'nbos_elections_total',
-    help: 'Executors named',
+    help: 'Executor elections',
     registers,
   });
   const observe = (_event: Event, effects: readonly Effect[]): void => {
@@ -95,23 +95,23 @@ function gauges({ registry, loop, table, hosts, refused }: MetricsOptions): void
     ],
     [
       'nbos_kernels_without_majority',
-      'Kernels of which too few replicas answer',
+      'Kernels without a quorum of replicas',
       () => count((each) => each.lacksMajority((host) => hosts.isUp(host))),
     ],
-    ['nbos_hosts_up', 'Hosts that are heard', () => state.up.length],
-    ['nbos_hosts', 'Hosts that belong to the system', () => hosts.all().length],
+    ['nbos_hosts_up', 'Hosts in service', () => state.up.length],
+    ['nbos_hosts', 'Registered hosts', () => hosts.all().length],
     ['nbos_cells_running', 'Cells that hold their GPUs', () => totals.running],
     ['nbos_cells_waiting', 'Cells that wait for GPUs', () => state.queue.size],
     ['nbos_gpus_committed', 'GPUs bound to cells', () => totals.allocatedGpuMillis / 1000],
-    ['nbos_gpus', 'GPUs of hosts that are up', () => existingGpuMillis(totals) / 1000],
+    ['nbos_gpus', 'GPUs of hosts in service', () => existingGpuMillis(totals) / 1000],
     ['process_resident_memory_bytes', 'Memory of the gateway', () => process.memoryUsage.rss()],
     ['nbos_migrations_total', 'Replicas moved for a cell', () => totals.migrations],
     ['nbos_suspensions_total', 'Running cells suspended for others', () => totals.suspensions],
     ['nbos_hosts_lost_total', 'Hosts lost', () => totals.hostsLost],
-    ['nbos_links_refused_total', 'Links of agents that were not let in', refused],
-    ['process_cpu_seconds_total', 'Processor time of the gateway', cpuSeconds],
+    ['nbos_links_refused_total', 'Refused agent connections', refused],
+    ['process_cpu_seconds_total', 'CPU time of the gateway', cpuSeconds],
   ]);
-  const saving = ['nbos_kernels_saving', 'Kernels that are awake, by state of saving'] as const;
+  const saving = ['nbos_kernels_saving', 'Awake kernels, by save status'] as const;
   collectedBy(registry, 'state', saving, () => [
     ...Object.keys(SAVING_LABELS).map((state) => [state, 0] as const),
     ...[...table]
@@ -130,13 +130,9 @@ type OfHost = (vitals: HostVitals) => number;
 /** Per-host gauges, mostly from heartbeats. Hosts that are down have only the `lost` gauge. */
 function hostGauges({ registry, loop, hosts }: MetricsOptions): void {
   const vitals: readonly [name: string, help: string, value: OfHost][] = [
-    ['disk_free_bytes', 'Room for logs and files', ({ diskFreeBytes }) => diskFreeBytes],
-    ['sync_seconds', 'Longest sync of the logs of late', ({ syncMs }) => syncMs / 1000],
-    [
-      'loop_late_seconds',
-      "Latest timer of the agent's loop",
-      ({ loopLateMs }) => loopLateMs / 1000,
-    ],
+    ['disk_free_bytes', 'Free disk space', ({ diskFreeBytes }) => diskFreeBytes],
+    ['sync_seconds', 'Longest recent sync of the Raft logs', ({ syncMs }) => syncMs / 1000],
+    ['loop_late_seconds', "Delay of the agent's event loop", ({ loopLateMs }) => loopLateMs / 1000],
     ['agent_memory_bytes', "Memory of the agent's process", ({ memoryBytes }) => memoryBytes],
     ['replicas_stopped', 'Replicas that stopped, as on a full disk', ({ stopped }) => stopped],
     [
@@ -158,11 +154,11 @@ function hostGauges({ registry, loop, hosts }: MetricsOptions): void {
       which().flatMap((host) => (value(host) >= 0 ? [[host.id, value(host)] as const] : [])),
     );
   const lost = ({ isLost }: LiveHost): number => Number(isLost);
-  gauge('lost', '1 for a host that fell silent and has not come back', lost, () => hosts.all());
+  gauge('lost', '1 for a host that was lost and has not reconnected', lost, () => hosts.all());
   for (const [name, help, value] of vitals)
     gauge(name, help, (host) => (host.vitals === undefined ? -1 : value(host.vitals)));
   gauge('gpus', 'GPUs', ({ hello }) => hello?.gpus ?? 0);
-  gauge('gpus_unfit', 'GPUs that failed or serve a foreign program', ({ unfit }) => unfit.size);
+  gauge('gpus_unfit', 'GPUs that failed or that another program uses', ({ unfit }) => unfit.size);
   gauge('gpus_committed', 'GPUs bound to cells', ({ number }) => {
     const allocated = loop.core.state.hosts[number];
     return (allocated?.allocated.gpuMillis ?? 0) / 1000;
@@ -178,8 +174,7 @@ function watchLoop(registry: Registry): () => void {
   const sampling = new Periodic(LOOP_RESOLUTION_MS, (lateMs) =>
     late.record(Math.max(1, Math.round(lateMs * 1e6))),
   ).unref();
-  const help =
-    'Synchronous time of a turn of the event loop that had something to do, since the start';
+  const help = 'Duration of busy event loop iterations, since the start';
   collectedBy(registry, 'percentile', ['nbos_loop_turn_seconds', help], () =>
     secondsOf(loopIterations),
   );

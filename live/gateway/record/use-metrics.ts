@@ -25,7 +25,7 @@ export function useMetrics(registry: Registry, loop: CoreLoop, table: KernelTabl
     ],
     [
       'nbos_price_per_hour',
-      'Price of an hour of the hosts that are up, by hostPricePerHour',
+      'Hourly price of the hosts in service, by hostPricePerHour',
       () => totals.pricePerHour,
     ],
     [

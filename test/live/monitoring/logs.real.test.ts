@@ -39,7 +39,7 @@ interface Line {
   severity_text: string;
 }
 
-/** What the panel "Lines of the kernel" asks, in the language of VictoriaLogs. */
+/** What the panel "Kernel log" asks, in the language of VictoriaLogs. */
 async function linesOf(kernel: string, store: string): Promise<Line[]> {
   const query = `{"service.name"="nbos"} "${kernel}" | unpack_json | filter kernel:"${kernel}"*`;
   const body = new URLSearchParams({ query });
