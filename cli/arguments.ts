@@ -157,7 +157,7 @@ export function wordsOf(given: Arguments, name: string): string[] {
 export function commaList(name: string, text: string): string[] {
   const words = text.split(',').map((each) => each.trim());
   if (words.some((each) => each === '') || words.length === 0)
-    throw new NbosError('usage', `--${name}: expected names joined by commas, found "${text}"`);
+    throw new NbosError('usage', `--${name}: expected names separated by commas, found "${text}"`);
   return words;
 }
 

@@ -13,7 +13,7 @@ const INTERRUPTED = 130;
 const WIDEST = 100;
 /** Batch commands that hold a trace or its results in memory. Their heap usage is watched. */
 const OFFLINE = /^(trace|simulate|compare|experiment|plan|report|fidelity|demo)$/;
-const SEE_HELP = 'Add --help to see what there is.';
+const SEE_HELP = 'Add --help for usage.';
 
 /** Reads package.json, whose relative path differs between the source and the build. */
 function version(): string {

@@ -23,13 +23,13 @@ import {
 export const RUN_FLAGS: OptionTable = {
   hosts: count('hosts', 1, 'most hosts at once'),
   'gpus-per-host': count('gpus-per-host', 0, 'GPUs of a host'),
-  seed: count('seed', 0, 'seed of every draw'),
+  seed: count('seed', 0, 'random seed'),
   fixed: flag('all hosts are up from the start to the end'),
   ideal: flag('nothing takes time but cells and waiting for GPUs; --set switches latencies on'),
   loop: word('closed: think time starts at the reply; open: cells at their trace time', {
     choices: ['closed', 'open'],
   }),
-  until: duration('until', 'cut the run at this moment, such as 17.5h'),
+  until: duration('until', 'stop the run at this time, such as 17.5h'),
   scenario: word(
     'paper: the defaults; cloud: 5 min to boot, 5 GB models; lab: fixed hosts, 5 GB models',
     { choices: Object.keys(SCENARIOS) },

@@ -6,7 +6,7 @@
 export const REASONS = {
   immediate: 'one of its hosts had GPUs free at once',
   'executor-reused': 'the host that ran the cell before had GPUs free at once',
-  prewarmed: 'it took a container that had been started ahead',
+  prewarmed: 'it used a prewarmed container',
   'cold-start': 'a container had to be started',
   migrated: 'none of its hosts had GPUs free, so a replica moved to one that had',
   'waited-for-own-card': "a neighbour's cell ran on the GPUs that its process is bound to",
@@ -22,7 +22,7 @@ export const REASONS = {
   'rejected-attempts': 'every attempt to run it failed, as often as the limit allows',
   'rejected-too-large': 'it asks for more than any host has',
   'aborted-executor-lost': 'the process that ran it was lost',
-  'aborted-cancelled': 'it was taken back before it ran',
+  'aborted-cancelled': 'it was cancelled before it ran',
 } as const;
 
 export type Reason = keyof typeof REASONS;

@@ -48,17 +48,17 @@ const MEANINGS: Readonly<Record<number, Meaning>> = {
   },
   134: { means: 'aborted by a failed check in native code', advice: NATIVE },
   135: {
-    means: 'crashed by memory that could not be had, most often a full /dev/shm',
+    means: 'crashed with a bus error, most often because /dev/shm is full',
     advice: 'Raise --shm-mb.',
   },
-  136: { means: 'crashed by an arithmetic fault in native code', advice: NATIVE },
+  136: { means: 'crashed with an arithmetic error in native code', advice: NATIVE },
   137: {
     means: 'killed, most often because memory ran out',
     advice:
       'See `dmesg` for "Out of memory" or "oom-kill"; give kernels more with --memory-mb, or use less.',
   },
-  139: { means: 'crashed by a bad memory access in native code', advice: NATIVE },
-  143: { means: 'asked to end from outside', advice: '' },
+  139: { means: 'crashed with a bad memory access in native code', advice: NATIVE },
+  143: { means: 'terminated by another process', advice: '' },
 };
 
 const OUT_OF_MEMORY: Meaning = {
@@ -89,7 +89,7 @@ const TOLD: readonly (readonly [RegExp, Meaning])[] = [
     /error while loading shared libraries: \S+|cannot open shared object file/,
     {
       means: 'a shared library is missing',
-      advice: 'Install the library that the last words name.',
+      advice: 'Install the library that its last words name.',
     },
   ],
   [
@@ -109,7 +109,7 @@ const TOLD: readonly (readonly [RegExp, Meaning])[] = [
   [
     /no word from its agent/,
     {
-      means: 'ended itself, for its agent could not be heard',
+      means: 'exited because it lost contact with its agent',
       advice: 'Was the machine too busy, or the agent stopped? Its log tells more.',
     },
   ],

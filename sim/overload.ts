@@ -55,7 +55,7 @@ export function overloadWarnings(
     const peak = peakReservedGpus(trace);
     if (peak > gpus) {
       warnings.push(
-        `open sessions ask for ${peak} GPUs at the trace's peak, ${gpus} can be had: ` +
+        `open sessions ask for ${peak} GPUs at the trace's peak, ${gpus} are available: ` +
           (config.reclamation === 'none'
             ? 'sessions will wait for others to close'
             : 'sessions may wait for others to close or be culled'),

@@ -38,7 +38,7 @@ export async function resolvePolicy(nameOrPath: string): Promise<ResolvedPolicy>
   if (existsSync(nameOrPath))
     throw new NbosError(
       'policy-invalid',
-      `${nameOrPath} is no policy file: its name does not end in .ts or .js`,
+      `${nameOrPath} is not a policy file: its name does not end in .ts or .js`,
       'Name a .ts or .js file whose default export is a policy.',
     );
   throw new NbosError(
@@ -277,7 +277,7 @@ function impossibleTrait(policy: Policy): string | undefined {
 
 function contradiction(policy: Policy): string | undefined {
   if ((policy.everyMs === undefined) !== (policy.onTimer === undefined))
-    return 'everyMs and onTimer: one is of no use without the other';
+    return 'everyMs and onTimer: each requires the other';
   if (policy.suspends === true && policy.onTimer === undefined)
     return 'suspends: only onTimer can suspend, and there is none';
   if (policy.whileIdle === true && policy.onTimer === undefined)

@@ -39,7 +39,7 @@ const EXPERIMENT: OptionTable = {
 
 /** Flags of the built-in experiments. */
 const STUDY: OptionTable = {
-  trace: word('workload of a built-in experiment but scale (default: a synthetic one)'),
+  trace: word('workload of a built-in experiment, except scale (default: a synthetic one)'),
   seeds: wholeNumber('seeds', [1, MOST_SEEDS], 'seeds of a built-in experiment'),
   scenario: word('scenario of the experiment frontier (default paper)', {
     choices: ['paper', 'cloud'],
@@ -59,16 +59,16 @@ export function addExperimentCommands(program: Program): void {
   addCommand(
     program,
     'compare',
-    'the same trace and draws under several policies, side by side',
+    'compare policies on the same trace and random numbers',
     {
       trace: word('file or folder of the trace', { demandOption: true }),
-      policies: word('names or paths joined by commas; the first is compared with', {
+      policies: word('comma-separated names or paths; the first is the baseline', {
         default: 'reservation,notebookos,batch-fcfs,lcp',
       }),
       seeds: wholeNumber('seeds', [1, MOST_SEEDS], 'number of seeds, counted up from --seed', {
         default: '1',
       }),
-      resample: flag('draw the sessions anew with each seed, for intervals over workloads'),
+      resample: flag('resample the sessions for each seed, for intervals over workloads'),
       ...RUN_FLAGS,
       jobs: wholeNumber(
         'jobs',
@@ -77,7 +77,7 @@ export function addExperimentCommands(program: Program): void {
         { default: '0' },
       ),
       out: word('folder of results: CSV files, report.html and a folder for each run'),
-      replace: flag('take the place of earlier results in that folder'),
+      replace: flag('overwrite earlier results in that folder'),
       events: flag('write events.csv too'),
       brief: flag('print only the main measures and one finding'),
       ...NAMES,
@@ -105,9 +105,14 @@ export function addExperimentCommands(program: Program): void {
     'fidelity <folder>',
     'repeat a recorded live run in the simulator and show how far its measures are off',
     {
-      seeds: wholeNumber('seeds', [1, MOST_SEEDS], 'simulations, each with its own draws', {
-        default: '15',
-      }),
+      seeds: wholeNumber(
+        'seeds',
+        [1, MOST_SEEDS],
+        'number of simulations, each with its own seed',
+        {
+          default: '15',
+        },
+      ),
     },
     async (given) => (await import('./fidelity.ts')).compareWithLive(given),
     { folder: { type: 'string', describe: 'run folder of nbos replay', demandOption: true } },
@@ -117,7 +122,7 @@ export function addExperimentCommands(program: Program): void {
     'demo',
     'synthesise a 17.5-hour workload and compare six policies on it (npm start)',
     {
-      seed: count('seed', 0, 'seed of the workload and of every draw', { default: '1' }),
+      seed: count('seed', 0, 'random seed of the workload and the simulation', { default: '1' }),
       out: word('folder of results, replaced', { default: 'results/demo' }),
       all: flag('print every measure, as `compare` does'),
     },
@@ -146,7 +151,7 @@ function addExperimentGroup(program: Program): void {
     return addCommand(
       group,
       'run <file>',
-      'perform the runs that are lacking, then write CSV, figures and report.html',
+      'perform the missing runs, then write CSV, figures and report.html',
       {
         ...STUDY,
         out: word('folder of results (default results/NAME), shared by shards'),

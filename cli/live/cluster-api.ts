@@ -24,7 +24,7 @@ export function clusterOf(env: NodeJS.ProcessEnv, option: string): Cluster {
     return { host, port: env['KUBERNETES_SERVICE_PORT'] ?? '443', account: ACCOUNT };
   throw new NbosError(
     'usage',
-    `${option}: this is no pod of a Kubernetes cluster`,
+    `${option}: this process is not in a Kubernetes pod`,
     'Elsewhere, make a secret of the files: kubectl create secret generic NAME --from-file=FOLDER',
   );
 }

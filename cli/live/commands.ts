@@ -56,7 +56,7 @@ function change(action: Changing): (given: Arguments) => Promise<void> {
 const KERNEL: OptionTable = {
   kernel: {
     type: 'string',
-    describe: 'id of the kernel or its beginning, or the path of its notebook or its end',
+    describe: 'kernel id or a prefix of it, or notebook path or a suffix of it',
     demandOption: true,
   },
 };
@@ -117,9 +117,9 @@ function addServing(program: Program, load: LoadPolicy): void {
     {
       data: DATA,
       config: SITE_FLAG,
-      hosts: word('ids of hosts, joined by commas (without: the shared keys agents.keys only)'),
+      hosts: word('ids of hosts, separated by commas (without: the shared keys agents.keys only)'),
       out: word('folder for the files ID.keys (default DATA/keys/hosts)'),
-      renew: flag('new keys for these hosts; their old ones are shut out'),
+      renew: flag('new keys for these hosts; their old ones are revoked'),
       secret: word('in a pod: the Kubernetes secret to make of shared keys and a first token'),
     },
     async (given) => (await import('./keys-actions.ts')).makeKeys(given),
@@ -175,7 +175,7 @@ function addInspecting(program: Program): void {
     "print the output of a kernel's running or latest cell, or of the job with this id",
     {
       cells: count('cells', 1, 'number of cells to show', { default: '1' }),
-      follow: flag('go on until the cell or job ends'),
+      follow: flag('keep printing until the cell or job ends'),
     },
     async (given) => (await import('./jobs/actions.ts')).showLogs(given),
     KERNEL,
@@ -183,7 +183,7 @@ function addInspecting(program: Program): void {
   addCommand(
     program,
     'output <kernel>',
-    'write the outputs that a kernel still knows into a notebook file',
+    'write the retained outputs of a kernel into a notebook file',
     { into: word('the .ipynb file; cells are found by id or source', { demandOption: true }) },
     inspect('saveOutput'),
     KERNEL,
@@ -240,7 +240,7 @@ function addChanging(program: Program): void {
     KERNEL,
   );
   addFaultGroup(program);
-  addGroup(program, 'token', 'tokens by which users are known', (group) => {
+  addGroup(program, 'token', 'manage the access tokens of users', (group) => {
     const name: OptionTable = {
       name: { type: 'string', describe: 'name of the user', demandOption: true },
     };
@@ -284,7 +284,7 @@ function addFaultGroup(program: Program): void {
   const host: OptionTable = {
     host: { type: 'string', describe: 'id of the host', demandOption: true },
   };
-  addGroup(program, 'fault', 'cause a fault (needs --enable-faults)', (group) => {
+  addGroup(program, 'fault', 'inject a fault (needs --enable-faults)', (group) => {
     const fault = (
       name: string,
       summary: string,
@@ -388,7 +388,7 @@ function addImageGroup(program: Program): void {
       {
         engine: word('unix:///PATH or tcp://HOST:PORT (default: $DOCKER_HOST, else the usual one)'),
         tag: word('name of the image (default notebookos/kernel:1)'),
-        base: word('image of Debian to begin from (default debian:bookworm-slim)'),
+        base: word('Debian base image (default debian:bookworm-slim)'),
         bootstrap: flag('make the base by debootstrap, where no registry can be reached (root)'),
         slim: flag('leave out the C++ compiler, which torch.compile needs'),
       },

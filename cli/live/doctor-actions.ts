@@ -98,7 +98,7 @@ function described(given: Arguments, host: Settings): Subject {
   const port = numberOf(given, 'port');
   const store = host.store ?? '';
   if (docker !== undefined && host.python !== undefined)
-    throw new NbosError('usage', '--python is of no use with --docker: the image has its own');
+    throw new NbosError('usage', '--python has no effect with --docker: the image has its own');
   return {
     engine: docker && engineAt(docker.engine, process.env),
     docker,

@@ -18,7 +18,7 @@ const IMAGE = /^[a-z0-9][a-z0-9._/:-]*:[A-Za-z0-9_][A-Za-z0-9_.-]*$/;
 export async function buildKernelImage(given: Arguments): Promise<void> {
   const tag = textOf(given, 'tag') ?? DEFAULT_IMAGE;
   if (!IMAGE.test(tag))
-    throw new NbosError('usage', `--tag: expected NAME:TAG in small letters, found "${tag}"`);
+    throw new NbosError('usage', `--tag: expected NAME:TAG in lower case, found "${tag}"`);
   const base = textOf(given, 'base') ?? '';
   const bootstrap = isSet(given, 'bootstrap');
   if (bootstrap && base !== '')

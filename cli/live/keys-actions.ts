@@ -105,7 +105,7 @@ async function pairFor(
   throw new NbosError(
     'file-exists',
     `${id} has keys already, and ${path} is not their file`,
-    'Name the folder of that file with --out, or give --renew: then the old keys are shut out.',
+    'Name the folder of that file with --out, or give --renew: then the old keys are revoked.',
   );
 }
 

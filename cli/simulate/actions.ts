@@ -133,7 +133,7 @@ export function listPolicies(given: Arguments): Promise<void> {
   printResult(
     given,
     `${table('policy', policies)}\n${own.join('')}\n${table('placement', placements)}\n` +
-      'A .ts or .js file of your own can stand wherever a policy is named: --policy ./mine.ts',
+      'A .ts or .js file of your own can be used in place of a policy name: --policy ./mine.ts',
     { policies, placements },
   );
   return Promise.resolve();

@@ -35,9 +35,9 @@ export function addSimulationCommands(program: Program): void {
         default: 'notebookos',
       }),
       ...RUN_FLAGS,
-      check: flag('check the invariants of the books after every step'),
-      out: word('folder that becomes the run folder, with a CSV for each report'),
-      replace: flag('take the place of a finished run in that folder'),
+      check: flag('check the scheduler invariants after every step'),
+      out: word('output folder for the run, with a CSV for each report'),
+      replace: flag('overwrite a finished run in that folder'),
       events: flag('write events.csv too'),
       ...WINDOW_FLAGS,
       ...TRACE_FLAGS,
@@ -51,7 +51,7 @@ export function addSimulationCommands(program: Program): void {
     {
       session: word('id of the session, for a run'),
       cell: count('cell', 0, 'number of the cell: in a run from 0, else as its notebook shows it'),
-      trace: word('where the trace lies now, when it was moved'),
+      trace: word('new path of the trace, if it has moved'),
     },
     run('explainOne'),
     {
@@ -65,10 +65,10 @@ export function addSimulationCommands(program: Program): void {
   addCommand(
     program,
     'view <run>',
-    'show a simulated or recorded run in a browser: any moment of it, and what if',
+    'show a simulated or recorded run in a browser: its timeline and what-if comparisons',
     {
       port: tcpPort(0, 'port of the page on this machine (default: any free one)'),
-      trace: word('where the trace lies now, when it was moved'),
+      trace: word('new path of the trace, if it has moved'),
     },
     async (given) => (await import('./view/actions.ts')).viewRun(given),
     { run: { type: 'string', describe: 'folder of a finished run', demandOption: true } },
@@ -82,7 +82,7 @@ export function addSimulationCommands(program: Program): void {
       'check <file>',
       'run the shared suite on a policy file',
       // The default of 10 s is generous: built-in policies need about 0.1 s per check.
-      { timeout: duration('timeout', 'most CPU time of one check', { default: '10s' }) },
+      { timeout: duration('timeout', 'CPU time limit for each check', { default: '10s' }) },
       async (given) => (await import('./check-policy.ts')).checkPolicyFile(given),
       { file: { type: 'string', describe: 'a .ts or .js file, or a name', demandOption: true } },
     );
@@ -148,12 +148,12 @@ function addPlan(program: Program): void {
     {
       from: word('journal or run folder (default: the journal of the running system)'),
       target: word(
-        "what is to be achieved, such as 'delay.p95<30s'; default with --trace: 'delay.p99<30s'",
+        "service-level target, such as 'delay.p95<30s'; default with --trace: 'delay.p99<30s'",
       ),
       users: flag('answer how many users fit on --hosts'),
       wait: word('with --users: the most that a user may wait in a week (default 2h)'),
       policies: word(
-        'names or files, joined by commas (default: reservation,notebookos, and batch-fcfs or with --users fair; with --trace: notebookos,culling,culling-saved,reservation)',
+        'names or files, separated by commas (default: reservation,notebookos, and batch-fcfs or with --users fair; with --trace: notebookos,culling,culling-saved,reservation)',
       ),
       seeds: wholeNumber('seeds', [1, MOST_SEEDS], 'workloads to try each number of hosts with', {
         default: '5',
@@ -161,7 +161,7 @@ function addPlan(program: Program): void {
       hosts: count(
         'hosts',
         1,
-        'most hosts to try (default 1000); with --users or --trace, the hosts there are',
+        'most hosts to try (default 1000); with --users or --trace, the cluster size',
       ),
       'gpus-per-host': RUN_FLAGS['gpus-per-host']!,
       config: RUN_FLAGS['config']!,

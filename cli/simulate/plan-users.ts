@@ -25,7 +25,7 @@ const HOUR_MS = 3_600_000;
 export async function planCrowd(given: Arguments): Promise<void> {
   const { hosts: count, ...flags } = given;
   if (count === undefined)
-    throw new NbosError('usage', '--users: on how many hosts?', 'Add, for example, --hosts 4.');
+    throw new NbosError('usage', '--users requires --hosts', 'Add, for example, --hosts 4.');
   const [hosts, seeds] = [Number(count), numberOf(given, 'seeds')!];
   const wait = textOf(given, 'wait') ?? '2h';
   const waitMs = parseDuration(wait);

@@ -44,7 +44,7 @@ export async function planCapacity(given: Arguments): Promise<void> {
   const text = [`${head}; target ${target.text}`, '', planText(plans, target, seeds)];
   text.push(
     `Each line is the fewest hosts that meet the target in ${seeds} of ${seeds} workloads: the ` +
-      'recorded one, and others with its notebooks drawn anew.',
+      'recorded one, and others with its notebooks resampled.',
   );
   const lacks = tooLittle({ notebooks: count, cells: trace.cells.count, ms: trace.endMs }, target);
   const warnings = lacks === '' ? [] : [lacks];

@@ -12,8 +12,8 @@ import {
 import { TRACE_FLAGS, TRACE_PATH, WINDOW_FLAGS } from './flags.ts';
 
 const OUT: OptionTable = {
-  out: word('folder that becomes the trace', { demandOption: true }),
-  replace: flag('take the place of a trace folder of that name'),
+  out: word('output folder for the trace', { demandOption: true }),
+  replace: flag('overwrite a trace folder of that name'),
 };
 
 /** Flags for the cluster that a trace's load is compared with. */
@@ -77,7 +77,7 @@ export function addTraceCommands(program: Program): void {
         cells: count('cells', 1, 'total number of cells (traces of 720 h and more)'),
         peak: amount('peak', 0, 'most GPUs reserved at one moment (traces below 720 h)'),
         'gap-factor': amount('gap-factor', 0, 'think times are multiplied by this'),
-        seed: count('seed', 0, 'seed of every draw', { default: '1' }),
+        seed: count('seed', 0, 'random seed', { default: '1' }),
         ...OUT,
       },
       run('synthesizeOne'),
@@ -88,7 +88,7 @@ export function addTraceCommands(program: Program): void {
       'cut a window out of a trace, with sessions up to a peak of reserved GPUs',
       {
         ...WINDOW_FLAGS,
-        seed: count('seed', 0, 'seed of every draw', { default: '1' }),
+        seed: count('seed', 0, 'random seed', { default: '1' }),
         ...OUT,
         ...TRACE_FLAGS,
       },

@@ -79,7 +79,7 @@ export function windowRequest(given: Arguments, seed: number) {
   if (given['from'] !== undefined && given['window'] === undefined)
     throw new NbosError(
       'usage',
-      '--from: the start of a window that has no length',
+      '--from requires --window',
       'Add --window, such as --window 17.5h.',
     );
   return {

@@ -11,7 +11,7 @@ export const FAIR_SHARE_OPTIONS = inGroup('turns', {
     unit: 'ms',
     source: 'guess',
     meaning:
-      'a cell that has run so long can be suspended for another; 0: only background cells give way',
+      'run time after which a cell can be suspended for another; 0: only background cells give way',
   },
   suspendShare: {
     default: 0.1,

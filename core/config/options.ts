@@ -113,7 +113,7 @@ export const OPTIONS = {
     deviceIds: {
       default: true,
       source: 'code',
-      meaning: 'book individual devices (at most 31 a host); off: GPUs are one sum per host',
+      meaning: 'allocate individual devices (at most 31 a host); off: GPUs are one sum per host',
     },
   }),
   ...inGroup('policy', {
@@ -140,7 +140,7 @@ export const OPTIONS = {
       default: 1,
       max: 2_147_483_647,
       source: 'code',
-      meaning: 'seed of every draw and random choice',
+      meaning: 'seed of all random numbers',
     },
   }),
   ...inGroup('scaling', {
@@ -173,7 +173,7 @@ export const OPTIONS = {
       unit: 'hosts',
       source: 'code',
       meaning:
-        'so many of these are wholly idle, for the largest cells; 0: idle GPUs count wherever they are, as in the paper',
+        'how many buffer hosts stay completely idle, for the largest cells; 0: idle GPUs count wherever they are, as in the paper',
     },
     scaleIntervalMs: {
       default: 30_000,
@@ -293,7 +293,7 @@ export const OPTIONS = {
       unit: 'hosts',
       source: 'code',
       meaning:
-        'a job over several hosts waits rather than take so many more than the fewest that hold it; -1: never',
+        'a job over several hosts waits rather than use more than this many hosts beyond the fewest that fit it; -1: no limit',
     },
     maxAttempts: {
       default: 5,
@@ -309,7 +309,7 @@ export const OPTIONS = {
       unit: 'ms',
       source: 'guess',
       meaning:
-        'a host that failed to start a container is not tried again for that kernel before; doubles with each failure there',
+        'backoff before a kernel retries a host that failed to start its container; doubles with each failure there',
     },
     pinWaitMs: {
       default: 10_000,
@@ -416,7 +416,7 @@ export const OPTIONS = {
       min: -1,
       max: 2_147_483_647,
       source: 'code',
-      meaning: 'seed of what takes how long, where that alone is to vary; -1: seed',
+      meaning: 'separate seed for latencies, to vary them alone; -1: seed',
     },
     gatewayMinMs: {
       default: 1,
@@ -539,7 +539,7 @@ export const OPTIONS = {
       unit: 'ms',
       source: 'guess',
       meaning:
-        'a pool container that another session left, until it is as a new one; before, it starts cold; when empty: at once',
+        'time to reset a pool container that another session used; until then it starts cold; when empty: at once',
     },
     openingStartMs: {
       default: [] as Quantiles,
@@ -815,7 +815,7 @@ export const OPTIONS = {
       max: 10000000000000,
       unit: 'ms',
       source: 'code',
-      meaning: 'cut the run at this moment; 0: run until drained',
+      meaning: 'stop the run at this time; 0: run until drained',
     },
     warmupMs: {
       default: 3_600_000,

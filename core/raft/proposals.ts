@@ -13,7 +13,7 @@ import { type Member, syncProgress } from './member.ts';
 export const REFUSALS = {
   'not-leader': 'Another member leads, or none: see the status for whom to ask.',
   'not-ready': 'This leader has not committed an entry of its term yet; ask again.',
-  transferring: 'The office is being handed over; ask the next leader.',
+  transferring: 'Leadership is being transferred; ask the next leader.',
   'too-large': 'A payload is above maxEntryBytes, or there is none.',
   overloaded: 'Too much waits to be committed or confirmed; ask again later.',
   'change-pending': 'The latest change of members is not committed yet; ask again.',
@@ -21,7 +21,7 @@ export const REFUSALS = {
   'already-member': 'The member to add is there already.',
   'not-a-learner': 'Only a learner can be promoted.',
   'not-a-voter': 'Only another voter can be demoted or take over.',
-  'not-a-member': 'Nobody of that id is there.',
+  'not-a-member': 'No member has that id.',
   'last-voter': 'A group without voters can decide nothing any more.',
   'too-many-members': 'The group is at maxMembers.',
 } as const;

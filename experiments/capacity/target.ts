@@ -33,7 +33,7 @@ export function parseTarget(text: string): Target {
   if (measure === '')
     throw new NbosError(
       'usage',
-      `--target: "${text}" says no limit of a measure`,
+      `--target: "${text}" is not a measure with a limit`,
       'Write it as delay.p95<30s, in quotes.',
     );
   const column = MEASURES.get(measure);
@@ -51,7 +51,7 @@ export function parseTarget(text: string): Target {
   if (isTime && sign === '>')
     throw new NbosError(
       'usage',
-      `--target: "${text}" wants people to wait`,
+      `--target: "${text}" sets a minimum instead of a maximum`,
       `Write it as ${measure}<${limit}.`,
     );
   return { text, measure, column, isMost: sign === '<', value };

@@ -25,5 +25,5 @@ export function tooLittle(
     cells < leastCells ? `${leastCells} cells for ${measure}, not ${cells}` : '',
   ].filter(Boolean);
   if (lacks.length === 0) return '';
-  return `the record is too small to buy hosts by. It takes at least ${lacks.join('; ')}.`;
+  return `the record is too small to size a cluster. It takes at least ${lacks.join('; ')}.`;
 }

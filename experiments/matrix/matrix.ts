@@ -235,7 +235,7 @@ function distinct<T extends { readonly label: string }>(entries: T[], where: str
     if (seen.has(label))
       throw new NbosError(
         'experiment-invalid',
-        `${where}: "${label}" is there twice`,
+        `${where}: "${label}" appears twice`,
         'Remove one, or give each a "label" of its own.',
       );
     seen.add(label);

@@ -127,7 +127,7 @@ export function parseExperimentShape(value: unknown, where: string, base: string
   });
   const seeds = shape.seeds;
   if (Array.isArray(seeds) && new Set(seeds).size < seeds.length)
-    throw new NbosError('experiment-invalid', `${where}: seeds: one is there twice`);
+    throw new NbosError('experiment-invalid', `${where}: seeds: one is listed twice`);
   return { ...shape, policies, traces: traces as ExperimentShape['traces'] };
 }
 

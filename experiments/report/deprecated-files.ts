@@ -94,7 +94,9 @@ export function writeComparisonFiles(
   const folders = ofFirstSeed.map(({ summary }) => String(summary['policy']));
   const taken = [...TABLES, INDEX].find((name) => existsSync(join(out, name)));
   if (taken !== undefined) {
-    warn(`${join(out, taken)} is no part of this comparison, so its deprecated files are left out`);
+    warn(
+      `${join(out, taken)} is not part of this comparison, so its deprecated files are left out`,
+    );
     return [];
   }
   const linked = ofFirstSeed.flatMap((row, at) => {

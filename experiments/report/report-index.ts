@@ -44,7 +44,7 @@ export function readReportIndex(folder: string): ReportIndex | undefined {
   // removed.
   for (const { name } of [...stored.tables, ...stored.figures])
     if (typeof name !== 'string' || basename(name) !== name)
-      throw new NbosError('file-corrupt', `${path}: "${name}" is no file name`, 'Correct it.');
+      throw new NbosError('file-corrupt', `${path}: "${name}" is not a file name`, 'Correct it.');
   const figures = stored.figures.map(({ caption = '', policies = [], ...figure }) => {
     return { ...figure, caption, policies };
   });

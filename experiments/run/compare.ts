@@ -95,7 +95,7 @@ export async function compare(options: CompareOptions): Promise<ComparedPolicies
     throw new NbosError(
       'file-exists',
       `${out} holds a comparison or an experiment`,
-      'Name another folder, or take its place with --replace.',
+      'Name another folder, or overwrite it with --replace.',
     );
   const study = {
     name: matrix.name,

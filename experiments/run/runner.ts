@@ -168,11 +168,7 @@ async function perform(
 }
 
 function interrupted(): NbosError {
-  return new NbosError(
-    'interrupted',
-    'finished runs are kept',
-    'The same command goes on where this one stopped.',
-  );
+  return new NbosError('interrupted', 'finished runs are kept', 'Run the same command to resume.');
 }
 
 /** The worker script: worker.js in a build, or worker.ts when running from source. */

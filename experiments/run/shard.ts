@@ -22,7 +22,7 @@ export function shardOf(text: string | undefined, environment: Environment): Sha
   }
   const shard = slurmShard(environment) ?? kubernetesShard(environment);
   if (shard === undefined && text === 'auto')
-    throw invalid('--shard auto: neither a Slurm array nor a Kubernetes indexed job is in sight');
+    throw invalid('--shard auto: neither a Slurm array nor a Kubernetes indexed job was detected');
   return shard;
 }
 
@@ -44,7 +44,7 @@ function slurmShard(environment: Environment): Shard | undefined {
       : Math.floor((whole(environment, 'SLURM_ARRAY_TASK_MAX') - min) / step) + 1;
   const position = (id - min) / step;
   if (!Number.isInteger(position))
-    throw invalid(`the Slurm array is no range: task ${id}, first ${min}, step ${step}`);
+    throw invalid(`the Slurm array is not a range: task ${id}, first ${min}, step ${step}`);
   return checked(position + 1, count, `the Slurm array (task ${id}, first ${min}, step ${step})`);
 }
 

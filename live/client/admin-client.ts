@@ -208,7 +208,7 @@ export class AdminClient {
     } catch {
       throw new NbosError(
         'gateway-unreachable',
-        `${this.url}${path} answered something that is not JSON`,
+        `${this.url}${path} sent a response that is not JSON`,
         'Check that NBOS_URL is the URL of a NotebookOS gateway.',
       );
     }
@@ -279,7 +279,7 @@ export function kernelNamed(kernels: readonly KernelStatus[], word: string): Ker
   throw new NbosError(
     'kernel-unknown',
     `no kernel is named "${word}"`,
-    kernels.length === 0 ? 'There is none at all.' : 'nbos kernels lists them.',
+    kernels.length === 0 ? 'None exist.' : 'nbos kernels lists them.',
   );
 }
 

@@ -65,7 +65,7 @@ export function refusal(url: string, path: string, status: number, text: string)
     return new NbosError(
       'kernel-unknown',
       message || `${url} knows no such kernel or cell`,
-      'nbos kernels lists what there is.',
+      'nbos kernels lists the kernels.',
     );
   return new NbosError(
     'request-refused',

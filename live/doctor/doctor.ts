@@ -78,10 +78,7 @@ export async function examine(
 }
 
 async function runCheck(check: Check, subject: Subject, limitMs: number): Promise<Told[]> {
-  const hangs = problem(
-    `no result within ${limitMs / 1000} s`,
-    'Something in it hangs: see above.',
-  );
+  const hangs = problem(`no result within ${limitMs / 1000} s`, 'This check hangs: see above.');
   try {
     return await within(check.run(subject), limitMs, () => [hangs]);
   } catch (error) {

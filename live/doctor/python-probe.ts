@@ -38,7 +38,7 @@ def write():
         os.fsync(file.fileno())
     with open(path, 'rb') as file:
         if file.read() != b'probe':
-            return 'what was written reads otherwise'
+            return 'a test file read back differently'
 def lock():
     with open(path, 'r+b') as file:
         fcntl.lockf(file, fcntl.LOCK_EX | fcntl.LOCK_NB)

@@ -49,7 +49,7 @@ export class OpenFolder {
   /** The path to pass to node:fs for `name` in this folder. The call must not follow links. */
   at(name: string): string {
     if (name === '' || name === '.' || name === '..' || /[/\0]/.test(name))
-      throw new NbosError('request-invalid', `${JSON.stringify(name)} is no name of a file`);
+      throw new NbosError('request-invalid', `${JSON.stringify(name)} is not a valid file name`);
     return join(this.here, name);
   }
 

@@ -223,7 +223,7 @@ export class Admin {
     const reasons = indexes.map((index) => whyNotMoved(state, session, index, target));
     const at = reasons.indexOf('');
     if (at === -1) {
-      const why = reasons[0] ?? 'core does not count on this replica';
+      const why = reasons[0] ?? 'the scheduler does not use this replica';
       throw new NbosError('migrate-refused', `kernel ${id}: ${why}`);
     }
     const index = indexes[at]!;

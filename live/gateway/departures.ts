@@ -92,7 +92,7 @@ export async function releaseName(
 ): Promise<void> {
   const { admin, users, files, secrets } = parts;
   if (users.known(name) === undefined)
-    throw new NbosError('user-unknown', `${name} is no user, and no removed user either`);
+    throw new NbosError('user-unknown', `${name} is neither a current nor a removed user`);
   const hasFiles = keepsFiles ? false : await files.hasOwnFiles(name);
   if (hasFiles !== false)
     throw new NbosError(

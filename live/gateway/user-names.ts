@@ -20,8 +20,8 @@ export function checkName(name: string): void {
   if (isPlain && NAME.test(name) && name !== SHARED_FOLDER) return;
   throw new NbosError(
     'request-invalid',
-    `"${name.slice(0, 80)}" is no name of a user`,
+    `"${name.slice(0, 80)}" is not a valid user name`,
     `Use up to ${NAME_BYTES} bytes of lower-case letters, digits and . _ @ + ' # -, with a letter, ` +
-      `a digit or one _ first, and not "${SHARED_FOLDER}", which is the folder of all.`,
+      `a digit or one _ first, and not "${SHARED_FOLDER}", which is the shared folder.`,
   );
 }

@@ -238,7 +238,7 @@ export class Users {
     if (told === FIRST_USER)
       throw new NbosError(
         'request-invalid',
-        `${told} is whom this system belongs to, and comes in with its own token only`,
+        `${told} owns this system, and can sign in only with its own token`,
         'Use another account, or the token that nbos up printed.',
       );
     const find = (name: string) => this.#tokens.find((each) => isToken(each, name, by));
@@ -429,7 +429,7 @@ function refuseFirstUser(name: string): void {
   if (name !== FIRST_USER) return;
   throw new NbosError(
     'request-invalid',
-    `${name} is whom this system belongs to`,
+    `${name} owns this system`,
     'To change its token, start the gateway with another NBOS_TOKEN.',
   );
 }
@@ -514,7 +514,7 @@ function parseTokens(file: string, text: string): TokensFile {
   if (!isTokensFile(parsed))
     throw new NbosError(
       'file-corrupt',
-      `${file} is no list of tokens`,
+      `${file} is not a list of tokens`,
       'Delete it to start with the admin alone; others get new tokens by nbos token add.',
     );
   return parsed.people === undefined ? fromVersion1(parsed) : parsed;

@@ -8,7 +8,7 @@ import { HIGHEST_ID, LOWEST_UID, RESERVED_VARIABLES, VARIABLE_NAME } from './gra
  */
 
 const ID = z.int().min(1).max(HIGHEST_ID);
-const TEXT = z.string().regex(/^[^\0]+$/, 'expected a text that is not empty');
+const TEXT = z.string().regex(/^[^\0]+$/, 'expected a non-empty string');
 const NAME = z
   .string()
   .regex(/^[a-z0-9][a-z0-9_.-]{0,62}$/, 'expected a name of a-z, 0-9, "_", "." and "-"');

@@ -141,7 +141,7 @@ function outcome(
           new NbosError(
             'image-failed',
             `${program} ended with ${killed ?? code}: ${said.trim()}`,
-            'Look whether the mirror of Debian can be reached and the disk has room.',
+            'Check that the Debian mirror is reachable and the disk has room.',
           ),
         );
     });

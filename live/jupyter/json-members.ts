@@ -16,11 +16,11 @@ export function membersOf(json: string): Map<string, string> {
   } catch (error) {
     throw new NbosError(
       'message-invalid',
-      `a message that is no JSON: ${(error as Error).message}`,
+      `a message that is not JSON: ${(error as Error).message}`,
     );
   }
   if (typeof value !== 'object' || value === null || Array.isArray(value))
-    throw new NbosError('message-invalid', 'a message that is no JSON object');
+    throw new NbosError('message-invalid', 'a message that is not a JSON object');
   return membersOfValid(json);
 }
 

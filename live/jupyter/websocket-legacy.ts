@@ -42,7 +42,7 @@ export function legacyJson(channel: Channel, message: JupyterMessage): Buffer {
 export function headerOf({ header }: JupyterMessage): MessageHeader {
   const parsed = parseObject(header);
   if (parsed !== undefined) return parsed as MessageHeader;
-  throw invalid('has a header that is no JSON object');
+  throw invalid('has a header that is not a JSON object');
 }
 
 function orEmpty(part: Uint8Array): Uint8Array {
@@ -80,14 +80,14 @@ function fromJson(json: Buffer, buffers: readonly Uint8Array[]): FramedMessage {
   const members = membersOf(json.toString());
   const named = members.get('channel') ?? '"shell"';
   const channel = CHANNELS.find((each) => `"${each}"` === named);
-  if (channel === undefined) throw invalid(`names no channel but ${named.slice(0, 40)}`);
+  if (channel === undefined) throw invalid(`names the unknown channel ${named.slice(0, 40)}`);
   const part = (name: string, needed: boolean): Buffer => {
     const text = members.get(name);
     if (text === undefined || text === 'null') {
       if (needed) throw invalid(`has no ${name}`);
       return EMPTY;
     }
-    if (!text.startsWith('{')) throw invalid(`has a ${name} that is no object`);
+    if (!text.startsWith('{')) throw invalid(`has a ${name} that is not an object`);
     return Buffer.from(text);
   };
   const message = {

@@ -56,7 +56,7 @@ export function decodeV1(frame: Buffer): FramedMessage {
   const part = (at: number): Buffer => frame.subarray(offsets[at]!, offsets[at + 1]!);
   const name = part(0).toString('latin1');
   const channel = CHANNELS.find((each) => each === name);
-  if (channel === undefined) throw invalid(`names no channel but ${JSON.stringify(name)}`);
+  if (channel === undefined) throw invalid(`names the unknown channel ${JSON.stringify(name)}`);
   const [header, parent, metadata, content] = [1, 2, 3, 4].map((at) => jsonObject(part(at)));
   const buffers: Buffer[] = [];
   for (let at = FIXED_OFFSETS - 1; at < offsets.length - 1; at++) buffers.push(part(at));
@@ -102,7 +102,7 @@ const CLOSE = 0x7d;
 /** Checks only the outer braces. The eventual reader validates the JSON. */
 function jsonObject(part: Buffer): Buffer {
   if (part.length < 2 || part[0] !== OPEN || part[part.length - 1] !== CLOSE)
-    throw invalid('has a part that is no JSON object');
+    throw invalid('has a part that is not a JSON object');
   return part;
 }
 

@@ -62,7 +62,7 @@ export function readInvitation(text: string): Invitation {
   } catch {
     throw new NbosError(
       'usage',
-      'NBOS_INVITATION is no invitation, or only a part of one',
+      'NBOS_INVITATION is not a complete invitation',
       'Copy the whole line that nbos invite prints.',
     );
   }

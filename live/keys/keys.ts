@@ -92,7 +92,7 @@ export async function revoke(folder: string, name: string): Promise<void> {
     throw new NbosError(
       'change-refused',
       `host ${name} has no key of its own that could be revoked`,
-      'Check its name. Hosts that share agents.keys are shut out together, by nbos keys --renew.',
+      'Check its name. Hosts that share agents.keys are revoked together, by nbos keys --renew.',
     );
   // Withdraw all invitations: the revoked host may have kept one, and could rejoin with a new key.
   await new InvitationList(folder).withdrawAll();
@@ -169,7 +169,7 @@ function parsePair(path: string, text: string): KeyPair {
   const damaged = new NbosError(
     'key-invalid',
     `${path} does not hold a CURVE key pair`,
-    'Remove the file to have a new pair made; what knows the old one must be started again.',
+    'Remove the file to create a new pair, then restart every process that uses the old one.',
   );
   const value = parseStored(path, text, KEY_FORMAT);
   const { publicKey, secretKey } = (value ?? {}) as Record<string, unknown>;

@@ -29,7 +29,7 @@ export function parseEntry(payload: Payload): LogEntry {
   try {
     value = JSON.parse(text);
   } catch {
-    throw invalid('it is no JSON');
+    throw invalid('it is not JSON');
   }
   checkEntry(value);
   return value;
@@ -38,7 +38,7 @@ export function parseEntry(payload: Payload): LogEntry {
 /** Like `parseEntry`, but yields to the event loop so that other kernels do not wait. */
 export async function parseLargeEntry(payload: Payload): Promise<LogEntry> {
   const text = typeof payload === 'string' ? payload : UTF8.decode(payload);
-  const value = await parseInChunks(text).catch(() => Promise.reject(invalid('it is no JSON')));
+  const value = await parseInChunks(text).catch(() => Promise.reject(invalid('it is not JSON')));
   checkEntry(value);
   return value;
 }
@@ -52,7 +52,7 @@ export function checkEntry(value: unknown): asserts value is LogEntry {
   refuseNewer("an entry of a kernel's log", value, ENTRY_FORMAT);
   if (v !== ENTRY_FORMAT) throw invalid('it has no format version');
   const mistake = firstMistake(value);
-  if (mistake !== '') throw invalid(`field ${mistake} is missing or not what it holds`);
+  if (mistake !== '') throw invalid(`field ${mistake} is missing or invalid`);
 }
 
 function invalid(why: string): NbosError {

@@ -8,7 +8,7 @@ type Held = PinFields & Pick<Delta, 'unreplicated'>;
 
 const MOST_LISTED = 8;
 
-export const ALL_LOST = 'All variables are lost with it: only those of Python can be brought back.';
+export const ALL_LOST = 'All variables are lost with it: only Python variables can be restored.';
 export const AS_SAVED = 'as they were before this cell, or at its last nbos.save()';
 
 /** Sentences on the cells and variables that were not saved when a process was lost. */

@@ -126,7 +126,7 @@ export async function readBackup(path: string): Promise<Backup> {
   if (length !== bytes)
     throw new NbosError('file-corrupt', `${path} has ${length} of ${bytes} bytes`, another);
   if (sumOf(body) !== sha256)
-    throw new NbosError('file-corrupt', `${path} is not as it was written`, another);
+    throw new NbosError('file-corrupt', `${path} has changed since it was written`, another);
   const backup = BODY.safeParse(parsed(body));
   if (backup.success) return backup.data;
   const { path: member, message } = backup.error.issues[0]!;

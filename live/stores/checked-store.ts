@@ -108,7 +108,7 @@ export class CheckedStore {
         throw unreachable(this.name, `${key} broke off after ${received} of ${whole} bytes`);
       return true;
     });
-    if (!found && received > 0) throw corrupt(this.name, key, 'it went away while it was read');
+    if (!found && received > 0) throw corrupt(this.name, key, 'it was deleted while it was read');
     return found;
   }
 
@@ -190,7 +190,7 @@ export class CheckedStore {
         reject(error);
       };
       watch = setInterval(() => {
-        if (performance.now() - movedAt > stallMs) end(`nothing came for ${stallMs} ms`);
+        if (performance.now() - movedAt > stallMs) end(`no data arrived for ${stallMs} ms`);
       }, stallMs / 4);
       this.#ends.add(end);
     });
@@ -226,8 +226,8 @@ async function taken(
   } catch (error) {
     throw new NbosError(
       'file-unwritable',
-      `what was read cannot be put down: ${reasonIn(error)}`,
-      'Free space or mend the disk of this host.',
+      `the download cannot be written: ${reasonIn(error)}`,
+      'Free space on this host, or repair its disk.',
     );
   }
 }
@@ -239,7 +239,7 @@ function wrongLength(store: string, key: string, has: number, wanted: number): N
 function badKey(key: string): NbosError {
   return new NbosError(
     'request-invalid',
-    `"${key.slice(0, 100)}" is no key of an object`,
+    `"${key.slice(0, 100)}" is not a valid object key`,
     'Keys are words of letters, digits, "_", "-" and ".", joined by "/".',
   );
 }

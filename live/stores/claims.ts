@@ -66,8 +66,8 @@ export class Claims {
     }
     throw new NbosError(
       'change-refused',
-      `kernel ${kernel} is begun anew by several hosts at the same time`,
-      'One of them goes on with it; try again when none does.',
+      `kernel ${kernel} is being restored by several hosts at the same time`,
+      'One of them should succeed. If none does, try again.',
     );
   }
 

@@ -42,7 +42,7 @@ export function openStore(
   try {
     url = new URL(text);
   } catch {
-    throw wrong(text, 'it is no URL', `Write ${FORMS}.`);
+    throw wrong(text, 'it is not a URL', `Write ${FORMS}.`);
   }
   const kind = Object.hasOwn(KINDS, url.protocol) ? KINDS[url.protocol] : undefined;
   if (kind === undefined)
@@ -68,7 +68,7 @@ function folderOf(text: string): string {
   try {
     return fileURLToPath(text);
   } catch {
-    throw wrong(text, 'a file is of this machine', 'Write file:/FOLDER.');
+    throw wrong(text, 'a file URL cannot name a host', 'Write file:/FOLDER.');
   }
 }
 
@@ -100,14 +100,14 @@ function s3PlaceOf(url: URL, env: Environment): S3Place {
   const { endpoint: given = '', region, ...others } = Object.fromEntries(url.searchParams);
   const [other] = Object.keys(others);
   if (other !== undefined)
-    throw wrong(url.href, `"${other}" means nothing there`, 'There are endpoint= and region=.');
+    throw wrong(url.href, `"${other}" means nothing there`, 'Use endpoint= or region=.');
   const isIgnored = env['AWS_IGNORE_CONFIGURED_ENDPOINT_URLS'] === 'true';
   const configured = isIgnored ? '' : env['AWS_ENDPOINT_URL_S3'] || env['AWS_ENDPOINT_URL'] || '';
   const endpoint = given || configured;
   if (endpoint !== '' && !/^https?:\/\/[^@]+$/.test(endpoint))
     throw wrong(
       url.href,
-      `${given === '' ? 'AWS_ENDPOINT_URL_S3 or AWS_ENDPOINT_URL' : 'endpoint='} is no http or https URL`,
+      `${given === '' ? 'AWS_ENDPOINT_URL_S3 or AWS_ENDPOINT_URL' : 'endpoint='} is not an http or https URL`,
       'Write endpoint=http://HOST:PORT.',
     );
   const standard = given === '' ? '' : 'us-east-1';
@@ -122,11 +122,7 @@ function s3PlaceOf(url: URL, env: Environment): S3Place {
 function redisOf(url: URL, env: Environment, waits?: StoreWaits): ObjectStore {
   const [db = '', ...rest] = url.pathname.slice(1).split('/');
   if (!/^\d{0,4}$/.test(db))
-    throw wrong(
-      url.href,
-      `"${db}" is no number of a database`,
-      'Write redis://HOST:PORT/0/PREFIX.',
-    );
+    throw wrong(url.href, `"${db}" is not a database number`, 'Write redis://HOST:PORT/0/PREFIX.');
   const place = {
     host: url.hostname.replace(/^\[(.*)\]$/, '$1') || '127.0.0.1',
     port: Number(url.port || 6379),
@@ -167,7 +163,7 @@ function prefixOf(url: URL, path: string): string {
   if (isKey(prefix)) return `${prefix}/`;
   throw wrong(
     url.href,
-    `"${prefix}" is no prefix of keys`,
+    `"${prefix}" is not a valid key prefix`,
     'It consists of words of letters, digits, "_", "-" and ".", joined by "/".',
   );
 }

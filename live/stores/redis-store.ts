@@ -250,7 +250,7 @@ export class RedisStore implements ObjectStore {
     if (text === null) return undefined;
     const manifest = parseStored(`${this.name}: ${key}`, text, 1) as Manifest | undefined;
     if (manifest?.v === 1 && manifest.chunkBytes > 0) return manifest;
-    throw corrupt(this.name, key, 'what is stored is no object of ours');
+    throw corrupt(this.name, key, 'the value is not a NotebookOS object');
   }
 
   async *#read(

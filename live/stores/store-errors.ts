@@ -5,7 +5,7 @@ export function unreachable(store: string, reason: string): NbosError {
   return new NbosError(
     'store-unreachable',
     `${store}: ${reason}`,
-    'Kernels go on without it, and it is tried again; see that it runs and can be reached.',
+    'Kernels keep running, and the request is retried. Check that the store is up and reachable.',
   );
 }
 

@@ -153,7 +153,7 @@ export class WebHdfsStore implements ObjectStore {
     const location = answer.headers.get('location');
     if (answer.status !== 307 || location === null) {
       await this.#good(answer);
-      throw corrupt(this.name, answer.url, 'the server named no data node: it is no WebHDFS');
+      throw corrupt(this.name, answer.url, 'the server named no data node: it is not WebHDFS');
     }
     await answer.body?.cancel();
     return location;

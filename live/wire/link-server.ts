@@ -240,7 +240,7 @@ export class LinkServer {
 
   #greet(connection: string, hello: Head & { v: number }): void {
     if (hello.v > WIRE_FORMAT || hello.v < 1) {
-      const message = `wire format ${hello.v} is not spoken here, up to ${WIRE_FORMAT} is`;
+      const message = `wire format ${hello.v} is not supported; the newest is ${WIRE_FORMAT}`;
       this.#options.log.warn({ v: hello.v }, message);
       this.send(connection, { t: 'refused', code: 'format-version', message });
       this.#dropped++;

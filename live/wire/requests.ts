@@ -75,6 +75,6 @@ function lost(link: string, what: string): NbosError {
   return new NbosError(
     'link-lost',
     `there is no link to ${link} for '${what}'`,
-    'It is tried again by itself; `nbos status` shows which hosts are up.',
+    'It is retried automatically; `nbos status` shows which hosts are up.',
   );
 }

@@ -105,7 +105,7 @@ test('what is no run is refused with what there is', () =>
   inFolder((dir) => {
     refuses(['view', 'nothing'], /^file-not-found: /, dir);
     writeFileSync(join(dir, 'a.txt'), '');
-    refuses(['view', '.'], /^run-incomplete: \. is no finished run/, dir);
+    refuses(['view', '.'], /^run-incomplete: \. is not a finished run/, dir);
   }));
 
 test.run();

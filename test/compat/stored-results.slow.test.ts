@@ -233,7 +233,7 @@ test('results never overwrite a file of the user that has the name of one of the
   const line = `${COMPARE} --policies lcp --replace`;
   const mine = put(join(cwd, 'comparison', 'compare.json'), '{"runs":[]}');
   const { warnings } = JSON.parse(await nbos(`${line} --json`, cwd));
-  assert.match(warnings.join(), 'compare.json is no part of this comparison');
+  assert.match(warnings.join(), 'compare.json is not part of this comparison');
   assert.is(textOf(mine), '{"runs":[]}');
   cpSync(join(cwd, 'experiment-file.json'), join(cwd, 'experiment.json'));
   await refuses('experiment run experiment.json --out .'.split(' '), /would overwrite it/, cwd);

@@ -27,9 +27,9 @@ test('an unknown measure is refused with the one that was meant', () => {
   for (const [text, message, hint] of [
     ['dealy.p95<30s', /no measure "dealy.p95"/, /Did you mean delay.p95/],
     ['delay.p95<30', /expected a duration/, /^$/],
-    ['delay.p95>30s', /wants people to wait/, /^Write it as delay\.p95<30s\.$/],
+    ['delay.p95>30s', /sets a minimum instead of a maximum/, /^Write it as delay\.p95<30s\.$/],
     ['utilization<much', /expected a number/, /^$/],
-    ['delay.p95', /says no limit/, /delay.p95<30s/],
+    ['delay.p95', /is not a measure with a limit/, /delay.p95<30s/],
   ] as const)
     try {
       parseTarget(text);

@@ -91,9 +91,9 @@ test('mistakes are named with their place, and misspelt keys with what was meant
     [{ traces: [] }, /traces: expected at least one trace/, ''],
     [{ policies: [] }, /policies: expected at least one policy/, ''],
     [{ seeds: 0 }, /seeds: expected a whole number from 1, found 0/, ''],
-    [{ seeds: [1, 1] }, /seeds: one is there twice/, ''],
+    [{ seeds: [1, 1] }, /seeds: one is listed twice/, ''],
     [{ resample: 'yes' }, /resample: expected true or false, found "yes"/, ''],
-    [{ options: [{}, {}] }, /options: "" is there twice/, ''],
+    [{ options: [{}, {}] }, /options: "" appears twice/, ''],
     [{ name: '../x' }, /name: expected letters/, ''],
     [
       {

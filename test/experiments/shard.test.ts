@@ -42,7 +42,7 @@ test('an array that is no range is refused', async () => {
     SLURM_ARRAY_TASK_STEP: '2',
     SLURM_ARRAY_TASK_COUNT: '4',
   };
-  await refuses(() => shardOf(undefined, odd), 'shard-invalid', /no range/);
+  await refuses(() => shardOf(undefined, odd), 'shard-invalid', /not a range/);
   const sparse = {
     SLURM_ARRAY_TASK_ID: '9',
     SLURM_ARRAY_TASK_MIN: '0',

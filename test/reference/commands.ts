@@ -61,8 +61,8 @@ export function commandsPage(): string {
   addAllCommands(program as unknown as Program);
   return page('Commands', [
     'Every command takes `--help` and the flags below. `nbos completion` prints a completion ' +
-      'script for bash or zsh. A kernel is named by its id or its beginning, or by its ' +
-      "notebook's path or its end.",
+      'script for bash or zsh. A kernel is named by its id or a prefix of it, or by its ' +
+      "notebook's path or a suffix of it.",
     flagTable(Object.entries(GLOBAL_FLAGS)),
     ...program.runnable().flatMap(commandSection),
     ...Object.entries(SHARED).flatMap(([name, flags]) => [

@@ -215,7 +215,7 @@ test('a bad value is refused with file, row and column', async () => {
   );
   await refuses(() => read('a,b\n1,2,3\n', () => {}), 'trace-bad-value', /the row has 3 fields/);
   await refuses(() => read('a,c\n1,2\n', () => {}), 'trace-bad-header', /no column b; found a,c/);
-  await refuses(() => read('a,b,a\n', () => {}), 'trace-bad-header', /"a" is there twice/);
+  await refuses(() => read('a,b,a\n', () => {}), 'trace-bad-header', /"a" appears twice/);
   await refuses(() => read('', () => {}), 'trace-bad-header', /is empty/);
   await refuses(() => read('a,b\n1,"open\n', () => {}), 'trace-bad-value', /:\d+: /);
   await refuses(

@@ -112,7 +112,7 @@ test('numbers with a decimal comma are read; those that mean two numbers are ref
   await refuses(
     () => jobsOf('t;d;g\n0;1.234;1\n', { columns }),
     'trace-bad-value',
-    /:2:d: found "1.234", and no other number tells/,
+    /:2:d: found "1.234", and no other number shows/,
   );
 });
 
@@ -144,7 +144,7 @@ test('moments are read in every usual form', async () => {
   await refuses(
     () => at('01/02/2024 12:00', '01/02/2024 12:01'),
     'trace-bad-value',
-    /one day: add :dmy or :mdy/,
+    /unambiguous date: add :dmy or :mdy/,
   );
 });
 

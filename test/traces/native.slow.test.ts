@@ -294,7 +294,7 @@ test('an existing folder is kept unless it is a trace and may be replaced', asyn
   await refuses(
     () => writeNativeTrace(trace, other, { replace: true }),
     'file-exists',
-    /is no trace folder/,
+    /is not a trace folder/,
   );
   const file = put(join(folder, 'file'), 'x');
   await refuses(() => writeNativeTrace(trace, file), 'file-exists', /is a file/);

@@ -47,9 +47,9 @@ test('files of other programs are named for what they are, with what makes a tab
       /pandas\.read_pickle\('.*foreign'\)/,
     ],
     ['SQLite format 3\0\x10\0', /is a SQLite database/, /sqlite3 -header -csv .*foreign/],
-    ['\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1', /is a workbook/, /Save its sheet as CSV/],
+    ['\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1', /is a spreadsheet workbook/, /Save its sheet as CSV/],
     ['<!DOCTYPE html>\n<html>\n', /is a web page/, /Download the file itself/],
-    ['version https://git-lfs.github.com/spec/v1\noid 1\n', /a pointer of Git LFS/, /git lfs pull/],
+    ['version https://git-lfs.github.com/spec/v1\noid 1\n', /a Git LFS pointer/, /git lfs pull/],
     ['\x01\x02\x03,\x04\n', /binary data; expected text/, /./],
   ];
   for (const [start, message, hint] of kinds)

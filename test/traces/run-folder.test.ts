@@ -133,7 +133,7 @@ test('a folder is cleared of an unfinished run, kept with a finished one, left a
   await refuses(
     () => RunFolder.create(path, { replace: true }),
     'file-exists',
-    /"thesis\.tex", which is no part/,
+    /"thesis\.tex", which is not part/,
   );
 });
 

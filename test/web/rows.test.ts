@@ -194,7 +194,10 @@ test('the way of a cell is told in a sentence, with what its user waited for', (
   assert.is(wayText(cell({ steps })), 'It started on h1 after 12 s: no host had enough GPUs free.');
   assert.is(wayText(cell({ steps: steps.slice(2) })), 'It started on h1 at once.');
   assert.match(wayText(cell({ steps, status: 'waiting' })), /^It has waited for 12 s: no host/);
-  assert.match(wayText(cell({ status: 'aborted', reason: 'aborted-cancelled' })), /taken back/);
+  assert.match(
+    wayText(cell({ status: 'aborted', reason: 'aborted-cancelled' })),
+    /cancelled before it ran/,
+  );
 });
 
 test('activity names only notebooks that the user may see', () => {

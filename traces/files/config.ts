@@ -210,8 +210,8 @@ export function checkConfig(config: Config): void {
   if (config.deviceIds && widest > MAX_DEVICES)
     throw new NbosError(
       'config-bad-value',
-      `a host of ${widest} GPUs is beyond the ${MAX_DEVICES} whose devices can be booked one by one`,
-      'Set deviceIds=false to book GPUs as one sum per host.',
+      `a host of ${widest} GPUs is beyond the ${MAX_DEVICES} whose devices can be allocated one by one`,
+      'Set deviceIds=false to count GPUs as one sum per host.',
     );
 }
 

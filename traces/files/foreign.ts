@@ -36,7 +36,7 @@ const KINDS: readonly Kind[] = [
   { starts: ['\x89HDF\r\n'], name: 'an HDF5 file', advice: TO_CSV('read_hdf') },
   {
     starts: ['\xd0\xcf\x11\xe0'],
-    name: 'a workbook of a spreadsheet program',
+    name: 'a spreadsheet workbook',
     advice: SAVE_SHEET,
   },
   {
@@ -52,7 +52,7 @@ const KINDS: readonly Kind[] = [
   },
   {
     starts: ['version https://git-lfs'],
-    name: 'only a pointer of Git LFS',
+    name: 'only a Git LFS pointer',
     advice: 'Get the file with "git lfs pull".',
   },
 ];

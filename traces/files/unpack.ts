@@ -90,7 +90,7 @@ async function onlyFile(path: string, archive: ZipFile): Promise<Entry> {
   if (names.includes('[Content_Types].xml'))
     throw new NbosError(
       'file-corrupt',
-      `${path} is a workbook of a spreadsheet program`,
+      `${path} is a spreadsheet workbook`,
       'Save its sheet as CSV there.',
     );
   const [file, ...others] = files;

@@ -53,7 +53,7 @@ function unknownFolder(path: string): NbosError {
     );
   return new NbosError(
     'format-unknown',
-    `${path}: a folder without trace.json, run.json or gpu.csv is no trace`,
+    `${path}: a folder without trace.json, run.json or gpu.csv is not a trace`,
     'Name a file in it.',
   );
 }

@@ -79,7 +79,7 @@ export const IMPORT_OPTIONS = {
     default: 'auto',
     choices: ['auto', 'ns', 'us', 'ms', 's', 'min', 'h', 'd', 'seconds', 'minutes'],
     of: 'tables of jobs',
-    meaning: 'unit of the times whose columns do not name one; auto tells it by their content',
+    meaning: 'unit of the times whose columns do not name one; auto detects it from their values',
   },
   jsonList: {
     flag: 'json-list',
@@ -128,7 +128,7 @@ export const IMPORT_OPTIONS = {
     min: 0,
     max: YEAR_MS,
     of: 'joined jobs, runs, cut sessions',
-    meaning: 'a session opens so long before its first cell, where the source does not tell',
+    meaning: 'how long before its first cell a session opens, if the source does not say',
   },
   endPadMs: {
     flag: 'end-pad',
@@ -138,7 +138,7 @@ export const IMPORT_OPTIONS = {
     min: 0,
     max: YEAR_MS,
     of: 'joined jobs, runs, cut sessions',
-    meaning: 'a session closes so long after its last cell ends, where the source does not tell',
+    meaning: 'how long after its last cell ends a session closes, if the source does not say',
   },
   splitGapHours: {
     flag: 'split-gap',

@@ -59,7 +59,7 @@ async function read(context: ImportContext): Promise<Imported> {
   if (settings['remote_storage_definition'] ?? settings['remoteStorageDefinition'])
     notes.add(
       'storage-ignored',
-      'the remote storage definition is no part of a trace: set the latency options instead',
+      'the remote storage definition is not part of a trace: set the latency options instead',
       path,
     );
   const title = settings['workloadTitle'] ?? settings['name'];

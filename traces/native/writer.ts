@@ -100,13 +100,17 @@ function refuseOccupied(path: string, target: string, replace: boolean): void {
   }
   if (stat === undefined) return;
   if (!stat.isDirectory())
-    throw new NbosError('file-exists', `${path} is a file`, 'Name a folder that is not there yet.');
+    throw new NbosError(
+      'file-exists',
+      `${path} is a file`,
+      'Name a folder that does not exist yet.',
+    );
   if (readdirSync(target).length === 0) return;
   const isTrace = existsSync(join(target, HEADER_FILE));
   if (!isTrace || !replace)
     throw new NbosError(
       'file-exists',
-      `${path} exists and ${isTrace ? 'holds a trace' : 'is no trace folder'}`,
+      `${path} exists and ${isTrace ? 'holds a trace' : 'is not a trace folder'}`,
       'Name another folder, or remove this one first.',
     );
 }

@@ -67,7 +67,7 @@ export class RunFolder {
     if (foreign !== undefined)
       throw new NbosError(
         'file-exists',
-        `${path} holds "${foreign}", which is no part of a run`,
+        `${path} holds "${foreign}", which is not part of a run`,
         'Name a folder of its own for the run.',
       );
     if (names.includes(RUN_FILE) && options.replace !== true)

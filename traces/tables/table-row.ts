@@ -134,7 +134,7 @@ export class TableRow {
       this.refuse(
         'trace-bad-value',
         c,
-        `found ${shown}, and no other number tells whether its mark stands before decimals or thousands`,
+        `found ${shown}, and no other number shows whether it has a decimal or a thousands separator`,
         'a number that means two',
       );
     const found = text === '' ? 'nothing' : shown;

@@ -177,7 +177,7 @@ class TableReader {
     if (twice !== undefined)
       throw new NbosError(
         'trace-bad-header',
-        `${this.#path}:${line}: column "${names[twice]}" is there twice`,
+        `${this.#path}:${line}: column "${names[twice]}" appears twice`,
         'Keep one of them.',
       );
     this.#row.open(names, wanted, header);

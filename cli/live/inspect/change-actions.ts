@@ -132,7 +132,9 @@ export async function addToken(given: Arguments): Promise<void> {
 function describedUser({ name, admin, endsAt = '', folders, isFolderFound }: TokenRecord): string {
   const who = `${name}${admin ? ', an administrator' : ''}, until ${endsAt.slice(0, DATE_CHARS)}`;
   if (folders === undefined) return `${who}, has all of the workspace`;
-  const found = isFolderFound ? `; ${name}/ was there already: what lies in it is theirs now` : '';
+  const found = isFolderFound
+    ? `; ${name}/ already existed: its files now belong to this user`
+    : '';
   return `${who}, has ${folders.map((each) => `${each}/`).join(' and ')} of the workspace${found}`;
 }
 
@@ -170,13 +172,9 @@ export async function removeToken(given: Arguments): Promise<void> {
   const which = label === undefined ? '' : ` ${label}`;
   const kernels = keepsKernels ? '' : ', and its kernels are shut down';
   const secrets = label === undefined ? '; its secrets are deleted' : '';
-  printResult(
-    given,
-    `${name}: removed; its token${which} opens nothing any more${kernels}${secrets}`,
-    {
-      name,
-    },
-  );
+  printResult(given, `${name}: removed; its token${which} is no longer valid${kernels}${secrets}`, {
+    name,
+  });
 }
 
 /** `nbos token release`: frees a user name, so that another person can get it. */

@@ -47,7 +47,7 @@ export function describedDocker(
     if (idle === undefined) return undefined;
     throw new NbosError(
       'usage',
-      `--${idle} is about containers, and kernels are processes here`,
+      `--${idle} applies to containers, but kernels are processes here`,
       'Add --docker.',
     );
   }

@@ -81,7 +81,7 @@ export function checkGrants(
     const [member] = Object.keys(containerOf(environment) ?? {});
     if (member !== undefined && hasProcesses)
       refuse(
-        `environments.${name}.${member} is about containers, and kernels are processes here`,
+        `environments.${name}.${member} applies to containers, but kernels are processes here`,
         'Add --docker, or leave it out.',
       );
   }

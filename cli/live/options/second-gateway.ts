@@ -30,8 +30,7 @@ export function describedSecond(
   const isOff = voters?.length === 0 || voters?.join() === NONE;
   if (isOff || (voters === undefined && url === undefined)) return undefined;
   const other = url === undefined ? (before?.other ?? '') : plainUrl(url, '--other-gateway');
-  if (voters === undefined)
-    throw new NbosError('usage', '--other-gateway: which hosts are the --voters?');
+  if (voters === undefined) throw new NbosError('usage', '--other-gateway requires --voters');
   if (!isOpen)
     throw new NbosError(
       'usage',
@@ -42,7 +41,7 @@ export function describedSecond(
   if (isSound && voters.length >= 3 && voters.length % 2 === 1) return { voters, other };
   throw new NbosError(
     'usage',
-    `--voters: expected 3 or 5 ids of hosts, joined by commas, found "${voters.join(',')}"`,
-    'More than half of them must be there for a gateway to serve. Name the same to both gateways.',
+    `--voters: expected 3 or 5 ids of hosts, separated by commas, found "${voters.join(',')}"`,
+    'More than half of them must be up for a gateway to serve. Give both gateways the same list.',
   );
 }

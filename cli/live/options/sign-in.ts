@@ -17,7 +17,7 @@ export function describedSignIn(
   const file = given.openid;
   const trustsAdmins = given['jupyterhub-admins'] ?? false;
   if (hub === undefined && trustsAdmins)
-    throw new NbosError('usage', '--jupyterhub-admins: which hub is it? Give --jupyterhub URL');
+    throw new NbosError('usage', '--jupyterhub-admins requires --jupyterhub URL');
   return {
     ...(hub === undefined ? {} : { jupyterhub: { api: apiOf(hub), trustsAdmins } }),
     ...(file === undefined ? {} : { openid: openIdOf(file, given.url) }),
@@ -45,7 +45,7 @@ function openIdOf(path: string, url: string | undefined): OpenIdSettings {
     value = JSON.parse(text);
   } catch {
     // Omit the parser's message: it could quote the secret in the file.
-    throw new NbosError('config-bad-value', `--openid: ${path} is no JSON`);
+    throw new NbosError('config-bad-value', `--openid: ${path} is not JSON`);
   }
   const settings = OPENID_SETTINGS.safeParse({ url, ...(value as object) });
   if (settings.success) return settings.data;

@@ -257,7 +257,7 @@ export function describedTls(given: Settings): { cert: string; key: string } | u
   const key = given['tls-key'];
   if (cert === undefined && key === undefined) return undefined;
   if (cert === undefined || key === undefined)
-    throw new NbosError('usage', '--tls-cert and --tls-key: one is of no use without the other');
+    throw new NbosError('usage', '--tls-cert and --tls-key: each requires the other');
   return { cert: pem('--tls-cert', cert), key: pem('--tls-key', key) };
 }
 

@@ -11,6 +11,6 @@ export function workspaceFolder(workspace: string): Stats {
   throw new NbosError(
     'file-not-found',
     `--workspace ${workspace}: there is no such folder`,
-    'Make it, or name the folder that kernels shall work in.',
+    'Make it, or name the working directory of kernels.',
   );
 }

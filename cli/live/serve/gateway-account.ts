@@ -21,7 +21,7 @@ export async function unixOf(data: string, cluster: ClusterFile): Promise<GrantO
     throw new NbosError(
       'account-refused',
       '"accounts" needs a gateway that is started as root, on Linux',
-      'Start it as root: it gives root up before it serves.',
+      'Start it as root: it drops its privileges before it serves.',
     );
   const own = await gatewayAccount(accounts, SYSTEM_DIRECTORY);
   const settings = {

@@ -242,7 +242,7 @@ async function ownAddress({ host, port }: HostPort): Promise<string> {
       reject(
         new NbosError(
           'gateway-unreachable',
-          `--join: no way leads to ${host}: ${error.message}`,
+          `--join: no route to ${host}: ${error.message}`,
           "Check the gateway's address and this machine's network, or give --advertise.",
         ),
       );
@@ -269,7 +269,7 @@ class Acceptance {
       this.#resolve = resolve;
     });
     const text =
-      `no answer from ${gateway} yet, trying on. Check that a gateway runs there with --listen, ` +
+      `no answer from ${gateway} yet, retrying. Check that a gateway runs there with --listen, ` +
       `that its port is open to this machine, and that ${keysFile} comes from nbos keys of that ` +
       "gateway's data directory: with keys of another it does not answer";
     const remind = (): void => {
@@ -291,7 +291,7 @@ class Acceptance {
     this.#why = why;
     this.#tell(
       `key-invalid: the gateway refuses this host: ${why}. If it is the keys, make them again where ` +
-        'the gateway runs (nbos keys --hosts ID --renew) and bring them here; trying on',
+        'the gateway runs (nbos keys --hosts ID --renew) and bring them here; retrying',
     );
   }
 

@@ -164,7 +164,7 @@ async function untilHostsUp(client: AdminClient): Promise<void> {
     if (performance.now() > late)
       throw new NbosError(
         'child-failed',
-        `no word from ${missing.join(', ')} within ${START_MS / 1000} s`,
+        `no response from ${missing.join(', ')} within ${START_MS / 1000} s`,
         'The folder logs in the data directory says more.',
       );
     await sleep(POLL_MS);

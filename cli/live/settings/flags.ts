@@ -43,7 +43,7 @@ function flagOf(name: string, { kind, meaning, default: standard }: Setting): Op
     case 'paths':
       return { type: 'array', string: true, requiresArg: true, describe };
     case 'commaList':
-      return word(`${describe}; joined by commas`);
+      return word(`${describe}; separated by commas`);
     default:
       return word(describe, { requiresArg: kind !== 'optionalText' });
   }

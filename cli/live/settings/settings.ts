@@ -184,7 +184,7 @@ export const GATEWAY = {
     'positive',
     'number of hosts (default 4); with --listen, the most that may join (16)',
   ),
-  'min-hosts': setting('count', 'fewest hosts in use, with autoscaling (default: all)', {
+  'min-hosts': setting('count', 'minimum number of hosts, with autoscaling (default: all)', {
     stored: 'elastic.minHosts',
   }),
   'gpus-per-host': setting(

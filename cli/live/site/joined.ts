@@ -64,7 +64,7 @@ export async function joinedArguments(given: Arguments): Promise<Arguments | und
     } catch (error) {
       if (before?.host !== host || !(error instanceof NbosError)) throw error;
       const next = way === ways.at(-1) ? 'the site file of its last start' : 'its own key';
-      printNote(given, `this host goes on with ${next}: ${error.message}. ${error.hint}`.trim());
+      printNote(given, `this host continues with ${next}: ${error.message}. ${error.hint}`.trim());
     }
   if (gateway === undefined) void fetchLater(folder, before!);
   const joined = {

@@ -43,7 +43,7 @@ function runIn(folder: string): string {
   if (runs.length === 1) return runs[0]!;
   throw new NbosError(
     'run-incomplete',
-    `${folder} is no finished run`,
+    `${folder} is not a finished run`,
     runs.length === 0
       ? 'Name a folder that simulate, compare or replay wrote.'
       : `Name one of its runs: ${runs.join(', ')}.`,

@@ -389,7 +389,7 @@ export class PeerBlobs implements Blobs {
     throw new NbosError(
       'blob-lost',
       `state ${hash.slice(0, 12)}… of kernel ${kernel} is on none of ${hosts.join(', ') || 'no hosts'}, nor in a store`,
-      'Bring back a host that had the kernel; its variables go on without this part otherwise.',
+      'Start a host that had the kernel. Otherwise the kernel continues without these variables.',
     );
   }
 

@@ -297,6 +297,6 @@ export function diskError(reason: string, path: string): NbosError {
   return new NbosError(
     full ? 'disk-full' : 'file-unwritable',
     `${path}: ${reason}`,
-    'Free space or mend the disk of this host; its replicas go on by themselves then.',
+    'Free space on this host, or repair its disk. Its replicas then resume automatically.',
   );
 }

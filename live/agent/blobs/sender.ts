@@ -201,7 +201,7 @@ export function unreachable(host: string, why: string): NbosError {
   return new NbosError(
     'peer-unreachable',
     `host ${host} cannot be reached: ${why}`,
-    'It is tried again by itself; `nbos status` shows which hosts are up.',
+    'It is retried automatically; `nbos status` shows which hosts are up.',
   );
 }
 

@@ -123,7 +123,7 @@ export class ContainerProcess implements StartedProcess {
     const { engine } = this.#parts;
     if (this.#running && !(await isOverWithin(this.#gone, engine.limits.containerEndMs))) {
       this.#parts.log.warn({ container: this.#parts.id }, 'a container does not end');
-      this.#end('it does not end, and its engine does not say why');
+      this.#end('it does not exit, and its engine gives no reason');
     }
     await this.#parts.share.remove();
   }

@@ -134,7 +134,7 @@ interface PlaceParts {
 class ContainerPlace implements KernelPlace {
   readonly pausesPooled = true;
   readonly advice =
-    'Use an image whose python3 has ipykernel (`nbos image build` makes one); nbos doctor looks.';
+    'Use an image whose python3 has ipykernel (`nbos image build` makes one); nbos doctor checks it.';
   readonly #parts: PlaceParts;
   /**
    * The containers that `close` must kill. Includes those still starting, because the engine

@@ -66,7 +66,7 @@ async function pull(
     const coming = await engine.ask(what, begin, { ms: pullStallMs });
     stream = coming;
     await new Promise<void>((resolve, reject) => {
-      const stall = (): void => reject(new Error(`nothing came for ${pullStallMs} ms`));
+      const stall = (): void => reject(new Error(`no data arrived for ${pullStallMs} ms`));
       stalled = setTimeout(stall, pullStallMs);
       let broken = '';
       const ended = (error: Error | null): void => {

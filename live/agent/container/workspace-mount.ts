@@ -44,7 +44,7 @@ export async function workspaceMountOf(
   if (reached[0] !== workspace)
     throw new NbosError(
       'kernel-failed',
-      `workspace ${workspaceMount}: of a volume kernels get all or nothing, and its users have folders of their own`,
+      `workspace ${workspaceMount}: a volume can only be mounted whole, but each user has a private folder`,
       'Mount it on each host and name that folder with --workspace; or give all users all of it: --shared-workspace.',
     );
   const volume = /^volume:([\w][\w.-]*)$/.exec(workspaceMount)?.[1];
@@ -91,7 +91,7 @@ async function bindIn(
   }
   throw new NbosError(
     'kernel-failed',
-    `${folder} is no folder, and should be one of this kernel's user`,
+    `${folder} is not a folder, but this kernel's user needs one there`,
     'Make it on this host, for the user that kernels run as.',
   );
 }
@@ -150,7 +150,7 @@ export function ownerOf(user: string): Owner {
   if (own.uid !== 0 && asked.uid !== own.uid)
     throw new NbosError(
       'usage',
-      `user of containers ${user}: only an agent of root can give files to another user`,
+      `user of containers ${user}: only a root agent can give files to another user`,
       `Leave --container-user out: kernels run as ${own.uid}:${own.gid} then.`,
     );
   return asked;

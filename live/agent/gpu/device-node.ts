@@ -31,7 +31,7 @@ export async function deviceNode(path: string): Promise<DeviceNode> {
     if (error instanceof NbosError) throw error;
     throw invalid(path, `it cannot be read (${(error as NodeJS.ErrnoException).code})`);
   }
-  if (!found.isCharacterDevice()) throw invalid(path, 'it is no character device');
+  if (!found.isCharacterDevice()) throw invalid(path, 'it is not a character device');
   return { path, number: numberOf(found) };
 }
 
@@ -55,6 +55,6 @@ function invalid(path: string, reason: string): NbosError {
   return new NbosError(
     'gpu-device-invalid',
     `--gpu-device ${path}: ${reason}`,
-    'Name character devices of their own numbers, as `mknod /dev/gpu0 c MAJOR MINOR` makes them.',
+    'Name character devices with distinct numbers, as `mknod /dev/gpu0 c MAJOR MINOR` makes them.',
   );
 }

@@ -47,7 +47,7 @@ export function devicesCgroup(pid: number, files = KERNEL_FILES): FoundCgroup {
   if (path === undefined) return { reason: `process ${pid} is in no devices cgroup` };
   const own = pathIn(readText(join(files.proc, 'self', 'cgroup')), controller);
   if (!OF_A_CONTAINER.test(path) || path === own)
-    return { reason: `process ${pid} is in no cgroup of a container's own` };
+    return { reason: `process ${pid} is not in a container cgroup of its own` };
   const folder = join(files.cgroups, controller, path);
   if (existsSync(folder)) return { folder };
   return { reason: `${folder} cannot be seen from here: the agent is in a container of its own` };

@@ -100,7 +100,7 @@ export function cellMemoryMb({ gpus }: GpuInventory, contextMb: number): number 
 
 function checked(inventory: GpuInventory): GpuInventory {
   if (inventory.gpus.length > MOST_GPUS)
-    throw invalid(`${inventory.gpus.length} GPUs on one host: at most ${MOST_GPUS} can be booked`);
+    throw invalid(`${inventory.gpus.length} GPUs on one host: at most ${MOST_GPUS} are supported`);
   return inventory;
 }
 

@@ -77,7 +77,7 @@ export class GpuHealth {
         this.#judge(gpu, finding === 'nothing' ? undefined : finding);
       });
     } catch (error) {
-      const reason = `its health cannot be told: ${(error as Error).message}`;
+      const reason = `its health check failed: ${(error as Error).message}`;
       for (const gpu of this.#gpus.keys()) this.#judge(gpu, { cause: 'doubtful', reason });
     }
     const unfit = (isDead: boolean): number[] =>

@@ -322,7 +322,7 @@ function gone({ id }: GpuUser): NbosError {
 function refused(folder: string, error: unknown): NbosError {
   return new NbosError(
     'gpu-lease-failed',
-    `${folder}: devices cannot be given or taken: ${(error as Error).message.replace(/\s+/g, ' ')}`,
+    `${folder}: device access cannot be changed: ${(error as Error).message.replace(/\s+/g, ' ')}`,
     'The agent must be able to write to the devices cgroup of the containers of its engine.',
   );
 }

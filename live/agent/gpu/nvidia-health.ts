@@ -104,7 +104,7 @@ export class NvidiaHealth {
     const lines = linesOf(answer).map(fieldsOf);
     const listed = new Map(lines.map(([uuid, ...fields]) => [uuid, fields]));
     if (!this.#uuids.some((uuid) => listed.has(uuid)))
-      throw unusable(this.#places, 'it lists none of the GPUs that were there');
+      throw unusable(this.#places, 'it no longer lists any of the GPUs');
     return new Map(this.#uuids.map((uuid) => [uuid, this.#judge(uuid, listed.get(uuid))]));
   }
 

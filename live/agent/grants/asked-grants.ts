@@ -47,7 +47,7 @@ export class AskedGrants {
   of(wish: GrantRequest, stop: AbortSignal, isTemporary = false): Promise<Grant> {
     return new Promise((resolve, reject) => {
       const id = ++this.#ids;
-      const stopped = (): void => settle(new NbosError('kernel-died', 'the start was given up'));
+      const stopped = (): void => settle(new NbosError('kernel-died', 'the start was cancelled'));
       const settle = (answer: Grant | Error): void => {
         this.#open.delete(id);
         stop.removeEventListener('abort', stopped);

@@ -254,11 +254,11 @@ export class BareKernel {
     const answersHeartbeat = await this.#client?.answersHeartbeat(this.#options.limits.interruptMs);
     const what = answersHeartbeat
       ? 'its heartbeat answers, but its shell does not'
-      : 'nothing of it answers';
+      : 'none of its channels answers';
     return new NbosError(
       'kernel-timeout',
       `kernel process ${this.pid}: after ${this.#options.limits.processStartMs} ms ${what}`,
-      'Run its command by hand to see what keeps it.',
+      'Run its command by hand to see why it hangs.',
     );
   }
 

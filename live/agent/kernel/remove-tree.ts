@@ -20,7 +20,10 @@ export async function removeTree(path: string): Promise<void> {
       const names = await readdir(top.here);
       if (names.length === 0 && (await isRemoved(path))) break;
       if (performance.now() > until)
-        throw new NbosError('file-unwritable', `${path} cannot be removed: it is written to`);
+        throw new NbosError(
+          'file-unwritable',
+          `${path} cannot be removed: a process is writing to it`,
+        );
       for (const name of names) moved = await removeOne(top, name, moved);
     }
   } finally {

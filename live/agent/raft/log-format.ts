@@ -94,13 +94,13 @@ function parse<Value>(value: Buffer, where: string): Value {
   } catch {
     // Invalid JSON gets the same `log-corrupt` error below as a truncated value.
   }
-  throw corrupt(where, 'a value in it is cut off or not ours');
+  throw corrupt(where, 'a value in it is truncated or invalid');
 }
 
 export function corrupt(where: string, what: string): NbosError {
   return new NbosError(
     'log-corrupt',
     `${where}: ${what}`,
-    'Stop this host, move the folder away and start it: its replicas are made anew from the others.',
+    'Stop this host, move the folder away and start it: its replicas are rebuilt from the others.',
   );
 }

@@ -75,7 +75,7 @@ export class MemberChange {
     return new NbosError(
       'change-refused',
       `kernel ${kernel}: ${type} of member ${member}: ${why}`,
-      'See with `nbos status` whether all members of the kernel are up, and try again.',
+      'Check with `nbos status` whether all members of the kernel are up, and try again.',
     );
   }
 }

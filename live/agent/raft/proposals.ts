@@ -248,7 +248,7 @@ export class Proposals {
     return new NbosError(
       'no-quorum',
       `the log of kernel ${kernel} could not take an entry: ${why}`,
-      'See with `nbos status` which hosts of the kernel are up.',
+      'Check with `nbos status` which hosts of the kernel are up.',
     );
   }
 

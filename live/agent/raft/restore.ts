@@ -88,8 +88,8 @@ async function beginAs(
   if (generation > 0 && !(await source?.claims?.begin(meta.kernel, generation, table?.key ?? '')))
     throw new NbosError(
       'change-refused',
-      `kernel ${meta.kernel} was taken up by another host while it was begun anew on ${host}`,
-      'It goes on there; nothing is lost.',
+      `kernel ${meta.kernel} resumed on another host while it was being restored on ${host}`,
+      'It continues there; nothing is lost.',
     );
   await clear();
   const index = Math.max(beyond, table?.index ?? 0) + BEYOND;

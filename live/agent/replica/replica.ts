@@ -598,7 +598,7 @@ export class KernelReplica implements Replica, GroupMachine {
   }
 
   fault(fault: AgentFault): void {
-    if (fault.kind === 'kill-replica') this.#process.died('killed by a fault that was asked for');
+    if (fault.kind === 'kill-replica') this.#process.died('killed by an injected fault');
     if (fault.kind === 'fail-next') this.#faults.push('fail');
     if (fault.kind === 'yield-next')
       for (let time = 0; time < fault.times; time++) this.#faults.push('yield');

@@ -131,13 +131,14 @@ export class ReplicaSaving implements Savable {
     if (saver === undefined)
       throw new NbosError(
         'change-refused',
-        'this host has no store that state could be brought to',
+        'this host has no store to save state to',
         'Start its agent with --store.',
       );
     const checked = table.log.meta?.visits === true ? 'listed' : 'read-back';
     for (let tried = 0; tried < MOST_SAVES; tried++) {
       const { saved, changedAt } = table.log;
-      if (!this.#leads) throw new NbosError('not-leader', `kernel ${kernel} is not led from here`);
+      if (!this.#leads)
+        throw new NbosError('not-leader', `kernel ${kernel} is not led by this host`);
       if (saved < changedAt) await saver.save(kernel, this, changedAt);
       if (await saver.isWhole(kernel, this, checked)) return { checked };
     }

@@ -379,7 +379,7 @@ export class SavedKernel {
 
   #checkWanted(): void {
     if (this.#abandoned)
-      throw new NbosError('replica-stopped', `kernel ${this.kernel} is not led from here any more`);
+      throw new NbosError('replica-stopped', `kernel ${this.kernel} is no longer led by this host`);
   }
 
   async #saveBlobs(

@@ -98,7 +98,7 @@ export class Saver {
       if (!savable.isSaved(changedAt)) await saving.ended;
     }
     if (savable.isSaved(changedAt)) return;
-    throw new NbosError('not-leader', `kernel ${kernel} is not led from here any more`);
+    throw new NbosError('not-leader', `kernel ${kernel} is no longer led by this host`);
   }
 
   /**

@@ -45,7 +45,7 @@ export class SavingFence {
     for (const claim of newer) {
       if (claim.ended) continue;
       if (Date.now() - claim.at < PENDING_MS)
-        throw new NbosError('not-leader', `kernel ${this.#kernel} is being begun anew elsewhere`);
+        throw new NbosError('not-leader', `kernel ${this.#kernel} is being restored elsewhere`);
       if (!(await claims.giveUp(this.#kernel, claim.generation)))
         throw this.#stopped(claim.generation);
     }
@@ -88,15 +88,15 @@ export class SavingFence {
       (await claims.claimThis(this.#kernel, next)) &&
       (await claims.begin(this.#kernel, next, from));
     if (isOurs) return next;
-    throw new NbosError('not-leader', `kernel ${this.#kernel} is being begun anew elsewhere`);
+    throw new NbosError('not-leader', `kernel ${this.#kernel} is being restored elsewhere`);
   }
 
   #stopped(by = this.#superseded): NbosError {
     this.#superseded = by;
     return new NbosError(
       'replica-stopped',
-      `kernel ${this.#kernel} began anew elsewhere from ${this.#store.name}, as generation ${by}`,
-      'What this host has of it is not brought there any more.',
+      `kernel ${this.#kernel} was restored elsewhere from ${this.#store.name}, as generation ${by}`,
+      'This host no longer saves its copy to the store.',
     );
   }
 }

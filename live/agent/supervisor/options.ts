@@ -11,7 +11,7 @@ export const SUPERVISOR = {
   ],
   spareModules: [
     2_000,
-    'about so many imported modules keep standbys after the first from loading ahead; 0: all load',
+    'approximate number of imported modules above which only one standby preloads; 0: all preload',
     OR_ZERO,
   ],
   maxStarts: [5, 'consecutive failed starts beyond which a replica counts as failed'],

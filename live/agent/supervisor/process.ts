@@ -43,7 +43,7 @@ export function replaceProcess(context: Context, reason: Reason): boolean {
     }
     default:
   }
-  endProcess(context, 'it was started anew', false);
+  endProcess(context, 'it was restarted', false);
   state.failures = 0;
   startProcess(context, false);
   return true;

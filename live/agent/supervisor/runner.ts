@@ -244,7 +244,7 @@ export class Supervisor {
     this.send({ kind: 'task-ended', task, result: { is: 'done' } });
     if (cell.phase.is !== 'running') return;
     if (cell.fault === 'fail')
-      queueMicrotask(() => this.process.died('ended by a fault that was asked for'));
+      queueMicrotask(() => this.process.died('ended by an injected fault'));
     try {
       const { cell: number, attempt, count } = cell.start;
       const gpus = this.#deps.saving().forCell(this.state.lease!.gpus, cell.run!.notes);

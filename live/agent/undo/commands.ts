@@ -120,7 +120,7 @@ async function undo(parts: CommandDependencies, all: readonly string[]): Promise
   if (reasons.length > 0 && !isForced)
     throw refusal(
       ['Nothing was undone.', ...reasons].join('\n'),
-      `To undo all the same: ${['%undo', ...words, '--force'].join(' ')}`,
+      `To undo anyway: ${['%undo', ...words, '--force'].join(' ')}`,
     );
   const change = { is: 'undo', replacesProcesses: plan.replacesProcesses } as const;
   return { text: undoneText(log, target, plan, isFinal), change, delta: plan.delta };

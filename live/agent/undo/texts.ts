@@ -72,7 +72,7 @@ export function undoneText(
       writtenFiles(delta.units),
     ),
     ...(replacesProcesses ? ['A new process loads them, so the next cell waits for imports.'] : []),
-    'Files, installed packages and network effects are not taken back.' +
+    'Files, installed packages and network effects are not undone.' +
       (isFinal ? '' : ` To return: %undo ${log.history.head.count}`),
   ].join('\n');
 }

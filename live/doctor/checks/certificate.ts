@@ -14,7 +14,7 @@ export const CERTIFICATE: Check = {
     const { cert, key, name } = subject.certificate!;
     const certificate = new X509Certificate(await readFile(cert));
     if (!certificate.checkPrivateKey(createPrivateKey(await readFile(key))))
-      return [problem(`${key} is not the key of ${cert}`, 'Name the pair that belongs together.')];
+      return [problem(`${key} is not the key of ${cert}`, 'Name a matching certificate and key.')];
     const host = unbracketed(name);
     const fits =
       name === '' || (isIP(host) ? certificate.checkIP(host) : certificate.checkHost(host));

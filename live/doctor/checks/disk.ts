@@ -80,8 +80,10 @@ export function roomTold(place: string, { freeBytes, freeInodes }: Room): Told {
   const files = freeInodes ?? Number.POSITIVE_INFINITY;
   if (megabytes < FULL_MB)
     return problem(found, 'Free space: kernels whose log cannot be written stop there.');
-  if (files < FULL_INODES) return problem(found, 'Remove small files: the disk takes no more.');
+  if (files < FULL_INODES)
+    return problem(found, 'Remove small files: the disk is almost out of inodes.');
   if (megabytes < LITTLE_MB) return warning(found, 'Free space before it runs out.');
-  if (files < LITTLE_INODES) return warning(found, 'Remove small files before it takes no more.');
+  if (files < LITTLE_INODES)
+    return warning(found, 'Remove small files before it runs out of inodes.');
   return ok(found);
 }

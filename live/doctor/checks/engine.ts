@@ -28,7 +28,7 @@ export const ENGINE: Check = {
       refuseUnfit(engine!, await infoOf(engine!));
     } catch (error) {
       if (error instanceof NbosError) return [refusalTold(error)];
-      return [problem(`${engine!.place} is no Docker Engine`, 'Name one with --docker.')];
+      return [problem(`${engine!.place} is not Docker Engine`, 'Name one with --docker.')];
     }
     const found = `Docker Engine ${version.Version} (API ${version.ApiVersion}) at ${engine!.place}`;
     if (isOlder(version.ApiVersion, OLDEST_API))
@@ -146,7 +146,7 @@ export const SECCOMP: Check = {
     return [
       warning(
         `the engine does not filter system calls${beside}`,
-        'Use an engine and a Linux with seccomp: containers keep users apart less well without.',
+        'Use an engine and a Linux with seccomp: without it, users are less well isolated.',
       ),
     ];
   },

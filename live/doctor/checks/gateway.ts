@@ -35,7 +35,7 @@ export const GATEWAY: Check = {
     return [
       warning(
         `${found}: ${up.length} of ${hosts.length} hosts are up; not ${down.join(', ')}`,
-        'Run nbos doctor on those, and see that their agents run.',
+        'Run nbos doctor on those, and check that their agents run.',
       ),
     ];
   },
@@ -56,7 +56,10 @@ export const SAME_WORKSPACE: Check = {
       // With Unix accounts, only warn: NFS may deny root the write (root_squash) although users can
       // write.
       return [
-        warning(`no mark can be written in ${workspace}`, 'Compare the mounts of hosts by hand.'),
+        warning(
+          `no test file can be written in ${workspace}`,
+          'Compare the mounts of hosts by hand.',
+        ),
       ];
     }
     try {

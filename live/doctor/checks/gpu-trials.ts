@@ -64,4 +64,4 @@ async function tryAll(host: TrialHost, idle: readonly number[]): Promise<Outcome
   return [lease, parking, { told: [ok(`a move between GPUs was not tried: ${why}`)], options: {} }];
 }
 
-const CANNOT_USE = 'Until that is mended, run this host without GPUs: --gpus-per-host 0.';
+const CANNOT_USE = 'Until that is fixed, run this host without GPUs: --gpus-per-host 0.';

@@ -36,7 +36,7 @@ async function joinTold(join: string, keys: string): Promise<Told> {
   if (failed !== '')
     return problem(
       `${join} cannot be reached: ${failed}`,
-      'See that nbos gateway runs there, and that no firewall is between.',
+      'Check that nbos gateway runs there, and that no firewall blocks it.',
     );
   if (keys === '') return ok(`${join} can be reached`);
   return admittedTold(endpointOf(address), await readHostKeys(keys));
@@ -65,12 +65,12 @@ async function admittedTold(endpoint: string, { pair, gateway }: HostKeys): Prom
     ...{ linger: 0, ipv6: await needsIpv6(endpoint), curveServerKey: gateway },
     ...{ curvePublicKey: pair.publicKey, curveSecretKey: pair.secretKey },
   });
-  const refused = `${endpoint} does not let this host in`;
-  const wrong = 'The keys are of another gateway: copy them anew from nbos keys.';
+  const refused = `${endpoint} refuses this host`;
+  const wrong = 'The keys belong to another gateway: copy new ones from nbos keys.';
   const told = new Promise<Told>((resolve) => {
-    socket.events.on('handshake', () => resolve(ok(`${endpoint} lets this host in`)));
+    socket.events.on('handshake', () => resolve(ok(`${endpoint} accepts this host`)));
     socket.events.on('handshake:error:auth', () =>
-      resolve(problem(refused, 'Make keys for it there: nbos keys; one removed is shut out.')),
+      resolve(problem(refused, 'Run nbos keys there for this host. A revoked key is refused.')),
     );
     socket.events.on('handshake:error:protocol', () => resolve(problem(refused, wrong)));
     socket.connect(endpoint);

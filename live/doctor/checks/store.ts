@@ -41,7 +41,7 @@ async function triedOut(store: CheckedStore, key: string): Promise<Told[]> {
     const putMs = performance.now() - began;
     const [whole, head] = [await store.readWhole(key, content.sha256), await store.head(key)];
     if (whole === undefined || head === undefined)
-      return [problem(`${store.name}: what was stored is not there`, 'Use a consistent store.')];
+      return [problem(`${store.name}: a stored test object is missing`, 'Use a consistent store.')];
     const middle = startedAt + putMs / 2;
     const took = `${Math.round(putMs)} ms to store 1 KB`;
     return [

@@ -5,7 +5,7 @@ import { type ApiContext, type ApiEnvironment, Refusal } from '../http/responses
 import { loginPage } from '../openid/pages.ts';
 
 const FORM_BYTES = 4096;
-const WRONG = 'This token is wrong or has ended. An administrator can make a new one.';
+const WRONG = 'This token is wrong or has expired. An administrator can make a new one.';
 
 const TEXT = `This is the gateway of NotebookOS. It runs the kernels of notebooks, which people
 open in JupyterLab, VS Code and other clients of Jupyter.

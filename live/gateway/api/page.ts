@@ -36,8 +36,7 @@ export function pageRoutes(): Route[] {
       path: `/web/${name}`,
       handle: async (context) => {
         const file = await readFile(fileURLToPath(new URL(name, FOLDER))).catch(() => undefined);
-        if (file === undefined)
-          throw new Refusal(404, `${name} is not there: npm run build makes it`);
+        if (file === undefined) throw new Refusal(404, `${name} is missing: run npm run build`);
         return context.body(new Uint8Array(file), 200, {
           'content-type': `${type}; charset=utf-8`,
         });

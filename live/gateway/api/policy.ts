@@ -16,7 +16,7 @@ export function policyRoute(parts: () => Parts): Route {
     handle: async (context) => {
       const file = await policyOf(parts());
       if (file in POLICIES || !existsSync(file))
-        throw new Refusal(404, 'The policy of this system is no file of its own');
+        throw new Refusal(404, 'The policy of this system is built in, or its file is missing');
       const bundle = bundles.get(file) ?? bundleOf(file);
       bundles.set(file, bundle);
       return context.body(new Uint8Array(await bundle), 200, {

@@ -67,7 +67,7 @@ export class Streams {
     const own = [...this.#open.values()].filter((owner) => owner === user.id).length;
     if (this.#isClosed || this.#open.size >= streams || own >= streamsPerUser)
       throw new Refusal(503, 'Too many pages are open', {
-        reason: 'Close some; this one goes on by itself.',
+        reason: 'Close some; this one reconnects automatically.',
         headers: { 'retry-after': '10' },
       });
     const told = context.req.header('last-event-id') ?? context.req.query('from') ?? '';

@@ -50,7 +50,7 @@ export class Allowance {
     const advice = this.isPerCell
       ? `Begin the cell with %%gpus ${can}, or run %gpus ${can} for the whole notebook.`
       : `Start a kernel with KERNEL_GPUS=${can}.`;
-    return `${gpusText(gpuMillis)} cannot be had: no connected host has ${has}. ${advice}`;
+    return `${gpusText(gpuMillis)} cannot be provided: no connected host has ${has}. ${advice}`;
   }
 
   /** Advice for the user of a cell that waits for GPUs, or ''. */

@@ -146,7 +146,7 @@ export class WaitNotices {
     if (kernel.refusal !== '' && kernel.front() === undefined) return WAITING + kernel.refusal;
     if (kernel.startFailure !== '') return WAITING + kernel.startFailure;
     if (scalesToZero(state) && state.up.length === 0)
-      return `${WAITING}a host has been requested. The gateway's log says how the request stands.`;
+      return `${WAITING}a host has been requested. The gateway's log shows the request's progress.`;
     const shortage = shortageNotice(state, this.#hosts, kernel);
     if (shortage !== '') return WAITING + shortage;
     if (kernel.restoring) {

@@ -49,7 +49,7 @@ const isSafe = ({ metadata, outputs }) =>
 
 const shownNotebook = (bytes, trusted) => {
   const notebook = JSON.parse(new TextDecoder().decode(bytes));
-  if (!isObject(notebook)) return { error: 'it is no JSON object' };
+  if (!isObject(notebook)) return { error: 'it is not a JSON object' };
   eachText(notebook, (text) => (Array.isArray(text) ? text.join('') : text));
   for (const cell of codeCells(notebook)) cell.metadata.trusted = trusted;
   const json = JSON.stringify(notebook);
@@ -89,7 +89,7 @@ const shown = (bytes, { as, format, trusted }) => {
   // JSON writes a control character as six: a large file of those is no text.
   if (written !== undefined && written.length <= 2 * bytes.length + SPARE_CHARS)
     return { format: 'text', mimetype: 'text/plain', json: written };
-  if (format === 'text') return { error: 'it is no text in UTF-8' };
+  if (format === 'text') return { error: 'it is not UTF-8 text' };
   const json = JSON.stringify(Buffer.from(bytes).toString('base64'));
   return { format: 'base64', mimetype: 'application/octet-stream', json };
 };

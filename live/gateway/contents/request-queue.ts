@@ -24,7 +24,7 @@ export class FileRequestQueue {
     const { outgoing } = context.env;
     const { filesAtOnce, filesWaiting, stalledMs } = this.#limits;
     if (this.#queue.count(user) >= filesAtOnce + filesWaiting)
-      throw new Refusal(429, 'Too many files are asked for at once');
+      throw new Refusal(429, 'Too many file requests at once');
     return new Promise((resolve, reject) => {
       const task = async (): Promise<void> => {
         if (outgoing.destroyed) throw new Refusal(400, 'The client has gone');

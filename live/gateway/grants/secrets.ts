@@ -99,7 +99,7 @@ export class Secrets {
       throw invalid(`${name} is set by NotebookOS, and cannot be a secret`);
     const bytes = Buffer.from(value);
     if (value === '' || value.includes('\0') || bytes.toString() !== value)
-      throw invalid(`the value of ${name} is empty, or is no text`);
+      throw invalid(`the value of ${name} is empty, or is not text`);
     if (bytes.length > secretBytes)
       throw invalid(`the value of ${name} has more than ${secretBytes} bytes (secretBytes)`);
     const record = { name, changedAt: new Date().toISOString() };

@@ -73,7 +73,7 @@ export class Enrolment {
       throw new NbosError('token-invalid', "this invitation is not this gateway's", INVITE);
     const when = new Date(endsAt).toISOString();
     if (endsAt <= Date.now())
-      throw new NbosError('token-invalid', `this invitation ended at ${when}`, INVITE);
+      throw new NbosError('token-invalid', `this invitation expired at ${when}`, INVITE);
     if (this.#invitations.has(secret)) return;
     const why = 'this invitation was withdrawn, or is older than the revocation of a host';
     throw new NbosError('token-invalid', why, INVITE);
@@ -112,6 +112,6 @@ function revoked(host: string): NbosError {
   return new NbosError(
     'token-invalid',
     `the key of ${host} was revoked`,
-    "To join anew, delete joined/ in the host's data directory and use a new invitation.",
+    "To join again, delete joined/ in the host's data directory and use a new invitation.",
   );
 }

@@ -46,7 +46,7 @@ export class HostCommand implements Provisioner {
     } catch {
       throw new NbosError(
         'file-not-found',
-        `--provision-command: ${options.path} is no program that may be run`,
+        `--provision-command: ${options.path} is not an executable file`,
         'Name an executable file; it is run as PATH up HOST and PATH down HOST.',
       );
     }
@@ -81,7 +81,7 @@ export class HostCommand implements Provisioner {
       );
     throw new NbosError(
       'provision-failed',
-      `${path} up ${host} has ended well, and no agent of ${host} has joined in time`,
+      `${path} up ${host} succeeded, but no agent of ${host} has joined in time`,
       'It must start: nbos agent --host HOST, with keys of this system.',
     );
   }
@@ -107,7 +107,7 @@ export class HostCommand implements Provisioner {
     const how = await endOf(child, AbortSignal.any([signal, timeout.signal]));
     clearTimeout(timer);
     if (how === 'exit 0') return;
-    const late = how === 'late' ? `has not ended within its time, and was ended` : `ended: ${how}`;
+    const late = how === 'late' ? `timed out and was killed` : `ended: ${how}`;
     throw new NbosError('provision-failed', `${what} ${late}`, 'Its output is in the log.');
   }
 }

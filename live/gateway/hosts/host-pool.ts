@@ -17,7 +17,7 @@ export class HostPool implements Provisioner {
     if (!signal.aborted) return this.enable(signal);
     throw new NbosError(
       'provision-failed',
-      `no further host is there in time: ${hosts.described()}`,
+      `no additional host joined in time: ${hosts.described()}`,
       'Start the agent of another host (nbos agent), or enable one (nbos hosts enable HOST).',
     );
   }

@@ -198,7 +198,7 @@ export class Hosts {
   rivalOf({ host: id, peer }: AgentHello): string {
     const host = this.#hosts.get(id);
     if (host?.hello === undefined || host.hello.peer === peer || !this.#isHeard(host)) return '';
-    return `host ${id} is there already, at ${host.hello.peer}: give each host an id of its own`;
+    return `host ${id} is already connected, at ${host.hello.peer}: give each host an id of its own`;
   }
 
   hello(hello: AgentHello): void {

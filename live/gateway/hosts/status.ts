@@ -49,7 +49,7 @@ function diskNote({ limits }: ControlPlane, { disk }: LiveHost): string {
   const days = disk.daysLeft();
   if (days > limits.diskWarnDays) return '';
   const left = days < 1 ? `${Math.ceil(days * 24)} hours` : `${Math.ceil(days)} days`;
-  return `its disk will be full in about ${left}, as it fills now`;
+  return `its disk will be full in about ${left}, at the current rate`;
 }
 
 function stateOf({ loop, hosts, drains }: ControlPlane, { id, number }: LiveHost): HostState {
@@ -65,7 +65,7 @@ function noteOf(
   replicas: number,
 ): string {
   const { note, hello } = host;
-  if (host.isSuspect) return 'silent for a moment: it gets nothing new until it is heard again';
+  if (host.isSuspect) return 'missed heartbeats: it gets no new work until they resume';
   switch (state) {
     case 'drained':
       return `out of service; nbos hosts enable ${host.id} ends that`;
@@ -73,7 +73,7 @@ function noteOf(
       const runs = [...controlPlane.table].filter(
         ({ running, members }) => members.get(running?.executor ?? -1)?.host === host.id,
       );
-      if (replicas === 0) return 'is being given back';
+      if (replicas === 0) return 'is being released';
       if (runs.length > 0) return `is draining; kernels whose cells run here: ${runs.length}`;
       const kept = [...controlPlane.table]
         .filter(

@@ -64,10 +64,10 @@ export class Admission {
     this.#options.metrics.refused.inc({ why: 'token' });
     if (refusal !== undefined) throw refusal;
     if (ended !== undefined && isVouched(ended))
-      throw forbidden(`${ended.user.id} must sign in again`, 'Open this page anew.');
+      throw forbidden(`${ended.user.id} must sign in again`, 'Reload this page.');
     if (ended !== undefined)
       throw forbidden(
-        `The token of ${ended.user.id} ended on ${new Date(ended.endsAt).toISOString().slice(0, 10)}`,
+        `The token of ${ended.user.id} expired on ${new Date(ended.endsAt).toISOString().slice(0, 10)}`,
         'An administrator makes a new one: nbos token add NAME.',
       );
     if (waitS === 0) throw forbidden();

@@ -130,7 +130,7 @@ function opensServersOf(name: string, scope: string): boolean {
 
 function noAnswer(why: string): Refusal {
   return new Refusal(503, `JupyterHub cannot say whose token this is: ${why}`, {
-    reason: 'Try again soon. If it stays so, the operator checks --jupyterhub.',
+    reason: 'Try again soon. If it persists, ask the operator to check --jupyterhub.',
     headers: { 'retry-after': '5' },
   });
 }

@@ -111,7 +111,7 @@ export function forbidden(
 }
 
 export function wrongHost(): Refusal {
-  return new Refusal(403, 'This address is served under the names of the loopback only', {
+  return new Refusal(403, 'This gateway accepts only loopback host names', {
     reason: 'Use http://127.0.0.1 or http://localhost, or serve it behind a proxy.',
   });
 }

@@ -45,7 +45,7 @@ export class Forgotten {
           'NotebookOS: the gateway and its hosts ended while this kernel was awake. Its variables ' +
           (stored.meta.language === 'python'
             ? 'are as they were last saved; changes of the last cells may be missing.\n'
-            : 'are lost, because only those of Python are saved: run its cells again.\n');
+            : 'are lost, because only Python variables are saved: run its cells again.\n');
       table.add(kernel);
       onNamed(kernel);
       const { need, gpuType, replicas } = kernel.meta;

@@ -86,7 +86,7 @@ export class RecoverKernel {
     if (recovery.isAwaited(id))
       throw new NbosError(
         'change-refused',
-        `a host has a log of kernel ${id}, and others are waited for`,
+        `a host has a log of kernel ${id}, and other hosts have yet to report`,
         'Try again in a few seconds.',
       );
     const stored = await this.#storedOf(id);
@@ -119,8 +119,8 @@ export class RecoverKernel {
     if (stored !== undefined) return stored;
     throw new NbosError(
       'change-refused',
-      `there is nothing of kernel ${id} in a store`,
-      'See that agents run with the --store that they had before.',
+      `kernel ${id} was not found in the store`,
+      'Check that agents run with the --store that they had before.',
     );
   }
 

@@ -23,7 +23,7 @@ const ANSWERS: Contents = {
 };
 
 const REQUEST = '_request';
-const EVALUE = 'the kernel has a process while a cell runs only';
+const EVALUE = 'the kernel has a process only while a cell runs';
 const REFUSAL = { status: 'error', ename: 'NoProcess', evalue: EVALUE, traceback: [] };
 
 /**

@@ -54,10 +54,10 @@ function hasOne(claims: Claims, claim: string, values: readonly string[]): boole
 function nameless(claims: Claims, claim: string): Error {
   const other = 'choose another "claim" in the file of --openid.';
   if (claim !== 'email')
-    return forbidden(`The provider does not tell your ${claim}`, `The operator may ${other}`);
+    return forbidden(`The provider did not send your ${claim}`, `The operator may ${other}`);
   const isEntra = claims['tid'] !== undefined;
   return forbidden(
-    'The provider does not tell your email, or has not checked it',
+    'The provider did not send your email, or has not verified it',
     isEntra
       ? `The operator must add the optional claims email and xms_edov to the ID token, or ${other}`
       : `Verify your address there, or the operator may ${other}`,
@@ -67,8 +67,8 @@ function nameless(claims: Claims, claim: string): Error {
 function hintFor(claims: Claims, missing: readonly string[]): string {
   // Entra leaves out the groups of a person who is in more than 200.
   if (missing.includes('groups') && claimOf(claims, '_claim_names.groups') !== undefined)
-    return 'You are in more groups than the provider tells. The operator can allow "roles" instead.';
+    return 'You are in more groups than the provider sends. The operator can allow "roles" instead.';
   const untold =
-    missing.length === 0 ? '' : `The provider does not tell your ${missing.join(', ')}. `;
+    missing.length === 0 ? '' : `The provider did not send your ${missing.join(', ')}. `;
   return `${untold}The operator can allow it.`;
 }

@@ -127,7 +127,7 @@ export class Provider {
       .catch((error: Error) => {
         this.#found = undefined;
         throw new Refusal(503, `The OpenID provider does not answer: ${reasonOf(error)}`, {
-          reason: 'Try again soon. If it stays so, the operator checks the file of --openid.',
+          reason: 'Try again soon. If it persists, ask the operator to check the file of --openid.',
         });
       });
     return this.#found;

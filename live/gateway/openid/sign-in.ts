@@ -83,7 +83,7 @@ export class SignIn {
     const kept = getCookie(context, this.#cookieName(context)) ?? '';
     const [, state = '', nonce = '', verifier = ''] = ATTEMPT.exec(kept) ?? [];
     if (state === '' || context.req.query('state') !== state)
-      throw forbidden('This browser has not begun to sign in, or too long ago', 'Sign in anew.');
+      throw forbidden('This sign-in has expired, or began in another browser', 'Sign in again.');
     // Clear the cookie: an attempt can be used only once.
     this.#keep(context);
     const { name, subject, claims } = await this.#provider.end(new URL(context.req.url).search, {
@@ -112,7 +112,7 @@ export class SignIn {
     this.#running++;
     try {
       if (this.#running > limits.signIns)
-        throw new Refusal(503, 'Too many people sign in just now');
+        throw new Refusal(503, 'Too many sign-ins are in progress');
       return await act();
     } catch (error) {
       const isForPeople = error instanceof Refusal || error instanceof NbosError;
@@ -161,7 +161,7 @@ export class SignIn {
   #forOwner(context: ApiContext): true {
     if (context.get('label') === LABEL) return true;
     const { url } = this.#parts.settings;
-    throw forbidden('Only who has signed in makes tokens here', `Open ${url}/nbos/sign-in first.`);
+    throw forbidden('Sign in to create a token', `Open ${url}/nbos/sign-in first.`);
   }
 
   /** Stores the attempt in a cookie. Without `attempt`, clears the cookie. */

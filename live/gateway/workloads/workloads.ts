@@ -196,7 +196,7 @@ export class Workloads {
     throw new NbosError(
       'file-not-found',
       `there is no workload "${name}"`,
-      names === '' ? 'There is none at all.' : `There is ${names}.`,
+      names === '' ? 'None exist.' : `There is ${names}.`,
     );
   }
 

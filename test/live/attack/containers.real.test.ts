@@ -188,7 +188,7 @@ attack("a link in the place of a user's folder is not mounted", async () => {
   symlinkSync(precious, join(workspace, 'zoe'));
   const kernel = kernelOf('zoe');
   const refused = await kernel.runtime.start().catch((error: Error) => error.message);
-  assert.match(String(refused), /zoe is no folder/);
+  assert.match(String(refused), /zoe is not a folder/);
   await kernel.stop();
 });
 

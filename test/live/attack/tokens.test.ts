@@ -183,7 +183,7 @@ test('a token that has ended opens nothing, and its connections are closed', asy
     assert.is(code, 1011);
     const refused = await fetched(`${late.server.url}/api`, bearing(token));
     assert.is(refused.status, 403);
-    assert.match((await refused.json()).message, /token of ann ended on/);
+    assert.match((await refused.json()).message, /token of ann expired on/);
   } finally {
     await late.stop();
     await rm(keys, { recursive: true });

@@ -40,7 +40,7 @@ test('options that contradict each other or mean nothing are refused', async () 
   await refuses(
     ['doctor', '--docker', 'unix:///s', '--python', 'python3', ...HERE],
     env,
-    /^usage: --python is of no use with --docker/,
+    /^usage: --python has no effect with --docker/,
   );
   await refuses(['doctor', '--gateway', 'nowhere', ...HERE], env, /^usage: --gateway: expected/);
 });

@@ -22,7 +22,7 @@ test('a JupyterHub is found by its own address and by that of its API', () => {
   for (const jupyterhub of ['https://hub.example/lab/', 'https://hub.example/lab/hub', api])
     assert.equal(describedSignIn({ jupyterhub }), { jupyterhub: { api, trustsAdmins: false } });
   assert.match(errorOf({ jupyterhub: 'hub:8000' }), /^--jupyterhub: expected a URL/);
-  assert.match(errorOf({ 'jupyterhub-admins': true }), /^--jupyterhub-admins: which hub/);
+  assert.match(errorOf({ 'jupyterhub-admins': true }), /^--jupyterhub-admins requires/);
 });
 
 test('the file of an OpenID provider must say who may come in, and errors hold no secret', () => {
@@ -43,7 +43,7 @@ test('the file of an OpenID provider must say who may come in, and errors hold n
   const wrong = [
     [JSON.stringify({ ...settings, allow: undefined }), /allow/],
     [JSON.stringify({ ...settings, url: 'http://nbos.example' }), /must begin with https/],
-    [`${JSON.stringify(settings)}}`, /is no JSON$/],
+    [`${JSON.stringify(settings)}}`, /is not JSON$/],
   ] as const;
   for (const [text, message] of wrong) {
     assert.match(errorWith(text), message);

@@ -213,7 +213,7 @@ containerTest(
 containerTest('a crash in native code says what it was', async (kernel) => {
   const cell = kernel.run('import os, signal\nos.kill(os.getpid(), signal.SIGSEGV)');
   await cell.catch(() => undefined);
-  assert.is(kernel.exit, 'exit code 139: crashed by a bad memory access in native code');
+  assert.is(kernel.exit, 'exit code 139: crashed with a bad memory access in native code');
 });
 
 containerTest('removed behind our back: the cell ends, and it is said', async (kernel) => {

@@ -104,7 +104,7 @@ async function decodesEnds({ all }: TestEngines): Promise<void> {
   const abort = await endOf(machine, 'import os; print("at work", flush=True); os.abort()');
   assert.match(abort.found, /exit code 134: aborted.*at work/);
   const fault = await endOf(machine, 'import ctypes; ctypes.string_at(0)');
-  assert.match(fault.found, /exit code 139: crashed by a bad memory access/);
+  assert.match(fault.found, /exit code 139: crashed with a bad memory access/);
   const memory = await endOf(
     machine,
     'b = bytearray(10**9)\nfor i in range(0, 10**9, 4096): b[i] = 1',

@@ -96,7 +96,7 @@ test('an old engine is a problem', async () => {
 test('what is no engine is said to be none', async () => {
   const [finding] = await asked({ 'GET /version': { body: { hello: 1 } } }, 'engine');
   assert.is(finding!.level, 'problem');
-  assert.match(finding!.found, /no Docker Engine/);
+  assert.match(finding!.found, /not Docker Engine/);
 });
 
 test('limits, storage and filters that an engine lacks are warnings', async () => {

@@ -32,7 +32,7 @@ test('last words tell what a code does not', () => {
   );
   assert.match(
     said(137, 'nbos: no word from its agent for 15 s').cause,
-    /137: ended itself, for its agent could not be heard/,
+    /137: exited because it lost contact with its agent/,
   );
   assert.match(said(126, 'exec /usr/bin/python3: exec format error').cause, /another processor/);
   assert.match(said(127, 'exec: "python3": executable file not found in $PATH').advice, /image/);

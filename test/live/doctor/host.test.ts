@@ -214,7 +214,7 @@ test('a gateway lets in whose key it knows, and is not told anything', async () 
       good.map(({ level }) => level),
       ['ok', 'ok'],
     );
-    assert.match(good[1]!.found, /lets this host in/);
+    assert.match(good[1]!.found, /accepts this host/);
     const stranger = await joining(keysFile('stranger.keys', newKeyPair(), own.publicKey));
     assert.is(stranger[1]!.level, 'problem');
     assert.match(stranger[1]!.todo, /nbos keys/);

@@ -205,7 +205,7 @@ live('what was changed in the store is refused, and the gateway need not know th
       tamper(system, what);
     }
     const none = await system.nbos(['recover', randomUUID(), '--from', 'store']);
-    assert.match(none.stderr, /^change-refused: there is nothing of kernel/m);
+    assert.match(none.stderr, /^change-refused: kernel .* was not found in the store/m);
     const recovered = await system.nbos(['recover', id, '--from', 'store'], 60_000);
     assert.is(recovered.status, 0, recovered.stderr);
     assert.is((await client.run(CHECK, WAIT)).text, EXPECTED);

@@ -106,7 +106,7 @@ test('the same person comes back with her files, but without old tokens', async 
   assert.equal([http.users.withToken(own), secrets.list('ann')], [undefined, []]);
   assert.equal(http.admin.retained, ['k1']);
   assert.is(readFileSync(join(http.folder, 'ann', 'diary.txt'), 'utf8'), 'mine');
-  await refuses(['token', 'release', 'admin', '--keep-files'], env(), /whom this system belongs/);
+  await refuses(['token', 'release', 'admin', '--keep-files'], env(), /owns this system/);
   await refuses(['token', 'release', 'nobody'], env(), /^user-unknown/);
 });
 

@@ -95,7 +95,7 @@ test('a run that fails says how it ended', async () => {
 
 test('a run that hangs is ended with all that it started', async () => {
   const own = command(program('sleep 60 & echo $! > child; wait'), { runMs: 2_000 });
-  assert.match(await refused(own.enable(AbortSignal.timeout(60_000))), 'has not ended within');
+  assert.match(await refused(own.enable(AbortSignal.timeout(60_000))), 'timed out and was killed');
   const child = Number(readFileSync(join(folder, 'child'), 'utf8'));
   await until(() => !isRunning(child), 'the child has ended');
 });

@@ -17,7 +17,7 @@ test('a token that has ended is refused with its date, a valid one of the same u
   const refused = await as(old.token);
   assert.is(refused.status, 403);
   const { message, hint } = await refused.json();
-  assert.is(message, `The token of ada ended on ${old.endsAt!.slice(0, 10)}`);
+  assert.is(message, `The token of ada expired on ${old.endsAt!.slice(0, 10)}`);
   assert.match(hint, /nbos token add/);
   const page = await fetched(`${http.server.url}/?token=${old.token}`);
   assert.is(page.status, 403);

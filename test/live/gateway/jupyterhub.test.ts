@@ -78,9 +78,9 @@ test('are administrators only where the operator says so', async () => {
 test('cannot take names that are not theirs, or come with a token for something else', async () => {
   await start();
   const refusals: [string, object, RegExp][] = [
-    ['admin', ownerOf('admin'), /whom this system belongs to/],
-    ['slash', ownerOf('../ada'), /no name of a user/],
-    ['shared', ownerOf('shared'), /no name of a user/],
+    ['admin', ownerOf('admin'), /owns this system/],
+    ['slash', ownerOf('../ada'), /not a valid user name/],
+    ['shared', ownerOf('shared'), /not a valid user name/],
     ['service', ownerOf('ada', { kind: 'service' }), /does not open the notebook servers of ada/],
     // The server of Bob that Ada visits holds this one.
     ['visit', ownerOf('ada', { scopes: ['access:servers!server=bob/'] }), /does not open/],

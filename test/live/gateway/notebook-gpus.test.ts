@@ -164,7 +164,10 @@ test('on hosts without GPUs a cell is refused at once, and runs after %gpus 0', 
   agents.connect(kit.controlPlane);
   const { client } = await notebook();
   const { evalue } = await client.reply(client.run('x = 41'));
-  assert.match(String(evalue), /^1 GPU cannot be had: no connected host has any\..*run %gpus 0/);
+  assert.match(
+    String(evalue),
+    /^1 GPU cannot be provided: no connected host has any\..*run %gpus 0/,
+  );
   assert.equal(await statuses(client, ['%gpus 0', 'x = 41']), ['ok', 'ok']);
 });
 

@@ -167,9 +167,9 @@ test('only who is allowed to, and under a name of their own', async () => {
   const refusals: [object, RegExp][] = [
     [{ nick: 'eve', groups: ['others'] }, /eve may not use this system/],
     [{ nick: 'eve', email: 'eve@example.org' }, /eve may not use this system/],
-    [{ nick: 'admin', groups: ['lab'] }, /whom this system belongs to/],
-    [{ nick: '../ada', groups: ['lab'] }, /no name of a user/],
-    [{ groups: ['lab'] }, /does not tell your nick/],
+    [{ nick: 'admin', groups: ['lab'] }, /owns this system/],
+    [{ nick: '../ada', groups: ['lab'] }, /not a valid user name/],
+    [{ groups: ['lab'] }, /did not send your nick/],
   ];
   for (const [person, message] of refusals) {
     provider.person = { ...person };
@@ -181,7 +181,7 @@ test('only who is allowed to, and under a name of their own', async () => {
   await http.stop();
   await start({ allow: 'everyone' });
   provider.person = { email: 'ada@example.org', email_verified: false };
-  assert.match((await new Browser().signIn()).text, /does not tell your email, or has not checked/);
+  assert.match((await new Browser().signIn()).text, /did not send your email, or has not verif/);
 });
 
 /** Starts a gateway with a provider of this kind. */
@@ -206,7 +206,7 @@ test('Google takes its client as it stands, and tells the domain of a Workspace'
   const client = { id: '123-abc.apps.googleusercontent.com', secret: 'GOCSPX-a_b-c' };
   await startWith('google', { allow: { hd: ['Example.org'] } }, client);
   assert.is(await outcomeOf({ ...ADA, hd: 'example.org' }), 'ada@example.org');
-  assert.match(await outcomeOf(ADA), /may not use this system.*does not tell your hd/);
+  assert.match(await outcomeOf(ADA), /may not use this system.*did not send your hd/);
   provider.client = { ...client, secret: 'renewed' };
   assert.match(await outcomeOf(ADA), /invalid_client/);
 });
@@ -216,12 +216,12 @@ test('Entra vouches for an address with xms_edov, and leaves out too many groups
   const allow = { groups: ['lab'], roles: ['Gpu.User'], email: ['Bo@example.org'] };
   await startWith('entra', { allow }, client);
   assert.match(await outcomeOf(ADA), /add the optional claims email and xms_edov/);
-  assert.match(await outcomeOf({ ...ADA, xms_edov: false }), /has not checked it/);
+  assert.match(await outcomeOf({ ...ADA, xms_edov: false }), /has not verified it/);
   const ada = { ...ADA, xms_edov: true };
   assert.is(await outcomeOf(ada), 'ada@example.org');
   assert.is(await outcomeOf({ email: 'bo@Example.org', xms_edov: '1' }), 'bo@example.org');
   const groups = ['lab', ...Array.from({ length: 200 }, (_, at) => `g${at}`)];
-  assert.match(await outcomeOf({ ...ada, groups }), /in more groups than the provider tells/);
+  assert.match(await outcomeOf({ ...ada, groups }), /in more groups than the provider sends/);
   assert.is(await outcomeOf({ ...ada, groups, roles: ['Gpu.User'] }), 'ada@example.org');
   await http.stop();
   await startWith('entra', { claim: 'upn' });
@@ -242,7 +242,7 @@ test('people keep the names that they have, and a name stays with its account', 
   for (const email of ["o'neil@example.org", 'ann+gpu@example.org', '李@example.org'])
     assert.is(await outcomeOf({ email, email_verified: true }), email);
   for (const email of ['\u212aate@example.org', '__proto__', 'a b', `${'ü'.repeat(100)}@a`])
-    assert.match(await outcomeOf({ email, email_verified: true }), /no name of a user/);
+    assert.match(await outcomeOf({ email, email_verified: true }), /not a valid user name/);
   assert.is(await outcomeOf(ADA), 'ada@example.org');
   const successor = { ...ADA, sub: 's2' };
   assert.match(await outcomeOf(successor), /belongs to another account.*nbos token release/);

@@ -71,7 +71,7 @@ test('a cell that ran is lost, those behind it that go on run; what was not save
   assert.is((await client.reply(last))['status'], 'ok');
   const said = [behind, last].map((id) => client.text(id)).join('');
   assert.match(said, /^NotebookOS: all hosts that had this kernel are lost/);
-  assert.match(said, /what \[2\] did to them had not come there/);
+  assert.match(said, /what \[2\] did to them was not saved yet/);
 });
 
 test('a store that does not answer: cells are told, and run once it does', async () => {

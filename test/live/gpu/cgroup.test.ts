@@ -62,11 +62,17 @@ test("a container's cgroup is found by its process, by both of the engine's driv
 
 test("no cgroup but a container's is ever written, and it is said why", async () => {
   const service = devicesCgroup(7, version1('service', '/system.slice/ssh.service'));
-  assert.match((service as { reason: string }).reason, /process 7 is in no cgroup of a container/);
+  assert.match(
+    (service as { reason: string }).reason,
+    /process 7 is not in a container cgroup of its own/,
+  );
   const beside = version1('beside', `/docker/${ID}`);
   mkdirSync(join(beside.proc, 'self'));
   writeFileSync(join(beside.proc, 'self', 'cgroup'), `5:devices:/docker/${ID}\n`);
-  assert.match((devicesCgroup(7, beside) as { reason: string }).reason, /no cgroup of a container/);
+  assert.match(
+    (devicesCgroup(7, beside) as { reason: string }).reason,
+    /not in a container cgroup/,
+  );
   const hidden = kernelFiles('hidden', `5:devices:/docker/${ID}\n`, 'pids');
   assert.match((devicesCgroup(7, hidden) as { reason: string }).reason, /cannot be seen from here/);
   const second = kernelFiles('second', `0::/docker/${ID}\n`, `docker/${ID}`);

@@ -126,7 +126,7 @@ test('character devices stand in for GPUs, each once; other files do not', async
     [['dev/zero'], /--gpu-device dev\/zero: it must be a path below \/dev/],
     [['/dev/../dev/zero'], /must be a path below \/dev/],
     [['/dev/stdin'], /it is a link/],
-    [['/dev/shm'], /it is no character device/],
+    [['/dev/shm'], /it is not a character device/],
     [['/dev/nbos-none'], /cannot be read \(ENOENT\)/],
     [[join(folder, 'gpu')], /must be a path below \/dev/],
     [['/dev/zero', '/dev/zero'], /it is device 1:5, which \/dev\/zero is as well/],

@@ -104,7 +104,7 @@ test('a driver that cannot go on because of one GPU names it; else it tells of n
   for (const line of ['Failed to initialize NVML: Driver/library version mismatch', '']) {
     says([line], line === '' ? 0 : 18);
     const error = await access.check([], 100).catch((reason: unknown) => reason);
-    assert.match(String(error), /nvidia-smi: it (ended with "Failed to init|lists none)/);
+    assert.match(String(error), /nvidia-smi: it (ended with "Failed to init|no longer lists any)/);
   }
 });
 

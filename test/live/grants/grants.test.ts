@@ -160,7 +160,7 @@ test('settings that cannot hold are refused with their place', async () => {
     [{ environments: { a: {} } }, /environments.a: expected "image" or "python"/],
     [{ environments: { 'A b': { image: 'a' } } }, /environments.A b: expected a name/],
     [{ environments: { a: { image: 'a', shm: 1 } } }, /unknown member "shm"/],
-    [{ environments: { a: { python: '/p', shmMb: 1 } } }, /a.shmMb is about containers/],
+    [{ environments: { a: { python: '/p', shmMb: 1 } } }, /a.shmMb applies to containers/],
     [{ datasets: { a: { path: 'here' } } }, /datasets.a.path: expected an absolute path/],
     [{ datasets: { a: { path: '/a', groups: ['lab'] } } }, /users have no Unix accounts/],
   ];

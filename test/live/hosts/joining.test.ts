@@ -41,7 +41,7 @@ test('an id is taken while its host is heard, but for that host', async () => {
     const hello = hosts.get('h1')!.hello!;
     assert.is(hosts.rivalOf(hello), '');
     const rival = { ...hello, peer: 'tcp://10.0.0.9:7401' };
-    assert.match(hosts.rivalOf(rival), /h1 is there already, at tcp:\/\/h1/);
+    assert.match(hosts.rivalOf(rival), /h1 is already connected, at tcp:\/\/h1/);
     assert.is(hosts.rivalOf({ ...rival, host: 'h9' }), '');
     kit.agents.cut('h1', true);
     await eventually(() => hosts.rivalOf(rival) === '');

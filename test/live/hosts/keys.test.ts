@@ -90,7 +90,7 @@ test('what is wrong about keys is said, with what to do', async () => {
     env,
     /^bind-insecure: 0\.0\.0\.0 .*--docker, or --trust-network/,
   );
-  await refuses([...join_, ...h1, '--pids', '5'], env, /^usage: --pids is about containers/);
+  await refuses([...join_, ...h1, '--pids', '5'], env, /^usage: --pids applies to containers/);
   await refuses(['agent', '--host', 'h1', ...h1], env, /^usage: --keys is for a host that joins/);
   await refuses(
     ['agent', ...h1, '--join', 'gateway'],

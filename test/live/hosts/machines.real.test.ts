@@ -151,7 +151,7 @@ testWithPart(test, missing, 'an id belongs to its key, and to one machine at a t
   await machines.untilSaid('false', /its key belongs to host h4, and it says it is h1/);
   liar.kill('SIGTERM');
   const twin = machines.startAgent(machines.hosts[3]!, 'h1', [], 'twin');
-  await machines.untilSaid('twin', /host h1 is there already, at tcp:/);
+  await machines.untilSaid('twin', /host h1 is already connected, at tcp:/);
   twin.kill('SIGTERM');
   const shared = machines.startAgent(machines.hosts[3]!, 'agents', ['--host', 'h1'], 'taker');
   await machines.untilSaid('taker', /host h1 has keys of its own/);

@@ -51,7 +51,7 @@ test('what is given wins over what was said before, and none ends it', () => {
 
 test('options that mean nothing, or are of a wrong shape, are named', () => {
   const of = (given: object) => refusal(() => describedDocker({ ...given }, undefined));
-  assert.match(of({ image: 'mine' }), /^usage: --image is about containers/);
+  assert.match(of({ image: 'mine' }), /^usage: --image applies to containers/);
   assert.match(of({ docker: 'here' }), /^usage: --docker: expected unix:/);
   assert.match(of({ docker: '', 'container-user': 'ann' }), /^usage: --container-user: .*UID:GID/);
   assert.match(of({ docker: '', 'workspace-mount': '/a' }), /^usage: --workspace-mount: .*nfs:/);

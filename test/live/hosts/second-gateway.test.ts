@@ -19,7 +19,7 @@ test('voters that could not decide are refused', () => {
   for (const voters of ['h1', 'h1,h2', 'h1,h2,h3,h4', 'h1,h1,h2', 'h1,h2,', ''])
     assert.throws(() => said({ voters }), /--voters: expected 3 or 5 ids/);
   assert.throws(() => said({ voters: 'h1,h2,h3' }, false), /join both gateways/);
-  assert.throws(() => said({ 'other-gateway': 'http://b' }), /which hosts are the --voters/);
+  assert.throws(() => said({ 'other-gateway': 'http://b' }), /requires --voters/);
 });
 
 test.run();

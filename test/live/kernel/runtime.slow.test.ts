@@ -228,7 +228,7 @@ kernelTest('a killed process is told, with its signal, and ends the cell', async
 kernelTest('a crash in native code says what it was', async (kernel) => {
   const cell = kernel.run('import os, signal\nos.kill(os.getpid(), signal.SIGSEGV)');
   await cell.catch(() => undefined);
-  assert.match(kernel.exit, /SIGSEGV: crashed by a bad memory access/);
+  assert.match(kernel.exit, /SIGSEGV: crashed with a bad memory access/);
 });
 
 kernelTest('children go with the kernel; nothing of it is left', async (kernel) => {

@@ -37,7 +37,7 @@ test('random values are written and read as JSON does', async () => {
   }
 });
 
-test('a large text that is no JSON is refused', async () => {
+test('a large text that is not JSON is refused', async () => {
   const lists = ['[L,]', '[,L]', '[L,,L]', '[L L]', '[L}', '[L', '[L],[L]', '["L]'];
   const objects = ['{L}', '{"a":L,}', '{a:L}', '{"a" L}', '{"a":L}}'];
   for (const form of [...lists, ...objects]) {

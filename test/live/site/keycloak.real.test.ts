@@ -160,7 +160,7 @@ nightly("the manual's file admits its group and its address, and nobody else", a
     ['ann', { groups: [] }, 'signed in as ann@example.org'],
     ['bob', {}, 'signed in as bob@example.org'],
     ['guest', { groups: ['/guests'] }, 'guest@example.org may not use this system'],
-    ['unverified', { emailVerified: false }, 'has not checked it'],
+    ['unverified', { emailVerified: false }, 'has not verified it'],
   ];
   for (const [name, changes, expected] of cases) {
     await addAccount(name, changes);

@@ -99,10 +99,10 @@ testWithPart(test, MISSING, 'other invitations are refused, each with its reason
   await refuses('h1', invitationText(good), /another machine has joined as h1/);
   await refuses('h2', invitationText(good), /1 hosts have keys already/);
   await refuses('agents', invitationText(good), /agents cannot be the id/);
-  await refuses('h2', invitationText(good).slice(0, -9), /only a part of one/);
+  await refuses('h2', invitationText(good).slice(0, -9), /not a complete invitation/);
   await refuses('h2', invitationText({ ...good, secret: `9${good.secret}` }), /not this gateway's/);
   await refuses('h2', invitationText({ ...good, pin: 'another' }), /does not trust/);
-  await refuses('h2', await invitationOf('--for', '0s'), /this invitation ended at/);
+  await refuses('h2', await invitationOf('--for', '0s'), /this invitation expired at/);
   await here.refuses(['invite', '--for', '169h'], plain, /at most 168 hours/);
   const { id, invitation } = JSON.parse(await here.works(['invite', '--json'], plain));
   assert.match(await here.works(['invite', '--list'], plain), id);
@@ -126,7 +126,7 @@ testWithPart(test, MISSING, 'after the loss of its machine, the gateway is as it
   agent = await coming;
   assert.equal(await cell('print(x)', kernel), [kernel, '42']);
   const found = await works(['doctor', '--json'], env);
-  assert.match(found, /lets this host in/);
+  assert.match(found, /accepts this host/);
   assert.match(found, /cert.pem is valid until/);
 });
 

@@ -57,7 +57,7 @@ test('a truncated, altered or newer backup is refused, and nothing is made', asy
   const next = join(folder, 'next');
   const cases: [string, RegExp][] = [
     [text.slice(0, -40), /^file-corrupt: .* has \d+ of \d+ bytes/],
-    [text.replace('a key', 'b key'), /^file-corrupt: .* is not as it was written/],
+    [text.replace('a key', 'b key'), /^file-corrupt: .* has changed since it was written/],
     [text.replace('"v":1', '"v":2'), /^format-version: .* has format version 2/],
     [text.slice(0, 20), /^file-corrupt: .* is no backup/],
     ['', /^file-corrupt: .* is no backup/],

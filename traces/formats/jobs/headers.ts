@@ -36,7 +36,7 @@ export async function headOf(path: string, search: JsonSearch = {}): Promise<Hea
   if (CUT_TO_FIT.test(text))
     throw new NbosError(
       'trace-bad-header',
-      `${path}:2: a table for people, whose fields are cut off to fit its columns`,
+      `${path}:2: a fixed-width table, whose fields are cut off to fit its columns`,
       "Export whole fields: Slurm's sacct does with --parsable2.",
     );
   const json = await jsonHeader(path, text, search);

@@ -120,7 +120,7 @@ export class TimeColumn {
     if (this.#isText === false) return 'a number of at least 0';
     if (this.#isLength) return 'a number of at least 0, or a time such as 01:30:00';
     if (unorderedDate(text.trim()))
-      return `a date that means one day: add :dmy or :mdy to ${this.name} in --columns`;
+      return `an unambiguous date: add :dmy or :mdy to ${this.name} in --columns`;
     return 'a time such as 2017-10-09 07:01:55, or a number of at least 0';
   }
 }

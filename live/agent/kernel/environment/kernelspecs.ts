@@ -127,7 +127,7 @@ async function readSpec(
   const { argv, display_name = name, language = '' } = spec;
   const [env, metadata] = [spec.env ?? {}, spec.metadata ?? {}];
   if (!Array.isArray(argv) || argv.length === 0 || !argv.every((part) => typeof part === 'string'))
-    return `${file}: argv must be a list of texts`;
+    return `${file}: argv must be a list of strings`;
   if (!argv.some((part) => part.includes('{connection_file}')))
     return `${file}: argv lacks {connection_file}`;
   if (metadata[RELAY_FIELD] !== undefined) return undefined;

@@ -159,7 +159,7 @@ function probe(path: string, outer: Variables): Promise<Interpreter | string> {
         // Prefer sys.executable, because `path` may be a shim that starts another interpreter.
         answer({ ...found, path: found.path || path });
       } catch {
-        answer('its answer makes no sense');
+        answer('its output cannot be parsed');
       }
     });
   });

@@ -12,15 +12,12 @@ export function localPlace(host: LaunchHost): KernelPlace {
     start: async (options) => {
       const account = options.rights?.account;
       if (account === undefined) return KernelProcess.start(options);
-      throw new NbosError(
-        'kernel-failed',
-        `only an agent of root can run kernels as ${account.name}`,
-      );
+      throw new NbosError('kernel-failed', `only a root agent can run kernels as ${account.name}`);
     },
     canPrioritize,
     pausesPooled: false,
     advice:
-      'Run its command by hand to see what keeps it, or choose another interpreter with --python.',
+      'Run its command by hand to see why it hangs, or choose another interpreter with --python.',
     endLeftovers,
   };
 }

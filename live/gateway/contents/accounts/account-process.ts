@@ -57,7 +57,7 @@ async function checkHome(
     await mkdir(path, 0o700).catch(({ code }) => {
       throw new Refusal(
         403,
-        `${shown} is no directory and cannot be made for ${account.name}: ${code}`,
+        `${shown} is not a directory and cannot be created for ${account.name}: ${code}`,
       );
     });
   return !account.folder.includes('/');

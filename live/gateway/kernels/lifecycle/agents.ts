@@ -57,8 +57,8 @@ function stateDied({ kernel, effects }: Context, exit: string): void {
   const [how] = exit.split(LAST_WORDS);
   if (kernel.running === undefined && kernel.count > 0)
     kernel.notice =
-      `NotebookOS: the process of this kernel had died (${how}) and was started anew. Its ` +
-      'variables are lost, since only those of Python can be brought back: run its cells again.\n';
+      `NotebookOS: the process of this kernel had died (${how}) and was restarted. Its ` +
+      'variables are lost, since only Python variables can be restored: run its cells again.\n';
   kernel.life.restart = { epoch: kernel.epoch, isApplied: true, until: Number.POSITIVE_INFINITY };
   effects.push({ kind: 'tell-state', state: 'died' });
 }

@@ -160,6 +160,6 @@ function lossNotice(kernel: LiveKernel, { index, store }: RestoreAnswer): string
   if (lost.length === 0) return '';
   const some = lost.slice(-NAMES_TOLD).map(({ count }) => `[${count}]`);
   const more = lost.length > NAMES_TOLD ? ` and ${lost.length - NAMES_TOLD} before` : '';
-  const what = `what ${some.join(', ')}${more} did to them had not come there: run that again`;
+  const what = `what ${some.join(', ')}${more} did to them was not saved yet: run that again`;
   return `${gone} Its variables are as ${store} had them; ${what}.`;
 }

@@ -22,7 +22,7 @@ export function newProcessNotice(kernel: LiveKernel, host: string): string {
   if (!isBoundToProcess(kernel) || kernel.executed === 0 || kernel.count === 0) return '';
   return (
     `NotebookOS: this kernel had to leave its host, and has a new process on ${host}. Its ` +
-    'variables are lost, because only those of Python are saved: run its cells again.\n'
+    'variables are lost, because only Python variables are saved: run its cells again.\n'
   );
 }
 
@@ -31,7 +31,7 @@ export function whyAwake(kernel: LiveKernel): string {
   if (kernel.isAsleep) return 'It sleeps already.';
   if (kernel.isNeeded) return 'A cell runs or waits.';
   if (kernel.isPerCell) return 'It has a process only while a cell runs.';
-  if (kernel.meta.language !== 'python') return 'Only variables of Python can be brought back.';
+  if (kernel.meta.language !== 'python') return 'Only Python variables can be restored.';
   return cannotSleep(kernel) ? 'It is still starting, or coming back.' : '';
 }
 
