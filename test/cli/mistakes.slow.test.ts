@@ -88,7 +88,7 @@ test('missing, double and ill-formed options are named', async () => {
     [...run, '--set', 'queueOrder=policy'],
     /^config-bad-value: queueOrder=policy: .*order/,
   );
-  await refuses([...run, '--from', '3h'], /^usage: --from: .* Add --window/);
+  await refuses([...run, '--from', '3h'], /^usage: --from requires --window\. Add --window/);
   await refuses(
     ['compare', '--trace', 'x', '--policies', 'lcp,,x'],
     /^usage: --policies: expected names/,
