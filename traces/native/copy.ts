@@ -29,12 +29,18 @@ export interface SessionChange extends SessionTimes {
 }
 
 /** Returns cell `c` of a trace as an argument for `TraceBuilder.addCell`, assigned to `session`. */
-export function cellOf(trace: Trace, c: number, session: number): CellInput {
+export function cellOf(
+  trace: Trace,
+  c: number,
+  session: number,
+  submitMs = trace.cells.submitMs[c]!,
+  durationMs = trace.cells.durationMs[c]!,
+): CellInput {
   const { cells, shapes, models, datasets } = trace;
   return {
     session,
-    submitMs: cells.submitMs[c]!,
-    durationMs: cells.durationMs[c]!,
+    submitMs,
+    durationMs,
     shape: shapes[cells.shape[c]!]!,
     utilizationPct: cells.utilizationPct[c]!,
     model: models[cells.model[c]!]!,
@@ -57,7 +63,7 @@ export class TraceCopy {
   }
 
   session(s: number, change: SessionChange): void {
-    const { sessions, cells, shapes } = this.#trace;
+    const { sessions, shapes } = this.#trace;
     const { from = sessions.firstCell[s]!, to = sessions.firstCell[s + 1]! } = change;
     const all = from === sessions.firstCell[s] && to === sessions.firstCell[s + 1];
     const shape = shapes[sessions.shape[s]!]!;
@@ -71,11 +77,9 @@ export class TraceCopy {
     });
     for (let c = from; c < to; c++) {
       if (change.skips?.(c)) continue;
-      this.#builder.addCell({
-        ...cellOf(this.#trace, c, session),
-        submitMs: change.submitMs?.(c) ?? cells.submitMs[c]!,
-        durationMs: change.durationMs?.(c) ?? cells.durationMs[c]!,
-      });
+      this.#builder.addCell(
+        cellOf(this.#trace, c, session, change.submitMs?.(c), change.durationMs?.(c)),
+      );
     }
   }
 

@@ -1,5 +1,4 @@
-const RADIX_BITS = 16;
-const RADIX = 1 << RADIX_BITS;
+const LARGEST_RADIX = 1 << 16;
 
 /**
  * Sorts the indexes in `items` by `times[index]`, which must be non-negative integers. This is a
@@ -14,16 +13,19 @@ export function sortByTime(items: Uint32Array, times: Float64Array): Uint32Array
     if (time > last) last = time;
   }
   if (isSorted) return items;
+  // Each pass visits every bucket, so use about as many buckets as there are items.
+  const radix = Math.min(LARGEST_RADIX, 2 ** Math.ceil(Math.log2(items.length)));
+  const next = new Uint32Array(radix + 1);
   let from: Uint32Array = items;
   let to: Uint32Array = new Uint32Array(items.length);
-  for (let unit = 1; unit <= last; unit *= RADIX) {
-    const next = new Uint32Array(RADIX + 1);
+  for (let unit = 1; unit <= last; unit *= radix) {
+    next.fill(0);
     const digit = (item: number): number => {
       const high = Math.floor(times[item]! / unit);
-      return high - Math.floor(high / RADIX) * RADIX;
+      return high - Math.floor(high / radix) * radix;
     };
     for (let i = 0; i < from.length; i++) next[digit(from[i]!) + 1]!++;
-    for (let d = 0; d < RADIX; d++) next[d + 1]! += next[d]!;
+    for (let d = 0; d < radix; d++) next[d + 1]! += next[d]!;
     for (let i = 0; i < from.length; i++) to[next[digit(from[i]!)]!++] = from[i]!;
     [from, to] = [to, from === items ? new Uint32Array(items.length) : from];
   }
