@@ -41,10 +41,11 @@ export async function resolvePolicy(nameOrPath: string): Promise<ResolvedPolicy>
       `${nameOrPath} is not a policy file: its name does not end in .ts or .js`,
       'Name a .ts or .js file whose default export is a policy.',
     );
+  const file = ['ts', 'js'].map((ending) => `./${nameOrPath}.${ending}`).find(existsSync);
   throw new NbosError(
     'policy-unknown',
     `no policy is named "${nameOrPath}"`,
-    suggestion(nameOrPath, Object.keys(POLICIES)),
+    file ? `Did you mean the file ${file}?` : suggestion(nameOrPath, Object.keys(POLICIES)),
   );
 }
 

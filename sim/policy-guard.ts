@@ -3,6 +3,9 @@ import type { Place, Policy } from '../core/policies/policy.ts';
 import { noteForesight } from './foresight.ts';
 import { throwSite } from './policy-stack.ts';
 
+const NAN_HINT =
+  ' NaN often comes from a field that does not exist: see docs/reference/policy-api.md#views.';
+
 type Pure = (...values: never[]) => unknown;
 
 /** For each policy function: a description of its valid results, and a test for them. */
@@ -71,7 +74,7 @@ export function guardPolicy(policy: Policy, where: string): Policy {
       throw new NbosError(
         'policy-failed',
         `${where}: ${name}() returned ${shown(value)}`,
-        `It must return ${words}.`,
+        `It must return ${words}.${Number.isNaN(value) ? NAN_HINT : ''}`,
       );
     };
   }

@@ -11,6 +11,7 @@ import type { ImportNote, Trace } from '../traces/native/trace.ts';
 import { Engine } from './engine.ts';
 import { fitToCluster } from './fit.ts';
 import { everyoneWaits, overloadWarnings } from './overload.ts';
+import { policyWarnings } from './policy-warnings.ts';
 import { Output, type OutputOptions } from './record/output.ts';
 import { type Explained, Recorder } from './record/recorder.ts';
 import { type Summary, summarize } from './record/summary.ts';
@@ -84,6 +85,7 @@ export async function simulate(options: SimulateOptions): Promise<RunResult> {
   const notes = new NoteList();
   const trace = fitToCluster(options.trace, policy, config, notes);
   const warnings = overloadWarnings(trace, policy, config, notes.list());
+  warnings.push(...policyWarnings(policy, config));
   for (const warning of warnings) options.onWarning?.(warning);
   const oracle = oracleOf(trace);
   const traceEndMs = traceEndOf(trace, oracle, config);
@@ -155,14 +157,14 @@ function checkRunnable(policy: Policy, config: Config, trace: Trace): void {
     throw new NbosError(
       'config-bad-value',
       `${config.replicas} replicas of a kernel need as many hosts, and hosts is ${config.hosts}`,
-      'Raise --hosts or set replicas=1.',
+      'Raise --hosts, or add --set replicas=1.',
     );
   }
   if (policy.commit === 'placement' && config.replicas !== 1) {
     throw new NbosError(
       'config-bad-value',
       `${policy.name} commits GPUs with a placement and has one replica, not ${config.replicas}`,
-      'Set replicas=1.',
+      'Use --set replicas=1.',
     );
   }
   const types: readonly HostType[] = hostTypesOf(config);

@@ -8,6 +8,7 @@ import {
   interruption,
   isSet,
   numberOf,
+  printNote,
   printResult,
 } from '../arguments.ts';
 
@@ -22,6 +23,7 @@ export interface CheckAnswer {
   /** name of the policy, which the worker reports because only the worker loads the policy file */
   readonly policy: string;
   readonly outcome: SuiteOutcome;
+  readonly warnings: readonly string[];
 }
 
 /** Stop after this many checks have hung or crashed: further ones would add nothing. */
@@ -42,6 +44,7 @@ export async function checkPolicyFile(given: Arguments): Promise<void> {
     if (isShown) process.stdout.write(`${line}\n`);
   };
   let policy: string | undefined;
+  let warnings: readonly string[] = [];
   let endless = 0;
   let unusable: NbosError | undefined;
   const orders = policyChecks().map((check): CheckOrder => ({ file, check }));
@@ -56,7 +59,7 @@ export async function checkPolicyFile(given: Arguments): Promise<void> {
     signal: interruption.signal,
     orderOf: (order) => order,
     onDone: (_, answer) => {
-      policy = answer.policy;
+      ({ policy, warnings } = answer);
       tell(answer.outcome);
     },
     onFailure: ({ check }, error) => {
@@ -67,6 +70,7 @@ export async function checkPolicyFile(given: Arguments): Promise<void> {
     },
   });
   if (unusable !== undefined) throw unusable;
+  for (const warning of warnings) printNote(given, `warning: ${warning}`);
   report(given, file, policy, outcomes, orders.length);
 }
 

@@ -34,6 +34,25 @@ test('what a policy throws is told as its fault, with file and line', () =>
     assert.match(stdout, /^FAIL {2}contention: .*mine\.ts:5:\d+: order\(\) threw TypeError/m);
   }));
 
+test('an order that is never called is reported, and a bare name suggests the file', () =>
+  inFolder((dir) => {
+    writeFileSync(join(dir, 'mine.csv'), CONTENDED);
+    writeFileSync(
+      join(dir, 'mine.ts'),
+      policy('order: () => 0,').replace(/queueOrder: 'policy',?/, ''),
+    );
+    const simulate = ['simulate', '--trace', 'mine.csv', '--replace', '--policy'];
+    const warning = /order\(\) of policy \S+ is never called/;
+    for (const words of [['policy', 'check'], simulate]) {
+      const { stderr, status } = nbos([...words, './mine.ts'], dir);
+      assert.match(stderr, warning);
+      assert.is(status, 0);
+    }
+    const used = nbos([...simulate, './mine.ts', '--set', 'queueOrder=policy'], dir);
+    assert.equal([used.status, warning.test(used.stderr)], [0, false]);
+    assert.match(nbos([...simulate, 'mine'], dir).stderr, 'Did you mean the file ./mine.ts?');
+  }));
+
 test('what a policy must not return is told too', () =>
   inFolder((dir) => {
     writeFileSync(join(dir, 'mine.csv'), CONTENDED);
