@@ -156,4 +156,15 @@ test("the wait behind a notebook's own earlier cell is no delay of the cluster",
   assert.equal([totals.delay, Math.max(...oracle)], [1, 1]);
 });
 
+test('unfinished cells are needed until now, once each, and one for each notebook', () => {
+  const cell = (session: number) => ({ session, submittedAt: 0, gpuMillis: 2_000 });
+  const none = { provisionedGpuMs: 0, boundGpuMs: 0, allocatedGpuMs: 0, demandedGpuMs: 0 };
+  const stretch = (times: number[], sessions: number[]) => ({
+    ...{ epochMs: 0, sessions: [], cells: [], unfinished: sessions.map(cell) },
+    samples: times.map((at) => ({ ...none, at })),
+  });
+  const stretches = [stretch([0, 2_000], [0]), stretch([2_000, 4_000], [0, 1, 1])];
+  assert.equal([...new Set(linesOf(stretches, 0, 4_000).oracle)], [4]);
+});
+
 test.run();

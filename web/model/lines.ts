@@ -13,14 +13,16 @@ export interface Stretch extends Work {
   readonly samples: readonly Sample[];
   /** the most hosts that were up at once */
   readonly mostHosts?: number;
-  /** cells that were still running at the end of this time range */
-  readonly running?: readonly CellRow[];
+  /** cells that were waiting or running at the end of this time range, oldest first */
+  readonly unfinished?: readonly Demand[];
   /**
    * GPUs that would have been busy if no cell had waited, for each interval that ends at `at`. Used
    * only for runs that saved no data on single cells.
    */
   readonly needed?: readonly { readonly at: number; readonly oracleGpus: number }[];
 }
+
+type Demand = Pick<CellRow, 'session' | 'submittedAt' | 'gpuMillis'>;
 
 const POINTS = 400;
 const MS_PER_HOUR = 3_600_000;
@@ -40,15 +42,16 @@ export function linesOf(
   const waits = new ClusterDelays();
   /** by notebook: when its latest cell would have ended if no cell had waited for the cluster */
   const ends = new Map<string, number>();
-  const need = (epochMs: number, { session, submittedAt, gpuMillis, steps }: CellRow): void => {
-    const start = Math.max(epochMs + submittedAt, ends.get(`${epochMs} ${session}`) ?? 0);
-    const runMs = steps[STEP.run]!;
-    ends.set(`${epochMs} ${session}`, start + runMs);
-    grid.spread(oracle, start, start + runMs, runMs * gpuMillis);
+  const need = (epochMs: number, cell: Demand, endFrom: (start: number) => number): void => {
+    const notebook = `${epochMs} ${cell.session}`;
+    const start = Math.max(epochMs + cell.submittedAt, ends.get(notebook) ?? 0);
+    const end = endFrom(start);
+    ends.set(notebook, end);
+    grid.spread(oracle, start, end, (end - start) * cell.gpuMillis);
   };
   const startOf = ({ epochMs, samples }: Stretch): number => epochMs + (samples[0]?.at ?? 0);
   const inOrder = stretches.toSorted((a, b) => startOf(a) - startOf(b));
-  for (const { epochMs, samples, cells, running = [], needed = [] } of inOrder) {
+  for (const { epochMs, samples, cells, needed = [] } of inOrder) {
     for (const [index, to] of samples.entries()) {
       const from = samples[index - 1];
       if (from === undefined) continue;
@@ -60,19 +63,22 @@ export function linesOf(
     }
     for (const cell of cells) {
       const { session, endedAt, status } = cell;
-      need(epochMs, cell);
+      need(epochMs, cell, (start) => start + cell.steps[STEP.run]!);
       const delayMs = waits.of(`${epochMs} ${session}`, cell, endedAt);
       const index = grid.indexOf(epochMs + endedAt);
       if (status !== 'completed' || index === undefined) continue;
       delays[index]! += delayMs / 1000;
       answered[index]!++;
     }
-    for (const cell of running) need(epochMs, cell);
     for (const [index, { at, oracleGpus }] of needed.entries()) {
       const since = needed[index - 1]?.at ?? 0;
       grid.spread(oracle, epochMs + since, epochMs + at, (at - since) * oracleGpus * 1000);
     }
   }
+  // An unfinished cell's run time is unknown, so it counts as needed until now. Those of earlier
+  // stretches appear again in a later one.
+  const { epochMs = 0, samples = [], unfinished = [] } = inOrder.at(-1) ?? {};
+  for (const cell of unfinished) need(epochMs, cell, () => epochMs + (samples.at(-1)?.at ?? 0));
   const sum = (line: Float64Array): number => line.reduce((all, each) => all + each, 0);
   const gpuHours = (line: Float64Array): number => sum(line) / 1000 / MS_PER_HOUR;
   const mean = (line: Float64Array): number[] =>

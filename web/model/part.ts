@@ -3,7 +3,6 @@ import { fromRecordText, type RecordLine } from '../../core/record/history.ts';
 import { JOURNAL_VERSION, type JournalLine, type JournalStart } from '../../core/record/journal.ts';
 import { historyOfPart } from '../../core/record/journal-history.ts';
 import { compareRepetition, DECIDES_OTHERWISE } from '../../core/record/repetition.ts';
-import { rowOf } from './cell-rows.ts';
 import type { Stretch } from './lines.ts';
 import { policies } from './policies.ts';
 import { recordView } from './record-view.ts';
@@ -59,9 +58,14 @@ export function repeatedPart(start: JournalStart): Part {
       mostHosts: core.state.totals.hostsPeak,
       sessions: replay.sessions(),
       samples: [...samples.list, samples.upTo(until)],
-      running: core.state.executions.slots
-        .filter(({ state }) => state === 'running')
-        .map((execution) => rowOf(execution, 'running', until, undefined)),
+      unfinished: core.state.executions.slots
+        .filter(({ state }) => state !== 'done')
+        .sort((a, b) => a.id - b.id)
+        .map(({ session, submittedAt, need }) => ({
+          session,
+          submittedAt,
+          gpuMillis: need.gpuMillis,
+        })),
     }),
   };
 }
