@@ -142,7 +142,11 @@ export class WaitNotices {
     const { state } = this.#core;
     const session = state.sessions[kernel.session];
     const execution = session === undefined ? undefined : state.executions.slots[session.active];
-    if (kernel.lostQuorum) return 'NotebookOS: waiting: too few replicas of this kernel answer.';
+    if (kernel.lostQuorum)
+      return (
+        `${WAITING}too few replicas of this kernel answer. ` +
+        'Start the hosts that nbos hosts lists as down, or use nbos recover if they are gone for good.'
+      );
     if (kernel.refusal !== '' && kernel.front() === undefined) return WAITING + kernel.refusal;
     if (kernel.startFailure !== '') return WAITING + kernel.startFailure;
     if (scalesToZero(state) && state.up.length === 0)
@@ -190,6 +194,7 @@ export function loadingOf({ running, members }: LiveKernel): string {
   return loading.find((each) => typeof each === 'string') ?? '';
 }
 
-function secondsOf({ arrivedAt }: Cell): number {
-  return Math.round((performance.now() - arrivedAt) / 1000);
+/** Seconds since the cell was submitted, which may have been to an earlier gateway. */
+function secondsOf({ submit }: Cell): number {
+  return Math.max(0, Math.round((Date.now() - submit.submittedAt) / 1000));
 }

@@ -34,6 +34,21 @@ async function restart(hosts = kit.agents.hosts): Promise<void> {
   await kit.controlPlane.recovery.done;
 }
 
+test("a cell's reported wait includes the time before the restart", async () => {
+  const all = await Promise.all(Array.from({ length: 5 }, () => create(kit, { KERNEL_GPUS: '2' })));
+  const attach = (at: number) => new Client(`s${at}`).attach(kit.controlPlane, all[at]!);
+  for (const at of [0, 1, 2, 3]) attach(at).run('hang');
+  await until(() => kit.agents.runs.size === 4, 'four cells run');
+  const cell = attach(4).run('print 1', { cellId: 'x' });
+  await new Promise((resolve) => setTimeout(resolve, 100_000));
+  await restart();
+  const client = attach(4);
+  await until(() => client.of(cell, 'display_data').length > 0, 'the notice');
+  await kit.controlPlane.kernels.interrupt(all[0]!);
+  await client.reply(cell);
+  assert.match(JSON.stringify(client.of(cell, 'update_display_data')), /started after 1\d\d s/);
+});
+
 test('kernels are known again, idle, with their names', async () => {
   const kernel = await create(kit);
   const client = new Client('s').attach(kit.controlPlane, kernel);
