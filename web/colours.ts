@@ -32,6 +32,8 @@ export function lettersOf(notebooks: readonly { id: string; name: string }[]): M
  * such as s058 and Untitled12 differ mainly in their numbers.
  */
 function choicesFor(name: string): string[] {
+  // A job is named "job ID (COMMAND)", and is known by the start of its id.
+  const job = /^job ([\da-f]{2})[\da-f]{6}\b/.exec(name)?.slice(1) ?? [];
   const file = name
     .split('/')
     .at(-1)!
@@ -39,6 +41,7 @@ function choicesFor(name: string): string[] {
   const [first = '', ...rest] = file.match(/[\p{L}\p{N}]/gu) ?? [];
   const number = /\d+/.exec(file)?.[0];
   return [
+    ...job,
     number === undefined ? first + (rest[0] ?? '') : (first + number).slice(-2),
     ...[...rest.toReversed(), ...'23456789'].map((each) => first + each),
   ];

@@ -36,7 +36,7 @@ export function Health({ hosts, notebooks, totals, asleep, isPast }: HealthProps
             GPUs in use
             <meter min={0} max={Math.max(1, gpus)} value={boundGpus} aria-label="GPUs in use" />
           </li>
-          <Total value={running} what={running === 1 ? 'notebook running' : 'notebooks running'} />
+          <Total value={running} what="running" />
           <Total value={waiting} what="waiting" />
           <Total value={Math.max(0, idle)} what="idle" />
           <Total value={asleep} what="hibernated" />

@@ -157,7 +157,9 @@ function sleepsOr(
 
 function ofKernel(kernel: KernelStatus | undefined) {
   const { stateBytes = 0, idleMs = 0, unreplicated = [], pinned = [] } = kernel ?? {};
-  const named = unreplicated.map(({ name, reason }) => `${name}: ${reason}`);
+  const named = unreplicated
+    .filter(({ isGone }) => !isGone)
+    .map(({ name, reason }) => `${name}: ${reason}`);
   // A hibernated kernel has already lost the values that could not be saved.
   const held = kernel?.state === 'asleep' ? [] : [...new Set([...named, ...pinned])];
   return { bytes: stateBytes, idleMs, held };

@@ -82,7 +82,7 @@ export interface KernelStatus {
   replicas: ReplicaStatus[];
   /** why the kernel cannot run cells until more hosts have room for it; otherwise absent */
   hostShortage?: string;
-  unreplicated: { name: string; reason: string }[];
+  unreplicated: { name: string; reason: string; isGone?: boolean }[];
   pinned: string[];
   /**
    * The kind of each entry of `pinned` (the reasons why the kernel is tied to its process), in the

@@ -7,20 +7,22 @@ import { lagOf, type PinFields, pinsOf } from './pins.ts';
 type Held = PinFields & Pick<Delta, 'unreplicated'>;
 
 const MOST_LISTED = 8;
+const ALL_CHANGES = 'all changes since the last saved cell';
 
 export const ALL_LOST = 'All variables are lost with it: only Python variables can be restored.';
 export const AS_SAVED = 'as they were before this cell, or at its last nbos.save()';
 
 /** Sentences on the cells and variables that were not saved when a process was lost. */
 export function lossesOf(state: Held): string[] {
-  const names = new Set(state.unreplicated.map(({ name }) => name));
-  const lost = [...names].map((name) =>
-    name === '*' ? 'all changes since the last saved cell' : name,
-  );
+  const names = (wasGone: boolean): string[] => {
+    const values = state.unreplicated.filter(({ isGone = false }) => isGone === wasGone);
+    return [...new Set(values.map(({ name }) => (name === '*' ? ALL_CHANGES : name)))];
+  };
   const lag = lagOf(state);
   return [
     lag && `Also lost, since the saved state lagged: ${lag}.`,
-    listed('Lost with the process, in whole or in part', lost),
+    listed('Lost with the process, in whole or in part', names(false)),
+    listed('Still unavailable', names(true)),
   ].filter(Boolean);
 }
 

@@ -224,6 +224,7 @@ test('squares of notebooks with similar names have different letters', () => {
   const names = ['s007', 's058.1', 's058.3', 'a/Untitled12.ipynb', 'train.ipynb', 'trial.ipynb'];
   const letters = lettersOf(names.map((name) => ({ id: name, name })));
   assert.equal([...letters.values()], ['07', '58', 's3', '12', 'tr', 'tl']);
+  assert.is(lettersOf([{ id: 'j', name: 'job d921fe1b (sleep)' }]).get('j'), 'd9');
 });
 
 test('hosts raise no false alarm while the view of the scheduler is loading', () => {

@@ -3,14 +3,14 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { describedSignIn } from '../../../cli/live/options/sign-in.ts';
+import { signInSettings } from '../../../cli/live/options/sign-in.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'nbos-sign-in-'));
 test.after(() => rmSync(folder, { recursive: true }));
 
 const errorOf = (given: Record<string, unknown>): string => {
   try {
-    describedSignIn(given);
+    signInSettings(given);
   } catch (error) {
     return (error as Error).message;
   }
@@ -20,7 +20,7 @@ const errorOf = (given: Record<string, unknown>): string => {
 test('a JupyterHub is found by its own address and by that of its API', () => {
   const api = 'https://hub.example/lab/hub/api';
   for (const jupyterhub of ['https://hub.example/lab/', 'https://hub.example/lab/hub', api])
-    assert.equal(describedSignIn({ jupyterhub }), { jupyterhub: { api, trustsAdmins: false } });
+    assert.equal(signInSettings({ jupyterhub }), { jupyterhub: { api, trustsAdmins: false } });
   assert.match(errorOf({ jupyterhub: 'hub:8000' }), /^--jupyterhub: expected a URL/);
   assert.match(errorOf({ 'jupyterhub-admins': true }), /^--jupyterhub-admins requires/);
 });
@@ -39,7 +39,7 @@ test('the file of an OpenID provider must say who may come in, and errors hold n
     return errorOf({ openid });
   };
   assert.is(errorWith(JSON.stringify(settings)), 'no error');
-  assert.is(describedSignIn({ openid }).openid?.url, 'https://nbos.example');
+  assert.is(signInSettings({ openid }).openid?.url, 'https://nbos.example');
   const wrong = [
     [JSON.stringify({ ...settings, allow: undefined }), /allow/],
     [JSON.stringify({ ...settings, url: 'http://nbos.example' }), /must begin with https/],

@@ -132,6 +132,9 @@ test('a lost cell names what is lost first, and own data before modules and outp
   const unread = table.unchanged('no space');
   table.log.apply(2, { v: 1, type: 'state', epoch: 0, delta: unread });
   assert.match(table.survivors(), /slider, all changes since the last saved cell\. Kept/);
+  const later = unreplicated.map((each) => ({ ...each, isGone: each.name === 'slider' }));
+  table.log.apply(3, { v: 1, type: 'state', epoch: 0, delta: deltaOf({ unreplicated: later }) });
+  assert.match(table.survivors(), 'in part: connection. Still unavailable: slider. Kept');
   table.log.apply(3, { v: 1, type: 'create', meta: { ...META, language: 'R' } });
   assert.match(table.survivors(), /All variables are lost/);
 });

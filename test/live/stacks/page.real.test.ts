@@ -96,7 +96,7 @@ testWithPart(
       const other = await opened(browser, system, token);
       const { id, answer } = await watched(page, system);
       await other.getByLabel('in use by another user').waitFor();
-      await other.getByText('1 notebook running').waitFor();
+      await other.getByText('1 running', { exact: true }).waitFor();
       assert.not.match(await other.content(), /train/);
       await answer();
       await other.setViewportSize({ width: 390, height: 844 });
