@@ -36,7 +36,8 @@ export function subscriptionFigure(all: readonly RunColumns[]): Figure {
     name: 'subscription',
     title,
     caption:
-      'GPUs that placed replicas subscribe to, divided by GPUs provisioned × replicas of a kernel. Above 1, hosts have promised more GPUs than they have. The limit is demanded / busy GPUs, smoothed and capped: a placement that would exceed it is refused. Policies whose containers end with each cell are left out.',
+      'GPUs that placed replicas subscribe to, divided by GPUs provisioned × replicas of a kernel. Above 1, hosts have promised more GPUs than they have. The limit is demanded / busy GPUs, smoothed and capped: a placement that would exceed it is refused. ' +
+      `Policies whose containers end with each cell ${subscribed.length > 0 ? 'are left out' : 'subscribe to none'}.`,
     policies: runs.map((run) => run.label),
     draw: (styles) => [
       panel(styles, 'Subscription ratio', 'subscriptionRatio'),

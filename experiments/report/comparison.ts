@@ -200,6 +200,9 @@ function remarksOf({ policy, rows }: Group): Pick<ComparedPolicy, 'shortfall' | 
     if (rows.length === 1) return `${policy} ${text}`;
     return `${policy}, with ${alike.length} of ${rows.length} seeds, such as ${seed}: ${text}`;
   });
+  const seeds = new Set(found.map(({ seed }) => seed)).size;
+  if (seeds > 0 && rows.length > 1)
+    return { shortfall: `no, in ${seeds} of ${rows.length} seeds`, remarks };
   return { shortfall: found[0]?.short ?? '', remarks };
 }
 

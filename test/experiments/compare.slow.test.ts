@@ -47,6 +47,15 @@ function twoPeople() {
   return builder.build({ name: 'two-people', source: 'test' });
 }
 
+test('with several seeds, the table counts those in which a policy fell behind', async () => {
+  const policies = ['reservation', 'batch-fcfs'];
+  const compared = await compare({ trace: twoPeople(), policies, config: { hosts: 1 }, seeds: 2 });
+  assert.equal(
+    compared.policies.map(({ shortfall }) => shortfall),
+    ['no, in 2 of 2 seeds', ''],
+  );
+});
+
 test('policies are compared for the same work, and who could not keep up is told', async () => {
   const compared = await compare({
     trace: twoPeople(),

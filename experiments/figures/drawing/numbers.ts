@@ -66,5 +66,7 @@ const LABEL_WIDTH = 36;
 /** Ticks for a log10 axis of seconds. `least`, `most` and the results are exponents. */
 export function durationTicks(least: number, most: number, width: number): number[] {
   const inside = DURATION_TICKS.map(Math.log10).filter((tick) => tick >= least && tick <= most);
+  // Minutes have no tick between 5 and 60, so label the end of an axis that stops there.
+  if (most >= Math.log10(1800) && most < Math.log10(3600)) inside.push(Math.log10(1800));
   return spacedTicks(inside, width);
 }
