@@ -84,6 +84,12 @@ function usageError(message: string, at: Program): NbosError {
       'unknown option --data: this command reads no data directory',
       'Commands for a running system use the one that you started last, or that of NBOS_URL.',
     );
+  if (word === process.argv[2] && ['stop', 'down'].includes(word))
+    return new NbosError(
+      'usage',
+      `there is no command "${word}"`,
+      'Stop nbos up, gateway or agent with Ctrl-C or SIGTERM, and a job with nbos cancel.',
+    );
   const near = asOption ? option && `--${option}` : (command ?? (option && `--${option}`));
   return new NbosError(
     'usage',

@@ -327,36 +327,41 @@ function addKernelspecGroup(program: Program): void {
     async (given: Arguments): Promise<void> =>
       (await import('./kernelspec/actions.ts'))[action](given);
   const name = word('name of the kernelspec', { default: 'nbos' });
-  addGroup(program, 'kernelspec', 'NotebookOS as a kernel for plain ZMQ clients', (group) => {
-    addCommand(
-      group,
-      'install',
-      'add the kernelspec (nbclient, papermill, jupyter console)',
-      {
-        name,
-        spec: word("kernelspec of the gateway that it starts (default: the gateway's own)"),
-        prefix: word('install below PREFIX/share/jupyter (default: of this user)'),
-      },
-      run('installKernelspec'),
-    );
-    addCommand(
-      group,
-      'uninstall',
-      'remove the kernelspec',
-      { name, prefix: word('where it was installed') },
-      run('uninstallKernelspec'),
-    );
-    return addCommand(
-      group,
-      // `ignored` takes the arguments that Jupyter clients append for ipykernel, such as nbclient's
-      // --HistoryManager options. Our kernelspec puts `--` before those arguments.
-      'run <file> [ignored..]',
-      'the program that the kernelspec starts',
-      { spec: word('kernelspec of the gateway') },
-      async (given) => (await import('./kernelspec/actions.ts')).runRelay(given),
-      { file: { type: 'string', describe: 'connection file', demandOption: true } },
-    );
-  });
+  addGroup(
+    program,
+    'kernelspec',
+    'add NotebookOS to the kernels of Jupyter on this machine',
+    (group) => {
+      addCommand(
+        group,
+        'install',
+        'add the kernelspec (nbclient, papermill, jupyter console)',
+        {
+          name,
+          spec: word("kernelspec of the gateway that it starts (default: the gateway's own)"),
+          prefix: word('install below PREFIX/share/jupyter (default: of this user)'),
+        },
+        run('installKernelspec'),
+      );
+      addCommand(
+        group,
+        'uninstall',
+        'remove the kernelspec',
+        { name, prefix: word('where it was installed') },
+        run('uninstallKernelspec'),
+      );
+      return addCommand(
+        group,
+        // `ignored` takes the arguments that Jupyter clients append for ipykernel, such as nbclient's
+        // --HistoryManager options. Our kernelspec puts `--` before those arguments.
+        'run <file> [ignored..]',
+        'the program that the kernelspec starts',
+        { spec: word('kernelspec of the gateway') },
+        async (given) => (await import('./kernelspec/actions.ts')).runRelay(given),
+        { file: { type: 'string', describe: 'connection file', demandOption: true } },
+      );
+    },
+  );
 }
 
 function addExtensionGroup(program: Program): void {

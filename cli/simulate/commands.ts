@@ -47,7 +47,7 @@ export function addSimulationCommands(program: Program): void {
   addCommand(
     program,
     'explain <run>',
-    'why a cell waits or waited, hop by hop, and why each host was refused',
+    'why a cell waits in a live notebook, or waited in a finished run',
     {
       session: word('id of the session, for a run'),
       cell: count('cell', 0, 'number of the cell: in a run from 0, else as its notebook shows it'),

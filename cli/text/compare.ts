@@ -4,7 +4,6 @@ import {
   HEADLINE,
   notesOf,
   overviewOf,
-  shownInterval,
   traceNotesOf,
   workRemarksOf,
 } from '../../experiments/report/overview.ts';
@@ -63,19 +62,14 @@ export function briefText(comparison: Comparison): string {
   return [tableText(values), ...findings.slice(0, 1), ...caveats, ...remarks, ''].join('\n');
 }
 
-/** The finding that opens the demo's report, the main measures, and what they mean. */
+/** The finding that opens the demo's report, the main measures, and a key to the policies. */
 export function demoText(comparison: Comparison): string {
   const policies = mainMeasures(comparison);
-  const shown = (name: string, of = 'notebookos'): string => {
-    const { measures } = policies.find(({ policy }) => policy === of)!;
-    return shownInterval(measures.find(({ measure }) => measure.name === name)!.value, name);
-  };
   return (
     `${inWords(verdictsOf([comparison])).findings[0]!.replace('; ', ';\n')}\n\n` +
     `${tableText(overviewOf({ ...comparison, policies }).values)}\n` +
-    `The table's savings are against reservation, which holds GPUs for whole sessions:\n` +
-    `notebookos saves ${shown('saved_share')} of the GPU-hours and starts 99 % of the cells within ${shown('delay_p99_ms')},\n` +
-    `while stopping idle kernels (culling) saves ${shown('saved_share', 'culling')}.\n`
+    'The table shows savings against reservation, which holds GPUs for whole sessions.\n' +
+    'batch-fcfs starts a container for each cell, lcp takes one from a warm pool, and culling stops idle kernels.\n'
   );
 }
 

@@ -161,8 +161,8 @@ export function chooseAgain(state: State, host: Host, execution: Execution): boo
 }
 
 /**
- * Records that a run begins on its devices. Returns which other processes are parked or restarted,
- * and how the cell's own process starts.
+ * Records that a cell starts on its GPUs. Returns which other kernels must leave those GPUs, and
+ * whether the cell's kernel still has its data on them or must load it again.
  */
 export function takeGpus(state: State, host: Host, execution: Execution): GpuPlan {
   const own = keeperOf(host, execution.container);

@@ -428,8 +428,8 @@ export const ahead = {
     // raises it. More hosts would not shorten the time to load or move a model.
     const lackedGpus = reason === 'scaled-out' || reason === 'waited-for-gpus';
     const isLate = lackedGpus && delayMs - ownDelayMs > targetDelayMs!;
-    // While a slow host boots, one GPU shortage delays many cells. So with slow hosts, each cell
-    // adjusts the price of idle hosts by less.
+    // While a slow host boots, one GPU shortage delays many cells. So with slow hosts, a single
+    // late cell counts less in learning how many spare hosts to keep (`logPrice`).
     const gain = GAIN / Math.sqrt(learnt.slowness ?? 1);
     const moved = learnt.logPrice + gain * (LATE_SHARE - Number(isLate));
     // Clamp the price of idle hosts, because more hosts cannot prevent every late cell.

@@ -92,7 +92,7 @@ export function markRound({ marks }: Marked): void {
   marks.round = true;
 }
 
-/** Empties one of the work lists in `Marks`, and returns the ids that the list held. */
+/** Returns and clears a list of kernels, cells or hosts that the scheduler must examine again. */
 export function takeMarks(list: number[]): readonly number[] {
   return list.length === 0 ? NONE : list.splice(0);
 }

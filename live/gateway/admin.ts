@@ -203,7 +203,11 @@ export class Admin {
     const number = Number(id.slice(id.lastIndexOf('/') + 1));
     const member = kernel.members.get(number);
     if (member !== undefined) return member;
-    const known = [...kernel.members.values()].map((each) => replicaId(kernel, each)).join(', ');
+    const { hosts } = this.#options.controlPlane;
+    const place = (host: string): string => (hosts.isUp(host) ? host : `${host} (down)`);
+    const known = [...kernel.members.values()]
+      .map((each) => `${replicaId(kernel, each)} on ${place(each.host)}`)
+      .join(', ');
     throw new NbosError('request-invalid', `the kernel has no replica ${id}`, `It has ${known}.`);
   }
 

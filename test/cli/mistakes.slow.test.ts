@@ -31,6 +31,7 @@ function refusesTrace(
 }
 
 test('unknown commands, options and keys come with a suggestion', async () => {
+  await refuses(['stop'], /^usage: there is no command "stop"\. .*Ctrl-C/);
   await refuses(['simulat'], /^usage: unknown word "simulat"\. Did you mean simulate\?$/);
   await refuses(['trace', 'chek', 'x'], /Did you mean check\?/);
   await refuses(['token', 'add', 'ann', '--data', 'x'], /reads no data directory.*NBOS_URL/);

@@ -129,7 +129,7 @@ test('a submission is found by its dates; what is not found is left to the reade
   const { hint } = await refuses(() => loadTrace(file(text)), 'format-unknown', /./);
   assert.is(
     hint,
-    "If each row is a job, add, with a column for each ?: --columns 'submit=Eingereicht,duration=?'",
+    "If each row is a job, replace each ? with a column's name and add: --columns 'submit=Eingereicht,duration=?'",
   );
   const { jobs } = await read(text, 'submit=Eingereicht,duration=Laufzeit (h)');
   assert.equal(jobs, ['job-000001 0 1800', 'job-000002 600 4500']);

@@ -111,7 +111,7 @@ function refuseOccupied(path: string, target: string, replace: boolean): void {
     throw new NbosError(
       'file-exists',
       `${path} exists and ${isTrace ? 'holds a trace' : 'is not a trace folder'}`,
-      'Name another folder, or remove this one first.',
+      `Name another folder, or ${isTrace ? 'overwrite it with --replace' : 'remove this one first'}.`,
     );
 }
 

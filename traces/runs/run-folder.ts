@@ -74,7 +74,7 @@ export class RunFolder {
       throw new NbosError(
         'file-exists',
         `${path} holds a finished run`,
-        'Name another folder, or remove this one first.',
+        'Name another folder, or overwrite it with --replace.',
       );
     try {
       removeFilesOfRun(path);

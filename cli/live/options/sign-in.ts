@@ -10,7 +10,7 @@ import type { Settings } from '../settings/settings.ts';
  * Settings for logging in through JupyterHub or OpenID, in addition to our own tokens.
  * @throws NbosError usage, file-not-found, config-bad-value
  */
-export function describedSignIn(
+export function signInSettings(
   given: Settings,
 ): Pick<GatewayOptions['http'], 'jupyterhub' | 'openid'> {
   const hub = given.jupyterhub;

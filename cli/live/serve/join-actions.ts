@@ -290,8 +290,8 @@ class Acceptance {
     if (why === this.#why) return;
     this.#why = why;
     this.#tell(
-      `key-invalid: the gateway refuses this host: ${why}. If it is the keys, make them again where ` +
-        'the gateway runs (nbos keys --hosts ID --renew) and bring them here; retrying',
+      `key-invalid: the gateway refuses this host: ${why}. To renew its keys, run ` +
+        "nbos keys --hosts ID --renew --data DIR with the gateway's data directory, and copy them here; retrying",
     );
   }
 

@@ -36,7 +36,7 @@ import {
 import { checkWorkspace, plainSpecs } from '../options/docker-options.ts';
 import { changedGrants, checkGrants, withEnvironments } from '../options/grant-options.ts';
 import { ownFolders, refuseOwnFolders } from '../options/own-folders.ts';
-import { describedSignIn } from '../options/sign-in.ts';
+import { signInSettings } from '../options/sign-in.ts';
 import {
   describedCluster,
   describedTls,
@@ -316,7 +316,7 @@ function httpOf({ http }: ClusterFile, given: Settings): GatewayOptions['http'] 
     ...(publicUrl === undefined ? {} : { publicUrl }),
     ...(tls === undefined ? {} : { tls }),
     behindProxy: given['behind-proxy'] === true,
-    ...describedSignIn(given),
+    ...signInSettings(given),
   };
 }
 

@@ -150,7 +150,7 @@ function tellOfEnd(given: Arguments, { name, pid, ended }: Child, data: string):
     host === undefined ? `nbos gateway --data ${data}` : `nbos agent --host ${host} --data ${data}`;
   void ended.then((how) => {
     if (interruption.signal.aborted) return;
-    printNote(given, `${name} (pid ${pid}) has ended: ${how}; again: ${again}`);
+    printNote(given, `${name} (pid ${pid}) has ended: ${how}. To start it again: npx ${again}`);
   });
 }
 

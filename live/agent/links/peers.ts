@@ -65,7 +65,10 @@ interface Peer {
   gatewayHeardAt: number;
   /** Whether the peer accepts large log entries as `forward-large`, a message older agents drop. */
   takesLarge?: boolean;
-  /** Whether the peer supports `describe` requests for fingerprints of a standby's variables. */
+  /**
+   * Whether the peer can send fingerprints of a standby's variables. The executor compares them with
+   * its own to verify the copy.
+   */
   describes?: boolean;
 }
 

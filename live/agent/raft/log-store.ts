@@ -304,7 +304,8 @@ async function openDatabase(folder: string): Promise<Database> {
       throw new NbosError(
         'data-locked',
         `${folder} is in use by another process`,
-        'Stop the other system of this data directory, or choose another with --data.',
+        'Stop the nbos agent or nbos up that still uses it, or choose another directory with --data. ' +
+          `To find its pid: fuser ${folder}/LOCK`,
       );
     const reason = cause?.message ?? String(error);
     const isPassing = isFull(reason) || cause?.code === 'LEVEL_IO_ERROR';

@@ -52,7 +52,8 @@ export interface Savable {
   isSaved(changedAt: number): boolean;
   /**
    * Records in the log that the kernel's state at log index `index` is in the store. `generation`
-   * is given if this Raft group has claimed the kernel in the store under a new number.
+   * is given if this Raft group has a new fencing number, which marks it as the current writer of
+   * the stored kernel.
    */
   saved(index: number, generation?: number): Promise<void>;
   /** Drops the states of the undo history that need the blobs with these hashes. */

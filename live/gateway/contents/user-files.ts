@@ -64,7 +64,10 @@ export class UserFiles {
     this.#accounts = accounts;
   }
 
-  /** @throws Refusal 501, NbosError account-refused, file-unwritable */
+  /**
+   * Returns the file operations that serve `user`, limited to the folders that the user may access.
+   * @throws Refusal 501, NbosError account-refused, file-unwritable
+   */
   async of(user: User): Promise<Files> {
     refuseUnheld(this.#settings);
     const { reached, isShared, hidden } = this.#settings;

@@ -92,5 +92,5 @@ export function proposeColumns(header: Header, text: string): string {
     fields.flatMap(([field, column]) => (column ? [[field, column] as const] : [])),
   );
   const isWhole = !fields.some(([, column]) => column === '?');
-  return `If each row is a job, add${isWhole ? '' : ', with a column for each ?'}: ${flag}`;
+  return `If each row is a job, ${isWhole ? '' : "replace each ? with a column's name and "}add: ${flag}`;
 }
