@@ -71,7 +71,7 @@ function Verdict({ faults, isBusy, isPast }: VerdictProps) {
     return (
       <p class="verdict good">
         <b>Everything is in order.</b>
-        {isBusy && ' All GPUs are busy: waiting cells start when others finish or are suspended.'}
+        {isBusy && ' All GPUs are busy: waiting cells start as GPUs become free.'}
       </p>
     );
   return faults.map(({ what, advice }) => (

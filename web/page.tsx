@@ -22,7 +22,7 @@ export function Page() {
   // Count hibernated notebooks from the rows when showing the past. The gateway's own count covers
   // all users, but only the present.
   const sleeping = notebooks.filter(({ state }) => state === 'asleep').length;
-  const asleep = isPast ? sleeping : (told?.totals?.asleep ?? sleeping);
+  const asleep = isPast || !told?.totals ? sleeping : told.totals.asleep + (told.keptKernels ?? 0);
   const open = notebooks.find(({ id }) => id === chosen.value);
   return (
     <>

@@ -123,8 +123,9 @@ function Hours({ totals }: Chart) {
   const saved = run.value?.saved;
   return (
     <p>
-      In this period, hosts provided {hours(provisionedGpuHours)}. Cells held {hours(heldGpuHours)},
-      and the open notebooks requested {hours(reservedGpuHours)}.{' '}
+      In this period, hosts provided {hours(provisionedGpuHours)}. Cells and jobs held{' '}
+      {hours(heldGpuHours)}. Reserving GPUs for the open notebooks would have taken{' '}
+      {hours(reservedGpuHours)}.{' '}
       {saved !== undefined && (
         <b>
           {saved.gpuHours < 0 ? 'The whole run needed ' : 'The whole run saved '}

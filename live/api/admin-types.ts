@@ -16,6 +16,8 @@ export interface SystemStatus {
   hasAccount?: boolean;
   /** kernel counts by state, including kernels that the caller may not see */
   totals?: Record<'running' | 'waiting' | 'idle' | 'asleep', number>;
+  /** kernels that were shut down, and whose variables are kept for reopening; not in `totals` */
+  keptKernels?: number;
   hosts: HostStatus[];
   kernels: KernelStatus[];
 }

@@ -112,6 +112,7 @@ export class Admin {
       },
       user: { id: user.id, admin: user.admin },
       totals: totalsOf(controlPlane.table),
+      keptKernels: [...controlPlane.table].filter(({ isKept }) => isKept).length,
       hosts: controlPlane.hosts.all().map((host) => hostStatus(controlPlane, host)),
       kernels: kernels.map((kernel) => this.#kernel(kernel)),
     };

@@ -87,6 +87,16 @@ test('status: hosts, replicas, executor, queue; users see their own kernels', as
   assert.is(admin.status(USER).kernels.length, 1);
 });
 
+test('a kernel that is kept after its shutdown is counted apart from the open ones', async () => {
+  const kernel = await create(kit);
+  const client = new Client('s').attach(kit.controlPlane, kernel);
+  await client.reply(client.run('print 1'));
+  assert.is(admin.status(BOSS).keptKernels, 0);
+  await kit.controlPlane.kernels.remove(kernel);
+  const { keptKernels, totals } = admin.status(BOSS);
+  assert.equal([keptKernels, totals!.idle], [1, 0]);
+});
+
 test('a replica moves to the host that has none', async () => {
   const kernel = await create(kit);
   const client = new Client('s').attach(kit.controlPlane, kernel);
