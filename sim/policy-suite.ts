@@ -49,7 +49,10 @@ export async function runPolicyCheck(
     return { check, fault: await run(policy, signal) };
   } catch (error) {
     if (signal?.aborted) throw error;
-    const fault = error instanceof NbosError ? `${error.code}: ${error.message}` : String(error);
+    const fault =
+      error instanceof NbosError
+        ? `${error.code}: ${[error.message, error.hint].filter(Boolean).join('. ')}`
+        : String(error);
     return { check, fault };
   }
 }

@@ -40,7 +40,7 @@ test('its figure and savings are those of the demo; `npm run figure` writes the 
     const printed = works(['demo', '--out', 'demo'], dir);
     const plain = savedPercent(printed);
     const [, paid] = /with booting +\S+ +(\S+)/.exec(printed)!;
-    const [, p99] = /cells within (\S+ s),/.exec(printed)!;
+    const [, p99] = /cells started within (\S+ s),/.exec(printed)!;
     assert.match(PAGES.get('docs/performance.md')!, `| \`notebookos\` | ${paid} | | ${p99} |`);
     const report = readFileSync(join(dir, 'demo/report.html'), 'utf8');
     const unfolded = report.replaceAll(/<details>.*?<\/details>/gs, '');

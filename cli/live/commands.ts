@@ -232,7 +232,7 @@ function addChanging(program: Program): void {
     'recover <kernel>',
     'recover a kernel that lost most of its replicas, from a survivor or the store',
     {
-      from: word('id of the replica, or `store`: with what was saved of it', {
+      from: word('id of a surviving replica, or `store` for the last copy in the store', {
         demandOption: true,
       }),
     },

@@ -142,7 +142,8 @@ function adoptSuspended(state: State, execution: Execution, event: ExecutionAdop
   giveBack(state, execution);
   execution.need = need;
   awaitTurn(state, execution, event.devices);
-  // Delay resuming: the cell that now runs on these GPUs may not have been adopted yet.
+  // Keep this cell suspended for now: a restarted scheduler may not yet know of another cell that
+  // is running on the same GPUs.
   const at = state.now + ADOPTION_MS;
   execution.turn!.refusedUntil = at;
   state.effects.push({ kind: 'set-timer', timer: 'resume', key: host.id, at });

@@ -45,8 +45,8 @@ const KEPT_PRICE_SHARE = 1 / 16;
  */
 const QUICK_LEAD_MS = 60_000;
 /**
- * Target share of cells that start late for lack of GPUs. The price of idle hosts adapts to meet
- * it.
+ * Target share of cells that start late for lack of GPUs. The policy meets it by tuning the
+ * price of an idle host: not money, but the late cells an hour that the host must prevent.
  */
 const LATE_SHARE = 0.007;
 /** Step size by which a completed cell adjusts the logarithm of the price of idle hosts. */

@@ -293,7 +293,7 @@ export function releaseOn(
 
 /**
  * Takes a device out of use. The caller must end any lease on the device at once: until then,
- * `idle` is too low by that lease.
+ * the device is subtracted from the host's idle GPUs twice.
  */
 export function excludeDevice(host: Host, device: number): void {
   host.freeDevices &= ~(1 << device);

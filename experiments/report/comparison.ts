@@ -198,7 +198,7 @@ function remarksOf({ policy, rows }: Group): Pick<ComparedPolicy, 'shortfall' | 
   const remarks = grouped(found, ({ kind }) => kind).map((alike) => {
     const { text, seed } = alike[0]!;
     if (rows.length === 1) return `${policy} ${text}`;
-    return `${policy}, with ${alike.length} of ${rows.length} seeds, such as ${seed}: ${text}`;
+    return `${policy} ${text} (seed ${seed}; ${alike.length} of ${rows.length} seeds are affected)`;
   });
   const seeds = new Set(found.map(({ seed }) => seed)).size;
   if (seeds > 0 && rows.length > 1)

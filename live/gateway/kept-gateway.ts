@@ -64,7 +64,8 @@ export class KeptGateway implements Gateway {
 
   #broken(error: unknown): void {
     const { log, onGivenUp } = this.#options;
-    // The delay lets a gateway that failed during startup be assigned to `#current` first.
+    // Sleep before restarting: a gateway that failed during startup is not in `#current` yet, so
+    // it could not be closed.
     void this.#startQueue(async () => {
       try {
         await sleep(AGAIN_MS);

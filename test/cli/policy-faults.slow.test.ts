@@ -53,6 +53,15 @@ test('an order that is never called is reported, and a bare name suggests the fi
     assert.match(nbos([...simulate, 'mine'], dir).stderr, 'Did you mean the file ./mine.ts?');
   }));
 
+test('the check points to the list of fields when a policy reads an unknown one', () =>
+  inFolder((dir) => {
+    writeFileSync(join(dir, 'mine.ts'), policy('order: (a, b) => a.durationMs - b.durationMs,'));
+    assert.match(
+      nbos(['policy', 'check', './mine.ts'], dir).stdout,
+      /returned NaN.*policy-api\.md/,
+    );
+  }));
+
 test('what a policy must not return is told too', () =>
   inFolder((dir) => {
     writeFileSync(join(dir, 'mine.csv'), CONTENDED);

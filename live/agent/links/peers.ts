@@ -66,8 +66,8 @@ interface Peer {
   /** Whether the peer accepts large log entries as `forward-large`, a message older agents drop. */
   takesLarge?: boolean;
   /**
-   * Whether the peer can send fingerprints of a standby's variables. The executor compares them with
-   * its own to verify the copy.
+   * Whether the peer can send fingerprints of a standby's variables. The executor compares them
+   * with its own to verify the copy.
    */
   describes?: boolean;
 }

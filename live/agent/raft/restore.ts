@@ -51,8 +51,8 @@ export async function restoreGroup(
 }
 
 /**
- * Claims the kernel's next generation number in the store, the first step in shutting out saves by
- * its former hosts. Returns that number, or 0 if no claim was made.
+ * Claims the kernel's next generation number in the store, a fencing token against saves by its
+ * former hosts. Returns that number, or 0 if none was claimed, for example without a store.
  */
 async function claimed(
   source: TableSource | undefined,

@@ -92,7 +92,8 @@ function unserved(waiting: readonly Execution[]): Turns {
 
 /**
  * Runs a copy of the scheduler forward to predict when each waiting cell gets its GPUs. Each
- * prediction is also written to `shown` at once, because a long queue is slow to simulate.
+ * prediction also goes at once into `shown`, the estimates that waiting users see, because a long
+ * queue is slow to simulate.
  */
 function* turnsAhead(real: Core, now: number, shown: Turns): Generator<void, Turns> {
   const core = Core.restore(real.snapshot(), real.state.config, real.state.policy);

@@ -13,8 +13,8 @@ export interface PoolsOptions extends Uses<'loop' | 'links' | 'log' | 'limits' |
  */
 export class Pools {
   readonly #options: PoolsOptions;
-  /** containers whose prewarmed process is running or starting */
-  readonly #there = new Set<number>();
+  /** the scheduler's ids of the prewarmed kernel processes that are running or starting */
+  readonly #started = new Set<number>();
 
   constructor(options: PoolsOptions) {
     this.#options = options;
@@ -27,7 +27,7 @@ export class Pools {
 
   /** Records that a replica has taken the prewarmed process with this name out of the pool. */
   taken(pooled: string): void {
-    this.#there.delete(Number(pooled.split('-')[1]));
+    this.#started.delete(Number(pooled.split('-')[1]));
   }
 
   /** Finds an unused prewarmed process on the host, for a replica that wakes from hibernation. */
@@ -39,7 +39,7 @@ export class Pools {
   }
 
   has(container: number): boolean {
-    return this.#there.has(container);
+    return this.#started.has(container);
   }
 
   /** The container of a prewarmed process; undefined if the process is no longer wanted. */
@@ -47,7 +47,7 @@ export class Pools {
     const { epochMs, core } = this.#options.loop;
     const [epoch, number = -1] = pooled.slice(1).split('-').map(Number);
     const known = core.state.containers.get(number);
-    const isKept = known?.role === 'pool' || this.#there.has(number);
+    const isKept = known?.role === 'pool' || this.#started.has(number);
     return epoch === epochMs && isKept ? known : undefined;
   }
 
@@ -62,14 +62,14 @@ export class Pools {
    * belongs to its kernel, so the container's next kernel would otherwise start cold.
    */
   startSpare({ id: container, host }: Container): void {
-    if (!this.#there.has(container)) void this.#start(container, host);
+    if (!this.#started.has(container)) void this.#start(container, host);
   }
 
   /** Asks a host to prewarm a process for the container. Returns false if the request failed. */
   async #start(container: number, number: number): Promise<boolean> {
     const { links, hosts, specs, limits, log } = this.#options;
     const host = hosts.byNumber(number)?.id ?? '';
-    this.#there.add(container);
+    this.#started.add(container);
     try {
       const { specs: known, default: spec } = await specs();
       const argv = (known[spec]?.spec['argv'] ?? []) as readonly string[];
@@ -78,13 +78,13 @@ export class Pools {
       return true;
     } catch (error) {
       log.warn({ err: error, host }, 'no pooled process');
-      this.#there.delete(container);
+      this.#started.delete(container);
       return false;
     }
   }
 
   stop({ container, host }: StopContainer): void {
-    this.#there.delete(container);
+    this.#started.delete(container);
     const id = this.#options.hosts.byNumber(host)?.id;
     if (id !== undefined) this.#end(id, this.nameOf(container));
   }
@@ -109,7 +109,7 @@ export class Pools {
   failed(pooled: string): void {
     const known = this.#containerOf(pooled);
     if (known === undefined) return;
-    this.#there.delete(known.id);
+    this.#started.delete(known.id);
     if (known.lastSession === -1)
       this.#options.loop.post({ kind: 'container-lost', container: known.id });
   }

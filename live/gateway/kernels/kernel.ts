@@ -90,8 +90,8 @@ export class LiveKernel implements Line {
    */
   readonly positions = new Map<string, number>();
   /**
-   * Id of the client session that last asked for the list of earlier cells to refill its page; it
-   * needs no note about missed outputs.
+   * Session id of the client that last fetched missed outputs itself, as JupyterLab's extension
+   * does after a reload. That client needs no note about missed outputs.
    */
   reattached: string | undefined;
   readonly replay = new ReplayBuffer();

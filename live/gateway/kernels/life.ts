@@ -69,7 +69,7 @@ interface CatchUp {
   verification?: 'asked' | 'answered';
 }
 
-/** A Raft membership change. An added replica replaces one that the scheduler has dropped. */
+/** A pending change of a kernel's Raft group: a replica to add, one to remove, or both. */
 export interface Change {
   readonly add?: Member;
   remove: Member | undefined;

@@ -29,7 +29,7 @@ export class UsageHistory {
   readonly #changedYears = new Set<string>();
 
   /**
-   * Without a `place`, nothing is persisted.
+   * Loads the usage records from `place.folder`. Without a folder, they are kept in memory only.
    * @throws NbosError format-version
    */
   constructor(place?: { folder: string; log: Logger }) {

@@ -162,7 +162,7 @@ async function pipBeside(packages: string): Promise<string> {
 
 async function writeOnce(path: string, text: string, mode = 0o644): Promise<void> {
   const before = await readFile(path, 'utf8').catch(() => undefined);
-  // Keep the script that pip installs when it upgrades itself.
+  // If the user has upgraded pip, do not overwrite its `pip` command with ours.
   if (before === text || (before !== undefined && text === PIP)) return;
   await writeWhole(path, text, { mode, durable: false });
 }
