@@ -1,5 +1,5 @@
 # The parts of the OpenTelemetry Collector that live/monitoring/logs/collector.yml names.
-dist: {name: otelcol, output_path: .cache/logs/source, version: 0.165.0}
+dist: {name: otelcol, output_path: source
 receivers:
   - gomod: github.com/open-telemetry/opentelemetry-collector-contrib/receiver/filelogreceiver v0.165.1
 exporters:
