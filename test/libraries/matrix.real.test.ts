@@ -9,7 +9,7 @@ import { PROJECT_ROOT, testWithPart } from '../skip.ts';
 const FOLDER = join(PROJECT_ROOT, '.cache/libraries');
 const missing = existsSync(join(FOLDER, 'complete'))
   ? ''
-  : `${FOLDER} is not there (.ci/libraries)`;
+  : `${FOLDER} is not there (.ci/install libraries)`;
 
 function runMatrix(): Promise<{ hasPassed: boolean; output: string; errors: string }> {
   const options = { cwd: PROJECT_ROOT, maxBuffer: 1 << 26 };
