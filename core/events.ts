@@ -385,9 +385,8 @@ export interface ExecutionReleased {
    */
   keeps?: ProcessFacts | undefined;
   /**
-   * The kernel's next cell, which its host has already started with the same resources (see
-   * `successorOf`). The ended cell then completes without `execution-replied`. Only the live system
-   * sets this.
+   * Only in journals of 0.3.0: the kernel's next cell, which its host had already started with the
+   * same resources. The ended cell then completes without `execution-replied`.
    */
   successor?: number | undefined;
 }

@@ -8,6 +8,15 @@ import { HTTP_OPTIONS } from './gateway/http/limits.ts';
 import { GATEWAY_OPTIONS } from './gateway/limits.ts';
 import { WORKLOAD_OPTIONS } from './gateway/workloads/limits.ts';
 import { INBOX_OPTIONS } from './jupyter/inbox.ts';
+import { OR_ZERO, optionsOf } from './limits.ts';
+
+const NO_EFFECT = '(deprecated) has no effect';
+
+/** Options of removed features. Site files and data directories may still set them. */
+export const DEPRECATED_OPTIONS = {
+  ...optionsOf('gateway', { sharedCommitMs: [100, NO_EFFECT, OR_ZERO] }),
+  ...optionsOf('kernel', { headStartMs: [500, NO_EFFECT, OR_ZERO] }),
+};
 
 /** All configurable limits of the gateway, hosts and kernels, by their unique option names. */
 export const LIVE_OPTIONS = {
@@ -20,6 +29,7 @@ export const LIVE_OPTIONS = {
   ...GROUP_OPTIONS,
   ...KERNEL_OPTIONS,
   ...INBOX_OPTIONS,
+  ...DEPRECATED_OPTIONS,
 };
 
 /** Values that override the defaults of a live system's limits, by option name. */

@@ -312,7 +312,6 @@ class RunningAgent implements Agent {
       ...(this.#grants && { grants: process.getuid?.() === 0 ? 'any-account' : 'own-account' }),
       hasContainers: this.#options.runtimes.hasContainers,
       suspends: true,
-      takesOffers: true,
       ...capacity,
       ...this.#unguarded(),
       ...(storeUrl === undefined ? {} : { store: storeUrl }),

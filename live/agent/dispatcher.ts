@@ -162,9 +162,6 @@ export class Dispatcher {
       case 'outputs-seen':
         replicas.outputsSeen(notice.kernel, notice.upTo, notice.replied);
         return;
-      case 'offer-start':
-        replicas.find(notice.kernel)?.offerStart(notice);
-        return;
       case 'gateway-beat':
         this.#isMovedFrom = notice.moves ?? false;
         return;

@@ -1,6 +1,6 @@
 import type { Entry, HardState, Message, Snapshot } from '../../core/raft/index.ts';
 import type { JupyterMessage } from '../jupyter/message.ts';
-import type { Blob, LogEntry, StartOffer } from '../log/entries.ts';
+import type { Blob, LogEntry } from '../log/entries.ts';
 import type {
   AgentFault,
   AgentNotice,
@@ -130,7 +130,6 @@ export interface Replica {
    * Resolves once they are committed. Rejects with an NbosError if they are refused.
    */
   propose(entries: readonly LogEntry[]): Promise<void>;
-  offerStart(offer: StartOffer): void;
   /** Handles a proposal forwarded by a peer. Refuses it unless this member leads. */
   proposeHere(entries: readonly LogEntry[]): Promise<ForwardAnswer>;
   changeMembers(add: MemberAddress | undefined, remove: number | undefined): Promise<void>;

@@ -66,11 +66,6 @@ const GATEWAY = {
   restoreMs: [600_000, 'timeout of restoring a kernel from the store'],
   saveMs: [10_000, 'how long a reply waits for an unresponsive store'],
   proposeMs: [5_000, 'timeout of a log proposal that the gateway sends to a host'],
-  sharedCommitMs: [
-    100,
-    'a cell that ends within this time may start the next queued cell in the same commit; 0: never',
-    OR_ZERO,
-  ],
   changeMs: [60_000, 'timeout of a Raft membership change'],
   outputWaitMs: [1_000, 'how long a reply waits for missing outputs'],
   replayBytes: [512 * MIB, 'messages buffered for reconnecting clients, in total'],

@@ -175,18 +175,6 @@ export interface StartEntry {
 }
 
 /**
- * The gateway's advance permission to start the next cell. The replica that runs the current cell
- * may then commit that cell's END entry and the next cell's START entry together.
- */
-export interface StartOffer {
-  /** Identifies the running cell that the offered cell may follow, by its start attempt number. */
-  readonly after: number;
-  /** The permission to start the next cell expires if the running cell takes at least this long. */
-  readonly withinMs: number;
-  readonly start: StartEntry;
-}
-
-/**
  * The replica chosen to run a cell declines it before any of its code has run. The cell then waits
  * for a new START entry.
  */
@@ -289,12 +277,6 @@ export interface CellTimings {
    * restored or rebuilt.
    */
   cards?: GpuWork;
-  /**
-   * If the replica has accepted the gateway's offer to start the next cell right after this one,
-   * the attempt number of that start. The field is among the timings because replicas of version
-   * 0.2.0 pass the timings on to the gateway unchanged.
-   */
-  acceptedOffer?: number;
 }
 
 /** Why a cell was ended without a result. */

@@ -1,7 +1,7 @@
 import type { GpuWork, KeptGpus } from '../../core/gpus/kept.ts';
 import type { Message } from '../../core/raft/index.ts';
 import type { Grant, GrantRequest, HostEnvironment } from '../grants/grant.ts';
-import type { Delta, KernelMeta, LogEntry, StartOffer, Unreplicated } from '../log/entries.ts';
+import type { Delta, KernelMeta, LogEntry, Unreplicated } from '../log/entries.ts';
 import type { PinFields } from '../log/pins.ts';
 import type { AppliedEntry, DecidedCell, HistoryReport, OpenCell } from '../log/summaries.ts';
 import type { ForkAnswer, ForkRequest } from './fork.ts';
@@ -260,11 +260,6 @@ export type GatewayNotice =
    */
   | { t: 'outputs-seen'; kernel: string; upTo: number; replied?: number }
   /**
-   * Permits the agent to start the kernel's next cell as soon as the running cell ends, replacing
-   * any earlier such offer. Sent only to agents that have announced `takesOffers`.
-   */
-  | ({ t: 'offer-start'; kernel: string } & StartOffer)
-  /**
    * The gateway's heartbeat. `moves` tells a host that is shutting down that its kernels are being
    * migrated to other hosts.
    */
@@ -423,8 +418,6 @@ export interface AgentHello {
   hasContainers?: boolean | undefined;
   /** The agent can suspend a running cell. */
   suspends?: boolean;
-  /** The agent accepts advance permission to start a kernel's next cell (`offer-start`). */
-  takesOffers?: boolean;
   /** The kernels' workspace directory, if the gateway should compare it across hosts. */
   workspace?: string;
   /** URL of the agent's object store without secrets, or 'none'. Absent in version 0.1. */

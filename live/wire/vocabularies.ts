@@ -41,7 +41,6 @@ const FROM_GATEWAY = {
   environments: 'all:a',
   'to-kernel': 'kernel:s member:n channel:s',
   'outputs-seen': 'kernel:s upTo:n',
-  'offer-start': 'kernel:s after:n withinMs:n start:o',
   'gateway-beat': 'at:n',
 } satisfies Record<(GatewayRequest | GatewayNotice)['t'], string>;
 

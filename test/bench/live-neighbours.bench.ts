@@ -25,15 +25,11 @@ xs = [np.random.randint(0, 255, (128, 128, 3), dtype=np.uint8) for _ in range(76
 export async function run(): Promise<BenchResult[] | string> {
   for (const name of ['ipykernel', 'numpy'])
     if (!hasModule(name)) return `${PYTHON} has no ${name}; NBOS_BENCH_PYTHON names another`;
-  const without = await slowdown(['--set', 'headStartMs=0']);
-  return [
-    await slowdown([]),
-    { ...without, name: 'the same with headStartMs=0, as in containers' },
-  ];
+  return [await slowdown()];
 }
 
-async function slowdown(settings: readonly string[]): Promise<BenchResult> {
-  const room = ['--set', 'maxSubscriptionRatio=1000', ...settings];
+async function slowdown(): Promise<BenchResult> {
+  const room = ['--set', 'maxSubscriptionRatio=1000'];
   const system = System.on(mkdtempSync(join(tmpdir(), 'nbos-bench-')));
   try {
     // In a session of its own, as a service.

@@ -2,7 +2,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { FAIR_SHARE_OPTIONS } from '../../../core/config/fair-share-options.ts';
 import type { Config } from '../../../core/config/options.ts';
 import type { EffectiveSetting, EffectiveSettings } from '../../../live/api/admin-types.ts';
-import type { GivenLimits } from '../../../live/options.ts';
+import { DEPRECATED_OPTIONS, type GivenLimits } from '../../../live/options.ts';
 import { bracketed } from '../../../live/wire/addresses.ts';
 import { parseSettings } from '../../../traces/files/config.ts';
 import type { ClusterFile } from '../options/cluster-file.ts';
@@ -193,13 +193,15 @@ function optionRows(inForce: InForce, warn: Warn): EffectiveSetting[] {
   });
 }
 
-/** Warns if an option has no effect because it needs the policy `fair` or a state store. */
+/** Warns if an option has no effect because it is deprecated, or needs `fair` or a state store. */
 function warnIfUnused(
   name: string,
   value: unknown,
   { config, cluster }: InForce,
   warn: Warn,
 ): void {
+  if (name in DEPRECATED_OPTIONS && value !== DEPRECATED_OPTIONS[name]!.default)
+    warn(name, 'is deprecated and has no effect');
   const fairShareOption = Object.entries(FAIR_SHARE_OPTIONS).find(([each]) => each === name)?.[1];
   if (
     fairShareOption &&

@@ -22,8 +22,6 @@ export class CpuShare {
   readonly #isRunning: () => boolean;
   #nice: number = SHARES.cells;
   #again: NodeJS.Timeout | undefined;
-  /** Timer that ends the temporary CPU priority boost of a newly started cell. */
-  #headStart: NodeJS.Timeout | undefined;
 
   constructor(pid: number, isRunning: () => boolean) {
     this.#pid = pid;
@@ -39,24 +37,11 @@ export class CpuShare {
     this.#setSession();
   }
 
-  /** Gives a cell that has just begun priority over long-running cells for `ms`. */
-  headStart(ms: number): void {
-    // Skip the boost unless root: Linux rate-limits other users' changes of an autogroup's nice
-    // value, so the boost might not end in time. An active boost is only extended.
-    if (ms === 0 || process.getuid?.() !== 0 || this.#headStart?.refresh()) return;
-    this.#headStart = setTimeout(() => {
-      this.#headStart = undefined;
-      this.#setSession();
-    }, ms).unref();
-    this.#setSession();
-  }
-
   #setSession(): void {
     clearTimeout(this.#again);
     if (!this.#isRunning()) return;
-    const nice = this.#nice + (this.#headStart === undefined ? BEHIND_AGENT : 0);
     try {
-      writeFileSync(`/proc/${this.#pid}/autogroup`, String(nice));
+      writeFileSync(`/proc/${this.#pid}/autogroup`, String(this.#nice + BEHIND_AGENT));
     } catch (error) {
       if ((error as NodeJS.ErrnoException).code === 'EAGAIN')
         this.#again = setTimeout(() => this.#setSession(), AGAIN_MS).unref();

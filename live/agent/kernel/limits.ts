@@ -34,11 +34,6 @@ const PROCESS = {
     "messages of a kernel's channel that wait for its agent; the kernel drops further ones",
   ],
   processLogBytes: [16 * 2 ** 20, "size at which a process's kernel.log is emptied"],
-  headStartMs: [
-    500,
-    'how long a new cell has CPU priority (plain processes of root); 0: off',
-    OR_ZERO,
-  ],
   standbysAtOnce: [0, 'standbys that a host starts concurrently; 0: one per CPU'],
   standbyTurnMs: [30_000, 'longest time that a starting standby holds up the next'],
   standbyDelayMs: [400, "delay of a standby's start where CPU priorities are unavailable", OR_ZERO],

@@ -108,8 +108,6 @@ export interface StartedProcess {
   startBridge(words: readonly string[]): Promise<PortBridge>;
   /** Gives the process normal CPU priority from now on, if the operating system permits it. */
   prioritize(): void;
-  /** Raises the process's CPU priority for the first `ms` of a cell, where that is cheap to do. */
-  headStart?(ms: number): void;
   /**
    * Lowers the CPU priority, because another replica runs the kernel's cells. `isNext` gives the
    * replica that is next in line to take over a higher priority than the other standbys.

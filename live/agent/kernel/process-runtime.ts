@@ -267,7 +267,6 @@ export class ProcessRuntime implements KernelRuntime {
     const stopTelling = this.#helper && tellLoaded(kernel, this.#exchange!, events);
     try {
       const asked = this.#helper ? this.#exchange?.askedOf(cell, record) : undefined;
-      kernel.process?.headStart?.(this.#limits.headStartMs);
       const mayAnnounce = this.#skipsAnnouncement && !this.#mayBeBusy;
       const request = requestOf(cell, header, asked, mayAnnounce);
       this.#mayBeBusy = false;

@@ -197,16 +197,6 @@ export class Group {
     return this.#proposals.propose(entries, this.#options.limits.commitMs);
   }
 
-  /**
-   * Appends entries directly after the last applied one, so that if they commit, every member
-   * applies them to the state that the caller sees now. Tries once, and only as the leader.
-   * Resolves with false if they were not appended, or are not known to be committed.
-   */
-  async proposeNext(entries: readonly LogEntry[]): Promise<boolean> {
-    if (this.node.last !== this.#applied) return false;
-    return this.#proposals.proposeOnce(entries, this.#options.limits.commitMs);
-  }
-
   proposeHere(entries: readonly LogEntry[]): Promise<ForwardAnswer> {
     return this.#proposals.proposeHere(entries, this.#options.limits.forwardedMs);
   }

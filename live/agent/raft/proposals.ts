@@ -153,14 +153,6 @@ export class Proposals {
     return { ok: reason === undefined, code: reason ?? '', leader };
   }
 
-  /**
-   * Proposes entries once, and resolves with whether they committed. They are appended to the log
-   * synchronously or not at all, so large entries, whose encoding is asynchronous, are refused.
-   */
-  async proposeOnce(entries: readonly LogEntry[], limitMs: number): Promise<boolean> {
-    return !isLarge(entries) && (await this.proposeHere(entries, limitMs)).ok;
-  }
-
   /** Resolves with the outcome of the entry at index `last` in `term`. */
   fateOf(last: number, term: number, deadline: number): Promise<Fate> {
     return new Promise((settle) => {

@@ -1,6 +1,6 @@
 import { NbosError } from '../../../core/errors.ts';
-import { parseObject, readField } from '../../jupyter/fields.ts';
-import { bytesOf, textOf } from '../../jupyter/headers.ts';
+import { readField } from '../../jupyter/fields.ts';
+import { textOf } from '../../jupyter/headers.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import type {
   AbortEntry,
@@ -9,14 +9,12 @@ import type {
   EndEntry,
   LogEntry,
   StartEntry,
-  StartOffer,
 } from '../../log/entries.ts';
 import { answerWithText } from '../kernel/connection/cell-request.ts';
 import type { Peers } from '../ports.ts';
 import type { Group } from '../raft/group.ts';
 import type { Logger } from '../raft/options.ts';
 import type { CommandResult, Outcome } from '../supervisor/events.ts';
-import type { KernelProcess } from '../supervisor/kernel-process.ts';
 import type { Changes } from './changes.ts';
 import type { ReplicaLimits } from './options.ts';
 import type { OutputGate } from './output-gate.ts';
@@ -28,7 +26,6 @@ export interface DeciderDependencies {
   readonly group: Group;
   readonly peers: Peers;
   readonly table: KernelTable;
-  readonly process: Pick<KernelProcess, 'cuda'>;
   readonly changes: Changes;
   readonly outputs: OutputGate;
   readonly ticks: Ticks;
@@ -52,12 +49,6 @@ const FINAL: ReadonlySet<string> = new Set(['replica-stopped', 'entry-too-large'
  */
 export class Decider {
   readonly #deps: DeciderDependencies;
-  #offer: StartOffer | undefined;
-  /**
-   * The latest cell that this replica chose to start with the gateway's advance permission (an
-   * offer), and whether the user has interrupted the kernel since.
-   */
-  #accepted: { readonly attempt: number; isInterrupted: boolean } | undefined;
   #abandoned: StartEntry | undefined;
   #stopped = false;
 
@@ -70,23 +61,6 @@ export class Decider {
    */
   stop(): void {
     this.#stopped = true;
-  }
-
-  setOffer(offer: StartOffer | undefined): void {
-    this.#offer = offer;
-  }
-
-  /**
-   * Drops the gateway's advance permission to start the next cell. If that cell's start is already
-   * proposed it cannot be withdrawn, so the cell is marked to be interrupted once it starts.
-   */
-  interrupt(): void {
-    this.#offer = undefined;
-    if (this.#accepted !== undefined) this.#accepted.isInterrupted = true;
-  }
-
-  isInterrupted({ attempt }: StartEntry): boolean {
-    return this.#accepted?.attempt === attempt && this.#accepted.isInterrupted;
   }
 
   /** Commits a cell's outcome to the log. If this replica cannot, asks others to abort the cell. */
@@ -132,36 +106,10 @@ export class Decider {
       history: table.historyLimits,
       timings: { prepareMs, runMs, captureMs, saveMs: now() - from, ...(cards && { cards }) },
     };
-    const next = result.exits ? undefined : this.#offeredAfter(start, entry);
-    if (next !== undefined) {
-      this.#accepted = { attempt: next.attempt, isInterrupted: false };
-      entry.timings.acceptedOffer = next.attempt;
-      // Propose this cell's end and the next cell's start together, and only once: a retry could
-      // start the next cell although this one was aborted meanwhile. If only the end commits, the
-      // gateway starts the next cell.
-      if (await group.proposeNext([entry, next])) return;
-    }
     // After `exit()`, clear the kernel's state with a RESET entry. The log ignores that entry once
     // a later cell has started, so it never clears newer state.
     const reset: LogEntry[] = result.exits ? [{ v: 1, type: 'reset', epoch: epoch + 1 }] : [];
     await this.#propose(start, entry, ...reset);
-  }
-
-  /**
-   * The log entry that starts the next cell, if the gateway has permitted that in advance and the
-   * current cell has succeeded in time. Otherwise undefined.
-   */
-  #offeredAfter(start: StartEntry, { reply, timings }: EndEntry): StartEntry | undefined {
-    const { table, process, outputs } = this.#deps;
-    const offer = this.#offer;
-    if (this.#stopped || offer?.after !== start.attempt || !table.isInForce(start))
-      return undefined;
-    if (timings.prepareMs + timings.runMs + timings.saveMs >= offer.withinMs) return undefined;
-    // Do not start the next cell here while this cell has unsent outputs or unsaved GPU copies.
-    const { unsaved } = process.cuda;
-    if (outputs.isBehind || unsaved === 'copied' || unsaved === 'partly-copied') return undefined;
-    const isOk = parseObject(bytesOf(reply.content))?.['status'] === 'ok';
-    return isOk && table.log.open.has(offer.start.cell) ? offer.start : undefined;
   }
 
   /**

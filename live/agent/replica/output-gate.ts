@@ -51,11 +51,6 @@ export class OutputGate {
     return this.#lastOfCell;
   }
 
-  /** Whether outputs are waiting to be sent. */
-  get isBehind(): boolean {
-    return this.#catchingUp !== undefined;
-  }
-
   begin({ cell, attempt }: StartEntry, { msgId }: SubmitEntry): void {
     this.#latest = { cell, attempt };
     this.#lastOfCell = -1;

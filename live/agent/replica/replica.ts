@@ -6,16 +6,7 @@ import { readField } from '../../jupyter/fields.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import { OpenPrompt } from '../../jupyter/open-prompt.ts';
 import { filesOf } from '../../log/delta.ts';
-import type {
-  AbortEntry,
-  Delta,
-  EndEntry,
-  KernelMeta,
-  LogEntry,
-  StartOffer,
-  Unit,
-} from '../../log/entries.ts';
-import { checkEntry } from '../../log/entry-codec.ts';
+import type { AbortEntry, Delta, EndEntry, KernelMeta, LogEntry, Unit } from '../../log/entries.ts';
 import type { Applied, KernelLog } from '../../log/kernel-log.ts';
 import { allHeldBy } from '../../log/losses.ts';
 import { heldBy, lagOf } from '../../log/pins.ts';
@@ -321,7 +312,6 @@ export class KernelReplica implements Replica, GroupMachine {
     this.#process.prioritize();
     const fault = this.#faults.shift();
     this.#supervisor.send({ kind: 'cell-started', start: start!, submit, fault });
-    if (this.#decider.isInterrupted(start!)) this.#supervisor.send({ kind: 'interrupt' });
   }
 
   #onDecided(entry: EndEntry | AbortEntry): void {
@@ -446,12 +436,6 @@ export class KernelReplica implements Replica, GroupMachine {
     return this.#group.propose(entries);
   }
 
-  offerStart(offer: StartOffer): void {
-    checkEntry(offer.start);
-    this.#teller.asked();
-    this.#decider.setOffer(offer);
-  }
-
   proposeHere(entries: readonly LogEntry[]): Promise<ForwardAnswer> {
     return this.#group.proposeHere(entries);
   }
@@ -480,12 +464,10 @@ export class KernelReplica implements Replica, GroupMachine {
 
   async interrupt(): Promise<void> {
     this.#prompt.withdraw();
-    this.#decider.interrupt();
     this.#supervisor.send({ kind: 'interrupt' });
   }
 
   suspend(attempt: number, mostMb: number): Promise<SuspendAnswer> {
-    this.#decider.setOffer(undefined);
     return this.#supervisor.suspend(attempt, mostMb);
   }
 

@@ -1,14 +1,12 @@
-import { successorOf } from '../../../core/cells/successor.ts';
 import type { Abort, Execute, Reply } from '../../../core/effects.ts';
 import { REASONS } from '../../../core/reasons.ts';
 import { devicesIn } from '../../../core/state/keeper.ts';
 import { inBackground } from '../../async/background.ts';
-import { type StartEntry, usualNeed } from '../../log/entries.ts';
+import { usualNeed } from '../../log/entries.ts';
 import { ALL_LOST, AS_SAVED, lossesOf } from '../../log/losses.ts';
 import type { AgentNotice, AppliedEntry } from '../../wire/messages.ts';
 import type { Delivery } from '../delivery/delivery.ts';
 import { noteAnswered } from '../delivery/reattach.ts';
-import type { Hosts } from '../hosts/hosts.ts';
 import type { Cell, QueueEnding } from '../kernels/cell.ts';
 import { cellKey, type LiveKernel } from '../kernels/kernel.ts';
 import { fairShareFieldsOf, needOfGpus } from '../kernels/request.ts';
@@ -27,7 +25,6 @@ import type { WaitNotices } from './wait-notices.ts';
 /** The components through which `Cells` schedules, logs and answers cells. */
 export interface CellsOptions
   extends Uses<'loop' | 'table' | 'links' | 'log' | 'limits' | 'isUp' | 'tellLife'> {
-  hosts: Hosts;
   proposals: Proposals;
   delivery: Delivery;
   notices: WaitNotices;
@@ -91,9 +88,6 @@ export class Cells {
       case 'propose':
         this.#propose(kernel, cell, effect);
         break;
-      case 'offer':
-        this.#offer(kernel, cell, effect.start);
-        break;
       case 'schedule':
         this.#schedule(kernel, cell);
         break;
@@ -138,48 +132,19 @@ export class Cells {
   }
 
   #propose(kernel: LiveKernel, cell: Cell, { entry }: Extract<CellEffect, { kind: 'propose' }>) {
-    const { proposals, log } = this.#options;
+    const { proposals, limits, log } = this.#options;
+    const patience = gracePeriodOf(limits);
     if (entry.type === 'abort') proposals.propose(kernel, entry);
     else {
-      const whole = entry.type === 'start' ? this.#stamped(entry) : entry;
+      const whole = entry.type === 'start' ? { ...entry, startedAt: Date.now(), patience } : entry;
       const refused = proposals.commit(kernel, whole).catch(({ code, message }) => {
         const why = { reason: 'rejected', message: `${code}: ${message}` } as const;
+        // The end of one cell may propose the START of the next.
         const subject = entry.type === 'start' ? kernel.cells.get(entry.cell) : cell;
         if (subject !== undefined) this.step(kernel, subject, { kind: 'given-up', ...why });
       });
       inBackground(log, 'a refused cell was not ended', refused, { kernel: kernel.id });
     }
-  }
-
-  #stamped(start: StartEntry): StartEntry {
-    return { ...start, startedAt: Date.now(), patience: gracePeriodOf(this.#options.limits) };
-  }
-
-  /**
-   * Looks for a queued cell that can follow the running cell on the same replica. One Raft commit
-   * can then record both the running cell's end and the queued cell's start.
-   */
-  #findSuccessor(kernel: LiveKernel): void {
-    const { loop, hosts, limits } = this.#options;
-    const cell = kernel.running;
-    if (cell === undefined || cell.offer !== undefined || limits.sharedCommitMs === 0) return;
-    const execution = executionOf(loop, cell);
-    const member = kernel.members.get(cell.executor);
-    if (execution === undefined || member?.container !== execution.container) return;
-    if (hosts.get(member.host)?.hello?.takesOffers !== true) return;
-    const next = kernel.cells.get(successorOf(loop.core.state, execution)?.cell ?? -1);
-    if (next !== undefined) this.step(kernel, cell, { kind: 'followed', next });
-  }
-
-  #offer(kernel: LiveKernel, cell: Cell, start: StartEntry): void {
-    const { links, limits } = this.#options;
-    links.tell(kernel.members.get(cell.executor)!.host, {
-      t: 'offer-start',
-      kernel: kernel.id,
-      after: cell.attempt,
-      withinMs: limits.sharedCommitMs,
-      start: this.#stamped(start),
-    });
   }
 
   #schedule(kernel: LiveKernel, cell: Cell): void {
@@ -361,7 +326,6 @@ export class Cells {
       // A cell sent after the restart may already have its execution count.
       kernel.count = Math.max(0, ...kernel.waiting().map(({ count }) => count));
     }
-    if (entry.type === 'submit' || entry.type === 'start') this.#findSuccessor(kernel);
     return true;
   }
 
@@ -380,7 +344,6 @@ export class Cells {
     const { attempt, epoch, executor, count, running, won } = entry;
     kernel.epoch = Math.max(kernel.epoch, epoch);
     kernel.nextAttempt = Math.max(kernel.nextAttempt, attempt + 1);
-    this.#options.proposals.dropStart(kernel, attempt);
     const cell = kernel.cells.get(entry.cell);
     const isAway = !kernel.members.has(executor) && kernel.minority === undefined;
     if (cell === undefined) kernel.needsReport ||= won && !kernel.decided.has(entry.cell);
@@ -452,10 +415,7 @@ export class Cells {
     if (!goesOn) return;
     for (const cell of open) {
       const epoch = cell.attempt === 0 ? kernel.epoch : cell.epoch;
-      // A cell that seems to wait may already run, if its START entry was sent ahead to the replica
-      // that ran the previous cell. Abort that attempt in this case.
-      const attempt = cell.attempt || cell.offeredAttempt;
-      this.#options.proposals.propose(kernel, abortOf(cell, CLOSED, attempt, epoch));
+      this.#options.proposals.propose(kernel, abortOf(cell, CLOSED, cell.attempt, epoch));
     }
   }
 }

@@ -78,12 +78,6 @@ export class Proposals {
       if (each.entry.type === 'submit') each.dropped = true;
   }
 
-  /** Drops a pending START that the log has already applied. */
-  dropStart(kernel: LiveKernel, attempt: number): void {
-    for (const each of this.#queues.get(kernel)?.pending ?? [])
-      if (each.entry.type === 'start' && each.entry.attempt === attempt) each.dropped = true;
-  }
-
   /**
    * Sends the queued log entries in batches until the queue is empty. Never rejects, because a
    * failed entry must not block the entries behind it.

@@ -1,10 +1,4 @@
-import type {
-  AbortEntry,
-  AbortReason,
-  LogEntry,
-  StartEntry,
-  SubmitEntry,
-} from '../../log/entries.ts';
+import type { AbortEntry, AbortReason, LogEntry, SubmitEntry } from '../../log/entries.ts';
 import type { Occurrence } from '../core-loop.ts';
 import {
   type Cell,
@@ -62,8 +56,6 @@ export type CellEvent =
       at?: number;
       isAway: boolean;
     }
-  /** The scheduler would give this running cell's replica and GPUs to `next`. */
-  | { kind: 'followed'; next: Cell }
   /** The log has refused the START. `running`: the cell that is running, if that is the reason. */
   | { kind: 'not-started'; attempt: number; running: number | undefined }
   /**
@@ -92,11 +84,6 @@ export type CellEvent =
 /** Outputs of a cell's state machine, which `Cells` performs. */
 export type CellEffect =
   | { kind: 'propose'; entry: LogEntry }
-  /**
-   * Sends the next cell's START entry ahead to the replica that runs this cell. The replica may
-   * commit it together with this cell's END entry.
-   */
-  | { kind: 'offer'; start: StartEntry }
   /** Submits the cell to the scheduler for placement. */
   | { kind: 'schedule' }
   | { kind: 'tell-core'; event: Occurrence }
@@ -186,8 +173,6 @@ export function step(line: Line, cell: Cell, event: CellEvent, now: number): Cel
       return submitted(line, cell, event);
     case 'started':
       return started(line, cell, event, now);
-    case 'followed':
-      return offer(line, cell, event.next);
     case 'not-started':
       return notStarted(line, cell, event);
     case 'yielded':
@@ -223,7 +208,7 @@ function bound(line: Line, cell: Cell, event: Of<'bound'>, now: number): CellEff
   if (cell.endedAt > 0) return [{ kind: 'tell-core', event: failed }];
   // Keep submission order: if an earlier cell was requeued, requeue this one behind it.
   const overtakes = (other: Cell): boolean => hasNoPlace(other) && other.cell < cell.cell;
-  if (isUnstarted(cell) && !isHandedOver(cell) && line.waiting().some(overtakes)) {
+  if (isUnstarted(cell) && line.waiting().some(overtakes)) {
     return [{ kind: 'tell-core', event: failed }, { kind: 'schedule' }];
   }
   Object.assign(cell, { execution, ticket, executedAt: now });
@@ -235,17 +220,9 @@ function hasNoPlace({ attempt, ticket, ending }: Cell): boolean {
   return attempt === 0 && ticket === 0 && ending === undefined;
 }
 
-/**
- * Whether the previous cell's replica has started this cell directly, with a START entry that was
- * sent to it in advance.
- */
-function isHandedOver({ attempt, offeredAttempt }: Cell): boolean {
-  return attempt > 0 && attempt === offeredAttempt;
-}
-
 function placed(line: Line, cell: Cell, event: Of<'placed'>, now: number): CellEffect[] {
   const { member, devices, hasLog } = event;
-  if (cell.ticket === 0 || isHandedOver(cell)) return [];
+  if (cell.ticket === 0) return [];
   if (cell.ending !== undefined) return [release(line, cell)];
   if (member === 0) {
     const why = {
@@ -284,54 +261,6 @@ function start(line: Line, cell: Cell): CellEffect {
   // restarted, would otherwise reuse sequence numbers that clients have seen.
   const first = firstOutput > 0 ? { firstOutput } : {};
   return { kind: 'propose', entry: { v: 1, type: 'start', ...entry, ...first } };
-}
-
-/**
- * Sends a START entry for the cell `next` ahead to the replica that runs `cell`. `next` stays
- * queued, because the replica may not use the entry. The entry keeps the running cell's epoch, so
- * that any later kernel restart, which has a higher epoch, overrules it.
- */
-function offer(line: Line, cell: Cell, next: Cell): CellEffect[] {
-  const { state, epoch, executor, devices } = cell;
-  if (state !== 'running' || cell.offer !== undefined || epoch !== line.epoch) return [];
-  if (next.state !== 'accepted' || !hasNoPlace(next)) return [];
-  if (line.waiting().some((other) => other.cell < next.cell)) return [];
-  const attempt = line.nextAttempt++;
-  const count = next.count || line.count + Number(isCounted(next.submit));
-  const start: StartEntry = {
-    v: 1,
-    type: 'start',
-    cell: next.cell,
-    attempt,
-    epoch,
-    executor,
-    count,
-    devices,
-  };
-  cell.offer = { next, start };
-  next.offeredAttempt = attempt;
-  return [{ kind: 'offer', start }];
-}
-
-/**
- * Handles the end of a cell whose replica has used the START entry sent ahead for the next cell,
- * which may therefore be running already. That entry is proposed here too, in case the Raft log got
- * only the first cell's END entry.
- */
-function handOver(line: Line, cell: Cell, lastOutput: number, now: number): CellEffect[] {
-  const { next, start } = cell.offer!;
-  const { attempt, epoch, executor, count, devices } = start;
-  line.count = Math.max(line.count, count);
-  if (next.decision !== undefined) return ended(cell, now);
-  const firstOutput = Math.max(line.lastOutput, lastOutput) + 1;
-  Object.assign(next, { attempt, epoch, executor, count, devices, firstOutput });
-  if (cell.ending === undefined)
-    return [{ kind: 'propose', entry: { ...start, firstOutput } }, ...ended(cell, now, next.cell)];
-  // The scheduler has declared this cell's replica or GPU lost. The next cell uses them too, so
-  // abort it.
-  next.ending = cell.ending;
-  const entry = abortOf(next, cell.ending, attempt, line.epoch);
-  return [{ kind: 'propose', entry }, ...ended(cell, now)];
 }
 
 /** Starts the cell that was waiting for the previous cell to end, if no cell is running. */
@@ -384,14 +313,7 @@ function started(line: Line, cell: Cell, event: Of<'started'>, now: number): Cel
   line.count = Math.max(line.count, event.count ?? 0);
   const hasNewExecutor = line.executor !== executor;
   Object.assign(line, { running: cell, executor });
-  Object.assign(cell, {
-    state: 'running',
-    attempt,
-    epoch,
-    executor,
-    startedAt: at,
-    offer: undefined,
-  });
+  Object.assign(cell, { state: 'running', attempt, epoch, executor, startedAt: at });
   const told: CellEffect = { kind: 'tell-started', hasNewExecutor };
   if (isAway) {
     const message = 'it was to run on a host that its kernel has left';
@@ -465,10 +387,6 @@ function decided(line: Line, cell: Cell, event: Of<'decided'>, now: number): Cel
   line.executed++;
   const missedInterrupt =
     cell.stopsQueue && entry.timings.runMs < BRIEF_MS && !isFailure(entry.reply.content);
-  if (cell.offer !== undefined && cell.offer.start.attempt === entry.timings.acceptedOffer) {
-    if (missedInterrupt) Object.assign(cell.offer.next, { interrupt: true, stopsQueue: true });
-    return handOver(line, cell, entry.lastOutput, now);
-  }
   const fails = isFailure(entry.reply.content) && stopsOnError(cell.submit);
   const after: CellEffect[] = line.isPerCell ? [{ kind: 'save' }] : ended(cell, now);
   if (missedInterrupt) return [INTERRUPTED, ...after];
@@ -476,15 +394,12 @@ function decided(line: Line, cell: Cell, event: Of<'decided'>, now: number): Cel
 }
 
 /** The cell's changes are durable: frees its GPUs, and sends its outputs ahead of its reply. */
-function ended(cell: Cell, now: number, successor?: number): CellEffect[] {
+function ended(cell: Cell, now: number): CellEffect[] {
   const { decision, execution, ticket } = cell;
   if (decision?.type !== 'end' || cell.endedAt > 0) return [];
   cell.endedAt = now;
   const event = { kind: 'execution-released', execution, ticket } as const;
-  const steps = {
-    ...stepsOf(cell, decision.timings, now),
-    ...(successor !== undefined && { successor }),
-  };
+  const steps = stepsOf(cell, decision.timings, now);
   const show: CellEffect = { kind: 'show', lastOutput: decision.lastOutput };
   return ticket === 0 ? [show] : [{ kind: 'tell-core', event: { ...event, ...steps } }, show];
 }
@@ -492,7 +407,6 @@ function ended(cell: Cell, now: number, successor?: number): CellEffect[] {
 function answer(line: Line, cell: Cell, now: number): CellEffect[] {
   const { decision, execution, ticket, endedAt } = cell;
   cell.state = 'answered';
-  cell.offer = undefined;
   const reply: CellEffect = { kind: 'reply' };
   if (decision?.type !== 'end') {
     const stops = cell.attempt > 0 && !STOPS_NOTHING.has(decision!.entry.reason);

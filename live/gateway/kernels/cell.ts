@@ -1,4 +1,4 @@
-import type { AbortReason, StartEntry, SubmitEntry } from '../../log/entries.ts';
+import type { AbortReason, SubmitEntry } from '../../log/entries.ts';
 import type { AppliedEntry } from '../../wire/messages.ts';
 import type { ClientLink } from './service.ts';
 
@@ -76,16 +76,6 @@ export interface Cell {
   interrupt: boolean;
   /** true if the cell was interrupted while other cells were queued behind it */
   stopsQueue: boolean;
-  /**
-   * The next queued cell and its START entry. The entry was sent ahead to the replica that runs
-   * this cell, which may commit it to the Raft log together with this cell's END entry.
-   */
-  offer: { readonly next: Cell; readonly start: StartEntry } | undefined;
-  /**
-   * Attempt number in the latest START entry sent ahead for this cell while the previous cell ran;
-   * 0 for none.
-   */
-  offeredAttempt: number;
   decision: DecidedEntry | undefined;
   /** Raft log index of the cell's END or ABORT entry; 0 if unknown */
   decidedAt: number;
@@ -157,8 +147,6 @@ export function newCell(submit: SubmitEntry, link: ClientLink | undefined): Cell
     ...{ execution: -1, ticket: 0, receivedAt: -1, executedAt: 0, startedAt: 0, endedAt: 0 },
     ...{ ending: undefined, interrupt: false, decision: undefined, decidedAt: 0 },
     stopsQueue: false,
-    offer: undefined,
-    offeredAttempt: 0,
     link,
     arrivedAt: performance.now(),
     ...{ inputShown: false, noticed: false },

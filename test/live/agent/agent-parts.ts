@@ -104,8 +104,6 @@ export class PaperReplica implements Replica {
     if (entries.length === 0)
       throw new NbosError('replica-stopped', 'nothing to propose', 'Say something.');
   }
-  offerStart(): void {}
-
   async proposeHere(): Promise<{ ok: boolean; code: string; leader: string }> {
     return { ok: true, code: '', leader: '' };
   }

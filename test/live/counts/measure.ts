@@ -17,13 +17,11 @@ import { Nearby, NearLine } from '../../../live/wire/nearby.ts';
 import { configFor, resolvePolicy } from '../../../sim/policy-file.ts';
 import { advance } from '../../bench/live-day-clock.ts';
 import { NotebookClient } from '../e2e/notebook-client.ts';
-import { StubFactory, StubRuntime } from '../stub-runtime.ts';
+import { StubFactory } from '../stub-runtime.ts';
 
 const NOTEBOOKS = 20;
 const CELLS = 40;
 const IDLE_S = 30;
-/** A real kernel needs longer for a cell than a message needs to the gateway and back. */
-const TURNS_PER_CELL = 4;
 const totals = { commits: 0, syncs: 0, messages: 0, 'wake-ups': 0, 'replica ticks': 0 };
 const counts: Record<string, number> = {};
 let logReads = 0;
@@ -58,13 +56,6 @@ Reflect.set(ClassicLevel.prototype, 'batch', () => ({
     return nextTurn();
   },
 }));
-
-const { run } = StubRuntime.prototype;
-StubRuntime.prototype.run = async function (cell) {
-  const result = await run.call(this, cell);
-  for (let turn = 0; turn < TURNS_PER_CELL; turn++) await nextTurn();
-  return result;
-};
 
 /** Waits until only a timer or a client can cause more work. */
 async function settle(): Promise<void> {

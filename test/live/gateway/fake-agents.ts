@@ -5,7 +5,7 @@ import type { ControlPlane } from '../../../live/gateway/control-plane.ts';
 import type { Agents } from '../../../live/gateway/links.ts';
 import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
 import type { JupyterMessage } from '../../../live/jupyter/message.ts';
-import type { AbortReason, EndEntry, LogEntry, StartEntry } from '../../../live/log/entries.ts';
+import type { AbortReason, LogEntry, StartEntry } from '../../../live/log/entries.ts';
 import { KernelLog } from '../../../live/log/kernel-log.ts';
 import type { SavedTable } from '../../../live/stores/kernel-store.ts';
 import { framesOf } from '../../../live/wire/codec.ts';
@@ -57,11 +57,6 @@ export class FakeAgents implements Agents {
   isOld = false;
   /** ms that a save takes */
   saveMs = 1;
-  /** Called for each accepted offer: how long its commit takes, and whether it loses the START. */
-  sharedCommit: () => { delayMs: number; losesStart: boolean } = () => ({
-    delayMs: 0,
-    losesStart: false,
-  });
   /** outputs that are lost on their way, once each */
   readonly lost = new Set<number>();
   /** the last restore, by host and kernel */
@@ -174,7 +169,6 @@ export class FakeAgents implements Agents {
       ...gpus,
       kernels,
       suspends: !this.isOld,
-      takesOffers: !this.isOld,
       pooled: [...this.pooled.get(host)!],
     };
   }
@@ -232,7 +226,6 @@ export class FakeAgents implements Agents {
       case 'suspend-cell': {
         const run = this.groups.get(request.kernel)?.run;
         if (run?.start.attempt !== request.attempt) return { refused: 'busy' };
-        this.groups.get(request.kernel)!.offer = undefined;
         const { content } = this.groups.get(request.kernel)!.log.open.get(run.start.cell)!.submit;
         if (content.includes('unparkable'))
           return { refused: 'unparkable', reason: 'it has a process group' };
@@ -455,26 +448,7 @@ export class FakeAgents implements Agents {
     };
     const key = `${kernel} ${start.cell}`;
     this.runs.set(key, (this.runs.get(key) ?? 0) + 1);
-    const startedAt = Date.now();
-    runCell(group, start, say, (entry) => this.#end(kernel, group, entry, Date.now() - startedAt));
-  }
-
-  #end(kernel: string, group: FakeGroup, end: EndEntry, ranMs: number): void {
-    const { offer, log } = group;
-    const isOk = end.command === undefined && end.reply.content.includes('"ok"');
-    if (offer?.after !== end.attempt || ranMs >= offer.withinMs || !isOk) {
-      this.apply(kernel, end, group);
-      return;
-    }
-    end.timings.acceptedOffer = offer.start.attempt;
-    const { delayMs, losesStart } = this.sharedCommit();
-    const commit = (): void => {
-      const wins = log.running?.start?.attempt === end.attempt;
-      this.apply(kernel, end, group);
-      if (wins && !losesStart) this.apply(kernel, offer.start, group);
-    };
-    if (delayMs === 0) commit();
-    else setTimeout(commit, delayMs);
+    runCell(group, start, say, (entry) => this.apply(kernel, entry, group));
   }
 
   output(
@@ -503,9 +477,6 @@ export class FakeAgents implements Agents {
       for (const [member, each] of group.members)
         if (each.host === host && notice.upTo >= 0) group.seen.set(member, notice.upTo);
       group.replied = notice.replied ?? -1;
-    } else if (notice.t === 'offer-start') {
-      if (this.isOld) throw new Error('an agent of 0.2.0 got an offer');
-      Object.assign(this.groups.get(notice.kernel) ?? {}, { offer: notice });
     } else if (notice.t === 'to-kernel') this.#answer(host, notice, frames);
     return true;
   }

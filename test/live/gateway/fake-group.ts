@@ -1,6 +1,6 @@
 import { NbosError } from '../../../core/errors.ts';
 import type { JupyterMessage } from '../../../live/jupyter/message.ts';
-import type { StartEntry, StartOffer } from '../../../live/log/entries.ts';
+import type { StartEntry } from '../../../live/log/entries.ts';
 import type { KernelLog } from '../../../live/log/kernel-log.ts';
 import type { GatewayRequest, KernelReport } from '../../../live/wire/messages.ts';
 
@@ -38,7 +38,6 @@ export interface FakeGroup {
   /** how often a gateway had it go on where it was */
   taken: number;
   run: FakeRun | undefined;
-  offer?: StartOffer | undefined;
 }
 
 export interface FakeRun {

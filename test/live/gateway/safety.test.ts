@@ -104,8 +104,7 @@ test('a cell that ends while hosts are still waited for is answered', async () =
   const client = new Client('s').attach(kit.controlPlane, kernel);
   const id = client.run('hang');
   await until(() => kit.controlPlane.table.get(kernel)!.running !== undefined, 'it runs');
-  // It needs other resources, so only a gateway can start it.
-  const behind = client.run('# nbos: gpus=0\nprint 1');
+  const behind = client.run('print 1');
   await until(() => kit.agents.groups.get(kernel)!.log.open.size === 2, 'both are accepted');
   const live = kit.controlPlane.table.get(kernel)!;
   const idle = kit.agents.hosts.find((host) => host !== live.members.get(live.executor)!.host)!;

@@ -37,14 +37,12 @@ test('kernels keep their cells and variables through random lives and failures',
   assert.is(failures.length, 0, failures.slice(0, FAILURES_SHOWN).join('\n'));
 });
 
-test('cells are suspended and resumed, share commits, and kernels are forked, in those lives', async () => {
+test('cells are suspended and resumed, and kernels are forked, in those lives', async () => {
   let history = '';
-  for (const seed of [5, 11, 17, 23, 29, 6, 12, 18]) history += await live(seed);
+  for (const seed of [5, 11, 17, 23, 29]) history += await live(seed);
   assert.match(history, 'suspend-cell');
   assert.match(history, 'resume-cell');
   assert.match(history, 'forked');
-  assert.match(history, 'shared commit');
-  assert.match(history, 'split commit');
 });
 
 test('a seed repeats its run', async () => {

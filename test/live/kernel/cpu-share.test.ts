@@ -24,9 +24,6 @@ if (existsSync('/proc/self/autogroup'))
       share.set(SHARES.cells);
       await eventually(() => session() === '5');
       assert.is(getPriority(child.pid), SHARES.cells);
-      share.headStart(20);
-      assert.is(session(), process.getuid?.() === 0 ? '0' : '5');
-      await eventually(() => session() === '5');
     } finally {
       child.kill();
     }

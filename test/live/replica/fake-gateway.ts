@@ -22,8 +22,6 @@ const HOST_LEASE_MS = GRACE_PERIOD.leastMs;
 /** Runs cells one after the other on hosts of its choice, through whatever happens to them. */
 export class FakeGateway {
   readonly cells: Asked[] = [];
-  /** attempt of each offered START, with the attempt whose END it must follow */
-  readonly offers = new Map<number, number>();
   readonly #world: World;
   #attempt = 0;
   #epoch = 0;
@@ -67,7 +65,6 @@ export class FakeGateway {
       if (asked.state === 'decided' || entry.attempt < asked.attempt) return;
       Object.assign(asked, { state: 'running', attempt: entry.attempt, executor: entry.executor });
       asked.epoch = entry.epoch;
-      this.#offerNext(asked);
     } else if (entry.type === 'submit' && !entry.duplicate) {
       const asked = this.cells[entry.cell]!;
       asked.acceptedAt = Math.min(asked.acceptedAt, notice.index);
@@ -78,21 +75,6 @@ export class FakeGateway {
       this.#decideReset();
     } else if (entry.type === 'end' && entry.won) this.cells[entry.cell]!.state = 'decided';
     else if (entry.type === 'abort' && entry.won) this.cells[entry.entry.cell]!.state = 'decided';
-  }
-
-  /** Only executors propose these STARTs: if one is lost, its cell gets a new attempt. */
-  #offerNext({ cell, attempt, epoch, executor }: Asked): void {
-    const { hosts, random } = this.#world;
-    const host = hosts.find(({ member }) => member === executor);
-    const next = this.cells[cell + 1];
-    if (host === undefined || next?.state !== 'waiting' || random() < 0.3) return;
-    const start = startOf(next.cell, ++this.#attempt, epoch, executor);
-    this.offers.set(start.attempt, attempt);
-    this.#world.after(1, () => {
-      if (!this.#reaches(host)) return;
-      if (next.acceptedAt === Infinity) this.#propose(host, [submitOf(next.cell, next.code)]);
-      host.replica!.offerStart({ after: attempt, withinMs: 60_000, start });
-    });
   }
 
   /** The user's restart: what was accepted before it ends by it. */

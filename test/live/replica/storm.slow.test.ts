@@ -20,7 +20,6 @@ const CODE = [
   'x+=1;sleep 600',
   'sleep 40;fail',
 ];
-let sharedCommits = 0;
 
 /** Moves one replica to the host that has none, as often asked as it takes. */
 class Mover {
@@ -126,29 +125,11 @@ async function storm(seed: number): Promise<void> {
   await world.run(5_000);
   await sound(world);
   inStep(world);
-  checkOffers(world, gateway);
   await world.close();
 }
 
 function restartIfStopped(world: World, host: Host): void {
   if (host.replica?.position().process === 'dead') restartAfter(world, host, 100);
-}
-
-/** An offered START is only ever in the log directly after the successful END that it was for. */
-function checkOffers(world: World, { offers }: FakeGateway): void {
-  const log = new KernelLog();
-  let endedWell = 0;
-  for (const { index, entry } of world
-    .histories()[0]!
-    .entries.toSorted((a, b) => a.index - b.index)) {
-    if (entry.type === 'start' && offers.has(entry.attempt)) {
-      assert.is(endedWell, offers.get(entry.attempt), `the entry before ${index}`);
-      sharedCommits++;
-    }
-    const { changed } = log.apply(index, entry);
-    const isOk = changed && entry.type === 'end' && entry.reply.content.includes('"ok"');
-    endedWell = isOk ? entry.attempt : 0;
-  }
 }
 
 /** Every process holds exactly what the log says. */
@@ -182,8 +163,5 @@ for (const seed of ONLY === undefined
       throw error;
     }
   });
-
-if (ONLY === undefined)
-  test('cells shared commits in those runs', () => assert.ok(sharedCommits > SEEDS));
 
 test.run();

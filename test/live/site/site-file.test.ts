@@ -226,6 +226,13 @@ test('settings without effect, and deleted ones that are remembered, give warnin
   for (const _ of [1, 2]) assert.equal((await inForce())().warnings, remembered);
   write({ gateway: { kernelSpec: 'r' }, gpusPerUser: 0 });
   assert.equal((await inForce())().warnings, []);
+  write({ gateway: { kernelSpec: 'r' }, sharedCommitMs: 0, headStartMs: '1s' });
+  assert.equal((await inForce())().warnings, [
+    'sharedCommitMs is deprecated and has no effect',
+    'headStartMs is deprecated and has no effect',
+  ]);
+  write({ gateway: { kernelSpec: 'r' }, sharedCommitMs: 100, headStartMs: 500 });
+  assert.equal((await inForce())().warnings, []);
 });
 
 test('a changed file says what waits for a restart', async () => {

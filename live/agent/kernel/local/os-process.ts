@@ -189,10 +189,6 @@ export class KernelProcess implements StartedProcess {
     this.#share.set(SHARES.cells);
   }
 
-  headStart(ms: number): void {
-    this.#share.headStart(ms);
-  }
-
   standBy(isNext: boolean): void {
     this.#share.set(isNext ? SHARES.next : SHARES.later);
   }

@@ -1,4 +1,3 @@
-import { executionOf } from '../../../../live/gateway/cells/core-terms.ts';
 import type { ControlPlane } from '../../../../live/gateway/control-plane.ts';
 import type { LiveKernel } from '../../../../live/gateway/kernels/kernel.ts';
 
@@ -24,12 +23,6 @@ function* ofKernel({ loop, hosts }: ControlPlane, kernel: LiveKernel): Generator
   if (kernel.isForgotten && [...kernel.members.values()].some(({ joined }) => joined))
     yield 'it is archived and has a log';
   if (kernel.isKept && kernel.links.size > 0) yield 'it is retained and has clients';
-  const cell = kernel.running;
-  if (cell?.state === 'running' && cell.attempt === cell.offeredAttempt && !cell.ending) {
-    const { container } = executionOf(loop, cell) ?? {};
-    if (container !== kernel.members.get(cell.executor)?.container)
-      yield `core has not allocated the replica on which an offer started cell ${cell.cell}`;
-  }
   for (const { member, container, host } of kernel.members.values()) {
     if (container === -1) continue;
     const allocated = containers.get(container);

@@ -119,14 +119,6 @@ export class Swarm {
     this.agents.isOld = !this.#isSingle && draw(8) === 0;
     this.agents.startMs = [1, 1, 40, 300][draw(4)]!;
     this.agents.saveMs = [1, 40, 300][draw(3)]!;
-    this.agents.sharedCommit = () => {
-      const delayMs = this.#isSingle ? 0 : [0, 0, draw(50), draw(1_500)][draw(4)]!;
-      const losesStart = draw(5) === 0;
-      this.history.push(
-        `${performance.now()}     ${losesStart ? 'split' : 'shared'} commit in ${delayMs}`,
-      );
-      return { delayMs, losesStart };
-    };
     this.#actions = this.#chooseActions();
     this.history.push(`${kind.name} ${JSON.stringify(limits)}`);
     this.#controlPlane = controlPlaneOver(this.agents, this.#options);
