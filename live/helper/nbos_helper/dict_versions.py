@@ -1,16 +1,11 @@
-"""Reads the version that CPython up to 3.13 gives a dict with each change (PEP 509).
-
-On 3.14, dict_watcher.py keeps a version in the same place.
-"""
+"""Reads the version that CPython up to 3.13 gives a dict with each change (PEP 509)."""
 
 from __future__ import annotations
 
 import ctypes
 import operator
 import sys
-from collections.abc import Callable, Iterator
-
-from .dict_watcher import add_watcher
+from collections.abc import Iterator
 
 # Offsets in PyDictObject, in a 64-bit build with the GIL.
 VERSION_OFFSET = 24
@@ -21,19 +16,16 @@ def word_at(entries: dict, offset: int) -> ctypes.c_uint64:
     return ctypes.c_uint64.from_address(id(entries) + offset)
 
 
-def find_tracker() -> Callable[[dict], object] | None:
-    """The function after whose call a dict has a version, or None if no dict can have one."""
+def has_versions() -> bool:
     if sys.implementation.name != 'cpython' or dict.__basicsize__ != VALUES_OFFSET + 8:
-        return None
-    track = add_watcher() or (lambda entries: None)
+        return False
     probe = {'key': 0}
-    track(probe)
     before = word_at(probe, VERSION_OFFSET).value
     probe['key'] = 1
-    return track if word_at(probe, VERSION_OFFSET).value != before else None
+    return word_at(probe, VERSION_OFFSET).value != before
 
 
-TRACK = find_tracker()
+HAS_VERSIONS = has_versions()
 
 
 class DictVersions:
@@ -47,8 +39,7 @@ class DictVersions:
         self.untracked: list[int] = []
         for at, entries in enumerate(dicts):
             # An instance's split dict keeps its version when an attribute is set (3.13).
-            if TRACK is not None and not word_at(entries, VALUES_OFFSET).value:
-                TRACK(entries)
+            if HAS_VERSIONS and not word_at(entries, VALUES_OFFSET).value:
                 self.words.append(word_at(entries, VERSION_OFFSET))
                 self.tracked.append(at)
             else:

@@ -53,7 +53,7 @@ libraries.modules.remove('types')
 libraries.count = 0
 if len(list(libraries.changed())) != len(dicts) or len(libraries.groups[0].tables) == len(dicts):
     print('changes before an import')
-if os.uname().machine == 'x86_64' and sys.version_info < (3, 15) and not DictVersions(({},)).words:
+if os.uname().machine == 'x86_64' and sys.version_info < (3, 14) and not DictVersions(({},)).words:
     print('dicts have no versions')
 for code in ("del d['a']", "d.pop('a')", 'd.popitem()', 'd.clear()', "d.setdefault('b')",
              "d |= {'a': 2}", "d.__init__(b=2)", "empty.update(d)", "exec('a = 2', {}, d)",
@@ -67,29 +67,11 @@ for code in ("del d['a']", "d.pop('a')", 'd.popitem()', 'd.clear()', "d.setdefau
         if not group.take_candidates():
             print(code)
             break
-
-
-def tracked(entries: dict) -> dict:
-    DictVersions((entries,))
-    return entries
-
-
-class ChangesAtExit:
-    def __del__(self, entries: dict = module.registry) -> None:
-        entries.clear()
-
-
-# Watchers also run while an exception is pending, in forks, and during finalization.
-try:
-    print(tracked({'a': 1}), 1 // 0)
-except ZeroDivisionError:
-    pass
 if os.fork() == 0:
     module.item(values[1])
     os._exit(0 if list(libraries.changed()) else 1)
 if os.wait()[1] != 0:
     print('a change in a fork')
-sys.at_exit = ChangesAtExit()
 derived = DerivedKeys(lambda keys: list(map(repr, keys)))
 for keys in ('ab', 'abc', 'abc', 'acb', 'ac', 'cde', ['c', ()], ['c', (), 1], '', 'a'):
     if derived.of(dict.fromkeys(keys)) != list(map(repr, keys)):

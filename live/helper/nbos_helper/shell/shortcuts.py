@@ -1,6 +1,5 @@
 """Work that ipykernel repeats for each cell, and whose result nobody needs."""
 
-import functools
 import sys
 
 KEEPALIVE = 'nbos_keepalive_request'
@@ -12,34 +11,8 @@ def take_shortcuts(kernel):
     kernel._execute_sleep = 0.0
     for stream in (sys.stdout, sys.stderr):
         flush_only_text(stream)
-    skip_unread_records(kernel.log)
-    remember_signatures(sys.modules.get('ipykernel.ipkernel'))
     if can_skip_announcement(kernel):
         skip_announcement(kernel)
-
-
-def skip_unread_records(log):
-    """ipykernel's logger builds several debug records a cell, which its handlers then drop."""
-    is_enabled = log.isEnabledFor
-
-    def is_read(level):
-        return is_enabled(level) and (
-            log.propagate or not log.handlers or any(level >= each.level for each in log.handlers))
-
-    log.isEnabledFor = is_read
-
-
-def remember_signatures(module):
-    """ipykernel inspects the signature of `run_cell` before each cell."""
-    inspect = getattr(module, '_accepts_parameters', None)
-    if inspect is None:
-        return
-    remembered = functools.lru_cache(maxsize=4)(inspect)
-
-    def accepts_parameters(method, names):
-        return (remembered if method.__hash__ else inspect)(method, tuple(names))
-
-    module._accepts_parameters = accepts_parameters
 
 
 def flush_only_text(stream):
