@@ -10,7 +10,7 @@ import { NotebookClient } from '../live/e2e/notebook-client.ts';
 import { missingKernel } from '../live/e2e/parts.ts';
 import { LONG_HOST_TIMEOUT, System } from '../live/e2e/system.ts';
 import { PROJECT_ROOT, testWithPart } from '../skip.ts';
-import { CHECK, FILE_TEXT, type SiteFacts, surfaceOf, VOTER_STATE } from './live-site.ts';
+import { CHECK, FILE_TEXT, SECRET, type SiteFacts, surfaceOf, VOTER_STATE } from './live-site.ts';
 import { assertOnlyGrows } from './snapshot.ts';
 
 const RELEASES = join(PROJECT_ROOT, 'test', 'data', 'releases');
@@ -52,6 +52,21 @@ async function assertVariables({ system }: Site, token: string, kernel: string) 
   assert.is(text, 'whole\n', JSON.stringify(reply));
 }
 
+/** Checks the formats that came with jobs. */
+async function assertFormatsOfJobs(site: Site) {
+  const { system, token, kernels, job } = site;
+  const log = await system.nbos(['logs', job!]);
+  assert.match(log.stdout, 'from a job');
+  assert.match(await (await get(site, `/nbos/jobs/${job}`)).text(), '"exitCode":3');
+  const invitations = await system.nbos(['invite', '--list', '--json', '--data', system.data]);
+  assert.is(JSON.parse(invitations.stdout).length, 1);
+  const client = await NotebookClient.open(system.url, token, kernels.ann);
+  await client.run('%undo early');
+  const { text } = await client.run("import os; print(number, os.environ['API_KEY'])");
+  client.close(true);
+  assert.is(text, `41 ${SECRET}\n`);
+}
+
 for (const release of readdirSync(RELEASES).filter((each) =>
   existsSync(join(RELEASES, each, 'live')),
 )) {
@@ -82,6 +97,7 @@ for (const release of readdirSync(RELEASES).filter((each) =>
       assert.is((await system.json<{ state: string }>('/nbos/workloads/played')).state, 'done');
       const voter = await Following.open(join(site.folder, 'voter'));
       assert.equal(voter.kept(), VOTER_STATE);
+      if (site.job !== undefined) await assertFormatsOfJobs(site);
     }),
   );
 

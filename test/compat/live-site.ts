@@ -10,9 +10,14 @@ export interface SiteFacts {
   readonly kernels: { readonly admin: string; readonly ann: string; readonly archived?: string };
   /** Whether the release had backups, quotas, workloads and two gateways. */
   readonly hasUpkeep: boolean;
+  /** A job of ann's. Releases with jobs also store a secret, a named state and an invitation. */
+  readonly job?: string;
 }
 
 export const FILE_TEXT = 'written by ann\n';
+export const SECRET = 'only test data';
+/** Tokens, jobs and invitations must outlive the test that uses them. */
+export const LIFE_DAYS = 36_500;
 export const VOTER_STATE = { term: 3, change: 5, sealed: 'sealed state' };
 
 /** Later releases store `pieces` in packs and the changes of `rows` as patches. */

@@ -6,13 +6,19 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import type { Following } from '../../live/agent/links/following.ts';
+import type { InvitationList } from '../../live/keys/invitation-list.ts';
 import { NotebookClient } from '../live/e2e/notebook-client.ts';
 import { LONG_HOST_TIMEOUT, System } from '../live/e2e/system.ts';
 import { PROJECT_ROOT } from '../skip.ts';
-import { CELLS, FILE_TEXT, type SiteFacts, surfaceOf, VOTER_STATE } from './live-site.ts';
-
-/** The token must outlive the test that uses it. */
-const TOKEN_DAYS = 36_500;
+import {
+  CELLS,
+  FILE_TEXT,
+  LIFE_DAYS,
+  SECRET,
+  type SiteFacts,
+  surfaceOf,
+  VOTER_STATE,
+} from './live-site.ts';
 
 const [checkout = '', commit = ''] = process.argv.slice(2);
 if (commit === '') throw new Error('usage: record-live.js BUILT_CHECKOUT COMMIT');
@@ -35,7 +41,7 @@ async function send<T>(token: string, method: string, path: string, body: object
 }
 
 /** Opens a notebook, runs the cells and waits until the store has the variables. */
-async function notebook(token: string, path: string): Promise<string> {
+async function notebook(token: string, path: string, cells = CELLS): Promise<string> {
   const session = { path, name: '', type: 'notebook', kernel: { name: 'python3' } };
   const { kernel } = await send<{ kernel: { id: string } }>(
     token,
@@ -44,7 +50,7 @@ async function notebook(token: string, path: string): Promise<string> {
     session,
   );
   const client = await NotebookClient.open(system.url, token, kernel.id);
-  for (const cell of CELLS) {
+  for (const cell of cells) {
     const { reply } = await client.run(cell);
     if (reply['status'] !== 'ok') throw new Error(JSON.stringify(reply));
   }
@@ -77,10 +83,27 @@ async function keepUp(): Promise<string> {
   return archived;
 }
 
+/** Fills the formats that came with jobs. Returns the id of the job. */
+async function runJob(token: string): Promise<string> {
+  await send(token, 'PUT', '/nbos/secrets/API_KEY', { value: SECRET });
+  const job = { command: ['sh', '-c', 'echo from a job; exit 3'], gpus: 0 };
+  const { id } = await send<{ id: string }>(token, 'POST', '/nbos/jobs', job);
+  const status = () => system.json<{ exitCode: number }>(`/nbos/jobs/${id}`);
+  await system.until('the job has ended', async () => (await status()).exitCode === 3);
+
+  const module = pathToFileURL(join(checkout, 'dist/live/keys/invitation-list.js')).href;
+  const release: { InvitationList: typeof InvitationList } = await import(module);
+  const invitations = new release.InvitationList(join(system.data, 'keys'));
+  await invitations.add(SECRET, Date.now() + LIFE_DAYS * 86_400_000);
+  return id;
+}
+
 try {
-  const hasUpkeep = (await nbos('--help')).includes('nbos backup');
+  const help = await nbos('--help');
+  const [hasUpkeep, hasJobs] = [help.includes('nbos backup'), help.includes('nbos jobs')];
   mkdirSync(join(site, 'workspace'));
-  const settings = ['forgetAfterDays=0.00005', `mostTokenDays=${TOKEN_DAYS}`];
+  const settings = ['forgetAfterDays=0.00005', `mostTokenDays=${LIFE_DAYS}`];
+  if (hasJobs) settings.push(`jobDays=${LIFE_DAYS}`);
   const later = [
     '--trust-users',
     ...settings.flatMap((each) => ['--set', each]),
@@ -90,7 +113,7 @@ try {
     ...['up', '--port', '0', '--hosts', '4', '--workspace', join(site, 'workspace')],
     ...(hasUpkeep ? later : []),
   ]);
-  const wish = { name: 'ann', ...(hasUpkeep ? { days: TOKEN_DAYS } : {}) };
+  const wish = { name: 'ann', ...(hasUpkeep ? { days: LIFE_DAYS } : {}) };
   const { token } = await send<{ token: string }>(system.token, 'POST', '/nbos/tokens', wish);
   await nbos('hosts', 'drain', 'h4');
   const home = hasUpkeep ? 'ann/' : '';
@@ -98,10 +121,12 @@ try {
   const content = { type: 'file', format: 'text', content: FILE_TEXT };
   await send(token, 'PUT', `/api/contents/${file}`, content);
   const admin = await notebook(system.token, 'admin.ipynb');
-  const ann = await notebook(token, `${home}ann.ipynb`);
+  const kept = hasJobs ? ['number = 41', '%keep early'] : [];
+  const ann = await notebook(token, `${home}ann.ipynb`, [...kept, ...CELLS]);
   const surface = await surfaceOf(system, admin);
+  const job = hasJobs ? { job: await runJob(token) } : {};
   const kernels = { admin, ann, ...(hasUpkeep ? { archived: await keepUp() } : {}) };
-  const facts: SiteFacts = { token, file, kernels, hasUpkeep };
+  const facts: SiteFacts = { token, file, kernels, hasUpkeep, ...job };
   writeFileSync(join(site, 'facts.json'), JSON.stringify(facts));
   gateway.kill('SIGTERM');
   await new Promise((ended) => gateway.once('exit', ended));

@@ -28,6 +28,13 @@ const RELEASES = {
   // This release stored the comparison as text, rounded to one decimal.
   '9af94fa': { cells: 23, provisioned: 59.97, bound: 10.87, atEnd: 59.93, compared: [15.4, 21.4] },
   accab8b4: { cells: 24, provisioned: 60.21, bound: 11.49, atEnd: 59.85, compared: [15.37, 21.37] },
+  '916ed3fd': {
+    cells: 24,
+    provisioned: 60.21,
+    bound: 11.49,
+    atEnd: 59.85,
+    compared: [15.37, 21.37],
+  },
 };
 
 /** A copy of what `record-simulator.ts` had a release write. */
@@ -198,7 +205,7 @@ test('0d53d31: a run is read under the present names', async () => {
   assert.equal((await read('run', 'timeline.csv', 'allocated_gpus')).slice(0, 3), [9, 0, 9]);
 });
 
-for (const release of ['9af94fa', 'accab8b4'])
+for (const release of ['9af94fa', 'accab8b4', '916ed3fd'])
   test(`${release}: the columns of every CSV file keep their positions`, async () => {
     const cwd = storedBy(release);
     await nbos('simulate --trace trace --config config.json --events --out new/run', cwd);
