@@ -5,6 +5,7 @@ import { dirname, join, relative, resolve, sep } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { whyNoGpu } from './gpu/device.ts';
 import type { FileResult } from './run-file.ts';
+import { TIERS, tierMistakes } from './runner/tiers.ts';
 import type { Skip } from './skip.ts';
 import { spareCpu } from './spare-cpu.ts';
 import { withoutDebugger } from './support/debugger.ts';
@@ -16,6 +17,8 @@ Without a kind it runs the quick files; with part of a name, the slow files of t
   --slow      the files of whole systems and long runs (*.slow.test)
   --real      the files that need real parts (*.real.test)
   --gpu       the files that need an NVIDIA card (*.gpu.test); without one it fails at once
+  --tier NAME the slow and real files of that tier in test/tiers.json; may be repeated
+  --few-seeds fewer seeds in random tests, as in CI's gate
   --jobs N    files at once (default 4, since many wait more than they work); with --real, more
               files than cores start only while CPU time is spare
   --dir DIR   run the built files below DIR instead of this project's
@@ -42,6 +45,8 @@ type Kind = keyof typeof KINDS;
 
 interface Options {
   kinds: Kind[];
+  tiers: string[];
+  fewSeeds: boolean;
   jobs: number | undefined;
   dir: string;
   scale: number;
@@ -64,6 +69,8 @@ interface Outcome {
 function readOptions(words: readonly string[]): Options {
   const options: Options = {
     kinds: [],
+    tiers: [],
+    fewSeeds: false,
     jobs: undefined,
     dir: HERE,
     scale: 1,
@@ -73,6 +80,8 @@ function readOptions(words: readonly string[]): Options {
   const queue = [...words];
   for (let word = queue.shift(); word !== undefined; word = queue.shift()) {
     if (['--slow', '--real', '--gpu'].includes(word)) options.kinds.push(word.slice(2) as Kind);
+    else if (word === '--tier') options.tiers.push(queue.shift() ?? '');
+    else if (word === '--few-seeds') options.fewSeeds = true;
     else if (word === '--jobs') options.jobs = Number(queue.shift());
     else if (word === '--scale') options.scale = Number(queue.shift());
     else if (word === '--record') options.record = true;
@@ -83,6 +92,9 @@ function readOptions(words: readonly string[]): Options {
   if (options.jobs !== undefined && !(Number.isInteger(options.jobs) && options.jobs >= 1))
     throw new Error(`--jobs wants a whole number from 1\n\n${USAGE}`);
   if (!(options.scale >= 1)) throw new Error(`--scale wants a number from 1\n\n${USAGE}`);
+  if (!options.tiers.every((tier) => Object.hasOwn(TIERS, tier)))
+    throw new Error(`--tier wants one of ${Object.keys(TIERS).join(', ')}`);
+  if (options.kinds.length === 0 && options.tiers.length > 0) options.kinds = ['slow', 'real'];
   if (options.kinds.length === 0)
     options.kinds = options.filters.length > 0 ? ['quick', 'slow'] : ['quick'];
   return options;
@@ -127,8 +139,9 @@ function recordTimes(outcomes: readonly Outcome[], names: readonly string[]): vo
   writeFileSync(TIMES_FILE, `${JSON.stringify(kept, null, 2)}\n`);
 }
 
-function environmentOf(file: string, scale: number): NodeJS.ProcessEnv {
+function environmentOf(file: string, { scale, fewSeeds }: Options): NodeJS.ProcessEnv {
   const env: NodeJS.ProcessEnv = { ...process.env, NBOS_SCALE: String(scale) };
+  if (fewSeeds) env['NBOS_FEW_SEEDS'] = '1';
   // Each Node process parses these certificates for 0.1 s, and few tests reach a registry.
   if (!isMarked(file, 'needs-registry')) delete env['NODE_EXTRA_CA_CERTS'];
   if (!isMarked(file, 'needs-debugger')) env['PYTHONPATH'] = withoutDebugger(env['PYTHONPATH']);
@@ -142,14 +155,14 @@ const running = new Set<ChildProcess>();
 const ENDING_MS = 20_000;
 
 /** Runs one file to its end, its crash or its time limit. */
-function runFile(file: string, name: string, scale: number): Promise<Outcome> {
-  const limit = limitSeconds(file) * scale;
+function runFile(file: string, name: string, options: Options): Promise<Outcome> {
+  const limit = limitSeconds(file) * options.scale;
   const started = performance.now();
   // Its own process group, so that what a test started ends with it.
   const child = fork(join(HERE, 'run-file.js'), [file], {
     silent: true,
     detached: true,
-    env: environmentOf(file, scale),
+    env: environmentOf(file, options),
   });
   running.add(child);
   const pieces: Buffer[] = [];
@@ -229,6 +242,17 @@ function failuresOf({ output, problem }: Outcome): string {
   return first < 0 ? `  ${problem}\n` : `${lines.slice(first, first + FAILURE_LINES).join('\n')}\n`;
 }
 
+/** One line for each reason, the most frequent first. A reason says what to install. */
+function skipsByReason(outcomes: readonly Outcome[]): string {
+  const counts = new Map<string, number>();
+  for (const { reason } of outcomes.flatMap(({ skips }) => skips))
+    counts.set(reason, (counts.get(reason) ?? 0) + 1);
+  return [...counts]
+    .sort(([, a], [, b]) => b - a)
+    .map(([reason, count]) => `${String(count).padStart(5)}  ${reason}\n`)
+    .join('');
+}
+
 const FAILURE_LINES = 30;
 // biome-ignore lint/suspicious/noControlCharactersInRegex: colours begin with the escape character
 const ANSI = /\x1b\[[0-9;]*m/g;
@@ -241,8 +265,13 @@ async function runAll(options: Options): Promise<boolean> {
       .join('/');
   const wanted = (file: string): boolean =>
     options.filters.length === 0 || options.filters.some((part) => nameOf(file).includes(part));
-  const all = testFiles(options.dir).filter(wanted);
-  const { kinds } = options;
+  const { kinds, tiers } = options;
+  const isInTier = (file: string): boolean =>
+    tiers.length === 0 || tiers.some((tier) => TIERS[tier]!.tests.includes(nameOf(file)));
+  const built = testFiles(options.dir);
+  const mistakes = tiers.length > 0 ? tierMistakes(TIERS, built.map(nameOf)) : [];
+  if (mistakes.length > 0) throw new Error(mistakes.join('\n'));
+  const all = built.filter(wanted).filter(isInTier);
   const files = all.filter((file) => kinds.includes(kindOf(file)));
   // The longest files begin first, so that none is left over at the end.
   const times = recordedTimes();
@@ -256,7 +285,7 @@ async function runAll(options: Options): Promise<boolean> {
     for (const file of queue) {
       if (active.size >= jobs) await Promise.race(active);
       while (active.size >= always) if (await Promise.race([spareCpu(), ...active])) break;
-      const run = runFile(file, nameOf(file), options.scale).then((outcome) => {
+      const run = runFile(file, nameOf(file), options).then((outcome) => {
         active.delete(run);
         outcomes.push(outcome);
         report(outcome, kindOf(file));
@@ -278,7 +307,7 @@ async function runAll(options: Options): Promise<boolean> {
       const left = all.filter((file) => kindOf(file) === kind && !files.includes(file));
       if (left.length > 0) process.stdout.write(`left out: files that ${needs}: ${left.length}\n`);
     }
-  if (options.record) recordTimes(outcomes, testFiles(options.dir).map(nameOf));
+  if (options.record) recordTimes(outcomes, built.map(nameOf));
   if (files.length === 0) process.stdout.write('no test file matches\n');
   const passed = outcomes.reduce((sum, outcome) => sum + outcome.passed, 0);
   const failed = outcomes.reduce((sum, outcome) => sum + outcome.failed, 0);
@@ -286,7 +315,7 @@ async function runAll(options: Options): Promise<boolean> {
   const broken = failed > 0 || files.length === 0;
   for (const outcome of outcomes.filter((each) => each.failed > 0))
     process.stdout.write(`failed: ${outcome.name}\n${failuresOf(outcome)}`);
-  if (skipped > 0) process.stdout.write(`${skipped} skipped\n`);
+  if (skipped > 0) process.stdout.write(`${skipped} skipped:\n${skipsByReason(outcomes)}`);
   process.stdout.write(`${passed} passed, ${files.length === 0 ? 1 : failed} failed\n`);
   return !broken;
 }

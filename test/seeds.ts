@@ -1,14 +1,20 @@
-/** The first seed of a random test. NBOS_SEED names one seed to repeat. */
-export const FIRST_SEED = Number(process.env['NBOS_SEED'] ?? 1);
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { PROJECT_ROOT } from './skip.ts';
+
+const GATE = JSON.parse(readFileSync(join(PROJECT_ROOT, '.ci', 'gate.json'), 'utf8'));
+
+/** The first seed of every random test. `.ci/run --next` changes it, and NBOS_SEED repeats one. */
+export const FIRST_SEED = Number(process.env['NBOS_SEED'] ?? GATE.firstSeed);
 
 /**
- * How many seeds a random test tries: NBOS_SEEDS, or one with NBOS_SEED, or else `usual` times the
- * runner's `--scale`, which raises the time limits by the same factor.
+ * How many seeds a random test tries: NBOS_SEEDS, or one with NBOS_SEED. Otherwise it is `usual`,
+ * or `few` with the runner's `--few-seeds`, times the runner's `--scale`.
  */
-export function seedCount(usual: number): number {
-  const { NBOS_SEED, NBOS_SEEDS, NBOS_SCALE } = process.env;
+export function seedCount(usual: number, few = usual / 4): number {
+  const { NBOS_SEED, NBOS_SEEDS, NBOS_SCALE, NBOS_FEW_SEEDS } = process.env;
   if (NBOS_SEEDS) return Number(NBOS_SEEDS);
-  return NBOS_SEED ? 1 : Math.round(usual * Number(NBOS_SCALE ?? 1));
+  return NBOS_SEED ? 1 : Math.ceil((NBOS_FEW_SEEDS ? few : usual) * Number(NBOS_SCALE ?? 1));
 }
 
 /** `count` seeds from the first, and those that once found a fault unless NBOS_SEED is set. */

@@ -26,15 +26,15 @@ export function skipAloud(test: Test, name: string, reason: string): void {
 
 /**
  * A test that needs a real part of a user's machine (Slurm, a tmpfs, a terminal …). `missing` says
- * what is not there, '' when all is: then it is skipped aloud, but fails where CI=true, which must
- * have it.
+ * what is not there and how to get it, or is '' when all is there. Without its part the test is
+ * skipped aloud, or fails if NBOS_REQUIRE_PARTS is set, as `.ci/run` does.
  */
 export function testWithPart(test: Test, missing: string, name: string, body: Body): void {
   if (missing === '') test(name, body);
-  else if (process.env['CI'] !== 'true') skipAloud(test, name, missing);
+  else if (!process.env['NBOS_REQUIRE_PARTS']) skipAloud(test, name, missing);
   else
     test(name, () => {
-      throw new Error(`${missing}; CI must have it`);
+      throw new Error(`${missing}; NBOS_REQUIRE_PARTS makes that a failure`);
     });
 }
 

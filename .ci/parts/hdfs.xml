@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- The HDFS of the tests: what .ci/hdfs fetches. -->
+<!-- The HDFS of the tests: what .ci/install hdfs fetches. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>notebookos</groupId>

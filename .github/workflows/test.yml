@@ -27,6 +27,6 @@ jobs:
       - uses: actions/setup-python@v6
         with:
           python-version: '3.11'
-      - run: grep -E '^(ipykernel|numpy|pandas)==' .ci/jupyter-requirements.txt | xargs pip install
+      - run: grep -E '^(ipykernel|numpy|pandas)==' .ci/parts/jupyter-requirements.txt | xargs pip install
       - run: npm ci && npm start
       - run: npm test

@@ -13,7 +13,7 @@ import { BareKernel, fsyncMs, hasModule, PYTHON, percentile, StockServer } from 
 const ROUNDS = 10;
 const CELLS_A_ROUND = 40;
 const STARTS = 5;
-/** `.ci/release` builds it. */
+/** `.ci/install release` builds it. */
 const RELEASE = join(PROJECT_ROOT, '.cache/release/dist/cli/main.js');
 
 /**

@@ -34,7 +34,7 @@ interface Cost {
 
 /** Run All, and cells beside torch and transformers, against a bare ipykernel. */
 export async function run(): Promise<BenchResult[] | string> {
-  if (!existsSync(PYTHON)) return 'torch and transformers are missing: run .ci/libraries';
+  if (!existsSync(PYTHON)) return 'torch and transformers are missing: run .ci/install libraries';
   let pid = 0;
   const { kernel } = await BareKernel.start(async (folder, file) => {
     const env = { ...process.env, IPYTHONDIR: folder };

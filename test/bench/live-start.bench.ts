@@ -19,7 +19,7 @@ interface StartMs {
 /** CPU time of starting the shipped command, against the last release. */
 export async function run(): Promise<BenchResult[] | string> {
   if (!hasModule('ipykernel')) return `${PYTHON} has no ipykernel; NBOS_BENCH_PYTHON names another`;
-  if (!existsSync(RELEASE)) return 'the last release is not built; run .ci/release';
+  if (!existsSync(RELEASE)) return 'the last release is not built; run .ci/install release';
   const ours: StartMs[] = [];
   const peer: StartMs[] = [];
   for (let round = 0; round < ROUNDS; round++) {

@@ -80,7 +80,7 @@ interface Costs {
 
 /** What saving a model's weights adds to the cells of a plain kernel. */
 export async function run(): Promise<BenchResult[] | string> {
-  if (!existsSync(PYTHON)) return `${PYTHON} is missing: run .ci/training`;
+  if (!existsSync(PYTHON)) return `${PYTHON} is missing: run .ci/install training`;
   const folder = mkdtempSync(join(tmpdir(), 'nbos-training-'));
   try {
     const plain = await onPlainKernel(folder);

@@ -16,7 +16,7 @@ export async function run(): Promise<BenchResult[] | string> {
   if (!existsSync(trace))
     return 'tiresias.csv.gz is not here; NBOS_TRACES names the folder that has it';
   if (!existsSync(join(other, 'dist')))
-    return `${other} is not built; run .ci/release, or name a built checkout in NBOS_OTHER_BUILD`;
+    return `${other} is not built; run .ci/install release, or name a built checkout in NBOS_OTHER_BUILD`;
   const child = fileURLToPath(new URL('./cpu-child.js', import.meta.url));
   const time = (root: string, options: object): number => {
     const words = [child, root, trace, JSON.stringify({ hosts: 80, ...options })];

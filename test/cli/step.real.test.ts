@@ -46,7 +46,7 @@ test('an invalid or missing answer names its step', () => {
 });
 
 const hasGymnasium = spawnSync(JUPYTER_PYTHON, ['-c', 'import gymnasium']).status === 0;
-const missing = hasGymnasium ? '' : 'Gymnasium is not there (.ci/jupyter installs it)';
+const missing = hasGymnasium ? '' : 'Gymnasium is not there (.ci/install jupyter installs it)';
 
 testWithPart(test, missing, "the Gymnasium example's return is the hours waited", async () => {
   const example = join(PROJECT_ROOT, 'experiments/examples/placement_env.py');

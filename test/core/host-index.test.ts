@@ -6,6 +6,7 @@ import { type Host, newHost } from '../../core/state/host.ts';
 import { HostIndex, type HostQuery } from '../../core/state/host-index.ts';
 import { HOST_ORDERS } from '../../core/state/host-orders.ts';
 import { fitsIn, vectorForGpus } from '../../core/state/resources.ts';
+import { FIRST_SEED } from '../seeds.ts';
 
 const ORDERS = Object.values(HOST_ORDERS);
 
@@ -108,7 +109,7 @@ test('searches give what a scan of all hosts gives, whatever came and went', () 
       const cluster = new Cluster();
       for (const action of actions) cluster.do(action);
     }),
-    { seed: 20_260_101, numRuns: 400 },
+    { seed: FIRST_SEED, numRuns: 400 },
   );
 });
 

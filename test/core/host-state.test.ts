@@ -20,6 +20,7 @@ import {
   vector,
   vectorForGpus,
 } from '../../core/state/resources.ts';
+import { FIRST_SEED } from '../seeds.ts';
 
 const GPUS = 6;
 const TYPE = {
@@ -83,7 +84,7 @@ test('leases, shares and exclusions add up; devices belong to one lease each', (
       checkState(host, held);
     }
   });
-  fc.assert(property, { seed: 20_260_103, numRuns: 1_000 });
+  fc.assert(property, { seed: FIRST_SEED, numRuns: 1_000 });
 });
 
 function checkState(host: ReturnType<typeof newHost>, held: readonly Held[]): void {

@@ -17,6 +17,7 @@ import { newSession } from '../../core/state/session.ts';
 import { newState, type State } from '../../core/state/state.ts';
 import { advanceTotals, newTotals } from '../../core/state/totals.ts';
 import { configFor } from '../../sim/policy-file.ts';
+import { FIRST_SEED } from '../seeds.ts';
 
 const near = (a: number, b: number): boolean => Math.abs(a - b) <= 1e-12 * Math.max(1, a, b);
 
@@ -58,7 +59,7 @@ test('the ratio of a host is the largest over its dimensions; above the limit is
       assert.is(exceedsLimit(state, host, newSession(0, wanted, '', 0, 1)), ratio > limit);
     },
   );
-  fc.assert(property, { seed: 20_260_104, numRuns: 500 });
+  fc.assert(property, { seed: FIRST_SEED, numRuns: 500 });
 });
 
 const LOAD = fc.record({
@@ -94,7 +95,7 @@ test('the limit is the mean of the last samples, one for each round', () => {
       }
     },
   );
-  fc.assert(property, { seed: 20_260_105, numRuns: 300 });
+  fc.assert(property, { seed: FIRST_SEED, numRuns: 300 });
 });
 
 test('without samples the limit is the maximum', () => {
@@ -119,7 +120,7 @@ test('totals integrate whatever the steps', () => {
     }
     assert.equal([totals.at, totals.boundGpuMs, totals.hostMs], [at, gpuMs, hostMs]);
   });
-  fc.assert(property, { seed: 20_260_107, numRuns: 200 });
+  fc.assert(property, { seed: FIRST_SEED, numRuns: 200 });
 });
 
 test.run();

@@ -13,6 +13,7 @@ import {
   type Served,
   WaitQueue,
 } from '../../core/state/wait-queue.ts';
+import { FIRST_SEED } from '../seeds.ts';
 
 const ACTION = fc.record({
   what: fc.constantFrom('add', 'add', 'add', 'remove', 'pass', 'before', 'change'),
@@ -116,7 +117,7 @@ for (const compare of [bySubmission, byExpectedTime]) {
         const pair = new Pair(compare);
         for (const action of actions) pair.do(action);
       }),
-      { seed: 20_260_102, numRuns: 300 },
+      { seed: FIRST_SEED, numRuns: 300 },
     );
   });
 }

@@ -16,7 +16,7 @@ export const missingMachine = whyNone();
 function whyNone(): string {
   if (process.getuid?.() !== 0) return 'the device files of pretend cards need root';
   if (spawnSync('cc', ['--version']).status !== 0) return 'there is no C compiler (cc)';
-  return existsSync(join(CUDA, 'complete')) ? '' : '.cache/cuda is not there (.ci/cuda)';
+  return existsSync(join(CUDA, 'complete')) ? '' : '.cache/cuda is not there (.ci/install cuda)';
 }
 
 export interface MachineShape {

@@ -146,7 +146,7 @@ async function compared(all: readonly Notebook[], known: readonly Known[]): Prom
 
 async function run(words: readonly string[]): Promise<boolean> {
   if (!existsSync(PYTHON)) {
-    console.error(`There is no ${PYTHON}: .ci/${ENVIRONMENT} makes it.`);
+    console.error(`There is no ${PYTHON}: .ci/install ${ENVIRONMENT} makes it.`);
     return false;
   }
   const all = notebooks(words, FROM ? resolve(FROM) : IS_TRAINING ? 'training' : 'cells');

@@ -3,6 +3,7 @@ import fc from 'fast-check';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { Entry } from '../../core/raft/index.ts';
+import { FIRST_SEED } from '../seeds.ts';
 import { contradiction, type Operation } from './simulation/linearizability.ts';
 import { planOf } from './simulation/plan.ts';
 import { type Observed, Safety } from './simulation/safety.ts';
@@ -152,7 +153,7 @@ test('the check of linearizability agrees with a search through all orders', () 
       if (expected) sound++;
       else broken++;
     }),
-    { seed: 1990, numRuns: 20_000 },
+    { seed: FIRST_SEED, numRuns: 20_000 },
   );
   assert.ok(sound > 500 && broken > 500, `${sound} sound, ${broken} broken`);
 });

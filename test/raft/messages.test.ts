@@ -11,9 +11,9 @@ import {
   RaftNode,
   type RaftOptions,
 } from '../../core/raft/index.ts';
+import { FIRST_SEED } from '../seeds.ts';
 import { Group, storageWith } from './group.ts';
 
-const SEED = 3_141;
 const CONFIG = configurationOf([1, 2, 3]);
 
 /** One of each type, as a group sends them. */
@@ -74,7 +74,7 @@ test('nothing whatever makes the check throw', () => {
       for (const message of samples())
         for (const field of Object.keys(message)) isMessage({ ...message, [field]: value });
     }),
-    { seed: SEED, numRuns: 200 },
+    { seed: FIRST_SEED, numRuns: 200 },
   );
 });
 
@@ -131,7 +131,7 @@ test('lies that pass as messages end in an outcome or in a named violation', () 
         assert.is((error as NbosError).code, 'invariant-violated');
       }
     }),
-    { seed: SEED, numRuns: 3_000 },
+    { seed: FIRST_SEED, numRuns: 3_000 },
   );
 });
 

@@ -22,7 +22,7 @@ function run(files: Record<string, string>, ...words: string[]) {
     const { stdout, status, signal } = spawnSync(
       process.execPath,
       [RUNNER, '--dir', dir, ...words],
-      { encoding: 'utf8', timeout: 60_000, env: { ...process.env, CI: '' } },
+      { encoding: 'utf8', timeout: 60_000 },
     );
     assert.is(signal, null);
     return { lines: stdout.trimEnd().split('\n'), text: stdout, status };
@@ -51,7 +51,7 @@ test('a failing test is counted, shown, and comes with the command that repeats 
 });
 
 test('without an NVIDIA GPU the GPU tests fail at once, and say so in one line', () => {
-  const env = { ...process.env, PATH: '/nowhere', CI: '' };
+  const env = { ...process.env, PATH: '/nowhere' };
   const { stdout, stderr, status } = spawnSync(process.execPath, [RUNNER, '--gpu'], {
     env,
     encoding: 'utf8',
@@ -125,7 +125,7 @@ test('a filter selects files; one that matches nothing fails', () => {
   assert.is(run(files, 'zebra').status, 1);
 });
 
-test('a part that CI must have fails there and is skipped aloud elsewhere', () => {
+test('a missing part is skipped aloud, also with CI=true, unless parts are required', () => {
   const dir = mkdtempSync(join(tmpdir(), 'nbos-runner-'));
   writeFileSync(join(dir, 'package.json'), '{"type":"module"}');
   writeFileSync(
@@ -133,13 +133,16 @@ test('a part that CI must have fails there and is skipped aloud elsewhere', () =
     `import { test } from '${UVU}'; import { testWithPart } from '${SKIP}';
      testWithPart(test, 'no Slurm here', 'submits', () => {}); test('other', () => {}); test.run();`,
   );
-  const last = (CI: string) =>
+  const last = (NBOS_REQUIRE_PARTS: string) =>
     spawnSync(process.execPath, [RUNNER, '--dir', dir], {
       encoding: 'utf8',
-      env: { ...process.env, CI },
+      env: { ...process.env, CI: 'true', NBOS_REQUIRE_PARTS },
     }).stdout.trimEnd();
-  assert.match(last(''), /left out: a: submits: no Slurm here\n1 skipped\n1 passed, 0 failed$/);
-  assert.match(last('true'), /1 passed, 1 failed$/);
+  assert.match(
+    last(''),
+    /left out: a: submits: no Slurm here\n1 skipped:\n +1 +no Slurm here\n1 passed, 0 failed$/,
+  );
+  assert.match(last('1'), /1 passed, 1 failed$/);
   rmSync(dir, { recursive: true });
 });
 

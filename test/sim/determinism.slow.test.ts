@@ -15,10 +15,10 @@ import { Engine } from '../../sim/engine.ts';
 import { configFor } from '../../sim/policy-file.ts';
 import las from '../policies/las.policy.ts';
 import { type RandomRun, randomRun } from '../random-run.ts';
-import { seedCount } from '../seeds.ts';
+import { FIRST_SEED, seedCount } from '../seeds.ts';
 
 const HERE = fileURLToPath(import.meta.url);
-const SEEDS = Array.from({ length: seedCount(60) }, (_, index) => index + 1);
+const SEEDS = Array.from({ length: seedCount(60) }, (_, index) => FIRST_SEED + index);
 
 function inAnotherProcess(seed: number, folder: string): Promise<number | null> {
   const program = join(dirname(HERE), `write-random-run${extname(HERE)}`);

@@ -2,6 +2,7 @@ import fc from 'fast-check';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { EventHeap, MAX_PRIORITY } from '../../sim/heap.ts';
+import { FIRST_SEED } from '../seeds.ts';
 
 interface Pending {
   atMs: number;
@@ -48,7 +49,7 @@ test('leaves in the order of a sorted list, whatever the mix of pushes and pops'
         assert.is(heap.pop(), false);
       },
     ),
-    { seed: 3, numRuns: 300 },
+    { seed: FIRST_SEED, numRuns: 300 },
   );
 });
 

@@ -8,6 +8,7 @@ import { type ErrorCode, NbosError } from '../../core/errors.ts';
 import { type LoadOptions, loadTrace } from '../../traces/formats/load.ts';
 import { checkTrace } from '../../traces/inspect/check.ts';
 import { streamJsonArray } from '../../traces/tables/json-stream.ts';
+import { FIRST_SEED } from '../seeds.ts';
 import { dataFile, put, refuses, scratchFolder } from './scratch.ts';
 
 const folder = scratchFolder();
@@ -252,7 +253,7 @@ test('no damage to a good file is anything but a coded error', async () => {
         }
       },
     ),
-    { seed: 51, numRuns: 400 },
+    { seed: FIRST_SEED, numRuns: 400 },
   );
 });
 
@@ -274,7 +275,7 @@ test('a JSON array is cut into its elements wherever the chunks end', async () =
         if (nested) assert.equal(JSON.stringify(rest), JSON.stringify({ ...whole, list: [] }));
       },
     ),
-    { seed: 52, numRuns: 150 },
+    { seed: FIRST_SEED, numRuns: 150 },
   );
   // More than one chunk of a megabyte.
   const many = Array.from({ length: 30_000 }, (_, i) => ({ i, text: `${'x'.repeat(60)}]},"é` }));

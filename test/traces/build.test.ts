@@ -3,6 +3,7 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { vector, vectorForGpus } from '../../core/state/resources.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
+import { FIRST_SEED } from '../seeds.ts';
 import { refuses } from './scratch.ts';
 
 const META = { name: 'built', source: 'test' };
@@ -104,7 +105,7 @@ test('equal content has an equal hash, whatever the order in which it was added'
       );
       assert.is.not(one.hash, changed.hash);
     }),
-    { seed: 31, numRuns: 100 },
+    { seed: FIRST_SEED, numRuns: 100 },
   );
 });
 

@@ -7,6 +7,7 @@ import * as assert from 'uvu/assert';
 import { CsvWriter, unescapeFor } from '../../traces/files/csv.ts';
 import { parseDecimal } from '../../traces/tables/numbers.ts';
 import { readTable } from '../../traces/tables/table.ts';
+import { FIRST_SEED } from '../seeds.ts';
 import { put, refuses, scratchFolder } from './scratch.ts';
 
 const folder = scratchFolder();
@@ -45,7 +46,7 @@ test('any text comes back as it was written', async () => {
       const read = (await textsOf(path, columns)).map((row) => row.map(plain));
       assert.equal(read, written);
     }),
-    { seed: 11, numRuns: 150 },
+    { seed: FIRST_SEED, numRuns: 150 },
   );
 });
 
@@ -89,7 +90,7 @@ test('any finite number comes back as the same double', async () => {
         numbers.map((n) => String(n + 0)),
       );
     }),
-    { seed: 12, numRuns: 150 },
+    { seed: FIRST_SEED, numRuns: 150 },
   );
 });
 
@@ -113,7 +114,7 @@ test('decimal text is read as the nearest double, whatever its length', async ()
         texts.map((t) => Number(t) + 0),
       );
     }),
-    { seed: 13, numRuns: 100 },
+    { seed: FIRST_SEED, numRuns: 100 },
   );
   assert.equal(
     [' 1 ', '1,5', '1.234,5', '1,234.5'].map((t) => parseDecimal(t)),

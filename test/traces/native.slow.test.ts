@@ -20,6 +20,7 @@ import { checkTrace } from '../../traces/inspect/check.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import { writeNativeTrace } from '../../traces/native/writer.ts';
+import { FIRST_SEED } from '../seeds.ts';
 import { put, refuses, scratchFolder } from './scratch.ts';
 
 const folder = scratchFolder();
@@ -101,7 +102,7 @@ test('what is written reads back equal, from either form, and writes the same by
       assert.equal(bytesOf(again), before);
       for (const done of [path, again]) rmSync(done, { recursive: true });
     }),
-    { seed: 41, numRuns: 60 },
+    { seed: FIRST_SEED, numRuns: 60 },
   );
 });
 

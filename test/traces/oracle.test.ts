@@ -11,6 +11,7 @@ import {
 } from '../../traces/inspect/oracle.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
 import type { Trace } from '../../traces/native/trace.ts';
+import { FIRST_SEED } from '../seeds.ts';
 
 interface Cell {
   readonly submitMs: number;
@@ -85,7 +86,7 @@ test('equals a recount at every moment, and its integrals their sums', () => {
       assert.is(oracleGpuMs(oracle, untilMs), gpuMs);
       assert.is(oracleHostGpuMs(oracle, untilMs, gpusPerHost), hostGpuMs);
     }),
-    { seed: 11, numRuns: 300 },
+    { seed: FIRST_SEED, numRuns: 300 },
   );
 });
 
@@ -99,7 +100,7 @@ test('steps ascend, differ, and end at 0', () => {
       }
       assert.is(gpuMillis.at(-1) ?? 0, 0);
     }),
-    { seed: 12, numRuns: 300 },
+    { seed: FIRST_SEED, numRuns: 300 },
   );
 });
 

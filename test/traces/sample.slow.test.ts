@@ -16,6 +16,7 @@ import {
 } from '../../traces/native/sample.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import { synthesize } from '../../traces/synthesize/index.ts';
+import { FIRST_SEED } from '../seeds.ts';
 import { testOnTrace } from '../skip.ts';
 
 const HOUR_MS = 3_600_000;
@@ -136,7 +137,7 @@ test('a window keeps every session open in it, clipped, with the cells submitted
       assert.is(window.endMs, length);
       assert.equal(plain(window), expected);
     }),
-    { seed: 21, numRuns: 500 },
+    { seed: FIRST_SEED, numRuns: 500 },
   );
 });
 
@@ -189,7 +190,7 @@ test('the peak of reserved GPUs equals a count at every moment', () => {
       }
       assert.is(peakReservedGpus(trace), peak);
     }),
-    { seed: 22, numRuns: 60 },
+    { seed: FIRST_SEED, numRuns: 60 },
   );
 });
 
@@ -206,7 +207,7 @@ test('a bootstrap has as many sessions, each one of the trace, under ids of thei
       }
       assert.is(resample(trace, seed).hash, drawn.hash);
     }),
-    { seed: 23, numRuns: 100 },
+    { seed: FIRST_SEED, numRuns: 100 },
   );
   const trace = synthesize({ profile: 'adobe-60s', sessions: 200, hours: 720, seed: 1 });
   const distinct = new Set(resample(trace, 1).sessions.ids.map((id) => id.split('#')[0]));
@@ -231,7 +232,7 @@ test('scaled gaps: think times times the factor, the rest unchanged', () => {
         );
       }
     }),
-    { seed: 24, numRuns: 200 },
+    { seed: FIRST_SEED, numRuns: 200 },
   );
   const one = traceOf([{ startMs: 0, cells: [[0, 1, 1]], tailMs: 0 }]);
   for (const factor of [0, -1, Number.NaN, Number.POSITIVE_INFINITY]) {
@@ -264,7 +265,7 @@ test('split sessions: no part idles longer, no cell is lost or moved', () => {
       assert.is(cut.endMs, trace.endMs);
       assert.ok(gpuTimeOf(cut).reservedGpuMs <= gpuTimeOf(trace).reservedGpuMs);
     }),
-    { seed: 25, numRuns: 300 },
+    { seed: FIRST_SEED, numRuns: 300 },
   );
 });
 
@@ -312,7 +313,7 @@ test('padded sessions close later and stay the same otherwise', () => {
         assert.equal(padded.get(id), { ...s, endMs: s.endMs + padMs });
       }
     }),
-    { seed: 26, numRuns: 100 },
+    { seed: FIRST_SEED, numRuns: 100 },
   );
 });
 

@@ -5,7 +5,7 @@ import { FIRST_SEED, seedCount } from '../seeds.ts';
 import { testWithPart } from '../skip.ts';
 import { compare, missingOldPython, missingTraining, OLD_PYTHON } from './run-compare.ts';
 
-const COUNT = seedCount(200);
+const COUNT = seedCount(200, 20);
 
 async function programs(firstSeed: number, count: number): Promise<string[]> {
   return count === 0 ? [] : compare(['random', String(firstSeed), String(count)]);

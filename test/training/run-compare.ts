@@ -6,14 +6,16 @@ import { PROJECT_ROOT } from '../skip.ts';
 const PYTHON =
   process.env['NBOS_TRAINING_PYTHON'] ?? join(PROJECT_ROOT, '.cache/training/bin/python');
 
-export const missingTraining = existsSync(PYTHON) ? '' : `${PYTHON} is not there (.ci/training)`;
+export const missingTraining = existsSync(PYTHON)
+  ? ''
+  : `${PYTHON} is not there (.ci/install training)`;
 
 /** Debian's Python 3.11, whose garbage collector crashes on cycles that later versions survive. */
 export const OLD_PYTHON = join(PROJECT_ROOT, '.cache/cuda/bin/python');
 
 export const missingOldPython = existsSync(OLD_PYTHON)
   ? ''
-  : `${OLD_PYTHON} is not there (.ci/cuda)`;
+  : `${OLD_PYTHON} is not there (.ci/install cuda)`;
 
 /** The lines that compare.py prints. Rejects with them when a program differs. */
 export function compare(words: readonly string[], python = PYTHON): Promise<string[]> {

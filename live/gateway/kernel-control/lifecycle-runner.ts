@@ -78,11 +78,14 @@ export class LifecycleRunner {
 
   /** @throws NbosError file-unwritable when the list of archived kernels cannot be updated */
   step(kernel: LiveKernel, event: LifeEvent): void {
-    const { loop, waiters } = this.#options;
+    const { loop, waiters, log } = this.#options;
     const times = { dateMs: Date.now(), now: performance.now(), coreMs: loop.now() };
     waiters.changed();
     for (const effect of step({ kernel, view: this.#view, effects: [], ...times }, event))
-      if (effect.outcome === undefined) this.#perform(kernel, effect);
+      if (effect.outcome === undefined)
+        this.#perform(kernel, effect)?.catch((error) =>
+          log.error({ err: error, kernel: kernel.id }, `${effect.kind} failed`),
+        );
       else this.#follow(kernel, effect, effect.outcome);
     if (event.kind === 'tick' || event.kind === 'restore-ended')
       this.#options.forgotten.track(kernel);

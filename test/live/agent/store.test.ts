@@ -9,6 +9,7 @@ import { configurationOf, type Entry, type Snapshot } from '../../../core/raft/i
 import type { StoredGroup } from '../../../live/agent/ports.ts';
 import { LevelStore } from '../../../live/agent/raft/log-store.ts';
 import { Dice } from '../../random-run.ts';
+import { FIRST_SEED } from '../../seeds.ts';
 
 const log = pino({ level: 'silent' });
 let folder = '';
@@ -186,7 +187,7 @@ test('a second process is refused; damage is told with the place', async () => {
 });
 
 test('any sequence of writes leaves what a list in memory has', async () => {
-  const seed = Number(process.env['NBOS_SEED'] ?? 7);
+  const seed = FIRST_SEED;
   const dice = new Dice(seed);
   const below = (limit: number): number => dice.between(0, limit - 1);
   const path = join(folder, 'random');

@@ -11,7 +11,9 @@ import { missingEngines, startEngines } from './engines.ts';
 import { giveToKernels } from './kernel-user.ts';
 
 const RELEASE = join(PROJECT_ROOT, '.cache', 'release', 'dist', 'cli', 'main.js');
-const missingRelease = existsSync(RELEASE) ? '' : `${RELEASE} is missing; .ci/release builds it`;
+const missingRelease = existsSync(RELEASE)
+  ? ''
+  : `${RELEASE} is missing; .ci/install release builds it`;
 /** `large` travels as a file, and `small` inside the cell's reply. */
 const DEFINE = 'small = 41; large = bytearray(range(256)) * 4096';
 const CHECK = 'print(small, large == bytearray(range(256)) * 4096)';

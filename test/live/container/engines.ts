@@ -20,7 +20,7 @@ import {
 } from './engine-remains.ts';
 
 /** The data root of an engine that has the image of kernels. */
-const READY = join(PROJECT_ROOT, '.cache', 'kernel-engine');
+const READY = join(PROJECT_ROOT, '.cache', 'engine');
 const DEBUGPY = 'usr/lib/python3/dist-packages/debugpy';
 const START_MS = 30_000;
 const PROGRAMS = ['dockerd', 'containerd', 'ip', 'nsenter'];
@@ -35,7 +35,7 @@ function whyNone(): string {
   if (absent !== undefined) return `there is no ${absent} (Debian: docker.io, iproute2)`;
   return existsSync(join(READY, 'complete'))
     ? ''
-    : '.cache/kernel-engine is not there (.ci/engine)';
+    : '.cache/engine is not there (.ci/install engine)';
 }
 
 function ip(...words: string[]): void {

@@ -2,10 +2,11 @@ import { connect, type Socket } from 'node:net';
 import fc from 'fast-check';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
+import { FIRST_SEED } from '../../seeds.ts';
 import { eventually } from '../wire/eventually.ts';
 import { fetched, type Served, served } from './http-server.ts';
 
-const seed = Number(process.env['NBOS_SEED'] ?? 11);
+const seed = FIRST_SEED;
 const runs = (numRuns: number) => ({ seed, numRuns });
 const repeat = `repeat with NBOS_SEED=${seed}`;
 

@@ -146,7 +146,7 @@ scenario(
     ];
     assert.throws(send(false), /f: an open file; s: socket$/);
     assert.not.ok(kernel.isAsleep);
-    send(true)();
+    await send(true)();
     await asleep(id);
     assert.throws(send(true), /sleeps already/);
     // The others must not be woken, as they are for a notebook that was used a moment ago.

@@ -3,11 +3,12 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
+import { FIRST_SEED, seedCount } from '../../seeds.ts';
 import { PROJECT_ROOT } from '../../skip.ts';
 import { runPython } from './python.ts';
 
 const CASES = join(PROJECT_ROOT, 'test/live/helper/patch_cases.py');
-const SEEDS = process.env['NBOS_SEED'] ? [Number(process.env['NBOS_SEED'])] : [1, 2, 3];
+const SEEDS = Array.from({ length: seedCount(3) }, (_, at) => FIRST_SEED + at);
 /** Of 40 random changes; the others make something new, or lose something. */
 const LEAST_PATCHES = 10;
 

@@ -1,14 +1,20 @@
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { PROJECT_ROOT } from '../../skip.ts';
+import { PROJECT_ROOT, testWithPart } from '../../skip.ts';
+import { missingPython } from '../e2e/parts.ts';
 import { runPython } from './python.ts';
 
-test("every way to change a library's table is noticed, once", async () => {
-  const argv = ['test/live/helper/table_cases.py', 'live/helper'].map((each) =>
-    join(PROJECT_ROOT, each),
-  );
-  assert.is(await runPython(process.env['NBOS_PYTHON'] ?? 'python3', argv), '6 tried\n');
-});
+testWithPart(
+  test,
+  missingPython,
+  "every way to change a library's table is noticed, once",
+  async () => {
+    const argv = ['test/live/helper/table_cases.py', 'live/helper'].map((each) =>
+      join(PROJECT_ROOT, each),
+    );
+    assert.is(await runPython(process.env['NBOS_PYTHON'] ?? 'python3', argv), '6 tried\n');
+  },
+);
 
 test.run();

@@ -1,12 +1,12 @@
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
+import { FIRST_SEED } from '../../seeds.ts';
 import { PROJECT_ROOT, skipAloud, testWithPart } from '../../skip.ts';
 import { pythons, runPython } from './python.ts';
 
 const CASES = join(PROJECT_ROOT, 'test', 'live', 'helper', 'tracker_cases.py');
 const SEEDS = 5;
-const SEED = Number(process.env['NBOS_SEED'] ?? 1);
 
 /** c for a poll that found a change, . for one that did not. */
 const SEEN = {
@@ -35,8 +35,8 @@ async function cases(how: 'pages' | 'hash', seed: number): Promise<Record<string
   return JSON.parse(await runPython(found[0]!.path, [CASES, how, String(seed)]));
 }
 
-const hashed = missing === '' ? await cases('hash', SEED) : {};
-const first = missing === '' ? await cases('pages', SEED) : {};
+const hashed = missing === '' ? await cases('hash', FIRST_SEED) : {};
+const first = missing === '' ? await cases('pages', FIRST_SEED) : {};
 
 testWithPart(test, missing, 'hashing finds what changed', () => {
   const { pages, reason, unchangedReads, ...seen } = hashed;
@@ -50,9 +50,9 @@ if (first['pages'] === 'hash')
   skipAloud(test, 'pages find what changed', `no page tracking here: ${first['reason']}`);
 else
   testWithPart(test, missing, 'pages find what changed', async () => {
-    for (let seed = SEED; seed < SEED + SEEDS; seed++) {
+    for (let seed = FIRST_SEED; seed < FIRST_SEED + SEEDS; seed++) {
       const { pages, reason, unchangedReads, ...seen } =
-        seed === SEED ? first : await cases('pages', seed);
+        seed === FIRST_SEED ? first : await cases('pages', seed);
       assert.equal(seen, SEEN, `NBOS_SEED=${seed} repeats it`);
       assert.is(unchangedReads, 0, 'an unchanged buffer is not read');
     }

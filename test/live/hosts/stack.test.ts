@@ -17,6 +17,7 @@ import * as assert from 'uvu/assert';
 import { freePort } from '../../../live/wire/free-port.ts';
 import { PROJECT_ROOT, skipAloud, testWithPart } from '../../skip.ts';
 import { works } from '../commands/run-nbos.ts';
+import { missingModule } from '../e2e/parts.ts';
 
 /** The file by which a Docker Swarm runs a gateway and agents. */
 const test = suite('stack');
@@ -24,7 +25,7 @@ const READ = 'import json, sys, yaml; print(json.dumps(yaml.safe_load(open(sys.a
 const read = spawnSync('python3', ['-c', READ, join(PROJECT_ROOT, 'live/swarm/stack.yaml')], {
   encoding: 'utf8',
 });
-const missing = /No module|ENOENT/.test(`${read.stderr}${read.error}`) ? 'no Python with yaml' : '';
+const missing = missingModule('yaml', 'pyyaml');
 
 interface Service {
   user?: string;

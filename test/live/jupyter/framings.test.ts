@@ -6,8 +6,9 @@ import { membersOf } from '../../../live/jupyter/json-members.ts';
 import { CHANNELS, type JupyterMessage } from '../../../live/jupyter/message.ts';
 import { decodeLegacy, encodeLegacy } from '../../../live/jupyter/websocket-legacy.ts';
 import { decodeV1, encodeV1 } from '../../../live/jupyter/websocket-v1.ts';
+import { FIRST_SEED } from '../../seeds.ts';
 
-const seed = Number(process.env['NBOS_SEED'] ?? 7);
+const seed = FIRST_SEED;
 const RUNS = { seed, numRuns: 2_000 };
 const repeat = `NBOS_SEED=${seed}`;
 

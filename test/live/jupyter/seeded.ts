@@ -1,6 +1,8 @@
-/** Draws 0 ≤ x < 1 from a seed of `NBOS_SEED`, else of the clock; failures print the seed. */
+import { FIRST_SEED } from '../../seeds.ts';
+
+/** Draws 0 ≤ x < 1 from the first seed; failures print the seed. */
 export function seeded(): { seed: number; next: () => number } {
-  const seed = Number(process.env['NBOS_SEED'] ?? Date.now() % 1_000_000);
+  const seed = FIRST_SEED;
   let state = seed >>> 0;
   const next = (): number => {
     state = (state + 0x9e3779b9) >>> 0;

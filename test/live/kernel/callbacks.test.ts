@@ -27,7 +27,7 @@ const missingSubshells =
   MISSING_PYTHON ||
   (spawnSync(PYTHON.path, ['-c', 'import ipykernel.subshell_manager']).status === 0
     ? ''
-    : 'subshells need ipykernel 7');
+    : 'subshells need ipykernel 7 (pip install --upgrade ipykernel)');
 
 testWithPart(test, missingSubshells, 'a slow callback in a subshell loses no change', async () => {
   await kernel.run(`import asyncio, comm, os, time

@@ -11,7 +11,7 @@ export const HELM = join(TOOLS, 'bin/helm');
 /** Why the chart cannot be rendered and checked here; '' when it can. */
 export const missingTools = existsSync(join(TOOLS, 'complete'))
   ? ''
-  : 'Helm is not in .cache/kubernetes (.ci/kubernetes brings it)';
+  : 'Helm is not in .cache/kubernetes (.ci/install kubernetes brings it)';
 
 export interface Container {
   name: string;

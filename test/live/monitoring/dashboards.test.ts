@@ -5,7 +5,8 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { BOARDS } from '../../../live/monitoring/dashboards.ts';
 import { dashboardOf } from '../../../live/monitoring/panels.ts';
-import { PROJECT_ROOT } from '../../skip.ts';
+import { PROJECT_ROOT, testWithPart } from '../../skip.ts';
+import { missingKernel } from '../e2e/parts.ts';
 import { System } from '../e2e/system.ts';
 import { expressions, filled } from './expressions.ts';
 
@@ -44,7 +45,7 @@ test('panels say what they show, and stand beside each other', () => {
   }
 });
 
-test('every metric of the gateway has a panel', async () => {
+testWithPart(test, missingKernel, 'every metric of the gateway has a panel', async () => {
   const system = await System.up(['--hosts', '1']);
   const metrics = await (await system.fetch('/metrics')).text();
   await system.stop();

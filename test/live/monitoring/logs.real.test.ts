@@ -12,7 +12,9 @@ import { NO_POOL, System } from '../e2e/system.ts';
 
 const test = suite('logs');
 const PROGRAMS = join(PROJECT_ROOT, '.cache/logs');
-const missing = existsSync(join(PROGRAMS, 'complete')) ? '' : '.ci/logs has not built its programs';
+const missing = existsSync(join(PROGRAMS, 'complete'))
+  ? ''
+  : '.cache/logs is not there (.ci/install logs)';
 const SHIPPED = join(PROJECT_ROOT, 'live/monitoring/logs/collector.yml');
 
 /** The shipped configuration with this test's addresses and folders. */

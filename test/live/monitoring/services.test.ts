@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { PROJECT_ROOT, testWithPart } from '../../skip.ts';
+import { missingModule } from '../e2e/parts.ts';
 
 /** The files by which monitoring runs beside `nbos up` and beside a Swarm. */
 const test = suite('services');
@@ -27,14 +28,14 @@ interface File {
 
 const READ = 'import json, sys, yaml; print(json.dumps(yaml.safe_load(open(sys.argv[1]))))';
 
-function read(name: string): { error: string; file: () => File } {
+function read(name: string): { file: () => File } {
   const words = ['-c', READ, join(FOLDER, name)];
-  const { stdout, stderr, error } = spawnSync('python3', words, { encoding: 'utf8' });
-  return { error: `${stderr}${error ?? ''}`, file: () => JSON.parse(stdout) };
+  const { stdout } = spawnSync('python3', words, { encoding: 'utf8' });
+  return { file: () => JSON.parse(stdout) };
 }
 
 const [compose, stack] = [read('compose.yml'), read('stack.yml')];
-const missing = /No module|ENOENT/.test(compose.error) ? 'no Python with yaml' : '';
+const missing = missingModule('yaml', 'pyyaml');
 
 testWithPart(test, missing, 'what a service names is there', () => {
   for (const { services, volumes, configs, secrets } of [compose.file(), stack.file()])

@@ -14,7 +14,7 @@ const ADDRESS = '127.0.0.2';
 
 export const missingKeycloak: string = existsSync(join(HOME, 'complete'))
   ? ''
-  : 'Keycloak is not in .cache/keycloak (.ci/keycloak installs it)';
+  : 'Keycloak is not in .cache/keycloak (.ci/install keycloak installs it)';
 
 /** A real Keycloak in production mode, with TLS and an empty database. */
 export class Keycloak {

@@ -10,7 +10,8 @@ import { JUPYTER_BIN, JUPYTER_PYTHON, missingJupyter, runProgram } from './pytho
 const SOURCE = join(dirname(JUPYTER_BIN), 'jupyter_server-2.21.1');
 const SERVICES = ['contents', 'kernels', 'sessions', 'kernelspecs'];
 const missing =
-  missingJupyter || (existsSync(SOURCE) ? '' : `${SOURCE} is not there (.ci/jupyter fetches it)`);
+  missingJupyter ||
+  (existsSync(SOURCE) ? '' : `${SOURCE} is not there (.ci/install jupyter fetches it)`);
 
 testWithPart(test, missing, "Jupyter Server's own tests of its REST API pass", async () => {
   const folder = mkdtempSync(join(tmpdir(), 'nbos-rest-'));

@@ -1,6 +1,6 @@
 """A pytest plugin that points the REST tests of Jupyter Server at a running NotebookOS.
 
-The tests come from Jupyter Server's source distribution, which `.ci/jupyter` fetches. These
+The tests come from Jupyter Server's source distribution, which `.ci/install jupyter` fetches. These
 fixtures stand in for those of pytest-jupyter, which would start a server in this process.
 """
 

@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { PROJECT_ROOT } from '../../skip.ts';
 
-/** The environment that `.ci/jupyter` makes, or one that NBOS_JUPYTER names by its folder. */
+/** The environment that `.ci/install jupyter` makes, or one that NBOS_JUPYTER names by its folder. */
 const FOLDER = process.env['NBOS_JUPYTER'] ?? join(PROJECT_ROOT, '.cache', 'jupyter');
 
 export const JUPYTER_PYTHON = join(FOLDER, 'bin', 'python');
@@ -12,7 +12,7 @@ export const JUPYTER_BIN = join(FOLDER, 'bin');
 /** Why tests with today's Jupyter stack cannot run; '' when they can. */
 export const missingJupyter = existsSync(JUPYTER_PYTHON)
   ? ''
-  : "today's Jupyter stack is not there (.ci/jupyter makes it, NBOS_JUPYTER names another)";
+  : "today's Jupyter stack is not there (.ci/install jupyter, or set NBOS_JUPYTER)";
 
 /** Debian's older stack: notebook 6.4, ipykernel 6.17. */
 export const DEBIAN_PYTHON = '/usr/bin/python3';

@@ -31,13 +31,15 @@ function found(command: string): string | undefined {
     .find(existsSync);
 }
 
-export const missingMoto = found('moto_server') ? '' : 'there is no moto_server (.ci/jupyter)';
+export const missingMoto = found('moto_server')
+  ? ''
+  : 'there is no moto_server (.ci/install jupyter)';
 export const missingRedis = found('redis-server') ? '' : 'there is no redis-server';
 export const missingHdfs = !found('java')
   ? 'there is no java'
   : existsSync(JARS)
     ? ''
-    : '.cache/hdfs is not there (.ci/hdfs)';
+    : '.cache/hdfs is not there (.ci/install hdfs)';
 
 /** Runs a program until it is ready, and all of its output lands in a message when it fails. */
 class Daemon {

@@ -58,7 +58,9 @@ function untilAllAdvance(system: System, counts: readonly Counted[]): Promise<bo
   );
 }
 
-const missingRelease = existsSync(BEFORE) ? '' : `${BEFORE} is missing; .ci/release builds it`;
+const missingRelease = existsSync(BEFORE)
+  ? ''
+  : `${BEFORE} is missing; .ci/install release builds it`;
 
 testWithPart(
   test,

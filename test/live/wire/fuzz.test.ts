@@ -5,8 +5,8 @@ import { type Head, jupyterOf } from '../../../live/wire/codec.ts';
 import { packGroups, unpackGroups } from '../../../live/wire/raft-frames.ts';
 import { agentWords, gatewayWords, peerWords } from '../../../live/wire/vocabularies.ts';
 import { Dice } from '../../random-run.ts';
+import { FIRST_SEED } from '../../seeds.ts';
 
-const SEED = Number(process.env['NBOS_SEED'] ?? 11);
 const ROUNDS = 20_000;
 const WORDS = [gatewayWords, agentWords, peerWords];
 
@@ -56,7 +56,7 @@ const ODD = [
 ];
 
 test('nothing that comes as a message throws, and what is taken has its fields', () => {
-  const dice = new Dice(SEED);
+  const dice = new Dice(FIRST_SEED);
   let taken = 0;
   for (let round = 0; round < ROUNDS; round++) {
     const bytes = mangled(dice);
@@ -65,7 +65,7 @@ test('nothing that comes as a message throws, and what is taken has its fields',
       try {
         head = words.read(bytes);
       } catch (error) {
-        throw new Error(`round ${round} of NBOS_SEED=${SEED}: ${error}`);
+        throw new Error(`round ${round} of NBOS_SEED=${FIRST_SEED}: ${error}`);
       }
       if (head === undefined) continue;
       taken++;
@@ -79,7 +79,7 @@ test('nothing that comes as a message throws, and what is taken has its fields',
 });
 
 test('raft frames in any disorder give members only what is a message', () => {
-  const dice = new Dice(SEED);
+  const dice = new Dice(FIRST_SEED);
   const entry = { v: 1, term: 1, index: 1, kind: 'data', data: 'x' } as const;
   const envelope = { from: 1, to: 2, term: 1, prevIndex: 0, prevTerm: 0, commit: 0 };
   const { groups, frames } = packGroups([
@@ -91,7 +91,7 @@ test('raft frames in any disorder give members only what is a message', () => {
       dice.chance(10) ? `:${dice.of(['null', '-1', '"x"', '[]', '7', '0.5'])}` : whole,
     );
     for (const { kernel, messages } of unpackGroups(JSON.parse(odd), frames)) {
-      assert.type(kernel, 'string', `round ${round} of NBOS_SEED=${SEED}`);
+      assert.type(kernel, 'string', `round ${round} of NBOS_SEED=${FIRST_SEED}`);
       for (const message of messages) assert.ok(message.from >= 1 && message.to >= 1);
     }
   }

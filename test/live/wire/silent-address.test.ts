@@ -10,6 +10,7 @@ import { freePort } from '../../../live/wire/free-port.ts';
 import { LinkClient } from '../../../live/wire/link-client.ts';
 import { agentWords } from '../../../live/wire/vocabularies.ts';
 import { testWithPart } from '../../skip.ts';
+import { missingPython } from '../e2e/parts.ts';
 
 const test = suite('silent-address');
 
@@ -38,7 +39,7 @@ async function silence(port: number): Promise<ChildProcess> {
 const SILENT_MS = 11_500;
 const NEXT_ATTEMPT_MS = 19_000 - SILENT_MS;
 
-const missing = process.platform === 'linux' ? '' : 'only Linux is silent like that';
+const missing = process.platform === 'linux' ? missingPython : 'only Linux is silent like that';
 testWithPart(test, missing, 'a link is there soon after its address answers again', async () => {
   const port = await freePort();
   const endpoint = `tcp://127.0.0.1:${port}`;
