@@ -1,13 +1,12 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { KernelLog } from '../../../live/log/kernel-log.ts';
-import { seedCount } from '../../seeds.ts';
+import { FIRST_SEED, seedCount } from '../../seeds.ts';
 import { sound, started } from './driver.ts';
 import { FakeGateway } from './fake-gateway.ts';
 import { GROUP_LIMITS, Host, type World } from './world.ts';
 
 const SEEDS = seedCount(25);
-const ONLY = process.env['NBOS_SEED'];
 const CELLS = 30;
 
 const CODE = [
@@ -150,9 +149,7 @@ function inStep(world: World): void {
     if (host.member !== 0) assert.equal(Object.fromEntries(host.python!.vars), want, host.name);
 }
 
-for (const seed of ONLY === undefined
-  ? Array.from({ length: SEEDS }, (_, at) => at + 1)
-  : [Number(ONLY)])
+for (let seed = FIRST_SEED; seed < FIRST_SEED + SEEDS; seed++)
   test(`seed ${seed}: no cell is lost or run twice`, async () => {
     try {
       await storm(seed);
