@@ -127,7 +127,7 @@ class RunningAgent implements Agent {
     const saver = options.store && new Saver({ store: options.store, blobs, log, now, limits });
     this.#saver = saver;
     const tell = (...said: Parameters<GatewayLink['tell']>): void => {
-      if (said[0].t !== 'pooled-ready') this.#ticker?.wake();
+      this.#ticker?.wake();
       this.#link?.tell(...said);
     };
     if (options.asksGrants) this.#grants = new AskedGrants(tell);
@@ -161,9 +161,7 @@ class RunningAgent implements Agent {
     this.#watchesFrom = performance.now() + this.#limits.hostGoneMs;
     this.#ticker = new Ticker({
       limits: this.#limits,
-      tick: () => this.#tick(),
-      onTimer: (lateMs) => this.#vitals?.tick(lateMs),
-      isDue: () => guard.isPollDue(now()),
+      tick: (lateMs) => this.#tick(lateMs),
       isBusy: () => replicas.isBusy || guard.isBusy || saver?.isBusy === true,
     });
     this.#ticker.wake();
@@ -340,19 +338,20 @@ class RunningAgent implements Agent {
     inBackground(log, 'the other hosts could not be remembered', remembered);
   }
 
-  #tick(): void {
+  #tick(lateMs: number): void {
     iterationBegins();
+    this.#vitals?.tick(lateMs);
     this.#replicas?.each((replica) => replica.tick());
     this.#saver?.tick();
   }
 
   #heartbeat(): void {
-    const hasTicked = this.#ticker?.heartbeat() ?? true;
+    this.#ticker?.heartbeat();
     this.#link?.leaveSilent(this.#limits.gatewayGoneMs);
     const { timeLimitMs, withoutGatewayMs } = this.#limits;
     const silentMs = now() - Math.max(this.#watchesFrom, this.#link?.heardAt ?? 0);
     if (withoutGatewayMs > 0 && silentMs > withoutGatewayMs) this.#options.onAbandoned?.();
-    const positions = this.#replicas?.positions(hasTicked) ?? [];
+    const positions = this.#replicas?.positions() ?? [];
     this.#link?.tell({
       t: 'agent-beat',
       at: performance.now(),

@@ -4,7 +4,7 @@ import { STORE_LIMITS } from '../stores/checked-store.ts';
 
 const HOST = {
   hostBeatMs: [250, "interval of a host's heartbeats", HEARTBEAT_BOUNDS],
-  tickMs: [50, 'interval at which a busy host polls its kernels; an idle one polls less often'],
+  tickMs: [50, 'interval at which a busy host polls its kernels; an idle one uses hostBeatMs'],
   hostGoneMs: [1_750, 'silence after which a peer no longer counts as a Raft leader'],
   gatewayGoneMs: [3_000, 'silence after which a host turns to the other gateway'],
   forwardMs: [5_000, 'timeout of a log proposal sent to another host'],

@@ -121,7 +121,7 @@ export interface Replica {
   step(messages: readonly Message[], from: string): void;
   /** One Raft tick. Cheap while the group is idle. */
   tick(): void;
-  /** Whether the replica needs a tick every `tickMs`. Otherwise one per second is enough. */
+  /** Whether the replica needs a tick every `tickMs`. Otherwise one per heartbeat is enough. */
   readonly isBusy: boolean;
   /** Reports a host as down. If the leader was there, an election starts at once. */
   hostGone(host: string): void;

@@ -3,14 +3,12 @@
  * default heartbeat interval, of which most other intervals are multiples.
  */
 const GRID_MS = 250;
-/** Timers with an interval of several whole seconds fire on multiples of this time instead. */
-const COARSE_GRID_MS = 1_000;
 
 /**
  * Like `setInterval`, but aligned to multiples of `GRID_MS` if the interval is such a multiple. All
  * these timers then fire together, so an idle process wakes less often; waking costs more CPU than
- * most periodic work. The first call comes up to one grid step early. Calls missed during a stall
- * are skipped.
+ * most periodic work. The first call comes up to `GRID_MS` early. Calls missed during a stall are
+ * skipped.
  */
 export class Periodic {
   readonly #everyMs: number;
@@ -42,9 +40,7 @@ export class Periodic {
     // Node's timers can fire a millisecond early. Count from the due time then, so that the same
     // tick is not scheduled twice.
     const from = Math.max(now, this.#dueAt);
-    const isCoarse = everyMs > COARSE_GRID_MS && everyMs % COARSE_GRID_MS === 0;
-    const gridMs = isCoarse ? COARSE_GRID_MS : GRID_MS;
-    this.#dueAt = from - (everyMs % gridMs === 0 ? from % gridMs : 0) + everyMs;
+    this.#dueAt = from - (everyMs % GRID_MS === 0 ? from % GRID_MS : 0) + everyMs;
     const timer = setTimeout(this.#fire, Math.min(everyMs, Math.ceil(this.#dueAt - now)));
     return this.#keepsAlive ? timer : timer.unref();
   }

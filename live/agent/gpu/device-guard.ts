@@ -293,11 +293,6 @@ export class DeviceGuard {
     return this.#isPolling || this.#claims.size > 0;
   }
 
-  /** Whether the next tick of a replica would poll GPU use. */
-  isPollDue(now: number): boolean {
-    return this.#access !== undefined && !this.#isPolling && now >= this.#nextPollAt;
-  }
-
   get #parks(): boolean {
     return this.#limits.parking === 1 && performance.now() >= this.#parkingOffUntil;
   }
@@ -431,7 +426,7 @@ export class DeviceGuard {
         this.#seen(kernel, pid),
         { kernel },
       );
-    if (!this.isPollDue(now)) return;
+    if (this.#isPolling || now < this.#nextPollAt) return;
     this.#isPolling = true;
     this.poll()
       .then(

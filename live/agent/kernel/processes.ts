@@ -1,8 +1,6 @@
 import type { HostEnvironment } from '../../grants/grant.ts';
 import { BareKernel, type BareOptions, died } from './bare-kernel.ts';
-import { type LaunchHost, prepareLaunch } from './environment/launch.ts';
 import { KERNEL_LIMITS } from './limits.ts';
-import { localPlace } from './local/local-place.ts';
 import { ProcessRuntime, type RuntimeHost } from './process-runtime.ts';
 import type { PooledKernel, PooledOptions, RuntimeFactory, RuntimeOptions } from './runtime.ts';
 import { StartQueue } from './start-queue.ts';
@@ -63,14 +61,6 @@ export class KernelFactory implements RuntimeFactory {
 
   async close(): Promise<void> {
     await this.#host.place.close?.();
-  }
-}
-
-/** Kernels as plain processes of this host. */
-export class ProcessFactory extends KernelFactory {
-  constructor(host: LaunchHost & Omit<RuntimeHost, 'place'>) {
-    super({ ...host, place: localPlace(host) });
-    prepareLaunch(host);
   }
 }
 

@@ -302,13 +302,9 @@ export class Replicas {
     if (replied !== undefined && this.#replicas.has(kernel)) this.#replied.set(kernel, replied);
   }
 
-  /**
-   * The replica statuses for a heartbeat: periodically all of them, and otherwise those that
-   * changed, if `findsChanges` is set.
-   */
-  positions(findsChanges = true): KernelPosition[] {
+  /** The replica statuses for a heartbeat: those that changed, and periodically all of them. */
+  positions(): KernelPosition[] {
     const whole = this.#heartbeats++ % FULL_REPORT_EVERY_HEARTBEATS === 0;
-    if (!whole && !findsChanges) return [];
     const found: KernelPosition[] = [];
     this.each((replica) => {
       const position = replica.position();

@@ -7,17 +7,11 @@ import { virtualSuite } from '../../virtual-time.ts';
 const test = virtualSuite();
 
 /** A host that has work between two times. */
-function host(
-  busyFrom: number,
-  busyUntil: number,
-  dueAt = -1,
-): { ticker: Ticker; ticks: number[] } {
+function host(busyFrom: number, busyUntil: number): { ticker: Ticker; ticks: number[] } {
   const ticks: number[] = [];
   const ticker = new Ticker({
     limits: { tickMs: 50, hostBeatMs: 250 },
     tick: () => void ticks.push(performance.now()),
-    onTimer: () => undefined,
-    isDue: () => performance.now() === dueAt,
     isBusy: () => performance.now() >= busyFrom && performance.now() < busyUntil,
   });
   new Periodic(250, () => ticker.heartbeat());
@@ -36,14 +30,6 @@ test('the next heartbeat finds work that woke nobody', async () => {
   const { ticks } = host(10, 340);
   await sleep(510);
   assert.equal(ticks, [250, 300, 350, 500]);
-});
-
-test('a dormant host ticks once a second and when a poll is due, until it is woken', async () => {
-  const { ticker, ticks } = host(0, 0, 6_500);
-  await sleep(7_310);
-  ticker.wake();
-  await sleep(500);
-  assert.equal(ticks.slice(18), [4_750, 5_000, 6_000, 6_500, 7_000, 7_360, 7_500, 7_750]);
 });
 
 test('periodic work that began at different times shares its wake-ups', async () => {
