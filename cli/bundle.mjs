@@ -73,18 +73,6 @@ const { outputFiles, metafile } = await build({
   },
   plugins: [
     {
-      // Making a segmenter loads Unicode tables, which only the layout of help texts needs.
-      name: 'lazy segmenters',
-      setup(bundler) {
-        bundler.onLoad({ filter: /string-width.index\.js$/ }, ({ path }) => ({
-          contents: readFileSync(path, 'utf8').replace(
-            'const segmenter = new Intl.Segmenter();',
-            'let made; const segmenter = { segment: (text) => (made ??= new Intl.Segmenter()).segment(text) };',
-          ),
-        }));
-      },
-    },
-    {
       name: 'original URLs',
       setup(bundler) {
         bundler.onLoad({ filter: /\.(ts|mjs)$/ }, ({ path }) => ({

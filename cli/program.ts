@@ -43,16 +43,7 @@ function build(words: readonly string[]): Program {
     })
     .completion('completion', 'print the script that completes nbos in bash or zsh');
   addAllCommands(program);
-  skipHelpCache(program);
   return program;
-}
-
-/** yargs lays out the help of each command that it runs, for a failure. Ours print no help. */
-function skipHelpCache(program: Program): void {
-  const inside = program as unknown as {
-    getInternalMethods(): { getUsageInstance(): { cacheHelpMessage(): void } };
-  };
-  inside.getInternalMethods().getUsageInstance().cacheHelpMessage = () => undefined;
 }
 
 /** Converts a yargs message into a usage error, with a suggestion for an unknown word. */

@@ -23,7 +23,6 @@ import { MOST_MOVE_MS } from '../limits.ts';
 import type { ForkAnswer, ForkRequest } from '../wire/fork.ts';
 import { STANDBY } from '../wire/leadership.ts';
 import { refusal, unreachable } from './failures.ts';
-import { CONNECT_TIMEOUT, type HttpAnswer, requestOnce, requestPooled } from './http-request.ts';
 import type { Address } from './running.ts';
 
 /**
@@ -33,11 +32,6 @@ import type { Address } from './running.ts';
 const ANSWER_MS = 20_000;
 const MIGRATION_MS = MOST_MOVE_MS + 5_000;
 const JOURNAL_MS = 300_000;
-/**
- * Number of requests that a client sends on separate connections before it switches to a connection
- * pool. Most commands send no more than this, so a pool would not pay off for them.
- */
-const FEW_REQUESTS = 3;
 
 interface Wanted {
   method?: string;
@@ -47,7 +41,7 @@ interface Wanted {
 }
 
 /** Connection errors which mean that the request was never sent, so a retry is safe. */
-const UNSENT = ['ECONNREFUSED', 'EHOSTUNREACH', 'ENETUNREACH', CONNECT_TIMEOUT];
+const UNSENT = ['ECONNREFUSED', 'EHOSTUNREACH', 'ENETUNREACH', 'UND_ERR_CONNECT_TIMEOUT'];
 
 /**
  * The HTTP client that commands use to call the gateway. Every failure is an NbosError. With two
@@ -56,7 +50,6 @@ const UNSENT = ['ECONNREFUSED', 'EHOSTUNREACH', 'ENETUNREACH', CONNECT_TIMEOUT];
 export class AdminClient {
   readonly #urls: string[];
   readonly token: string;
-  #requests = 0;
 
   constructor(address: Address) {
     this.#urls = address.url.split(',');
@@ -224,23 +217,24 @@ export class AdminClient {
     const headers: Record<string, string> = {};
     if (this.token !== '') headers['authorization'] = `token ${this.token}`;
     if (wanted.body !== undefined) headers['content-type'] = 'application/json';
-    const request = ++this.#requests > FEW_REQUESTS ? requestPooled : requestOnce;
-    let answer: HttpAnswer;
+    let answer: Response;
+    let text: string;
     try {
-      answer = await request(`${this.url}${path}`, {
+      answer = await fetch(`${this.url}${path}`, {
         method: wanted.method ?? 'GET',
         headers,
         signal,
         ...(wanted.body === undefined ? {} : { body: JSON.stringify(wanted.body) }),
       });
+      text = await answer.text();
     } catch (error) {
       const { code = '' } = ((error as Error).cause ?? error) as NodeJS.ErrnoException;
       if (others > 0 && UNSENT.includes(code)) return this.#sendToNext(path, wanted, others);
       throw unreachable(this.url, error);
     }
-    if (others > 0 && STANDBY in answer.headers) return this.#sendToNext(path, wanted, others);
-    if (answer.status >= 400) throw refusal(this.url, path, answer.status, answer.text);
-    return answer.text;
+    if (others > 0 && answer.headers.has(STANDBY)) return this.#sendToNext(path, wanted, others);
+    if (answer.status >= 400) throw refusal(this.url, path, answer.status, text);
+    return text;
   }
 
   #sendToNext(path: string, wanted: Wanted, others: number): Promise<string> {

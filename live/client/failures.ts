@@ -32,11 +32,7 @@ export function unreachable(url: string, error: unknown, advice = START_IT): Nbo
   if (name === 'TimeoutError')
     return new NbosError('gateway-unreachable', `${url} does not answer in time`, 'Try again.');
   if (name === 'AbortError') return new NbosError('interrupted', 'the request was stopped');
-  // A write that fails in the TLS handshake has the code EPROTO, and OpenSSL's reason only as text.
-  const tlsReason = /:SSL routines:\w*:([\w ]+):/.exec(message)?.[1];
-  const code = tlsReason
-    ? `ERR_SSL_${tlsReason.toUpperCase().replaceAll(' ', '_')}`
-    : (cause?.code ?? (error as NodeJS.ErrnoException).code);
+  const code = cause?.code ?? (error as NodeJS.ErrnoException).code;
   const [, what, hint] = TLS_FAILURES.find(([codes]) => codes.test(code ?? '')) ?? [];
   if (what !== undefined)
     return new NbosError('gateway-unreachable', `${url} ${what}: ${code}`, hint);

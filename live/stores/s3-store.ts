@@ -3,7 +3,6 @@ import { Readable } from 'node:stream';
 import type { PutObjectCommand, S3Client, S3ClientConfig } from '@aws-sdk/client-s3';
 import { NbosError } from '../../core/errors.ts';
 import { inPieces } from './checked-content.ts';
-import { largeReads } from './large-reads.ts';
 import type { Content, ObjectInfo, ObjectStore, PutMode, Reading } from './store.ts';
 import { denied, reasonIn, storeFull, unreachable } from './store-errors.ts';
 
@@ -168,7 +167,6 @@ export class S3Store implements ObjectStore {
       process.env['AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED'] ??= 'true';
       const sdk = await import('@aws-sdk/client-s3');
       const { endpoint, region } = this.#place;
-      const { requestHandler: handler = {} } = this.#config;
       const client = new sdk.S3Client({
         // Send checksums only where required. The SDK embeds them in the upload stream, which
         // corrupts objects on S3-compatible servers that do not support that encoding.
@@ -176,13 +174,10 @@ export class S3Store implements ObjectStore {
         responseChecksumValidation: 'WHEN_REQUIRED',
         maxAttempts: 1,
         logger: SILENT,
+        requestHandler: { connectionTimeout: CONNECT_MS },
         ...(endpoint === '' ? {} : { endpoint, forcePathStyle: true }),
         ...(region === '' ? {} : { region }),
         ...this.#config,
-        requestHandler:
-          'handle' in handler
-            ? handler
-            : { connectionTimeout: CONNECT_MS, httpAgent: largeReads(), ...handler },
       });
       return { sdk, client };
     })();

@@ -27,7 +27,7 @@ test('a body arrives whole, also after a redirect', async () => {
 
 test('an answer that stalls or breaks off, and a wrong scheme, are explained', async () => {
   assert.match(await client().send('/stall', { timeoutMs: 50 }).catch(String), 'answer in time');
-  assert.match(await client().send('/cut').catch(String), 'ECONNRESET');
+  assert.match(await client().send('/cut').catch(String), 'nothing answers at');
   assert.match(await client('https').send('/echo').catch(String), 'does not speak TLS');
 });
 
