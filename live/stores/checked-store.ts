@@ -1,9 +1,9 @@
 import { backoffMs } from '../../core/backoff.ts';
 import { NbosError } from '../../core/errors.ts';
+import { StreamHash } from '../files/hash-threads.ts';
 import { checkHash, guarded, Sum } from './checked-content.ts';
 import { type Content, isKey, type ObjectInfo, type ObjectStore, type PutMode } from './store.ts';
 import { corrupt, reasonIn, unreachable } from './store-errors.ts';
-import { ThreadedHash } from './threaded-hash.ts';
 
 /** Retry and timeout settings for operations on an object store. */
 export interface StoreLimits {
@@ -62,17 +62,17 @@ export class CheckedStore {
     take: (piece: Uint8Array) => Promise<void> | void,
   ): Promise<boolean> {
     const isLarge = (expected.bytes ?? 0) >= THREADED_BYTES;
-    const hash = isLarge && ThreadedHash.isAvailable ? new ThreadedHash() : new Sum();
+    const hash = isLarge ? new StreamHash() : new Sum();
     try {
       const found = await this.#stream(key, expected.bytes, async (piece) => {
         hash.add(piece);
         await take(piece);
-        if (hash instanceof ThreadedHash) await hash.room();
+        if (hash instanceof StreamHash) await hash.room();
       });
       if (found) checkHash(this.name, key, await hash.digest(), expected.sha256);
       return found;
     } finally {
-      if (hash instanceof ThreadedHash) await hash.close();
+      if (hash instanceof StreamHash) hash.abandon();
     }
   }
 

@@ -1,6 +1,6 @@
 import type { Stats } from 'node:fs';
 import { lstat, readFile } from 'node:fs/promises';
-import { FileHash, hashOf } from './hash-worker.ts';
+import { FileHash, hashOf } from '../../files/hash-threads.ts';
 
 /** Files up to this size are hashed on the main thread, larger files in a worker thread. */
 const AT_ONCE_BYTES = 2 ** 20;

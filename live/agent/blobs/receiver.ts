@@ -1,7 +1,7 @@
 import pLimit, { type LimitFunction } from 'p-limit';
 import type { Logger } from 'pino';
+import { FileHash, hashOf } from '../../files/hash-threads.ts';
 import { BlobFiles, type Part } from './files.ts';
-import { FileHash, hashOf } from './hash-worker.ts';
 import { type Carry, CHUNK_BYTES } from './sender.ts';
 
 const MAX_BLOB_BYTES = 2 ** 38;
