@@ -22,7 +22,7 @@ const BELOW: Record<string, readonly string[]> = {
 };
 
 /** What files of data need of core: words, sizes, options and columns, but no decisions. */
-const CORE_FOR_TRACES = /^core\/(errors|state\/resources|hash|config\/.*|record\/.*)\.ts$/;
+const CORE_FOR_TRACES = /^core\/(errors|text|state\/resources|hash|config\/.*|record\/.*)\.ts$/;
 
 function folderOf(path: string): string {
   return path.split('/')[0]!;

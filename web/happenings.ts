@@ -1,6 +1,7 @@
 import { reasonText } from '../core/reasons.ts';
+import { gpusText } from '../core/text.ts';
 import type { Happening, HappeningKind } from './model/view.ts';
-import { gpusText, nameOf } from './words.ts';
+import { nameOf } from './words.ts';
 
 /** Filters of the activity log. */
 export const KINDS = {

@@ -1,5 +1,6 @@
 import { signal } from '@preact/signals';
 import { useEffect, useRef } from 'preact/hooks';
+import { gpusText } from '../core/text.ts';
 import type { CellRecord } from '../live/api/admin-types.ts';
 import { SAVING_LABELS } from '../live/api/saving-status.ts';
 import { Actions, Outcome } from './actions.tsx';
@@ -10,7 +11,7 @@ import { view } from './model/model.ts';
 import type { CellView } from './model/view.ts';
 import type { NotebookRow } from './rows.ts';
 import { choose, State } from './state.tsx';
-import { gpusText, savedSizeText, timeText } from './words.ts';
+import { savedSizeText, timeText } from './words.ts';
 
 const SHOWN_CELLS = 20;
 /** source code, message id and state of the selected notebook's cells, fetched from the gateway */

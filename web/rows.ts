@@ -1,6 +1,7 @@
+import { gpusText } from '../core/text.ts';
 import type { HostStatus, KernelStatus, SystemStatus } from '../live/api/admin-types.ts';
 import type { GpuView, HostView, NotebookView, View } from './model/view.ts';
-import { gpusText, nameOf } from './words.ts';
+import { nameOf } from './words.ts';
 
 /** A host as the page shows it, merged from the scheduler's state and the gateway's status. */
 export interface HostRow {

@@ -20,10 +20,6 @@ export function nameOf({ path, id }: { path: string; id: string }): string {
   return path === '' ? `kernel ${id.slice(0, 8)}` : path;
 }
 
-export function gpusText(gpus: number): string {
-  return `${gpus} GPU${gpus === 1 ? '' : 's'}`;
-}
-
 /** The size of a kernel's saved variables; '' if unknown (in the past) or if none can be saved. */
 export function savedSizeText(kernel: KernelStatus | undefined): string {
   if (kernel === undefined || kernel.job || kernel.saving?.state === 'unsupported') return '';

@@ -5,12 +5,8 @@ import { formatDuration } from '../../core/config/duration.ts';
 import type { Config, PartialConfig } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
 import type { Policy } from '../../core/policies/policy.ts';
-import {
-  counted,
-  type SiteReport,
-  sitePage,
-  siteText,
-} from '../../experiments/capacity/site-page.ts';
+import { counted } from '../../core/text.ts';
+import { type SiteReport, sitePage, siteText } from '../../experiments/capacity/site-page.ts';
 import { configOf, planSite, type SiteQuestion } from '../../experiments/capacity/site-plan.ts';
 import { parseTarget } from '../../experiments/capacity/target.ts';
 import { tooLittle } from '../../experiments/capacity/too-little.ts';

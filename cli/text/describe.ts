@@ -1,3 +1,4 @@
+import { percent } from '../../core/text.ts';
 import { shortNumber, textTable } from '../../traces/files/text-table.ts';
 import { DESCRIBED_QUANTILES, type Description } from '../../traces/inspect/describe.ts';
 
@@ -61,8 +62,4 @@ function gpuShareText({ gpuShares }: Description): string {
   const rest = gpuShares.reduce((sum, e) => (common.has(e) ? sum : sum + e.share), 0);
   if (rest > 0) parts.push(`other numbers in ${percent(rest)}`);
   return parts.join(', ') || 'none in any';
-}
-
-function percent(share: number): string {
-  return Number.isFinite(share) ? `${(share * 100).toFixed(1)} %` : '-';
 }

@@ -1,7 +1,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import { hostTypesOf, resolveConfig } from '../../core/config/config.ts';
 import type { PartialConfig } from '../../core/config/options.ts';
-import { counted } from '../../experiments/capacity/site-page.ts';
+import { counted } from '../../core/text.ts';
 import { serverOptions } from '../../experiments/capacity/site-plan.ts';
 import { modelsOf } from '../../sim/scenarios.ts';
 import type { Site } from '../../traces/formats/site.ts';

@@ -1,4 +1,5 @@
 import { formatDuration } from '../../core/config/duration.ts';
+import { counted } from '../../core/text.ts';
 import { shortNumber, textTable } from '../../traces/files/text-table.ts';
 import { percentText } from '../../traces/native/notes.ts';
 import { escapeText } from '../figures/index.ts';
@@ -36,10 +37,6 @@ ul, .caveat { font-size: .875rem; overflow-wrap: anywhere; }
 ul { padding-left: 1.25rem; margin: 0; }
 .bar { border-top: .75rem solid var(--link); margin-bottom: .4rem; }
 @media print { html { font-size: 9pt; } section { margin: .75rem 0; } }`;
-
-export function counted(count: number, noun: string): string {
-  return `${shortNumber(count)} ${noun}${count === 1 ? '' : 's'}`;
-}
 
 function labelOf({ name }: Sizing): string {
   return LABELS.get(name) ?? name;

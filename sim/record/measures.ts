@@ -1,5 +1,6 @@
 import { formatDuration } from '../../core/config/duration.ts';
 import { type Unit, unitOf } from '../../core/record/columns.ts';
+import { percent } from '../../core/text.ts';
 import { shortNumber } from '../../traces/files/text-table.ts';
 import type { Summary } from './summary.ts';
 
@@ -164,13 +165,8 @@ export function shownInUnit(value: string | number | undefined, unit: Unit): str
     // A value that rounds to zero has no sign.
     return /[1-9]/.test(size) ? `-${size}` : size;
   }
-  if (unit === 'share') return `${percent(Math.abs(value))} %`;
+  if (unit === 'share') return percent(Math.abs(value));
   if (unit === 'ms') return formatDuration(Math.abs(value));
   if (unit === '$') return `$${shortNumber(Math.round(Math.abs(value)))}`;
   return shortNumber(unit === 'GPU-hours' && Math.abs(value) < 0.0005 ? 0 : value);
-}
-
-function percent(share: number): string {
-  const digits = { minimumFractionDigits: 1, maximumFractionDigits: 1 };
-  return (100 * share).toLocaleString('en-US', digits);
 }

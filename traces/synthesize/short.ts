@@ -1,4 +1,5 @@
 import { NbosError } from '../../core/errors.ts';
+import { percent } from '../../core/text.ts';
 import { shuffle, streamOf } from '../draws.ts';
 import { gapsOf, gpuTimeOf } from '../native/measures.ts';
 import { quantileSorted, sortedCopy } from '../native/quantiles.ts';
@@ -189,8 +190,4 @@ function refuse({ sessions, peakGpus, busyShare, hours }: WindowRequest, misses:
     `no draw meets ${wanted.join(', ')}: ${found}`,
     'Ask for what these draws have, or try another seed.',
   );
-}
-
-function percent(share: number): string {
-  return `${(share * 100).toFixed(1)} %`;
 }

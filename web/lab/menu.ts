@@ -1,6 +1,7 @@
+import { gpusText } from '../../core/text.ts';
 import type { NotebookRequest, NotebookStatus } from '../../live/api/notebook-status.ts';
 import type { Command, Lab } from './jupyterlab.ts';
-import { detailsOf, gpusText } from './wording.ts';
+import { detailsOf } from './wording.ts';
 
 type Change = (request: NotebookRequest) => Promise<void>;
 
@@ -48,12 +49,12 @@ function text(label: string): Command {
 }
 
 function choices({ gpus: { each, most, canChange } }: NotebookStatus, change: Change): Command[] {
-  if (!canChange) return [text(`Fixed when this kernel started: ${gpusText(each)}.`)];
+  if (!canChange) return [text(`Fixed when this kernel started: ${choiceText(each)}.`)];
   const counts = new Set([...OFFERED.filter((count) => count < most), most, each]);
   const items = [...counts]
     .sort((a, b) => a - b)
     .map((gpus) => ({
-      label: gpusText(gpus),
+      label: choiceText(gpus),
       execute: () => change({ gpus }),
       isToggled: () => gpus === each,
       isEnabled: () => gpus <= most,
@@ -93,4 +94,8 @@ function actions(lab: Lab, status: NotebookStatus, change: Change): Command[] {
       isEnabled: () => /^https?:\/\//.test(page),
     },
   ];
+}
+
+function choiceText(gpus: number): string {
+  return gpus === 0 ? 'No GPU' : gpusText(gpus);
 }

@@ -1,12 +1,8 @@
+import { gpusText } from '../../core/text.ts';
 import type { NotebookStatus } from '../../live/api/notebook-status.ts';
 import { SAVING_LABELS } from '../../live/api/saving-status.ts';
 
 /** This file builds the texts of the toolbar button, its tooltip and its menu. */
-
-export function gpusText(gpus: number): string {
-  if (gpus === 0) return 'No GPU';
-  return gpus < 1 ? `${gpus} of a GPU` : `${gpus} GPU${gpus === 1 ? '' : 's'}`;
-}
 
 function sizeText(mb: number): string {
   if (mb < 1) return 'under 1 MB';

@@ -1,6 +1,6 @@
+import { counted } from '../../../core/text.ts';
 import { pathSecret } from '../../../live/gateway/users.ts';
 import type { ClusterFile } from '../options/cluster-file.ts';
-import { counted } from './status-text.ts';
 
 /** The facts about a started gateway that its startup message tells the user. */
 export interface Connectable {

@@ -1,5 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
+import { counted } from '../../../core/text.ts';
 import type { CellRecord, KernelStatus } from '../../../live/api/admin-types.ts';
 import { AdminClient, kernelNamed } from '../../../live/client/admin-client.ts';
 import { findSystem } from '../../../live/client/running.ts';
@@ -15,7 +16,7 @@ import {
 } from '../../arguments.ts';
 import { insertOutputs } from './notebook-file.ts';
 import { outputsText } from './outputs-text.ts';
-import { counted, hostsText, kernelsText, statusText } from './status-text.ts';
+import { hostsText, kernelsText, statusText } from './status-text.ts';
 
 const WATCH_MS = 1_000;
 const FOLLOW_MS = 300;

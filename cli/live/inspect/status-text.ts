@@ -142,8 +142,3 @@ function unreplicatedRows(status: KernelStatus): string[][] {
   }
   return rows;
 }
-
-/** Formats a count with a singular or plural noun: "1 host", "2 hosts". */
-export function counted(count: number, noun: string): string {
-  return `${count} ${noun}${count === 1 ? '' : 's'}`;
-}

@@ -1,9 +1,10 @@
+import { gpusText } from '../../../core/text.ts';
 import { usualNeed } from '../../log/entries.ts';
 import type { Hosts } from '../hosts/hosts.ts';
 import type { Provisioning } from '../hosts/provisioning.ts';
 import type { Cell } from '../kernels/cell.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
-import { gpusText, hintsOf } from '../kernels/request.ts';
+import { hintsOf } from '../kernels/request.ts';
 import type { Quotas } from '../quotas.ts';
 import type { Uses } from '../shared.ts';
 
@@ -50,7 +51,7 @@ export class Allowance {
     const advice = this.isPerCell
       ? `Begin the cell with %%gpus ${can}, or run %gpus ${can} for the whole notebook.`
       : `Start a kernel with KERNEL_GPUS=${can}.`;
-    return `${gpusText(gpuMillis)} cannot be provided: no connected host has ${has}. ${advice}`;
+    return `${gpusText(gpuMillis / 1000)} cannot be provided: no connected host has ${has}. ${advice}`;
   }
 
   /** Advice for the user of a cell that waits for GPUs, or ''. */

@@ -1,5 +1,6 @@
 import { awaitsOwnGpu, shutOut } from '../../../core/gpus/own-gpu.ts';
 import type { Core } from '../../../core/scheduler.ts';
+import { gpusText } from '../../../core/text.ts';
 import { streamNote } from '../../jupyter/headers.ts';
 import { allHeldBy } from '../../log/losses.ts';
 import { notice } from '../delivery/answers.ts';
@@ -10,7 +11,7 @@ import { type Cell, headerOf } from '../kernels/cell.ts';
 import { REOPENED } from '../kernels/kept.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import { scalesToZero } from '../kernels/lifecycle/scale-to-zero.ts';
-import { gpusText, isCounted, isInteractive } from '../kernels/request.ts';
+import { isCounted, isInteractive } from '../kernels/request.ts';
 import type { Allowance } from './allowance.ts';
 import type { Forecast } from './forecast.ts';
 import { NO_ESTIMATE, outlookOf } from './outlook.ts';
@@ -158,7 +159,7 @@ export class WaitNotices {
       return `NotebookOS: waiting: the variables come back from the store${why}.`;
     }
     if (execution?.state === 'quota-wait') {
-      const most = gpusText(session!.quota!.gpuMillis);
+      const most = gpusText(session!.quota!.gpuMillis / 1000);
       return `${WAITING}your cells may hold ${most} at once, and those of your other notebooks came first.`;
     }
     const loading = loadingOf(kernel);
@@ -178,7 +179,7 @@ export class WaitNotices {
         if (other === execution) break;
         position++;
       }
-      return `NotebookOS: waiting for ${gpusText(execution.need.gpuMillis)}, number ${position} in line.`;
+      return `NotebookOS: waiting for ${gpusText(execution.need.gpuMillis / 1000)}, number ${position} in line.`;
     }
     if (execution?.state === 'container-wait')
       return 'NotebookOS: a replica of this kernel is moving to a host with free GPUs.';

@@ -1,4 +1,5 @@
 import type { State } from '../../../core/state/state.ts';
+import { counted } from '../../../core/text.ts';
 import { HOST_SHORTAGE_HINT } from '../../api/admin-types.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { Hosts } from './hosts.ts';
@@ -17,8 +18,8 @@ export function hostShortage(state: State, hosts: Hosts, kernel: LiveKernel): st
   if (placed >= needed) return '';
   const up = state.up.length;
   // Do not count `state.hosts`: the scheduler adds an entry whenever it replaces a lost host.
-  const known = counted(hosts.all().length);
-  return `needs ${counted(needed)} with room for it; ${up} of ${known} ${up === 1 ? 'is' : 'are'} up`;
+  const known = counted(hosts.all().length, 'host');
+  return `needs ${counted(needed, 'host')} with room for it; ${up} of ${known} ${up === 1 ? 'is' : 'are'} up`;
 }
 
 /**
@@ -29,8 +30,4 @@ export function shortageNotice(state: State, hosts: Hosts, kernel: LiveKernel): 
   const shortage = hostShortage(state, hosts, kernel);
   if (shortage === '' || kernel.lacksMajority((host) => hosts.isUp(host))) return '';
   return `the kernel ${shortage}. ${HOST_SHORTAGE_HINT}`;
-}
-
-function counted(hosts: number): string {
-  return `${hosts} host${hosts === 1 ? '' : 's'}`;
 }

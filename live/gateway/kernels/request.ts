@@ -40,10 +40,6 @@ export function needOfGpus(gpus: number): ResourceVector {
   return vectorForGpus(Math.max(1, Math.round((gpus > 1 ? Math.ceil(gpus) : gpus) * 1000)));
 }
 
-export function gpusText(gpuMillis: number): string {
-  return `${gpuMillis / 1000} GPU${gpuMillis > 1000 ? 's' : ''}`;
-}
-
 /** Silent requests, and those without history, get no execution count and no GPUs. */
 function countsAsCell({ silent, store_history: stored }: Wanted): boolean {
   return silent !== true && stored !== false;
