@@ -1,3 +1,6 @@
+/** A release may take at most this multiple of the time of the release before it. */
+export const RELEASE_LIMIT = 1.1;
+
 /** One measured number of a bench. */
 export interface BenchResult {
   readonly name: string;

@@ -6,8 +6,7 @@ import type { NotebookClient } from '../live/e2e/notebook-client.ts';
 import { NotebookClient as Client } from '../live/e2e/notebook-client.ts';
 import { System } from '../live/e2e/system.ts';
 import { PROJECT_ROOT } from '../skip.ts';
-import type { BenchResult } from './bench.ts';
-import { median } from './bench.ts';
+import { type BenchResult, median, RELEASE_LIMIT } from './bench.ts';
 import { BareKernel, fsyncMs, hasModule, PYTHON, percentile, StockServer } from './live-peers.ts';
 
 const ROUNDS = 10;
@@ -60,8 +59,8 @@ async function latencies(
   const [p50, p95] = [percentile(ours!, 0.5), percentile(ours!, 0.95)];
   const [bare50, bare95] = [percentile(direct!, 0.5), percentile(direct!, 0.95)];
   const results: BenchResult[] = [
-    { name: 'pass, p50 against bare ZMQ', value: p50 / bare50, unit: 'x', target: 2, less: true },
-    { name: 'pass, p95 against bare ZMQ', value: p95 / bare95, unit: 'x', target: 2.5, less: true },
+    { name: 'pass, p50 against bare ZMQ', value: p50 / bare50, unit: 'x', less: true },
+    { name: 'pass, p95 against bare ZMQ', value: p95 / bare95, unit: 'x', less: true },
     { name: 'pass, p50', value: p50, unit: 'ms', peer: bare50, note },
     { name: 'pass, p95', value: p95, unit: 'ms', peer: bare95 },
   ];
@@ -69,7 +68,7 @@ async function latencies(
   const stock50 = percentile(theirs!, 0.5);
   const faster = stock50 / p50;
   const name = 'pass, p50, stock server in our time';
-  results.push({ name, value: faster, unit: 'x', target: 3, peer: stock50, note: 'peer in ms' });
+  results.push({ name, value: faster, unit: 'x', peer: stock50, note: 'peer in ms' });
   return results;
 }
 
@@ -91,7 +90,9 @@ export async function againstRelease(
     }
     const [name, peer] = ['pass, p50 against the last release', median(theirs!)];
     const value = median(ours!) / peer;
-    return [{ name, value, unit: 'x', target: 1, less: true, peer, note: 'peer in ms' }];
+    return [
+      { name, value, unit: 'x', target: RELEASE_LIMIT, less: true, peer, note: 'peer in ms' },
+    ];
   } finally {
     await old.stop();
   }

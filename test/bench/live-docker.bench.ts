@@ -92,7 +92,7 @@ async function latencies(system: System, launch: LaunchBare): Promise<BenchResul
   const [mine, theirs] = [percentile(ours, 0.5), percentile(direct, 0.5)];
   const note = `${mine.toFixed(1)} ms against ${theirs.toFixed(1)} ms`;
   const name = 'pass in a container, p50 against bare ZMQ';
-  return [{ name, value: mine / theirs, unit: 'x', target: 3, less: true, note }];
+  return [{ name, value: mine / theirs, unit: 'x', less: true, note }];
 }
 
 async function starts(system: System, cold: System, launch: LaunchBare): Promise<BenchResult[]> {

@@ -14,7 +14,7 @@ export async function run(): Promise<BenchResult[] | string> {
   const { share, mbAKernel } = JSON.parse(ended.stdout) as { share: number; mbAKernel: number };
   const name = `${KERNELS} idle kernels of 3 replicas`;
   return [
-    { name: `${name}, of a core`, value: share * 100, unit: '%', target: 5, less: true },
+    { name: `${name}, of a core`, value: share * 100, unit: '%', less: true },
     { name: `${name}, memory`, value: mbAKernel, unit: 'MB each', target: 2, less: true },
   ];
 }

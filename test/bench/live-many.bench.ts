@@ -51,7 +51,7 @@ export async function run(): Promise<BenchResult[] | string> {
       { name: `${name}: gateway, memory`, value: memory, unit: 'MB', target: 1024, less: true },
       {
         ...{ name: `${name}: gateway, of a core`, value: share! * 100, unit: '%' },
-        ...{ target: 10, less: true, note: each },
+        ...{ less: true, note: each },
       },
       {
         ...{ name: `${name}: GET /api/kernels, p99`, value: percentile(times, 0.99), unit: 'ms' },

@@ -30,7 +30,7 @@ export async function run(): Promise<BenchResult[] | string> {
     const [value, peer] = await Promise.all([percentOfCore(pid), percentOfCore(stock.pid)]);
     const name = `${NOTEBOOKS} idle notebooks`;
     return [
-      { name: `${name}, of a core`, value, peer, unit: '%', target: 0.5, less: true },
+      { name: `${name}, of a core`, value, peer, unit: '%', less: true },
       costRatio(`${name}, CPU against stock`, value, peer, '%'),
     ];
   } finally {

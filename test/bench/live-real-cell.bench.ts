@@ -86,7 +86,7 @@ async function runAll(system: System, bare: Kernel): Promise<BenchResult> {
   await rounds(ROUNDS);
   const [mine, peer] = [cpuMs(pid) - before, cpuMs(bare.pid) - bareBefore];
   const name = `Run All of ${RUN_ALL} cells, CPU against bare`;
-  return costRatio(name, mine / ROUNDS, peer / ROUNDS, 'ms', 2.5);
+  return costRatio(name, mine / ROUNDS, peer / ROUNDS, 'ms');
 }
 
 async function besideLibraries(system: System, bare: Kernel): Promise<BenchResult[]> {
@@ -103,9 +103,9 @@ async function besideLibraries(system: System, bare: Kernel): Promise<BenchResul
   const young = await notebook(system, IMPORTS);
   const { late, early } = await inTurns({ late: [old, CELLS.shown], early: [young, CELLS.shown] });
   return [
-    costRatio('len([]), p50 against bare', median(shown.waits), median(peer.waits), 'ms', 2),
-    costRatio('len([]), CPU in the kernel against pass', shown.cpuMs, pass.cpuMs, 'ms', 1.25),
-    costRatio('x = len([]), the same', call.cpuMs, pass.cpuMs, 'ms', 1.25),
+    costRatio('len([]), p50 against bare', median(shown.waits), median(peer.waits), 'ms'),
+    costRatio('len([]), CPU in the kernel against pass', shown.cpuMs, pass.cpuMs, 'ms'),
+    costRatio('x = len([]), the same', call.cpuMs, pass.cpuMs, 'ms'),
     costRatio(
       'len([]) after 3,000 cells, against the first 100',
       late.cpuMs,

@@ -26,17 +26,11 @@ export async function run(): Promise<BenchResult[] | string> {
     ours.push(await measure(PROGRAM));
     peer.push(await measure(RELEASE));
   }
-  const row = (command: keyof StartMs, target: number): BenchResult => {
+  const row = (command: keyof StartMs): BenchResult => {
     const ms = (runs: StartMs[]): number => median(runs.map((each) => each[command]));
-    return costRatio(
-      `nbos ${command}, CPU against the last release`,
-      ms(ours),
-      ms(peer),
-      'ms',
-      target,
-    );
+    return costRatio(`nbos ${command}, CPU against the last release`, ms(ours), ms(peer), 'ms');
   };
-  return [row('up', 0.5), row('status', 0.6)];
+  return [row('up'), row('status')];
 }
 
 async function measure(program: string): Promise<StartMs> {

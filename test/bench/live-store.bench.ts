@@ -83,7 +83,10 @@ async function measured(path: string, sha256: string, endpoint: string): Promise
   await store.close();
   client.destroy();
   return [
-    ratio('1 GB to S3 in parts, rate against the plain SDK', times.put, times.putSdk),
+    {
+      ...ratio('1 GB to S3 in parts, rate against the plain SDK', times.put, times.putSdk),
+      target: 0.8,
+    },
     ratio('1 GB from S3, rate against the plain SDK', times.get, times.getSdk),
   ];
 }
@@ -112,7 +115,7 @@ async function putParts(sdk: Sdk, client: S3Client, path: string): Promise<void>
 function ratio(name: string, ours: readonly number[], peer: readonly number[]): BenchResult {
   const [mine, theirs] = [median(ours), median(peer)];
   const note = `${(BYTES / 1e6 / mine).toFixed(2)} against ${(BYTES / 1e6 / theirs).toFixed(2)} GB/s`;
-  return { name, value: theirs / mine, unit: 'x', target: 0.8, note };
+  return { name, value: theirs / mine, unit: 'x', note };
 }
 
 async function timed(work: () => Promise<unknown>): Promise<number> {

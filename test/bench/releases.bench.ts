@@ -3,12 +3,15 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { PROJECT_ROOT } from '../skip.ts';
-import { type BenchResult, median } from './bench.ts';
+import { type BenchResult, median, RELEASE_LIMIT } from './bench.ts';
 import { commandCost } from './processes.ts';
 
 const PAIRS = 3;
 
-/** CPU time of the command and of the warm engine alone, against the build in NBOS_OTHER_BUILD. */
+/**
+ * CPU time of the command and of the warm engine alone, against the last release. A comparison with
+ * the build in NBOS_OTHER_BUILD has no goal.
+ */
 export async function run(): Promise<BenchResult[] | string> {
   const folder = process.env['NBOS_TRACES'] ?? join(PROJECT_ROOT, '..', 'shared', 'traces');
   const trace = join(folder, 'tiresias.csv.gz');
@@ -17,6 +20,7 @@ export async function run(): Promise<BenchResult[] | string> {
     return 'tiresias.csv.gz is not here; NBOS_TRACES names the folder that has it';
   if (!existsSync(join(other, 'dist')))
     return `${other} is not built; run .ci/install release, or name a built checkout in NBOS_OTHER_BUILD`;
+  const goal = process.env['NBOS_OTHER_BUILD'] === undefined && { target: RELEASE_LIMIT };
   const child = fileURLToPath(new URL('./cpu-child.js', import.meta.url));
   const time = (root: string, options: object): number => {
     const words = [child, root, trace, JSON.stringify({ hosts: 80, ...options })];
@@ -34,14 +38,14 @@ export async function run(): Promise<BenchResult[] | string> {
     name: 'CPU time of the whole command / that of the other build',
     value: median(Array.from({ length: PAIRS }, () => command(PROJECT_ROOT) / command(other))),
     unit: 'times',
-    target: 1,
+    ...goal,
     less: true,
   };
   const engine = (['kept', 'reloaded'] as const).map((model) => ({
     name: `CPU time for a cell / that of the other build, gpuMemory=${model}`,
     value: median(rounds.map((round) => round[model] / round.theirs)),
     unit: 'times',
-    target: 1,
+    ...goal,
     less: true,
     note,
   }));

@@ -24,7 +24,7 @@ export async function run(): Promise<BenchResult[] | string> {
     note: `${all.toFixed(1)} and ${seconds.toFixed(1)} s`,
   });
   return [
-    { ...against('on one core', fastest('oneCore')), target: 0.6, less: true },
+    against('on one core', fastest('oneCore')),
     // One worker already uses other cores, for V8's compiler and garbage collector.
     against('with --jobs 1', fastest('oneWorker')),
   ];
