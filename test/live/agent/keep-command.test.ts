@@ -1,0 +1,35 @@
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import { test } from 'uvu';
+import * as assert from 'uvu/assert';
+import { NbosError } from '../../../core/errors.ts';
+import type { CommandResult } from '../../../live/agent/supervisor/events.ts';
+import type { Saving } from '../../../live/agent/supervisor/tasks.ts';
+import { runCommand } from '../../../live/agent/undo/commands.ts';
+import { KernelLog } from '../../../live/log/kernel-log.ts';
+
+function keep(flushAndVerify: Saving['flushAndVerify']): Promise<CommandResult> {
+  const parts = {
+    table: { log: new KernelLog(), historyLimits: { states: 5, bytes: 1_000 } },
+    saving: { flushAndVerify } as Saving,
+    whyOff: '',
+    usesGpus: () => true,
+    ensure: async () => undefined,
+  };
+  return runCommand(parts, { name: 'keep', words: ['best'] });
+}
+
+test('%keep names the state only after the latest changes are saved', async () => {
+  let isSaved = false;
+  const { change } = await keep(async () => {
+    await nextTurn();
+    isSaved = true;
+  });
+  assert.equal([isSaved, change], [true, { is: 'keep', name: 'best' }]);
+});
+
+test('%keep names no state if the save fails, and says why', async () => {
+  const result = await keep(() => Promise.reject(new NbosError('disk-full', 'the disk is full')));
+  assert.equal(result, { text: 'the disk is full', change: { is: 'none' }, isRefused: true });
+});
+
+test.run();

@@ -1,0 +1,27 @@
+import * as assert from 'uvu/assert';
+import { virtualSuite } from '../../virtual-time.ts';
+import { Client, create, startKit, stopKit, USER } from './control-plane-kit.ts';
+
+const test = virtualSuite();
+
+test('only its owner can fork a kernel, and not even an admin', async () => {
+  const kit = startKit();
+  try {
+    const { controlPlane, agents } = kit;
+    const id = await create(kit);
+    const client = new Client('s').attach(controlPlane, id);
+    await client.reply(client.run('set x'));
+    const fork = (user: typeof USER): Promise<string> =>
+      controlPlane
+        .fork(controlPlane.table.get(id)!, user, { name: 'b.ipynb' })
+        .then(({ path }) => path, String);
+    for (const admin of [false, true])
+      assert.match(await fork({ id: 'bob', admin }), "only a kernel's owner");
+    assert.is(agents.groups.size, 1);
+    assert.is(await fork(USER), 'b.ipynb');
+  } finally {
+    stopKit(kit);
+  }
+});
+
+test.run();
