@@ -1,11 +1,18 @@
 import { constants } from 'node:os';
 
+/** The memory that ran out: a container's limit, that of a cgroup around the agent, or the host's. */
+export interface MemoryLimit {
+  readonly of: keyof typeof OUT_OF_MEMORY;
+  readonly mb: number;
+  readonly cgroup?: string;
+}
+
 /** How a process or a container ended, as far as it is known. */
 export interface Exit {
   code: number | null;
   signal?: string | null;
-  /** the OS killed the process for reaching its memory limit */
-  outOfMemory?: boolean;
+  /** Set only if the OS reported an OOM kill. `true` stands for a container's limit. */
+  outOfMemory?: boolean | MemoryLimit;
   /** the last lines that the process printed */
   words?: string;
 }
@@ -53,18 +60,28 @@ const MEANINGS: Readonly<Record<number, Meaning>> = {
   },
   136: { means: 'crashed with an arithmetic error in native code', advice: NATIVE },
   137: {
-    means: 'killed, most often because memory ran out',
-    advice:
-      'See `dmesg` for "Out of memory" or "oom-kill"; give kernels more with --memory-mb, or use less.',
+    means: 'killed, and the system reported no reason',
+    advice: 'Look in `dmesg` and the system journal for the program or person that sent SIGKILL.',
   },
   139: { means: 'crashed with a bad memory access in native code', advice: NATIVE },
   143: { means: 'terminated by another process', advice: '' },
 };
 
-const OUT_OF_MEMORY: Meaning = {
-  means: 'ended because its memory limit was reached',
-  advice: 'Raise --memory-mb, or work on less data at once.',
-};
+const OUT_OF_MEMORY = {
+  container: {
+    means: 'ended because its memory limit was reached',
+    advice: 'Raise --memory-mb, or work on less data at once.',
+  },
+  cgroup: {
+    means: "out of memory: the limit that its host's kernels share was reached",
+    advice:
+      "Raise the memory limit of the agent's service, job or pod, or work on less data at once.",
+  },
+  host: {
+    means: 'out of memory: all memory of its host was in use',
+    advice: 'Shut down other kernels, or work on less data at once.',
+  },
+} satisfies Record<string, Meaning>;
 
 /**
  * Patterns to look for in a dead process's last output, each with its explanation. The first match
@@ -106,6 +123,7 @@ const TOLD: readonly (readonly [RegExp, Meaning])[] = [
       advice: 'Use an image with python3 and ipykernel.',
     },
   ],
+  // Printed by kernels of 0.3.0 and earlier, whose containers `nbos doctor` may still find.
   [
     /no word from its agent/,
     {
@@ -126,10 +144,17 @@ export function diagnoseExit(exit: Exit): ExitDiagnosis {
   const value = code ?? 128 + number;
   const named = signal === null ? `exit code ${value}` : `signal ${signal}`;
   const told = value === 0 ? undefined : TOLD.find(([pattern]) => pattern.test(words))?.[1];
-  const meaning = outOfMemory ? OUT_OF_MEMORY : (told ?? MEANINGS[value]);
+  const meaning = outOfMemory ? meaningOfOom(outOfMemory) : (told ?? MEANINGS[value]);
   if (meaning === undefined)
     return { cause: named, advice: words === '' ? '' : 'Its last words tell more.' };
   return { cause: `${named}: ${meaning.means}`, advice: meaning.advice };
+}
+
+function meaningOfOom(limit: true | MemoryLimit): Meaning {
+  if (limit === true) return OUT_OF_MEMORY.container;
+  const { means, advice } = OUT_OF_MEMORY[limit.of];
+  const where = limit.cgroup === undefined ? '' : `, cgroup ${limit.cgroup}`;
+  return { means: `${means} (${limit.mb} MB${where})`, advice };
 }
 
 /** The message that agents log, with `kernel` and `exit`, when a kernel process dies. */
@@ -146,13 +171,9 @@ export function adviceFor(told: string): string {
   const code = /exit code (\d+)/.exec(how)?.[1];
   const signal = /signal (SIG[A-Z0-9]+)/.exec(how)?.[1] ?? null;
   if (code === undefined && signal === null) return '';
-  const outOfMemory = how.includes(OUT_OF_MEMORY.means);
-  return diagnoseExit({
-    code: code === undefined ? null : Number(code),
-    signal,
-    outOfMemory,
-    words,
-  }).advice;
+  const oom = Object.values(OUT_OF_MEMORY).find(({ means }) => how.includes(means));
+  return (oom ?? diagnoseExit({ code: code === undefined ? null : Number(code), signal, words }))
+    .advice;
 }
 
 /** One clause on how a process ended, with what that usually means. */

@@ -8,7 +8,7 @@ const HOST = {
   hostGoneMs: [1_750, 'silence after which a peer no longer counts as a Raft leader'],
   gatewayGoneMs: [3_000, 'silence after which a host turns to the other gateway'],
   forwardMs: [5_000, 'timeout of a log proposal sent to another host'],
-  orphanMs: [15_000, 'time without its agent after which a kernel process exits'],
+  orphanMs: [15_000, 'stall of an agent after which its cells pause, if the site has other hosts'],
   heldNotices: [10_000, 'most messages buffered while the gateway is unreachable'],
   heldBytes: [64 * 2 ** 20, 'largest size of messages buffered while the gateway is unreachable'],
   reportBytes: [

@@ -115,7 +115,13 @@ export class Processes {
     const grant =
       grants &&
       ((stop: AbortSignal) => grants.of({ user, kernel, spec, isEnvironment }, stop, isTemporary));
-    const whole = { ...options, grant, directory: this.#folder(), orphanMs: this.#orphanMs };
+    const whole = {
+      ...options,
+      grant,
+      isTemporary,
+      directory: this.#folder(),
+      orphanMs: this.#orphanMs,
+    };
     return this.#runtimes.make(whole, taken);
   }
 

@@ -1,3 +1,5 @@
+import { setAnswerTimeout } from './timeout.ts';
+
 interface Asker<Answer> {
   resolve(answer: Answer): void;
   reject(error: Error): void;
@@ -19,7 +21,7 @@ export class OpenQuestions<Party, Answer> {
     send?: () => void,
   ): Promise<Answer> {
     return new Promise((resolve, reject) => {
-      const timer = setTimeout(() => this.take(party, id)?.reject(late()), ms);
+      const timer = setAnswerTimeout(() => this.take(party, id)?.reject(late()), ms);
       this.#open.set(id, { party, timer, resolve, reject });
       try {
         send?.();

@@ -1,3 +1,5 @@
+import { setAnswerTimeout } from './timeout.ts';
+
 /**
  * Awaits `work` with a timeout. After `ms`, calls `late` and resolves with the result, or rejects
  * with the result if that is an Error.
@@ -5,7 +7,7 @@
 export async function within<T>(work: Promise<T>, ms: number, late: () => T | Error): Promise<T> {
   let timer: NodeJS.Timeout | undefined;
   const limit = new Promise<T>((resolve, reject) => {
-    timer = setTimeout(() => {
+    timer = setAnswerTimeout(() => {
       const result = late();
       if (result instanceof Error) reject(result);
       else resolve(result);

@@ -1,5 +1,6 @@
 import type Docker from 'dockerode';
-import { diagnoseExit, LAST_WORDS } from '../../exit-diagnosis.ts';
+import { diagnoseExit, LAST_WORDS, type MemoryLimit } from '../../exit-diagnosis.ts';
+import type { OomWatch } from '../kernel/tree/oom-watch.ts';
 import { type Engine, statusOf } from './engine.ts';
 
 export const REMOVED = 'its container was removed from outside';
@@ -18,6 +19,7 @@ export async function exitOf(
   container: Docker.Container,
   code: number,
   memoryMb: number,
+  oom?: OomWatch,
 ): Promise<string> {
   const what = 'the end of a container';
   let outOfMemory = false;
@@ -33,8 +35,10 @@ export async function exitOf(
   const words = await engine
     .ask(what, () => lastLines(container), { ms: engine.limits.engineQuickMs })
     .catch(() => '');
-  const { cause } = diagnoseExit({ code, outOfMemory, words });
-  const how = outOfMemory ? `${cause} (${memoryMb} MB)` : cause;
+  // The engine also reports an OOM kill when the whole host ran out of memory.
+  const found = outOfMemory ? oom?.limitHit() : undefined;
+  const limit: MemoryLimit = found?.of === 'host' ? found : { of: 'container', mb: memoryMb };
+  const how = diagnoseExit({ code, outOfMemory: outOfMemory && limit, words }).cause;
   return words === '' ? how : how + LAST_WORDS + words;
 }
 

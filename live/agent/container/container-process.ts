@@ -5,12 +5,15 @@ import { startTime } from '../kernel/local/os-process.ts';
 import type { Log, ProcessOptions, StartedProcess, StateFolders } from '../kernel/place.ts';
 import type { PortBridge } from '../kernel/runtime.ts';
 import { descendantsOf } from '../kernel/tree/descendants.ts';
+import { OomWatch } from '../kernel/tree/oom-watch.ts';
 import { procFile } from '../kernel/tree/servers.ts';
+import type { ProcessAddress } from '../kernel/tree/tree.ts';
 import { bridgeInContainer, runInContainer } from './container-exec.ts';
 import { exitOf, REMOVED } from './container-exit.ts';
 import { ContainerOutput } from './container-output.ts';
 import { SHARES } from './container-request.ts';
 import { type Engine, statusOf } from './engine.ts';
+import type { Lifeline } from './lifeline.ts';
 import { removed, removeLater } from './removal.ts';
 import { type StateShare, takeBack } from './state-share.ts';
 
@@ -27,6 +30,7 @@ export interface ContainerParts {
   /** Directory of the kernel's sockets. */
   sockets: string;
   share: StateShare;
+  lifeline?: Lifeline;
   onExit: ProcessOptions['onExit'];
   log: Log;
 }
@@ -41,6 +45,7 @@ export class ContainerProcess implements StartedProcess {
   readonly #startedAt: Promise<string>;
   readonly #gone: Promise<void>;
   readonly #output: ContainerOutput;
+  readonly #oom: OomWatch | undefined;
   #running = true;
   /** How the agent ended the container, or '' if it has not. */
   #killedBy = '';
@@ -65,12 +70,21 @@ export class ContainerProcess implements StartedProcess {
     this.#niced = parts.niced;
     this.#container = parts.engine.docker.getContainer(parts.id);
     this.#startedAt = startTime(parts.pid);
+    this.#oom = this.#isVisible ? new OomWatch(parts.pid) : undefined;
     this.#gone = this.#watch();
     this.#output = new ContainerOutput(parts);
   }
 
   get running(): boolean {
     return this.#running;
+  }
+
+  get lifeline(): string | undefined {
+    return this.#parts.lifeline?.path;
+  }
+
+  get address(): ProcessAddress {
+    return { engine: this.#parts.engine.place, container: this.#parts.id };
   }
 
   signal(name: NodeJS.Signals): void {
@@ -83,9 +97,13 @@ export class ContainerProcess implements StartedProcess {
    * `nbos forward`.
    */
   members(): number[] {
+    return this.#isVisible ? descendantsOf(this.pid) : [];
+  }
+
+  get #isVisible(): boolean {
     // If the agent is in another pid namespace than the engine, this pid may belong to an unrelated
     // process. So check that the process is in the container's cgroup.
-    return procFile(this.pid, 'cgroup').includes(this.#parts.id) ? descendantsOf(this.pid) : [];
+    return procFile(this.pid, 'cgroup').includes(this.#parts.id);
   }
 
   pause(): void {
@@ -144,6 +162,7 @@ export class ContainerProcess implements StartedProcess {
 
   /** Retries failed engine requests, and undoes pauses and resumes that others have made. */
   async attend(): Promise<void> {
+    this.#oom?.sample();
     // Do not pile up requests on a hanging engine.
     if (this.#attending) return;
     this.#attending = true;
@@ -308,7 +327,7 @@ export class ContainerProcess implements StartedProcess {
     this.#isOver = true;
     if (this.#killedBy !== '') return this.#end(describeExit(code, null));
     const { engine, memoryMb } = this.#parts;
-    const exit = await exitOf(engine, this.#container, code, memoryMb);
+    const exit = await exitOf(engine, this.#container, code, memoryMb, this.#oom);
     await this.#remove();
     this.#end(exit);
   }
@@ -317,6 +336,7 @@ export class ContainerProcess implements StartedProcess {
     if (!this.#running) return;
     this.#running = false;
     this.#output.stop();
+    this.#parts.lifeline?.close();
     const { onExit } = this.#parts;
     onExit(this.#killedBy === '' ? exit : `${this.#killedBy} (${exit})`);
   }

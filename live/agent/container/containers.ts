@@ -24,6 +24,7 @@ import {
 import { datasetMountsOf, withDatasetName } from './dataset-mounts.ts';
 import { type Engine, engineAt, refuseUnfit, statusOf } from './engine.ts';
 import { imageOf } from './image.ts';
+import { type Lifeline, openLifeline } from './lifeline.ts';
 import type { EngineLimits } from './limits.ts';
 import { LABELS } from './names.ts';
 import { removed, removeLater } from './removal.ts';
@@ -196,18 +197,21 @@ class ContainerPlace implements KernelPlace {
     const owner = rights.account ?? (await this.#ownerFor(options));
     const settings = this.#settingsFor(rights, owner);
     const folder = kernelsFolder(directory);
-    for (const name of await readdir(folder)) await own(join(folder, name), owner);
-    await own(folder, owner);
     const id = randomBytes(6).toString('hex');
     const share = await StateShare.make(join(this.#shares(dirname(directory)), id), owner);
+    let lifeline: Lifeline | undefined;
     try {
+      lifeline = await openLifeline(folder);
+      for (const name of await readdir(folder)) await own(join(folder, name), owner);
+      await own(folder, owner);
       const started = await this.#startContainer(settings, await this.#request(options, id, share));
       const { log } = host;
       const { memoryMb } = settings.limits;
       return new ContainerProcess({
-        ...{ ...started, engine, niced, memoryMb, sockets: folder, share, onExit, log },
+        ...{ ...started, engine, niced, memoryMb, sockets: folder, share, lifeline, onExit, log },
       });
     } catch (error) {
+      lifeline?.close();
       await share.remove();
       throw error;
     }

@@ -315,11 +315,6 @@ export class BareKernel {
     return parseObject(message.content) ?? {};
   }
 
-  /** Sends a request without waiting for the reply. */
-  tell(channel: 'shell' | 'control', type: string): void {
-    this.send(channel, messageOf({ header: newHeader(type, this.session) }));
-  }
-
   send(channel: 'shell' | 'control' | 'stdin', message: JupyterMessage): void {
     this.#client?.send(channel, message);
   }
@@ -429,7 +424,7 @@ function failed(error: unknown, program: string, advice: string): NbosError {
 
 /**
  * Debugger events must reach clients even if their parent is a request of the agent: the kernel
- * gives them the last control request as parent, which is often the agent's ping.
+ * gives them the last control request as parent, which is often the agent's.
  */
 function isDebugEvent({ header }: JupyterMessage): boolean {
   return readField(header, 'msg_type') === 'debug_event';

@@ -1,6 +1,6 @@
 import type { HostEnvironment, Rights } from '../../grants/grant.ts';
 import type { PortBridge, StateUpdate } from './runtime.ts';
-import type { TreeAnchor } from './tree/tree.ts';
+import type { ProcessAddress, TreeAnchor } from './tree/tree.ts';
 import type { KernelUser } from './user-place.ts';
 
 /** The subset of pino's logger that is needed here. */
@@ -90,6 +90,9 @@ export interface StartedProcess {
    * The cgroup or subreaper by which the kernel finds its background jobs. Empty if it has neither.
    */
   readonly anchor?: TreeAnchor;
+  readonly address: ProcessAddress;
+  /** The socket by which the process ends with its agent, if nothing outside it sees to that. */
+  readonly lifeline?: string | undefined;
   /** Signals only the kernel's process, not its children. */
   signal(name: NodeJS.Signals): void;
   /** The kernel's process and all that it has started. Empty if the agent cannot see them. */

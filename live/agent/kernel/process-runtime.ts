@@ -7,6 +7,7 @@ import pLimit from 'p-limit';
 import { NbosError } from '../../../core/errors.ts';
 import { JOB_SESSION } from '../../api/job-types.ts';
 import { Periodic } from '../../async/periodic.ts';
+import { setAnswerTimeout } from '../../async/timeout.ts';
 import type { Grant, Rights } from '../../grants/grant.ts';
 import { parseObject, readField } from '../../jupyter/fields.ts';
 import { bytesOf, streamNote } from '../../jupyter/headers.ts';
@@ -37,6 +38,7 @@ import type {
   RuntimeOptions,
   StateUpdate,
 } from './runtime.ts';
+import { StallGuard } from './stall-guard.ts';
 import type { StartQueue } from './start-queue.ts';
 import { splitReply } from './state/records.ts';
 import { StateExchange } from './state/state-exchange.ts';
@@ -55,6 +57,8 @@ export interface RuntimeHost {
 const LATE_OUTPUT = /^(stream|display_data|update_display_data|error|clear_output|comm_)/;
 
 const NOTHING: Delta = { units: [], dropped: [], unreplicated: [], pinned: [], stateBytes: 0 };
+
+const UPKEEP_MS = 5_000;
 
 type Secrets = NonNullable<Grant['secrets']>;
 
@@ -102,7 +106,8 @@ export class ProcessRuntime implements KernelRuntime {
   #exits = false;
   #lastHeader: Uint8Array | undefined;
   readonly #saveQueue = pLimit(1);
-  #pings: Periodic | undefined;
+  #upkeep: Periodic | undefined;
+  #guard: StallGuard | undefined;
   #setUpError = '';
   /** The last error in saving the kernel's variables that was shown to the user, or ''. */
   #toldError = '';
@@ -179,8 +184,9 @@ export class ProcessRuntime implements KernelRuntime {
       { kernel: meta.kernel, kernelPid: kernel.pid, ...kernel.process?.anchor },
       'the process of a kernel is ready',
     );
-    this.#pings = new Periodic(Math.max(100, this.#options.orphanMs / 3), () => this.#ping());
-    this.#pings.unref();
+    this.#guard = new StallGuard(kernel.process!, this.#options, () => this.#isPaused);
+    const everyMs = Math.max(100, Math.min(UPKEEP_MS, this.#options.orphanMs / 3));
+    this.#upkeep = new Periodic(everyMs, () => this.#attend()).unref();
   }
 
   async #takePooled(rights: Rights): Promise<BareKernel | undefined> {
@@ -212,7 +218,7 @@ export class ProcessRuntime implements KernelRuntime {
   }
 
   async #setUp(kernel: BareKernel, secrets: Secrets): Promise<void> {
-    const { meta, blobs, orphanMs } = this.#options;
+    const { meta, blobs, isTemporary } = this.#options;
     const folders = await kernel.process!.folders(blobs);
     this.#exchange = new StateExchange(folders, blobs, this.#limits.recordBytes);
     const content = {
@@ -225,7 +231,8 @@ export class ProcessRuntime implements KernelRuntime {
       env: meta.env,
       secrets,
       hashSeed: meta.hashSeed,
-      orphanMs,
+      lifeline: kernel.process!.lifeline,
+      isTemporary,
       quotaBytes: this.#host.quotaBytes,
       outputBytes: this.#limits.outputBytes,
       outputBuffers: this.#limits.outputBuffers,
@@ -258,6 +265,7 @@ export class ProcessRuntime implements KernelRuntime {
         fail,
       };
     });
+    this.#guard?.cellBegins();
     this.#lastHeader = header;
     if (this.#helper) this.#mark.set(this.#exchange!.folders.spool, record);
     else this.#mark.clear();
@@ -488,7 +496,7 @@ export class ProcessRuntime implements KernelRuntime {
    * other message normally follows at once, so a long wait means that it is lost.
    */
   #interruptTimeout(running: Running): NodeJS.Timeout {
-    return setTimeout(() => {
+    return setAnswerTimeout(() => {
       if (this.#isPaused) running.timer = this.#interruptTimeout(running);
       else if (running.reply !== undefined) running.done();
       else
@@ -529,14 +537,15 @@ export class ProcessRuntime implements KernelRuntime {
     const wasReady = this.#state === 'ready';
     this.#state = 'dead';
     this.diedRecording = this.#exchange?.isRecording ?? false;
-    this.#pings?.stop();
+    this.#upkeep?.stop();
+    this.#guard?.stop();
     this.#running?.fail(died(exit));
     // During startup, `start` reports the death by rejecting.
     if (wasReady && !this.#stopping) this.#options.events.died(exit);
   }
 
-  #ping(): void {
-    if (this.#helper && !this.#isPaused) this.#kernel?.tell('control', 'nbos_keepalive_request');
+  #attend(): void {
+    this.#guard?.heartbeat(this.#running !== undefined);
     void this.#kernel?.process?.attend().catch(() => undefined);
   }
 
@@ -578,7 +587,7 @@ export class ProcessRuntime implements KernelRuntime {
   async stop(now = false): Promise<void> {
     this.#stopped.abort();
     this.#hurry.abort();
-    this.#pings?.stop();
+    this.#upkeep?.stop();
     const kernel = this.#kernel ?? this.#taken;
     // Kill a batch job at once: it has had its grace period, and its GPUs go to the next cell now.
     const isJob = this.#options.meta.sessionType === JOB_SESSION;

@@ -3,6 +3,7 @@ import type { Grant, HostEnvironment, Rights } from '../../grants/grant.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import type { Delta, KernelMeta, SubmitEntry, Unit } from '../../log/entries.ts';
 import type { KernelCuda, ShownDevices } from './cuda.ts';
+import type { ProcessAddress } from './tree/tree.ts';
 import type { KernelUser } from './user-place.ts';
 
 /**
@@ -119,8 +120,26 @@ export interface RuntimeOptions {
   /** The kernel's blob directory on this host. Blobs that the process writes are moved here. */
   blobs: string;
   niced: boolean;
-  /** The process exits after this long without hearing from its agent. */
+  /** How long the agent may stall before `watchdog` pauses a running cell. */
   orphanMs: number;
+  watchdog?: StallWatchdog | undefined;
+  /** The process only verifies saved variables, so that its death loses nothing. */
+  isTemporary?: boolean;
+}
+
+/** A kernel process as the watchdog knows it. */
+export interface Watched {
+  readonly address: ProcessAddress;
+  /** Called when the agent runs again after the watchdog has paused the process. */
+  onPaused(): void;
+}
+
+/** Pauses processes from outside the agent. */
+export interface StallWatchdog {
+  /** Has the process paused unless this is called again within `ms`. 0 cancels that. */
+  pauseAfter(watched: Watched, ms: number): void;
+  /** Call when the process has ended. */
+  forget(watched: Watched): void;
 }
 
 /** One attempt to run a cell, as passed to `KernelRuntime.run`. */

@@ -22,6 +22,7 @@ import type { LevelStore } from '../raft/log-store.ts';
 import { recoverGroup } from '../raft/recover.ts';
 import { type Ground, restoreGroup } from '../raft/restore.ts';
 import type { Saver } from '../saving/saver.ts';
+import { Watchdog } from '../watchdog/watchdog.ts';
 import { Resting } from './resting.ts';
 
 export interface ReplicasDependencies {
@@ -66,10 +67,12 @@ export class Replicas {
   /** By kernel, the log index up to which the gateway has sent the cells' replies. */
   readonly #replied = new Map<string, number>();
   readonly #resting: Resting;
+  readonly #watchdog: Watchdog;
   #heartbeats = 0;
 
   constructor(deps: ReplicasDependencies) {
     this.#deps = deps;
+    this.#watchdog = new Watchdog(() => deps.peers.hosts().length > 0, deps.options.log);
     this.#resting = new Resting(deps.options.folder);
   }
 
@@ -367,7 +370,13 @@ export class Replicas {
         outputs: join(options.folder, 'outputs', kernel),
         makeRuntime: (meta, nicedNow, first, events, isTemporary) => {
           const taken = first ? (this.#pooled.get(kernel) ?? '') : '';
-          const runtime = { meta, blobs: directory, niced: nicedNow, events };
+          const runtime = {
+            meta,
+            blobs: directory,
+            niced: nicedNow,
+            events,
+            watchdog: this.#watchdog,
+          };
           return processes.make(runtime, taken, isTemporary);
         },
       },

@@ -122,7 +122,7 @@ function outcomeOfLoss({ facts, replica, limits }: Context, cell: Cell, why: str
   const yields = replica.log().open.get(cell.start.cell)?.yields ?? 0;
   if (!facts.hasBegun && yields < limits.maxYields) return YIELD;
   const when = facts.diedRecording
-    ? "while NotebookOS recorded its variables, not in the cell's own code. Unless memory ran out, please report this as a fault of NotebookOS"
+    ? "while NotebookOS recorded its variables, not in the cell's own code. If it crashed, please report this as a fault of NotebookOS"
     : 'while this cell ran';
   const message = `The kernel process died (${why}) ${when}. ${replica.survivors()}`;
   return { type: 'abort', reason: 'executor-died', message };

@@ -18,6 +18,7 @@ export class LoadWatch {
   readonly #now: () => number;
   readonly #startedAt: number;
   #progressAt: number;
+  #tickedAt: number;
   /**
    * When to ask the process for its loading progress next. Undefined while an answer is pending.
    */
@@ -30,6 +31,7 @@ export class LoadWatch {
     this.#now = now;
     this.#startedAt = now();
     this.#progressAt = this.#startedAt;
+    this.#tickedAt = this.#startedAt;
     this.#askAt = this.#nextQuestion();
   }
 
@@ -59,6 +61,9 @@ export class LoadWatch {
   }
 
   tick(): void {
+    // Do not blame the process for time in which the agent was stalled, and asked nothing.
+    this.#progressAt += Math.max(0, this.#now() - this.#tickedAt - ASK_MS);
+    this.#tickedAt = this.#now();
     // Python cannot answer while it loads an extension module, so assume the import continues.
     if (this.isImporting) this.#progressAt = this.#now();
     if (this.#askAt === undefined || this.#now() < this.#askAt) return;

@@ -51,9 +51,6 @@ class HelperState:
         # The messages of comms that are being handled, and the event loops that have handled any.
         self.comm_messages = []
         self.comm_loops = weakref.WeakSet()
-        # Counted up by the orphan timer, set to zero by each word from the agent.
-        self.silent_ticks = 0
-        self.orphan_ms = 0
         # Reentrant: nbos.save() in a cell, then the cell's own record.
         self.lock = threading.RLock()
 

@@ -133,8 +133,24 @@ def is_plain(value):
     return value is None or isinstance(value, (bool, int, float, str, bytes))
 
 
+def module_names(module: object) -> dict:
+    """A module's namespace. Reading an attribute, even `__dict__`, would import a lazy module."""
+    try:
+        return object.__getattribute__(module, '__dict__')
+    except Exception:
+        return {}
+
+
+def is_lazy(module: object) -> bool:
+    """Whether a module of `importlib.util.LazyLoader` still waits for its first use."""
+    return type(module) is not types.ModuleType and (
+        type_name(type(module), '__module__') == 'importlib.util')
+
+
 def loaded(name):
     """A module that the user has loaded, None when not or when it is half loaded."""
     module = sys.modules.get(name)
-    spec = getattr(module, '__spec__', None)
-    return None if module is None or getattr(spec, '_initializing', False) else module
+    if module is None or is_lazy(module):
+        return None
+    spec = module_names(module).get('__spec__')
+    return None if getattr(spec, '_initializing', False) else module

@@ -1,5 +1,5 @@
 // time-limit: 300 s
-import { spawn, spawnSync } from 'node:child_process';
+import { spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdirSync, mkdtempSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -8,10 +8,10 @@ import type { Readable } from 'node:stream';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { NbosError } from '../../../core/errors.ts';
-import { lastLines } from '../../../live/agent/container/container-exit.ts';
 import { KERNEL_ARGV, LABELS } from '../../../live/agent/container/names.ts';
 import type { PooledOptions } from '../../../live/agent/kernel/runtime.ts';
 import { PROJECT_ROOT, testWithPart } from '../../skip.ts';
+import { checkAgentLoss, importOf } from '../kernel/agent-loss.ts';
 import {
   containerIn,
   containerKernel,
@@ -151,34 +151,21 @@ containerTest('an agent that comes back ends what it left, and nothing of others
   assert.not(readdirSync(root).includes('g'));
 });
 
-containerTest('a kernel whose agent is gone ends itself', async () => {
-  const { engine, docker } = await engineOf();
-  const program =
-    `const { containerKernel } = await import(${KIT});` +
-    'const kernel = await containerKernel({ options: { orphanMs: 3000 } });' +
-    'await kernel.runtime.start();' +
-    'console.log(JSON.stringify({ directory: kernel.options.directory, root: kernel.folder }));';
-  const argv = ['--import', 'tsx', '--input-type=module', '-e', program];
-  const env = { ...process.env, NBOS_TEST_ENGINE: engine };
-  const agent = spawn(process.execPath, argv, { cwd: PROJECT_ROOT, env });
-  try {
-    const line = await new Promise<string>((resolve) => {
-      agent.stdout.once('data', (data: Buffer) => resolve(data.toString()));
-      agent.once('exit', () => resolve('{}'));
-    });
-    const { directory, root: folder } = JSON.parse(line) as { directory: string; root: string };
-    const container = docker.getContainer((await containerIn(directory)).id);
-    await new Promise((resolve) => setTimeout(resolve, 4_000));
-    assert.is((await container.inspect()).State.Running, true, 'it must live with its agent');
-    agent.kill('SIGKILL');
-    await untilSo('it ended', async () => !(await container.inspect()).State.Running);
-    assert.match(await lastLines(container), /nbos: no word from its agent for 3 s/);
-    await (await factoryOf()).endLeftovers(folder);
-    rmSync(folder, { recursive: true, force: true });
-  } finally {
-    agent.kill('SIGKILL');
-  }
-});
+for (const hasPeers of [false, true])
+  testWithPart(
+    test,
+    MISSING,
+    `a cell ${hasPeers ? 'pauses' : 'runs'} while its agent stalls, and ends with it`,
+    async () => {
+      await checkAgentLoss(
+        `await ${importOf('../container/container-kit')}.containerKernel({ options })`,
+        hasPeers,
+        async (_, directory) => (await (await containerIn(directory)).inspect()).State.Paused,
+        { ...process.env, NBOS_TEST_ENGINE: (await engineOf()).engine },
+      );
+      await (await factoryOf()).endLeftovers(root);
+    },
+  );
 
 containerTest('keys that lie in the workspace are no business of kernels', async () => {
   const workspace = workspaceFolder();

@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert';
 import { describeExit, diagnoseExit } from '../../../live/exit-diagnosis.ts';
 
 test('how a process ended is told with what it means', () => {
-  assert.match(describeExit(null, 'SIGKILL'), /SIGKILL.*memory/);
+  assert.match(describeExit(null, 'SIGKILL'), /SIGKILL: killed/);
   assert.match(describeExit(139, null), /139.*bad memory access/);
   assert.match(describeExit(134, null), /134.*native/);
   assert.match(describeExit(null, 'SIGABRT'), /SIGABRT.*aborted/);
@@ -16,7 +16,7 @@ test('an end by the memory limit is told apart from any other kill', () => {
   const limited = diagnoseExit({ code: 137, outOfMemory: true });
   assert.match(limited.cause, /137: ended because its memory limit was reached/);
   assert.match(limited.advice, /--memory-mb/);
-  assert.match(diagnoseExit({ code: 137 }).cause, /most often because memory ran out/);
+  assert.not.match(diagnoseExit({ code: 137 }).cause, /memory/);
 });
 
 test('last words tell what a code does not', () => {

@@ -297,18 +297,23 @@ def interrupts(kernel):
         outcomes.add('%s, ran: %s' % (reply.get('ename', 'ok'), ran))
 
 
-def orphan(kernel):
-    """With words from the agent it lives, without it ends itself; returns [lived, ended]."""
-    content = {'key': KEY, 'directory': kernel.directory, 'blobs': kernel.blobs, 'orphanMs': 3_000}
-    kernel.ask('nbos_setup_request', content)
-    for _ in range(8):
-        time.sleep(0.5)
-        kernel.client.control_channel.send(kernel.client.session.msg('nbos_keepalive_request'))
-    lived = kernel.manager.is_alive()
-    deadline = time.monotonic() + 60
-    while kernel.manager.is_alive() and time.monotonic() < deadline:
-        time.sleep(0.1)
-    return [lived, not kernel.manager.is_alive()]
+def lazy_modules(kernel):
+    """Neither the poll nor a record imports a lazy module."""
+    code = """
+import importlib.util, os, sys
+def register(folder, name):
+    os.makedirs(folder, exist_ok=True)
+    with open(f'{folder}/{name}.py', 'w') as file:
+        file.write('import os, traceback; os.environ["WOKEN"] = "".join(traceback.format_stack())')
+    spec = importlib.util.spec_from_file_location(name, file.name)
+    spec.loader = importlib.util.LazyLoader(spec.loader)
+    sys.modules[name] = importlib.util.module_from_spec(spec)
+    spec.loader.exec_module(sys.modules[name])
+for n in range(50): register('site-packages' if n % 2 else 'own', f'lazy{n}')
+"""
+    in_cell(kernel, code, lambda: kernel.ask('nbos_loaded_request', {}, 'control'))
+    kernel.ask('nbos_collect_request', {})
+    return text_of(*kernel.execute('print(os.environ.get("WOKEN"))', store_history=False))
 
 
 if __name__ == '__main__':
@@ -321,7 +326,7 @@ if __name__ == '__main__':
         for case in (setup_answer, unseen, answers_in_cell, loaded_in_cell, whole_before_reply,
                      own_failures, no_room, after_no_room, tampered, devices, bad_requests,
                      counted_before, syntax_warnings, hung_import, displays, interrupts,
-                     without_proc, orphan):
+                     without_proc, lazy_modules):
             found[case.__name__] = case(kernel)
     finally:
         kernel.stop()

@@ -45,7 +45,7 @@ testWithPart(test, missing, 'the helper keeps to its protocol', async () => {
         'ok, ran: True',
       ],
       without_proc: 'True sleep 61',
-      orphan: [true, true],
+      lazy_modules: 'None',
     });
     assert.ok(seen.whole_before_reply.outside.length > 0, 'three megabytes travel as a file');
   }

@@ -87,7 +87,7 @@ class Kernel:
     def set_up(self, quota_bytes=0):
         return self.ask('nbos_setup_request', {
             'key': KEY, 'directory': self.directory, 'blobs': self.blobs, 'cwd': self.work,
-            'env': {}, 'hashSeed': 7, 'orphanMs': 0, 'quotaBytes': quota_bytes, 'excluded': [],
+            'env': {}, 'hashSeed': 7, 'quotaBytes': quota_bytes, 'excluded': [],
         })
 
     def ask(self, kind, content, channel='shell'):

@@ -1,12 +1,14 @@
 // time-limit: 600 s
-import { spawn } from 'node:child_process';
+
 import { existsSync, mkdirSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
-import { PROJECT_ROOT, testWithPart } from '../../skip.ts';
+import { testWithPart } from '../../skip.ts';
 import { ownCache } from '../own-cache.ts';
+import { checkAgentLoss, importOf } from './agent-loss.ts';
+import { isStopped } from './is-stopped.ts';
 import { contentOf, isAlive, MISSING_PYTHON, TestKernel } from './kernel-kit.ts';
 
 ownCache();
@@ -15,8 +17,7 @@ const after = (ms: number): Promise<void> => new Promise((resolve) => setTimeout
 
 function kernelTest(name: string, body: (kernel: TestKernel) => Promise<void>): void {
   testWithPart(test, MISSING_PYTHON, name, async () => {
-    // A cell stops this process for a while. A kernel that ended as an orphan could not resume it.
-    const kernel = new TestKernel({}, { orphanMs: 300_000 });
+    const kernel = new TestKernel();
     try {
       await kernel.runtime.start();
       await body(kernel);
@@ -221,7 +222,7 @@ kernelTest('a killed process is told, with its signal, and ends the cell', async
   await kernel.until(({ type }) => type === 'stream');
   process.kill(kernel.runtime.pid, 'SIGKILL');
   assert.is(await outcome, 'kernel-died');
-  assert.match(kernel.exit, /SIGKILL.*memory/);
+  assert.match(kernel.exit, /SIGKILL: killed/);
   assert.is(kernel.runtime.state, 'dead');
 });
 
@@ -297,26 +298,24 @@ kernelTest('stopped while it starts, nothing is left', async () => {
   await kernel.stop();
 });
 
-testWithPart(test, MISSING_PYTHON, 'a kernel whose agent is gone ends itself', async () => {
-  const kit = JSON.stringify(join(PROJECT_ROOT, 'test/live/kernel/kernel-kit.ts'));
-  const program =
-    `const { TestKernel } = await import(${kit});` +
-    'const kernel = new TestKernel({}, { orphanMs: 5000 });' +
-    'await kernel.runtime.start();' +
-    'console.log(JSON.stringify({ pid: kernel.runtime.pid, folder: kernel.folder }));';
-  const argv = ['--import', 'tsx', '--input-type=module', '-e', program];
-  const agent = spawn(process.execPath, argv, { cwd: PROJECT_ROOT });
-  const line = await new Promise<string>((resolve) => {
-    agent.stdout.once('data', (data: Buffer) => resolve(data.toString()));
-    agent.once('exit', () => resolve(''));
-  });
-  const { pid, folder } = JSON.parse(line) as { pid: number; folder: string };
-  await after(6500);
-  assert.ok(isAlive(pid), 'it must live as long as its agent does');
-  agent.kill('SIGKILL');
-  for (let i = 0; i < 1000 && isAlive(pid); i++) await after(20);
-  assert.not(isAlive(pid));
-  rmSync(folder, { recursive: true, force: true });
+for (const hasPeers of [false, true])
+  testWithPart(
+    test,
+    MISSING_PYTHON,
+    `a cell ${hasPeers ? 'pauses' : 'runs'} while its agent stalls, and ends with it`,
+    () =>
+      checkAgentLoss(`new ${importOf('kernel-kit')}.TestKernel({}, options)`, hasPeers, isStopped),
+  );
+
+testWithPart(test, MISSING_PYTHON, 'the OOM killer takes a verifying process first', async () => {
+  const kernel = new TestKernel({}, { isTemporary: true });
+  try {
+    await kernel.runtime.start();
+    await kernel.run("print(int(open('/proc/self/oom_score_adj').read()))");
+    assert.is(kernel.printed(), '1000\n');
+  } finally {
+    await kernel.stop();
+  }
 });
 
 kernelTest('paused it stands still, resumed it goes on', async (kernel) => {

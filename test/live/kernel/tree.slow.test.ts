@@ -1,4 +1,5 @@
 import { spawn } from 'node:child_process';
+import { once } from 'node:events';
 import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
@@ -100,5 +101,14 @@ await module.${start.name}(${JSON.stringify(command)}, '${PYTHON}');
       assert.not(existsSync(tree.anchor.cgroup!));
     });
 }
+
+test('a kernel with only a process group ends when the agent is killed', async () => {
+  const command = commandOf(['/bin/sh', '-c', 'echo $$ >job; exec sleep 200']);
+  const script = `const module = await import('${PROJECT_ROOT}/dist/live/agent/kernel/tree/reaper.js');
+await module.startInGroup(${JSON.stringify(command)}); console.log();`;
+  const agent = spawn(process.execPath, ['--input-type=module', '-e', script]);
+  await once(agent.stdout, 'data');
+  await ended(await jobOf(command).finally(() => agent.kill('SIGKILL')));
+});
 
 test.run();

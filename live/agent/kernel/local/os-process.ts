@@ -5,7 +5,7 @@ import { open, readFile, stat, truncate, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { NbosError } from '../../../../core/errors.ts';
 import { isOverWithin } from '../../../async/within.ts';
-import { describeExit, LAST_WORDS } from '../../../exit-diagnosis.ts';
+import { diagnoseExit, LAST_WORDS } from '../../../exit-diagnosis.ts';
 import { writeWhole } from '../../../files/write-whole.ts';
 import { CpuShare, SHARES } from '../cpu-share.ts';
 import { compiledCache } from '../injection.ts';
@@ -18,7 +18,13 @@ import {
 } from '../place.ts';
 import type { PortBridge } from '../runtime.ts';
 import { ownFolders } from '../state/state-folders.ts';
-import { type ProcessTree, signalProcess, type TreeAnchor } from '../tree/tree.ts';
+import { OomWatch } from '../tree/oom-watch.ts';
+import {
+  type ProcessAddress,
+  type ProcessTree,
+  signalProcess,
+  type TreeAnchor,
+} from '../tree/tree.ts';
 import { endTree, startTree } from '../tree/trees.ts';
 
 const TAIL_BYTES = 4096;
@@ -59,6 +65,7 @@ export class KernelProcess implements StartedProcess {
   readonly #options: ProcessOptions;
   readonly #files: ProcessFiles;
   readonly #share: CpuShare;
+  readonly #oom: OomWatch;
   readonly #gone: Promise<string>;
   /** How the agent ended the process, or '' if it has not. */
   #killedBy = '';
@@ -71,6 +78,7 @@ export class KernelProcess implements StartedProcess {
     this.#options = options;
     this.pid = tree.pid;
     this.#share = new CpuShare(this.pid, () => this.running);
+    this.#oom = new OomWatch(this.pid);
     this.#gone = tree.exited.then(async (how) => {
       this.#running = false;
       const [exit] = await Promise.all([this.#describe(...how), endTree(tree)]);
@@ -126,6 +134,10 @@ export class KernelProcess implements StartedProcess {
 
   get anchor(): TreeAnchor {
     return this.#tree.anchor;
+  }
+
+  get address(): ProcessAddress {
+    return { pid: this.pid, ...this.anchor };
   }
 
   signal(name: NodeJS.Signals): void {
@@ -221,6 +233,7 @@ export class KernelProcess implements StartedProcess {
 
   /** Keeps the log of a kernel that writes without end from filling the disk. */
   async attend(): Promise<void> {
+    this.#oom.sample();
     const file = join(this.#options.directory, 'kernel.log');
     // Call stat synchronously: the log is in the local socket directory, where the call is cheaper
     // than handing it to a thread.
@@ -241,8 +254,11 @@ export class KernelProcess implements StartedProcess {
   }
 
   async #describe(code: number | null, signal: NodeJS.Signals | null): Promise<string> {
+    // A wrapper script reports its child's SIGKILL as exit code 137.
+    const isKilled = this.#killedBy === '' && (signal === 'SIGKILL' || code === 137);
+    const outOfMemory = (isKilled && this.#oom.limitHit()) || false;
     const tail = await logTail(join(this.#options.directory, 'kernel.log'));
-    const how = describeExit(code, signal);
+    const how = diagnoseExit({ code, signal, outOfMemory }).cause;
     if (this.#killedBy !== '') return `${this.#killedBy} (${how})`;
     return tail === '' ? how : how + LAST_WORDS + tail;
   }

@@ -1,4 +1,3 @@
-import { spawn } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import {
   accessSync,
@@ -11,7 +10,6 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { writeFile } from 'node:fs/promises';
-import type { Socket } from 'node:net';
 import { dirname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { descendantsOf, pidsIn } from './descendants.ts';
@@ -21,6 +19,7 @@ import {
   type ProcessTree,
   signalProcess,
   spawnLeader,
+  startWatcher,
   type TreeCommand,
 } from './tree.ts';
 
@@ -86,21 +85,9 @@ function makeParent(): string {
   const folder = join(own, `nbos-${randomBytes(6).toString('hex')}`);
   mkdirSync(folder);
   // Require cgroup.kill, which Linux has had since 5.14.
-  if (existsSync(join(folder, 'cgroup.kill')) && startWatcher(folder)) return folder;
+  if (existsSync(join(folder, 'cgroup.kill')) && startWatcher(WATCHER, folder).pid) return folder;
   rmdirSync(folder);
   return '';
-}
-
-function startWatcher(folder: string): boolean {
-  const watcher = spawn('/bin/sh', ['-c', WATCHER, 'nbos-watcher', folder], {
-    cwd: '/',
-    env: { PATH: '/usr/bin:/bin' },
-    detached: true,
-    stdio: ['pipe', 'ignore', 'ignore'],
-  });
-  watcher.on('error', () => undefined).unref();
-  (watcher.stdin as Socket | undefined)?.unref();
-  return watcher.pid !== undefined;
 }
 
 /**

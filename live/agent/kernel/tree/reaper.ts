@@ -12,6 +12,7 @@ import {
   type ProcessTree,
   signalProcess,
   spawnLeader,
+  startWatcher,
   type TreeCommand,
 } from './tree.ts';
 
@@ -57,13 +58,15 @@ export async function startUnderReaper(
  */
 export async function startInGroup(command: TreeCommand): Promise<ProcessTree> {
   const { pid, exited } = await spawnLeader(command);
+  const watcher = startWatcher('read _; kill -s KILL -- "-$1"', String(pid));
+  void exited.then(() => watcher.kill('SIGKILL'));
   const members = (): number[] => [pid, ...descendantsOf(pid)];
   const { pause, resume } = pausing(() => [-pid, ...members()]);
   return { pid, anchor: {}, exited, members, pause, resume, clear: async () => resume() };
 }
 
 /** Parents stop first and continue last, so that a shell never sees its job stopped. */
-function pausing(members: () => number[]): Pick<ProcessTree, 'pause' | 'resume'> {
+export function pausing(members: () => number[]): Pick<ProcessTree, 'pause' | 'resume'> {
   const stopped = new Set<number>();
   return {
     pause: () => {

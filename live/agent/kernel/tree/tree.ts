@@ -1,5 +1,6 @@
-import { spawn } from 'node:child_process';
+import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
+import type { Socket } from 'node:net';
 
 /** Longest wait for killed processes. One that hangs in a driver or on NFS may never end. */
 export const END_MS = 5_000;
@@ -22,6 +23,11 @@ export interface TreeAnchor {
   readonly cgroup?: string;
   readonly reaper?: number;
 }
+
+/** What another process of this host needs in order to find a kernel's processes. */
+export type ProcessAddress =
+  | ({ readonly pid: number } & TreeAnchor)
+  | { readonly engine: string; readonly container: string };
 
 /** A kernel's process and everything that it has started. None of them outlives the kernel. */
 export interface ProcessTree {
@@ -47,6 +53,19 @@ export async function spawnLeader(
   const exited = new Promise<Exit>((resolve) => child.once('exit', (...exit) => resolve(exit)));
   await once(child, 'spawn');
   return { pid: child.pid!, exited };
+}
+
+/** Starts a shell script that outlives the agent. Its stdin closes when the agent exits. */
+export function startWatcher(script: string, argument: string): ChildProcess {
+  const watcher = spawn('/bin/sh', ['-c', script, 'nbos-watcher', argument], {
+    cwd: '/',
+    env: { PATH: '/usr/bin:/bin' },
+    detached: true,
+    stdio: ['pipe', 'ignore', 'ignore'],
+  });
+  watcher.on('error', () => undefined).unref();
+  (watcher.stdin as Socket | undefined)?.unref();
+  return watcher;
 }
 
 /** Signals a process, or a process group if `pid` is negative. False if it is gone. */

@@ -17,6 +17,7 @@ from ..buffers.blobs import read_blob, write_blob
 from ..buffers.maps import LIBC
 from ..kernel import HELPER
 from ..library_tables import LIBRARIES
+from ..naming import is_lazy, module_names
 from ..packages import packages_at_rest
 from .secrets import with_secrets, without_secrets
 
@@ -238,7 +239,8 @@ class Imports:
             if name in START['modules'] or name.split('.')[0] in KERNEL_PACKAGES:
                 continue
             # Other names of a module, and modules that were made by hand, cannot be found again.
-            if getattr(getattr(module, '__spec__', None), 'name', None) == name:
+            spec = module_names(module).get('__spec__')
+            if getattr(spec, 'name', None) == name and not is_lazy(module):
                 yield name
 
     @staticmethod

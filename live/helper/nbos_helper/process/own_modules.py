@@ -7,7 +7,7 @@ import types
 from .ambient import START
 from .attached import place
 from ..pickling.caches import is_data
-from ..naming import is_installed
+from ..naming import is_installed, module_names
 from .settings import Autoreload
 from ..wire import Placeholder
 
@@ -33,10 +33,10 @@ class OwnModules:
 
 
 def is_own(name, module):
-    file = getattr(module, '__file__', None)
+    file = module_names(module).get('__file__')
     return (
         name not in START['modules'] and name != '__main__' and isinstance(file, str)
-        and getattr(getattr(module, '__spec__', None), 'name', None) == name
+        and getattr(module_names(module).get('__spec__'), 'name', None) == name
         and not is_installed(file)
     )
 
@@ -49,7 +49,7 @@ class OwnValues:
     def take():
         found = {}
         for name, module in OwnModules.found().items():
-            for key, value in list(vars(module).items()):
+            for key, value in list(module_names(module).items()):
                 if isinstance(value, type) and value.__module__ == name:
                     found.update(((name, key, own), each) for own, each in vars(value).items()
                                  if is_carried(own, each))

@@ -27,7 +27,7 @@ BENIGN_PACKAGES = frozenset(
 # Threads of the standard library that libraries start, by what they run or are named.
 BENIGN_THREADS = frozenset(
     'MainThread IOPub Heartbeat Control IPythonHistorySavingThread QueueFeederThread'
-    ' QueueManagerThread ExecutorManagerThread pymp-resource-tracker nbos-orphan'.split()
+    ' QueueManagerThread ExecutorManagerThread pymp-resource-tracker'.split()
 )
 # In a child's command line: helpers of multiprocessing and loky, which hold no state of their own.
 BENIGN_CHILDREN = (

@@ -9,7 +9,7 @@ from importlib.machinery import PathFinder
 
 from ..process.ambient import AMBIENT, Imports, ambient_unit
 from ..kernel import HELPER, RECORD_FORMAT
-from ..naming import loaded
+from ..naming import loaded, module_names
 from ..packages import PACKAGE_FOLDERS
 from .reach import READ_CHARACTERS, no_syntax_warnings
 from .records import pin_fields, put_record
@@ -64,15 +64,16 @@ def loaded_record():
     try:
         Loaded.count = len(sys.modules)
         before = AMBIENT.values.get('imports') or ()
+        known = set(before)
         names = [*before, *(name for name in Imports.loaded()
-                            if name not in before and is_of_package(sys.modules.get(name)))]
+                            if name not in known and is_of_package(sys.modules.get(name)))]
         return put_imports(names) if len(names) >= len(before) + WORTH_MODULES else None
     finally:
         HELPER.lock.release()
 
 
 def is_of_package(module):
-    return is_place_of_packages(getattr(getattr(module, '__spec__', None), 'origin', None) or '')
+    return is_place_of_packages(getattr(module_names(module).get('__spec__'), 'origin', None) or '')
 
 
 def imports_of(code):

@@ -19,8 +19,8 @@ from ..kernel import HELPER, on_main_thread
 from ..gpu.cards import CARDS, guard_environment
 from .interrupts import defer_interrupts, run_interruptibly
 from .jobs import mark_descendants
+from .lifetime import end_with_agent, volunteer_for_oom_killer
 from .magics import add_magics, code_without_hints
-from .orphan import start_orphan_timer
 from ..packages import search_user_site
 from .progress import load_progress
 from .publishing import keep_all_output, leave_out_huge_output
@@ -31,7 +31,7 @@ from .records import (
 from ..process.libraries import Changes
 from ..process.set_up import Unrepeated, look_before, note_set_up
 from ..process.untested import expect_imports, take_untested_notes
-from .shortcuts import KEEPALIVE, can_skip_announcement, take_shortcuts
+from .shortcuts import can_skip_announcement, take_shortcuts
 from .lease import (
     add_gpu_requests, begin_on_cards, end_lease, end_on_cards, lent_for, prepare_cards,
 )
@@ -47,7 +47,6 @@ def answering(handle):
     """A handler of ipykernel from a function content → content of the answer."""
 
     async def handler(stream, ident, parent):
-        HELPER.silent_ticks = 0
         try:
             content = dict(handle(parent['content']), status='ok')
         except Exception as error:
@@ -59,6 +58,10 @@ def answering(handle):
 
 
 def handle_setup(content):
+    if content.get('lifeline'):
+        end_with_agent(content['lifeline'])
+    if content.get('isTemporary'):
+        volunteer_for_oom_killer()
     HELPER.key = bytes.fromhex(content['key'])
     HELPER.directory = content['directory']
     HELPER.blobs = content['blobs']
@@ -84,8 +87,6 @@ def handle_setup(content):
         mark_descendants(content.get('tree') or {})
         remember_start()
         remember_before()
-        start_orphan_timer()
-    HELPER.orphan_ms = content.get('orphanMs') or 0
     return {
         'python': platform.python_version(),
         'platform': '%s-%s' % (sys.platform, platform.machine()),
@@ -137,11 +138,6 @@ def handle_ping(content):
     return {}
 
 
-def handle_keepalive(stream: object, ident: object, parent: dict) -> None:
-    """Sends no reply, which would only wake an idle agent."""
-    HELPER.silent_ticks = 0
-
-
 def handle_path(content):
     return {'path': sys.path}
 
@@ -150,7 +146,6 @@ def wrap_execute_request(original):
     """Gives a cell its execution count and devices, and remembers where its record goes."""
 
     async def execute_request(stream, ident, parent):
-        HELPER.silent_ticks = 0
         metadata = parent.get('metadata') or {}
         cell = metadata.get('nbos')
         if not isinstance(cell, dict) or not on_main_thread():
@@ -296,7 +291,6 @@ def install():
     for handlers in (shell, control):
         handlers['nbos_status_request'] = answering(handle_status)
         handlers['nbos_ping_request'] = answering(handle_ping)
-    control[KEEPALIVE] = handle_keepalive
     control['nbos_loaded_request'] = answering(handle_loaded)
     control['nbos_progress_request'] = answering(lambda content: load_progress())
     add_gpu_requests(answering)

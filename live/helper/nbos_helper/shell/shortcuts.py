@@ -2,8 +2,6 @@
 
 import sys
 
-KEEPALIVE = 'nbos_keepalive_request'
-
 
 def take_shortcuts(kernel):
     # So long ipykernel waits before each reply, for outputs to be there first. The agent holds the
@@ -49,15 +47,12 @@ def can_skip_announcement(kernel):
 
 
 def skip_announcement(kernel):
-    """Leaves out `busy` and `execute_input` of a cell for which the agent has sent them.
-
-    The agent's keepalives get no status messages at all.
-    """
+    """Leaves out `busy` and `execute_input` of a cell for which the agent has sent them."""
     publish_status, publish_input = kernel._publish_status, kernel._publish_execute_input
 
     def status(state, channel, parent=None):
         request = parent or kernel.get_parent(channel) or {}
-        if request.get('msg_type') != KEEPALIVE and not (state == 'busy' and is_announced(request)):
+        if not (state == 'busy' and is_announced(request)):
             publish_status(state, channel, parent)
 
     def execute_input(code, parent, execution_count):

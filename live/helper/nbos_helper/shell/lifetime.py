@@ -1,0 +1,26 @@
+"""Tells Linux when to kill this process. No Python code takes part in the killing."""
+
+import contextlib
+import fcntl
+import os
+import signal
+import socket
+
+
+def end_with_agent(path: str) -> None:
+    """Connects to the agent's socket, and asks for SIGKILL on any event of that connection.
+
+    The agent sends nothing, so the only event is the close that its exit causes.
+    """
+    with socket.socket(socket.AF_UNIX) as lifeline:
+        fcntl.fcntl(lifeline, fcntl.F_SETOWN, os.getpid())
+        fcntl.fcntl(lifeline, fcntl.F_SETSIG, signal.SIGKILL)
+        lifeline.connect(path)
+        fcntl.fcntl(lifeline, fcntl.F_SETFL, os.O_ASYNC)
+        lifeline.detach()
+
+
+def volunteer_for_oom_killer() -> None:
+    """Makes this process the first victim when memory runs out. Needs no privilege."""
+    with contextlib.suppress(OSError), open('/proc/self/oom_score_adj', 'w') as file:
+        file.write('1000')
