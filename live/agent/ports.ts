@@ -66,9 +66,15 @@ export interface Peers {
   forward(to: string, kernel: string, entries: readonly LogEntry[]): Promise<ForwardAnswer>;
   /**
    * Asks the standby on host `to` for fingerprints of its variables. Undefined if the standby has
-   * no usable process, or if its agent is unreachable or too old to support the request.
+   * no usable process, or if its agent is unreachable or too old to support the request, and
+   * as soon as `signal` aborts.
    */
-  describe(to: string, request: DescribeRequest, ms: number): Promise<string | undefined>;
+  describe(
+    to: string,
+    request: DescribeRequest,
+    ms: number,
+    signal?: AbortSignal,
+  ): Promise<string | undefined>;
   /** performance.now() of the last message from the host, or -Infinity. */
   lastContact(host: string): number;
   /**

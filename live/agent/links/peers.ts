@@ -205,15 +205,23 @@ export class PeerLinks implements Peers {
     });
   }
 
-  async describe(to: string, request: DescribeRequest, ms: number): Promise<string | undefined> {
+  async describe(
+    to: string,
+    request: DescribeRequest,
+    ms: number,
+    signal?: AbortSignal,
+  ): Promise<string | undefined> {
     const { describes = false, lastContact = 0 } = this.#peers.get(to) ?? {};
     if (!describes || performance.now() - lastContact > RECENT_MS) return undefined;
     const id = ++this.#lastQuestion;
     const late = (): Error => unreachable(to, `no fingerprints within ${Math.round(ms)} ms`);
-    return this.#describing.expect(to, id, ms, late, () => {
+    const cancel = (): void => this.#describing.take(to, id)?.resolve(undefined);
+    signal?.addEventListener('abort', cancel);
+    const answer = this.#describing.expect(to, id, ms, late, () => {
       if (!this.send(to, { t: 'describe', id, ...request }))
         throw unreachable(to, 'there is no link');
     });
+    return answer.finally(() => signal?.removeEventListener('abort', cancel));
   }
 
   lastContact(host: string): number {

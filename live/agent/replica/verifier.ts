@@ -81,6 +81,7 @@ export class Verifier {
   #changedAt = 0;
   #nextRunAt = 0;
   #failures = 0;
+  #isStopped = false;
 
   constructor(deps: VerifierDependencies) {
     this.#deps = deps;
@@ -194,7 +195,8 @@ export class Verifier {
   async describe({ index, ids, isUrgent }: DescribeRequest): Promise<string | undefined> {
     const { process, table, group, ticks, now } = this.#deps;
     const until = now() + CATCH_UP_MS;
-    while (table.log.applied < index && now() < until) await ticks.wait(0);
+    // A stopped replica gets no more ticks, and must still answer.
+    while (table.log.applied < index && now() < until && !this.#isStopped) await ticks.wait(0);
     const { state, isSpared } = process;
     if (table.log.applied < index || table.log.executor === group.member) return undefined;
     if (state === 'resting' || state === 'dead') return undefined;
@@ -202,6 +204,8 @@ export class Verifier {
   }
 
   async stop(): Promise<void> {
+    this.#isStopped = true;
+    this.#deps.ticks.tick();
     this.forget();
     this.#run?.abort.abort();
     await this.#temporaryEnded;
@@ -305,7 +309,7 @@ export class Verifier {
       for (const { host } of standbys) {
         const request = { kernel, index: table.log.changedAt, ids, isUrgent };
         const copies = await peers
-          .describe(host, request, run.deadline - now())
+          .describe(host, request, run.deadline - now(), run.abort.signal)
           .catch((err) => void log.warn({ kernel, host, err }, 'a standby did not answer'));
         this.#throwIfOver(run);
         if (copies !== undefined) return copies;

@@ -91,6 +91,20 @@ test('a standby verifies after the reply, and no further process starts', async 
   assert.equal(states('h1'), ['ready']);
 });
 
+test('a standby that is stopped while it catches up still answers', async () => {
+  await start();
+  const standby = world.hosts[1]!.replica!;
+  let isAnswered = false;
+  void standby
+    .describe({ kernel: standby.kernel, index: 999, ids: [], isUrgent: true })
+    .then(() => {
+      isAnswered = true;
+    });
+  world.hosts[1]!.replica = undefined;
+  void standby.stop('leave');
+  assert.ok(await world.run(10_000, () => isAnswered));
+});
+
 test('a mismatch is never reported as passed, and only force ends the process', async () => {
   await start();
   await runCell(world, 0, `x=${LOSSY}`, 1);
