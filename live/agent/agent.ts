@@ -31,6 +31,7 @@ import { Replicas } from './replica/replicas.ts';
 import { Restarts } from './replica/restarts.ts';
 import { Saver } from './saving/saver.ts';
 import { Ticker } from './ticker.ts';
+import { DiskRoom } from './undo/disk-room.ts';
 import { Vitals } from './vitals.ts';
 
 /**
@@ -89,6 +90,7 @@ class RunningAgent implements Agent {
   #isLeaving = false;
   #isFullByFault = false;
   #restarts: Restarts | undefined;
+  #diskRoom: DiskRoom | undefined;
   #vitals: Vitals | undefined;
   #gpuHealth: GpuHealth | undefined;
   /**
@@ -114,6 +116,8 @@ class RunningAgent implements Agent {
     const peers = await this.#listen(memory.peer);
     this.#peers = peers;
     const { saveAfterMs, savesAtOnce, storeCheckMs, orphanMs } = this.#limits;
+    const diskRoom = new DiskRoom(folder, (work) => this.#replicas?.each(work), log);
+    this.#diskRoom = diskRoom;
     const blobs = new PeerBlobs(
       host,
       join(folder, 'blobs'),
@@ -121,10 +125,13 @@ class RunningAgent implements Agent {
       log,
       this.#limits,
       options.store,
+      (kernel, bytes) => void diskRoom.onDisk(kernel, bytes),
     );
     this.#blobs = blobs;
     const limits = { settleMs: saveAfterMs, atOnce: savesAtOnce, checkMs: storeCheckMs };
-    const saver = options.store && new Saver({ store: options.store, blobs, log, now, limits });
+    const onFull = (kernel: string, bytes: number): void => diskRoom.inStore(kernel, bytes);
+    const saver =
+      options.store && new Saver({ store: options.store, blobs, log, now, limits, onFull });
     this.#saver = saver;
     const tell = (...said: Parameters<GatewayLink['tell']>): void => {
       this.#ticker?.wake();
@@ -137,6 +144,7 @@ class RunningAgent implements Agent {
     this.#gpuHealth = new GpuHealth(guard, options.gpuAccess, this.#limits, log);
     const replicas = new Replicas({
       ...{ options, store: this.#store, peers, blobs, processes, saver, guard, tell },
+      diskRoom,
       room: () => this.#link?.window.room(),
     });
     this.#replicas = replicas;
@@ -362,6 +370,7 @@ class RunningAgent implements Agent {
       ...(this.#isLeaving ? { leaves: true } : {}),
     });
     if (!this.#isFullByFault) void this.#restarts?.poll();
+    this.#diskRoom?.poll();
     this.#watchHosts();
   }
 

@@ -113,9 +113,10 @@ export interface Blobs {
   ensure(kernel: string, blobs: readonly Blob[], hosts: readonly string[]): Promise<void>;
   /**
    * Deletes the kernel's files that are not in `keep` and were not used recently. `cellMs` is the
-   * current cell's running time; its files stay, since copying them may take minutes.
+   * current cell's running time; its files stay, since copying them may take minutes. Resolves true
+   * if unused files remain.
    */
-  collect(kernel: string, keep: ReadonlySet<string>, cellMs?: number): Promise<void>;
+  collect(kernel: string, keep: ReadonlySet<string>, cellMs?: number): Promise<boolean>;
   remove(kernel: string): Promise<void>;
 }
 
@@ -173,6 +174,8 @@ export interface Replica {
   describe(request: DescribeRequest): Promise<string | undefined>;
   /** Resolves once the log's current state is in the store and has been checked there. */
   save(): Promise<SaveAnswer>;
+  /** Size of the files that only unnamed undo states need. 0 while the log cannot drop them. */
+  unnamedBytes(): number;
   report(): KernelReport;
   position(): KernelPosition;
   fault(fault: AgentFault): void;

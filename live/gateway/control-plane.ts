@@ -168,7 +168,13 @@ export class ControlPlane {
       onNamed: (kernel) => this.#witness.named?.(kernel),
       tellLife: (kernel, event) => this.lifecycle.step(kernel, event),
     };
-    this.quotas = new Quotas({ ...base, file: files?.quotas, history: files?.usage });
+    const proposals = new Proposals(base);
+    this.quotas = new Quotas({
+      ...base,
+      propose: (kernel, entry) => proposals.propose(kernel, entry),
+      file: files?.quotas,
+      history: files?.usage,
+    });
     const hosts = new Hosts({
       ...limits,
       ...base,
@@ -188,7 +194,6 @@ export class ControlPlane {
       isDiscardingOn: (host) => this.lifecycle.isDiscardingOn(host),
     });
     const pools = new Pools({ ...base, hosts });
-    const proposals = new Proposals(base);
     const delivery = new Delivery({
       ...limits,
       ...base,

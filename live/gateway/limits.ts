@@ -93,7 +93,7 @@ const GATEWAY = {
   gpuHoursPerWeek: [0, 'most GPU-hours per user in seven days; 0: unlimited', { type: 'number' }],
   userStateMb: [
     0,
-    "size of a user's variables and undo history above which new kernels are refused; 0: unlimited",
+    "size of a user's variables and named states above which new kernels are refused; 0: unlimited",
   ],
   journalDays: [30, "retention time of the scheduler's journal"],
   journalMb: [256, "largest size of the scheduler's journal"],

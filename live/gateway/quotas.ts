@@ -7,7 +7,9 @@ import type { Event } from '../../core/events.ts';
 import { heldGpus } from '../../core/gpus/keeping.ts';
 import { keptAfter } from '../../core/state/share.ts';
 import type { QuotaChange, Used, UserUsage } from '../api/admin-types.ts';
-import type { KernelMeta } from '../log/entries.ts';
+import type { KernelMeta, LogEntry } from '../log/entries.ts';
+import { planTrims } from '../log/history.ts';
+import type { LiveKernel } from './kernels/kernel.ts';
 import { UsageHistory } from './record/usage.ts';
 import type { Uses } from './shared.ts';
 import { type StateFile, stateFile } from './state-file.ts';
@@ -53,6 +55,7 @@ export interface QuotasOptions extends Uses<'loop' | 'table' | 'log' | 'limits'>
   /** the file that stores quotas and recent usage; if undefined, they are not persisted */
   file: StateFile<Stored> | undefined;
   history?: UsageHistory | undefined;
+  propose(kernel: LiveKernel, entry: LogEntry): void;
 }
 
 /**
@@ -262,16 +265,37 @@ export class Quotas {
     return this.usageOf(name);
   }
 
-  /** @throws NbosError quota if this kernel would put its user over a quota */
+  /**
+   * Drops unnamed undo states if only they put the user over the quota.
+   * @throws NbosError quota if this kernel would put its user over a quota
+   */
   admit({ userId, need }: KernelMeta): void {
     const usage = this.usageOf(userId);
     const gpus = need.gpuMillis / 1000;
     refuse(usage, 'kernels', 1);
-    refuse(usage, 'stateMb', 0);
-    if (gpus === 0) return;
-    const started = { ...usage.gpus, used: this.#startedGpuMillis(userId) / 1000 };
-    refuse({ ...usage, gpus: started }, 'gpus', gpus);
-    refuse(usage, 'gpuHours', 0);
+    const unnamed = this.#unnamedStates(userId);
+    const unnamedMb = unnamed.reduce((sum, [, bytes]) => sum + bytes, 0) / BYTES_PER_MB;
+    const { used, most } = usage.stateMb;
+    refuse({ ...usage, stateMb: { used: used - unnamedMb, most } }, 'stateMb', 0);
+    if (gpus > 0) {
+      const started = { ...usage.gpus, used: this.#startedGpuMillis(userId) / 1000 };
+      refuse({ ...usage, gpus: started }, 'gpus', gpus);
+      refuse(usage, 'gpuHours', 0);
+    }
+    if (most === 0) return;
+    // An archived kernel has no log to record this. Its turn comes once it is restored.
+    for (const [kernel, entry] of planTrims(unnamed, (used - most) * BYTES_PER_MB + 1))
+      if (!kernel.isForgotten) this.#options.propose(kernel, entry);
+  }
+
+  /** The user's kernels with the bytes of their unnamed undo states, longest idle first. */
+  #unnamedStates(user: string): [LiveKernel, number][] {
+    return [...this.#options.table]
+      .filter(
+        ({ meta, isKept, history }) => meta.userId === user && !isKept && history.historyBytes,
+      )
+      .sort((a, b) => a.lastActivityMs - b.lastActivityMs)
+      .map((kernel) => [kernel, kernel.history.unnamedBytes ?? 0]);
   }
 
   /** Why the user's quotas refuse a cell with this GPU need; '' if they allow it. */

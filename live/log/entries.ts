@@ -322,6 +322,11 @@ export interface SavedEntry {
    * states that need this data are dropped from the history.
    */
   lost?: readonly string[];
+  /**
+   * Drops unnamed undo states until their own files take at most this many bytes. Replicas of 0.3.0
+   * ignore this field, and keep the states with their files.
+   */
+  unnamedBytes?: number;
 }
 
 /**

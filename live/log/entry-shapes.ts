@@ -156,6 +156,7 @@ const SHAPES: Readonly<Record<LogEntryType, Shape>> = {
   saved: {
     index: isCount,
     generation: optional(isCount),
+    unnamedBytes: optional(isCount),
     lost: optional((hashes) => areAll(hashes, isText)),
   },
   reset: { epoch: isCount },

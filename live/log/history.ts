@@ -1,6 +1,6 @@
 import { BlobCounts } from './blob-counts.ts';
 import { filesOf, isVariable } from './delta.ts';
-import type { Delta, HistoryLimits, SubmitEntry, Unit } from './entries.ts';
+import type { Delta, HistoryLimits, SavedEntry, SubmitEntry, Unit } from './entries.ts';
 import {
   type Condition,
   HISTORY_FORMAT,
@@ -46,6 +46,17 @@ export class History {
   /** Total size of the variable files that only the undo history needs, not the current state. */
   get bytes(): number {
     return this.#counts.pastFileBytes;
+  }
+
+  /** The part of `bytes` that named states need. */
+  get namedBytes(): number {
+    const units = this.named.flatMap((state) => present(this.tableOf(state)));
+    if (units.length === 0) return 0;
+    const current = new Set(filesOf(present(this.units)).map(({ hash }) => hash));
+    return filesOf(units).reduce(
+      (sum, { hash, bytes }) => sum + (current.has(hash) ? 0 : bytes),
+      0,
+    );
   }
 
   get named(): PastState[] {
@@ -111,7 +122,7 @@ export class History {
     for (const id of dropped) this.#set(id, undefined);
     for (const unit of units) this.#set(unit.id, unit);
     if (this.bytes > this.limits.bytes || this.#counts.pastTableBytes > HISTORY_TABLE_BYTES)
-      this.#evictBySize();
+      this.trim(this.limits.bytes);
     this.#evictByNumber();
   }
 
@@ -120,16 +131,18 @@ export class History {
   }
 
   /**
-   * Evicts the unnamed states that exceed the byte limit, giving newer states priority. An older
-   * state stays if it fits, even when a larger, newer state is evicted.
+   * Evicts the unnamed states that exceed `bytes`, giving newer states priority. An older
+   * state stays if it fits, even when a larger, newer state is evicted. True if any was evicted.
    */
-  #evictBySize(): void {
-    const room = new Room(this.limits, [
+  trim(bytes: number): boolean {
+    const { length } = this.states;
+    const room = new Room({ ...this.limits, bytes }, [
       this.units,
       ...this.named.map((state) => this.tableOf(state)),
     ]);
     for (const state of this.#unnamed.reverse())
       if (!room.admits(this.tableOf(state))) this.#remove(state);
+    return this.states.length < length;
   }
 
   /**
@@ -248,6 +261,27 @@ export function changedNames(before: readonly Unit[], after: readonly Unit[]) {
     gone: [...old].filter((name) => !now.has(name)),
     written: [...now].filter((name) => !(modules.has(name) && old.has(name))),
   };
+}
+
+/**
+ * Plans how to free `bytes` of unnamed undo states, from the kernels in the given order. Each comes
+ * with the size of those states, and gets an entry for its log.
+ */
+export function planTrims<Kernel>(
+  kernels: readonly (readonly [Kernel, number])[],
+  bytes: number,
+): [Kernel, SavedEntry][] {
+  const trims: [Kernel, SavedEntry][] = [];
+  let left = Math.ceil(bytes);
+  for (const [kernel, has] of kernels) {
+    if (left > 0 && has > 0)
+      trims.push([
+        kernel,
+        { v: 1, type: 'saved', index: 0, unnamedBytes: Math.max(0, has - left) },
+      ]);
+    left -= has;
+  }
+  return trims;
 }
 
 function present(units: ReadonlyMap<string, Unit | undefined>): Unit[] {

@@ -164,7 +164,9 @@ export class KernelLog {
       case 'saved': {
         if (entry.lost !== undefined) this.history.dropLost(entry.lost);
         const claimed = (entry.generation ?? 0) > this.generation;
-        const changed = claimed || entry.index > this.saved;
+        const isTrimmed = entry.unnamedBytes !== undefined && this.history.trim(entry.unnamedBytes);
+        if (isTrimmed) this.changedAt = index;
+        const changed = isTrimmed || claimed || entry.index > this.saved;
         this.saved = Math.max(this.saved, entry.index);
         if (claimed) {
           this.generation = entry.generation!;

@@ -68,9 +68,19 @@ export interface HistoryReport {
   /** Total size of the variable files that only the undo history needs, not the current state. */
   historyBytes?: number | undefined;
   hasNamedStates?: boolean | undefined;
+  /** The part of `historyBytes` that only unnamed states need. Agents of 0.3.0 do not report it. */
+  unnamedBytes?: number | undefined;
 }
 
 /** Picks the history's fields out of a larger report. */
-export function historyOf({ historyBytes, hasNamedStates }: HistoryReport): HistoryReport {
-  return { ...(historyBytes && { historyBytes }), ...(hasNamedStates && { hasNamedStates }) };
+export function historyOf({
+  historyBytes,
+  hasNamedStates,
+  unnamedBytes,
+}: HistoryReport): HistoryReport {
+  return {
+    ...(historyBytes && { historyBytes }),
+    ...(hasNamedStates && { hasNamedStates }),
+    ...(unnamedBytes && { unnamedBytes }),
+  };
 }

@@ -199,6 +199,7 @@ export type StoredKernel = Pick<
       | 'stateBytes'
       | 'historyBytes'
       | 'hasNamedStates'
+      | 'unnamedBytes'
       | 'resetAt'
       | 'activeAt'
     >

@@ -70,6 +70,7 @@ export class PeerBlobs implements Blobs {
     log: Logger,
     limits: Partial<BlobLimits> = {},
     store?: BlobSource,
+    onFull?: (kernel: string, bytes: number) => void,
   ) {
     this.#store = store;
     this.#host = host;
@@ -79,12 +80,18 @@ export class PeerBlobs implements Blobs {
     this.#limits = { ...AGENT_LIMITS, link: true, ...limits };
     this.#files = new BlobFiles(root, this.#limits.blobKeepMs);
     this.#sender = new BlobSender(this.#files, carry, log, this.#limits.blobStallMs);
-    this.#receiver = new BlobReceiver(this.#files, carry, log, (kernel, hash, stored) => {
-      const fetch = this.#fetches.get(`${kernel}/${hash}`);
-      if (fetch === undefined) return;
-      fetch.lastAt = performance.now();
-      if (stored) fetch.settle('stored');
-    });
+    this.#receiver = new BlobReceiver(
+      this.#files,
+      carry,
+      log,
+      (kernel, hash, stored) => {
+        const fetch = this.#fetches.get(`${kernel}/${hash}`);
+        if (fetch === undefined) return;
+        fetch.lastAt = performance.now();
+        if (stored) fetch.settle('stored');
+      },
+      onFull,
+    );
   }
 
   directory(kernel: string): string {
@@ -182,7 +189,7 @@ export class PeerBlobs implements Blobs {
     await pMap(filesOf(blobs), bring, { concurrency: this.#limits.storeReadsAtOnce });
   }
 
-  collect(kernel: string, keep: ReadonlySet<string>, cellMs = 0): Promise<void> {
+  collect(kernel: string, keep: ReadonlySet<string>, cellMs = 0): Promise<boolean> {
     return this.#files.collect(kernel, keep, cellMs);
   }
 

@@ -1,3 +1,4 @@
+import { statSync } from 'node:fs';
 import {
   type FileHandle,
   link,
@@ -25,6 +26,8 @@ interface Known {
   kept: boolean;
   /** Garbage collection spares the blob until this performance.now(), even if it is unused. */
   until: number;
+  /** A file modified after this time, in epoch ms, is a new copy with a grace period of its own. */
+  seenAt: number;
 }
 
 /** The temporary file of an incoming blob. */
@@ -168,8 +171,7 @@ export class BlobFiles {
       await this.discard(part);
       throw error instanceof NbosError ? error : diskError((error as Error).message, part.path);
     }
-    const known = { bytes, durable: true, kept: false, until: performance.now() + this.#freshMs };
-    this.#forKernel(kernel).set(hash, known);
+    this.#received(kernel, hash, bytes);
   }
 
   /** Hard-links `source` as a temporary file and returns the path, or undefined on failure. */
@@ -197,9 +199,18 @@ export class BlobFiles {
     };
     await pMap(parts, name, { concurrency: SETTLED_AT_ONCE });
     await syncFolder(this.directory(kernel));
+    for (const { hash, bytes } of parts) this.#received(kernel, hash, bytes);
+  }
+
+  #received(kernel: string, hash: string, bytes: number): void {
     const until = performance.now() + this.#freshMs;
-    for (const { hash, bytes } of parts)
-      this.#forKernel(kernel).set(hash, { bytes, durable: true, kept: false, until });
+    this.#forKernel(kernel).set(hash, {
+      bytes,
+      durable: true,
+      kept: false,
+      until,
+      seenAt: Date.now() + 1,
+    });
   }
 
   /**
@@ -220,14 +231,18 @@ export class BlobFiles {
     await rm(part.path, { force: true });
   }
 
-  /** Garbage collection: deletes blobs that are not in `keep` and whose grace period is over. */
-  async collect(kernel: string, keep: ReadonlySet<string>, cellMs: number): Promise<void> {
+  /**
+   * Garbage collection: deletes blobs that are not in `keep` and whose grace period is over.
+   * Resolves true if others are still in their grace period.
+   */
+  async collect(kernel: string, keep: ReadonlySet<string>, cellMs: number): Promise<boolean> {
     const asOf = performance.now() - cellMs;
     const names = await readdir(this.directory(kernel)).catch(() => []);
     for (const name of names) {
       if (name.endsWith('.part')) await this.#removeOld(join(this.directory(kernel), name));
       else if (HASH.test(name)) await this.#consider(kernel, name, keep.has(name), asOf);
     }
+    return names.some((name) => !keep.has(name) && this.#kernels.get(kernel)?.has(name));
   }
 
   async remove(kernel: string): Promise<void> {
@@ -251,6 +266,12 @@ export class BlobFiles {
     }
     known.kept = false;
     if (asOf < known.until) return;
+    // A kernel's process may have written the blob again, for a log entry that is still to come.
+    const found = statSync(this.path(kernel, hash), { throwIfNoEntry: false });
+    if (found !== undefined && found.mtimeMs > known.seenAt) {
+      known.seenAt = found.mtimeMs;
+      return this.#touch(known);
+    }
     this.#forKernel(kernel).delete(hash);
     const key = `${kernel}/${hash}`;
     const removal = unlink(this.path(kernel, hash)).catch(() => undefined);
@@ -274,9 +295,11 @@ export class BlobFiles {
     if (found === undefined) return undefined;
     const age = Date.now() - found.mtimeMs;
     const until = performance.now() + this.#freshMs - age;
-    const seen = { bytes: found.size, durable: false, kept: false, until };
-    this.#forKernel(kernel).set(hash, seen);
-    return seen;
+    const seen = { bytes: found.size, durable: false, kept: false, until, seenAt: found.mtimeMs };
+    // A concurrent call may have found the blob first, and extended its grace period.
+    const all = this.#forKernel(kernel);
+    if (!all.has(hash)) all.set(hash, seen);
+    return all.get(hash);
   }
 
   #touch(known: Known): void {

@@ -34,13 +34,17 @@ export class BlobReceiver {
   readonly #arrivals = new Map<string, Arrival>();
   /** Called after each chunk, and once more when the blob is stored. */
   readonly #onProgress: (kernel: string, hash: string, stored: boolean) => void;
+  /** Called with the size of a blob for which the disk had no room. */
+  readonly #onFull: ((kernel: string, bytes: number) => void) | undefined;
 
   constructor(
     files: BlobFiles,
     carry: Carry,
     log: Logger,
     onProgress: (kernel: string, hash: string, stored: boolean) => void,
+    onFull?: (kernel: string, bytes: number) => void,
   ) {
+    this.#onFull = onFull;
     this.#files = files;
     this.#carry = carry;
     this.#log = log;
@@ -121,6 +125,10 @@ export class BlobReceiver {
     } catch (error) {
       this.#log.error({ err: error, from, kernel, hash }, 'a blob could not be stored');
       this.#refuse(key, arrival, (error as Error).message);
+      const { code } = error as NodeJS.ErrnoException;
+      // Queued, so that the partial file is gone when the free space is measured.
+      if (code === 'ENOSPC' || code === 'EDQUOT')
+        void arrival.queue(() => this.#onFull?.(kernel, total));
     }
   }
 

@@ -6,8 +6,6 @@ import { removeTree } from '../kernel/remove-tree.ts';
 import { filesOf } from '../kernel/state/state-exchange.ts';
 import type { ContainerRequest } from './container-request.ts';
 
-/** Shortest interval between scans for hard links to blobs that the host has deleted. */
-const TIDY_EVERY_MS = 5_000;
 const HASH = /^[0-9a-f]{64}$/;
 /**
  * Path of the state exchange directory inside a container. The host's path cannot be reused: in the
@@ -27,7 +25,6 @@ export class StateShare {
   readonly #user: Owner;
   /** Path of the state exchange directory (`home`) as the kernel's process sees it. */
   readonly #inside: string;
-  #tidiedAt = Number.NEGATIVE_INFINITY;
 
   private constructor(home: string, user: Owner, inside: string) {
     this.home = home;
@@ -75,10 +72,8 @@ export class StateShare {
         const all = units.flatMap(({ skeleton, buffers }) => [skeleton, ...buffers]);
         await this.#show(blobs, filesOf(all));
       },
-      refresh: async (hashes) => {
-        await this.#show(blobs, hashes);
-        await this.#tidy(blobs);
-      },
+      refresh: (hashes) => this.#show(blobs, hashes),
+      tidy: () => this.#tidy(blobs),
       remove: () => this.remove(),
     };
   }
@@ -126,11 +121,10 @@ export class StateShare {
 
   /** Removes the links to blobs that the host has deleted. */
   async #tidy(blobs: string): Promise<void> {
-    if (performance.now() - this.#tidiedAt < TIDY_EVERY_MS) return;
-    this.#tidiedAt = performance.now();
-    for (const name of await readdir(this.shown).catch(() => []))
-      if (HASH.test(name) && !(await exists(join(blobs, name))))
-        await rm(join(this.shown, name), { force: true });
+    const shown = await readdir(this.shown).catch(() => []);
+    const kept = new Set(await readdir(blobs).catch(() => []));
+    for (const name of shown)
+      if (HASH.test(name) && !kept.has(name)) await rm(join(this.shown, name), { force: true });
   }
 }
 

@@ -151,10 +151,9 @@ export interface StateFolders {
   readonly inside?: { home: string; shown: string };
   /** Makes an update's blobs readable for the process. Call before sending the update. */
   show(update: StateUpdate): Promise<void>;
-  /**
-   * Makes these blobs readable for the process, and removes links to deleted blobs. Call only while
-   * the Python helper is not recording changes.
-   */
+  /** Makes these blobs readable for the process. */
   refresh(hashes: readonly string[]): Promise<void>;
+  /** Removes the links to blobs that the host has deleted. */
+  tidy(): Promise<void>;
   remove(): Promise<void>;
 }

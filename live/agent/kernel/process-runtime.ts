@@ -40,7 +40,7 @@ import type {
 } from './runtime.ts';
 import { StallGuard } from './stall-guard.ts';
 import type { StartQueue } from './start-queue.ts';
-import { splitReply } from './state/records.ts';
+import { type PickedRecord, splitReply } from './state/records.ts';
 import { StateExchange } from './state/state-exchange.ts';
 import { pauseExceptServers } from './tree/partial-pause.ts';
 
@@ -59,6 +59,8 @@ const LATE_OUTPUT = /^(stream|display_data|update_display_data|error|clear_outpu
 const NOTHING: Delta = { units: [], dropped: [], unreplicated: [], pinned: [], stateBytes: 0 };
 
 const UPKEEP_MS = 5_000;
+/** Most times that recording is repeated after disk space was freed for it. */
+const MOST_RETRIES = 5;
 
 type Secrets = NonNullable<Grant['secrets']>;
 
@@ -352,7 +354,13 @@ export class ProcessRuntime implements KernelRuntime {
     // Wait for saves made during the cell, which must be reported before its final changes.
     await this.#saveQueue(() => undefined);
     try {
-      const record = await this.#exchange?.recordOfCell(name, text);
+      const first = await this.#exchange?.recordOfCell(name, text).catch((error: NbosError) => {
+        if (error.code !== 'blob-lost') throw error;
+        return this.#collected(true);
+      });
+      const record = await this.#withRoom(first, true);
+      // The cell itself may have filled the disk, and its result must still fit into the log.
+      await this.#options.makeRoom?.(0, 0);
       if (record === undefined)
         return { delta: null, helperError: 'the helper left no record', captureMs: 0 };
       const { delta, error: helperError, gpu, captureMs } = record;
@@ -440,15 +448,33 @@ export class ProcessRuntime implements KernelRuntime {
   }
 
   async collect(flush = false): Promise<Delta | null> {
-    const kernel = this.#usable('collect state');
+    this.#usable('collect state');
     if (!this.#helper) return null;
-    const record = await this.#exchange?.collected(async (again) => {
-      const asked = { ...again, flush };
-      const answer = await this.#askAboutState(kernel, 'collect', asked);
+    const record = await this.#withRoom(await this.#collected(flush), flush);
+    if (record?.unwrittenBytes === undefined) return record?.delta ?? null;
+    throw new NbosError('kernel-failed', `changes not read: ${record.error}`);
+  }
+
+  async #collected(flush: boolean): Promise<PickedRecord | undefined> {
+    return this.#exchange?.collected(async (again) => {
+      const answer = await this.#askAboutState(this.#kernel!, 'collect', { ...again, flush });
       this.#cuda.learn(answer['gpu']);
       return answer;
     });
-    return record?.delta ?? null;
+  }
+
+  /** Repeats a recording that failed on a full disk, as long as space can be freed. */
+  async #withRoom(first: PickedRecord | undefined, flush: boolean) {
+    let record = first;
+    for (let failures = 0; record?.unwrittenBytes && failures < MOST_RETRIES; failures++) {
+      if (!(await this.#options.makeRoom?.(record.unwrittenBytes, failures))) break;
+      record = await this.#collected(flush);
+    }
+    return record;
+  }
+
+  async releaseBlobs(): Promise<void> {
+    await this.#exchange?.folders.tidy();
   }
 
   send(channel: 'shell' | 'control' | 'stdin', message: JupyterMessage): void {

@@ -68,6 +68,8 @@ export interface KernelRuntime {
    */
   pause(sparesServers?: boolean): void;
   resume(): void;
+  /** Removes the process's hard links to blobs that the host has deleted, to free their space. */
+  releaseBlobs?(): Promise<void>;
   /** Gives the process normal CPU priority from now on. */
   prioritize(): void;
   /**
@@ -125,6 +127,11 @@ export interface RuntimeOptions {
   watchdog?: StallWatchdog | undefined;
   /** The process only verifies saved variables, so that its death loses nothing. */
   isTemporary?: boolean;
+  /**
+   * Frees disk space for a file of `bytes`, or with 0 for the log. Frees more to spare after more
+   * `failures`. Resolves false if nothing was freed.
+   */
+  makeRoom?(bytes: number, failures: number): Promise<boolean>;
 }
 
 /** A kernel process as the watchdog knows it. */

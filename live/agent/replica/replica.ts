@@ -268,6 +268,9 @@ export class KernelReplica implements Replica, GroupMachine {
         else this.#process.changed(0);
         this.#reporter.tellState();
         break;
+      case 'saved':
+        if (entry.unnamedBytes !== undefined) this.#reporter.tellState();
+        break;
       case 'reset':
         this.#startOver();
         break;
@@ -549,6 +552,11 @@ export class KernelReplica implements Replica, GroupMachine {
 
   save(): Promise<SaveAnswer> {
     return this.#saving.save();
+  }
+
+  unnamedBytes(): number {
+    const { history } = this.#log;
+    return this.#dead || history.bytes === 0 ? 0 : history.bytes - history.namedBytes;
   }
 
   position(): KernelPosition {

@@ -22,6 +22,7 @@ import type { LevelStore } from '../raft/log-store.ts';
 import { recoverGroup } from '../raft/recover.ts';
 import { type Ground, restoreGroup } from '../raft/restore.ts';
 import type { Saver } from '../saving/saver.ts';
+import type { DiskRoom } from '../undo/disk-room.ts';
 import { Watchdog } from '../watchdog/watchdog.ts';
 import { Resting } from './resting.ts';
 
@@ -35,6 +36,7 @@ export interface ReplicasDependencies {
   guard: DeviceGuard;
   tell: Tell;
   room: Room;
+  diskRoom: DiskRoom;
 }
 
 /** A queued request to start a replica (`comes` is true) or to stop it. */
@@ -376,6 +378,8 @@ export class Replicas {
             niced: nicedNow,
             events,
             watchdog: this.#watchdog,
+            makeRoom: (bytes: number, failures: number) =>
+              this.#deps.diskRoom.onDisk(kernel, bytes, failures),
           };
           return processes.make(runtime, taken, isTemporary);
         },

@@ -106,7 +106,10 @@ export class Reporter {
       unreplicated: unreplicatedWith(unreplicated, process.failed),
       ...pins,
       stateBytes,
-      ...(history.bytes > 0 && { historyBytes: history.bytes }),
+      ...(history.bytes > 0 && {
+        historyBytes: history.bytes,
+        unnamedBytes: history.bytes - history.namedBytes,
+      }),
       ...(history.named.length > 0 && { hasNamedStates: true }),
       ...(lost && { unloaded: `${name}: ${lost.message.slice(0, MESSAGE_CHARS)}` }),
       ...(verification && { verification }),

@@ -8,6 +8,7 @@ import type { Group } from '../raft/group.ts';
 import type { Logger } from '../raft/options.ts';
 import type { Savable } from '../saving/saved-kernel.ts';
 import type { Saver } from '../saving/saver.ts';
+import type { KernelProcess } from '../supervisor/kernel-process.ts';
 import type { Changes } from './changes.ts';
 import type { KernelTable } from './state-table.ts';
 
@@ -18,11 +19,19 @@ export interface SavingDependencies {
   readonly changes: Changes;
   readonly blobs: Blobs;
   readonly saver: Saver | undefined;
+  readonly process: Pick<KernelProcess, 'releaseBlobs'>;
   readonly log: Logger;
+  now(): number;
 }
 
 /** Most save attempts. Repairing one loss in the store may reveal another. */
 const MOST_SAVES = 4;
+/**
+ * After states are dropped, garbage collection is repeated for blobs in their grace period. It does
+ * not repeat for longer, because it would delete the first blobs of a slow transfer.
+ */
+const COLLECT_AGAIN_MS = 10_000;
+const MOST_REPEATS = 7;
 
 /**
  * Schedules saves of a kernel to the external store while this replica is the Raft leader, and
@@ -30,7 +39,10 @@ const MOST_SAVES = 4;
  */
 export class ReplicaSaving implements Savable {
   readonly #deps: SavingDependencies;
-  #hasOldFiles = false;
+  #collectAt = Number.POSITIVE_INFINITY;
+  /** Log index of the last entry that dropped undo states in order to free their space. */
+  #droppedAt = 0;
+  #repeatsUntil = 0;
   #isRemoving = false;
   #historyBytes = 0;
   /** Units (groups of variables) of the undo history whose blobs this host has tried to fetch. */
@@ -46,14 +58,22 @@ export class ReplicaSaving implements Savable {
     const hasFiles = (type === 'end' || type === 'state') && filesOf(entry.delta.units).length > 0;
     // Schedule garbage collection: new blobs may replace old ones, and a finished save to the store
     // no longer needs the blobs that it uploaded.
-    if (hasFiles || type === 'saved') this.#hasOldFiles = true;
+    if (hasFiles || type === 'saved') this.outdated();
     const { bytes } = this.#deps.table.log.history;
     if (bytes < this.#historyBytes) this.outdated();
     this.#historyBytes = bytes;
-    if (type === 'saved') return;
+    const drops =
+      type === 'saved'
+        ? entry.unnamedBytes !== undefined
+        : type === 'end' && entry.command?.is === 'drop';
+    if (drops) {
+      this.#droppedAt = this.#deps.table.log.applied;
+      this.#repeatsUntil = this.#deps.now() + MOST_REPEATS * COLLECT_AGAIN_MS;
+    } else if (type === 'saved') return;
     this.#saveIfChanged();
     // Save at once, or a restore could bring back the state that the user has discarded.
-    if (type === 'reset' && this.#leads) this.#deps.saver?.hurry(this.#deps.kernel, this);
+    if ((drops || type === 'reset') && this.#leads)
+      this.#deps.saver?.hurry(this.#deps.kernel, this);
   }
 
   /**
@@ -82,19 +102,28 @@ export class ReplicaSaving implements Savable {
 
   /** Schedules garbage collection of blobs. */
   outdated(): void {
-    this.#hasOldFiles = true;
+    this.#collectAt = 0;
   }
 
   tick(): void {
+    const { table, saver, kernel, changes, group, process, log, now } = this.#deps;
     // Run one garbage collection at a time: an older run could delete blobs that a newer run keeps.
-    if (!this.#hasOldFiles || this.#isRemoving) return;
-    this.#hasOldFiles = false;
+    if (now() < this.#collectAt || this.#isRemoving) return;
+    // Entries that are not applied yet may need blobs of any age, as after a restart.
+    if (group.applied < group.node.last) return;
+    this.#collectAt = Number.POSITIVE_INFINITY;
     this.#isRemoving = true;
-    const { table, saver, kernel, changes, log } = this.#deps;
     const kept = [...(saver?.pinned(kernel) ?? []), ...changes.files()];
-    const removed = table.removeOldFiles(kept).finally(() => {
-      this.#isRemoving = false;
-    });
+    const removed = table
+      .removeOldFiles(kept)
+      .then((remain) => {
+        if (remain && now() < this.#repeatsUntil)
+          this.#collectAt = Math.min(this.#collectAt, now() + COLLECT_AGAIN_MS);
+        return process.releaseBlobs();
+      })
+      .finally(() => {
+        this.#isRemoving = false;
+      });
     inBackground(log, 'old state was not removed', removed, { kernel });
   }
 
@@ -111,7 +140,12 @@ export class ReplicaSaving implements Savable {
   unsaved(): ReturnType<Savable['unsaved']> {
     const { log } = this.#deps.table;
     if (!this.#leads || log.meta === undefined || log.saved >= log.changedAt) return undefined;
-    return { index: log.applied, state: log.state(), hosts: this.#deps.group.hosts };
+    return {
+      index: log.applied,
+      state: log.state(),
+      hosts: this.#deps.group.hosts,
+      purges: this.#droppedAt > log.saved,
+    };
   }
 
   expected(): ReturnType<Savable['expected']> {

@@ -148,9 +148,15 @@ export class KernelTable {
     return said.trim() || 'There were no variables before it.';
   }
 
-  /** Deletes the blob files that no current variable or undo state uses, except those in `also`. */
-  removeOldFiles(also: Iterable<string>): Promise<void> {
+  /**
+   * Deletes the blob files that no current variable or undo state uses, except those in `also`.
+   * Resolves true if some were too new to delete.
+   */
+  removeOldFiles(also: Iterable<string>): Promise<boolean> {
     const keep = new Set(this.files().map(({ hash }) => hash));
+    // Inline blobs may have files too, from which a process is loading them: see withoutMuchInline.
+    for (const { skeleton, buffers } of this.#log.units.values())
+      for (const { hash } of [skeleton, ...buffers]) keep.add(hash);
     for (const hash of also) keep.add(hash);
     const { running, activeAt } = this.#log;
     const cellMs = running === undefined ? 0 : Math.max(0, Date.now() - activeAt);

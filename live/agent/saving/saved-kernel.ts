@@ -41,8 +41,13 @@ export interface SaverLimits {
 
 /** What the saver needs of a replica. */
 export interface Savable {
-  /** The kernel state to save. Undefined if all is saved, or another replica is the Raft leader. */
-  unsaved(): (SavedTable & { readonly hosts: readonly string[] }) | undefined;
+  /**
+   * The kernel state to save. Undefined if all is saved, or another replica is the Raft leader.
+   * `purges`: undo states were dropped, and their space is wanted at once.
+   */
+  unsaved():
+    | (SavedTable & { readonly hosts: readonly string[]; readonly purges?: boolean })
+    | undefined;
   /**
    * What the store must hold of the kernel now. Undefined while changes are unsaved, or if another
    * replica is the Raft leader.
@@ -80,6 +85,8 @@ export interface SaverDependencies {
   /** Monotonic clock, in ms. */
   now(): number;
   limits?: Partial<SaverLimits>;
+  /** Called when the store has no room for `bytes` of a kernel, even without its garbage. */
+  onFull?(kernel: string, bytes: number): void;
 }
 
 /** A blob known to be in the store. */
@@ -123,6 +130,8 @@ export class SavedKernel {
   /** When to check next that the store still has the kernel, in ms on the monotonic clock. */
   #checkAt: number;
   #abandoned = false;
+  /** The last save failed because the store was full. */
+  #wasFull = false;
   /** Number of consecutive failed saves of this kernel, which determines the retry backoff. */
   #failures = 0;
   readonly #fence: SavingFence;
@@ -237,9 +246,15 @@ export class SavedKernel {
     this.#again = false;
     const files = filesOf(allUnits(table.state));
     this.pinned = new Set(files.map(({ hash }) => hash));
-    this.written = this.#write(table, files);
+    this.written = this.#write(table, files).catch((error: NbosError) => {
+      const isFull = error.code === 'disk-full';
+      if (isFull && this.#wasFull) this.#deps.onFull?.(this.kernel, this.#bytes);
+      this.#wasFull = isFull;
+      throw error;
+    });
     const whole = this.written
       .then(() => this.#collect(this.pinned, table.state))
+      .then(() => (table.purges ? this.#purge(table.state) : undefined))
       .finally(() => this.#rest());
     // A caller that awaits only one of the two promises must not cause an unhandled rejection.
     this.written.catch(() => undefined);
@@ -271,6 +286,7 @@ export class SavedKernel {
   async #write(table: Unsaved, files: readonly Blob[]): Promise<void> {
     const from = this.#deps.now();
     const { generation = 0 } = table.state;
+    if (this.#wasFull) await this.#purge(table.state);
     const blobs = await this.#known(generation);
     await this.#saveBlobs(blobs, filesOf(table.state.units), table.hosts, generation);
     await this.#saveBlobs(blobs, files, table.hosts, generation).catch(async (error) => {
@@ -284,6 +300,7 @@ export class SavedKernel {
     this.#checkWanted();
     await this.savable.saved(table.index);
     this.#writing = false;
+    this.#wasFull = false;
     this.#failures = 0;
     const now = this.#deps.now();
     this.#notBefore = now + (now - from) * this.#limits.restRatio;
@@ -404,6 +421,28 @@ export class SavedKernel {
       this.#bytes -= bytes;
     }
     for (const { hash } of files) known.get(hash)!.unusedSince = 0;
+  }
+
+  /**
+   * Deletes at once all but the newest table, its variables and the blobs of the running save. That
+   * table is read back first, since no older one remains. Restoring does not need its undo states.
+   */
+  async #purge({ generation = 0 }: KernelLogState): Promise<void> {
+    const { store } = this.#deps;
+    const known = await this.#known(generation);
+    const newest = await store.latestTable(this.kernel);
+    if (newest === undefined || newest.key !== this.#tables.at(-1)) return;
+    await this.#fence.check(generation);
+    this.#checkWanted();
+    const needed = new Set([
+      ...this.pinned,
+      ...filesOf(newest.state.units).map(({ hash }) => hash),
+    ]);
+    const gone = [...known.values(), ...this.#strays].filter(({ hash }) => !needed.has(hash));
+    await store.removeObjects(this.#tables.splice(0, this.#tables.length - 1));
+    await store.removeObjects(gone.map(({ key }) => key));
+    for (const { hash } of gone) known.delete(hash);
+    this.#strays = this.#strays.filter(({ hash }) => needed.has(hash));
   }
 
   /**

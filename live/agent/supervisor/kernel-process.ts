@@ -432,6 +432,10 @@ export class KernelProcess {
     } else if (this.#supervised.mode !== 'resting') this.#queued.push({ channel, message });
   }
 
+  async releaseBlobs(): Promise<void> {
+    await this.#up?.releaseBlobs?.();
+  }
+
   bridge(port: number): Promise<PortBridge> | undefined {
     return this.#up?.bridge?.(port);
   }

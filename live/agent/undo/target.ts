@@ -62,7 +62,7 @@ function notKept({ history: { limits } }: KernelLog, what: string): NbosError {
   const why =
     limits.states === 0
       ? 'The history of this kernel begins with its next cell.'
-      : `It is from before a fork or "%states clear", or did not fit into ${limits.states} states (undoStates) and ${sizeText(limits.bytes)} (undoMb).`;
+      : `It is from before a fork or "%states clear", gave way to a full disk or a quota, or did not fit into ${limits.states} states (undoStates) and ${sizeText(limits.bytes)} (undoMb).`;
   return new NbosError('request-refused', `${what} is not kept.`, `${why} ${LISTS}`);
 }
 

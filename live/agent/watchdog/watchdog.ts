@@ -6,7 +6,7 @@ import type { StallWatchdog, Watched } from '../kernel/runtime.ts';
 import type { WatchdogOrder } from './watchdog-child.ts';
 
 /**
- * Runs the process that pauses cells while this agent is stalled, because their kernels may continue
+ * Runs the process that pauses cells while this agent is stalled, since their kernels may continue
  * on other hosts meanwhile. A site's only host has no such process, and its cells keep running.
  */
 export class Watchdog implements StallWatchdog {

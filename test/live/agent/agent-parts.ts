@@ -146,6 +146,10 @@ export class PaperReplica implements Replica {
     this.said.push('save');
     return { checked: 'listed' };
   }
+  unnamedBytes(): number {
+    return 0;
+  }
+
   report(): KernelReport {
     const outputs = { first: 0, next: 0, seen: -1 };
     const lists = { decided: [], unreplicated: [], pinned: [] };

@@ -91,7 +91,7 @@ async function linkedHost(
       for (const message of messages) made.raft!.push({ kernel, message });
     },
     onForward: (kernel, entries) => made.answer!(kernel, entries),
-    onDescribe: () => undefined,
+    onDescribe: ({ ids }) => (ids.length === 0 ? Promise.resolve('none') : new Promise(() => {})),
     onBlob: (from, message, frames) => made.blobs?.take(from, message, frames),
     gatewayHeardAt: () => Number.NEGATIVE_INFINITY,
     onDown: (down) => made.blobs?.linkDown(down),

@@ -41,6 +41,21 @@ const ABORT: LogEntry = {
   message: '',
 };
 
+test('a request for fingerprints that is never answered ends with its verification', async () => {
+  const abort = new AbortController();
+  const ask = (...ids: string[]) =>
+    first.links.describe(
+      'h2',
+      { kernel: 'k', index: 1, ids, isUrgent: false },
+      20_000,
+      abort.signal,
+    );
+  await eventually(async () => (await ask()) === 'none');
+  const asked = ask('x');
+  abort.abort();
+  assert.is(await asked, undefined);
+});
+
 test('raft messages arrive as they were, in order, with their payloads', async () => {
   const config = configurationOf([1, 2, 3]);
   const messages: Message[] = [

@@ -120,7 +120,7 @@ test('what the host has given up goes', async () => {
   await folders.show(updateOf(old, kept));
   renameSync(join(blobs, old.hash), join(blobs, 'away'));
   const { path: program } = await share.give('helper.py', 'pass');
-  await folders.refresh([]);
+  await folders.tidy();
   assert.equal(readdirSync(folders.shown).sort(), [kept.hash, 'helper.py'].sort());
   assert.is(readFileSync(program, 'utf8'), 'pass');
 });

@@ -1,10 +1,13 @@
 import { spawnSync } from 'node:child_process';
 import {
   closeSync,
+  existsSync,
   mkdirSync,
   mkdtempSync,
   openSync,
+  readdirSync,
   rmSync,
+  statfsSync,
   symlinkSync,
   writeSync,
 } from 'node:fs';
@@ -13,7 +16,7 @@ import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { testWithPart } from '../../skip.ts';
-import { System } from './system.ts';
+import { NO_POOL, System } from './system.ts';
 
 const MB = 1024 * 1024;
 /** A file system of so many MB; `end` takes it away again. */
@@ -79,7 +82,68 @@ export function diskCases(name: string, missing: string, place: () => Promise<Di
       assert.equal([...left, ...stop()], [], 'left behind');
     }
   });
+  for (const small of ['', 'store'])
+    testWithPart(
+      test,
+      missing,
+      `unnamed states give way in a full ${small || 'disk'}`,
+      async () => {
+        const disk = smallDisk(96);
+        const { words, stop } = await place();
+        let system: System | undefined;
+        try {
+          const data = mkdtempSync(join(small ? tmpdir() : disk.folder, 'nbos-test-'));
+          const store = ['--store', `file:${join(disk.folder, 'store')}`];
+          system = await System.up(['--hosts', '1', ...store, ...NO_POOL, ...words], data);
+          await giveWay(system, disk.folder, small === '');
+        } finally {
+          const left: unknown[] = (await system?.stop()) ?? [];
+          disk.end();
+          assert.equal([...left, ...stop()], [], 'left behind');
+        }
+      },
+    );
   return test;
+}
+
+async function giveWay(system: System, folder: string, hasLogs: boolean): Promise<void> {
+  const { id, client } = await system.notebook();
+  const freeMb = (): number => (statfsSync(folder).bavail * statfsSync(folder).bsize) / MB;
+  const run = async (code: string): Promise<string> => {
+    const { text, reply } = await client.run(code);
+    assert.is(reply['status'], 'ok', text);
+    assert.not.match(text, /not being saved/);
+    return text;
+  };
+  const store = async (value: number): Promise<void> => {
+    const stored = (): string[] =>
+      readdirSync(join(folder, 'store'), { recursive: true, encoding: 'utf8' }).filter((name) =>
+        /blobs\/[0-9a-f]{64}$/.test(name),
+      );
+    const before = value === 0 ? [] : stored();
+    await run(`data = bytes([${value}]) * 15_000_000`);
+    await system.until(
+      `value ${value} is stored`,
+      async () =>
+        existsSync(join(folder, 'store')) && stored().some((name) => !before.includes(name)),
+    );
+  };
+  await store(0);
+  await run('%keep first');
+  for (let value = 1; value < 8; value++) await store(value);
+  if (hasLogs) {
+    await system.until('there is ballast', async () =>
+      existsSync(join(system.data, 'hosts/h1/ballast')),
+    );
+    await system.until('all is saved', async () => (await system.kernel(id)).store?.saved);
+    fill(join(folder, 'filler'));
+    await system.until("another program's files make states give way", async () => freeMb() > 8);
+    rmSync(join(folder, 'filler'));
+  }
+  await run('%undo first');
+  assert.is(await run('print(data[0]); del data'), '0\n');
+  await run('%states clear');
+  await system.until('disk and store have let go', async () => freeMb() > 85);
 }
 
 async function fillAndFree(system: System, fillerOf: (host: string) => string): Promise<void> {

@@ -195,4 +195,33 @@ check('a fork has the variables, shares their blobs, and outlives its original',
   assert.match(seen, /^\[1, 2\]$/m, seen);
 });
 
+testWithPart(
+  test,
+  missingKernel,
+  'unnamed states give way at a quota, named ones do not',
+  async () => {
+    for (const { id } of (await system.status()).kernels)
+      await system.fetch(`/api/kernels/${id}`, { method: 'DELETE' });
+    const usedMb = async () =>
+      (await system.json<{ stateMb: { used: number } }[]>('/nbos/users'))[0]!.stateMb.used;
+    const { run } = await open('quota.ipynb');
+    for (const code of [
+      "x = b'a' * 900_000",
+      '%keep a',
+      "x = b'b' * 2_000_000",
+      "x = b'c' * 900_000",
+    ])
+      await run(code);
+    await system.until('all is counted', async () => (await usedMb()) > 3.5);
+    await system.nbos(['quota', 'admin', '--state-mb', '1']);
+    assert.not((await system.fetch('/api/kernels', { method: 'POST', body: '{}' })).ok);
+    assert.ok((await usedMb()) > 3.5, 'nothing is dropped in vain');
+    await system.nbos(['quota', 'admin', '--state-mb', '3']);
+    await open('admitted.ipynb');
+    await system.until('states have given way', async () => (await usedMb()) < 3);
+    await run('%undo a');
+    assert.is(await run('print(x[:1])'), "b'a'");
+  },
+);
+
 test.run();

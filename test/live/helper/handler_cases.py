@@ -8,7 +8,7 @@ import tempfile
 import threading
 import time
 
-from kernel_pair import KEY, Kernel, text_of
+from kernel_pair import Kernel, text_of
 
 DISPLAYS = 500
 PARTS_OF_PYTHON = (

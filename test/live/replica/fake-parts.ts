@@ -200,8 +200,9 @@ export class FakeBlobs implements Blobs {
     }
   }
 
-  async collect(_kernel: string, keep: ReadonlySet<string>): Promise<void> {
+  async collect(_kernel: string, keep: ReadonlySet<string>): Promise<boolean> {
     for (const hash of this.#host.blobs) if (!keep.has(hash)) this.#host.blobs.delete(hash);
+    return false;
   }
 
   async remove(): Promise<void> {

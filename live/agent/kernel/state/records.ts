@@ -9,7 +9,7 @@ import { parseInChunks } from '../../../log/chunked-json.ts';
 import type { Blob, Delta } from '../../../log/entries.ts';
 import { isDelta } from '../../../log/entry-shapes.ts';
 import { pinFields } from '../../../log/pins.ts';
-import { areAll, isDuration, isText } from '../../../log/value-checks.ts';
+import { areAll, isCount, isDuration, isText } from '../../../log/value-checks.ts';
 import { KERNEL_LIMITS } from '../limits.ts';
 import { type BlobFolders, takeBlobs } from './spooled-blobs.ts';
 
@@ -23,6 +23,8 @@ export interface PickedRecord {
   /** The changes to the kernel's variables. Null if the Python helper could not determine them. */
   delta: Delta | null;
   error: string;
+  /** Size of the blob for which the disk had no room, if that is the error. */
+  unwrittenBytes?: number;
   /** The process's CUDA state as unvalidated CudaFacts. Undefined until it has loaded CUDA. */
   gpu?: unknown;
   /** The process has imported libraries whose replication is untested. */
@@ -132,6 +134,7 @@ async function parseRecord(text: string, file: string): Promise<PickedRecord> {
   return {
     delta: delta && knownFields(delta),
     error: String(error),
+    ...(isCount(record.unwrittenBytes) && { unwrittenBytes: record.unwrittenBytes }),
     ...(gpu === undefined ? {} : { gpu }),
     ...(record.hasUntested === true && { hasUntested: true }),
     ...(areAll(rechecks, isText) && { rechecks: rechecks as string[] }),

@@ -67,7 +67,8 @@ async function takeAgain(folders: BlobFolders, hash: string): Promise<void> {
   const isNew = !existsSync(blobs);
   mkdirSync(blobs, { recursive: true, mode: 0o700 });
   if (isNew && existsSync(join(spool, hash))) return takeBlob(folders, hash);
-  if (shown === blobs) throw noFile(join(spool, hash));
+  if (!existsSync(join(shown, hash)))
+    throw new NbosError('blob-lost', `${target} was deleted just as a variable needed it again`);
   linkSync(join(shown, hash), target);
 }
 

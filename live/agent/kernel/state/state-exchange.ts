@@ -2,6 +2,7 @@ import { lstatSync } from 'node:fs';
 import { join } from 'node:path';
 import { NbosError } from '../../../../core/errors.ts';
 import type { Blob, Delta } from '../../../log/entries.ts';
+import { isCount } from '../../../log/value-checks.ts';
 import type { StateFolders } from '../place.ts';
 import type { CellRun, StateUpdate } from '../runtime.ts';
 import { isRecordName, type PickedRecord, pickRecord, takeRecord } from './records.ts';
@@ -39,8 +40,14 @@ export class StateExchange {
   async collected(
     ask: (content: object) => Promise<Record<string, unknown>>,
   ): Promise<PickedRecord | undefined> {
-    const { status, record, ename, evalue } = await this.#taken(ask(this.#again()));
-    if (status === 'ok') return this.record(record);
+    const { status, record, ename, evalue, unwrittenBytes } = await this.#taken(ask(this.#again()));
+    if (status === 'ok') {
+      const picked = await this.record(record);
+      this.#isBehind ||= picked === undefined && typeof record === 'string';
+      return picked;
+    }
+    if (isCount(unwrittenBytes))
+      return { delta: null, error: `${ename}: ${evalue}`, unwrittenBytes, captureMs: 0 };
     throw new NbosError('kernel-failed', `changes not read: ${ename}: ${evalue}`);
   }
 

@@ -17,6 +17,7 @@ export async function ownFolders(blobs: string): Promise<StateFolders> {
     ...{ home, spool, shown: blobs },
     show: async () => {},
     refresh: async () => {},
+    tidy: async () => {},
     remove: () => removeTree(home),
   };
 }

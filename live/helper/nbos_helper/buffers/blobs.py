@@ -11,6 +11,7 @@ import hmac
 import mmap
 import os
 import time
+from collections.abc import Iterator
 from typing import IO
 
 from ..kernel import CROWDED_INLINE_BYTES, HELPER, INLINE_BYTES
@@ -21,11 +22,40 @@ CHUNK_BYTES = 1 << 20
 MOST_UNSYNCED_BYTES = 4 << 20
 # SYNC_FILE_RANGE_WAIT_BEFORE and SYNC_FILE_RANGE_WRITE
 WAIT_THEN_WRITE = 1 | 2
+# Disk space that blobs leave free, because a kernel stops when its log cannot be written.
+LOG_ROOM_BYTES = 8 << 20
 UNSUPPORTED = (errno.ENOSYS, errno.EPERM, errno.EINVAL, errno.ESPIPE, errno.EOPNOTSUPP)
 
 
 class BlobRefused(Exception):
     """A blob is missing, or is not what its hash and signature say."""
+
+
+class NoRoom(OSError):
+    """The disk cannot take a blob of `nbytes`. The agent may free space and ask again."""
+
+    def __init__(self, number: int, nbytes: int) -> None:
+        super().__init__(number, os.strerror(number))
+        self.nbytes = nbytes
+
+
+def room_fields(error: Exception) -> dict[str, int]:
+    return {'unwrittenBytes': error.nbytes} if isinstance(error, NoRoom) else {}
+
+
+@contextlib.contextmanager
+def needing_room(folder: str, nbytes: int) -> Iterator[None]:
+    """Raises NoRoom, if possible before the disk is filled."""
+    disk = os.statvfs(folder)
+    blocks = disk.f_bfree if os.geteuid() == 0 else disk.f_bavail
+    if disk.f_blocks and blocks * disk.f_frsize < nbytes + LOG_ROOM_BYTES:
+        raise NoRoom(errno.ENOSPC, nbytes)
+    try:
+        yield
+    except OSError as error:
+        if error.errno in (errno.ENOSPC, errno.EDQUOT):
+            raise NoRoom(error.errno, nbytes) from None
+        raise
 
 
 def sign(content_hash):
@@ -62,7 +92,7 @@ def spool(view, content_hash, is_still):
         return content_hash
     folder = os.path.join(HELPER.directory, 'spool')
     temporary = os.path.join(folder, '%x.part' % time.time_ns())
-    with whole_file(temporary) as file:
+    with needing_room(folder, view.nbytes), whole_file(temporary) as file:
         if content_hash is not None and is_still is not None:
             write_all(file, view)
         if content_hash is None or is_still is None or not is_still():

@@ -10,6 +10,7 @@ import sys
 from collections.abc import Callable
 
 from .ahead import Loaded, loaded_record, tell_imports
+from ..buffers.blobs import room_fields
 from ..process.ambient import START, remember_start
 from ..process.attached import remember_before
 from ..process.executor_only import ExecutorOnly
@@ -50,7 +51,8 @@ def answering(handle):
         try:
             content = dict(handle(parent['content']), status='ok')
         except Exception as error:
-            content = {'status': 'error', 'ename': type(error).__name__, 'evalue': str(error)}
+            content = {'status': 'error', 'ename': type(error).__name__, 'evalue': str(error),
+                       **room_fields(error)}
         kind = parent['header']['msg_type'].replace('_request', '_reply')
         HELPER.kernel.session.send(stream, kind, content, parent, ident=ident)
 

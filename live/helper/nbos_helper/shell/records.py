@@ -11,7 +11,7 @@ from .activity import activity, mark_gone, open_controls, pins
 from ..process.ambient import AMBIENT, AMBIENT_KIND, apply_ambient, capture_ambient, reset_ambient
 from ..process.attached import PLACES, attach, attached_values
 from ..namespace.apply import apply_state
-from ..buffers.blobs import write_whole
+from ..buffers.blobs import room_fields, write_whole
 from ..namespace.capture import capture
 from ..process.executor_only import HANDLERS_AND_LIMITS
 from ..process.history import HistoryRecord, apply_history, capture_history
@@ -171,6 +171,7 @@ def make_record(take_delta):
         record['error'] = str(error) or 'the values on the GPU cannot be read'
     except Exception as error:
         record['error'] = '%s: %s' % (type(error).__name__, error)
+        record.update(room_fields(error))
         forget_captured()
     if CARDS.state() != 'off':
         record['gpu'] = cuda_facts()

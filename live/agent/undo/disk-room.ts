@@ -1,0 +1,126 @@
+import { randomBytes } from 'node:crypto';
+import { existsSync, rmSync, statfsSync } from 'node:fs';
+import { writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import pLimit from 'p-limit';
+import { planTrims } from '../../log/history.ts';
+import type { Log } from '../kernel/place.ts';
+import { orElse } from '../kernel/tree/tree.ts';
+import type { Replica } from '../ports.ts';
+
+type Kernel = Pick<Replica, 'kernel' | 'unnamedBytes' | 'propose'>;
+
+const MB = 2 ** 20;
+/** A disk with less free space counts as full. The helper's LOG_ROOM_BYTES is the same. */
+const LOG_ROOM_BYTES = 8 * MB;
+/** Freed in addition, so that the next file fits too. Grows fourfold after each failure. */
+const SPARE_BYTES = 16 * MB;
+/** Size of the file that is deleted on a full disk, so that logs can record what is dropped. */
+const BALLAST_BYTES = MB;
+const POLL_MS = 5_000;
+/** Longest wait until hosts and store have deleted the files of dropped states. */
+const FREED_MS = 5_000;
+const FREED_POLL_MS = 50;
+
+/** Drops unnamed undo states when this host's disk or the store is full. No method rejects. */
+export class DiskRoom {
+  readonly #folder: string;
+  readonly #each: (work: (kernel: Kernel) => void) => void;
+  readonly #log: Log;
+  readonly #queue = pLimit(1);
+  #hasBallast: boolean;
+  #pollAt = 0;
+
+  constructor(folder: string, each: (work: (kernel: Kernel) => void) => void, log: Log) {
+    this.#folder = folder;
+    this.#each = each;
+    this.#log = log;
+    this.#hasBallast = existsSync(this.#ballast);
+  }
+
+  /** Call often. Notices when other programs fill the disk. */
+  poll(): void {
+    if (performance.now() < this.#pollAt || this.#queue.activeCount > 0) return;
+    this.#pollAt = performance.now() + POLL_MS;
+    if (this.#holders('').length === 0) {
+      if (this.#hasBallast) this.#dropBallast();
+    } else if (this.#free() < LOG_ROOM_BYTES) void this.onDisk('', 0);
+    else if (!this.#hasBallast) {
+      this.#hasBallast = true;
+      writeFile(this.#ballast, randomBytes(BALLAST_BYTES), { mode: 0o600 }).catch(() =>
+        this.#dropBallast(),
+      );
+    }
+  }
+
+  /**
+   * Makes room for a file of `bytes` that `kernel` could not write; with 0, only for logs. Drops
+   * nothing if the file would still not fit. Resolves true if writing is worth another try.
+   */
+  async onDisk(kernel: string, bytes: number, failures = 0): Promise<boolean> {
+    const lacking = (): number => bytes + LOG_ROOM_BYTES - this.#free();
+    // A write that failed in spite of free space has hit a quota of the file system.
+    const looksFree = lacking() <= 0;
+    if (looksFree && (bytes === 0 || this.#queue.activeCount > 0))
+      return bytes > 0 && this.#queue(() => true);
+    return this.#queue(async () => {
+      const least = looksFree ? bytes : lacking();
+      if (least <= 0) return true;
+      // Only the kernel's own word shows a quota, so it costs other kernels nothing.
+      const holders = this.#holders(kernel).filter(
+        ([each]) => !looksFree || each.kernel === kernel,
+      );
+      if (!(await this.#drop(holders, least, least + SPARE_BYTES * 4 ** failures))) return false;
+      const until = performance.now() + FREED_MS;
+      while ((looksFree || lacking() > 0) && performance.now() < until) await sleep(FREED_POLL_MS);
+      return true;
+    });
+  }
+
+  /** Frees up to `bytes` in the store, which does not tell how much it lacks. */
+  inStore(kernel: string, bytes: number): void {
+    if (this.#queue.activeCount === 0)
+      void this.#queue(() => this.#drop(this.#holders(kernel), 1, bytes + MB));
+  }
+
+  async #drop(holders: [Kernel, number][], least: number, bytes: number): Promise<boolean> {
+    if (holders.reduce((sum, [, has]) => sum + has, 0) < least) return false;
+    this.#dropBallast();
+    // A failed write to its log would stop the kernel.
+    if (this.#free(process.getuid?.() === 0 ? 'bfree' : 'bavail') < BALLAST_BYTES / 2) return false;
+    const trims = planTrims(holders, bytes);
+    const kernels = trims.map(([each]) => each.kernel);
+    this.#log.warn(
+      { kernels, bytes },
+      'unnamed undo states are dropped, because the disk or the store is full',
+    );
+    const results = await Promise.allSettled(
+      trims.map(async ([each, entry]) => each.propose([entry])),
+    );
+    return results.some(({ status }) => status === 'fulfilled');
+  }
+
+  /** The kernels that have unnamed states, with their bytes: `first`, then the largest. */
+  #holders(first: string): [Kernel, number][] {
+    const all: [Kernel, number][] = [];
+    this.#each((kernel) => all.push([kernel, kernel.unnamedBytes()]));
+    const rank = ([{ kernel }, bytes]: [Kernel, number]): number =>
+      kernel === first ? Number.MAX_VALUE : bytes;
+    return all.filter(([, bytes]) => bytes > 0).sort((a, b) => rank(b) - rank(a));
+  }
+
+  #free(blocks: 'bavail' | 'bfree' = 'bavail'): number {
+    const disk = orElse(() => statfsSync(this.#folder), undefined);
+    return disk?.blocks ? disk[blocks] * disk.bsize : Number.POSITIVE_INFINITY;
+  }
+
+  get #ballast(): string {
+    return join(this.#folder, 'ballast');
+  }
+
+  #dropBallast(): void {
+    this.#hasBallast = false;
+    orElse(() => rmSync(this.#ballast), undefined);
+  }
+}
