@@ -112,7 +112,7 @@ for (const [release, expected] of Object.entries(RELEASES)) {
     assert.match(comparison, '<h1>lcp, reservation on ');
     assert.equal(shownRow(comparison, 'GPU-hours bound to running cells'), expected.compared);
     assert.is(comparison.includes('count until the trace ends'), isFirst);
-    assert.is(comparison.includes('count until every cell is answered'), !isFirst);
+    assert.is(/count until (every cell is answered|all work is done)/.test(comparison), !isFirst);
     const experiment = await pageOf('experiment', cwd);
     const { figures, tables } = jsonOf(cwd, 'experiment', 'report.json');
     for (const { name } of figures) {

@@ -61,8 +61,9 @@ comm.get_comm_manager().register_target('train', train)`);
 
 testWithPart(test, MISSING_PYTHON, 'a subshell of an earlier process is still served', async () => {
   const subshell_id = 'made by a process that has ended';
-  const code = `import comm
-comm.get_comm_manager().register_target('greet', lambda opened, _: opened.close({'said': 'hello'}))
+  const code = `comms = get_ipython().kernel.comm_manager
+comms.register_target('greet', lambda opened, _: opened.close({'said': 'hello'}))
+del comms
 greets = True`;
   const { request } = cellOf(0, code, kernel.options.meta);
   const ofCell = JSON.stringify({ ...JSON.parse(request.header), subshell_id });

@@ -33,8 +33,9 @@ function kernelTest(
 }
 
 kernelTest('the helper leaves a huge output out, and later outputs arrive', async (kernel) => {
-  await kernel.run(`import comm
-for buffers in [bytes(9_000_000)], [b'x'] * 11: comm.create_comm(target_name='x', buffers=buffers)
+  await kernel.run(`import warnings; warnings.simplefilter('ignore')
+from ipykernel.comm import Comm
+for buffers in [bytes(9_000_000)], [b'x'] * 11: Comm(target_name='x', buffers=buffers)
 print('next')`);
   assert.match(kernel.printed(), /^.* 9\.0 MB was left out.*\n.* 11 buffers was left.*\nnext\n$/);
 });
