@@ -11,7 +11,7 @@ import { type Arguments, demandedText, printNote, printResult, textOf } from '..
 import { jupyterFolder } from './jupyter-folder.ts';
 import { PendingKernel } from './pending-kernel.ts';
 import { Relay, readConnectionFile } from './relay.ts';
-import { followRenames } from './renames.ts';
+import { NotebookFile } from './renames.ts';
 
 /** Names that Jupyter accepts for a kernelspec. */
 const NAME = /^[A-Za-z0-9._-]+$/;
@@ -138,10 +138,19 @@ export async function runRelay(given: Arguments): Promise<void> {
   });
   await relay.open();
   const spec = textOf(given, 'spec') ?? '';
-  const create = (): Promise<RemoteKernel> =>
+  // Jupyter Server passes the notebook's path in JPY_SESSION_NAME.
+  const name = process.env['JPY_SESSION_NAME'] ?? '';
+  const notebook = name && (await NotebookFile.find(resolve(name), performance.timeOrigin));
+  const renamed = async (): Promise<Record<string, string>> => {
+    const path = notebook && (await notebook.locate());
+    if (!path || path === resolve(name)) return {};
+    onNote(`${name} was renamed to ${path} while its kernel started`);
+    return { JPY_SESSION_NAME: path };
+  };
+  const create = async (): Promise<RemoteKernel> =>
     RemoteKernel.create(new AdminClient(findSystem()), {
       spec,
-      env: kernelVariables(),
+      env: { ...kernelVariables(), ...(await renamed()) },
       path: '',
       awayMs: AWAY_MS,
       successor: basename(file),
@@ -152,7 +161,6 @@ export async function runRelay(given: Arguments): Promise<void> {
       },
     });
   whenOrphaned(() => resolveEnd('client-gone'));
-  const notebook = process.env['JPY_SESSION_NAME'];
   const kernel = await create().catch(async (error: unknown) => {
     // Scripts get the error. A notebook would never show it: Jupyter just starts another relay.
     if (!notebook || !lacksHosts(error)) throw error;
@@ -169,7 +177,7 @@ export async function runRelay(given: Arguments): Promise<void> {
   for (const signal of ['SIGTERM', 'SIGHUP'])
     process.removeAllListeners(signal).once(signal, () => resolveEnd('client-gone'));
   relay.attach(kernel);
-  if (notebook) void followRenames(resolve(notebook), (path) => kernel.rename(path));
+  if (notebook) void notebook.follow((path) => kernel.rename(path));
   const ending = await end;
   // Jupyter restarts a kernel by starting a new relay process. Tell the gateway when this is a
   // restart, because the next relay's kernel must then start without the old variables.
@@ -207,7 +215,6 @@ async function retryCreate(
 }
 
 function kernelVariables(): Record<string, string> {
-  // Jupyter Server passes the notebook's path in JPY_SESSION_NAME.
   const own = Object.entries(process.env).filter(
     ([name]) => name.startsWith('KERNEL_') || name === 'JPY_SESSION_NAME',
   );

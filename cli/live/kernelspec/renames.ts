@@ -4,26 +4,54 @@ import { setTimeout as sleep } from 'node:timers/promises';
 
 const POLL_MS = 500;
 const MOST_FOLDERS = 100;
+/** How long before the start of this process Jupyter may have read the notebook's name. */
+const LAUNCH_MS = 2_000;
 
-/**
- * Reports a notebook's new path after each rename, because Jupyter does not tell a running kernel.
- * Runs until the process exits. A report that fails is repeated.
- */
-export async function followRenames(
-  first: string,
-  report: (path: string) => Promise<unknown>,
-): Promise<void> {
-  let [path, reported] = [first, first];
-  let id = await fileId(path);
-  for (;;) {
-    await sleep(POLL_MS, undefined, { ref: false });
-    const now = await fileId(path);
-    const moved = id !== '' && now !== id ? await findNear(path, id) : undefined;
-    if (moved === undefined) id = now;
-    else path = moved;
-    if (path === reported) continue;
-    const [outcome] = await Promise.allSettled([report(path)]);
-    if (outcome.status === 'fulfilled') reported = path;
+/** Follows a notebook through renames, because Jupyter does not tell a running kernel of them. */
+export class NotebookFile {
+  #path: string;
+  #id: string;
+
+  private constructor(path: string, id: string) {
+    this.#path = path;
+    this.#id = id;
+  }
+
+  /**
+   * Finds the notebook that Jupyter called `path` when it started this process at `startedAt`. If
+   * that file is gone, and exactly one notebook near it was renamed since, this is that notebook.
+   */
+  static async find(path: string, startedAt: number): Promise<NotebookFile> {
+    const id = await fileId(path);
+    if (id !== '' || extname(path) !== '.ipynb') return new NotebookFile(path, id);
+    const renamed: string[] = [];
+    for await (const other of filesNear(path)) {
+      // A rename sets only the change time. A save sets the modification time as well.
+      const { ctimeMs = 0, mtimeMs = 0 } = (await stat(other).catch(() => undefined)) ?? {};
+      if (ctimeMs > mtimeMs && ctimeMs > startedAt - LAUNCH_MS) renamed.push(other);
+    }
+    const found = renamed.length === 1 ? renamed[0]! : path;
+    return new NotebookFile(found, await fileId(found));
+  }
+
+  /** The notebook's present path. */
+  async locate(): Promise<string> {
+    const now = await fileId(this.#path);
+    if (this.#id !== '' && now !== this.#id)
+      for await (const other of filesNear(this.#path))
+        if ((await fileId(other)) === this.#id) return (this.#path = other);
+    this.#id = now;
+    return this.#path;
+  }
+
+  /** Reports each later path, until the process exits. A report that fails is repeated. */
+  async follow(report: (path: string) => Promise<unknown>): Promise<void> {
+    for (let reported = this.#path; ; await sleep(POLL_MS, undefined, { ref: false })) {
+      const path = await this.locate();
+      if (path === reported) continue;
+      const [outcome] = await Promise.allSettled([report(path)]);
+      if (outcome.status === 'fulfilled') reported = path;
+    }
   }
 }
 
@@ -36,19 +64,15 @@ async function fileId(path: string): Promise<string> {
   return found === undefined ? '' : `${found.dev}-${found.ino}-${found.birthtimeMs}`;
 }
 
-/**
- * Finds a moved file by its `fileId`, in its old folder, the parent folder and direct subfolders.
- */
-async function findNear(path: string, id: string): Promise<string | undefined> {
+/** The files with the extension of `path` in its folder, the parent and direct subfolders. */
+async function* filesNear(path: string): AsyncGenerator<string> {
   const list = async (folder: string) =>
     (await readdir(folder, { withFileTypes: true }).catch(() => [])).filter(
       ({ name }) => !name.startsWith('.'),
     );
   const here = dirname(path);
   const below = (await list(here)).filter((each) => each.isDirectory()).slice(0, MOST_FOLDERS);
-  for (const folder of [here, dirname(here), ...below.map(({ name }) => join(here, name))])
+  for (const folder of new Set([here, dirname(here), ...below.map(({ name }) => join(here, name))]))
     for (const { name } of await list(folder))
-      if (extname(name) === extname(path) && (await fileId(join(folder, name))) === id)
-        return join(folder, name);
-  return undefined;
+      if (extname(name) === extname(path)) yield join(folder, name);
 }

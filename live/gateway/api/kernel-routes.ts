@@ -125,10 +125,8 @@ export function kernelRoutes({ service, workspace, limits, takesWork }: KernelPa
       handle: async (context) => {
         const id = own(context);
         const { path } = await readJson(context, RENAME, limits.bodyBytes);
-        await service.annotate(id, {
-          ...service.sessionOf(id),
-          path: pathInside(path, workspace.folder),
-        });
+        const fields = { ...service.sessionOf(id), path: pathInside(path, workspace.folder) };
+        await service.annotate(id, fields, context.get('user'));
         return context.body(null, 204);
       },
     },

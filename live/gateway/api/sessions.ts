@@ -110,11 +110,11 @@ class Sessions {
   }
 
   /** Stores the session with the kernel, or in memory if the kernel has another session. */
-  async store(kernel: string, fields: SessionFields): Promise<void> {
+  async store(kernel: string, fields: SessionFields, user: User): Promise<void> {
     const has = this.#service.sessionOf(kernel).id;
     if (has === '' || has === fields.id) {
       this.#further.delete(fields.id);
-      await this.#service.annotate(kernel, fields);
+      await this.#service.annotate(kernel, fields, user);
     } else this.#add(kernel, fields);
   }
 
@@ -168,7 +168,7 @@ export function sessionRoutes(parts: KernelParts): Route[] {
           type: wanted.type ?? fields.type,
         };
         const next = await otherKernel(parts, context, wanted.kernel, changed, kernel);
-        await sessions.store(next.id, changed);
+        await sessions.store(next.id, changed, context.get('user'));
         if (next.id !== kernel.id && service.get(kernel.id, ownerOf(context)) !== undefined)
           await service.remove(kernel.id);
         const now = service.get(next.id, EVERYONE) ?? next;
@@ -225,7 +225,7 @@ async function post(
       const made = await makeKernel(parts, user, wanted.kernel?.name, fields, signal, id);
       return sessionModel({ fields, kernel: made });
     }
-    await sessions.store(kernel.id, fields);
+    await sessions.store(kernel.id, fields, user);
     return sessionModel({ fields, kernel });
   });
   const { id } = model as { id: string };

@@ -53,7 +53,7 @@ export async function forkKernel(
     )) as ForkedState;
     await commit(parts, fork, state);
     fork.notice = `${FORKED} ${basename(source.meta.path)}, with the variables as they were ${state.when}.\n`;
-    await kernels.giveToNotebook(fork, user, path);
+    await kernels.giveToNotebook(fork, user, source.meta.sessionType);
     return { kernel: fork.id, path, when: state.when, notes: state.notes };
   } catch (error) {
     await kernels.remove(fork.id, true);

@@ -12,7 +12,13 @@ import { specForImage } from '../grants/environments.ts';
 import type { Hosts } from '../hosts/hosts.ts';
 import { hostShortage } from '../hosts/shortage.ts';
 import { lossAtShutdown, outlives } from '../kernels/detached.ts';
-import { formerKernels, keptBeyond, kernelToReopen, reopeningNotice } from '../kernels/kept.ts';
+import {
+  formerKernels,
+  keptBeyond,
+  kernelToReopen,
+  reopeningNotice,
+  UNFINISHED_FORK,
+} from '../kernels/kept.ts';
 import { LiveKernel } from '../kernels/kernel.ts';
 import { Life } from '../kernels/life.ts';
 import type { LifeEvent } from '../kernels/lifecycle/events.ts';
@@ -141,6 +147,7 @@ export class Kernels implements KernelService {
       env,
       path,
       name: basename(path),
+      sessionType: UNFINISHED_FORK,
       jupyterSession: '',
       createdAt: Date.now(),
       session: this.#options.table.newSession(),
@@ -148,24 +155,28 @@ export class Kernels implements KernelService {
     return this.#start(meta, '', { isFork: true });
   }
 
-  /** Makes a fork the kernel that its notebook gets when it is opened. */
-  async giveToNotebook(kernel: LiveKernel, user: User, path: string): Promise<void> {
-    const { spec, env, name } = kernel.meta;
-    const { notebook } = await this.#options.locate({
-      spec,
-      env,
-      user,
-      path,
-      name,
-      type: 'notebook',
-      id: '',
-    });
+  /**
+   * Makes a fork the kernel that its notebook gets when it is opened. Fails unless the fork's log
+   * has that change, because the next gateway would delete the fork as unfinished.
+   */
+  async giveToNotebook(kernel: LiveKernel, user: User, sessionType: string): Promise<void> {
+    const file = (await this.#fileOf(kernel.meta, user)) ?? '';
     // An earlier fork to this path that nobody has used would otherwise stay for ever.
     const former = kernelToReopen(this.#options.table, kernel.meta, { file: '', isBlank: false });
     if (former?.executor === 0) await this.remove(former.id);
     kernel.lastActivityMs = Date.now();
     kernel.claimedUntil = 0;
-    await this.#note(kernel, { kind: 'annotated', fields: { file: notebook?.file ?? '' } });
+    const { startMs } = this.#options.limits;
+    await this.#annotated(kernel, { kind: 'annotated', fields: { file, sessionType } }, startMs);
+    if (kernel.isOver) throw kernel.isDeleted ? shutDown(kernel) : gatewayEnded();
+    if (kernel.life.annotation !== 'logged') throw late(kernel, startMs);
+  }
+
+  /** Identifies the file that is now at the path of a kernel's notebook. */
+  async #fileOf(meta: KernelMeta, user: User): Promise<string | undefined> {
+    const { spec, env, path, name, sessionType: type } = meta;
+    const { notebook } = await this.#options.locate({ spec, env, user, path, name, type, id: '' });
+    return notebook?.file;
   }
 
   async #start(
@@ -215,7 +226,7 @@ export class Kernels implements KernelService {
       await this.remove(kernel.id);
       throw error;
     }
-    kernel.claimedUntil = performance.now() + CLAIM_MS;
+    if (!request.isFork) kernel.claimedUntil = performance.now() + CLAIM_MS;
     return kernel;
   }
 
@@ -433,10 +444,17 @@ export class Kernels implements KernelService {
     return this.#model(kernel);
   }
 
-  async annotate(id: string, { path, name, type, id: session }: SessionFields): Promise<void> {
-    const fields = { path, name, sessionType: type, jupyterSession: session };
-    const { proposeMs } = this.#options.limits;
-    await this.#annotated(this.#known(id), { kind: 'annotated', fields }, proposeMs);
+  async annotate(id: string, session: SessionFields, user?: User): Promise<void> {
+    const kernel = this.#known(id);
+    const { path, name, type: sessionType, id: jupyterSession } = session;
+    const fields = { path, name, sessionType, jupyterSession };
+    const before = kernel.meta;
+    await this.#annotated(kernel, { kind: 'annotated', fields }, this.#options.limits.proposeMs);
+    // A notebook that was renamed while its kernel started was not found under its first name.
+    if (before.file || before.path === '' || user?.id !== before.userId) return;
+    const file = await this.#fileOf(kernel.meta, user);
+    if (file !== undefined && file !== before.file)
+      await this.#note(kernel, { kind: 'annotated', fields: { file } });
   }
 
   sessionOf(id: string): SessionFields {

@@ -26,8 +26,8 @@ export interface KernelService {
    */
   interrupt(kernel: string, mayShutDown?: boolean): Promise<void>;
   restart(kernel: string): Promise<KernelModel>;
-  /** Stores the path, name and type of the kernel's Jupyter session. */
-  annotate(kernel: string, session: SessionFields): Promise<void>;
+  /** Stores the path, name and type of the kernel's Jupyter session, as `user` asks. */
+  annotate(kernel: string, session: SessionFields, user?: User): Promise<void>;
   /** The kernel's Jupyter session, as `annotate` or `create` stored it with the kernel. */
   sessionOf(kernel: string): SessionFields;
   /** Connects a client, which gets the kernel's state at once and then all broadcasts. */

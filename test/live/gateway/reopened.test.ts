@@ -260,6 +260,45 @@ test('a lost quorum ends with the outage, and a shutdown during it keeps the var
   await until(() => !kernel.lostQuorum, 'a leader is heard again');
 });
 
+test('a notebook that was renamed before the gateway saw its file gets its kernel back', async () => {
+  start();
+  const path = join(folder, 'train.ipynb');
+  writeFileSync(path, BLANK);
+  const id = await open('Untitled.ipynb');
+  await kit.controlPlane.kernels.annotate(id, { path, name: '', type: '', id: '' }, OWNER);
+  await use(id);
+  await kit.controlPlane.kernels.remove(id);
+  assert.is(await open('train.ipynb'), id);
+});
+
+for (const step of ['fork-replica', 'state', 'annotate'])
+  test(`the next gateway deletes a fork that stopped before "${step}", and no other`, async () => {
+    start();
+    const id = await open();
+    await use(id);
+    const fork = (name: string) =>
+      kit.controlPlane.fork(kit.controlPlane.table.get(id)!, OWNER, { name });
+    const finished = await fork('b.ipynb');
+    const request = kit.agents.request.bind(kit.agents);
+    await new Promise<void>((stopped) => {
+      kit.agents.request = (host, asked) =>
+        (asked.t === 'propose' ? asked.entries[0]!.type : asked.t) === step
+          ? new Promise(() => stopped())
+          : request(host, asked);
+      fork('c.ipynb').catch(() => undefined);
+    });
+    const hosted = () =>
+      [...kit.agents.groups].filter(([, { members }]) => members.size > 0).map(([each]) => each);
+    assert.is(hosted().length, 3);
+    kit.agents.request = request;
+    kit.controlPlane.close();
+    kit.controlPlane = newControlPlane(kit.agents);
+    kit.agents.connect(kit.controlPlane);
+    await until(() => hosted().length < 3, 'the unfinished fork is deleted');
+    assert.equal(hosted(), [id, finished.kernel]);
+    assert.is(await open('b.ipynb'), finished.kernel);
+  });
+
 test('without a majority a rename is answered, and a restart is answered as pending', async () => {
   start({ ...LONG_TIMEOUTS, startMs: 300, proposeMs: 50 });
   const id = await open();

@@ -1,4 +1,5 @@
 import { type Annotation, annotationOf, type KernelMeta } from '../../../log/entries.ts';
+import { UNFINISHED_FORK } from '../kept.ts';
 import {
   adoptRun,
   awaitExecutor,
@@ -156,8 +157,20 @@ function tick(context: Context): void {
   // The previous gateway shut the kernel down, but exited before it had ended the cells.
   if (isKept && (kernel.running !== undefined || kernel.waiting().length > 0))
     effects.push({ kind: 'dismiss' });
-  if (isAbandoned(context)) shutDown(context, { kind: 'shut-down', isFinal: false });
+  if (isInterruptedFork(context)) effects.push({ kind: 'delete' });
+  else if (isAbandoned(context)) shutDown(context, { kind: 'shut-down', isFinal: false });
   else reconcile(context);
+}
+
+/**
+ * Whether this is a fork that an earlier gateway did not finish, and that nobody has used. No
+ * notebook can get it. A gateway keeps its own forks claimed while it makes them.
+ */
+function isInterruptedFork({ kernel, view }: Context): boolean {
+  if (kernel.meta.sessionType !== UNFINISHED_FORK || kernel.claimedUntil > 0) return false;
+  if (kernel.executor !== 0 || kernel.isNeeded || kernel.links.size > 0) return false;
+  // Without a leader, the log may have an entry that finished the fork and is not yet applied.
+  return kernel.reachable(view.isUp).some(({ position }) => position?.role === 'leader');
 }
 
 /**
