@@ -23,6 +23,10 @@ export const WORK = [
   'table = {i: str(i) for i in range(20_000)}',
 ];
 
+function longWork(seconds: number): string {
+  return `import time\nfor i in range(${seconds}): time.sleep(1)`;
+}
+
 export function pick<T>(list: readonly T[]): T {
   return list[Math.floor(Math.random() * list.length)]!;
 }
@@ -40,11 +44,19 @@ export class Notebook {
   /** undos and forks whose result was compared */
   undos = 0;
   forks = 0;
+  /** queues of cells in which one failed with another behind it */
+  queues = 0;
+  /** cells during which the debugger was switched on */
+  debuggers = 0;
+  /** cells that the site ended, with the times of their request and their reply */
+  readonly failures: { from: number; to: number; text: string }[] = [];
   readonly #system: System;
   readonly #token: string;
   readonly #id: string;
   readonly #witness: Witness;
   #client: NotebookClient;
+  /** shared by the cells of a Run All */
+  #connecting: Promise<CellRecord[]> | undefined;
 
   private constructor(system: System, token: string, id: string, client: NotebookClient) {
     this.#system = system;
@@ -79,6 +91,8 @@ export class Notebook {
     try {
       while (Date.now() < until) {
         await this.cell(pick(WORK));
+        if (Math.random() < 0.2) await this.#runAll();
+        if (Math.random() < 0.02) await this.#debug();
         const run = (code: string) => this.#run(code);
         if (Math.random() < 0.15 && (await tryUndo(run))) this.undos++;
         if (Math.random() < 0.04 && (await tryFork(run, this.#system, this.#token, this.#id)))
@@ -91,12 +105,36 @@ export class Notebook {
     }
   }
 
-  async cell(work: string): Promise<void> {
-    const { id, code } = this.#witness.mark(this.outcomes.length);
-    const from = performance.now();
-    const { outcome } = await this.#run(`${code}done.append(${id})\n${work}`);
-    this.outcomes.push(outcome);
-    this.replyMs.push(performance.now() - from);
+  /** Returns the cell's number. */
+  async cell(work: string): Promise<number> {
+    const { id, code } = this.#witness.mark(this.outcomes.push('') - 1);
+    const from = Date.now();
+    const { outcome, text } = await this.#run(`${code}done.append(${id})\n${work}`);
+    this.outcomes[id] = outcome;
+    this.replyMs.push(Date.now() - from);
+    if (!['ok', 'not accepted'].includes(outcome))
+      this.failures.push({ from, to: Date.now(), text: `${this.#id}: ${outcome} ${text}` });
+    return id;
+  }
+
+  /** A training, with the cell that would save its result queued behind it. */
+  async #runAll(): Promise<void> {
+    const [train, save] = await Promise.all([this.cell(longWork(8)), this.cell('pass')]);
+    if (['ok', 'not accepted'].includes(this.outcomes[train]!)) return;
+    this.queues++;
+    if (this.#witness.marks().includes(save)) this.#found(`cell ${save} ran after a failed cell`);
+  }
+
+  /** Clicks JupyterLab's debugger button during a long cell, and again after it. */
+  async #debug(): Promise<void> {
+    const ask = (command: string, given: object): void => {
+      const request = { type: 'request', seq: 1, command, arguments: given };
+      if (this.#client.closed === undefined) this.#client.send('control', 'debug_request', request);
+    };
+    const click = sleep(2_000).then(() => ask('initialize', { adapterID: 'python3' }));
+    await Promise.all([this.cell(longWork(20)), click]);
+    ask('disconnect', { restart: false, terminateDebuggee: false });
+    this.debuggers++;
   }
 
   /** Compares the replies with the variables and with the witness file, and closes the notebook. */
@@ -161,10 +199,11 @@ export class Notebook {
   #connectAgain(): Promise<CellRecord[]> {
     const { session } = this.#client;
     const system = this.#system;
-    return this.#fromGateway(async () => {
+    this.#connecting ??= this.#fromGateway(async () => {
       if (this.#client.closed !== undefined)
         this.#client = await NotebookClient.open(system.url, this.#token, this.#id, { session });
       return system.json<CellRecord[]>(`/nbos/kernels/${this.#id}/cells`);
-    });
+    }).finally(() => (this.#connecting = undefined));
+    return this.#connecting;
   }
 }

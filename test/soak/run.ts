@@ -1,16 +1,27 @@
 /**
  * Notebooks of several users on a system that is damaged all the time:
- * `npm run soak -- MINUTES [NOTEBOOKS]`. Exits with 1 when a cell was lost or ran twice, or when the
- * system holds more processes, sockets, timers or files at the end than at the start.
+ * `npm run soak -- MINUTES [NOTEBOOKS] [HOSTS]`. Exits with 1 when a cell was lost, ran twice, ran
+ * after a failed one or failed without need, or when the system holds more processes, sockets,
+ * timers or files at the end than at the start.
  */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { counted } from '../../core/text.ts';
 import type { TokenRecord } from '../../live/api/admin-types.ts';
 import { percentile } from '../bench/live-peers.ts';
 import { System } from '../live/e2e/system.ts';
-import { AS_SERVICE, DAMAGES, HOSTS, recovered } from './damage.ts';
+import {
+  AS_SERVICE,
+  DAMAGES,
+  type Damage,
+  mayEndCells,
+  RESTARTS,
+  recovered,
+  SITES,
+  type Site,
+} from './damage.ts';
 import { growth, type Held, held, probeInto } from './held.ts';
 import { ARCHIVED_AFTER_MS, ASLEEP_AFTER_MS, Notebook, pick, WORK } from './notebook.ts';
 import { UNDO_STATES } from './time-travel.ts';
@@ -21,7 +32,7 @@ const POLL_MS = 15_000;
 /** What is still there after so many polls counts as left behind. */
 const MOST_POLLS = 10;
 
-async function start(workspace: string): Promise<System> {
+async function start(workspace: string, site: Site): Promise<System> {
   probeInto(workspace);
   const options = [
     'maxSubscriptionRatio=1000',
@@ -35,7 +46,8 @@ async function start(workspace: string): Promise<System> {
   const system = System.on(mkdtempSync(join(tmpdir(), 'nbos-test-')));
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'])
     process.once(signal, () => void system.stop().finally(() => process.exit(130)));
-  const up = ['up', '--port', '0', '--enable-faults', '--split', '--hosts', String(HOSTS)];
+  const up = ['up', '--port', '0', '--enable-faults', '--split', '--hosts', String(site.hosts)];
+  if (!site.hasStore) up.push('--store', 'none');
   await system.start([...up, ...users, ...options], AS_SERVICE);
   return system;
 }
@@ -61,19 +73,26 @@ async function close(system: System, notebooks: readonly Notebook[]): Promise<st
   return notebooks.flatMap(({ wrong }) => wrong);
 }
 
-/** Returns the kind of each damage that was done. */
-async function damage(system: System, until: number, wrong: string[]): Promise<string[]> {
-  const done: string[] = [];
-  // The last gateway lives for a third of the time, so that its leaks can show.
-  const lastGatewayAt = until - (until - Date.now()) / 3;
+/** One damage, and the time from its start until the site was whole again. */
+interface Episode {
+  kind: Damage;
+  from: number;
+  to: number;
+}
+
+async function damage(system: System, site: Site, until: number, wrong: string[]) {
+  const done: Episode[] = [];
+  // The last gateway and agents live for a quarter of the time, so that their leaks can show.
+  const lastRestartAt = until - (until - Date.now()) / 4;
   while (Date.now() < until) {
-    await sleep(5_000 + Math.random() * 20_000);
-    const [kind, harm] = pick(Object.entries(DAMAGES));
+    await sleep(5_000 + Math.random() * 15_000);
+    const kind = pick(Object.keys(DAMAGES) as Damage[]);
     const from = Date.now();
-    if ((kind === 'killed gateway' && from > lastGatewayAt) || !(await harm(system))) continue;
-    done.push(kind);
+    if (RESTARTS.includes(kind) && from > lastRestartAt) continue;
     try {
-      await recovered(system);
+      if (!(await DAMAGES[kind](system, site))) continue;
+      await recovered(system, site);
+      done.push({ kind, from, to: Date.now() });
     } catch (error) {
       // The notebooks go on without more damage, and are checked at the end all the same.
       wrong.push((error as Error).message);
@@ -82,6 +101,15 @@ async function damage(system: System, until: number, wrong: string[]): Promise<s
     console.log(`${new Date(from).toISOString()} ${kind}; whole after ${Date.now() - from} ms`);
   }
   return done;
+}
+
+/** Cells that failed although no damage during their life could have ended them. */
+function needless(notebooks: readonly Notebook[], episodes: readonly Episode[], site: Site) {
+  const harmful = episodes.filter(({ kind }) => mayEndCells(kind, site));
+  return notebooks
+    .flatMap(({ failures }) => failures)
+    .filter((cell) => !harmful.some(({ from, to }) => from <= cell.to && cell.from <= to))
+    .map(({ to, text }) => `${new Date(to).toISOString()} failed without need: ${text}`);
 }
 
 /** What the system holds once `isSettled` is content with the last two polls. */
@@ -107,7 +135,7 @@ function reportCells(notebooks: readonly Notebook[]): void {
   console.log(`${outcomes.length} cells: ${tally(outcomes)}`);
   console.log(`until the reply: median ${p50} ms, 99th percentile ${p99} ms, longest ${most} ms`);
   console.log(`woken from sleep: ${notebooks.reduce((sum, { wakes }) => sum + wakes, 0)} times`);
-  for (const what of ['undos', 'forks'] as const)
+  for (const what of ['undos', 'forks', 'queues', 'debuggers'] as const)
     console.log(`${what} checked: ${notebooks.reduce((sum, each) => sum + each[what], 0)}`);
   console.log(`from the store: ${notebooks.reduce((sum, each) => sum + each.restores, 0)} times`);
 }
@@ -120,13 +148,16 @@ function reportHeld(before: Held, after: Held): void {
     console.log(`  ${id}: heap: ${before.heapMb.get(id)?.toFixed(1)} → ${heapMb.toFixed(1)} MB`);
 }
 
-const [minutes = 60, count = 30] = process.argv.slice(2).map(Number);
-if (!(minutes > 0 && count >= 1)) {
-  console.error('Expected two numbers above 0: npm run soak -- MINUTES [NOTEBOOKS]');
+const [minutes = 60, count = 30, hosts = 4] = process.argv.slice(2).map(Number);
+const site = SITES[hosts];
+if (!(minutes > 0 && count >= 1) || site === undefined) {
+  console.error(
+    'Expected numbers above 0, and 1, 2 or 4 hosts: npm run soak -- MINUTES [NOTEBOOKS] [HOSTS]',
+  );
   process.exit(2);
 }
 const workspace = mkdtempSync(join(tmpdir(), 'nbos-soak-'));
-const system = await start(workspace);
+const system = await start(workspace, site);
 const wrong: string[] = [];
 try {
   const tokens = await Promise.all(USERS.map((name) => tokenOf(system, name)));
@@ -138,11 +169,13 @@ try {
   const notebooks = await open(system, tokens, count);
   const until = Date.now() + minutes * 60_000;
   const work = notebooks.map((notebook) => notebook.work(until));
-  const damages = await damage(system, until, wrong);
+  const damages = await damage(system, site, until, wrong);
   await Promise.all(work);
-  wrong.push(...(await close(system, notebooks)));
-  console.log(`${minutes} minutes, ${count} notebooks, ${Math.min(count, USERS.length)} users`);
-  console.log(`${damages.length} damages: ${tally(damages)}`);
+  wrong.push(...(await close(system, notebooks)), ...needless(notebooks, damages, site));
+  console.log(
+    `${minutes} minutes, ${counted(hosts, 'host')}, ${count} notebooks, ${Math.min(count, USERS.length)} users`,
+  );
+  console.log(`${damages.length} damages: ${tally(damages.map(({ kind }) => kind))}`);
   reportCells(notebooks);
   console.log(`looking for leaks, for up to ${(MOST_POLLS * POLL_MS) / 1000} s`);
   const after = await settled(system, (now) => growth(before, now).length === 0);
