@@ -151,7 +151,12 @@ function addInspecting(program: Program): void {
     program,
     'hosts [change] [host]',
     'list hosts and their GPUs, or drain, enable or revoke one',
-    {},
+    {
+      wait: duration(
+        'wait',
+        "with drain: wait at most so long until the host's agent can stop without losing work",
+      ),
+    },
     inspect('showHosts'),
     {
       change: {

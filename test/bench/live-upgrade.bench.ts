@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { missingKernel } from '../live/e2e/parts.ts';
 import type { System } from '../live/e2e/system.ts';
-import { HOSTS, Services } from '../live/upkeep/services.ts';
+import { HAND_OVER, HOSTS, Services } from '../live/upkeep/services.ts';
 import { type Worked, work } from '../live/upkeep/steady-user.ts';
 import type { BenchResult } from './bench.ts';
 
@@ -19,7 +19,10 @@ const READY_MS = 300_000;
 /** Hosts and gateway are replaced, one after the other, under notebooks that work all the time. */
 export async function run(): Promise<BenchResult[] | string> {
   if (missingKernel !== '') return missingKernel;
-  const services = new Services(['maxSubscriptionRatio=1000']);
+  const services = new Services({
+    gatewayFlags: ['--set', 'maxSubscriptionRatio=1000'],
+    agentFlags: HAND_OVER,
+  });
   const { system } = services;
   try {
     await services.start();

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
 import { counted } from '../../../core/text.ts';
-import type { CellRecord, KernelStatus } from '../../../live/api/admin-types.ts';
+import type { CellRecord, KernelStatus, SystemStatus } from '../../../live/api/admin-types.ts';
 import { AdminClient, kernelNamed } from '../../../live/client/admin-client.ts';
 import { findSystem } from '../../../live/client/running.ts';
 import {
@@ -14,6 +14,7 @@ import {
   printResult,
   textOf,
 } from '../../arguments.ts';
+import { untilSafeToStop } from './drain-wait.ts';
 import { insertOutputs } from './notebook-file.ts';
 import { outputsText } from './outputs-text.ts';
 import { hostsText, kernelsText, statusText } from './status-text.ts';
@@ -64,11 +65,28 @@ async function pause(ms: number): Promise<void> {
 export async function showHosts(given: Arguments): Promise<void> {
   const client = connect();
   const change = textOf(given, 'change');
+  const waitMs = numberOf(given, 'wait');
+  if (waitMs !== undefined && change !== 'drain')
+    throw new NbosError('usage', '--wait needs a drain', 'Write: nbos hosts drain HOST --wait 1h');
   if (change === 'drain' || change === 'enable' || change === 'revoke') {
     const host = textOf(given, 'host');
     if (host === undefined)
       throw new NbosError('usage', `hosts ${change}: which host?`, 'nbos hosts lists them.');
-    const status = await client.changeHost(host, change);
+    let status = await client.changeHost(host, change);
+    if (waitMs !== undefined) {
+      const poll = (): Promise<SystemStatus> => {
+        if (interruption.signal.aborted)
+          throw new NbosError(
+            'interrupted',
+            `${host} is still draining`,
+            `To end that: nbos hosts enable ${host}`,
+          );
+        return client.status();
+      };
+      await untilSafeToStop(poll, host, waitMs, (text) => printNote(given, text));
+      printNote(given, `the agent of ${host} can be stopped now`);
+      status = (await poll()).hosts.find(({ id }) => id === host) ?? status;
+    }
     printResult(given, hostsText([status]), status);
     return;
   }

@@ -6,7 +6,7 @@ import { PROJECT_ROOT, testWithPart } from '../../skip.ts';
 import { runPython } from './python.ts';
 
 const PYTHON = join(PROJECT_ROOT, '.cache', 'training', 'bin', 'python');
-const missing = existsSync(PYTHON) ? '' : 'Python 3.14 is missing: run .ci/training';
+const missing = existsSync(PYTHON) ? '' : 'Python 3.14 is missing: run .ci/install training';
 
 testWithPart(test, missing, "Python 3.14 notices every change of a library's table", async () => {
   const argv = ['test/live/helper/table_cases.py', 'live/helper'].map((each) =>

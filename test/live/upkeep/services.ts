@@ -1,26 +1,38 @@
 import type { ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
-import { chmodSync, mkdirSync, mkdtempSync, rmSync } from 'node:fs';
+import { chmodSync, existsSync, mkdirSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { freePort } from '../../../live/wire/free-port.ts';
+import { PROJECT_ROOT } from '../../skip.ts';
 import { System } from '../e2e/system.ts';
 
 export const HOSTS = ['h1', 'h2', 'h3', 'h4'];
+/** NBOS_BEFORE names the program of another release. */
+export const LAST_RELEASE =
+  process.env['NBOS_BEFORE'] ?? join(PROJECT_ROOT, '.cache', 'release', 'dist', 'cli', 'main.js');
+export const missingRelease = existsSync(LAST_RELEASE)
+  ? ''
+  : `${LAST_RELEASE} is missing (.ci/install release)`;
+/** Lets an agent finish its cells and move its kernels before it exits. */
+export const HAND_OVER = ['--set', 'handOverMs=120000'];
 
-/** A gateway and four hosts, as services of machines of their own that are replaced one by one. */
+/** A gateway and its hosts, as services of machines of their own that are replaced one by one. */
 export class Services {
   readonly folder = mkdtempSync(join(tmpdir(), 'nbos-upgrade-'));
   readonly system = System.on(join(this.folder, 'gateway'));
-  readonly #settings: readonly string[];
+  readonly hosts: readonly string[];
+  readonly #gatewayFlags: readonly string[];
+  readonly #agentFlags: readonly string[];
   readonly #agents = new Map<string, ChildProcess>();
   #link = '';
   #port = '';
   #gateway: ChildProcess | undefined;
 
-  /** `settings` are options of the gateway, as NAME=VALUE. */
-  constructor(settings: readonly string[] = []) {
-    this.#settings = settings;
+  constructor(site: { hosts?: string[]; gatewayFlags?: string[]; agentFlags?: string[] }) {
+    this.hosts = site.hosts ?? HOSTS;
+    this.#gatewayFlags = site.gatewayFlags ?? [];
+    this.#agentFlags = site.agentFlags ?? [];
   }
 
   async start(): Promise<void> {
@@ -33,37 +45,37 @@ export class Services {
     const made = await system.nbos(['keys', '--data', system.data, '--out', this.folder]);
     if (made.status !== 0) throw new Error(made.stderr);
     await this.gateway();
-    for (const id of HOSTS) await this.agent(id);
+    for (const id of this.hosts) await this.agent(id);
   }
 
   /** Starts the gateway, or ends it and starts it again. */
   async gateway(): Promise<void> {
     await ended(this.#gateway);
-    const words = ['gateway', '--listen', this.#link, '--hosts', '4', '--port', this.#port];
-    const sets = this.#settings.flatMap((setting) => ['--set', setting]);
+    const words = ['gateway', '--listen', this.#link, '--port', this.#port];
+    const flags = ['--hosts', String(this.hosts.length), ...this.#gatewayFlags];
     const place = ['--workspace', join(this.folder, 'work')];
-    this.#gateway = await this.system.start([...words, ...sets, ...place]);
+    this.#gateway = await this.system.start([...words, ...flags, ...place]);
   }
 
   /** The same of a host, which may hand its kernels over before it ends. */
-  async agent(id: string): Promise<void> {
+  async agent(id: string, wanted?: RegExp): Promise<void> {
     await ended(this.#agents.get(id));
     const keys = join(this.folder, 'agents.keys');
     const process = this.system.spawn([
       ...['agent', '--host', id, '--join', `tcp://${this.#link}`, '--keys', keys],
       ...['--data', join(this.folder, id), '--workspace', join(this.folder, 'work')],
-      ...['--trust-network', '--set', 'handOverMs=120000'],
+      ...['--trust-network', ...this.#agentFlags],
     ]);
     this.#agents.set(id, process);
-    await this.isUp(id);
+    await this.isUp(id, wanted);
   }
 
-  /** Resolves when the host is in use, by its present process. */
-  async isUp(id: string): Promise<void> {
+  /** Resolves when the host is in the wanted state, with its present process. */
+  async isUp(id: string, wanted = /^up$/): Promise<void> {
     await this.system.untilAvailable(`${id} is up`, async () => {
       const { hosts } = await this.system.status();
       const { state, pid } = hosts.find((host) => host.id === id)!;
-      return state === 'up' && pid === this.#agents.get(id)?.pid;
+      return wanted.test(state) && pid === this.#agents.get(id)?.pid;
     });
   }
 

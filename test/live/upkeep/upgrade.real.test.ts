@@ -1,25 +1,21 @@
 // time-limit: 900 s
 
 import { randomUUID } from 'node:crypto';
-import { existsSync } from 'node:fs';
-import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { PROGRAM } from '../../program.ts';
-import { PROJECT_ROOT, testWithPart } from '../../skip.ts';
+import { testWithPart } from '../../skip.ts';
 import type { NotebookClient } from '../e2e/notebook-client.ts';
 import { missingKernel } from '../e2e/parts.ts';
 import type { System } from '../e2e/system.ts';
-import { HOSTS, Services } from './services.ts';
+import { HAND_OVER, HOSTS, LAST_RELEASE, missingRelease, Services } from './services.ts';
 
 /**
  * This version replaces the last release under notebooks that work all the time: first the agents,
- * one after the other, then the gateway. NBOS_BEFORE names the program of another release.
+ * one after the other, then the gateway.
  */
 const test = suite('upgrade');
-const BEFORE =
-  process.env['NBOS_BEFORE'] ?? join(PROJECT_ROOT, '.cache', 'release', 'dist', 'cli', 'main.js');
 const NOTEBOOKS = 3;
 const STEP = 'n = globals().get("n", 0) + 1';
 /** between two cells of a notebook */
@@ -58,23 +54,19 @@ function untilAllAdvance(system: System, counts: readonly Counted[]): Promise<bo
   );
 }
 
-const missingRelease = existsSync(BEFORE)
-  ? ''
-  : `${BEFORE} is missing; .ci/install release builds it`;
-
 testWithPart(
   test,
   missingKernel || missingRelease,
   'no cell is lost or runs twice while the last release is replaced',
   async () => {
-    const services = new Services();
+    const services = new Services({ agentFlags: HAND_OVER });
     const { system } = services;
     const present = PROGRAM;
     const version = async () => (await system.nbos(['--version'])).stdout;
     let isOver = false;
     try {
       const presentVersion = await version();
-      system.program = BEFORE;
+      system.program = LAST_RELEASE;
       assert.is.not(await version(), presentVersion, 'the upgrade starts from another version');
       await services.start();
       const notebooks = await Promise.all(

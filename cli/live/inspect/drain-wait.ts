@@ -1,0 +1,78 @@
+import { setTimeout as sleep } from 'node:timers/promises';
+import { NbosError } from '../../../core/errors.ts';
+import type { KernelStatus, SystemStatus } from '../../../live/api/admin-types.ts';
+import type { SavingState } from '../../../live/api/saving-status.ts';
+
+const POLL_MS = 500;
+/** A kernel begins to move a moment after its cell has ended, so one quiet poll proves nothing. */
+const QUIET_POLLS = 4;
+
+/** What a restart of the agent would mean for a kernel whose process is in that state. */
+const AT_RESTART: Record<SavingState, 'safe' | 'too-early' | 'loss'> = {
+  saved: 'safe',
+  unverified: 'safe',
+  incomplete: 'safe',
+  verifying: 'too-early',
+  lagging: 'too-early',
+  pinned: 'loss',
+  failed: 'loss',
+  'not-saved': 'loss',
+  unsupported: 'loss',
+};
+
+interface Obstacle {
+  readonly text: string;
+  /** Waiting does not remove the obstacle. */
+  readonly isLasting: boolean;
+}
+
+/**
+ * Waits until the agent of a draining host can stop without ending a cell or losing a variable.
+ * Kernels that have nowhere to go may stay on the host. Reads only the status, so that it also
+ * works with the gateway of the release that is being replaced.
+ * @throws NbosError change-refused
+ */
+export async function untilSafeToStop(
+  status: () => Promise<Pick<SystemStatus, 'kernels'>>,
+  host: string,
+  limitMs: number,
+  tell: (text: string) => void,
+): Promise<void> {
+  const deadline = performance.now() + limitMs;
+  let told = '';
+  for (let quiet = 0; ; await sleep(POLL_MS)) {
+    const obstacles = (await status()).kernels.flatMap((kernel) => obstacleOf(kernel, host) ?? []);
+    const text = obstacles.map((each) => each.text).join('; ');
+    quiet = obstacles.every(({ isLasting }) => isLasting) ? quiet + 1 : 0;
+    if (quiet === QUIET_POLLS && obstacles.length === 0) return;
+    if (quiet === QUIET_POLLS || (quiet === 0 && performance.now() > deadline))
+      throw new NbosError(
+        'change-refused',
+        `stopping ${host} now would lose work: ${text}`,
+        `${quiet === 0 ? 'Run this command again to wait longer' : 'Have the owners save their results, then run nbos sleep --force KERNEL'}. ` +
+          `The host stays out of service until you run nbos hosts enable ${host}.`,
+      );
+    if (quiet === 0 && text !== told) tell(`waiting: ${(told = text)}`);
+  }
+}
+
+function obstacleOf(kernel: KernelStatus, host: string): Obstacle | undefined {
+  const { id, job, path, user, replicas, executor, queue, saving } = kernel;
+  const here = replicas.find((replica) => replica.host === host);
+  if (here === undefined) return undefined;
+  const name = job === undefined ? `kernel ${id.slice(0, 8)} ${path}`.trim() : `job ${job}`;
+  const obstacle = (what: string, isLasting = false): Obstacle => ({
+    text: `${name} of ${user} ${what}`,
+    isLasting,
+  });
+  const isExecutor = here.id === executor;
+  if (isExecutor && queue.some(({ state }) => state === 'running')) return obstacle('is running');
+  const others = replicas.filter((replica) => replica !== here && replica.role !== 'gone');
+  if (others.some(({ role, process }) => role === 'learner' || process === 'starting'))
+    return obstacle('is moving');
+  if (!isExecutor || here.pid === 0 || saving === undefined) return undefined;
+  if (AT_RESTART[saving.state] === 'safe') return undefined;
+  return AT_RESTART[saving.state] === 'too-early'
+    ? obstacle('is being saved and verified')
+    : obstacle(`has state that is not saved (${saving.reason})`, true);
+}

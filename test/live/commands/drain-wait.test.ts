@@ -1,0 +1,58 @@
+import * as assert from 'uvu/assert';
+import { untilSafeToStop } from '../../../cli/live/inspect/drain-wait.ts';
+import type { KernelStatus } from '../../../live/api/admin-types.ts';
+import { virtualSuite } from '../../virtual-time.ts';
+
+const test = virtualSuite();
+const HERE = { id: 'k/1', host: 'h1', pid: 7, role: 'leader', process: 'ready' };
+const RUNNING = { queue: [{ state: 'running' }] };
+const PINNED = { saving: { state: 'pinned', reason: 'a socket' } };
+
+/** Each state lasts for one poll, and the last one for ever. Returns all that the user reads. */
+async function waitThrough(states: object[], host = 'h1'): Promise<string> {
+  const idle = {
+    id: 'k',
+    path: 'a.ipynb',
+    user: 'ann',
+    executor: 'k/1',
+    replicas: [HERE],
+    queue: [],
+  };
+  const status = async () => ({
+    kernels: [
+      { ...idle, ...(states.length > 1 ? states.shift() : states[0]) } as unknown as KernelStatus,
+    ],
+  });
+  const told: string[] = [];
+  const end = await untilSafeToStop(status, host, 60_000, (text) => told.push(text)).then(
+    () => 'safe',
+    ({ code, message }) => `${code}: ${message}`,
+  );
+  return [...told, end].join('\n');
+}
+
+test('a drain waits for the cell, its saving and a move that begins late', async () => {
+  const moving = { replicas: [HERE, { id: 'k/2', host: 'h2', role: 'learner' }] };
+  const told = await waitThrough([
+    RUNNING,
+    RUNNING,
+    { saving: { state: 'lagging' } },
+    {},
+    moving,
+    {},
+  ]);
+  assert.match(told, /^.*running\n.*being saved.*\n.*moving\nsafe$/);
+});
+
+test('a cell that outlasts the wait, and state that cannot be saved, are named', async () => {
+  assert.match(await waitThrough([RUNNING]), /change-refused: .*a\.ipynb of ann is running$/);
+  assert.match(await waitThrough([PINNED]), /^change-refused: .*a socket/);
+});
+
+test('waiting cells, standbys and other hosts are no obstacle', async () => {
+  assert.is(await waitThrough([{ queue: [{ state: 'waiting' }] }]), 'safe');
+  assert.is(await waitThrough([{ ...RUNNING, ...PINNED, executor: 'k/2' }]), 'safe');
+  assert.is(await waitThrough([RUNNING], 'h2'), 'safe');
+});
+
+test.run();
