@@ -18,6 +18,7 @@ export function Page() {
   const wrong = trouble.value || journalTrouble.value;
   const isPast = isOver.value || now?.isPast === true;
   const hosts = hostRows(now, told);
+  const simulated = told?.hosts.filter(({ hasSimulatedGpus }) => hasSimulatedGpus) ?? [];
   const notebooks = notebookRows(now, told);
   // Count hibernated notebooks from the rows when showing the past. The gateway's own count covers
   // all users, but only the present.
@@ -50,6 +51,12 @@ export function Page() {
         {wrong}
       </p>
       <TimeBar />
+      {simulated.length > 0 && (
+        <p class="recorded">
+          The GPUs of {simulated.map(({ id }) => id).join(', ')} are simulated: cells take turns on
+          them, but no real GPU is reserved.
+        </p>
+      )}
       {now !== undefined && now.note !== '' && (
         <p role="note" class="recorded">
           {now.note}

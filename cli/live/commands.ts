@@ -11,6 +11,7 @@ import {
   word,
 } from '../arguments.ts';
 import { DOCTOR_FLAGS } from './doctor-flags.ts';
+import { addInstallCommands } from './install/commands.ts';
 import { addJobCommands, JOB_FLAGS } from './jobs/commands.ts';
 import type { LoadPolicy } from './options/system-options.ts';
 import { addReplay } from './replay-commands.ts';
@@ -66,6 +67,7 @@ const DATA = GATEWAY_FLAGS['data']!;
 /** Adds the commands that start, inspect and administer a live system. */
 export function addLiveCommands(program: Program, { writeRun, loadPolicy }: LiveParts): void {
   addServing(program, loadPolicy);
+  addInstallCommands(program);
   addInspecting(program);
   addChanging(program);
   addJobCommands(program);
@@ -87,12 +89,13 @@ function addServing(program: Program, load: LoadPolicy): void {
   addCommand(
     program,
     'up',
-    'start a gateway and hosts on this machine',
+    "serve notebooks with this machine's GPUs, or with simulated ones if it has none",
     {
       ...GATEWAY_FLAGS,
       ...SHARED_FLAGS,
       ...DOCKER_FLAGS,
       split: flag('gateway and each host as a process of its own'),
+      'restart-gateway': flag('run the gateway as a process of its own, and restart it if it ends'),
     },
     async (given) => (await import('./serve/up-actions.ts')).serveAll(given, load),
   );

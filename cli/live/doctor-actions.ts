@@ -28,7 +28,11 @@ export async function examineHost(given: Arguments): Promise<void> {
   if (findings.some(({ level }) => level === 'problem')) process.exitCode = 1;
 }
 
-async function runChecks(given: Arguments, tell: (finding: Finding) => void): Promise<Finding[]> {
+/** Runs the checks that the flags of `nbos doctor` ask for, and tells each finding at once. */
+export async function runChecks(
+  given: Arguments,
+  tell: (finding: Finding) => void,
+): Promise<Finding[]> {
   const host = hostSettings(storedArguments(given) ?? given);
   const [kernel, container] = [textOf(given, 'kernel'), textOf(given, 'container')];
   if (kernel === undefined && container === undefined) return examine(described(given, host), tell);
@@ -75,7 +79,7 @@ async function kernelDeaths(data: string, name: string): Promise<Finding[]> {
  */
 function ofGateway({
   config,
-}: Settings): Pick<Subject, 'certificate'> & { url?: string | undefined } {
+}: Settings): Pick<Subject, 'certificate'> & Pick<Settings, 'url' | 'data'> {
   const gateway = config === undefined ? {} : readSite(config).gateway;
   const { url, 'tls-cert': tlsCert, 'tls-key': tlsKey, 'behind-proxy': behindProxy } = gateway;
   const isHere = url !== undefined && runningSystems().some((each) => each.url === plainUrl(url));
@@ -83,6 +87,8 @@ function ofGateway({
   const hasFiles = tlsCert !== undefined && tlsKey !== undefined && existsSync(tlsCert);
   return {
     url: isHere || process.env['NBOS_TOKEN'] ? url : undefined,
+    // Unless hosts join from elsewhere, they use the gateway's data directory.
+    data: gateway.listen === undefined ? gateway.data : undefined,
     certificate: hasFiles ? { cert: tlsCert, key: tlsKey, name } : undefined,
   };
 }
@@ -93,7 +99,7 @@ function ofGateway({
  */
 function described(given: Arguments, host: Settings): Subject {
   const docker = describedDocker(host, undefined);
-  const { certificate, url } = ofGateway(host);
+  const { certificate, url, data } = ofGateway(host);
   const gateway = textOf(given, 'gateway') ?? url;
   const port = numberOf(given, 'port');
   const store = host.store ?? '';
@@ -103,7 +109,7 @@ function described(given: Arguments, host: Settings): Subject {
     engine: docker && engineAt(docker.engine, process.env),
     docker,
     workspace: resolve(host.workspace ?? process.cwd()),
-    data: dataFolder(host.data),
+    data: dataFolder(host.data ?? data),
     store: store === 'none' ? '' : store,
     join: host.join?.join(',') ?? '',
     keys: host.keys ?? '',

@@ -22,6 +22,7 @@ export interface HostsKnown {
 /** The resources that a host offers to kernels. */
 export interface Capacity {
   gpus: number;
+  hasSimulatedGpus?: boolean;
   cpuMillis: number;
   memoryMb: number;
   vramMb: number;

@@ -38,6 +38,8 @@ export interface HostStatus {
   up: boolean;
   state: HostState;
   gpus: number;
+  /** no real GPU is behind the host's GPUs */
+  hasSimulatedGpus?: true;
   gpusCommitted: number;
   /**
    * number of allocated GPUs that run cells now; the other allocated GPUs are reserved for open

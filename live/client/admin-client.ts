@@ -23,6 +23,7 @@ import { MOST_MOVE_MS } from '../limits.ts';
 import type { ForkAnswer, ForkRequest } from '../wire/fork.ts';
 import { STANDBY } from '../wire/leadership.ts';
 import { refusal, unreachable } from './failures.ts';
+import { fetchTrustOf } from './own-certificate.ts';
 import type { Address } from './running.ts';
 
 /**
@@ -50,6 +51,7 @@ const UNSENT = ['ECONNREFUSED', 'EHOSTUNREACH', 'ENETUNREACH', 'UND_ERR_CONNECT_
 export class AdminClient {
   readonly #urls: string[];
   readonly token: string;
+  readonly #trust = new Map<string, Promise<RequestInit>>();
 
   constructor(address: Address) {
     this.#urls = address.url.split(',');
@@ -217,10 +219,12 @@ export class AdminClient {
     const headers: Record<string, string> = {};
     if (this.token !== '') headers['authorization'] = `token ${this.token}`;
     if (wanted.body !== undefined) headers['content-type'] = 'application/json';
+    if (!this.#trust.has(this.url)) this.#trust.set(this.url, fetchTrustOf(this.url));
     let answer: Response;
     let text: string;
     try {
       answer = await fetch(`${this.url}${path}`, {
+        ...(await this.#trust.get(this.url)),
         method: wanted.method ?? 'GET',
         headers,
         signal,

@@ -5,6 +5,7 @@ import { parseHeader } from '../jupyter/fields.ts';
 import type { Channel, JupyterMessage, MessageHeader } from '../jupyter/message.ts';
 import { decodeV1, encodeV1, V1_SUBPROTOCOL } from '../jupyter/websocket-v1.ts';
 import type { AdminClient } from './admin-client.ts';
+import { trustOf } from './own-certificate.ts';
 import { ReceivedMessages } from './received-messages.ts';
 
 /**
@@ -190,6 +191,7 @@ export class RemoteKernel {
     const at = `${url.replace(/^http/, 'ws')}/api/kernels/${this.id}/channels`;
     const query = `session_id=${this.session}${this.#wasDisconnected ? '&reconnect' : ''}`;
     const socket = new WebSocket(`${at}?${query}`, [V1_SUBPROTOCOL], {
+      ...trustOf(url),
       headers: token === '' ? {} : { authorization: `token ${token}` },
       perMessageDeflate: false,
       handshakeTimeout: HANDSHAKE_MS,

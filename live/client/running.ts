@@ -17,6 +17,8 @@ export interface RunningSystem {
   data: string;
   /** when the gateway started, in ms since the epoch */
   startedAt: number;
+  /** path of the gateway's TLS certificate, which this user's commands trust */
+  certificate?: string | undefined;
 }
 
 /**

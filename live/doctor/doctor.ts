@@ -5,7 +5,7 @@ import { CGROUPS, ENGINE, ENGINE_LIMITS, SECCOMP, STORAGE } from './checks/engin
 import { PORTS } from './checks/free-ports.ts';
 import { GATEWAY, SAME_WORKSPACE } from './checks/gateway.ts';
 import { GPU_TRIALS } from './checks/gpu-trials.ts';
-import { GPUS } from './checks/gpus.ts';
+import { GPU_FEATURES, GPUS } from './checks/gpus.ts';
 import { ACCOUNTS, DATASETS, ENVIRONMENTS } from './checks/grants.ts';
 import { IMAGE } from './checks/image.ts';
 import { JOIN, KEYS } from './checks/join.ts';
@@ -40,6 +40,7 @@ export const CHECKS: readonly Check[] = [
   DATASETS,
   RECORDING,
   GPU_TRIALS,
+  GPU_FEATURES,
   STORE,
   PORTS,
   CERTIFICATE,

@@ -424,6 +424,8 @@ export interface AgentHello {
   /** URL of the agent's object store without secrets, or 'none'. Absent in version 0.1. */
   store?: string;
   gpus: number;
+  /** No real GPU is behind the host's GPUs. Absent before version 0.4.0. */
+  hasSimulatedGpus?: boolean;
   cpuMillis: number;
   memoryMb: number;
   vramMb: number;

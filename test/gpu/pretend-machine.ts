@@ -7,7 +7,7 @@ import * as assert from 'uvu/assert';
 import { PROJECT_ROOT } from '../skip.ts';
 
 const DRIVER = join(PROJECT_ROOT, 'test/gpu/driver');
-const CUDA = join(PROJECT_ROOT, '.cache/cuda');
+export const CUDA = join(PROJECT_ROOT, '.cache/cuda');
 const PYTHON = join(CUDA, 'bin/python');
 
 /** Why there can be no pretend machine here; '' when there can. */
@@ -26,18 +26,23 @@ export interface MachineShape {
   driver?: number;
 }
 
+export function buildDriver(folder: string, shape: MachineShape & { cards: number }): void {
+  const { cards, cardMb = 8_192, driver = 580 } = shape;
+  execFileSync(join(DRIVER, 'build'), [folder, PYTHON, ...[cards, cardMb, driver].map(String)]);
+}
+
 /**
  * Runs Node with these words on a machine with pretend GPUs, which it builds and removes. Gives
  * the exit status and all that was printed. See driver/README.md.
  */
 export async function onPretendMachine(
   words: readonly string[],
-  { cards = 2, cardMb = 8_192, driver = 580 }: MachineShape = {},
+  { cards = 2, ...shape }: MachineShape = {},
   env: Record<string, string> = {},
 ): Promise<{ status: number; output: string }> {
   const folder = mkdtempSync(join(tmpdir(), 'nbos-cards-'));
   try {
-    execFileSync(join(DRIVER, 'build'), [folder, PYTHON, ...[cards, cardMb, driver].map(String)]);
+    buildDriver(folder, { cards, ...shape });
     const enter = [join(DRIVER, 'enter'), folder, String(cards), process.execPath, ...words];
     const child = spawn('unshare', ['--mount', '--propagation', 'slave', ...enter], {
       env: { ...process.env, NBOS_TEST_PYTHON: PYTHON, NBOS_TEST_PRETEND: '1', ...env },

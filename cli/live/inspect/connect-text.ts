@@ -1,6 +1,6 @@
 import { counted } from '../../../core/text.ts';
 import { pathSecret } from '../../../live/gateway/users.ts';
-import type { ClusterFile } from '../options/cluster-file.ts';
+import type { ClusterFile, HostOfCluster } from '../options/cluster-file.ts';
 
 /** The facts about a started gateway that its startup message tells the user. */
 export interface Connectable {
@@ -26,16 +26,15 @@ export function connectText(system: Connectable): string {
   const { token, cluster, replicas, data, joins = '' } = system;
   const url = cluster.access?.url?.replace(/\/+$/, '') ?? system.url;
   const { hosts, policy } = cluster;
-  const gpus = Math.max(0, ...hosts.map((host) => host.gpus));
   const secret = `${url}/t/${pathSecret(token)}`;
-  const there = `${counted(hosts.length, 'host')} with ${counted(gpus, 'GPU')} each`;
   const joining =
     cluster.site === undefined
       ? `hosts join by nbos agent --join ${joins} --keys ID.keys`
       : 'hosts join by the command that nbos invite prints';
   return [
-    `${joins === '' ? there : joining}; policy ${policy}, ` +
+    `${joins === '' ? hostsText(hosts) : joining}; policy ${policy}, ` +
       `${counted(replicas, 'replica')} a kernel; data in ${data}`,
+    ...(joins === '' && hosts.some(isSimulated) ? [SIMULATED] : []),
     ...trusted(cluster),
     '',
     'JupyterLab or Notebook on this machine, with all widgets. Once:',
@@ -52,6 +51,25 @@ export function connectText(system: Connectable): string {
     '',
     'npx nbos status shows what runs. Ctrl-C ends it.',
   ].join('\n');
+}
+
+const SIMULATED =
+  "Simulated GPUs reserve no real one. To lend this machine's NVIDIA GPUs: nbos up --data NEW_DIRECTORY";
+
+function isSimulated({ gpus, devices }: HostOfCluster): boolean {
+  return gpus > 0 && !devices?.every((name) => name.startsWith('GPU-'));
+}
+
+/** Such as "1 host with 8 GPUs" or "4 hosts with 2 simulated GPUs each". */
+function hostsText(hosts: readonly HostOfCluster[]): string {
+  const kinds = hosts.map((host) =>
+    counted(host.gpus, isSimulated(host) ? 'simulated GPU' : 'GPU'),
+  );
+  const groups = [...new Set(kinds)].map((kind) => {
+    const { length } = kinds.filter((each) => each === kind);
+    return `${counted(length, 'host')} with ${kind}${length > 1 ? ' each' : ''}`;
+  });
+  return groups.join(', ');
 }
 
 /** Warnings about what users of this system can do to each other and to the machine. */

@@ -40,9 +40,9 @@ export function hostsText(hosts: readonly HostStatus[]): string {
   return textTable(['host', 'state', 'pid', 'GPUs in use', 'replicas', 'note'], rows);
 }
 
-function hostNote({ note, unguardedGpus }: HostStatus): string {
-  if (unguardedGpus === undefined) return note;
-  return `${note === '' ? '' : `${note}; `}GPU leases are not enforced: ${unguardedGpus}`;
+function hostNote({ note, unguardedGpus, hasSimulatedGpus }: HostStatus): string {
+  const unguarded = unguardedGpus && `GPU leases are not enforced: ${unguardedGpus}`;
+  return [note, unguarded, hasSimulatedGpus && 'simulated GPUs'].filter(Boolean).join('; ');
 }
 
 export function kernelsText(kernels: readonly KernelStatus[]): string {

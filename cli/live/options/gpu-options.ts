@@ -26,18 +26,20 @@ export async function gpusOf(
   log: Logger,
   { gpuContextMb = AGENT_LIMITS.gpuContextMb }: Partial<AgentLimits> = {},
 ): Promise<HostGpus> {
-  const engine = docker === undefined ? '' : docker.engine || process.env['DOCKER_HOST'] || '';
-  const isElsewhere = engine.startsWith('tcp:');
+  const isElsewhere = isEngineElsewhere(docker);
   if (isElsewhere && selection.devices.length > 0)
     throw new NbosError(
       'usage',
-      `--gpu-device: kernels run on the engine at ${engine}, which has other devices`,
+      `--gpu-device: kernels run on the engine at ${engineOf(docker)}, which has other devices`,
       'Run the agent on the machine of its engine, with --docker unix:///var/run/docker.sock.',
     );
   const { devices, count = isElsewhere ? 0 : undefined } = selection;
   const inventory = await findGpus({ devices, count });
   const { kind, gpus } = inventory;
-  const capacity = capacityOf(gpus.length);
+  const capacity = {
+    ...capacityOf(gpus.length),
+    ...(kind === 'pretend' && { hasSimulatedGpus: true }),
+  };
   for (const reason of inventory.leftOut ?? []) log.warn({ reason }, 'a GPU is left out');
   const isReal = kind === 'nvidia' ? gpus.length > 0 : gpus.some(({ node }) => node !== undefined);
   if (!isReal) return { capacity, gpuAccess: undefined };
@@ -47,6 +49,15 @@ export async function gpusOf(
   log.info({ kind, names, enforced, ...(reason === '' ? {} : { reason }) }, 'GPUs of this host');
   const vramMb = cellMemoryMb(inventory, gpuContextMb) || capacity.vramMb;
   return { capacity: { ...capacity, vramMb }, gpuAccess };
+}
+
+function engineOf(docker: DockerSettings | undefined): string {
+  return docker === undefined ? '' : docker.engine || process.env['DOCKER_HOST'] || '';
+}
+
+/** Whether kernels run on a Docker engine that may be on another machine. */
+export function isEngineElsewhere(docker: DockerSettings | undefined): boolean {
+  return engineOf(docker).startsWith('tcp:');
 }
 
 /** The capacity of a host with `gpus` GPUs. CPU and memory are simulator defaults, not measured. */

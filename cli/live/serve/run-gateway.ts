@@ -162,7 +162,14 @@ export async function runGateway(
     write(cluster);
     isWritten = true;
     const system = { url, token: gateway.token, data };
-    const withdraw = announce({ v: 1, ...system, pid: process.pid, startedAt: Date.now() });
+    const certificate = cluster.access?.['tls-cert'];
+    const withdraw = announce({
+      v: 1,
+      ...system,
+      certificate,
+      pid: process.pid,
+      startedAt: Date.now(),
+    });
     const reload = (now: Changeable): void => {
       if (now.tls === undefined)
         grants = changedGrants(given, grants, hasProcesses, log, described.workspace);

@@ -1,8 +1,9 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
 import type { Agent } from '../../../live/agent/agent-options.ts';
+import type { HostStatus } from '../../../live/api/admin-types.ts';
 import { AdminClient } from '../../../live/client/admin-client.ts';
-import { findSystem } from '../../../live/client/running.ts';
+import { type Address, findSystem } from '../../../live/client/running.ts';
 import { Nearby } from '../../../live/wire/nearby.ts';
 import { type Arguments, interruption, isSet, printNote, textOf } from '../../arguments.ts';
 import { connectText } from '../inspect/connect-text.ts';
@@ -21,19 +22,23 @@ import { gatewayStart } from '../site/remembered.ts';
 import { type Child, startChild } from './children.ts';
 import { leavesRoot } from './leave-root.ts';
 import { openLog } from './log.ts';
+import { featuresOff, ownGpuSettings } from './own-gpus.ts';
 import { putSessionFirst } from './session-first.ts';
 import { untilInterrupted } from './until-interrupted.ts';
 
 /** Timeout for a process to start, and for hosts to connect. */
 const START_MS = 60_000;
 const POLL_MS = 50;
+const RESTART_MS = 1_000;
+const MOST_RESTART_MS = 30_000;
 
-type TellReady = (url: string, text: string) => void;
+/** Waits for the hosts of the gateway at this address, and then prints the start-up text. */
+type TellReady = (address: Address, text: string) => Promise<void>;
 
 /** `nbos up`: runs a gateway and its hosts on this machine until Ctrl-C. */
-export async function serveAll(given: Arguments, load: LoadPolicy): Promise<void> {
+export async function serveAll(typed: Arguments, load: LoadPolicy): Promise<void> {
   putSessionFirst();
-  const start = gatewayStart(given).given;
+  const { given: start, isNew } = gatewayStart(typed);
   const data = dataFolder(start.data);
   refuseCommand(data);
   if (start.listen !== undefined)
@@ -42,17 +47,23 @@ export async function serveAll(given: Arguments, load: LoadPolicy): Promise<void
       `${start.config} has gateway.listen: its hosts are other machines`,
       'Start it with nbos gateway.',
     );
+  const warn = (text: string): void => printNote(typed, `warning: ${text}`);
+  const lendsOwn = isNew && !isSet(typed, 'split');
+  const given = { ...typed, ...(lendsOwn && (await ownGpuSettings(start, warn))) };
   const forget = clusterUndo(data);
   let isReady = false;
-  const ready = (url: string, text: string): void => {
+  const ready: TellReady = async ({ url, token }, text) => {
+    const hosts = await untilHostsUp(new AdminClient({ url, token }));
+    const off = await featuresOff(hosts, knownCluster(data), data);
     isReady = true;
-    tellReady(given, url, text);
+    tellReady(given, url, [text, ...off].join('\n'));
   };
   try {
     const docker = describedDocker(start, readCluster(data)?.docker);
     const grants = describedGrants(start, readCluster(data)?.grants);
     // A gateway that drops root cannot share a process with hosts that need root.
-    const isApart = isSet(given, 'split') || leavesRoot({ docker, grants });
+    const isApart =
+      isSet(given, 'split') || isSet(given, 'restart-gateway') || leavesRoot({ docker, grants });
     if (isApart) await serveSplit({ ...given, data }, load, ready);
     else await serveTogether(given, load, ready);
   } catch (error) {
@@ -83,12 +94,11 @@ async function serveTogether(given: Arguments, load: LoadPolicy, ready: TellRead
   let agents: Agent[];
   try {
     agents = await agentsHere(data, cluster, nearby);
-    await untilHostsUp(new AdminClient({ url: gateway.url, token: gateway.token }));
+    await ready(gateway, gateway.text);
   } catch (error) {
     await gateway.close(false);
     throw error;
   }
-  ready(gateway.url, gateway.text);
   await untilInterrupted();
   await gateway.close(true);
   await Promise.all(agents.map((agent) => agent.close()));
@@ -114,15 +124,35 @@ async function serveSplit(given: Arguments, load: LoadPolicy, ready: TellReady):
       children.push(...started.map((each) => each.child));
     } else agents = await agentsHere(data, cluster);
     const { token } = findSystem({ ...process.env, NBOS_URL: url });
-    await untilHostsUp(new AdminClient({ url, token }));
     const { config } = await liveConfig(cluster, load);
     const { replicas } = config;
-    ready(url, connectText({ url, token, cluster, replicas, data }));
-    for (const each of children) tellOfEnd(given, each, data);
+    await ready({ url, token }, connectText({ url, token, cluster, replicas, data }));
+    const restarts = isSet(given, 'restart-gateway');
+    for (const each of children.slice(Number(restarts))) tellOfEnd(given, each, data);
+    if (restarts) children[0] = await keepRestarting(child, words);
     await untilInterrupted();
   } finally {
     await Promise.all(children.map((child) => child.stop()));
     await Promise.all(agents.map((agent) => agent.close()));
+  }
+}
+
+/**
+ * Restarts a child whenever it ends, until Ctrl-C, and returns the last one. It never gives up,
+ * because ending this process would also end the cells of its hosts.
+ */
+async function keepRestarting(first: Child, words: readonly string[]): Promise<Child> {
+  const { signal } = interruption;
+  const interrupted = untilInterrupted();
+  for (let [child, delayMs] = [first, RESTART_MS]; ; ) {
+    const how = await Promise.race([child.ended, interrupted]);
+    await sleep(delayMs, undefined, { signal }).catch(() => undefined);
+    if (signal.aborted) return child;
+    process.stderr.write(`nbos: ${child.name} has ended (${how}), and is started again\n`);
+    // The child itself prints why it does not start.
+    const started = await startChild(child.name, words, START_MS).catch(() => undefined);
+    child = started?.child ?? child;
+    delayMs = started ? RESTART_MS : Math.min(2 * delayMs, MOST_RESTART_MS);
   }
 }
 
@@ -143,7 +173,7 @@ function tellReady(given: Arguments, url: string, text: string): void {
   if (!isSet(given, 'quiet')) process.stdout.write(`${text}\n`);
 }
 
-/** Reports a child's exit and the command that restarts it. There is no automatic restart. */
+/** Reports a child's exit and the command that restarts it. */
 function tellOfEnd(given: Arguments, { name, pid, ended }: Child, data: string): void {
   const host = /^host (.*)$/.exec(name)?.[1];
   const again =
@@ -155,12 +185,12 @@ function tellOfEnd(given: Arguments, { name, pid, ended }: Child, data: string):
 }
 
 /** Waits until all hosts have connected, so that the first kernels need not wait for them. */
-async function untilHostsUp(client: AdminClient): Promise<void> {
+async function untilHostsUp(client: AdminClient): Promise<HostStatus[]> {
   const late = performance.now() + START_MS;
   while (!interruption.signal.aborted) {
     const { hosts } = await client.status();
     const missing = hosts.filter(({ state }) => state === 'down').map(({ id }) => id);
-    if (hosts.length > 0 && missing.length === 0) return;
+    if (hosts.length > 0 && missing.length === 0) return hosts;
     if (performance.now() > late)
       throw new NbosError(
         'child-failed',
@@ -169,4 +199,5 @@ async function untilHostsUp(client: AdminClient): Promise<void> {
       );
     await sleep(POLL_MS);
   }
+  return [];
 }

@@ -182,7 +182,7 @@ export const GATEWAY = {
   ),
   hosts: setting(
     'positive',
-    'number of hosts (default 4); with --listen, the most that may join (16)',
+    'number of hosts (default 4, or 1 if nbos up finds GPUs); with --listen, the most that may join (16)',
   ),
   'min-hosts': setting('count', 'minimum number of hosts, with autoscaling (default: all)', {
     stored: 'elastic.minHosts',
@@ -191,7 +191,7 @@ export const GATEWAY = {
     'count',
     'simulated GPUs of a host (default 2); with --listen, most GPUs of any host (default 0)',
   ),
-  'gpu-device': setting('texts', GPU_DEVICE, FLAG_ONLY),
+  'gpu-device': setting('texts', GPU_DEVICE),
   'kernel-spec': setting('text', 'kernelspec for clients that name none', { stored: 'kernelSpec' }),
   'shared-workspace': setting(
     'switch',

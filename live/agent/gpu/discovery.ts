@@ -108,6 +108,6 @@ function invalid(reason: string): NbosError {
   return new NbosError(
     'gpu-device-invalid',
     reason,
-    '`nvidia-smi -L` lists GPUs with their uuids.',
+    '`nvidia-smi -L` lists GPUs with their uuids, and --gpu-device nvidia takes them all.',
   );
 }

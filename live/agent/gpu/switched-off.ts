@@ -24,6 +24,14 @@ export async function recordTrial(
   }
 }
 
+/** Why the option failed `nbos doctor --gpu` on this host; undefined if it did not. */
+export async function failedTrial(
+  data: string,
+  option: (typeof TRIED)[number],
+): Promise<string | undefined> {
+  return (await readFile(join(data, `${option}.off`), 'utf8').catch(() => undefined))?.trim();
+}
+
 /** Returns the limits with those options turned off that failed `nbos doctor --gpu` here. */
 export async function withoutFailed<Limits extends object>(
   limits: Limits | undefined,
@@ -33,13 +41,10 @@ export async function withoutFailed<Limits extends object>(
   const off: Record<string, number> = {};
   for (const option of TRIED) {
     const file = join(data, `${option}.off`);
-    const why = await readFile(file, 'utf8').catch(() => undefined);
+    const why = await failedTrial(data, option);
     if (why === undefined) continue;
     off[option] = 0;
-    log.warn(
-      { file, why: why.trim() },
-      `${option} is off until \`nbos doctor --gpu\` finds it working`,
-    );
+    log.warn({ file, why }, `${option} is off until \`nbos doctor --gpu\` finds it working`);
   }
   return { ...limits, ...off } as Limits;
 }

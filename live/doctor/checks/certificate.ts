@@ -15,10 +15,7 @@ export const CERTIFICATE: Check = {
     const certificate = new X509Certificate(await readFile(cert));
     if (!certificate.checkPrivateKey(createPrivateKey(await readFile(key))))
       return [problem(`${key} is not the key of ${cert}`, 'Name a matching certificate and key.')];
-    const host = unbracketed(name);
-    const fits =
-      name === '' || (isIP(host) ? certificate.checkIP(host) : certificate.checkHost(host));
-    if (!fits) {
+    if (name !== '' && !isCertificateFor(certificate, unbracketed(name))) {
       const names = certificate.subjectAltName ?? certificate.subject;
       return [problem(`${cert} is for ${names}, not for ${name}`, 'Correct it or gateway.url.')];
     }
@@ -29,3 +26,8 @@ export const CERTIFICATE: Check = {
     return [(leftMs > 0 ? warning : problem)(found, 'Renew it; the gateway reloads the files.')];
   },
 };
+
+/** Whether the certificate is valid for this host name or IP address. */
+export function isCertificateFor(certificate: X509Certificate, host: string): boolean {
+  return (isIP(host) ? certificate.checkIP(host) : certificate.checkHost(host)) !== undefined;
+}

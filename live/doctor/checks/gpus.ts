@@ -1,9 +1,13 @@
 import { existsSync } from 'node:fs';
 import { delimiter, join } from 'node:path';
+import { pino } from 'pino';
+import { counted } from '../../../core/text.ts';
 import { cdiDevices, cdiNames } from '../../agent/gpu/cdi.ts';
 import { findGpus, type Gpu } from '../../agent/gpu/discovery.ts';
+import { HostGpuAccess } from '../../agent/gpu/host-access.ts';
 import { askNvidia, NVIDIA_PLACES } from '../../agent/gpu/nvidia.ts';
 import { type EngineInfo, infoOf } from '../engine-info.ts';
+import { leasesTold, parkingTold } from '../features.ts';
 import { type Check, ok, problem, type Told, warning } from '../finding.ts';
 
 const HOOK = 'nvidia-container-runtime-hook';
@@ -24,7 +28,7 @@ export const GPUS: Check = {
     if (gpus.length === 0)
       return [ok('no NVIDIA GPU and driver here: a host can declare pretend GPUs')];
     const names = [...new Set(gpus.map(({ name }) => name))].join(', ');
-    const found = `${gpus.length} NVIDIA GPUs (${names})`;
+    const found = `${counted(gpus.length, 'NVIDIA GPU')} (${names})`;
     if (gpus[0]!.node === undefined)
       told.push(
         warning(
@@ -45,6 +49,21 @@ export const GPUS: Check = {
         ? ok(found)
         : await reachTold(found, gpus, await infoOf(engine), env['PATH'] ?? '');
     return [reach, ...told];
+  },
+};
+
+/** Whether the host can park processes and enforce leases. */
+export const GPU_FEATURES: Check = {
+  name: 'gpu features',
+  after: ['engine', 'gpus'],
+  limitMs: 3 * NVIDIA_PLACES.limitMs,
+  applies: () => true,
+  async run({ docker, data, nvidia = NVIDIA_PLACES }) {
+    const inventory = await findGpus({ devices: [], count: undefined }, nvidia);
+    if (inventory.gpus.length === 0) return [];
+    const contained = docker !== undefined;
+    const access = new HostGpuAccess(inventory, pino({ level: 'silent' }), { contained, nvidia });
+    return [await parkingTold(data, { nvidia }), leasesTold(access.reason, contained)];
   },
 };
 

@@ -1,3 +1,4 @@
+import { fetchTrustOf } from '../../client/own-certificate.ts';
 import { infoOf } from '../engine-info.ts';
 import { type Check, ok, type Told, warning } from '../finding.ts';
 import type { Subject } from '../subject.ts';
@@ -39,7 +40,10 @@ async function gatewaySkew({ gateway }: Subject): Promise<number | undefined> {
   if (gateway === undefined) return undefined;
   const began = Date.now();
   const signal = AbortSignal.timeout(ANSWER_MS);
-  const answer = await fetch(`${gateway.url}/healthz`, { signal }).catch(() => undefined);
+  const answer = await fetch(`${gateway.url}/healthz`, {
+    ...(await fetchTrustOf(gateway.url)),
+    signal,
+  }).catch(() => undefined);
   await answer?.body?.cancel();
   const at = Date.parse(answer?.headers.get('date') ?? '');
   return Number.isNaN(at) ? undefined : at + HALF_SECOND_MS - (began + Date.now()) / 2;

@@ -18,6 +18,7 @@ export function hostStatus(controlPlane: ControlPlane, host: LiveHost): HostStat
     up: number !== -1,
     state,
     gpus: hello?.gpus ?? 0,
+    ...(hello?.hasSimulatedGpus ? { hasSimulatedGpus: true } : {}),
     gpusCommitted: allocated === undefined ? 0 : allocated.allocated.gpuMillis / 1000,
     ...(allocated === undefined ? {} : gpusOf(allocated)),
     ...(controlPlane.drains.has(id) ? { isDrained: true } : {}),

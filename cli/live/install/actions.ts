@@ -1,0 +1,206 @@
+import { existsSync, readFileSync } from 'node:fs';
+import { userInfo } from 'node:os';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { isDeepStrictEqual } from 'node:util';
+import { NbosError } from '../../../core/errors.ts';
+import { counted } from '../../../core/text.ts';
+import { engineAt } from '../../../live/agent/container/engine.ts';
+import { DEFAULT_IMAGE } from '../../../live/agent/container/names.ts';
+import { succeeds } from '../../../live/async/succeeds.ts';
+import { AdminClient } from '../../../live/client/admin-client.ts';
+import { systemOn } from '../../../live/client/running.ts';
+import { findingText } from '../../../live/doctor/findings-text.ts';
+import { type Arguments, isSet, printNote, printResult } from '../../arguments.ts';
+import { runChecks } from '../doctor-actions.ts';
+import { buildKernelImage } from '../image-actions.ts';
+import { dataFolder } from '../options/cluster-file.ts';
+import { readSite } from '../settings/site-file.ts';
+import {
+  CHECKSUMS,
+  DATA,
+  NAME,
+  newSite,
+  SELF_SIGNED,
+  SITE_FILE,
+  type SiteContent,
+  UNIT_FILE,
+  unitText,
+  withFlags,
+} from './layout.ts';
+import { holds, Machine } from './machine.ts';
+import {
+  certificateIn,
+  checkName,
+  notRoots,
+  selfSign,
+  sharedProgram,
+  sharedPython,
+} from './prepare.ts';
+
+const START_MS = 180_000;
+const POLL_MS = 250;
+
+/** `nbos install`: sets this machine up as a shared server. Each step is skipped if it is done. */
+export async function install(given: Arguments): Promise<void> {
+  const machine = machineFor(given, 'install');
+  const warn = (text: string): void => printNote(given, `warning: ${text}`);
+  const program = sharedProgram();
+  const site = wantedSite(machine, given);
+  const { url, tlsCert, data = DATA } = site.gateway as Record<string, string | undefined>;
+  if (url !== undefined) await checkName(url);
+  if (!site.docker && !machine.isChanged(SITE_FILE))
+    site.python = await sharedPython(machine, site.python);
+  for (const path of [...program, site.python ?? '/'].flatMap((each) => notRoots(each) ?? []))
+    warn(`the service runs code from ${path} as root, so its owner can become root`);
+
+  if (!holds(['id', NAME]))
+    machine.run([
+      'useradd',
+      '--system',
+      '--user-group',
+      '--home-dir',
+      DATA,
+      '--shell',
+      '/usr/sbin/nologin',
+      NAME,
+    ]);
+  const hasNewSite = await machine.write(SITE_FILE, `${JSON.stringify(site, null, 2)}\n`);
+  const isSelfSigned =
+    url !== undefined && tlsCert === SELF_SIGNED.tlsCert && selfSign(machine, url);
+  const wasRunning = holds(['systemctl', 'is-active', NAME]);
+  if (machine.isDryRun) printNote(given, `would run: nbos doctor --config ${SITE_FILE}`);
+  else await check(given, wasRunning);
+  const hasNewUnit = await machine.write(
+    UNIT_FILE,
+    unitText(program, [site.workspace ?? '/', data]),
+  );
+  machine.run(['systemctl', 'daemon-reload']);
+  machine.run(['systemctl', 'enable', '--now', NAME]);
+  if (machine.isDryRun) return printResult(given, 'Nothing was changed.', { site });
+
+  if (isSelfSigned)
+    warn(
+      `the certificate is self-signed, so browsers warn, and other clients need a copy of ${tlsCert}.\n` +
+        `  Its SHA-256 fingerprint is ${certificateIn(SELF_SIGNED.tlsCert)?.fingerprint256}.\n` +
+        '  To replace it: sudo nbos install --tls-cert FILE --tls-key FILE',
+    );
+  if (wasRunning && (hasNewSite || hasNewUnit))
+    return printResult(given, RESTART_TEXT, { url, needsRestart: true });
+  const gpus = await untilServing(dataFolder(readSite(SITE_FILE).gateway.data));
+  if (gpus === 0)
+    warn(`no GPU was found. Install NVIDIA's driver, then: sudo systemctl restart ${NAME}`);
+  printResult(given, readyText(url, gpus), { url, gpus, needsRestart: false });
+}
+
+/** `nbos uninstall`: removes the service. All data stays, so that `nbos install` brings it back. */
+export function uninstall(given: Arguments): void {
+  const machine = machineFor(given, 'uninstall');
+  const isInstalled = existsSync(UNIT_FILE);
+  if (isInstalled) {
+    machine.run(['systemctl', 'disable', '--now', NAME]);
+    const keep = ['mv', '--backup=numbered', UNIT_FILE, `${UNIT_FILE}.removed`];
+    machine.run(machine.isChanged(UNIT_FILE) ? keep : ['rm', UNIT_FILE]);
+    machine.run(['systemctl', 'daemon-reload']);
+  }
+  const removed = isInstalled && !machine.isDryRun;
+  const text = removed
+    ? `The service is removed. Users' files, variables and tokens, ${SITE_FILE} and the account ${NAME} stay.\nTo bring it back: sudo nbos install`
+    : `Nothing was changed${isInstalled ? '' : `: there is no ${UNIT_FILE}`}.`;
+  printResult(given, text, { removed });
+}
+
+function machineFor(given: Arguments, command: string): Machine {
+  const isDryRun = isSet(given, 'dry-run');
+  if (!isDryRun && process.getuid?.() !== 0)
+    throw new NbosError(
+      'usage',
+      `nbos ${command} needs root`,
+      'Run it with sudo, or add --dry-run.',
+    );
+  if (!isDryRun && !existsSync('/run/systemd/system'))
+    throw new NbosError(
+      'usage',
+      'this machine does not run systemd',
+      'Start the server with nbos up.',
+    );
+  // Users must be able to read what is installed, and the service registers in root's own home.
+  process.umask(0o022);
+  process.env['HOME'] = userInfo().homedir;
+  for (const name of ['XDG_STATE_HOME', 'NBOS_URL', 'NBOS_TOKEN']) delete process.env[name];
+  return new Machine(CHECKSUMS, isDryRun, (text) => printNote(given, text));
+}
+
+/** @throws NbosError file-exists if the flags ask for a change of a file that was edited */
+function wantedSite(machine: Machine, given: Arguments): SiteContent {
+  if (!existsSync(SITE_FILE)) return withFlags(newSite(), given);
+  if (readSite(SITE_FILE).gateway.listen !== undefined)
+    throw new NbosError(
+      'file-exists',
+      `${SITE_FILE} describes a site of several machines, and nbos install sets up a single server`,
+      'Use the units nbos-gateway and nbos-agent: see docs/deploying.md.',
+    );
+  const before: SiteContent = JSON.parse(readFileSync(SITE_FILE, 'utf8'));
+  const site = withFlags(before, given);
+  if (!machine.isChanged(SITE_FILE) || isDeepStrictEqual(site, withFlags(before, {}))) return site;
+  throw new NbosError(
+    'file-exists',
+    `${SITE_FILE} has your changes, so these flags were not applied`,
+    `Edit it to read as follows, and run sudo nbos install again:\n${JSON.stringify(site, null, 2)}`,
+  );
+}
+
+/** Runs the doctor, after building the default image if that is needed. Stops at a problem. */
+async function check(given: Arguments, isRunning: boolean): Promise<void> {
+  const { docker, image = DEFAULT_IMAGE, port } = readSite(SITE_FILE).gateway;
+  if (docker !== undefined && docker !== 'none' && image === DEFAULT_IMAGE) {
+    const inspected = engineAt(docker, process.env).docker.getImage(image).inspect();
+    if (!(await succeeds(inspected)))
+      await buildKernelImage({ engine: docker, quiet: given['quiet'] || given['json'] });
+  }
+  printNote(given, `running: nbos doctor --config ${SITE_FILE}`);
+  const findings = await runChecks({ config: SITE_FILE, ...(!isRunning && { port }) }, (finding) =>
+    printNote(given, findingText(finding).trimEnd()),
+  );
+  const problems = findings.filter(({ level }) => level === 'problem');
+  if (problems.length === 0) return;
+  throw new NbosError(
+    'change-refused',
+    `the service was not ${isRunning ? 'changed' : 'started'}: ${problems.map(({ found }) => found).join('; ')}`,
+    "Follow the doctor's advice, and run sudo nbos install again.",
+  );
+}
+
+/** Waits until the service's host has connected, and returns the number of its GPUs. */
+async function untilServing(data: string): Promise<number> {
+  let why = '';
+  for (const end = performance.now() + START_MS; performance.now() < end; await sleep(POLL_MS)) {
+    try {
+      const { hosts } = await new AdminClient(systemOn(data)).status();
+      if (hosts.length > 0 && hosts.every(({ state }) => state !== 'down'))
+        return hosts.reduce((sum, { gpus }) => sum + gpus, 0);
+      why = 'its host has not connected';
+    } catch (error) {
+      why = (error as Error).message;
+    }
+    if (holds(['systemctl', 'is-active', NAME])) continue;
+    why = 'it has exited';
+    break;
+  }
+  throw new NbosError(
+    'child-failed',
+    `the service does not answer: ${why}`,
+    `Its log says more: sudo journalctl -u ${NAME} -n 30`,
+  );
+}
+
+const RESTART_TEXT = `The service still runs with its old settings. To restart it once no cell runs:
+  sudo nbos hosts drain h1 --wait 12h
+  sudo systemctl restart ${NAME} && sudo nbos install
+  sudo nbos hosts enable h1`;
+
+function readyText(url: string | undefined, gpus: number): string {
+  return `NotebookOS serves ${counted(gpus, 'GPU')}${url === undefined ? '' : ` at ${url}`}
+Next, make a token for each person who has a Unix account here, and sign in with yours:
+  sudo nbos token add ${process.env['SUDO_USER'] ?? 'NAME'} --admin
+  sudo nbos token add NAME`;
+}

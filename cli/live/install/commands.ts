@@ -1,0 +1,31 @@
+import { addCommand, flag, type Program, word } from '../../arguments.ts';
+
+const DRY_RUN = { 'dry-run': flag('print what would be done, and change nothing') };
+
+/** Adds `nbos install` and `nbos uninstall`. */
+export function addInstallCommands(program: Program): void {
+  addCommand(
+    program,
+    'install',
+    'set this machine up as a shared GPU server, with a systemd service; run it as root',
+    {
+      url: word('where users find the server (default https://HOSTNAME:8443)'),
+      'tls-cert': word('PEM file of the certificate (default: a self-signed one)'),
+      'tls-key': word('PEM file of its key'),
+      workspace: word("directory that holds the users' homes (default /home)"),
+      python: word('Python of kernels (default: the first with ipykernel, else a new environment)'),
+      docker: flag('run kernels in containers; --no-docker ends that'),
+      image: word('with --docker: image of kernels (default: one without PyTorch, built here)'),
+      network: word('with --docker: Docker network of kernels (default none)'),
+      ...DRY_RUN,
+    },
+    async (given) => (await import('./actions.ts')).install(given),
+  );
+  addCommand(
+    program,
+    'uninstall',
+    'stop and remove the service of nbos install, and keep all data',
+    DRY_RUN,
+    async (given) => (await import('./actions.ts')).uninstall(given),
+  );
+}

@@ -1,0 +1,120 @@
+import { X509Certificate } from 'node:crypto';
+import { lookup } from 'node:dns/promises';
+import { existsSync, readFileSync, realpathSync, statSync } from 'node:fs';
+import { isIP } from 'node:net';
+import { dirname, join } from 'node:path';
+import { NbosError } from '../../../core/errors.ts';
+import { findPython } from '../../../live/agent/kernel/environment/python.ts';
+import { isCertificateFor } from '../../../live/doctor/checks/certificate.ts';
+import { unbracketed } from '../../../live/wire/addresses.ts';
+import { ENVIRONMENT, NAME, SELF_SIGNED } from './layout.ts';
+import { holds, type Machine } from './machine.ts';
+
+/** Checks and makes what the service needs: programs that everybody can run, and a certificate. */
+
+/** An account without rights, which stands for the users and the gateway. */
+const ANYBODY = process.getuid?.() === 0 ? 65_534 : undefined;
+/** Apple's systems refuse a certificate that lasts longer. */
+const CERTIFICATE_DAYS = 825;
+const RENEW_WITHIN_MS = 30 * 86_400_000;
+const SUBJECT = 'CN=NotebookOS self-signed';
+
+/**
+ * The command line with which the service starts this program.
+ * @throws NbosError account-refused
+ */
+export function sharedProgram(): string[] {
+  const program = [process.execPath, realpathSync(process.argv[1]!)];
+  if (holds([...program, '--version'], ANYBODY)) return program;
+  throw new NbosError(
+    'account-refused',
+    `other accounts cannot run ${program.join(' ')}, and the gateway does not run as root`,
+    'Install Node outside any home directory, and this package with sudo npm install -g.',
+  );
+}
+
+/**
+ * The kernels' Python: the wanted one, or the first with ipykernel, or that of a new environment.
+ * @throws NbosError python-missing, child-failed
+ */
+export async function sharedPython(machine: Machine, wanted = ''): Promise<string> {
+  const isShared = (path: string): boolean =>
+    holds([path, '-s', '-c', 'import ipykernel'], ANYBODY);
+  const search = findPython({ python: wanted, outer: process.env, cwd: '/' });
+  const found = await (wanted === '' ? search.catch(() => undefined) : search);
+  if (found !== undefined && isShared(found.path)) return found.path;
+  if (wanted !== '')
+    throw new NbosError(
+      'python-missing',
+      `users cannot run ${wanted} or import its ipykernel`,
+      'Name an environment that everybody may read with --python, for example one in /opt.',
+    );
+  const python = join(ENVIRONMENT, 'bin', 'python');
+  const otherwise = 'or name a Python that has ipykernel with --python.';
+  machine.run(
+    ['/usr/bin/python3', '-m', 'venv', ENVIRONMENT],
+    `Install python3-venv, ${otherwise}`,
+  );
+  machine.run([python, '-m', 'pip', 'install', 'ipykernel'], `Check the network, ${otherwise}`);
+  return python;
+}
+
+/** The file, or a directory above it, that belongs to another user than root, if there is one. */
+export function notRoots(path: string): string | undefined {
+  if ((statSync(path, { throwIfNoEntry: false })?.uid ?? 0) !== 0) return path;
+  return dirname(path) === path ? undefined : notRoots(dirname(path));
+}
+
+/**
+ * Checks that this machine knows the server's name. The service and commands connect to that name.
+ * @throws NbosError usage
+ */
+export async function checkName(url: string): Promise<void> {
+  const name = unbracketed(new URL(url).hostname);
+  await lookup(name).catch(() => {
+    throw new NbosError(
+      'usage',
+      `the name ${name} does not resolve on this machine`,
+      'Add it to /etc/hosts, or give the name or address that users reach: --url https://NAME:8443',
+    );
+  });
+}
+
+/**
+ * Makes the self-signed certificate for `url`, and renews it when its name or its time requires.
+ * Returns false, and changes nothing, if the operator has put another certificate in its place.
+ */
+export function selfSign(machine: Machine, url: string): boolean {
+  const { tlsCert, tlsKey } = SELF_SIGNED;
+  const name = unbracketed(new URL(url).hostname);
+  if (existsSync(tlsCert)) {
+    const certificate = certificateIn(tlsCert);
+    if (certificate?.issuer !== SUBJECT) return false;
+    const lasts = Date.parse(certificate.validTo) > Date.now() + RENEW_WITHIN_MS;
+    if (lasts && isCertificateFor(certificate, name) && existsSync(tlsKey)) return true;
+  }
+  const openssl = (words: string, ...more: string[]): void =>
+    machine.run(['openssl', ...words.split(' '), ...more], 'Install openssl, or give --tls-cert.');
+  if (!existsSync(tlsKey))
+    openssl(`genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256 -out ${tlsKey}`);
+  machine.run(['chown', `root:${NAME}`, tlsKey]);
+  machine.run(['chmod', '640', tlsKey]);
+  const extensions = [
+    `subjectAltName=${isIP(name) ? 'IP' : 'DNS'}:${name}`,
+    // Users will trust this certificate, so it must not be able to vouch for other sites.
+    'basicConstraints=critical,CA:FALSE',
+    'extendedKeyUsage=serverAuth',
+  ].flatMap((each) => ['-addext', each]);
+  const request = `req -x509 -new -days ${CERTIFICATE_DAYS} -key ${tlsKey} -out ${tlsCert}`;
+  openssl(request, '-subj', `/${SUBJECT}`, ...extensions);
+  return true;
+}
+
+/** Undefined if the file is no certificate, which the doctor then reports. */
+export function certificateIn(path: string): X509Certificate | undefined {
+  try {
+    return new X509Certificate(readFileSync(path));
+  } catch {
+    return undefined;
+  }
+}

@@ -1,0 +1,51 @@
+import { NbosError } from '../../../core/errors.ts';
+import { findGpus } from '../../../live/agent/gpu/discovery.ts';
+import type { HostStatus } from '../../../live/api/admin-types.ts';
+import { leasesTold, parkingTold } from '../../../live/doctor/features.ts';
+import type { ClusterFile } from '../options/cluster-file.ts';
+import { describedDocker } from '../options/docker-options.ts';
+import { isEngineElsewhere } from '../options/gpu-options.ts';
+import { describedOptions } from '../options/system-options.ts';
+import type { Settings } from '../settings/settings.ts';
+
+/** Settings that make sense only with several hosts or simulated GPUs. */
+const SIMULATING = ['hosts', 'gpus-per-host', 'min-hosts', 'move-every-cell'] as const;
+
+/**
+ * The settings with which a new system lends this machine's GPUs, as one host. None if the machine
+ * has no GPU, or if the operator asks for simulated hosts.
+ */
+export async function ownGpuSettings(
+  given: Settings,
+  warn: (text: string) => void,
+): Promise<Settings> {
+  if (SIMULATING.some((name) => given[name] !== undefined)) return {};
+  if ((describedOptions(given).config.replicas ?? 1) > 1) return {};
+  if (isEngineElsewhere(describedDocker(given, undefined))) return {};
+  const devices = given['gpu-device'] ?? ['nvidia'];
+  try {
+    const { kind, leftOut = [] } = await findGpus({ devices, count: undefined });
+    for (const why of leftOut) warn(`${why}; it is left out`);
+    return kind === 'nvidia' ? { hosts: 1, 'gpu-device': devices } : {};
+  } catch (error) {
+    if (!(error instanceof NbosError) || given['gpu-device'] !== undefined) throw error;
+    warn(`this machine's GPUs cannot be used: ${error.message}`);
+    return {};
+  }
+}
+
+/** Lines for the start-up text: what the real GPUs of this machine cannot do, and the cure. */
+export async function featuresOff(
+  hosts: readonly HostStatus[],
+  { limits, docker }: ClusterFile,
+  data: string,
+): Promise<string[]> {
+  const real = hosts.find(({ gpus, hasSimulatedGpus }) => gpus > 0 && !hasSimulatedGpus);
+  if (real === undefined) return [];
+  return [
+    await parkingTold(data, { isWanted: limits['parking'] !== 0 }),
+    leasesTold(real.unguardedGpus ?? '', docker !== undefined),
+  ].flatMap(({ level, found, todo }) =>
+    level === 'ok' ? [] : [`warning: ${found}.`, `  ${todo}`],
+  );
+}

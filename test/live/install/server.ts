@@ -1,0 +1,143 @@
+import { type ChildProcess, execFileSync, spawn, spawnSync } from 'node:child_process';
+import { once } from 'node:events';
+import { existsSync, mkdirSync, mkdtempSync, realpathSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { basename, dirname, join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import * as assert from 'uvu/assert';
+import { buildDriver, CUDA, type MachineShape, missingMachine } from '../../gpu/pretend-machine.ts';
+import { PROJECT_ROOT } from '../../skip.ts';
+import { type Ended, runProgram } from '../stacks/python.ts';
+
+const LIMIT_MS = 400_000;
+const PATH = '/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin';
+/** Where systemd keeps track of processes, with cgroups of version 1 and 2. */
+const HIERARCHIES = ['systemd', 'unified', '.']
+  .map((name) => join('/sys/fs/cgroup', name))
+  .filter((path) => existsSync(join(path, 'cgroup.procs')));
+
+export const missingServer =
+  missingMachine ||
+  (spawnSync('systemd-nspawn', ['--version']).error
+    ? 'there is no systemd-nspawn (Debian: systemd-container)'
+    : '');
+
+/**
+ * A GPU server as its administrator finds it: a real systemd, the pretend driver, `nbos` on the
+ * path, and PyTorch in /opt/lab. Its name is gpu.example.org, and its only network is a loopback.
+ */
+export class Server {
+  readonly #folder = mkdtempSync(join(tmpdir(), 'nbos-server-'));
+  readonly #driver = mkdtempSync(join(tmpdir(), 'nbos-cards-'));
+  readonly #cgroups = HIERARCHIES.map((path) => join(path, basename(this.#folder)));
+  readonly #variables = [
+    `LD_LIBRARY_PATH=${this.#driver}/lib`,
+    `PYTHONPATH=${this.#driver}/python`,
+  ];
+  #container: ChildProcess | undefined;
+  #console = '';
+
+  static async use(
+    shape: MachineShape & { cards: number },
+    body: (server: Server) => Promise<void>,
+  ) {
+    const server = new Server();
+    try {
+      await server.#boot(shape);
+      await body(server);
+    } catch (error) {
+      const journal = await server.try('journalctl -n 40').catch(() => undefined);
+      console.log(server.#console, journal?.output);
+      throw error;
+    } finally {
+      await server.#halt();
+    }
+  }
+
+  async #boot(shape: MachineShape & { cards: number }): Promise<void> {
+    buildDriver(this.#driver, shape);
+    const cuda = realpathSync(CUDA);
+    const setup = `
+      for card in $(seq 0 ${shape.cards - 1}); do mknod -m 666 /dev/nvidia$card c 195 $card; done
+      ln -sf ${this.#driver}/bin/nvidia-smi /usr/local/bin/
+      printf '#!/bin/sh\\nexec /opt/node /opt/notebookos/dist/cli/main.js "$@"' >/usr/local/bin/nbos
+      chmod 755 /usr/local/bin/nbos
+      echo '127.0.0.1 localhost gpu gpu.example.org' >/etc/hosts
+      echo 'DefaultEnvironment=${this.#variables.join(' ')}' >>/etc/systemd/system.conf`;
+    const shown = [
+      `${PROJECT_ROOT}:/opt/notebookos`,
+      `${process.execPath}:/opt/node`,
+      `${cuda}:/opt/lab`,
+      dirname(cuda),
+    ];
+    const binds = [`--bind=${this.#driver}`, ...shown.map((each) => `--bind-ro=${each}`)];
+    for (const path of this.#cgroups) mkdirSync(path);
+    const enter = this.#cgroups.map((path) => `echo $$ >${path}/cgroup.procs`).join('\n');
+    const boot = [join(PROJECT_ROOT, 'test/live/install/boot'), this.#folder, setup, ...binds];
+    this.#container = spawn('sh', ['-ec', `${enter}\nexec unshare --mount "$@"`, '-', ...boot]);
+    for (const stream of [this.#container.stdout!, this.#container.stderr!])
+      stream.on('data', (text) => (this.#console += text));
+    await this.until('systemctl is-active multi-user.target');
+  }
+
+  /** The pid of the server's systemd, once it runs. Any other pid could lead to this machine. */
+  #init(): string | undefined {
+    const { pid, exitCode } = this.#container!;
+    assert.is(exitCode, null, 'the container has ended');
+    return (
+      spawnSync('pgrep', ['-x', '-P', String(pid), 'systemd'], {
+        encoding: 'utf8',
+      }).stdout.trim() || undefined
+    );
+  }
+
+  /** Runs a shell script on the server, in the user's home. */
+  async try(script: string, user = 'root'): Promise<Ended> {
+    const init = this.#init();
+    if (init === undefined) return { status: 1, output: 'systemd has not started' };
+    const home = user === 'root' ? '/root' : `/home/${user}`;
+    return runProgram(
+      'nsenter',
+      [
+        ...[
+          '--all',
+          '--target',
+          init,
+          'setpriv',
+          `--reuid=${user}`,
+          `--regid=${user}`,
+          '--init-groups',
+        ],
+        ...['env', '-i', `--chdir=${home}`, `HOME=${home}`, `PATH=${PATH}`, ...this.#variables],
+        ...['bash', '-ec', `exec 2>&1\n${script}`],
+      ],
+      {},
+      LIMIT_MS,
+    );
+  }
+
+  /** The same for a script that must succeed. Returns what it printed. */
+  async run(script: string, user = 'root'): Promise<string> {
+    const { status, output } = await this.try(script, user);
+    assert.is(status, 0, `${script}\n${output}`);
+    return output;
+  }
+
+  async until(script: string): Promise<void> {
+    for (const end = Date.now() + LIMIT_MS / 4; Date.now() < end; await sleep(250))
+      if ((await this.try(script)).status === 0) return;
+    await this.run(script);
+  }
+
+  async #halt(): Promise<void> {
+    if (this.#container?.exitCode === null) {
+      const init = this.#init();
+      if (init === undefined) this.#container.kill('SIGKILL');
+      else process.kill(Number(init), 'SIGKILL');
+      await once(this.#container, 'exit');
+    }
+    for (const path of this.#cgroups.filter(existsSync))
+      execFileSync('find', [path, '-depth', '-type', 'd', '-delete']);
+    for (const folder of [this.#folder, this.#driver]) rmSync(folder, { recursive: true });
+  }
+}
