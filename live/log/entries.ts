@@ -362,6 +362,9 @@ export interface Annotation {
 
 const OPTIONAL = ['file', 'cellNeed', 'detachedAt', 'keepsRunning', 'loss'] as const;
 
+/** The session type of a fork until it has its variables and its notebook. */
+export const UNFINISHED_FORK = 'unfinished-fork';
+
 /** An ANNOTATE entry that sets all mutable fields to their values in `meta`. */
 export function annotationOf(meta: KernelMeta): AnnotateEntry {
   const { path, name, sessionType, jupyterSession, removedAt = 0, annotatedAt = 0 } = meta;

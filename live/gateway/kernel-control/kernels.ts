@@ -3,7 +3,7 @@ import { basename } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
 import { couldEverFit } from '../../../core/hosts/admission.ts';
 import type { Annotation, KernelMeta } from '../../log/entries.ts';
-import { POOLED_HASH_SEED } from '../../log/entries.ts';
+import { POOLED_HASH_SEED, UNFINISHED_FORK } from '../../log/entries.ts';
 import type { Cells } from '../cells/cells.ts';
 import { statusMessage } from '../delivery/answers.ts';
 import type { Delivery } from '../delivery/delivery.ts';
@@ -12,13 +12,7 @@ import { specForImage } from '../grants/environments.ts';
 import type { Hosts } from '../hosts/hosts.ts';
 import { hostShortage } from '../hosts/shortage.ts';
 import { lossAtShutdown, outlives } from '../kernels/detached.ts';
-import {
-  formerKernels,
-  keptBeyond,
-  kernelToReopen,
-  reopeningNotice,
-  UNFINISHED_FORK,
-} from '../kernels/kept.ts';
+import { formerKernels, keptBeyond, kernelToReopen, reopeningNotice } from '../kernels/kept.ts';
 import { LiveKernel } from '../kernels/kernel.ts';
 import { Life } from '../kernels/life.ts';
 import type { LifeEvent } from '../kernels/lifecycle/events.ts';

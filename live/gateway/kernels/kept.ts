@@ -6,8 +6,6 @@ import type { KernelTable } from './table.ts';
 /** How the notice for a reopened notebook begins. */
 export const REOPENED = 'NotebookOS: this notebook has the kernel back that it had before';
 export const FORKED = 'NotebookOS: this kernel is a fork of';
-/** The session type of a fork until it has its variables and its notebook. */
-export const UNFINISHED_FORK = 'unfinished-fork';
 
 /**
  * The kernel that a notebook had last and that nobody uses now. A Jupyter server that ends shuts

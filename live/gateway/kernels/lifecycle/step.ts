@@ -1,5 +1,9 @@
-import { type Annotation, annotationOf, type KernelMeta } from '../../../log/entries.ts';
-import { UNFINISHED_FORK } from '../kept.ts';
+import {
+  type Annotation,
+  annotationOf,
+  type KernelMeta,
+  UNFINISHED_FORK,
+} from '../../../log/entries.ts';
 import {
   adoptRun,
   awaitExecutor,
