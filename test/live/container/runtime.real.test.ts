@@ -5,6 +5,7 @@ import { existsSync, readdirSync, statSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
+import { OomWatch } from '../../../live/agent/kernel/tree/oom-watch.ts';
 import { PortForwards } from '../../../live/agent/port-forwards.ts';
 import type { Blob, Delta } from '../../../live/log/entries.ts';
 import { testWithPart } from '../../skip.ts';
@@ -190,6 +191,13 @@ containerTest('out of memory: the cell ends, and it is said what it was', async 
   const outcome = await cell.catch((error: { code: string }) => error.code);
   assert.is(outcome, 'kernel-died');
   assert.match(kernel.exit, new RegExp(`137: .*memory limit.*${MEMORY_MB} MB`));
+});
+
+containerTest("Linux's own counters name the limit that a process has hit", async (kernel) => {
+  const watch = new OomWatch(kernel.runtime.pid);
+  assert.is(watch.limitHit(), undefined);
+  await kernel.run(`!python3 -c "b'x' * ${2 * MEMORY_MB * 2 ** 20}"`);
+  assert.is(watch.limitHit()?.mb, MEMORY_MB);
 });
 
 const written: string[] = [];

@@ -15,6 +15,8 @@ const V1 = {
   hits: ['memory.failcnt', NUMBER],
   limit: ['memory.limit_in_bytes', NUMBER],
 } as const;
+/** With swap accounting, v1 checks its limit of memory plus swap first, and counts only there. */
+const SWAP_HITS: Counter = ['memory.memsw.failcnt', NUMBER];
 const V2 = {
   mount: 'sys/fs/cgroup',
   kills: ['memory.events', KILLS],
@@ -80,7 +82,7 @@ export class OomWatch {
     const { kills, hits } = this.#layout;
     const cgroups = this.#cgroups.map((each) => ({
       kills: this.#count(each, kills),
-      hits: this.#count(each, hits),
+      hits: this.#count(each, hits) + (this.#count(each, SWAP_HITS) || 0),
     }));
     return { hostKills: this.#hostKills(), cgroups };
   }
