@@ -37,6 +37,8 @@ export type Event =
   | SessionLimited
   | GpusKept
   | KernelStored
+  | KernelAway
+  | ReplicaAdopted
   | PrewarmedTaken
   | ExecutionYielded
   | ExecutionReleased
@@ -62,6 +64,8 @@ export interface HostUp {
   kind: 'host-up';
   at: number;
   host: number;
+  /** The host gets no work until `host-suspected` says so, because it may be running cells. */
+  isSuspect?: true;
 }
 /** A provisioned host will never come up. */
 export interface HostFailed {
@@ -339,6 +343,29 @@ export interface KernelStored {
   at: number;
   session: number;
   on: boolean;
+}
+/**
+ * With `on`, reports that the only copy of a kernel is on a lost host. The kernel gets no replica,
+ * and its cells wait, until `replica-adopted`, or this event with `on` false.
+ */
+export interface KernelAway {
+  kind: 'kernel-away';
+  at: number;
+  session: number;
+  on: boolean;
+}
+/** A lost replica is back. It takes index `replica`, where a replacement may be starting. */
+export interface ReplicaAdopted {
+  kind: 'replica-adopted';
+  at: number;
+  session: number;
+  replica: number;
+  /** must be new to the scheduler */
+  container: number;
+  host: number;
+  state: 'ready' | 'recovering';
+  /** whether the replica started the kernel's latest cell */
+  isExecutor: boolean;
 }
 /**
  * Reports that a replica without a process took over the process of a prewarmed container. The

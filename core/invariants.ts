@@ -73,6 +73,7 @@ function sumSessions(state: State, on: SumsOn): void {
     const forgotten = session.replicas.some(
       ({ state: place }, index) =>
         place === 'missing' &&
+        !session.isAway &&
         session.waitingSince === -1 &&
         !isFailing(state, session) &&
         !isBeingMoved(session, index),

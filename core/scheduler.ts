@@ -1,4 +1,4 @@
-import { adoptExecution, adoptSession } from './cells/adoption.ts';
+import { adoptExecution, adoptReturned, adoptSession } from './cells/adoption.ts';
 import { containerLost, deviceExcluded, deviceRestored, hostLost } from './cells/losses.ts';
 import { failed, released, replied, suspended, yielded } from './cells/outcomes.ts';
 import { setQuota } from './cells/quota.ts';
@@ -16,6 +16,7 @@ import { provision } from './hosts/demand.ts';
 import { hostFailed, hostReleased, hostUp, suspectHost } from './hosts/lifecycle.ts';
 import { poolContainerStarted } from './hosts/pool.ts';
 import { checkInvariants } from './invariants.ts';
+import { setAway } from './kernels/away.ts';
 import { requestDrain } from './kernels/drains.ts';
 import { closeSession, markActive, openKernel, stopKernel } from './kernels/kernel.ts';
 import { migrationOf, moveJoined, moveStarted, requestMove } from './kernels/moves.ts';
@@ -50,7 +51,10 @@ const HANDLERS: Handlers = {
   'cluster-started': (state) => {
     for (let count = 0; count < state.bounds.initial; count++) provision(state, ZERO, '');
   },
-  'host-up': (state, { host }) => hostUp(state, host),
+  'host-up': (state, { host, isSuspect }) => {
+    hostUp(state, host);
+    if (isSuspect) suspectHost(state, host, true);
+  },
   'host-failed': (state, { host }) => hostFailed(state, host),
   'host-released': (state, { host }) => hostReleased(state, host),
   'host-lost': (state, { host }) => hostLost(state, host),
@@ -97,6 +101,8 @@ const HANDLERS: Handlers = {
     if (session !== undefined) replicaRecovering(state, session, container!);
   },
   'session-adopted': (state, event) => adoptSession(state, event),
+  'replica-adopted': (state, event) => adoptReturned(state, event),
+  'kernel-away': (state, event) => setAway(state, event),
   'execution-adopted': (state, event) => adoptExecution(state, event),
   'execution-failed': (state, event) => failed(state, event),
   'cell-cancelled': (state, { session, cell }) => cancel(state, session, cell),

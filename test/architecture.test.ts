@@ -139,8 +139,11 @@ test('core is pure: no async, clock, chance, output, or import from elsewhere', 
 const LIFECYCLE = 'live/gateway/kernels/lifecycle/';
 
 /** Files outside the state machine whose pure functions and constants it uses. */
-const PURE_HELPERS =
-  /^(core\/errors|live\/(exit-diagnosis|log\/(entries|grace-period|pins|summaries)|gateway\/(limits|kernels\/(request|wake-request))))\.ts$/;
+const PURE_HELPERS = [
+  /^(core\/errors|live\/(exit-diagnosis|log\/(entries|grace-period|pins|summaries)|gateway\/(limits|kernels\/(request|wake-request))))\.ts$/,
+  /^core\/state\/(resources|session)\.ts$/,
+  /\/(api\/job-types|kernels\/cell)\.ts$/,
+];
 
 test('the state machine of a kernel does no I/O, and calls no other part of the gateway', () => {
   const isInside = (path: string): boolean => path.startsWith(LIFECYCLE);
@@ -154,7 +157,7 @@ test('the state machine of a kernel does no I/O, and calls no other part of the 
     ...uses(source, /(?<!\.)\bprocess\./),
     ...importsOf(source)
       .filter(({ typeOnly }) => isInside(source.path) && !typeOnly)
-      .filter(({ target }) => !isInside(target) && !PURE_HELPERS.test(target))
+      .filter(({ target }) => !isInside(target) && !PURE_HELPERS.some((pure) => pure.test(target)))
       .map(({ target }) => `${source.path} imports ${target}`),
   ]);
   assert.equal(wrong, []);

@@ -103,7 +103,10 @@ function useFocus() {
   return section;
 }
 
-function doingText({ state, why, host, idleMs }: NotebookRow, cell: CellView | undefined): string {
+function doingText(
+  { state, why, host, idleMs, kernel }: NotebookRow,
+  cell: CellView | undefined,
+): string {
   switch (state) {
     case 'running':
       return `${host === '' ? '' : `on ${host}`}${cell === undefined || cell.gpus === 0 ? '' : ` with ${gpusText(cell.gpus)}`}`;
@@ -113,6 +116,7 @@ function doingText({ state, why, host, idleMs }: NotebookRow, cell: CellView | u
     case 'asleep':
       return 'until its next cell, which restores its variables';
     case 'lost':
+      if (kernel?.waitsForHost) return `because ${kernel.waitsForHost}`;
       return 'because too few replicas are left. An administrator can run nbos recover';
     default:
       return idleMs < 60_000 ? '' : `for ${timeText(idleMs - (idleMs % 60_000))}`;

@@ -220,7 +220,12 @@ export function faultsOf(hosts: readonly HostRow[], notebooks: readonly Notebook
       advice:
         'An administrator can add a host with "nbos invite" and "nbos agent", or undo a drain with "nbos hosts enable".',
     });
-  const broken = notebooks.filter(({ state }) => state === 'lost').map(({ name }) => name);
+  for (const { name, kernel } of notebooks)
+    if (kernel?.waitsForHost)
+      faults.push({ what: `${name} waits for its host.`, advice: kernel.waitsForHost });
+  const broken = notebooks
+    .filter(({ state, kernel }) => state === 'lost' && !kernel?.waitsForHost)
+    .map(({ name }) => name);
   if (broken.length > 0)
     faults.push({
       what: `Too few replicas are left for ${broken.join(', ')}.`,

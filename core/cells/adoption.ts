@@ -1,14 +1,21 @@
 import { NbosError } from '../errors.ts';
-import type { ExecutionAdopted, SessionAdopted } from '../events.ts';
-import { placeContainer } from '../hosts/containers.ts';
-import { claim, missingReplicas } from '../kernels/kernel.ts';
+import type { ExecutionAdopted, ReplicaAdopted, SessionAdopted } from '../events.ts';
+import { placeContainer, stopContainer } from '../hosts/containers.ts';
+import {
+  claim,
+  leaveHost,
+  markActive,
+  missingReplicas,
+  openKernel,
+  stopAwaitingHosts,
+} from '../kernels/kernel.ts';
 import { armReclamation } from '../kernels/reclamation.ts';
 import { newContainer } from '../state/container.ts';
 import { allocateExecution, type Execution, STEP } from '../state/execution.ts';
-import { devicesAreFree, type Host } from '../state/host.ts';
-import { allocate, canAllocate, holdDevices } from '../state/ledger.ts';
+import { devicesAreFree, devicesServe, type Host } from '../state/host.ts';
+import { allocate, holdDevices } from '../state/ledger.ts';
 import { markHost, markKernel } from '../state/marks.ts';
-import { ZERO } from '../state/resources.ts';
+import { fitsIn, type ResourceVector, ZERO } from '../state/resources.ts';
 import { newSession, type Session } from '../state/session.ts';
 import { newTurn } from '../state/share.ts';
 import { addSession, type State } from '../state/state.ts';
@@ -43,8 +50,8 @@ export function adoptSession(state: State, event: SessionAdopted): void {
   session.kernel = 'placed';
   session.executed = event.executed;
   session.replicas = missingReplicas(count);
-  replicas.forEach((_, index) => {
-    adoptReplica(state, session, event, index);
+  replicas.forEach((known, index) => {
+    adoptReplica(state, session, known, index);
   });
   session.lastReplica = event.lastReplica;
   session.lastContainer = session.replicas[event.lastReplica]?.container ?? -1;
@@ -52,8 +59,53 @@ export function adoptSession(state: State, event: SessionAdopted): void {
   armReclamation(state, session);
 }
 
-function adoptReplica(state: State, session: Session, event: SessionAdopted, index: number): void {
-  const known = event.replicas[index]!;
+/** Takes back a replica whose host was lost and has returned. */
+export function adoptReturned(state: State, event: ReplicaAdopted): void {
+  const { session: id, replica: index, host, container } = event;
+  const session = state.sessions[id]!;
+  requireThat(session?.state === 'open', `a replica of session ${id} is adopted, without it`);
+  requireThat(isInService(state.hosts[host]), `session ${id} is on host ${host}, not up`);
+  requireThat(!state.containers.has(container), `container ${container} is adopted, but known`);
+  if (session.kernel === 'idle') openKernel(state, session);
+  const replica = session.replicas[index]!;
+  const replacement = state.containers.get(replica.container);
+  if (replacement !== undefined) {
+    leaveHost(state, session, replica);
+    stopContainer(state, replacement);
+  }
+  stopAwaitingHosts(state, session);
+  adoptReplica(state, session, event, index);
+  session.isAway = false;
+  session.checkpointed = false;
+  if (event.isExecutor) {
+    session.lastReplica = index;
+    session.lastContainer = container;
+  }
+  markKernel(state, id);
+  markActive(state, session);
+}
+
+function isInService(host: Host | undefined): boolean {
+  return host?.state === 'up' || host?.state === 'draining';
+}
+
+/** Whether no other cell has what a cell needs that already runs on these devices of the host. */
+export function hasRoomToAdopt(
+  host: Host,
+  need: Readonly<ResourceVector>,
+  devices: number,
+): boolean {
+  const unheld = devices & ~host.heldDevices;
+  const others = { ...need, gpuMillis: 0, vramMb: 0 };
+  return devicesAreFree(host, need.gpuMillis, unheld) && fitsIn(others, host.idle);
+}
+
+function adoptReplica(
+  state: State,
+  session: Session,
+  known: SessionAdopted['replicas'][number],
+  index: number,
+): void {
   const host = state.hosts[known.host]!;
   const container = newContainer(known.container, known.host, 'replica');
   container.session = session.id;
@@ -82,7 +134,7 @@ export function adoptExecution(state: State, event: ExecutionAdopted): void {
   const isNew = !state.containers.has(container);
   requireThat(isNew !== ownsKernel, `container ${container} is adopted with a cell, but known`);
   const host = state.hosts[at];
-  requireThat(session!.active === -1 && host?.state === 'up', 'a cell is adopted on a busy kernel');
+  requireThat(session!.active === -1 && isInService(host), 'a cell is adopted on a busy kernel');
   const need = state.policy.dynamicRequests ? event.need : session!.need;
   const allocates = !state.reserves;
   if (allocates && host!.heldDevices !== 0) {
@@ -96,7 +148,8 @@ export function adoptExecution(state: State, event: ExecutionAdopted): void {
   if (allocates && !isSuspended) {
     const has = !state.config.deviceIds || devicesAreFree(host!, need.gpuMillis, event.devices);
     requireThat(has, `host ${host!.id}: an adopted cell's device is taken`);
-    const fits = canAllocate(state, host!, need, -1);
+    const fits =
+      fitsIn(need, host!.idle) && (!state.config.deviceIds || devicesServe(host!, need.gpuMillis));
     requireThat(fits, `host ${host!.id} cannot hold the adopted cell ${event.cell}`);
   }
   const execution = allocateExecution(state.executions);

@@ -80,6 +80,9 @@ function migrate(
   group: WaitClass | null,
 ): Served {
   if (session.migrations.length > 0) return 'blocked-self';
+  // A kernel's only replica cannot be copied from a silent host.
+  if (session.replicaCount === 1 && state.hosts[session.replicas[0]!.host]!.isSuspect)
+    return 'blocked-self';
   const { need, reserved } = execution;
   const unmovable = group?.unmovable ?? null;
   const isLikeOthers = reserved.length === 0 && !execution.isOverLimit;

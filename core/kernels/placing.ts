@@ -39,6 +39,7 @@ export function placeReplicas(state: State): void {
 }
 
 function lacksReplicas(session: Session): boolean {
+  if (session.isAway) return false;
   return session.replicas.some(
     ({ state }, index) => state === 'missing' && !isBeingMoved(session, index),
   );

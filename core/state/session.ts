@@ -79,6 +79,8 @@ export interface Session {
    * only the live system sets this
    */
   stays?: 'preferred' | 'required' | undefined;
+  /** the kernel must not be placed (see `KernelAway`); only the live system sets this */
+  isAway?: boolean;
   /**
    * the user's limit on GPUs held at once (see `SessionLimited`); only the live system sets this
    */

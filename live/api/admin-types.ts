@@ -86,6 +86,8 @@ export interface KernelStatus {
   replicas: ReplicaStatus[];
   /** why the kernel cannot run cells until more hosts have room for it; otherwise absent */
   hostShortage?: string;
+  /** which host has the kernel's only up-to-date copy, and how to go on without; otherwise absent */
+  waitsForHost?: string;
   unreplicated: { name: string; reason: string; isGone?: boolean }[];
   pinned: string[];
   /**

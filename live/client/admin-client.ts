@@ -117,6 +117,11 @@ export class AdminClient {
     return this.json(`/nbos/kernels/${kernel}/recover`, wanted);
   }
 
+  stopWaiting(kernel: string): Promise<RecoverAnswer> {
+    const wanted = { method: 'POST', timeoutMs: MIGRATION_MS };
+    return this.json(`/nbos/kernels/${kernel}/stop-waiting`, wanted);
+  }
+
   changeHost(host: string, change: 'drain' | 'enable' | 'revoke'): Promise<HostStatus> {
     const path = `/nbos/hosts/${encodeURIComponent(host)}/${change}`;
     return this.json(path, { method: 'POST' });

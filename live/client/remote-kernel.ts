@@ -1,7 +1,7 @@
 import { randomUUID } from 'node:crypto';
 import { WebSocket } from 'ws';
 import { NbosError } from '../../core/errors.ts';
-import { parseHeader } from '../jupyter/fields.ts';
+import { parseHeader, parseObject } from '../jupyter/fields.ts';
 import type { Channel, JupyterMessage, MessageHeader } from '../jupyter/message.ts';
 import { decodeV1, encodeV1, V1_SUBPROTOCOL } from '../jupyter/websocket-v1.ts';
 import type { AdminClient } from './admin-client.ts';
@@ -26,6 +26,8 @@ interface Outgoing {
   readonly frame: Buffer;
   /** msg_id of an execute_request; '' for other messages */
   readonly cell: string;
+  /** msg_id of the previous execute_request, if that was unanswered when this one was sent */
+  readonly behind: string;
 }
 
 /** Callbacks through which a `RemoteKernel` delivers messages and reports the kernel's loss. */
@@ -73,6 +75,8 @@ export class RemoteKernel {
    * may not have read them. The gateway deduplicates them, so no cell runs twice.
    */
   readonly #unanswered = new Map<string, Outgoing>();
+  /** msg_id of the latest execute_request, until its reply */
+  #lastCell = '';
   readonly #received = new ReceivedMessages();
   #wasDisconnected = false;
   /** The latest `input()` prompt. Its answer is sent again if the gateway repeats the prompt. */
@@ -117,7 +121,8 @@ export class RemoteKernel {
     const message = channel === 'stdin' ? this.#asAnswer(given) : given;
     const header = channel === 'shell' ? parseHeader(message.header) : undefined;
     const cell = header?.msg_type === 'execute_request' ? header.msg_id : '';
-    const outgoing = { frame: encodeV1(channel, message), cell };
+    const outgoing = { frame: encodeV1(channel, message), cell, behind: cell && this.#lastCell };
+    this.#lastCell = cell || this.#lastCell;
     if (this.#socket?.readyState === WebSocket.OPEN) this.#transmit(this.#socket, outgoing);
     else if (this.#waiting.length < MOST_WAITING) this.#waiting.push(outgoing);
   }
@@ -204,7 +209,7 @@ export class RemoteKernel {
     return new Promise((resolve, reject) => {
       socket.once('open', () => {
         this.#awaySince = 0;
-        for (const outgoing of this.#waiting.splice(0)) this.#transmit(socket, outgoing);
+        for (const outgoing of this.#waiting.splice(0)) this.#transmit(socket, asLate(outgoing));
         const pending = this.#pendingInterrupt;
         this.#pendingInterrupt = undefined;
         if (pending) this.interrupt(pending.mayShutDown).catch(() => undefined);
@@ -229,8 +234,11 @@ export class RemoteKernel {
     try {
       const { channel, message } = decodeV1(data);
       const header = parseHeader(message.header);
-      if (channel === 'shell' && this.#unanswered.size > 0)
-        this.#unanswered.delete(parseHeader(message.parent)?.msg_id ?? '');
+      if (channel === 'shell' && this.#unanswered.size > 0) {
+        const answered = parseHeader(message.parent)?.msg_id ?? '';
+        this.#unanswered.delete(answered);
+        if (answered === this.#lastCell) this.#lastCell = '';
+      }
       if (header === undefined) return;
       const isNew = this.#received.add(message, header);
       if (channel === 'stdin' && isNew)
@@ -269,6 +277,17 @@ export class RemoteKernel {
     clearTimeout(this.#retry);
     this.#listener.onLost?.(error);
   }
+}
+
+/** Names a delayed cell's predecessor, so that the cell does not run if that has failed since. */
+function asLate(outgoing: Outgoing): Outgoing {
+  const { frame, behind } = outgoing;
+  if (behind === '') return outgoing;
+  const { channel, message } = decodeV1(frame);
+  const given = parseObject(message.metadata) ?? {};
+  const marked = { ...given, nbos: { ...Object(given['nbos']), behind } };
+  const metadata = Buffer.from(JSON.stringify(marked));
+  return { ...outgoing, frame: encodeV1(channel, { ...message, metadata }) };
 }
 
 function endWhenSilent(socket: WebSocket): void {

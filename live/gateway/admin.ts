@@ -23,6 +23,7 @@ import { isOverWithin } from '../async/within.ts';
 import { SHARED_KEYS } from '../keys/host-keys.ts';
 import { usualNeed } from '../log/entries.ts';
 import { pinsOf } from '../log/pins.ts';
+import { isFailure } from '../log/queue-stop.ts';
 import type { ForkAnswer, ForkRequest } from '../wire/fork.ts';
 import { FORWARD_STEP_MS, type PortAnswer, type PortStep } from '../wire/forward.ts';
 import type { AgentFault, WorkspaceSight } from '../wire/messages.ts';
@@ -34,8 +35,9 @@ import { hostStatus } from './hosts/status.ts';
 import { type Cell, isUnstarted } from './kernels/cell.ts';
 import type { LiveKernel } from './kernels/kernel.ts';
 import type { Member } from './kernels/life.ts';
+import { awayNotice } from './kernels/lifecycle/away.ts';
 import { isWorthKeeping, whyAwake } from './kernels/lifecycle/status.ts';
-import { isFailure, sourceOf } from './kernels/request.ts';
+import { sourceOf } from './kernels/request.ts';
 import type { User } from './kernels/service.ts';
 import { storeOf } from './kernels/store-standing.ts';
 import { totalsOf } from './kernels/totals.ts';
@@ -141,6 +143,8 @@ export class Admin {
       stateBytes,
       savedMs,
       ...storeOf(kernel),
+      ...(kernel.life.awaited &&
+        meta.sessionType !== JOB_SESSION && { waitsForHost: awayNotice(kernel) }),
       ...this.#shortage(kernel),
       gpus: (dynamicRequests ? usualNeed(meta) : meta.need).gpuMillis / 1000,
       idleMs: kernel.cells.size > 0 ? 0 : Math.max(0, Date.now() - kernel.lastActivityMs),
@@ -367,6 +371,17 @@ export class Admin {
         ? await controlPlane.recover.fromStore(kernel)
         : await controlPlane.recover.from(kernel, this.#member(kernel, from));
     return { ...recovered(kernel, member), ...this.#shortage(kernel) };
+  }
+
+  /** Continues a kernel that waits for its host from the store. Its owner may ask for this too. */
+  async stopWaiting(id: string): Promise<RecoverAnswer> {
+    if (this.#known(id).life.awaited === undefined)
+      throw new NbosError(
+        'change-refused',
+        `kernel ${id} does not wait for a host`,
+        '`nbos status` shows its state.',
+      );
+    return this.recover(id, { from: FROM_STORE });
   }
 
   async fault(request: FaultRequest): Promise<void> {

@@ -308,6 +308,7 @@ export class ControlPlane {
         isAwaited(this, host, silentMs, (kernel, member) =>
           this.#memberLost(kernel, member, 'given-up'),
         ),
+      isRecovered: () => this.recovery.isDone,
       accepts: (host) => this.provisioning.accepts(host),
       isMovedFrom: (host) => this.drains.isMovedFrom(host),
       reported: (host, hello) => {
@@ -325,6 +326,7 @@ export class ControlPlane {
               this.#suspensions.align(kernel, position.isSuspended === true);
           } else if (this.table.wasRemoved(position.kernel))
             this.lifecycle.discard(host.id, position.kernel, position.member, true);
+          else if (this.recovery.isNews(position.kernel)) this.hosts.askReport(host);
         }
       },
       idle: (host, hello) => {
@@ -344,7 +346,7 @@ export class ControlPlane {
   #memberLost(kernel: LiveKernel, member: Member, kind: 'host-lost' | 'given-up'): void {
     this.lifecycle.step(kernel, { kind, replica: member });
     this.delivery.hostLost(kernel, member.member);
-    this.#cells.lost(kernel, member.member);
+    if (kernel.isPerCell) this.#cells.lost(kernel, member.member);
   }
 
   start(): void {

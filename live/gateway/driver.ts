@@ -106,7 +106,11 @@ export class Driver {
 
   #before(event: Event): void {
     const { loop, table, pools } = this.#options;
-    if (event.kind === 'session-adopted' || event.kind === 'execution-adopted') {
+    if (
+      event.kind === 'session-adopted' ||
+      event.kind === 'replica-adopted' ||
+      event.kind === 'execution-adopted'
+    ) {
       const kernel = table.bySession(event.session)!;
       for (const { container } of kernel.members.values())
         if (container !== -1) table.owners.set(container, kernel);

@@ -81,9 +81,16 @@ export class Notices {
 
   #applied(kernel: LiveKernel, notice: Of<'applied'>): void {
     const { cells, reconciler, lifecycle } = this.#options;
+    if (kernel.isStale(notice.member)) {
+      // If the restore fails, this log counts again.
+      kernel.needsReport ||= kernel.moving;
+      return;
+    }
     const isOfLife = notice.entry.type === 'create' || notice.entry.type === 'reset';
     if (cells.applied(kernel, notice) && isOfLife)
       lifecycle.step(kernel, { kind: 'applied', notice });
+    if (notice.entry.type === 'start' && kernel.running?.ticket === 0)
+      lifecycle.step(kernel, { kind: 'reconciled' });
     if (kernel.needsReport) reconciler.requestReport(kernel);
   }
 

@@ -106,6 +106,8 @@ export interface KernelMeta {
    * stays on the host of the last cell.
    */
   visits?: true;
+  /** Id of the kernel that had this log, and went on without it while its host was away. */
+  setAsideFrom?: string;
 }
 
 /** The first entry of a kernel's Raft log, which records the kernel's identity and settings. */
@@ -132,6 +134,8 @@ export interface SubmitEntry {
   userId: string;
   /** When the cell was submitted, in ms since the epoch on the gateway's clock. */
   submittedAt: number;
+  /** Number of the unfinished cell behind which this one was queued, if any. */
+  behind?: number;
   need: Readonly<ResourceVector>;
   /**
    * Header of the execute_request. Like `metadata` and `content` it is JSON text, whereas `buffers`

@@ -91,6 +91,7 @@ const META: Shape = {
   stateKey: isText,
   createdAt: isDuration,
   session: isCount,
+  setAsideFrom: optional(isText),
   visits: optional((visits) => visits === true),
 };
 
@@ -113,6 +114,7 @@ const SHAPES: Readonly<Record<LogEntryType, Shape>> = {
     msgId: isText,
     userId: isText,
     submittedAt: isDuration,
+    behind: optional(isCount),
     need: (need) => hasShape(need, NEED),
     header: isText,
     metadata: isText,

@@ -17,6 +17,7 @@ import { History } from './history.ts';
 import type { Condition } from './history-format.ts';
 import { type KernelLogState, readState, STATE_FORMAT } from './log-state.ts';
 import { pinFields } from './pins.ts';
+import { stopsLatecomer, stopsQueue } from './queue-stop.ts';
 import { RecentRequests } from './recent-requests.ts';
 import type { AppliedEntry, DecidedCell, OpenCell } from './summaries.ts';
 
@@ -39,6 +40,11 @@ export interface LoggedCell {
   start: StartEntry | undefined;
   /** How many times a replica has declined to run the cell, with a YIELD entry. */
   yields: number;
+  /**
+   * A cell before this one has failed. The gateway aborts the cell: the log cannot do that itself,
+   * because replicas of earlier releases would not.
+   */
+  isStopped: boolean;
 }
 
 /** The result of applying an entry. */
@@ -134,7 +140,7 @@ export class KernelLog {
       }
       case 'start': {
         const changed = this.#start(entry);
-        const { cell, attempt, epoch, executor, count } = entry;
+        const { cell, attempt, epoch, executor, count, devices } = entry;
         const won = changed || sameStart(this.open.get(cell)?.start, entry);
         const running = this.running?.submit.cell;
         const instead = won || running === undefined ? {} : { running };
@@ -145,6 +151,7 @@ export class KernelLog {
           epoch,
           executor,
           count,
+          devices,
           won,
           ...instead,
         });
@@ -190,7 +197,11 @@ export class KernelLog {
     if (this.#requests.get(key) !== undefined || entry.cell < this.nextCell) return false;
     this.#requests.add(key, entry.cell);
     this.nextCell = entry.cell + 1;
-    this.open.set(entry.cell, { submit: entry, start: undefined, yields: 0 });
+    const ended = this.decided.findLast(({ cell }) => cell === entry.behind);
+    const isStopped = ended
+      ? stopsLatecomer(ended)
+      : this.open.get(entry.behind ?? -1)?.isStopped === true;
+    this.open.set(entry.cell, { submit: entry, start: undefined, yields: 0, isStopped });
     return true;
   }
 
@@ -260,7 +271,10 @@ export class KernelLog {
       if (start !== undefined) this.#beginCell(undefined);
       this.#enterEpoch(entry.epoch);
     }
+    const isFirst = start !== undefined || this.open.keys().next().value === cell;
     this.#close(cell, submit, start, notice);
+    if (isFirst && stopsQueue(this.decided.at(-1)!))
+      for (const behind of this.open.values()) behind.isStopped = true;
     // A kernel that has a process only while a cell runs (`visits`) resumes from the object store.
     // Mark its state as unsaved, so that the store learns that this cell has run.
     if (start !== undefined && this.meta?.visits === true) this.changedAt = index;
@@ -365,8 +379,9 @@ export class KernelLog {
 
   /** Lists the waiting and running cells, oldest first, for reports to the gateway. */
   openCells(): OpenCell[] {
-    return [...this.open.values()].map(({ submit, start }) => ({
+    return [...this.open.values()].map(({ submit, start, isStopped }) => ({
       submit,
+      isStopped,
       attempt: start?.attempt ?? 0,
       executor: start?.executor ?? 0,
       devices: start?.devices ?? [],
@@ -395,9 +410,10 @@ export class KernelLog {
       ...(this.activeAt > 0 ? { activeAt: this.activeAt } : {}),
       ...(this.generation > 0 ? { generation: this.generation } : {}),
       stateSeq: this.#stateSeq,
-      open: [...this.open.values()].map(({ submit, start, yields }) => ({
+      open: [...this.open.values()].map(({ submit, start, yields, isStopped }) => ({
         ...{ submit, start: start ?? null },
         ...(yields > 0 ? { yields } : {}),
+        ...(isStopped && { isStopped }),
       })),
       decided: this.decided,
       requests: this.#requests.entries(),
@@ -417,8 +433,8 @@ export class KernelLog {
     log.meta = meta ?? undefined;
     log.decided = [...decided];
     log.#stateSeq = stateSeq;
-    for (const { submit, start, yields = 0 } of open) {
-      const cell: LoggedCell = { submit, start: start ?? undefined, yields };
+    for (const { submit, start, yields = 0, isStopped = false } of open) {
+      const cell: LoggedCell = { submit, start: start ?? undefined, yields, isStopped };
       log.open.set(submit.cell, cell);
       if (start !== null) log.running = cell;
     }

@@ -29,7 +29,12 @@ export interface KernelLogState {
   generation?: number;
   stateSeq: number;
   /** The waiting and running cells. An absent `yields` means 0. */
-  open: readonly { submit: SubmitEntry; start: StartEntry | null; yields?: number }[];
+  open: readonly {
+    submit: SubmitEntry;
+    start: StartEntry | null;
+    yields?: number;
+    isStopped?: boolean;
+  }[];
   decided: readonly DecidedCell[];
   requests: readonly (readonly [string, number])[];
   units: readonly Unit[];

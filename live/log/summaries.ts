@@ -13,6 +13,8 @@ export type AppliedEntry =
       executor: number;
       /** The cell's execution count. Absent in version 0.2.0. */
       count?: number;
+      /** Absent before version 0.4.0. */
+      devices?: readonly number[];
       won: boolean;
       /** Number of the cell that is already running, if that is why the log refused this start. */
       running?: number;
@@ -44,6 +46,8 @@ export interface OpenCell {
   count: number;
   /** When the cell was started, in ms since the epoch on the gateway's clock. */
   startedAt?: number;
+  /** A cell before this one has failed, so it must not start. Absent before version 0.4.0. */
+  isStopped?: boolean;
 }
 
 /** A finished or aborted cell, remembered so that a client that missed the reply can get it. */

@@ -75,9 +75,11 @@ export type GatewayRequest =
     } & ForkSource)
   /**
    * Stops a replica's kernel process and Raft member, and deletes their files. `closed` is set if
-   * the whole kernel has ended, not just this replica.
+   * the whole kernel has ended, not just this replica. The only log of a kernel that goes on
+   * becomes a kernel of its own if the store lacks a part of it, or if the gateway never used it
+   * (`isUnknown`).
    */
-  | { t: 'stop-replica'; kernel: string; member: number; closed?: true }
+  | { t: 'stop-replica'; kernel: string; member: number; closed?: true; isUnknown?: true }
   /** Proposes log entries through the kernel's Raft leader. Answered when committed or refused. */
   | { t: 'propose'; kernel: string; entries: readonly LogEntry[] }
   /**
@@ -461,6 +463,8 @@ export interface KernelPosition {
    * and how many bytes remain. Sent only by the Raft leader, and only if there is a store.
    */
   store?: { saved: boolean; since: number; bytes: number };
+  /** Log index of the store's newest copy. Sent with `store`, from version 0.4.0 on. */
+  storedIndex?: number;
   /** How long the running cell's GPUs have been idle. Absent while they are busy. */
   gpuIdleMs?: number;
   /**

@@ -163,6 +163,10 @@ const KERNELS: Descriptions = {
     status: 204,
     body: admin.SLEEP,
   },
+  'POST /nbos/kernels/{id}/stop-waiting': {
+    summary: 'Continue a kernel that waits for its host from the older copy in the store',
+    returns: 'RecoverAnswer',
+  },
   'POST /nbos/kernels/{id}/recover': {
     summary: 'Recover from a replica or from `store`',
     returns: 'RecoverAnswer',

@@ -50,8 +50,12 @@ const UUID = /^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/;
 export async function recoverKernel(given: Arguments): Promise<void> {
   const from = demandedText(given, 'from');
   const client = connect();
-  const id = await recoveredId(given, client, from === 'store');
-  const answer = await client.recover(id, { from });
+  const word = demandedText(given, 'kernel');
+  const { kernels } = await client.status();
+  // The gateway does not list kernels that exist only in the store.
+  const id = from === 'store' && UUID.test(word) ? word : kernelNamed(kernels, word).id;
+  const waits = from === 'store' && kernels.some((each) => each.id === id && each.waitsForHost);
+  const answer = await (waits ? client.stopWaiting(id) : client.recover(id, { from }));
   const { host, replica, hostShortage } = answer;
   const restored =
     host === ''
@@ -61,21 +65,6 @@ export async function recoverKernel(given: Arguments): Promise<void> {
     from === 'store' ? restored : `recovered from its replica on ${host}, which is ${replica} now`;
   const warning = hostShortage === undefined ? '' : `\nCells cannot run yet: ${hostShortage}`;
   printResult(given, `${id}: ${text}${warning}`, answer);
-}
-
-/**
- * Resolves the KERNEL argument of `nbos recover` to a kernel id. With `--from store`, a full UUID
- * is accepted without a lookup: the gateway does not list kernels that exist only in the store.
- */
-async function recoveredId(
-  given: Arguments,
-  client: AdminClient,
-  isStored: boolean,
-): Promise<string> {
-  const word = demandedText(given, 'kernel');
-  const { kernels } = await client.status();
-  if (isStored && UUID.test(word)) return word;
-  return kernelNamed(kernels, word).id;
 }
 
 /** `nbos fault NAME`: injects a fault. The gateway validates the target. */

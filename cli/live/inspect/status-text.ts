@@ -23,6 +23,8 @@ export function statusText(status: SystemStatus): string {
     parts.push(
       textTable(['replica', 'host', 'pid', 'role', 'applied', 'process', 'GPUs'], replicas),
     );
+  for (const { id, waitsForHost } of kernels)
+    if (waitsForHost) parts.push(`${id.slice(0, SHORT_ID)} waits: ${waitsForHost}\n`);
   const lost = kernels.flatMap(unreplicatedRows);
   if (lost.length > 0) parts.push(textTable(['kernel', 'not replicated', 'reason'], lost));
   return parts.join('\n');

@@ -76,7 +76,10 @@ export async function beginAlone(
 }
 
 /** Applies all entries of this host's log, committed or not. */
-async function logOf(kernel: string, { snapshot, entries }: StoredGroup): Promise<KernelLog> {
+export async function logOf(
+  kernel: string,
+  { snapshot, entries }: StoredGroup,
+): Promise<KernelLog> {
   if (snapshot === undefined)
     throw new NbosError('log-corrupt', `the log of kernel ${kernel} has no beginning`);
   const data = await parseSnapshot(kernel, snapshot.data);

@@ -311,6 +311,8 @@ export class KernelReplica implements Replica, GroupMachine {
     this.#options.outputs.advanceTo(firstOutput);
     // A cell started before this host reopened the log may already have run. Never run it twice.
     if (index <= this.#group.lastAtOpen) return;
+    // The gateway runs cells here, so it has abandoned the restore that claimed the kernel.
+    if (this.#options.saver?.isSuperseded(this.kernel)) this.#saving.takeBack();
     this.#outputs.begin(start!, submit);
     this.#process.prioritize();
     const fault = this.#faults.shift();

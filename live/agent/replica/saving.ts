@@ -132,9 +132,10 @@ export class ReplicaSaving implements Savable {
   }
 
   /** Saving progress for heartbeats. Empty unless this member leads and there is a store. */
-  standing(): Pick<KernelPosition, 'store'> {
-    const { saver, kernel } = this.#deps;
-    return saver === undefined || !this.#leads ? {} : { store: saver.standing(kernel) };
+  standing(): Pick<KernelPosition, 'store' | 'storedIndex'> {
+    const { saver, kernel, table } = this.#deps;
+    if (saver === undefined || !this.#leads) return {};
+    return { store: saver.standing(kernel), storedIndex: table.log.saved };
   }
 
   unsaved(): ReturnType<Savable['unsaved']> {

@@ -187,6 +187,10 @@ export class SavedKernel {
     this.#abandoned = true;
   }
 
+  get isSuperseded(): boolean {
+    return this.#fence.isSuperseded;
+  }
+
   isDue(now: number): boolean {
     if (this.#running || this.#fence.isSuperseded) return false;
     return this.#dueAt !== undefined && this.#dueAt <= now;

@@ -124,6 +124,11 @@ export class Saver {
     this.#kernels.get(kernel)?.hurry(this.#deps.now());
   }
 
+  /** Whether another Raft group has claimed the kernel in the store. */
+  isSuperseded(kernel: string): boolean {
+    return this.#kernels.get(kernel)?.isSuperseded === true;
+  }
+
   /** Takes back the right to save a kernel from another Raft group; see SavedKernel.takeBack. */
   async takeBack(kernel: string, savable: Savable, generation: number): Promise<void> {
     this.changed(kernel, savable);

@@ -88,6 +88,7 @@ export function adminRoutes(parts: AdminParts): Route[] {
     },
     ...kernelAdminRoutes(parts),
     recoverRoute(parts),
+    stopWaitingRoute(parts),
     ...hostRoutes(parts),
     {
       method: 'POST',
@@ -221,6 +222,17 @@ function recoverRoute({ admin, service, limits }: AdminParts): Route {
       const kernel = wanted.from === 'store' ? named : ownKernel(service, context).id;
       const { createMs } = limits;
       const recovering = admin.recover(kernel, wanted);
+      return context.json(await within(recovering, createMs, () => tooLate('recover', createMs)));
+    },
+  };
+}
+
+function stopWaitingRoute({ admin, service, limits: { createMs } }: AdminParts): Route {
+  return {
+    method: 'POST',
+    path: '/nbos/kernels/:id/stop-waiting',
+    handle: async (context) => {
+      const recovering = admin.stopWaiting(ownKernel(service, context).id);
       return context.json(await within(recovering, createMs, () => tooLate('recover', createMs)));
     },
   };

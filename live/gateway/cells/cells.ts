@@ -1,13 +1,17 @@
+import { hasRoomToAdopt } from '../../../core/cells/adoption.ts';
 import type { Abort, Execute, Reply } from '../../../core/effects.ts';
 import { REASONS } from '../../../core/reasons.ts';
 import { devicesIn } from '../../../core/state/keeper.ts';
 import { inBackground } from '../../async/background.ts';
-import { usualNeed } from '../../log/entries.ts';
+import { type StartEntry, usualNeed } from '../../log/entries.ts';
+import { ENDLESS_GRACE } from '../../log/grace-period.ts';
 import { ALL_LOST, AS_SAVED, lossesOf } from '../../log/losses.ts';
 import type { AgentNotice, AppliedEntry } from '../../wire/messages.ts';
 import type { Delivery } from '../delivery/delivery.ts';
 import { noteAnswered } from '../delivery/reattach.ts';
-import type { Cell, QueueEnding } from '../kernels/cell.ts';
+import type { Hosts } from '../hosts/hosts.ts';
+import { couldContinueElsewhere } from '../hosts/silence.ts';
+import { type Cell, deviceBits, isUnstarted, type QueueEnding } from '../kernels/cell.ts';
 import { cellKey, type LiveKernel } from '../kernels/kernel.ts';
 import { fairShareFieldsOf, needOfGpus } from '../kernels/request.ts';
 import { gracePeriodOf } from '../limits.ts';
@@ -25,6 +29,7 @@ import type { WaitNotices } from './wait-notices.ts';
 /** The components through which `Cells` schedules, logs and answers cells. */
 export interface CellsOptions
   extends Uses<'loop' | 'table' | 'links' | 'log' | 'limits' | 'isUp' | 'tellLife'> {
+  hosts: Hosts;
   proposals: Proposals;
   delivery: Delivery;
   notices: WaitNotices;
@@ -132,11 +137,10 @@ export class Cells {
   }
 
   #propose(kernel: LiveKernel, cell: Cell, { entry }: Extract<CellEffect, { kind: 'propose' }>) {
-    const { proposals, limits, log } = this.#options;
-    const patience = gracePeriodOf(limits);
+    const { proposals, log } = this.#options;
     if (entry.type === 'abort') proposals.propose(kernel, entry);
     else {
-      const whole = entry.type === 'start' ? { ...entry, startedAt: Date.now(), patience } : entry;
+      const whole = entry.type === 'start' ? this.#stamped(kernel, entry) : entry;
       const refused = proposals.commit(kernel, whole).catch(({ code, message }) => {
         const why = { reason: 'rejected', message: `${code}: ${message}` } as const;
         // The end of one cell may propose the START of the next.
@@ -145,6 +149,19 @@ export class Cells {
       });
       inBackground(log, 'a refused cell was not ended', refused, { kernel: kernel.id });
     }
+  }
+
+  #stamped(kernel: LiveKernel, start: StartEntry): StartEntry {
+    const { loop, hosts, limits } = this.#options;
+    const cell = kernel.cells.get(start.cell);
+    const host = hosts.get(kernel.members.get(start.executor)?.host ?? '');
+    const waits =
+      cell !== undefined && !couldContinueElsewhere(loop.core.state, kernel, cell, host);
+    return {
+      ...start,
+      startedAt: Date.now(),
+      patience: waits ? ENDLESS_GRACE : gracePeriodOf(limits),
+    };
   }
 
   #schedule(kernel: LiveKernel, cell: Cell): void {
@@ -171,6 +188,7 @@ export class Cells {
 
   #reply(kernel: LiveKernel, cell: Cell): void {
     const { delivery } = this.#options;
+    this.#options.notices.ended(kernel, cell);
     this.#options.suspensionNotices.ended(kernel, cell);
     kernel.cells.delete(cell.cell);
     remember(kernel, cell);
@@ -250,9 +268,7 @@ export class Cells {
   }
 
   /**
-   * Ends the cell that ran on a lost replica, if the scheduler will not abort it because it has the
-   * cell queued or on another replica. That happens when an earlier gateway proposed the cell's
-   * START entry, and the Raft log accepted it only after this gateway had the hosts' reports.
+   * Ends the cell that ran on a lost replica, unless the scheduler has the run and will abort it.
    */
   lost(
     kernel: LiveKernel,
@@ -265,7 +281,8 @@ export class Cells {
     const assigned = execution && kernel.memberOfContainer(execution.container);
     const isAllocated = assigned !== undefined && assigned.member !== member;
     if (cell.ticket > 0 && !isAllocated) return;
-    const message = lossMessage(kernel, 'its host was lost', isAlone);
+    const host = kernel.members.get(member)?.host ?? 'its host';
+    const message = lossMessage(kernel, `${host} was lost`, isAlone);
     this.step(kernel, cell, { kind: 'host-lost', message, isAlone, isAllocated });
   }
 
@@ -277,12 +294,59 @@ export class Cells {
     for (const kernel of this.#options.table)
       for (const cell of kernel.cells.values()) {
         if (cell.ticket !== ticket) continue;
+        if (loss === '' && this.#outlivesHost(kernel, cell)) return;
         const isAlone = kernel.isPerCell && !this.#hasLog(kernel);
         const host = kernel.members.get(cell.executor)?.host ?? 'its host';
         const message = lossMessage(kernel, loss || `${host} was lost`, isAlone);
         this.step(kernel, cell, { kind: 'host-lost', message, isAlone });
         return;
       }
+  }
+
+  /** Keeps a cell whose host the scheduler has lost, if it can wait or move. Returns whether. */
+  #outlivesHost(kernel: LiveKernel, cell: Cell): boolean {
+    const { proposals, notices, isUp } = this.#options;
+    let mayHaveBegun = false;
+    if (isUnstarted(cell)) {
+      const isUnsent = cell.attempt === 0 || proposals.dropStart(kernel, cell.attempt);
+      mayHaveBegun = !isUnsent && kernel.meta.replicas === 1;
+      if (mayHaveBegun && kernel.isPerCell) return false;
+    } else {
+      const executor = kernel.members.get(cell.executor);
+      if (kernel.isPerCell || !executor?.joined || kernel.reachable(isUp).includes(executor))
+        return false;
+    }
+    this.step(kernel, cell, { kind: 'host-away', mayHaveBegun });
+    notices.watch(kernel);
+    return true;
+  }
+
+  /**
+   * Has the scheduler allocate the GPUs of a cell that runs without its knowledge. The scheduler
+   * takes a kernel's cells in order, so the waiting ones leave its queue meanwhile.
+   */
+  adoptRun(kernel: LiveKernel): void {
+    const { loop, tellLife } = this.#options;
+    const { containers, hosts, reserves } = loop.core.state;
+    const { running: cell, deferred } = kernel;
+    if (cell?.state !== 'running' || cell.ticket > 0 || cell.ending?.reason === 'host-lost') return;
+    const executor = kernel.members.get(cell.executor);
+    const host = hosts[containers.get(executor?.container ?? -1)?.host ?? -1];
+    if (host === undefined) return;
+    if (cell.interrupt) this.#interrupt(kernel, cell);
+    cell.interrupt = false;
+    const hasRoom = (): boolean =>
+      reserves ||
+      executor!.position?.isSuspended ||
+      hasRoomToAdopt(host, cell.submit.need, deviceBits(cell));
+    const isInTheWay =
+      deferred?.executor === cell.executor && (deviceBits(deferred) & deviceBits(cell)) !== 0;
+    if (!hasRoom() && !isInTheWay) return;
+    const waiting = kernel.waiting().filter(({ ending }) => ending === undefined);
+    this.#stepAll(kernel, waiting, () => ({ kind: 'unqueued' }));
+    if (hasRoom())
+      tellLife(kernel, { kind: 'run-adopted', cell, submittedAt: submittedAtOf(loop, cell) });
+    for (const each of waiting) this.step(kernel, each, { kind: 'requeued' });
   }
 
   /** Handles the scheduler's reply effect: the scheduler has finished or rejected the cell. */
@@ -341,14 +405,22 @@ export class Cells {
   }
 
   #started(kernel: LiveKernel, entry: Of<'start'>): void {
-    const { attempt, epoch, executor, count, running, won } = entry;
+    const { attempt, epoch, executor, count, devices, running, won } = entry;
     kernel.epoch = Math.max(kernel.epoch, epoch);
     kernel.nextAttempt = Math.max(kernel.nextAttempt, attempt + 1);
     const cell = kernel.cells.get(entry.cell);
     const isAway = !kernel.members.has(executor) && kernel.minority === undefined;
     if (cell === undefined) kernel.needsReport ||= won && !kernel.decided.has(entry.cell);
     else if (won)
-      this.step(kernel, cell, { kind: 'started', attempt, epoch, executor, count, isAway });
+      this.step(kernel, cell, {
+        kind: 'started',
+        attempt,
+        epoch,
+        executor,
+        count,
+        devices,
+        isAway,
+      });
     else this.step(kernel, cell, { kind: 'not-started', attempt, running });
   }
 
@@ -385,7 +457,14 @@ export class Cells {
     const waiting = kernel.waiting();
     this.#stepAll(kernel, waiting, (cell) => {
       const reason = cell === waiting[0] ? first : behind;
-      return { kind: 'withdrawn', reason, message, hasLog };
+      // A cell that the absent log has not accepted need not wait for that log to end it.
+      const isUnlogged = kernel.life.awaited !== undefined && cell.state === 'received';
+      return {
+        kind: 'withdrawn',
+        reason,
+        message,
+        hasLog: cell.mayHaveBegun || (hasLog && !isUnlogged),
+      };
     });
   }
 

@@ -2,6 +2,7 @@ import { hasTooManyValues, MOST_VALUES, parseObject, readField } from '../../jup
 import { streamNote, textOf } from '../../jupyter/headers.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import { type SubmitEntry, usualNeed } from '../../log/entries.ts';
+import { stopsLatecomer } from '../../log/queue-stop.ts';
 import type { Delivery } from '../delivery/delivery.ts';
 import { missedNote } from '../delivery/reattach.ts';
 import { type Cell, headerOf, newCell } from '../kernels/cell.ts';
@@ -13,6 +14,7 @@ import {
   needOf,
   needOfGpus,
   requestBytes,
+  sentBehind,
   sourceOf,
   stopsOnError,
 } from '../kernels/request.ts';
@@ -89,7 +91,7 @@ export class Intake {
     );
     kernel.addCell(cell);
     this.#note(kernel, cell, hints);
-    cells.step(kernel, cell, { kind: 'received' });
+    cells.step(kernel, cell, { kind: 'received', isStopped: followsFailure(kernel, cell) });
   }
 
   /**
@@ -143,6 +145,13 @@ function hasOtherCode(earlier: Cell | undefined, { content }: JupyterMessage): b
   return code !== '' && code !== parseObject(content)?.['code'];
 }
 
+/** Whether the request was delayed by an outage, in which the cell before it has failed. */
+function followsFailure({ known }: LiveKernel, { submit }: Cell): boolean {
+  const before = known.get(cellKey(submit.session, sentBehind(submit)));
+  if (before?.decision === undefined) return before?.ending?.reason === 'stop-on-error';
+  return stopsLatecomer({ entry: before.decision, goesOn: !stopsOnError(before.submit) });
+}
+
 function openBytes({ cells }: LiveKernel): number {
   let bytes = 0;
   for (const { submit } of cells.values()) bytes += requestBytes(submit);
@@ -160,12 +169,15 @@ function submitEntryOf(
   read: Pick<SubmitEntry, 'session' | 'msgId' | 'need' | 'content' | 'metadata'>,
   message: JupyterMessage,
 ): SubmitEntry {
+  const last = kernel.cells.get(kernel.nextCell - 1);
+  const isQueued = last !== undefined && last.decision === undefined && last.ending === undefined;
   return {
     v: 1,
     type: 'submit',
     cell: kernel.nextCell++,
     userId: kernel.meta.userId,
     submittedAt: Date.now(),
+    ...(isQueued && { behind: last.cell }),
     ...read,
     header: textOf(message.header),
     buffers: message.buffers.map((buffer) => Buffer.from(buffer).toString('base64')),

@@ -12,6 +12,8 @@ interface Pending {
   entry: LogEntry;
   /** true if the entry must no longer be sent */
   dropped: boolean;
+  /** true once the entry may have reached a host */
+  isSent: boolean;
   refused: (error: NbosError) => void;
   committed: () => void;
 }
@@ -25,6 +27,7 @@ interface Queue {
 
 /** Errors that retrying, on any agent, cannot fix. */
 const FINAL = new Set(['entry-too-large', 'entry-invalid', 'request-invalid']);
+const SILENCE = new Set(['link-lost', 'link-timeout']);
 const FIRST_BACKOFF_MS = 20;
 const MAX_BACKOFF_MS = 500;
 const MAX_BATCH = 256;
@@ -51,7 +54,7 @@ export class Proposals {
     this.#queues.set(kernel, queue);
     if (queue.pending.length === 0) queueMicrotask(() => void this.#run(kernel, queue));
     return new Promise((committed, refused) => {
-      queue.pending.push({ entry, dropped: false, refused, committed });
+      queue.pending.push({ entry, dropped: false, isSent: false, refused, committed });
     });
   }
 
@@ -76,6 +79,16 @@ export class Proposals {
   dropRequests(kernel: LiveKernel): void {
     for (const each of this.#queues.get(kernel)?.pending ?? [])
       if (each.entry.type === 'submit') each.dropped = true;
+  }
+
+  /** Stops proposing a START. Returns true if it is certain that no host has got it. */
+  dropStart(kernel: LiveKernel, attempt: number): boolean {
+    const start = this.#queues
+      .get(kernel)
+      ?.pending.find(({ entry }) => entry.type === 'start' && entry.attempt === attempt);
+    if (start === undefined) return false;
+    start.dropped = true;
+    return !start.isSent;
   }
 
   /**
@@ -105,13 +118,21 @@ export class Proposals {
     queue: Queue,
     batch: readonly Pending[],
   ): Promise<NbosError | undefined> {
+    let isRefused = false;
     for (let attempt = 0; ; attempt++) {
       if (kernel.isOver)
         return new NbosError('kernel-unknown', `kernel ${kernel.id} was shut down`);
+      const members = kernel.reachable(this.#options.isUp);
+      for (const each of batch) {
+        const { entry } = each;
+        each.dropped ||=
+          entry.type === 'start' && !members.some(({ member }) => member === entry.executor);
+      }
       const entries = batch.filter(({ dropped }) => !dropped).map(({ entry }) => entry);
       if (entries.length === 0) return undefined;
-      const host = this.#hostFor(kernel, entries, attempt);
+      const host = this.#hostFor(kernel, entries, attempt, isRefused);
       if (host !== undefined) {
+        for (const each of batch) each.isSent = true;
         try {
           const request = { t: 'propose' as const, kernel: kernel.id, entries };
           await this.#options.links.request(host, request, this.#options.limits.proposeMs);
@@ -119,6 +140,7 @@ export class Proposals {
         } catch (error) {
           if (error instanceof NbosError && FINAL.has(error.code)) return error;
           const { code } = error as NbosError;
+          isRefused = !SILENCE.has(code);
           this.#options.log.debug({ kernel: kernel.id, host, code }, 'not committed, asked again');
         }
       }
@@ -131,12 +153,24 @@ export class Proposals {
   /**
    * Chooses the host through which to propose the entries. Successive attempts try the executor,
    * then the Raft leader, then the other replicas. Hosts that miss heartbeats come last.
+   *
+   * A START goes through its executor, unless that has just answered with an error (`isRefused`).
+   * So it never commits for a dead host, and the log proves that the cell is free to run elsewhere.
    */
-  #hostFor(kernel: LiveKernel, entries: readonly LogEntry[], attempt: number): string | undefined {
+  #hostFor(
+    kernel: LiveKernel,
+    entries: readonly LogEntry[],
+    attempt: number,
+    isRefused: boolean,
+  ): string | undefined {
     if (kernel.moving) return undefined;
     const start = entries.findLast((entry) => entry.type === 'start');
     const wanted = start === undefined ? kernel.executor : start.executor;
     const { isUp, isHeard } = this.#options;
+    if (start !== undefined && !isRefused) {
+      const { host } = kernel.members.get(start.executor)!;
+      return isHeard(host) ? host : undefined;
+    }
     const members = kernel.reachable(isUp);
     if (members.length === 0) return undefined;
     const rank = ({ member, host, position }: Member): number => {

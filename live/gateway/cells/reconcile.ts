@@ -7,7 +7,7 @@ import type { Cells } from './cells.ts';
 import { startedAtOf } from './core-terms.ts';
 import type { Proposals } from './proposals.ts';
 import { answerAgain, rememberAs, sendReply } from './replies.ts';
-import { abortOf } from './step.ts';
+import { abortOf, BEHIND_FAILURE } from './step.ts';
 
 export interface ReconcilerOptions extends Uses<'loop' | 'links' | 'log' | 'isHeard'> {
   cells: Cells;
@@ -81,7 +81,10 @@ export class Reconciler {
     if (member === undefined) return undefined;
     try {
       const reports = (await links.request(member.host, { t: 'report' })) as KernelReport[];
-      return reports.find((each) => each.kernel === kernel.id && each.applied >= kernel.heardIndex);
+      const report = reports.find(
+        (each) => each.kernel === kernel.id && each.applied >= kernel.heardIndex,
+      );
+      return report && !kernel.isStale(report.member) ? report : undefined;
     } catch (error) {
       log.debug({ err: error, kernel: kernel.id }, 'no report');
       return undefined;
@@ -109,6 +112,7 @@ export class Reconciler {
       if (cell === undefined) this.#open(kernel, open, report);
       else if (open.attempt > 0 && isUnstarted(cell)) this.#started(kernel, cell, open, report);
       else cells.step(kernel, cell, { kind: 'submitted', isRepeated: false });
+      if (cell !== undefined && open.isStopped) cells.step(kernel, cell, BEHIND_FAILURE);
     }
     if (!isLate) kernel.unknown.clear();
     if (kernel.deferred !== undefined) cells.step(kernel, kernel.deferred, { kind: 'free' });
@@ -143,19 +147,37 @@ export class Reconciler {
       const cell = kernel.cells.get(submit.cell);
       if (cell !== undefined) cells.step(kernel, cell, { kind: 'submitted', isRepeated: false });
     }
-    const message = 'its host was lost while it ran, and so were its changes to variables';
-    for (const cell of [...kernel.cells.values()])
-      if (cell.state === 'running')
-        cells.step(kernel, cell, { kind: 'given-up', reason: 'host-lost', message });
+    for (const cell of [...kernel.cells.values()]) {
+      if (cell.state !== 'running' && !cell.mayHaveBegun) continue;
+      const message = cell.mayHaveBegun
+        ? 'its host was lost just as it was sent there, so it may have begun to run'
+        : 'its host was lost while it ran, and so were its changes to variables';
+      const why = { reason: 'host-lost', message } as const;
+      if (cell.mayHaveBegun) proposals.propose(kernel, abortOf(cell, why, 0, kernel.epoch));
+      const restarted = {
+        reason: 'kernel-restarted',
+        message: 'the kernel was restarted',
+      } as const;
+      cells.step(kernel, cell, { kind: 'given-up', ...(kernel.restarting ? restarted : why) });
+    }
     proposals.wake(kernel);
   }
 
   #started(kernel: LiveKernel, cell: Cell, open: OpenCell, { epoch }: KernelReport): void {
-    const { attempt, executor, count } = open;
+    const { attempt, executor, count, devices } = open;
     const isAway = !kernel.members.has(executor) && kernel.minority === undefined;
     const { cells, loop } = this.#options;
     const at = startedAtOf(loop, open);
-    cells.step(kernel, cell, { kind: 'started', attempt, epoch, executor, count, at, isAway });
+    cells.step(kernel, cell, {
+      kind: 'started',
+      attempt,
+      epoch,
+      executor,
+      count,
+      devices,
+      at,
+      isAway,
+    });
   }
 
   #decide(kernel: LiveKernel, decided: DecidedCell): void {
@@ -203,14 +225,19 @@ export class Reconciler {
     // If the cell is already running, do not submit it to the scheduler, which has another cell or
     // none as this kernel's active cell.
     if (attempt > 0) this.#started(kernel, cell, open, report);
-    else this.#options.cells.step(kernel, cell, { kind: 'taken-over' });
+    else
+      this.#options.cells.step(
+        kernel,
+        cell,
+        open.isStopped ? BEHIND_FAILURE : { kind: 'taken-over' },
+      );
   }
 }
 
 /** Rebuilds a finished cell from a host's report, which lacks the cell's code and metadata. */
 export function decidedCell(
   kernel: LiveKernel,
-  { cell: number, session, msgId, header, count, at, entry }: DecidedCell,
+  { cell: number, session, msgId, header, count, at, entry, goesOn }: DecidedCell,
   link: Cell['link'],
 ): Cell {
   const cell = newCell(
@@ -225,7 +252,7 @@ export function decidedCell(
       need: kernel.meta.need,
       header,
       metadata: '{}',
-      content: '{}',
+      content: goesOn ? '{"stop_on_error":false}' : '{}',
       buffers: [],
     },
     link,

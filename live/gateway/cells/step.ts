@@ -1,20 +1,29 @@
-import type { AbortEntry, AbortReason, LogEntry, SubmitEntry } from '../../log/entries.ts';
+import type { AbortEntry, LogEntry, SubmitEntry } from '../../log/entries.ts';
+import { isFailure, STOPS_NOTHING } from '../../log/queue-stop.ts';
 import type { Occurrence } from '../core-loop.ts';
 import {
   type Cell,
   type DecidedEntry,
+  deviceBits,
   type Ending,
   isUnstarted,
   type Line,
   type QueueEnding,
 } from '../kernels/cell.ts';
-import { isCounted, isFailure, stopsOnError } from '../kernels/request.ts';
+import { isCounted, stopsOnError } from '../kernels/request.ts';
 import { stepsOf } from './core-terms.ts';
 
 /** Inputs of a cell's state machine. */
 export type CellEvent =
-  /** A client has sent the execute_request. */
-  | { kind: 'received' }
+  /** A client has sent the execute_request. `isStopped`: behind a cell that has failed since. */
+  | { kind: 'received'; isStopped?: boolean }
+  /**
+   * The scheduler has lost the host of the run, which may yet return. A running cell goes on, and
+   * any other is placed again: if its START does commit first, the log refuses the next one.
+   */
+  | { kind: 'host-away'; mayHaveBegun: boolean }
+  /** Takes a waiting cell out of the scheduler's queue, or puts it back. */
+  | { kind: 'unqueued' | 'requeued' }
   /** The log had accepted the cell under an earlier gateway. */
   | { kind: 'taken-over' }
   /** The scheduler has allocated GPUs to the cell. */
@@ -53,6 +62,7 @@ export type CellEvent =
       epoch: number;
       executor: number;
       count?: number | undefined;
+      devices?: readonly number[] | undefined;
       at?: number;
       isAway: boolean;
     }
@@ -121,12 +131,13 @@ const INTERRUPTED: CellEffect = {
   ...{ first: 'interrupted', behind: 'stop-on-error' },
   message: 'interrupted while it waited; nothing of it ran',
 };
-/** ABORT reasons that do not stop the cells queued behind. */
-const STOPS_NOTHING: ReadonlySet<AbortReason> = new Set([
-  'stop-on-error',
-  'kernel-restarted',
-  'kernel-closed',
-]);
+/** Ends a waiting cell that the log has marked as queued behind a failed one. */
+export const BEHIND_FAILURE = {
+  kind: 'withdrawn',
+  hasLog: true,
+  reason: 'stop-on-error',
+  message: 'a cell before it failed',
+} as const;
 const BEFORE_START: ReadonlySet<CellEvent['kind']> = new Set([
   'placed',
   'withdrawn',
@@ -147,6 +158,11 @@ export function step(line: Line, cell: Cell, event: CellEvent, now: number): Cel
   switch (event.kind) {
     case 'received':
       cell.receivedAt = now;
+      if (event.isStopped)
+        return [
+          { kind: 'propose', entry: cell.submit },
+          ...end(line, cell, BEHIND_FAILURE, !line.isPerCell, now),
+        ];
       return [{ kind: 'propose', entry: cell.submit }, { kind: 'schedule' }];
     case 'taken-over':
       cell.state = 'accepted';
@@ -155,6 +171,15 @@ export function step(line: Line, cell: Cell, event: CellEvent, now: number): Cel
       return bound(line, cell, event, now);
     case 'placed':
       return placed(line, cell, event, now);
+    case 'host-away':
+      cell.ticket = 0;
+      if (!isUnstarted(cell)) return [];
+      cell.mayHaveBegun ||= event.mayHaveBegun;
+      return reschedule(line, cell);
+    case 'unqueued':
+      return [release(line, cell)];
+    case 'requeued':
+      return reschedule(line, cell);
     case 'host-lost':
       return hostLost(line, cell, event, now);
     case 'dismissed': {
@@ -288,11 +313,16 @@ function hostLost(line: Line, cell: Cell, event: Of<'host-lost'>, now: number): 
 
 function interrupted(line: Line, cell: Cell): CellEffect[] {
   cell.stopsQueue = line.waiting().some((other) => other !== cell);
-  if (cell.state === 'running') return [{ kind: 'interrupt' }];
+  if (cell.state === 'running') {
+    // The cell's host may be away, and then gets the interrupt when it returns.
+    cell.interrupt = cell.ticket === 0;
+    return [{ kind: 'interrupt' }];
+  }
   if (!isUnstarted(cell)) return [];
   // A proposed START cannot be cancelled, so the cell is interrupted once it runs.
-  cell.interrupt = cell.attempt > 0 && cell.ticket > 0;
-  return cell.interrupt ? [] : [INTERRUPTED];
+  const isProposed = cell.attempt > 0 && cell.ticket > 0;
+  cell.interrupt = isProposed || cell.mayHaveBegun;
+  return isProposed ? [] : [INTERRUPTED];
 }
 
 function submitted(line: Line, cell: Cell, { isRepeated }: Of<'submitted'>): CellEffect[] {
@@ -311,15 +341,21 @@ function started(line: Line, cell: Cell, event: Of<'started'>, now: number): Cel
   // An earlier gateway may have given the cell its execution count.
   cell.count = event.count ?? cell.count;
   line.count = Math.max(line.count, event.count ?? 0);
+  const { devices = cell.devices } = event;
+  // A START of an earlier gateway or attempt has won, so the scheduler has other GPUs for the cell.
+  const isAsPlaced =
+    cell.ticket > 0 && cell.executor === executor && deviceBits(cell) === deviceBits({ devices });
+  const freed = isAsPlaced || line.isPerCell ? [] : [release(line, cell)];
+  Object.assign(cell, { devices, mayHaveBegun: false });
   const hasNewExecutor = line.executor !== executor;
   Object.assign(line, { running: cell, executor });
   Object.assign(cell, { state: 'running', attempt, epoch, executor, startedAt: at });
   const told: CellEffect = { kind: 'tell-started', hasNewExecutor };
   if (isAway) {
     const message = 'it was to run on a host that its kernel has left';
-    return [told, abort(line, cell, { reason: 'host-lost', message })];
+    return [...freed, told, abort(line, cell, { reason: 'host-lost', message })];
   }
-  return cell.interrupt ? [told, { kind: 'interrupt' }] : [told];
+  return cell.interrupt ? [...freed, told, { kind: 'interrupt' }] : [...freed, told];
 }
 
 function notStarted(line: Line, cell: Cell, event: Of<'not-started'>): CellEffect[] {
@@ -409,7 +445,8 @@ function answer(line: Line, cell: Cell, now: number): CellEffect[] {
   cell.state = 'answered';
   const reply: CellEffect = { kind: 'reply' };
   if (decision?.type !== 'end') {
-    const stops = cell.attempt > 0 && !STOPS_NOTHING.has(decision!.entry.reason);
+    const hasBegun = cell.attempt > 0 || decision!.entry.attempt > 0 || cell.mayHaveBegun;
+    const stops = hasBegun && !STOPS_NOTHING.has(decision!.entry.reason);
     const isLast = stops && stopsOnError(cell.submit);
     const released = release(line, cell);
     return isLast ? [reply, STOPPED, released] : [reply, released, ...startNext(line)];

@@ -10,6 +10,7 @@ import { shortageNotice } from '../hosts/shortage.ts';
 import { type Cell, headerOf } from '../kernels/cell.ts';
 import { REOPENED } from '../kernels/kept.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
+import { awayNotice } from '../kernels/lifecycle/away.ts';
 import { scalesToZero } from '../kernels/lifecycle/scale-to-zero.ts';
 import { isCounted, isInteractive } from '../kernels/request.ts';
 import type { Allowance } from './allowance.ts';
@@ -18,6 +19,8 @@ import { NO_ESTIMATE, outlookOf } from './outlook.ts';
 
 const POLL_MS = 500;
 const WAITING = 'NotebookOS: waiting: ';
+const CUT_OFF = 'NotebookOS: this cell may still be running, but is out of reach.';
+const BACK = "NotebookOS: this cell's host was out of reach for a while.";
 
 /**
  * Tells users why a cell is waiting, in one message under the cell that is updated in place. As in
@@ -33,6 +36,8 @@ export class WaitNotices {
   readonly #secretsNote: (kernel: LiveKernel) => string;
   readonly #kernels = new Set<LiveKernel>();
   readonly #said = new WeakMap<Cell, string>();
+  /** running cells whose notice says that their host is silent */
+  readonly #cutOff = new WeakSet<Cell>();
   #timer: NodeJS.Timeout | undefined;
 
   constructor(
@@ -69,6 +74,9 @@ export class WaitNotices {
       const { running } = kernel;
       const first = running ?? kernel.waiting()[0];
       if (first === undefined || kernel.isOver) this.#kernels.delete(kernel);
+      else if (running !== undefined && this.#isCutOff(kernel, running))
+        this.#sayCutOff(kernel, running);
+      else if (this.#cutOff.has(first)) this.ended(kernel, first);
       else if (running === undefined || loadingOf(kernel) !== '') this.#say(kernel, first);
       else if (this.#said.get(running)?.startsWith(WAITING)) this.#sayStarted(kernel, running);
     }
@@ -89,6 +97,23 @@ export class WaitNotices {
     if (this.#said.get(cell) === text) return;
     if (!cell.noticed) this.#delivery.status(kernel, 'busy', headerOf(cell), cell.cell);
     this.#send(kernel, cell, text);
+  }
+
+  #isCutOff({ life, members }: LiveKernel, { executor }: Cell): boolean {
+    const isSilent = !this.#hosts.isHeard(members.get(executor)?.host ?? '');
+    return life.awaited !== undefined || (life.absent !== undefined && isSilent);
+  }
+
+  #sayCutOff(kernel: LiveKernel, cell: Cell): void {
+    const text = `${CUT_OFF}\n${awayNotice(kernel)}`.trim();
+    if (!isInteractive(cell.submit) || this.#said.get(cell) === text) return;
+    this.#cutOff.add(cell);
+    this.#send(kernel, cell, text);
+  }
+
+  /** Takes back the notice about a silent host, if the cell has one. */
+  ended(kernel: LiveKernel, cell: Cell): void {
+    if (this.#cutOff.delete(cell)) this.#send(kernel, cell, BACK);
   }
 
   #send(kernel: LiveKernel, cell: Cell, text: string): void {
@@ -143,6 +168,7 @@ export class WaitNotices {
     const { state } = this.#core;
     const session = state.sessions[kernel.session];
     const execution = session === undefined ? undefined : state.executions.slots[session.active];
+    if (kernel.life.awaited !== undefined) return WAITING + awayNotice(kernel);
     if (kernel.lostQuorum)
       return (
         `${WAITING}too few replicas of this kernel answer. ` +

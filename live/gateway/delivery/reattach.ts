@@ -1,9 +1,10 @@
 import { shellWord } from '../../../core/config/shell-word.ts';
 import type { CellOutputs, RecentCell } from '../../api/notebook-status.ts';
+import { isFailure } from '../../log/queue-stop.ts';
 import { type Cell, isUnstarted } from '../kernels/cell.ts';
 import { cellTitle } from '../kernels/detached.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
-import { isCounted, isFailure, isInteractive, sourceOf } from '../kernels/request.ts';
+import { isCounted, isInteractive, sourceOf } from '../kernels/request.ts';
 
 /** What a reloaded or reopened notebook is told about the cells that an earlier page started. */
 

@@ -51,6 +51,8 @@ export interface LiveHost {
   losses: number;
   /** the host was declared lost, and has not reported since */
   isLost: boolean;
+  /** the operator has revoked the host's key, so it will not return */
+  isRevoked: boolean;
   hello: AgentHello | undefined;
   /**
    * The host's last report of its kernels (`hello`) may be out of date, because the host was lost
@@ -79,6 +81,8 @@ export interface HostEvents {
   awaits(host: LiveHost, silentMs: number): boolean;
   /** The host was silent for too long. The scheduler has already been told. */
   lost(host: LiveHost): void;
+  /** Whether this gateway has taken over the kernels of the hosts that reported at its start. */
+  isRecovered(): boolean;
   /** Whether the host may be given work. */
   accepts(host: LiveHost): boolean;
   /** Whether the host's agent is shutting down and replicas are migrating away from it. */
@@ -117,6 +121,7 @@ export class Hosts {
       lostAt: Number.NEGATIVE_INFINITY,
       losses: 0,
       isLost: false,
+      isRevoked: false,
       hello: undefined,
       stale: false,
       note: 'its agent has not reported yet',
@@ -205,6 +210,7 @@ export class Hosts {
     const host = this.#hosts.get(hello.host) ?? this.#add(hello.host);
     host.hello = hello;
     host.stale = false;
+    host.isRevoked = false;
     host.isLost = false;
     host.linked = true;
     host.lastHeartbeatAt = this.#options.monotone();
@@ -227,10 +233,10 @@ export class Hosts {
     host.lastHeartbeatAt = this.#options.monotone();
     host.linked = true;
     // Notices may have been lost while the host was silent, so ask for a full report.
-    if (host.isSuspect) this.#askReport(host);
+    if (host.isSuspect) this.askReport(host);
     else if (host.number !== -1) this.#options.events.positions(host, positions);
     else if (host.stale || host.hello.kernels.length > 0 || this.#wanted.length > 0)
-      this.#askReport(host);
+      this.askReport(host);
   }
 
   /**
@@ -256,7 +262,7 @@ export class Hosts {
    * Asks the host for its current kernels and prewarmed processes, and handles the answer as if the
    * host had just connected.
    */
-  #askReport(host: LiveHost): void {
+  askReport(host: LiveHost): void {
     if (this.#asked.has(host.id)) return;
     this.#asked.add(host.id);
     const { links } = this.#options;
@@ -307,9 +313,13 @@ export class Hosts {
       // The scheduler treats this as a new host with no GPUs excluded, so forget old exclusions.
       host.unfit.clear();
       this.#byNumber.set(number, host);
-      this.#options.loop.post({ kind: 'host-up', host: number });
+      // Waiting cells must not get the GPUs of cells that have kept running on a returning host.
+      const isSuspect = this.#options.events.isRecovered() && host.hello!.kernels.length > 0;
+      host.isSuspect = isSuspect;
+      this.#options.loop.post({ kind: 'host-up', host: number, ...(isSuspect && { isSuspect }) });
       this.#excludeMissing(host, host.hello!);
       this.#options.events.reported(host, host.hello!);
+      this.#suspect(host, false);
     }
   }
 
@@ -387,6 +397,7 @@ export class Hosts {
     host.hello = undefined;
     host.linked = false;
     host.isLost = false;
+    host.isRevoked = true;
     host.note = 'its key was revoked';
     this.#tellAddresses();
     return host;

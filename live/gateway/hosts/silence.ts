@@ -1,6 +1,10 @@
+import type { State } from '../../../core/state/state.ts';
+import { JOB_SESSION } from '../../api/job-types.ts';
 import { gracePeriodMs } from '../../log/grace-period.ts';
+import type { Cell } from '../kernels/cell.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { Member } from '../kernels/life.ts';
+import { hasRetries } from '../kernels/request.ts';
 import { gracePeriodOf } from '../limits.ts';
 import type { Uses } from '../shared.ts';
 import type { LiveHost } from './hosts.ts';
@@ -25,9 +29,29 @@ export function isAwaited(
       const { running } = kernel;
       const runsHere = running?.state === 'running' && running.executor === member.member;
       const ranMs = runsHere ? loop.now() - silentMs - running.startedAt : 0;
-      if (silentMs < gracePeriodMs(gracePeriod, ranMs)) waits = true;
+      // A per-cell kernel's run ends with its container, so the site's only host keeps that.
+      const isKept = runsHere && kernel.isPerCell && isOneServer(loop.core.state.config);
+      if (isKept || silentMs < gracePeriodMs(gracePeriod, ranMs)) waits = true;
       else over.push([kernel, member]);
     }
   if (waits) for (const [kernel, member] of over) giveUp(kernel, member);
   return waits;
+}
+
+/** Whether giving up the cell on a silent `host` could let its kernel or job continue elsewhere. */
+export function couldContinueElsewhere(
+  { config }: Readonly<State>,
+  { meta }: LiveKernel,
+  { submit }: Cell,
+  host: LiveHost | undefined,
+): boolean {
+  if (meta.replicas > 1) return true;
+  if (isOneServer(config)) return false;
+  if (meta.visits) return true;
+  if (meta.sessionType === JOB_SESSION) return hasRetries(submit);
+  return meta.language === 'python' && host?.hello?.store !== 'none';
+}
+
+function isOneServer({ hosts, fixed }: State['config']): boolean {
+  return fixed && hosts === 1;
 }

@@ -42,6 +42,7 @@ export class TimeLimits {
   #vacate({ id }: LiveHost): void {
     const { loop, table, cellLimits, tellLife } = this.#options;
     for (const kernel of table) {
+      tellLife(kernel, { kind: 'host-expiring', host: id });
       if (kernel.front()?.host !== id) continue;
       const isMoving = (loop.core.state.sessions[kernel.session]?.migrations.length ?? 0) > 0;
       if (kernel.running?.state === 'running')

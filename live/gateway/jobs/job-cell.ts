@@ -28,7 +28,13 @@ export function cellOf(record: JobRecord): JupyterMessage {
     header: { ...newHeader('execute_request', JOB_SESSION), msg_id: JOB_SESSION },
     metadata: {
       // A person waits at a shell, so it is scheduled like a notebook's cell.
-      nbos: { gpus, background, job: kind !== 'shell', notices: true },
+      nbos: {
+        gpus,
+        background,
+        job: kind !== 'shell',
+        notices: true,
+        hasRetries: restarts < record.retries,
+      },
       nbos_job: `${program('command.py')}\n${call}`,
     },
     content: {

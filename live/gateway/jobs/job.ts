@@ -10,6 +10,7 @@ import type { JupyterMessage } from '../../jupyter/message.ts';
 import { gracePeriodMs } from '../../log/grace-period.ts';
 import { isSuspended } from '../cells/core-terms.ts';
 import type { ControlPlane } from '../control-plane.ts';
+import type { LiveHost } from '../hosts/hosts.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { Attachment } from '../kernels/service.ts';
 import { gracePeriodOf } from '../limits.ts';
@@ -58,6 +59,8 @@ export class Job {
   #missingSince: number | undefined;
   #reply: Record<string, unknown> | undefined;
   #notice = '';
+  /** tells the user that the job waits for its silent host; otherwise '' */
+  #absence = '';
   /** how many outputs of the job's current attempt are in its log */
   #outputs: number;
 
@@ -105,7 +108,8 @@ export class Job {
       gpus,
       background,
       state,
-      reason: record.end?.reason ?? (state === 'running' ? '' : this.#waitReason()),
+      reason:
+        record.end?.reason ?? (this.#absence || (state === 'running' ? '' : this.#waitReason())),
       exitCode: record.end?.exitCode ?? null,
       retries,
       restarts,
@@ -214,8 +218,8 @@ export class Job {
   }
 
   /**
-   * After a gateway restart, waits for a host to report the job's kernel. The attempt counts as
-   * lost after `majorityMs` plus the grace period for a silent host.
+   * After a gateway restart, waits for a host to report the job's kernel. The host counts as
+   * away after `majorityMs` plus the grace period for a silent host.
    */
   #awaitReport(): void {
     const { limits } = this.#parts.controlPlane;
@@ -223,23 +227,46 @@ export class Job {
     this.#missingSince ??= now;
     const ranMs = this.#missingSince - (this.record.startedAt ?? now);
     if (now - this.#missingSince > limits.majorityMs + gracePeriodMs(gracePeriodOf(limits), ranMs))
-      this.#lost("its host did not come back after the gateway's restart");
+      this.#hostAway(this.record.host, "its host did not come back after the gateway's restart");
   }
 
   /**
-   * Checks whether the job's host is lost. The kernel's only replica and its Raft log are lost with
-   * the host, so the job's cell would never get a reply.
+   * Gives up an attempt on a silent host only if the job can start again elsewhere, or the host is
+   * known not to have it any more. Otherwise the command may well be running, and the job waits.
+   */
+  #hostAway(id: string, why: string): void {
+    const { hosts, provisioning } = this.#parts.controlPlane;
+    const { restarts, retries } = this.record;
+    const own = hosts.all().filter((host) => id === '' || host.id === id);
+    const hasReported = (host: LiveHost): boolean =>
+      this.#kernel === undefined && hosts.isUp(host.id);
+    const isGone = own.length > 0 && own.every((host) => host.isRevoked || hasReported(host));
+    const hasOther =
+      provisioning.startsHosts ||
+      hosts.all().some((host) => host.id !== id && hosts.isHeard(host.id));
+    if (isGone || (restarts < retries && hasOther)) this.#lost(why);
+    else if (this.#absence === '') {
+      this.#absence = `${id || 'its host'} does not answer. The job may still be running there, so it waits until the host is back. To give it up, cancel it.`;
+      this.note(this.#absence);
+    }
+  }
+
+  /**
+   * Checks whether the job's host is lost, with the kernel's only replica and its Raft log.
    */
   #checkHost(kernel: LiveKernel): void {
     const { controlPlane, save } = this.#parts;
     const lost = [...kernel.members.values()].find(
-      ({ joined, givenUp, host }) => joined && (givenUp || controlPlane.hosts.get(host)?.isLost),
+      ({ joined, givenUp, host }) => joined && (givenUp || isDown(controlPlane.hosts.get(host))),
     );
     const hasLog = !kernel.lacksMajority((host) => host !== lost?.host);
-    if (lost === undefined || hasLog) return;
+    if (lost === undefined || hasLog) {
+      this.#absence = '';
+      return;
+    }
     const [cell] = kernel.cells.values();
-    if (this.record.isSent && cell?.attempt !== 0) {
-      this.#lost(`its host ${lost.host} was lost`);
+    if (this.record.isSent && (cell?.attempt !== 0 || cell.mayHaveBegun)) {
+      this.#hostAway(lost.host, `its host ${lost.host} was lost`);
       return;
     }
     // The command has not started, so replacing the kernel does not count as a retry.
@@ -432,6 +459,7 @@ export class Job {
     record.startedAt = undefined;
     record.host = '';
     this.#missingSince = undefined;
+    this.#absence = '';
     this.#outputs = 0;
   }
 
@@ -453,6 +481,10 @@ export class Job {
     if (id)
       inBackground(log, "a job's kernel was not removed", controlPlane.kernels.remove(id, true));
   }
+}
+
+function isDown(host: LiveHost | undefined): boolean {
+  return host !== undefined && (host.isLost || host.isRevoked);
 }
 
 /** Rewords a notice for a cell: sentences about magics and variables do not apply to a job. */

@@ -111,6 +111,8 @@ async function commit(
   await parts.proposals
     .commit(fork, { v: 1, type: 'state', epoch: 0, n: 0, delta, count })
     .finally(() => clearTimeout(timeout));
+  // What hosts have said of the store so far was about the empty kernel.
+  for (const { position } of fork.members.values()) delete position?.store;
   const { stateBytes, unreplicated } = delta;
   Object.assign(fork, { count, executed: count, stateBytes, unreplicated });
 }

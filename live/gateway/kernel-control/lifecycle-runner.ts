@@ -57,6 +57,8 @@ export class LifecycleRunner {
       core,
       isUp: (host) => hosts.isUp(host),
       isHeard: (host) => hosts.isHeard(host),
+      hostWithStore: () =>
+        hosts.all().find(({ id, hello }) => hosts.isHeard(id) && hello!.store !== 'none')?.id,
       numberOf: (host) => hosts.get(host)?.number ?? -1,
       holds: (kernel, container) =>
         table.owners.get(container) === kernel && core.containers.has(container),
@@ -73,7 +75,11 @@ export class LifecycleRunner {
   }
 
   tick(): void {
-    for (const kernel of this.#options.table) this.step(kernel, { kind: 'tick' });
+    for (const kernel of this.#options.table) {
+      if (kernel.needsReport && kernel.hasLog(this.#view.isUp))
+        this.#options.reconciler.requestReport(kernel);
+      this.step(kernel, { kind: 'tick' });
+    }
   }
 
   /** @throws NbosError file-unwritable when the list of archived kernels cannot be updated */
@@ -199,9 +205,18 @@ export class LifecycleRunner {
       case 'tell-core':
         loop.post(effect.event);
         break;
-      case 'discard':
-        this.discard(effect.host, kernel.id, effect.member, kernel.isDeleted);
+      case 'discard': {
+        const { host, member } = effect;
+        const isUnknown =
+          effect.isUnknown &&
+          !kernel.restoring &&
+          !this.#options.table.isDisowned(kernel.id, member);
+        this.discard(host, kernel.id, member, kernel.isDeleted, isUnknown && kernel.hasOneLog);
         proposals.wake(kernel);
+        break;
+      }
+      case 'disown':
+        for (const member of effect.members) this.#options.table.disown(kernel.id, member);
         break;
       case 'list':
         forgotten.add(kernel);
@@ -218,6 +233,9 @@ export class LifecycleRunner {
         break;
       case 'place':
         cells.place(effect.run);
+        break;
+      case 'adopt-run':
+        cells.adoptRun(kernel);
         break;
       case 'yield':
         cells.yielded(kernel, effect.cell, effect.attempt);
@@ -266,11 +284,17 @@ export class LifecycleRunner {
   }
 
   /** Removes a replica from its host. With `closed`, also the kernel's copy in the store. */
-  discard(host: string, kernel: string, member: number, closed = false): void {
+  discard(host: string, kernel: string, member: number, closed = false, isUnknown = false): void {
     const { links, log, limits, waiters } = this.#options;
     const pending = { host };
     this.#discards.add(pending);
-    const request = { t: 'stop-replica' as const, kernel, member, ...(closed ? { closed } : {}) };
+    const request = {
+      t: 'stop-replica' as const,
+      kernel,
+      member,
+      ...(closed && { closed }),
+      ...(isUnknown && { isUnknown }),
+    };
     const ask = () => links.request(host, request, limits.startMs);
     ask()
       // Retry once on timeout. After a brief link outage the host sends no new report, which would

@@ -233,6 +233,7 @@ function pendingInput({ pendingInput: asked, running }: LiveKernel): Pick<Notebo
 }
 
 function stateOf(kernel: LiveKernel): NotebookStatus['state'] {
+  if (kernel.life.awaited !== undefined) return 'waiting';
   if (kernel.running !== undefined) return 'running';
   if (kernel.waiting().length > 0) return 'waiting';
   if (kernel.isAsleep) return 'hibernated';

@@ -150,7 +150,7 @@ export class RecoverKernel {
 function refuseWhole(kernel: LiveKernel, isThere: (member: Member) => boolean): void {
   const voters = [...kernel.members.values()].filter(({ joined }) => joined);
   const there = voters.filter(isThere);
-  if (there.length * 2 <= voters.length) return;
+  if (there.length * 2 <= voters.length || kernel.life.awaited !== undefined) return;
   throw new NbosError(
     'change-refused',
     `kernel ${kernel.id} has ${there.length} of its ${voters.length} replicas: nothing is lost`,

@@ -3,10 +3,12 @@ import type { Cells } from '../cells/cells.ts';
 import { startedAtOf, submittedAtOf } from '../cells/core-terms.ts';
 import { decidedCell, type Reconciler } from '../cells/reconcile.ts';
 import { rememberAs } from '../cells/replies.ts';
+import { BEHIND_FAILURE } from '../cells/step.ts';
 import type { Delivery } from '../delivery/delivery.ts';
 import type { LiveHost } from '../hosts/hosts.ts';
 import type { Pools } from '../hosts/prewarm-pools.ts';
 import { newCell } from '../kernels/cell.ts';
+import { setAsideNotice } from '../kernels/kept.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import { hasMajority, latestOf, type Reports } from '../kernels/lifecycle/adopt.ts';
 import { scalesToZero } from '../kernels/lifecycle/scale-to-zero.ts';
@@ -50,6 +52,8 @@ export class Recovery {
   readonly #awaited = new Map<string, Map<string, KernelReport>>();
   /** agents' notices about kernels that this gateway has not taken over yet, by kernel id */
   readonly #kept = new Map<string, Kept[]>();
+  /** ids of unknown kernels for which a report was requested */
+  readonly #askedFor = new Set<string>();
   #done = false;
   #timer: NodeJS.Timeout | undefined;
   readonly #timers = new Set<NodeJS.Timeout>();
@@ -95,6 +99,13 @@ export class Recovery {
     else if (host.number !== -1) this.#late(host.id, hello);
   }
 
+  /** True the first time that a heartbeat names a kernel which no report has, such as a new copy. */
+  isNews(kernel: string): boolean {
+    if (!this.#done || this.#awaited.has(kernel) || this.#askedFor.has(kernel)) return false;
+    this.#askedFor.add(kernel);
+    return true;
+  }
+
   #take(host: LiveHost, hello: AgentHello): void {
     this.#early.set(host.id, hello);
     // If a host has a newer copy of a kernel that is listed as archived, unlist the kernel now.
@@ -134,14 +145,15 @@ export class Recovery {
   }
 
   /**
-   * Discards a replica whose kernel was deleted or archived while its host was offline. Any other
-   * replica stays: it may be the last copy.
+   * Discards a replica whose kernel was deleted, archived or restored while its host was offline.
+   * Any other replica stays: it may be the last copy.
    */
   #isDiscarded(host: string, report: KernelReport): boolean {
     const { table, forgotten, lifecycle } = this.#options;
     const kernel = table.get(report.kernel);
     const isDeleted = kernel === undefined && table.wasRemoved(report.kernel);
-    if (!isDeleted && !(kernel?.isForgotten && forgotten.isLeftOver(kernel, report))) return false;
+    const isOutdated = isDeleted || table.isDisowned(report.kernel, report.member);
+    if (!isOutdated && !(kernel?.isForgotten && forgotten.isLeftOver(kernel, report))) return false;
     lifecycle.discard(host, report.kernel, report.member, isDeleted);
     return true;
   }
@@ -194,12 +206,19 @@ export class Recovery {
         const isFirst = !this.#awaited.has(report.kernel);
         const reports = this.#await(host, report);
         if (isFirst || hasMajority(reports)) this.#adoptWhole(reports);
+        const origin = table.get(report.meta.setAsideFrom ?? '');
+        if (origin !== undefined) origin.notice += setAsideNotice(host, report.meta);
         continue;
       }
       lifecycle.step(kernel, { kind: 'reported', host, report });
       if (kernel.minority !== undefined && !kernel.members.has(report.member)) continue;
+      if (kernel.isStale(report.member)) {
+        kernel.needsReport ||= kernel.moving;
+        continue;
+      }
       reconciler.take(kernel, report);
       delivery.catchUp(kernel, host, report);
+      lifecycle.step(kernel, { kind: 'reconciled' });
     }
     const named = new Set(kernels.map(({ kernel }) => kernel));
     for (const kernel of table)
@@ -223,7 +242,7 @@ export class Recovery {
       this.#takeDecided(kernel, best, replied);
       const failed = failedCell(best, kernel, replied);
       for (const open of best.open.toSorted((a, b) => a.submit.cell - b.submit.cell))
-        this.#takeOpen(kernel, open, open.submit.cell > failed);
+        this.#takeOpen(kernel, open, open.isStopped ?? open.submit.cell > failed);
     } finally {
       lifecycle.step(kernel, { kind: 'adoption-ended', reports });
     }
@@ -266,7 +285,13 @@ export class Recovery {
       const { session, at = 0, entry } = decided;
       const cell = decidedCell(kernel, decided, undefined);
       if (session !== '') kernel.positions.set(session, -1);
-      if (!isMissed(kernel, decided, replied)) {
+      // Rebooted hosts do not know which replies were sent, but the reboot has ended this cell.
+      const isUnseen =
+        replied === undefined &&
+        decided === best.decided.at(-1) &&
+        entry.type === 'abort' &&
+        entry.entry.reason === 'executor-died';
+      if (!isUnseen && !isMissed(kernel, decided, replied)) {
         rememberAs(kernel, cell, entry);
         continue;
       }
@@ -284,8 +309,7 @@ export class Recovery {
     kernel.addCell(cell);
     if (submit.session !== '') kernel.positions.set(submit.session, -1);
     if (attempt === 0) {
-      const why = { reason: 'stop-on-error', message: 'a cell before it failed' } as const;
-      if (isStopped) cells.step(kernel, cell, { kind: 'withdrawn', hasLog: true, ...why });
+      if (isStopped) cells.step(kernel, cell, BEHIND_FAILURE);
       else cells.step(kernel, cell, { kind: 'taken-over' });
       return;
     }

@@ -72,6 +72,8 @@ export interface Cell {
   endedAt: number;
   /** why the cell is to be aborted, if it is; the cell still runs if a START commits first */
   ending: Ending | undefined;
+  /** the cell's START was sent to the only host with the log, which fell silent before it answered */
+  mayHaveBegun: boolean;
   /** true if the cell must be interrupted as soon as it runs */
   interrupt: boolean;
   /** true if the cell was interrupted while other cells were queued behind it */
@@ -132,6 +134,11 @@ export function headerOf({ submit }: Cell): Buffer {
   return Buffer.from(submit.header);
 }
 
+/** The cell's GPUs as the scheduler's bit set. */
+export function deviceBits({ devices }: Pick<Cell, 'devices'>): number {
+  return devices.reduce((bits, device) => bits | (1 << device), 0);
+}
+
 /** Whether the gateway has seen no accepted START for the cell. */
 export function isUnstarted({ state }: Cell): boolean {
   return state === 'received' || state === 'accepted' || state === 'waiting';
@@ -146,6 +153,7 @@ export function newCell(submit: SubmitEntry, link: ClientLink | undefined): Cell
     ...{ attempt: 0, epoch: 0, executor: 0, count: 0, devices: [], firstOutput: 0 },
     ...{ execution: -1, ticket: 0, receivedAt: -1, executedAt: 0, startedAt: 0, endedAt: 0 },
     ...{ ending: undefined, interrupt: false, decision: undefined, decidedAt: 0 },
+    mayHaveBegun: false,
     stopsQueue: false,
     link,
     arrivedAt: performance.now(),

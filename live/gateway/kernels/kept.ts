@@ -30,6 +30,14 @@ function isFree(kernel: LiveKernel): boolean {
   return everReady && !isClaimed && meta.jupyterSession === '';
 }
 
+/** Tells a kernel's user of the copy that a returning host has made of its outdated log. */
+export function setAsideNotice(host: string, { name }: KernelMeta): string {
+  return (
+    `NotebookOS: ${host} is back, with variables that this kernel went on without. They are kept ` +
+    `in a kernel of their own: to use them, copy this notebook to ${name} and open that.\n`
+  );
+}
+
 /** The notice for the first cell after a notebook has claimed an existing kernel. */
 export function reopeningNotice({ notice, meta, history, restarting, count }: LiveKernel): string {
   if (history.hasNamedStates && (restarting || count === 0)) return '';

@@ -148,6 +148,17 @@ export class LiveKernel implements Line {
     return this.meta.visits === true;
   }
 
+  /** Whether the kernel has a single, lasting replica, as on a site with fewer than three hosts. */
+  get hasOneLog(): boolean {
+    return this.meta.replicas === 1 && !this.isPerCell;
+  }
+
+  /** Whether the member's log is not the kernel's, or is being replaced by one from the store. */
+  isStale(member: number): boolean {
+    const replica = this.members.get(member);
+    return this.hasOneLog && (replica === undefined || (this.moving && replica.joined));
+  }
+
   /** Whether a new log is being restored from the store. The old one gets no entries meanwhile. */
   get moving(): boolean {
     return this.life.log.is === 'restoring';
@@ -191,6 +202,7 @@ export class LiveKernel implements Line {
    * because agents notice a lost majority only when an entry is proposed.
    */
   lacksMajority(isUp: (host: string) => boolean): boolean {
+    if (this.life.awaited !== undefined && !this.isKept) return true;
     const voters = [...this.members.values()].filter(({ joined }) => joined);
     const away = voters.filter(({ host }) => !isUp(host)).length;
     const needsThem = !this.isPerCell && !this.restoring && !this.isKept;

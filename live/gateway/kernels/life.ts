@@ -19,6 +19,10 @@ export interface Member {
   leaving: boolean;
   /** the replica's host was silent beyond its grace period; cleared when the host reports again */
   givenUp: boolean;
+  /** the replica's host has reported without it, as when its data directory is not mounted */
+  isMissing?: boolean;
+  /** the replica's host has announced that its time limit is near, so it will not return */
+  isExpiring?: boolean;
   /** Raft log index that the replica must have applied before a heartbeat can mark it as ready */
   readyFrom: number;
   readonly rest: Rest;
@@ -150,10 +154,16 @@ export class Life {
    */
   isFrozen = false;
   /**
-   * A running cell whose host has not reported to this gateway, and until when (monotonic ms) the
-   * host is awaited. No replica starts meanwhile, because replacing that one would end the cell.
+   * A running cell whose replica the scheduler does not have, and until when (monotonic ms) its
+   * host is awaited. No replica is added meanwhile, because replacing that one would end the cell.
    */
-  absent: { readonly cell: number; readonly until: number } | undefined;
+  absent: { readonly cell: number; until: number } | undefined;
+  /** The replica with the kernel's only up-to-date copy, while the kernel waits for its host. */
+  awaited: Member | undefined;
+  /** earliest time to ask whether the store is up to date after all, while the kernel waits */
+  askStoreAt = 0;
+  /** members whose logs are replaced for good once a restore has succeeded */
+  readonly evicted: number[] = [];
 
   /** A request is in flight to start the process of a kernel that has a process per cell. */
   isWaking = false;

@@ -1,8 +1,8 @@
+import { isFailure } from '../../log/queue-stop.ts';
 import { historyOf } from '../../log/summaries.ts';
 import type { DecidedCell, KernelReport, StoredKernel } from '../../wire/messages.ts';
 import { LiveKernel } from './kernel.ts';
 import type { Life } from './life.ts';
-import { isFailure } from './request.ts';
 
 /** Derives a kernel's state from its hosts' reports. */
 
@@ -22,7 +22,7 @@ const MEMBER_MS = 10;
 
 /**
  * The number of the cell that failed while no gateway was running, so that later cells must not
- * run. Infinity if there is no such cell.
+ * run. Infinity if there is no such cell. A guess, for agents that do not report `isStopped`.
  */
 export function failedCell(
   { decided, open }: KernelReport,

@@ -100,7 +100,13 @@ export function sourceOf(submit: SubmitEntry): { code: string; cellId: string } 
   };
 }
 
-/** Whether the content of an execute_reply says that the cell failed. */
-export function isFailure(content: string): boolean {
-  return (parse(content) as { status?: unknown }).status === 'error';
+/** For a request that is sent again: msg_id of the cell behind which it was first sent, or ''. */
+export function sentBehind({ metadata }: Pick<SubmitEntry, 'metadata'>): string {
+  const { behind } = nbosOf(parse(metadata)) as { behind?: unknown };
+  return typeof behind === 'string' ? behind : '';
+}
+
+/** Whether the request is that of a job which starts again when its host is lost. */
+export function hasRetries({ metadata }: SubmitEntry): boolean {
+  return (nbosOf(parse(metadata)) as { hasRetries?: unknown }).hasRetries === true;
 }

@@ -1,3 +1,4 @@
+import { derivedId } from '../../log/derived-id.ts';
 import type { LiveKernel } from './kernel.ts';
 
 const REMOVED_KEPT = 100_000;
@@ -50,6 +51,17 @@ export class KernelTable {
   /** Whether the kernel was deleted, so that its data on any host is stale. */
   wasRemoved(id: string): boolean {
     return this.#removed.has(id);
+  }
+
+  /** Remembers, with the deleted kernels, that a kernel went on without this member's log. */
+  disown(kernel: string, member: number): void {
+    const id = derivedId('log', kernel, member);
+    this.markRemoved(id);
+    this.#onRemoved(id);
+  }
+
+  isDisowned(kernel: string, member: number): boolean {
+    return this.wasRemoved(derivedId('log', kernel, member));
   }
 
   get(id: string): LiveKernel | undefined {

@@ -19,7 +19,7 @@ export function waitMetrics(registry: Registry, kernels: Iterable<LiveKernel>): 
 /** Why a cell has not started. `at` is its position among the kernel's waiting cells. */
 function reasonOf(kernel: LiveKernel, at: number): Reason {
   if (at > 0 || kernel.running !== undefined) return 'earlier-cell';
-  if (kernel.lostQuorum) return 'no-majority';
+  if (kernel.lostQuorum || kernel.life.awaited !== undefined) return 'no-majority';
   if (kernel.front() !== undefined) return 'scheduler';
   if (kernel.refusal !== '' || kernel.startFailure !== '') return 'start-failed';
   // A kernel with a process per cell gets that process only after the scheduler has placed the

@@ -152,7 +152,7 @@ export class PaperReplica implements Replica {
 
   report(): KernelReport {
     const outputs = { first: 0, next: 0, seen: -1 };
-    const lists = { decided: [], unreplicated: [], pinned: [] };
+    const lists = { members: [], decided: [], unreplicated: [], pinned: [] };
     return { ...this.position(), meta: metaOf(this.kernel), outputs, ...lists } as never;
   }
   position() {

@@ -88,6 +88,26 @@ test('a cell that a gateway did not answer before it ended is sent again, others
   }
 });
 
+test('a cell that is sent again names the cell behind which it was queued', async () => {
+  const gateway = await FakeGateway.start();
+  const client = new AdminClient({ url: gateway.url, token: TOKEN });
+  const kernel = await RemoteKernel.create(client, { spec: '', env: {}, path: '' });
+  const headers = [1, 2].map(() => newHeader('execute_request', 'me'));
+  const seen: unknown[] = [];
+  gateway.respond = (_channel, { metadata }) => void seen.push(parseObject(metadata)!['nbos']);
+  try {
+    for (const header of headers)
+      kernel.send('shell', messageOf({ header, metadata: { nbos: { gpus: 1 } } }));
+    await eventually(() => seen.length === 2);
+    for (const socket of gateway.sockets) socket.terminate();
+    await eventually(() => seen.length === 4);
+    assert.equal(seen.slice(2), [{ gpus: 1 }, { gpus: 1, behind: headers[0]!.msg_id }]);
+  } finally {
+    await kernel.close().catch(() => undefined);
+    await gateway.stop();
+  }
+});
+
 test('messages that a gateway repeats after a reconnect are passed on once', async () => {
   const gateway = await FakeGateway.start();
   const client = new AdminClient({ url: gateway.url, token: TOKEN });

@@ -86,6 +86,9 @@ live('what had not come to the store is named, and is all that is lost', () =>
     const { replicas } = await system.kernel(id);
     await client.run('y = 2');
     await loseHosts(system, [replicas[0]!.host]);
+    await system.until('it waits', async () => (await system.kernel(id)).waitsForHost);
+    const asked = await system.nbos(['recover', id, '--from', 'store']);
+    assert.is(asked.status, 0, asked.stderr);
     const { text } = await client.run('print(x, "y" in globals())', WAIT);
     assert.match(text, /^NotebookOS: all hosts that had this kernel are lost\..* what \[2\] did /);
     assert.match(text, /1 False\n$/);
@@ -93,19 +96,19 @@ live('what had not come to the store is named, and is all that is lost', () =>
   }),
 );
 
-live('without a store the kernel begins empty, and says so once', () =>
+live('without a store the kernel waits, and begins empty with a restart', () =>
   within(['--policy', 'reservation', '--store', 'none'], async (system) => {
     const { id, client } = await system.notebook();
     await client.run('x = 1');
     const { replicas } = await system.kernel(id);
     await loseHosts(system, [replicas[0]!.host]);
-    const { text } = await client.run('print("x" in globals())', WAIT);
-    assert.match(text, /since there is no store: run its cells again\.\n?False\n$/);
-    assert.is((await client.run('print(2)')).text, '2\n');
+    await system.until('it waits', async () => (await system.kernel(id)).waitsForHost);
+    await system.fetch(`/api/kernels/${id}/restart`, { method: 'POST' });
+    assert.is((await client.run('print("x" in globals())', WAIT)).text, 'False\n');
   }),
 );
 
-live('a store that does not answer: its cells are told why, a restart begins empty', async () => {
+live('a store that does not answer: recovery says why, a restart begins empty', async () => {
   const endpoint = `127.0.0.1:${await freePort()}`;
   const store = ['--store', `webhdfs://${endpoint}/nbos`];
   await within(['--policy', 'reservation', ...store], async (system) => {
@@ -113,8 +116,9 @@ live('a store that does not answer: its cells are told why, a restart begins emp
     await client.run('x = 1');
     const { replicas } = await system.kernel(id);
     await loseHosts(system, [replicas[0]!.host]);
-    const { text } = await client.run('print(x)', { limitMs: 120_000 });
-    assert.match(text, /store-unreachable/, text);
+    await system.until('it waits', async () => (await system.kernel(id)).waitsForHost);
+    const { stderr } = await system.nbos(['recover', id, '--from', 'store']);
+    assert.match(stderr, endpoint, stderr);
     await system.fetch(`/api/kernels/${id}/restart`, { method: 'POST' });
     assert.is((await client.run('print("x" in globals())', WAIT)).text, 'False\n');
   });

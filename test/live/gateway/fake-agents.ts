@@ -39,6 +39,8 @@ export class FakeAgents implements Agents {
   readonly #logs = new FakeGroups();
   readonly groups = this.#logs.now;
   readonly runs = new Map<string, number>();
+  /** msg_ids of the cells whose code has begun */
+  readonly begun = new Set<string>();
   readonly requests: GatewayRequest[] = [];
   /** names of pooled processes by host */
   readonly pooled = new Map<string, Set<string>>();
@@ -51,6 +53,9 @@ export class FakeAgents implements Agents {
   readonly broken = new Set<string>();
   /** what the store has, by kernel */
   readonly saved = new Map<string, SavedTable>();
+  hasStore = true;
+  /** whether hosts save their kernels by themselves, with each heartbeat */
+  savesAlone = false;
   /** what the store says instead of an answer */
   storeSays: NbosError | undefined;
   /** as agents of the last release, they do not check the store's copy */
@@ -89,11 +94,17 @@ export class FakeAgents implements Agents {
   }
 
   hello(host: string): void {
-    this.#gone.delete(host);
     this.#say(() => this.controlPlane?.hello(this.#helloOf(host)));
-    for (const [kernel, group] of this.groups)
-      for (const [member, { host: at, process }] of group.members)
-        if (at === host && process !== 'ready') this.#back(kernel, group, member);
+    this.boot(host);
+  }
+
+  /** The host's agent runs again, whether or not there is a gateway. */
+  boot(host: string): void {
+    this.#gone.delete(host);
+    for (const kernel of this.groups.keys())
+      for (const group of this.#logs.all(kernel))
+        for (const [member, { host: at, process }] of group.members)
+          if (at === host && process !== 'ready') this.#back(kernel, group, member);
   }
 
   /** The cause of failed starts is gone, and the agents' next attempts succeed. */
@@ -109,12 +120,13 @@ export class FakeAgents implements Agents {
     setTimeout(() => this.#started(kernel, member), this.startMs);
     const start = group.log.running?.start;
     if (start === undefined || start.executor !== member || group.run !== undefined) return;
-    this.#abort(kernel, start, 'executor-died');
+    this.#abort(kernel, start, 'executor-died', group);
   }
 
-  #abort(kernel: string, { cell, attempt, epoch }: StartEntry, reason: AbortReason): void {
+  #abort(kernel: string, start: StartEntry, reason: AbortReason, group?: FakeGroup): void {
+    const { cell, attempt, epoch } = start;
     const message = 'the kernel process died';
-    this.apply(kernel, { v: 1, type: 'abort', cell, attempt, epoch, reason, message });
+    this.apply(kernel, { v: 1, type: 'abort', cell, attempt, epoch, reason, message }, group);
   }
 
   /** The host and all that runs on it is lost. */
@@ -126,6 +138,15 @@ export class FakeAgents implements Agents {
       for (const member of group.members.values())
         if (member.host === host && member.process !== 'resting')
           member.process = processAfter(group);
+    }
+  }
+
+  /** All hosts lose power. They keep their logs, and forget what gateways have told them. */
+  powerOff(): void {
+    for (const host of this.hosts) this.kill(host);
+    for (const group of this.#logs.every()) {
+      group.seen.clear();
+      group.replied = undefined;
     }
   }
 
@@ -146,6 +167,11 @@ export class FakeAgents implements Agents {
   }
 
   #heartbeat(): void {
+    if (this.savesAlone && this.hasStore && this.storeSays === undefined)
+      for (const [kernel, { log, members }] of this.groups) {
+        const isUp = [...members.values()].some(({ host }) => this.#hears(host));
+        if (isUp && log.saved < log.changedAt) this.save(kernel);
+      }
     for (const host of this.hosts.filter((each) => this.#hears(each)))
       this.#say(() => {
         const positions = this.#logs.reports(host).map((report) => {
@@ -168,6 +194,7 @@ export class FakeAgents implements Agents {
       ...about,
       ...gpus,
       kernels,
+      store: this.hasStore ? 'shelf:' : 'none',
       suspends: !this.isOld,
       pooled: [...this.pooled.get(host)!],
     };
@@ -253,6 +280,10 @@ export class FakeAgents implements Agents {
         this.#restores.set(`${host} ${request.meta.kernel}`, restored);
         return restored;
       }
+      case 'stored-kernel': {
+        if (this.storeSays !== undefined) throw this.storeSays;
+        return this.saved.get(request.kernel)?.state;
+      }
       case 'report':
         return this.#logs.reports(host);
       case 'start-pooled':
@@ -292,6 +323,7 @@ export class FakeAgents implements Agents {
   save(kernel: string): void {
     const { log, index } = this.groups.get(kernel)!;
     this.saved.set(kernel, { index, state: structuredClone(log.state()) });
+    log.saved = index;
   }
 
   async #restore(host: string, request: Restoring): Promise<RestoreAnswer> {
@@ -357,11 +389,11 @@ export class FakeAgents implements Agents {
     await new Promise((resolve) => setTimeout(resolve, this.saveMs));
     if (this.groups.get(kernel)?.members.has(member) !== true)
       throw new NbosError('kernel-unknown', `no kernel ${kernel} here`);
+    if (!this.hasStore) throw new NbosError('change-refused', 'this host has no store');
     if (this.storeSays !== undefined) throw this.storeSays;
     const { log } = this.groups.get(kernel)!;
     if (this.isOld && log.saved >= log.changedAt) return;
     this.save(kernel);
-    log.saved = log.applied;
   }
 
   #started(kernel: string, member: number): void {
@@ -425,11 +457,12 @@ export class FakeAgents implements Agents {
   }
 
   #run(kernel: string, group: FakeGroup, start: StartEntry): void {
+    if (this.#gone.has(group.members.get(start.executor)?.host ?? '')) return;
     if (group.members.get(start.executor)?.process === 'resting') {
       this.#abort(kernel, start, 'executor-died');
       return;
     }
-    const { header, content } = group.log.open.get(start.cell)!.submit;
+    const { header, content, msgId } = group.log.open.get(start.cell)!.submit;
     const gpus = Number(/reaches (\d+) cards/.exec(content)?.[1] ?? 0);
     if (gpus > start.devices.length) {
       const { cell, attempt, epoch, executor: member } = start;
@@ -446,6 +479,7 @@ export class FakeAgents implements Agents {
       const message = messageOf({ header: newHeader(type, `${start.executor}`), parent, content });
       this.output(kernel, start, message, group);
     };
+    this.begun.add(msgId);
     const key = `${kernel} ${start.cell}`;
     this.runs.set(key, (this.runs.get(key) ?? 0) + 1);
     runCell(group, start, say, (entry) => this.apply(kernel, entry, group));

@@ -34,7 +34,7 @@ export interface FakeGroup {
   outputs: FakeOutput[];
   /** what each member was told of */
   seen: Map<number, number>;
-  replied: number;
+  replied: number | undefined;
   /** how often a gateway had it go on where it was */
   taken: number;
   run: FakeRun | undefined;
@@ -90,6 +90,10 @@ export function reportOf(kernel: string, group: FakeGroup, member: number): Kern
     applied: log.applied,
     process,
     pid: 1,
+    ...(log.saved > 0 && {
+      store: { saved: log.saved >= log.changedAt, since: 0, bytes: 0 },
+      storedIndex: log.saved,
+    }),
     meta: log.meta!,
     members: [...group.addresses].map(([each, host]) => ({ member: each, host })),
     leader: 1,
@@ -103,7 +107,7 @@ export function reportOf(kernel: string, group: FakeGroup, member: number): Kern
     outputs: {
       ...numbersOf(group, member),
       seen: group.seen.get(member) ?? -1,
-      replied: group.replied,
+      ...(group.replied !== undefined && { replied: group.replied }),
     },
     unreplicated: [],
     pinned: [],

@@ -170,6 +170,10 @@ export class FakeAdmin implements AdminService {
     this.sent.push(kernel);
   }
 
+  stopWaiting(): Promise<never> {
+    return this.recover();
+  }
+
   async recover(): Promise<never> {
     throw new NbosError('change-refused', 'nothing is lost', 'See `nbos kernels`.');
   }

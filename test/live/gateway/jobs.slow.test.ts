@@ -96,13 +96,18 @@ for (const [name, policy] of Object.entries({ notebookos, fair, reservation, bat
     assert.is([...kit.controlPlane.table].length, 0);
   });
 
-  test(`${name}: a lost host costs a retry, and then fails the job`, async () => {
+  test(`${name}: a lost host costs a retry, and the last attempt fails only on evidence`, async () => {
     start({ policy });
     const job = await started(await submit({ retries: 1 }));
     kit.agents.kill(job.record.host);
     await until(() => job.record.restarts === 1, 'it starts again');
     await started(job);
     kit.agents.kill(job.record.host);
+    if (policy !== batchFcfs) {
+      await until(() => job.status().reason.includes('does not answer'), 'the job waits');
+      assert.is(job.state, 'running');
+      kit.controlPlane.hosts.revoke(job.record.host);
+    }
     await ended(job);
     assert.is(job.state, 'failed');
     assert.match(job.status().reason, `${job.record.host} was lost`);
@@ -120,6 +125,19 @@ test("a job waits for its user's quota, and leaves a lost host without a retry",
   assert.is((await started(second)).record.restarts, 0);
 });
 
+for (const retries of [0, 1])
+  test(`a job with ${retries} retries outlives a stall of the only host`, async () => {
+    start({ hosts: 1 });
+    const job = await started(await submit({ retries }));
+    const { run } = kit.agents.groups.get(job.record.kernel)!;
+    kit.agents.cut('h1', true);
+    await until(() => job.status().reason.includes('h1 does not answer'), 'the job waits');
+    kit.agents.cut('h1', false);
+    await until(() => job.status().reason === '', 'the host is back');
+    assert.equal([job.state, job.record.restarts], ['running', 0]);
+    assert.is(kit.agents.groups.get(job.record.kernel)!.run, run);
+  });
+
 test('a background job gives way, and goes on later', async () => {
   start({ policy: fair, hosts: 1 });
   const background = await started(await submit({ background: true }));
@@ -129,7 +147,7 @@ test('a background job gives way, and goes on later', async () => {
   await until(() => background.state === 'running', 'it goes on');
 });
 
-test('the next gateway runs no job twice, and fails one whose host stays away', async () => {
+test('the next gateway runs no job twice, and waits for a host that stays away', async () => {
   start();
   const before = [await started(await submit()), await started(await submit()), await submit()];
   const [kept, lost] = before.map(({ record }) => record);
@@ -137,6 +155,9 @@ test('the next gateway runs no job twice, and fails one whose host stays away', 
   const { run } = kit.agents.groups.get(kept!.kernel)!;
   kit.agents.kill(lost!.host);
   restart([kept!.host]);
+  await until(() => /does not answer/.test(jobs.get(lost!.id, USER).status().reason), 'it waits');
+  kit.agents.groups.get(lost!.kernel)!.members.clear();
+  kit.agents.hello(lost!.host);
   await ended(jobs.get(lost!.id, USER));
   assert.match(jobs.get(lost!.id, USER).status().reason, 'did not come back');
   assert.is(kit.agents.groups.get(kept!.kernel)!.run, run);

@@ -68,6 +68,8 @@ scenario(
   { config: { replicas: 1 } },
   async ({ agents, client, id, kernel, restores }) => {
     const { host } = kernel.front()!;
+    agents.save(id);
+    await until(() => !!kernel.front()!.position?.store?.saved, 'the store is up to date');
     agents.storeSays = OUTAGE;
     agents.cut(host, true);
     await until(() => restores().length > 0, 'another host asks the store');
@@ -83,6 +85,8 @@ scenario(
   { config: { replicas: 1 } },
   async ({ kit, agents, client, id, kernel, restores }) => {
     const { host } = kernel.front()!;
+    agents.save(id);
+    await until(() => !!kernel.front()!.position?.store?.saved, 'the store is up to date');
     agents.storeSays = OUTAGE;
     agents.cut(host, true);
     await until(() => restores().length > 0, 'another host asks the store');
@@ -133,7 +137,7 @@ scenario(
   'the gateway after a restore does not repeat a reply from before it',
   {},
   async ({ agents, id, client, first, kernel, toStore, replaceGateway }) => {
-    await until(() => agents.groups.get(id)!.replied > 0, 'the old hosts know of the reply');
+    await until(() => agents.groups.get(id)!.replied! > 0, 'the old hosts know of the reply');
     await toStore();
     client.ask('complete_request', { code: 'a', cursor_pos: 1 });
     await until(() => kernel.reachable(() => true).length === 3, 'three replicas vote');

@@ -124,7 +124,7 @@ for (const isLost of [false, true]) {
     if (isLost) kit.agents.kill(members.get(executor)!.host);
     const error = (): unknown => client.received.find(({ type }) => type === 'error')?.content;
     await until(() => error() !== undefined, 'the cell has ended');
-    assert.match(JSON.stringify(error()), /host/);
+    assert.match(JSON.stringify(error()), isLost ? /h\d was lost/ : /host/);
     assert.is((await client.reply(client.run('print 1')))['status'], 'ok');
   });
 }

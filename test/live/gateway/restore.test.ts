@@ -54,7 +54,7 @@ test('the one host of a kernel is lost: it goes on elsewhere with what was saved
   assert.is((await client.reply(client.run('print 1')))['execution_count'], 4);
 });
 
-test('a cell that ran is lost, those behind it that go on run; what was not saved is named', async () => {
+test('from an older copy on request: a cell that ran is lost, and what was not saved is named', async () => {
   start(3);
   const { kernel, client, live } = await notebook();
   await client.reply(client.run('print 1'));
@@ -64,6 +64,7 @@ test('a cell that ran is lost, those behind it that go on run; what was not save
   await until(() => live.running !== undefined, 'it runs');
   const behind = client.run('print 2', {}, { stop_on_error: false });
   await loseHost(live);
+  await kit.controlPlane.recover.fromStore(live);
   const reply = await client.reply(running);
   assert.equal([reply['status'], reply['ename']], ['error', 'ExecutorLost']);
   await client.reply(behind).catch(() => undefined);
@@ -79,6 +80,7 @@ test('a store that does not answer: cells are told, and run once it does', async
   const { kernel, client, live } = await notebook();
   await client.reply(client.run('print 1'));
   kit.agents.save(kernel);
+  await until(() => !!live.front()!.position?.store?.saved, 'the store is up to date');
   kit.agents.storeSays = new NbosError('store-unreachable', 'shelf: nobody there');
   await loseHost(live);
   const reply = await client.reply(client.run('print 1'));
@@ -92,6 +94,7 @@ test('a restart, when the store was asked in vain, begins empty', async () => {
   const { kernel, client, live } = await notebook();
   await client.reply(client.run('print 1'));
   kit.agents.save(kernel);
+  await until(() => !!live.front()!.position?.store?.saved, 'the store is up to date');
   kit.agents.storeSays = new NbosError('store-corrupt', 'shelf: changed');
   await loseHost(live);
   await client.reply(client.run('print 1'));

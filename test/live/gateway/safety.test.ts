@@ -223,7 +223,7 @@ test('an interrupt that meets a START on its way never says that nothing ran', a
   await until(() => held.batches.length === 1, 'the first START is on its way');
   kit.agents.kill(host);
   await until(() => !kit.controlPlane.hosts.isUp(host), 'its host is lost');
-  await until(() => live.cells.get(2)?.ticket !== 0, 'core goes on to the next');
+  await until(() => live.cells.get(1)?.ticket !== 0, 'core has placed it again');
   held.end();
   held.commit();
   assert.is((await client.reply(lost))['ename'], 'ExecutorLost');

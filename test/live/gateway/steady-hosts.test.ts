@@ -27,7 +27,14 @@ test('a host that comes and goes gets work later each time it was lost', async (
     ...{ ...GATEWAY_LIMITS, suspectMs: 100, beatMs: 5, monotone: () => nowMs },
     revoked: () => [],
     events: {
-      ...{ reported: none, positions: none, idle: none, accepts: () => true, awaits: () => false },
+      ...{
+        reported: none,
+        positions: none,
+        idle: none,
+        isRecovered: () => true,
+        accepts: () => true,
+        awaits: () => false,
+      },
       lost: () => lost.push(nowMs),
       isMovedFrom: () => false,
     },

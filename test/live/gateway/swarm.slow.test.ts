@@ -6,8 +6,13 @@ import { inVirtualTime } from '../../virtual-time.ts';
 import { Swarm } from './swarm/swarm.ts';
 
 const SEEDS = seedCount(2_000);
-/** An earlier gateway's cell starts late, and then loses its host. */
-const REGRESSIONS = [54_841, 75_497];
+const REGRESSIONS = Object.values({
+  'a kernel leaves the host of its only copy': [254, 266, 374],
+  'a cell is given up although nothing can take over': [6, 144, 230],
+  'a cell that never began fails with its host': [121, 175, 179],
+  'Run All goes on after a failure': [36, 44, 86],
+  'a replaced log runs its queue again after a reboot': [100_259],
+}).flat();
 const FAILURES_SHOWN = 20;
 
 /** What was done, and what the gateway asked of its agents. */

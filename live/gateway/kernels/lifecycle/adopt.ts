@@ -1,6 +1,7 @@
 import { gracePeriodMs } from '../../../log/grace-period.ts';
 import type { KernelReport } from '../../../wire/messages.ts';
 import { gracePeriodOf } from '../../limits.ts';
+import { deviceBits } from '../cell.ts';
 import type { LiveKernel } from '../kernel.ts';
 import type { Member } from '../life.ts';
 import { fairShareFieldsOf } from '../request.ts';
@@ -19,7 +20,17 @@ export type Reports = ReadonlyMap<string, KernelReport>;
 
 /** The report of the replica that has applied the most of the kernel's Raft log. */
 export function latestOf(reports: Reports): KernelReport {
-  return [...reports.values()].reduce((a, b) => (b.applied > a.applied ? b : a));
+  return [...reports.values()].reduce((a, b) => (isLater(b, a) ? b : a));
+}
+
+/**
+ * A kernel with one replica can have two logs, when a gateway ended during its restore. The
+ * log that started the last cell or restart counts.
+ */
+function isLater(report: KernelReport, other: KernelReport): boolean {
+  const byEpoch =
+    report.meta.replicas === 1 && !report.meta.visits ? report.epoch - other.epoch : 0;
+  return (byEpoch || report.applied - other.applied) > 0;
 }
 
 /** Whether a majority of the kernel's Raft members have reported. */
@@ -63,7 +74,7 @@ export function beginAdoption(context: Context, reports: Reports): void {
 }
 
 function addReplicas(context: Context, reports: Reports): void {
-  const { kernel, effects } = context;
+  const { kernel } = context;
   for (const { member, host } of latestOf(reports).members) {
     const replica = knownReplica(context, member, host);
     const own = reports.get(host);
@@ -73,9 +84,9 @@ function addReplicas(context: Context, reports: Reports): void {
     replica.rest.isCold = !kernel.isPerCell && own.process === 'resting';
     kernel.everReady ||= replica.ready || replica.rest.isCold;
   }
-  for (const [host, { member }] of reports)
-    if (kernel.minority === undefined && !kernel.members.has(member))
-      effects.push({ kind: 'discard', host, member });
+  for (const [host, report] of reports)
+    if (kernel.minority === undefined && !kernel.members.has(report.member))
+      context.effects.push({ kind: 'discard', host, member: report.member, isUnknown: true });
 }
 
 /**
@@ -100,11 +111,12 @@ export function adoptRun(context: Context, { cell, submittedAt }: Of<'run-adopte
   }
   if (isPerCell) executor.container = view.core.nextContainer;
   const { container } = executor;
+  if (container === -1) return;
   const { replicas } = view.core.sessions[session]!;
   const place = isPerCell
     ? { replica: 0, container, host }
     : { replica: replicas.findIndex((each) => each.container === container) };
-  const devices = cell.devices.reduce((bits, device) => bits | (1 << device), 0);
+  const devices = deviceBits(cell);
   const run = { session, cell: cell.cell, need: cell.submit.need, devices, submittedAt };
   const isSuspended = executor.position?.isSuspended && { isSuspended: true };
   const { suspendedMs = 0, suspensionMs = 0 } = executor.position ?? {};
@@ -117,19 +129,6 @@ export function adoptRun(context: Context, { cell, submittedAt }: Of<'run-adopte
     ...fairShareFieldsOf(cell.submit),
     attempt: 1,
   });
-}
-
-/** Gives up a cell whose host has not reported in time, or has lost the replica. */
-export function awaitExecutor({ kernel, view, now, effects }: Context): void {
-  const { life } = kernel;
-  if (life.absent === undefined) return;
-  const cell = kernel.cells.get(life.absent.cell);
-  if (cell?.state === 'running') {
-    const executor = kernel.members.get(cell.executor);
-    if (executor?.joined && (view.isUp(executor.host) || now < life.absent.until)) return;
-    effects.push({ kind: 'executor-lost', member: cell.executor });
-  }
-  life.absent = undefined;
 }
 
 /** Finishes taking over an earlier gateway's kernel, and allows changes to its replicas again. */

@@ -2,7 +2,8 @@ import { NbosError } from '../../../../core/errors.ts';
 import { LAST_WORDS } from '../../../exit-diagnosis.ts';
 import type { KernelPosition, KernelReport } from '../../../wire/messages.ts';
 import type { Member } from '../life.ts';
-import { dismiss, dismissSurplus } from './changes.ts';
+import { hasWantedState, isIrreplaceable } from './away.ts';
+import { dismiss, dismissSurplus, isMove } from './changes.ts';
 import { type Context, tellCore } from './context.ts';
 import type { Of, ReplicaNotice } from './events.ts';
 import { announce, died, failed, leave, loseContainer, rest } from './replica.ts';
@@ -89,7 +90,7 @@ export function resetApplied(context: Context, index: number, epoch: number): vo
  * have.
  */
 export function heartbeat(context: Context, { host, position }: Of<'position'>): void {
-  const { kernel, view, effects } = context;
+  const { kernel, view } = context;
   const { member } = position;
   const { strangers } = kernel.life;
   const replica = kernel.members.get(member);
@@ -97,7 +98,8 @@ export function heartbeat(context: Context, { host, position }: Of<'position'>):
   const isKnown = kernel.hasLog(view.isUp) || kernel.isForgotten;
   if (replica !== undefined || !isKnown || kernel.minority !== undefined) return;
   // An unknown replica, from a start or restore that an earlier gateway had requested.
-  if (strangers.get(host) !== member) effects.push({ kind: 'discard', host, member });
+  if (strangers.get(host) !== member)
+    context.effects.push({ kind: 'discard', host, member, isUnknown: true });
   strangers.set(host, member);
   // A host has only one replica per kernel, so the newer one has replaced the older.
   for (const each of kernel.reachable(view.isUp))
@@ -108,6 +110,10 @@ function positioned(context: Context, replica: Member, position: KernelPosition)
   const { kernel } = context;
   const { process, applied, role } = position;
   replica.position = { ...position };
+  if (replica.isMissing) {
+    Object.assign(replica, { isMissing: false, givenUp: false });
+    kernel.needsReport = true;
+  }
   replica.founders = undefined;
   if (role === 'leader' && kernel.stall !== undefined) kernel.stall.hasLeader = true;
   if (kernel.isPerCell && replica.container === -1) {
@@ -126,9 +132,10 @@ function positioned(context: Context, replica: Member, position: KernelPosition)
 
 /** Handles a replica in the report of a host that has reconnected. */
 export function returned(context: Context, host: string, report: KernelReport): void {
-  const { kernel, effects } = context;
+  const { kernel } = context;
   const replica = kernel.members.get(report.member);
-  if (replica?.host !== host) effects.push({ kind: 'discard', host, member: report.member });
+  if (replica?.host !== host)
+    context.effects.push({ kind: 'discard', host, member: report.member, isUnknown: true });
   else if (kernel.isPerCell && kernel.life.beginsEmpty && replica.joined) leave(context, replica);
   else {
     replica.givenUp = false;
@@ -155,7 +162,10 @@ export function missing(context: Context, replica: Member): void {
   const isNew = replica.position === undefined && !replica.ready;
   if (isRestoredBy(context, replica)) return;
   if (isNew && context.now - replica.startedAt < view.limits.startMs) return;
-  replica.joined = false;
+  // The log may only be unreadable for now, as on a full disk.
+  if (hasWantedState(kernel) && isIrreplaceable(kernel, replica))
+    Object.assign(replica, { isMissing: true, givenUp: true });
+  else replica.joined = false;
   loseContainer(context, replica);
   if (kernel.isPerCell) kernel.members.delete(replica.member);
 }
@@ -174,6 +184,13 @@ export function hostLost(context: Context, { kind, replica }: Of<'host-lost' | '
   else if (!replica.joined) dismiss(context, replica);
   if (kind === 'given-up' && container !== -1)
     tellCore(context, { kind: 'container-lost', container });
+  if (!context.kernel.hasOneLog || context.kernel.reachable(context.view.isUp).length > 0) return;
+  // A migration cannot finish without its source.
+  for (const target of context.kernel.members.values()) {
+    if (target.joined || !isMove(context, target)) continue;
+    loseContainer(context, target);
+    dismiss(context, target);
+  }
 }
 
 function isRestoredBy({ kernel: { life } }: Context, replica: Member): boolean {

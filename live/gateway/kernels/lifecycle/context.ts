@@ -13,6 +13,8 @@ export interface View {
   readonly core: Readonly<State>;
   isUp(host: string): boolean;
   isHeard(host: string): boolean;
+  /** a connected host that can read the store */
+  hostWithStore(): string | undefined;
   /** the scheduler's number of the host; -1 when it is not up */
   numberOf(host: string): number;
   /** whether the container exists in the scheduler, and is assigned to this kernel */

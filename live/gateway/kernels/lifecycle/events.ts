@@ -20,7 +20,7 @@ export type ReplicaNotice = Extract<
 
 /** The result of an effect. The runner adds the error, or the host's answer. */
 export type Outcome = { error?: NbosError; answer?: unknown } & (
-  | { kind: 'founded' | 'started' | 'rest-ended'; replica: Member }
+  | { kind: 'founded' | 'started' | 'rest-ended' | 'store-checked'; replica: Member }
   | { kind: 'woken'; replica: Member; container: number }
   | { kind: 'changed' | 'change-due'; change: Change }
   | { kind: 'read-back' | 'listed'; op: number }
@@ -63,6 +63,10 @@ export type LifeEvent =
   | { kind: 'applied'; notice: Extract<AgentNotice, { t: 'applied' }> }
   | { kind: 'position'; host: string; position: KernelPosition }
   | { kind: 'reported'; host: string; report: KernelReport }
+  /** The kernel's cells agree with its log again, so the scheduler can be brought up to date. */
+  | { kind: 'reconciled' }
+  /** The host's time limit is near. */
+  | { kind: 'host-expiring'; host: string }
   /** The host's report does not name the replica. */
   | { kind: 'missing'; replica: Member }
   /**
@@ -92,13 +96,17 @@ export type LifeEffect = { outcome?: Outcome } & (
   /** Saves the replica's log to the store, and reads it back. */
   | { kind: 'save'; replica: Member }
   /** Removes a replica from its host; for a deleted kernel, also the copy in the store. */
-  | { kind: 'discard'; host: string; member: number }
+  | { kind: 'discard'; host: string; member: number; isUnknown?: boolean }
+  /** Records that these members' logs are not the kernel's, so that no later gateway uses them. */
+  | { kind: 'disown'; members: readonly number[] }
   /** Adds the kernel to the list of archived kernels, updates its entry, or removes it. */
   | { kind: 'list' | 'update-list' | 'unlist' }
   /** Sends the client messages and Raft log entries that were waiting for a replica to be ready. */
   | { kind: 'use'; replica: Member }
   /** Starts a cell that was waiting for the kernel to have a process in its container. */
   | { kind: 'place'; run: Execute }
+  /** Tells the scheduler of the running cell, for which it has no GPUs allocated. */
+  | { kind: 'adopt-run' }
   /** Returns a cell that has not run to the scheduler, to be placed again. */
   | { kind: 'yield'; cell: number; attempt: number }
   /** Ends the cell that was running on a lost replica, unless the scheduler aborts it. */

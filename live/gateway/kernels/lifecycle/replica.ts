@@ -135,6 +135,7 @@ export function leave({ kernel, view, effects }: Context, replica: Member): void
     // single replica's log counts as lost, until `settle` finds it on a live host.
     const hasLog = kernel.meta.replicas > 1 && [...members.values()].some(({ joined }) => joined);
     life.log = { is: life.log.wasArchived ? 'archived' : hasLog ? 'on-hosts' : 'lost' };
+    if (kernel.hasOneLog) effects.push({ kind: 'disown', members: [member] });
   }
   if (!isPerCell) effects.push({ kind: 'executor-lost', member });
   else if (members.size === 0) effects.push({ kind: 'log-gone' });
@@ -147,6 +148,7 @@ export function leave({ kernel, view, effects }: Context, replica: Member): void
  */
 export function evict(context: Context, replicas: Iterable<Member>): void {
   for (const replica of [...replicas]) {
+    if (context.kernel.hasOneLog) context.kernel.life.evicted.push(replica.member);
     leave(context, replica);
     if (!context.kernel.isPerCell) loseContainer(context, replica);
   }

@@ -19,6 +19,8 @@ export function restart(context: Context): void {
     beginEmpty(context);
     return;
   }
+  // The RESET may go to a new log, which would get the waiting cells only after it.
+  if (kernel.life.awaited !== undefined) effects.push({ kind: 'withdraw-cells' });
   const epoch = ++kernel.epoch;
   kernel.life.restart = { epoch, isApplied: false, until: Number.POSITIVE_INFINITY };
   const outcome = { kind: 'reset-committed', epoch } as const;

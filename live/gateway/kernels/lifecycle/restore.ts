@@ -4,6 +4,7 @@ import type { RestoreAnswer } from '../../../wire/messages.ts';
 import type { LiveKernel } from '../kernel.ts';
 import type { Member, Restore, Start } from '../life.ts';
 import { isCounted } from '../request.ts';
+import { hasWantedState, isStoreCurrent } from './away.ts';
 import { ask, type Context } from './context.ts';
 import type { Of } from './events.ts';
 import { announce, evict, failed, newReplica, othersOf, rest, takeNumbers } from './replica.ts';
@@ -57,23 +58,30 @@ export function restoreAsked(context: Context, { host }: Of<'restore-asked'>): v
  */
 export function askStore(context: Context): void {
   const { kernel, view } = context;
-  const { log, beginsEmpty: empty } = kernel.life;
+  const { log, beginsEmpty, restart } = kernel.life;
+  const empty = beginsEmpty || (kernel.hasOneLog && restart?.isApplied === false);
   if (log.is !== 'restoring' || log.phase !== 'due') return;
   const old = kernel.isPerCell ? kernel.reachable(view.isUp) : [];
   if (old.some(({ member }) => kernel.waitsFor(member))) return;
   const { replica, pooled, isStored } = log;
   log.phase = empty ? 'asked-empty' : 'asked';
+  // The kernel leaves its host because the store is up to date, so an older copy will not do.
+  const isLeft = (each: Member): boolean => each.joined && isStoreCurrent(kernel, each);
+  const left =
+    kernel.hasOneLog && hasWantedState(kernel)
+      ? othersOf(context, replica).find(isLeft)
+      : undefined;
   const request = {
     t: 'restore-replica' as const,
     meta: kernel.meta,
     member: replica.member,
     beyond: Math.max(kernel.appliedIndex, kernel.heardIndex),
-    after: kernel.resetAt,
+    after: Math.max(kernel.resetAt, left?.position?.storedIndex ?? 0),
     waiting: kernel.waiting().map(({ cell }) => cell),
     empty,
     hasNamedStates: kernel.history.hasNamedStates,
     pooled,
-    isStored,
+    isStored: isStored || left !== undefined,
   };
   ask(context, replica.host, request, { kind: 'store-read', replica }, view.limits.restoreMs);
 }
@@ -121,10 +129,14 @@ function restored(context: Context, { replica }: Restore, answer: RestoreAnswer)
     life.starts = life.starts.filter(({ container }) => container !== replica.container);
     if (before !== undefined) before.container = -1;
   }
+  // Cells that changed nothing are not saved again, and must not be reported as lost.
+  for (const each of old)
+    if (kernel.hasOneLog && isStoreCurrent(kernel, each))
+      kernel.savedIndex = each.position!.applied;
   life.log = { is: 'on-hosts' };
   replica.joined = true;
   replica.position = { ...report };
-  if (!life.beginsEmpty)
+  if (!life.beginsEmpty && !kernel.restarting)
     kernel.notice =
       newProcessNotice(kernel, replica.host) || lossNotice(kernel, answer) || kernel.notice;
   life.beginsEmpty = false;
@@ -134,6 +146,7 @@ function restored(context: Context, { replica }: Restore, answer: RestoreAnswer)
   takeNumbers(kernel, report);
   effects.push({ kind: 'restored', answer });
   evict(context, old);
+  effects.push({ kind: 'disown', members: life.evicted.splice(0) });
   if (kernel.isPerCell && replica.container === -1) rest(context, replica);
   else announce(context, replica);
 }

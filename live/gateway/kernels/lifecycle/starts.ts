@@ -16,7 +16,8 @@ export function startReplicas(context: Context): void {
   const { life } = kernel;
   // Start nothing while the Raft membership is uncertain: a host may have a replica that the
   // gateway does not know, and starting another there would remove it.
-  if (kernel.minority !== undefined || life.absent !== undefined || life.isFrozen) return;
+  if (kernel.minority !== undefined || life.awaited !== undefined || life.isFrozen) return;
+  if (life.absent !== undefined && !(kernel.hasOneLog && isGone(context))) return;
   if (life.starts.length === 0 || life.log.is === 'restoring') return;
   life.starts = life.starts.filter(({ container }) => view.holds(kernel, container));
   if (life.starts.length === 0) return;

@@ -4,15 +4,9 @@ import {
   type KernelMeta,
   UNFINISHED_FORK,
 } from '../../../log/entries.ts';
-import {
-  adoptRun,
-  awaitExecutor,
-  beginAdoption,
-  endAdoption,
-  recovered,
-  reported,
-} from './adopt.ts';
+import { adoptRun, beginAdoption, endAdoption, recovered, reported } from './adopt.ts';
 import { heartbeat, hostLost, missing, noticed, resetApplied } from './agents.ts';
+import { awaitExecutor, awaitHost, readopt, storeChecked } from './away.ts';
 import { changed, changeMembers, join, reportJoined } from './changes.ts';
 import { type Context, tellCore } from './context.ts';
 import type { LifeEffect, LifeEvent, Of } from './events.ts';
@@ -100,6 +94,12 @@ const HANDLERS: { [Kind in LifeEvent['kind']]: (context: Context, event: Of<Kind
     else if (namesOf(entry.meta) !== namesOf(kernel.meta)) life.annotation = 'due';
   },
   position: heartbeat,
+  reconciled: readopt,
+  'store-checked': storeChecked,
+  'host-expiring': ({ kernel }, { host }) => {
+    for (const replica of kernel.members.values())
+      if (replica.host === host) replica.isExpiring = true;
+  },
   reported,
   missing: (context, { replica }) => missing(context, replica),
   'host-lost': hostLost,
@@ -143,6 +143,7 @@ function settle(context: Context): void {
     life.log = { is: kernel.hasLog(view.isUp) ? 'on-hosts' : 'lost' };
   else if (life.log.is === 'lost' && hasLivingLog(kernel, view)) life.log = { is: 'on-hosts' };
   awaitExecutor(context);
+  awaitHost(context);
   reportJoined(context);
   changeMembers(context);
   startReplicas(context);
@@ -153,6 +154,7 @@ function settle(context: Context): void {
 function tick(context: Context): void {
   const { kernel, effects } = context;
   const { life, isKept, links } = kernel;
+  readopt(context);
   if (links.size > 0 && !isKept) kernel.lastOpenMs = context.dateMs;
   if (life.restart !== undefined && context.now > life.restart.until) restarted(context);
   // A kernel with a process per cell has lost its Raft log during a restart. No host would commit

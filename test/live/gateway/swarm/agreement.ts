@@ -1,3 +1,5 @@
+import { devicesAreFree } from '../../../../core/state/host.ts';
+import { executionOf } from '../../../../live/gateway/cells/core-terms.ts';
 import type { ControlPlane } from '../../../../live/gateway/control-plane.ts';
 import type { LiveKernel } from '../../../../live/gateway/kernels/kernel.ts';
 
@@ -14,6 +16,21 @@ export function disagreements(controlPlane: ControlPlane): string[] {
     [...ofKernel(controlPlane, kernel)].map((wrong) => `kernel ${kernel.id}: ${wrong}`),
   );
   return [...orphans, ...ofKernels];
+}
+
+/**
+ * Whether core has a running cell's GPUs on another host, or takes them for free. Fake agents do
+ * not guard their GPUs, so a cell may also find them booked for another.
+ */
+export function isMisbooked({ loop, hosts }: ControlPlane, kernel: LiveKernel): boolean {
+  const cell = kernel.running;
+  if (cell?.state !== 'running' || kernel.isPerCell) return false;
+  const executor = kernel.members.get(cell.executor);
+  const execution = executionOf(loop, cell);
+  if (execution !== undefined) return execution.container !== executor?.container;
+  const host = loop.core.state.hosts[hosts.get(executor?.host ?? '')?.number ?? -1];
+  const devices = cell.devices.reduce((bits, device) => bits | (1 << device), 0);
+  return host !== undefined && devicesAreFree(host, cell.submit.need.gpuMillis, devices);
 }
 
 function* ofKernel({ loop, hosts }: ControlPlane, kernel: LiveKernel): Generator<string> {

@@ -5,6 +5,8 @@ import { Client } from '../control-plane-kit.ts';
 interface SentCell {
   readonly id: string;
   readonly code: string;
+  /** id of the previous cell, if that had no reply yet when this one was sent */
+  readonly behind: string | undefined;
 }
 
 /** Said of a kernel, whatever its cell prints. */
@@ -41,8 +43,10 @@ export class Notebook {
   }
 
   run(code: string): string {
+    const last = this.cells.at(-1)?.id ?? '';
+    const behind = this.replies(last).length === 0 ? last : undefined;
     const id = this.client.run(code);
-    this.cells.push({ id, code });
+    this.cells.push({ id, code, behind });
     return id;
   }
 
@@ -66,16 +70,23 @@ export class Notebook {
     return this.#clients.flatMap((client) => client.of(id, 'execute_reply'));
   }
 
+  /** ids of the cells that were given up because their host was silent */
+  givenUp(): string[] {
+    return this.cells.flatMap(({ id }) =>
+      this.replies(id)[0]?.['ename'] === 'ExecutorLost' ? [id] : [],
+    );
+  }
+
   unanswered(): SentCell[] {
     return this.cells.filter(({ id }) => this.replies(id).length === 0);
   }
 
-  /** As a client does that has lost its gateway. */
+  /** As the relay does when it has lost its gateway. */
   sendAgain(): void {
-    for (const { id, code } of this.unanswered()) {
+    for (const { id, code, behind } of this.unanswered()) {
       const header = { msg_id: id, msg_type: 'execute_request', session: this.session };
       const whole = { ...header, username: '', date: '', version: '' };
-      this.client.again(whole, { code, silent: false }, {}, 'shell');
+      this.client.again(whole, { code, silent: false }, { nbos: { behind } }, 'shell');
     }
   }
 
@@ -94,7 +105,7 @@ export class Notebook {
 
   /** Each cell has its reply and its outputs, once unless a gateway died in between. */
   checkCells({ mayRepeat, mayLose }: { mayRepeat: boolean; mayLose: boolean }): void {
-    for (const ids of mayRepeat ? [] : this.#batches) {
+    for (const ids of this.#batches) {
       const replies = ids.map((id) => this.replies(id)[0] ?? {});
       const story = replies
         .map(({ status, ename }) => (status === 'ok' ? status : `${status}:${ename}`))

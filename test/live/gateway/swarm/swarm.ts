@@ -15,7 +15,7 @@ import {
   USER,
 } from '../control-plane-kit.ts';
 import { FakeAgents } from '../fake-agents.ts';
-import { disagreements } from './agreement.ts';
+import { disagreements, isMisbooked } from './agreement.ts';
 import { Notebook } from './notebook.ts';
 
 const STEPS = 40;
@@ -77,7 +77,7 @@ type Action = (notebook: Notebook) => unknown;
  * leaves some kinds of action out, so that the others meet more often.
  */
 export class Swarm {
-  readonly agents = new FakeAgents(4, HEARTBEAT_MS);
+  readonly agents: FakeAgents;
   /** what was done and when, for the message of a failure */
   readonly history: string[] = [];
   #controlPlane: ControlPlane;
@@ -99,6 +99,11 @@ export class Swarm {
     const draw = drawsOf(seed);
     const kind = KINDS[seed % KINDS.length]!;
     this.#draw = draw;
+    const hosts = kind.provisioner ? 4 : [1, 2, 2, 3, 4, 4][draw(6)]!;
+    this.agents = new FakeAgents(hosts, HEARTBEAT_MS);
+    // Reservations would leave no room for all notebooks and a fork.
+    if (kind.policy === reservation && hosts < 3) this.agents.gpus = 8;
+    const replicas = kind.policy !== undefined || hosts < 3 ? 1 : 3;
     const limits = {
       ...LIMITS,
       ...(draw(3) > 0 ? IDLE_LIMITS : {}),
@@ -107,6 +112,7 @@ export class Swarm {
     };
     this.#options = {
       ...kind,
+      config: { ...kind.config, replicas, gpusPerHost: this.agents.gpus },
       limits,
       files: { forgotten: storedList() },
       locate: locateNowhere,
@@ -117,10 +123,14 @@ export class Swarm {
       },
     };
     this.agents.isOld = !this.#isSingle && draw(8) === 0;
+    this.agents.hasStore = this.#isPerCell || draw(2) === 0;
+    this.agents.savesAlone = !this.#isPerCell && draw(4) > 0;
     this.agents.startMs = [1, 1, 40, 300][draw(4)]!;
     this.agents.saveMs = [1, 40, 300][draw(3)]!;
     this.#actions = this.#chooseActions();
-    this.history.push(`${kind.name} ${JSON.stringify(limits)}`);
+    this.history.push(
+      `${kind.name} ${JSON.stringify({ hosts, store: this.agents.hasStore, limits })}`,
+    );
     this.#controlPlane = controlPlaneOver(this.agents, this.#options);
     this.agents.connect(this.#controlPlane);
     this.#delayProposals();
@@ -128,7 +138,11 @@ export class Swarm {
 
   /** A kernel's log is on one host at a time. */
   get #isSingle(): boolean {
-    return this.#options.policy !== undefined;
+    return this.#options.config!.replicas === 1;
+  }
+
+  get #isPerCell(): boolean {
+    return (this.#options.policy?.container ?? 'session') !== 'session';
   }
 
   #chooseActions(): [string, Action][] {
@@ -148,6 +162,7 @@ export class Swarm {
       'run all': (notebook) => this.#runAll(notebook),
       'kill the process': ({ kernel }) => this.agents.die(kernel),
       'replace the gateway': () => this.#replaceGateway(),
+      reboot: () => this.#replaceGateway(true),
       'lose a host': () => this.#loseHost(1),
       'lose a majority': () => this.#loseHost(this.#isSingle ? 1 : 2),
       'move every cell': () => Object.assign(this.#controlPlane, { moveEveryCell: draw(2) === 0 }),
@@ -159,7 +174,7 @@ export class Swarm {
       fork: (notebook) => this.#fork(notebook),
       rename: (notebook) => this.#rename(notebook),
       'store fails': () => {
-        const fails = this.agents.storeSays === undefined;
+        const fails = this.agents.hasStore && this.agents.storeSays === undefined;
         this.agents.storeSays = fails ? new NbosError('store-unreachable', 'no answer') : undefined;
       },
       'store forgets': () => this.#storeForgets(),
@@ -418,24 +433,35 @@ export class Swarm {
     }
   }
 
-  async #replaceGateway(): Promise<void> {
+  /** With `isReboot` the hosts lose power too, and all come back with their disks, in any order. */
+  async #replaceGateway(isReboot = false): Promise<void> {
     // The next gateway would not know of a kernel whose hosts are all away.
-    if (this.#isSingle || this.#down.size > 1) this.#heal();
+    if (isReboot || this.#isSingle || this.#down.size > 1) this.#heal();
     const before = this.#controlPlane;
     // Before a host has its log, a kernel ends with its gateway.
     const isNowhere = ({ kernel }: Notebook): boolean =>
       this.agents.logsOf(kernel).length === 0 && before.table.get(kernel)?.isForgotten !== true;
     if (this.#inState('open').some(isNowhere)) return;
     before.close();
+    const { agents } = this;
+    const late = isReboot ? agents.hosts.filter(() => this.#draw(2) === 0) : [];
+    const early = agents.hosts.filter((host) => !this.#down.has(host) && !late.includes(host));
+    if (isReboot) {
+      agents.powerOff();
+      for (const host of early) agents.boot(host);
+    }
     await pause(GATEWAY_START_MS);
     this.#forGc = new Set(this.#deleted);
     const controlPlane = controlPlaneOver(this.agents, this.#options);
     this.#controlPlane = controlPlane;
     this.#gateways++;
-    this.agents.connect(
-      controlPlane,
-      this.agents.hosts.filter((host) => !this.#down.has(host)),
-    );
+    agents.connect(controlPlane, early);
+    while (late.length > 0) {
+      await pause(this.#draw(2_000));
+      const host = late.splice(this.#draw(late.length), 1)[0]!;
+      this.history.push(`${performance.now()}   ${host} has booted`);
+      agents.hello(host);
+    }
     await controlPlane.recovery.done;
     for (const notebook of this.#notebooks) {
       const { kernel } = notebook;
@@ -458,17 +484,20 @@ export class Swarm {
     }
   }
 
-  /** A kernel on one host goes on with what the store has when that host is lost. */
+  get #hasLostHosts(): boolean {
+    return ['lose a host', 'lose a majority', 'reboot'].some((name) => this.#happened.has(name));
+  }
+
+  /** A per-cell kernel goes on with what the store has when its host is lost. */
   get #mayLoseVariables(): boolean {
-    const falls = this.#happened.has('lose a host') || this.#happened.has('lose a majority');
-    return this.#isSingle && falls;
+    return this.#isPerCell && this.#hasLostHosts;
   }
 
   /** What must hold after every step. */
   #check(): void {
     assert.equal(disagreements(this.#controlPlane), []);
     const { used, most } = this.#controlPlane.quotas.usageOf(USER.id).gpus;
-    const isExact = most > 0 && !this.#happened.has('replace the gateway');
+    const isExact = most > 0 && this.#gateways === 1;
     if (isExact) assert.ok(used <= most, `${used} of ${most} GPUs`);
     for (const notebook of this.#notebooks) {
       if (this.#deleted.has(notebook.kernel)) {
@@ -488,19 +517,32 @@ export class Swarm {
     this.#heal();
     this.agents.storeSays = undefined;
     if (this.#drained !== '') this.#drain();
-    const hasRestarted = this.#happened.has('replace the gateway');
+    const hasRestarted = this.#gateways > 1;
     // With the only host that had accepted a request, its gateway may have gone too.
     if (this.#isSingle && hasRestarted) for (const each of this.#inState('open')) each.sendAgain();
+    for (const kernel of [...this.#controlPlane.table])
+      await this.#until(() => !isMisbooked(this.#controlPlane, kernel), 'core knows who has GPUs');
     for (const notebook of this.#inState('open')) await this.#answerAll(notebook);
     for (const notebook of this.#inState('open')) await this.#checkVariables(notebook);
     this.#check();
     if (this.#options.provisioner === undefined) await this.#deleteAll();
     else await this.#hostsSettle();
     for (const [cell, runs] of this.agents.runs) assert.is(runs, 1, `${cell} ran ${runs} times`);
-    const falls = this.#happened.has('lose a host') || this.#happened.has('lose a majority');
-    const mayLose = falls || (hasRestarted && this.#isSingle);
+    this.#checkGivenUp();
+    const mayLose = this.#hasLostHosts || (hasRestarted && this.#isSingle);
     for (const notebook of this.#notebooks)
       notebook.checkCells({ mayRepeat: hasRestarted, mayLose });
+  }
+
+  /** A cell is given up only if it may have begun, and its kernel can go on elsewhere. */
+  #checkGivenUp(): void {
+    const { hosts, hasStore, begun } = this.agents;
+    const givenUp = this.#notebooks.flatMap((each) => each.givenUp());
+    if (!this.#isSingle) {
+      const unbegun = givenUp.filter((id) => !begun.has(id));
+      assert.equal(unbegun, [], 'cells failed that had not begun');
+    } else if (!this.#isPerCell && (hosts.length === 1 || !hasStore))
+      assert.equal(givenUp, [], 'cells were given up for nothing');
   }
 
   async #answerAll(notebook: Notebook): Promise<void> {

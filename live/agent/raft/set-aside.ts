@@ -1,0 +1,65 @@
+import { basename, format, parse } from 'node:path';
+import { JOB_SESSION } from '../../api/job-types.ts';
+import { filesOf } from '../../log/delta.ts';
+import { derivedId } from '../../log/derived-id.ts';
+import type { Blob, KernelMeta } from '../../log/entries.ts';
+import type { KernelReport } from '../../wire/messages.ts';
+import type { LogStore } from '../ports.ts';
+import { beginAlone, logOf } from './recover.ts';
+
+/** The host on which a replaced log becomes a kernel of its own. */
+export interface AsidePlace {
+  readonly host: string;
+  readonly logs: LogStore;
+  /** Gives the new kernel `to` these files of the replaced one. */
+  share(to: string, files: readonly Blob[]): Promise<void>;
+}
+
+/** Whether the replica may have a notebook's variables, and shares its log with no other host. */
+export function mayBeLastCopy({ meta, member, members }: KernelReport): boolean {
+  if (members.length !== 1 || members[0]!.member !== member) return false;
+  return meta.language === 'python' && !meta.visits && meta.sessionType !== JOB_SESSION;
+}
+
+/**
+ * Copies the log of a stopped replica to a new kernel, because its own kernel went on without it.
+ * Resolves with the new kernel's id, or undefined if the log has no variables, or none that the
+ * store lacked. With `isUnknown`, the kernel did not go on from this log's copy in the store.
+ */
+export async function setAside(
+  { host, logs, share }: AsidePlace,
+  { kernel, member }: KernelReport,
+  isUnknown: boolean,
+): Promise<string | undefined> {
+  const stored = await logs.load(kernel);
+  if (stored === undefined) return undefined;
+  const log = await logOf(kernel, stored);
+  if (log.count === 0 && log.history.named.length === 0) return undefined;
+  const units = [...log.units.values(), ...log.history.pastUnits()];
+  if (units.length === 0 || (log.saved >= log.changedAt && !isUnknown)) return undefined;
+  const meta = metaOf(log.meta!, member, host);
+  if ((await logs.load(meta.kernel)) !== undefined) return meta.kernel;
+  await share(meta.kernel, filesOf(units));
+  const cells = { open: [], decided: [], requests: [], pinned: [], pinKinds: undefined };
+  const state = { ...log.state(), ...cells, meta, saved: 0, generation: 0 };
+  await beginAlone(logs, { meta, member, host, index: log.applied, term: 1, nextTerm: 1 }, state);
+  return meta.kernel;
+}
+
+/** The id follows from the replica, so that an attempt after a crash makes no second copy. */
+function metaOf(original: KernelMeta, member: number, host: string): KernelMeta {
+  const { dir, name } = parse(original.path || 'Untitled');
+  const path = format({ dir, name: `${name}-from-${host}`, ext: '.ipynb' });
+  const { KERNEL_ID: _id, ...env } = original.env;
+  return {
+    ...original,
+    kernel: derivedId('copy', original.kernel, member),
+    setAsideFrom: original.kernel,
+    env,
+    path,
+    name: basename(path),
+    jupyterSession: '',
+    file: '',
+    detachedAt: 0,
+  };
+}

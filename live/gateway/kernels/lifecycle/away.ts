@@ -1,0 +1,192 @@
+import { fitsIn } from '../../../../core/state/resources.ts';
+import { isBeingMoved } from '../../../../core/state/session.ts';
+import { JOB_SESSION } from '../../../api/job-types.ts';
+import { lagOf } from '../../../log/pins.ts';
+import type { StoredKernel } from '../../../wire/messages.ts';
+import type { LiveKernel } from '../kernel.ts';
+import type { Member } from '../life.ts';
+import { ask, type Context, tellCore } from './context.ts';
+import type { Of } from './events.ts';
+import { hasLivingLog } from './status.ts';
+
+/**
+ * A host that is away is not lost. The scheduler forgets a silent host within seconds, but a kernel
+ * waits for it unless the kernel can continue elsewhere with all that its cells have done.
+ */
+
+const ASK_STORE_AGAIN_MS = 30_000;
+
+/** Whether the store is known to have everything that the kernel's only replica has. */
+export function isStoreCurrent(kernel: LiveKernel, { position }: Member): boolean {
+  const { meta, holds, decided, cells, resetAt } = kernel;
+  if (meta.language !== 'python' || meta.sessionType === JOB_SESSION) return false;
+  if (position?.store?.saved !== true || holds !== '' || lagOf(kernel) !== '') return false;
+  const ends = [...decided.values(), ...cells.values()]
+    .filter(({ decision }) => decision?.type === 'end')
+    .map(({ decidedAt }) => decidedAt);
+  return position.applied >= Math.max(resetAt, ...ends);
+}
+
+/** Whether the kernel has variables or named states, and its user has not asked for a restart. */
+export function hasWantedState({ meta, life, executed, count, history }: LiveKernel): boolean {
+  if (meta.sessionType === JOB_SESSION || life.restart?.isApplied === false) return false;
+  return (executed > 0 && count > 0) || history.hasNamedStates === true;
+}
+
+/** Whether continuing without the kernel's only replica would lose variables, or gain nothing. */
+export function isIrreplaceable(kernel: LiveKernel, replica: Member): boolean {
+  if (!kernel.hasOneLog || !replica.joined || kernel.life.restart?.isApplied === false)
+    return false;
+  if (replica.isExpiring) return false;
+  const mayRun = [...kernel.cells.values()].some(
+    ({ state, mayHaveBegun, ending }) =>
+      (state === 'running' || mayHaveBegun) && ending?.reason !== 'host-lost',
+  );
+  return (mayRun || hasWantedState(kernel)) && !isStoreCurrent(kernel, replica);
+}
+
+/** Begins or ends the kernel's wait for the host of its only log. */
+export function awaitHost(context: Context): void {
+  const { kernel, view, effects } = context;
+  const { life, session } = kernel;
+  if (!kernel.hasOneLog || life.isFrozen || kernel.moving) return;
+  const voters = [...kernel.members.values()].filter(({ joined }) => joined);
+  if (voters.some(({ container }) => view.holds(kernel, container))) return;
+  // If the host is back, `readopt` ends the wait.
+  if (hasLivingLog(kernel, view)) return;
+  const before = life.awaited;
+  life.awaited = voters.find((each) => isIrreplaceable(kernel, each));
+  if (life.awaited !== before) life.askStoreAt = 0;
+  if (life.awaited !== undefined) checkStore(context, life.awaited);
+  if (life.awaited === before) return;
+  tellCore(context, { kind: 'kernel-away', session, on: life.awaited !== undefined });
+  if (life.awaited === undefined) return;
+  const text = `a kernel waits for ${life.awaited.host}, which has its only up-to-date copy`;
+  effects.push({ kind: 'log', level: 'warn', text });
+}
+
+/** The host may have finished a save after its last heartbeat, or while it was cut off. */
+function checkStore(context: Context, replica: Member): void {
+  const { kernel, view, now } = context;
+  const host = now < kernel.life.askStoreAt ? undefined : view.hostWithStore();
+  if (host === undefined) return;
+  kernel.life.askStoreAt = now + ASK_STORE_AGAIN_MS;
+  ask(context, host, { t: 'stored-kernel', kernel: kernel.id }, { kind: 'store-checked', replica });
+}
+
+/** Takes the store's copy as the replica's last word, if it is newer than its last heartbeat. */
+export function storeChecked({ kernel }: Context, { replica, answer }: Of<'store-checked'>): void {
+  const { applied = 0, count = 0 } = (answer as StoredKernel | undefined) ?? {};
+  const { member, position } = replica;
+  if (kernel.life.awaited !== replica || count === 0 || applied < (position?.applied ?? 0)) return;
+  const unheard = {
+    kernel: kernel.id,
+    member,
+    role: 'leader',
+    process: 'starting',
+    pid: 0,
+  } as const;
+  const store = { saved: true, since: 0, bytes: 0 };
+  replica.position = { ...unheard, ...position, applied, store, storedIndex: applied };
+}
+
+/**
+ * Watches a running cell whose replica the scheduler does not have. The cell is given up once its
+ * grace period is over and the other replicas can go on without it.
+ */
+export function awaitExecutor({ kernel, view, now, effects }: Context): void {
+  const { life, running: cell, members, isPerCell } = kernel;
+  const executor = members.get(cell?.executor ?? 0);
+  const runs = cell?.state === 'running' && cell.ending?.reason !== 'host-lost';
+  if (life.absent?.cell !== cell?.cell) life.absent = undefined;
+  if (!runs || view.holds(kernel, executor?.container ?? -1)) {
+    life.absent = undefined;
+    return;
+  }
+  if (!isPerCell) life.absent ??= { cell: cell.cell, until: now };
+  if (life.absent === undefined) return;
+  if (executor?.joined) {
+    if (kernel.reachable(view.isUp).includes(executor)) return;
+    const voters = [...members.values()].filter(({ joined }) => joined).length;
+    // Hosts that were away together return together, so the cell's host gets time for that.
+    if (!isPerCell && kernel.reachable(view.isHeard).length * 2 <= voters)
+      life.absent.until = Math.max(life.absent.until, now + view.limits.patienceLeastMs);
+    if (now < life.absent.until) return;
+  }
+  effects.push({ kind: 'executor-lost', member: cell.executor });
+  life.absent = undefined;
+}
+
+/**
+ * Gives the scheduler back a replica that it must not replace: the kernel's only one, or the one
+ * that runs a cell. This reads the scheduler's next container number, so it must not be called
+ * while the scheduler's effects are performed.
+ */
+export function readopt(context: Context): void {
+  const { kernel, view, effects } = context;
+  const { life, session, running } = kernel;
+  if (kernel.isPerCell || life.isFrozen || kernel.moving || !hasLivingLog(kernel, view)) return;
+  const runsOn = running?.state === 'running' ? running.executor : 0;
+  const replica = kernel
+    .reachable(view.isUp)
+    .filter(({ container, leaving }) => container === -1 && !leaving)
+    .find((each) => each.member === runsOn || (kernel.hasOneLog && isBack(kernel, each)));
+  const index = replica === undefined ? -1 : vacancyFor(context, replica);
+  if (replica !== undefined && index !== -1) {
+    replica.container = view.core.nextContainer;
+    const { container, ready, member, host } = replica;
+    tellCore(context, {
+      kind: 'replica-adopted',
+      session,
+      replica: index,
+      container,
+      host: view.numberOf(host),
+      state: ready ? 'ready' : 'recovering',
+      isExecutor: member === kernel.executor,
+    });
+  } else if (life.awaited !== undefined)
+    tellCore(context, { kind: 'kernel-away', session, on: false });
+  life.awaited = undefined;
+  if (runsOn !== 0 && running!.ticket === 0) effects.push({ kind: 'adopt-run' });
+}
+
+/** False for a replica whose process does not start, which is better placed on another host. */
+function isBack({ life }: LiveKernel, { position }: Member): boolean {
+  return life.awaited !== undefined || position?.process !== 'dead';
+}
+
+/** The index among the scheduler's replicas that `replica` can take over; -1 for none. */
+function vacancyFor({ kernel, view }: Context, replica: Member): number {
+  const session = view.core.sessions[kernel.session]!;
+  const host = view.core.hosts[view.numberOf(replica.host)]!;
+  if (host.state === 'releasing' || session.migrations.some((each) => each.host === host.id))
+    return -1;
+  const here = session.replicas.findIndex((each) => each.host === host.id);
+  if (here === -1 && view.core.reserves && !fitsIn(session.need, host.idle)) return -1;
+  if (session.kernel === 'idle') return 0;
+  return session.replicas.findIndex(
+    ({ container }, index) =>
+      (here === -1 || index === here) &&
+      (container === -1 || kernel.memberOfContainer(container) === undefined) &&
+      !isBeingMoved(session, index),
+  );
+}
+
+/** Tells the user that the kernel waits for its host, and how to go on; '' if it does not wait. */
+export function awayNotice({ id, life, lastFailure, meta }: LiveKernel): string {
+  if (life.awaited === undefined) return '';
+  const { host, position, isMissing } = life.awaited;
+  const trouble = isMissing
+    ? 'is up but does not find it'
+    : position?.process === 'dead'
+      ? `cannot use it (${lastFailure})`
+      : 'does not answer';
+  const older =
+    position?.store === undefined || meta.language !== 'python'
+      ? ''
+      : ` To go on from the older copy in the store, run: nbos recover ${id} --from store`;
+  return (
+    `${host} has the only up-to-date copy of this kernel, and ${trouble}. The kernel continues ` +
+    `when that copy is back. To go on without the variables, restart the kernel.${older}`
+  );
+}

@@ -1,0 +1,34 @@
+import type { AbortReason } from './entries.ts';
+import type { DecidedCell } from './summaries.ts';
+
+/** ABORT reasons that do not stop the cells queued behind. */
+export const STOPS_NOTHING: ReadonlySet<AbortReason> = new Set([
+  'stop-on-error',
+  'kernel-restarted',
+  'kernel-closed',
+]);
+
+type Outcome = Pick<DecidedCell, 'entry' | 'goesOn'>;
+
+/** Whether the content of an execute_reply says that the cell failed. */
+export function isFailure(content: string): boolean {
+  try {
+    return JSON.parse(content)?.status === 'error';
+  } catch {
+    return false;
+  }
+}
+
+/** Whether this outcome of a kernel's first cell keeps the waiting cells from running. */
+export function stopsQueue({ entry, goesOn }: Outcome): boolean {
+  if (goesOn) return false;
+  return entry.type === 'end'
+    ? isFailure(entry.reply.content)
+    : !STOPS_NOTHING.has(entry.entry.reason);
+}
+
+/** Whether a cell must not run that was sent behind this one, and arrives only after its end. */
+export function stopsLatecomer(outcome: Outcome): boolean {
+  const { entry } = outcome;
+  return stopsQueue(outcome) || (entry.type === 'abort' && entry.entry.reason === 'stop-on-error');
+}

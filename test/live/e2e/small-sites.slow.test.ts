@@ -1,0 +1,145 @@
+import type { ChildProcess } from 'node:child_process';
+import { once } from 'node:events';
+import { chmodSync, existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { test } from 'uvu';
+import * as assert from 'uvu/assert';
+import { freePort } from '../../../live/wire/free-port.ts';
+import { testWithPart } from '../../skip.ts';
+import { missingKernel } from './parts.ts';
+import { NO_POOL, System } from './system.ts';
+
+/** A gateway and hosts that join it, as separate services without a store. */
+async function siteOf(folder: string, system: System, hosts: readonly string[]) {
+  const work = mkdtempSync(join(folder, 'work-'));
+  // A gateway that root starts becomes another user.
+  for (const each of [folder, work]) chmodSync(each, 0o777);
+  const link = `127.0.0.1:${await freePort()}`;
+  const services = new Map<string, ChildProcess>();
+  const site = {
+    system,
+    work,
+    services,
+    gateway: async (): Promise<void> => {
+      const words = ['gateway', '--port', '0', '--listen', link, '--hosts', `${hosts.length}`];
+      services.set('gateway', await system.start([...words, '--workspace', work, ...NO_POOL]));
+    },
+    agent: (id: string): void => {
+      const own = ['--host', id, '--data', join(folder, id), '--keys', join(folder, 'agents.keys')];
+      services.set(
+        id,
+        system.spawn(['agent', '--join', link, ...own, '--workspace', work, '--trust-network']),
+      );
+    },
+    kill: async (name: string): Promise<void> => {
+      services.get(name)!.kill('SIGKILL');
+      await once(services.get(name)!, 'exit');
+    },
+    allUp: () =>
+      system.untilAvailable(
+        'all hosts are up',
+        async () => (await system.status()).hosts.filter(({ up }) => up).length === hosts.length,
+      ),
+    waits: (id: string) =>
+      system.until('the kernel waits', async () => (await system.kernel(id)).waitsForHost),
+    open: async (path: string) => {
+      writeFileSync(join(work, path), JSON.stringify({ cells: [{ source: '1' }] }));
+      const body = JSON.stringify({ path });
+      const { id } = await system.json<{ id: string }>('/api/kernels', { method: 'POST', body });
+      return { id, client: await system.client(id) };
+    },
+  };
+  await system.nbos(['keys', '--data', system.data, '--out', folder]);
+  await site.gateway();
+  for (const id of hosts) site.agent(id);
+  await site.allUp();
+  return site;
+}
+
+type Site = Awaited<ReturnType<typeof siteOf>>;
+
+function onSite(name: string, hosts: string[], body: (site: Site) => Promise<void>): void {
+  testWithPart(test, missingKernel, name, async () => {
+    const folder = mkdtempSync(join(tmpdir(), 'nbos-small-'));
+    const system = System.on(join(folder, 'gateway'));
+    try {
+      await body(await siteOf(folder, system, hosts));
+    } finally {
+      await system.stop();
+      rmSync(folder, { recursive: true, force: true });
+    }
+  });
+}
+
+onSite(
+  'two hosts: an absence erases nothing, even if the kernel went on',
+  ['h1', 'h2'],
+  async (site) => {
+    const { system } = site;
+    const { id, client } = await site.open('a.ipynb');
+    for (const code of ['result = bytearray(1_000_000)', '%keep base', 'result = bytes(500_000)'])
+      await client.run(code);
+    const { host } = (await system.kernel(id)).replicas[0]!;
+    await site.kill(host);
+    await site.waits(id);
+    assert.match((await system.nbos(['status'])).stdout, `waits: ${host} has the only`);
+    site.agent(host);
+    assert.match((await client.run('print(len(result))')).text, /^500000$/m);
+
+    await site.kill(host);
+    await site.waits(id);
+    await system.json(`/api/kernels/${id}/restart`, { method: 'POST' });
+    assert.is((await client.run('print("result" in globals())')).text, 'False\n');
+    site.agent(host);
+    await system.until('the old log is a kernel', async () => (await system.status()).kernels[1]);
+    const name = `a-from-${host}.ipynb`;
+    assert.match((await client.run('pass')).text, `copy this notebook to ${name}`);
+    const { client: kept } = await site.open(name);
+    assert.match((await kept.run('print(len(result))')).text, /^500000$/m);
+    await kept.run('%undo base');
+    assert.match((await kept.run('print(len(result))')).text, /^1000000$/m);
+  },
+);
+
+onSite(
+  'one host: a cell outlives a stall, and Run All stops after a reboot',
+  ['h1'],
+  async (site) => {
+    const { system, work } = site;
+    const { id, client } = await site.open('a.ipynb');
+    const awaiting = (file: string): string =>
+      `import os, time\nprint('awaits ${file}', flush=True)\nwhile not os.path.exists('${file}'): time.sleep(0.05)`;
+    const stalled = client.execute(awaiting('go'));
+    await client.printed('awaits go');
+    site.services.get('h1')!.kill('SIGSTOP');
+    await site.waits(id).finally(() => site.services.get('h1')!.kill('SIGCONT'));
+    await site.allUp();
+    writeFileSync(join(work, 'go'), '');
+    assert.is((await stalled.done)['status'], 'ok');
+
+    const cells = [
+      client.execute(awaiting('never')),
+      client.execute("open('best.pt', 'w').close()"),
+    ];
+    const ended = Promise.allSettled(cells.map(({ done }) => done));
+    await client.printed('awaits never');
+    await system.until(
+      'both are accepted',
+      async () => (await system.kernel(id)).queue[1]?.isAccepted,
+    );
+    await site.kill('gateway');
+    await site.kill('h1');
+    await ended;
+    site.agent('h1');
+    await site.gateway();
+    await system.untilAvailable(
+      'both have ended',
+      async () => (await system.kernel(id)).queue.length === 0,
+    );
+    assert.not(existsSync(join(work, 'best.pt')), 'the cell behind the failed one has run');
+    assert.is((await (await system.client(id)).run('print(os.sep)')).text, '/\n');
+  },
+);
+
+test.run();
