@@ -55,10 +55,13 @@ function isPath(word: string): boolean {
 
 /**
  * Builds and validates a run's configuration. The policy's defaults override the global defaults,
- * and `layers` override both.
+ * and `layers` override both. On fewer hosts than the policy's replicas, the default is one
+ * replica, as in a live system.
  */
 export function configFor(policy: Policy, ...layers: readonly PartialConfig[]): Config {
-  const config = resolveConfig(policy.defaults, ...layers);
+  const usual = resolveConfig(policy.defaults, ...layers);
+  const isCramped = policy.container === 'session' && usual.replicas > usual.hosts;
+  const config = isCramped ? resolveConfig(policy.defaults, { replicas: 1 }, ...layers) : usual;
   checkConfig(config);
   if (!Object.hasOwn(PLACEMENTS, config.placement))
     throw new NbosError(

@@ -159,4 +159,13 @@ test('an exception in an inherited function has its line, its callers and a caus
   });
 });
 
+test('kernels have one replica on a small cluster, unless more are asked for', async () => {
+  const { policy } = await resolvePolicy('notebookos');
+  const clusters = [{ hosts: 1 }, { hosts: 2 }, { hosts: 3 }, { hosts: 1, replicas: 3 }];
+  assert.equal(
+    clusters.map((cluster) => configFor(policy, cluster).replicas),
+    [1, 1, 3, 3],
+  );
+});
+
 test.run();

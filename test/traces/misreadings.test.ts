@@ -49,6 +49,11 @@ test('pods that share a GPU divide its use, if the labels identify the GPU', asy
   assert.is((await hub(both({ UUID: '' }))).gpuHours, 2);
 });
 
+test("a GPU stays one GPU when its exporter's pod gets another name", async () => {
+  const exporters = ['old', 'new'].map((Hostname) => response('a', { Hostname }, () => 90));
+  assert.is((await hub(exporters)).gpuHours, 1);
+});
+
 test('MIG slices in DCGM are parts of a GPU, and need their own metric', async () => {
   const slice = { GPU_I_ID: '7', GPU_I_PROFILE: '1g.10gb' };
   const blind = [response('a', slice, () => 0), response('b', { UUID: 'B' }, () => 90)];

@@ -101,9 +101,9 @@ export async function readUtilisation(
       if (/gpu|(^|_)(mig|mps)(_|$)/i.test(name) && !GPU_LABELS.includes(name))
         noteGpuName(notes, 'label-ignored', name, where);
     const owner = owners.numberOf(ownerOf(label));
-    const gpu = gpus.numberOf(
-      ['Hostname', 'UUID', 'gpu', 'GPU_I_ID', 'GPU_I_PROFILE'].map(label).join('/'),
-    );
+    // `Hostname` may be the exporter's pod, whose name changes with each restart.
+    const identity = label('UUID') ? ['UUID'] : ['Hostname', 'gpu'];
+    const gpu = gpus.numberOf([...identity, 'GPU_I_ID', 'GPU_I_PROFILE'].map(label).join('/'));
     const slice = label('GPU_I_PROFILE') || (label('GPU_I_ID') && 'GPU_I_ID');
     const size = migShare(slice);
     if (slice !== '') noteGpuName(notes, size ? 'gpu-mig' : 'gpu-share-unknown', slice, where);
