@@ -7,7 +7,7 @@ import { corrupt, reasonIn, unreachable } from './store-errors.ts';
 
 /** Retry and timeout settings for operations on an object store. */
 export interface StoreLimits {
-  /** Attempts per operation, including the first. */
+  /** Attempts per operation, including the first. A download that advances starts a new count. */
   tries: number;
   /** Backoff before the second attempt; doubles each time. */
   retryMs: number;
@@ -19,6 +19,9 @@ export const STORE_LIMITS: StoreLimits = { tries: 3, retryMs: 200, stallMs: 30_0
 
 /** From this size on, hashing in another thread saves more time than starting the thread takes. */
 export const THREADED_BYTES = 128 * 2 ** 20;
+
+/** One try of an operation. It calls `moved` whenever data has moved. */
+type Attempt<T> = (signal: AbortSignal, moved: () => void) => Promise<T>;
 
 /** Error codes that are worth a retry. */
 const PASSING: ReadonlySet<string> = new Set(['store-unreachable', 'store-corrupt']);
@@ -85,7 +88,7 @@ export class CheckedStore {
   ): Promise<boolean> {
     let received = 0;
     let whole = bytes;
-    const found = await this.#tried(key, async (signal, moved) => {
+    const attempt: Attempt<boolean> = async (signal, moved) => {
       if (onRestart !== undefined) {
         [received, whole] = [0, bytes];
         onRestart();
@@ -107,7 +110,8 @@ export class CheckedStore {
       if (received < whole)
         throw unreachable(this.name, `${key} broke off after ${received} of ${whole} bytes`);
       return true;
-    });
+    };
+    const found = await this.#tried(key, attempt, () => (onRestart === undefined ? received : 0));
     if (!found && received > 0) throw corrupt(this.name, key, 'it was deleted while it was read');
     return found;
   }
@@ -157,17 +161,20 @@ export class CheckedStore {
     return found;
   }
 
-  #tried<T>(key: string, work: (signal: AbortSignal, moved: () => void) => Promise<T>): Promise<T> {
+  #tried<T>(key: string, work: Attempt<T>, keptBytes?: () => number): Promise<T> {
     if (!isKey(key)) return Promise.reject(badKey(key));
-    return this.#retried(work);
+    return this.#retried(work, keptBytes);
   }
 
-  async #retried<T>(work: (signal: AbortSignal, moved: () => void) => Promise<T>): Promise<T> {
+  /** `keptBytes` is the progress that the next attempt builds on. */
+  async #retried<T>(work: Attempt<T>, keptBytes = (): number => 0): Promise<T> {
     const { tries, retryMs } = this.#limits;
     for (let tried = 1; ; tried++) {
+      const before = keptBytes();
       try {
         return await this.#watched(work);
       } catch (error) {
+        if (keptBytes() > before) tried = 1;
         const passing = error instanceof NbosError && PASSING.has(error.code);
         if (!passing || tried >= tries || this.#closed) throw error;
       }
@@ -176,7 +183,7 @@ export class CheckedStore {
   }
 
   /** Runs one attempt, and aborts it after `stallMs` without progress. */
-  async #watched<T>(work: (signal: AbortSignal, moved: () => void) => Promise<T>): Promise<T> {
+  async #watched<T>(work: Attempt<T>): Promise<T> {
     const { stallMs } = this.#limits;
     if (this.#closed) throw unreachable(this.name, 'it was closed');
     const giveUp = new AbortController();

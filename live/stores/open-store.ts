@@ -4,7 +4,8 @@ import { fileURLToPath } from 'node:url';
 import { NbosError } from '../../core/errors.ts';
 import { FileStore } from './file-store.ts';
 import { RedisStore } from './redis-store.ts';
-import { type S3Place, S3Store } from './s3-store.ts';
+import { httpsAgentOf } from './s3-connections.ts';
+import { CONNECT_MS, type S3Place, S3Store } from './s3-store.ts';
 import { isKey, type ObjectStore } from './store.ts';
 import { WebHdfsStore } from './webhdfs-store.ts';
 
@@ -91,8 +92,12 @@ export function sharedUrl(text: string, env: Environment = process.env): string 
 }
 
 function s3Of(url: URL, env: Environment, waits?: StoreWaits): ObjectStore {
-  const config = waits && { requestHandler: { connectionTimeout: waits.storeConnectMs } };
-  return new S3Store(s3PlaceOf(url, env), config);
+  const connectionTimeout = waits?.storeConnectMs ?? CONNECT_MS;
+  const place = s3PlaceOf(url, env);
+  const isPlain = place.endpoint.startsWith('http:');
+  const httpsAgent = isPlain ? undefined : httpsAgentOf(env, connectionTimeout);
+  const config = { requestHandler: { connectionTimeout, ...(httpsAgent && { httpsAgent }) } };
+  return new S3Store(place, config);
 }
 
 function s3PlaceOf(url: URL, env: Environment): S3Place {

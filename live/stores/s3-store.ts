@@ -22,7 +22,7 @@ const PARTS_AT_ONCE = 4;
 /** Most parts into which an upload is split, safely below S3's limit of 10,000. */
 const MOST_PARTS = 9_000;
 const MOST_REMOVED = 1_000;
-const CONNECT_MS = 5_000;
+export const CONNECT_MS = 5_000;
 /** Age at which an unfinished multipart upload is aborted: its process died, and it costs money. */
 const OLD_UPLOAD_MS = 24 * 3_600_000;
 
@@ -84,7 +84,8 @@ export class S3Store implements ObjectStore {
         if (from > 0 && total === undefined)
           throw unreachable(this.name, 'it does not serve ranges of objects');
         const stream = this.#pieces(found.Body as Readable);
-        return { bytes: Number(total ?? found.ContentLength), stream };
+        const bytes = total ?? found.ContentLength ?? (await this.#head(key, signal))?.bytes;
+        return bytes === undefined ? undefined : { bytes: Number(bytes), stream };
       } catch (error) {
         if (isAbsent(error)) return undefined;
         if (statusOf(error) !== 416) throw error;
@@ -190,7 +191,10 @@ export class S3Store implements ObjectStore {
       const command = new sdk.HeadObjectCommand(this.#at(key));
       const found = await client.send(command, { abortSignal: signal });
       const modifiedAt = found.LastModified?.getTime() ?? Date.now();
-      return { key, bytes: found.ContentLength ?? 0, modifiedAt };
+      if (found.ContentLength !== undefined) return { key, bytes: found.ContentLength, modifiedAt };
+      // A proxy may drop Content-Length. A listing has the size in its body.
+      for await (const each of this.list(key, signal)) if (each.key === key) return each;
+      throw unreachable(this.name, `it reports no size for ${key}`);
     } catch (error) {
       if (isAbsent(error)) return undefined;
       throw error;

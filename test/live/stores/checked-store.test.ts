@@ -95,7 +95,13 @@ test('a reading that breaks off goes on where it was', async () => {
   const offsets = raw.asked.filter((each) => each.startsWith('get')).map((each) => each.slice(6));
   assert.equal(offsets.length, 3, String(offsets));
   assert.ok(Number(offsets[1]) > 0 && Number(offsets[2]) > Number(offsets[1]));
-  raw.times = 3;
+  Object.assign(raw, { pieceBytes: 1_000, times: 2 * FAST.tries });
+  assert.ok((await store.readWhole('k', sha256))?.equals(data), 'each attempt made progress');
+  const get = raw.get.bind(raw);
+  raw.get = (key, from, signal) => {
+    Object.assign(raw, { trouble: from === 0 ? 'short' : 'outage', times: 1 });
+    return get(key, from, signal);
+  };
   await rejects(store.readWhole('k', sha256), 'store-unreachable');
 });
 
