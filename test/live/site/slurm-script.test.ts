@@ -33,4 +33,16 @@ test('a job that ends without output gets a reason', () => {
   assert.match(failureOf(slurm, 'up', 'h1'), /job 3 .* no output \(FAILED\).*jobs\/h1\.log/);
 });
 
+test('the gateway does not advertise a loopback address', () => {
+  const startWith = (named: string, all: string): string =>
+    failureOf(
+      `unset NBOS_SLURM_LISTEN; id() { echo 1000; }; sbatch() { echo "at $address" >&2; false; }
+      hostname() { if [[ $1 == -i ]]; then echo ${named}; else echo ${all}; fi; }`,
+      'start',
+    );
+  assert.match(startWith('127.0.1.1', 'fd00::1 192.0.2.7 192.0.2.8'), 'at 192.0.2.7:');
+  assert.match(startWith('192.0.2.8 127.0.1.1', '192.0.2.7'), 'at 192.0.2.8:');
+  assert.match(startWith('127.0.1.1', ''), /set NBOS_SLURM_LISTEN=ADDRESS:PORT\n$/);
+});
+
 test.run();
