@@ -22,7 +22,7 @@ const HOST = {
   withoutGatewayMs: [0, 'time without a gateway after which a joined agent exits; 0: never'],
   gpuCheckMs: [10_000, 'interval of GPU health checks; 0: never', OR_ZERO],
   gpuChecks: [3, 'consecutive checks needed to exclude a doubtful GPU, or to readmit one'],
-  gpuForeignMb: [100, 'GPU memory that a foreign process may hold', OR_ZERO],
+  gpuForeignMb: [1_024, 'GPU memory that a foreign process may hold', OR_ZERO],
   gpuCopyMb: [
     -1,
     "host memory per GPU for copies being saved, beyond which they go to disk; -1: an eighth of the host's for all",

@@ -13,4 +13,6 @@ FROM files
 RUN apt-get update -q && apt-get install -q -y --no-install-recommends bpftool \
  && rm -rf /var/lib/apt/lists/*
 RUN npm ci --omit=dev --ignore-scripts && npm cache clean --force
+# GKE mounts the NVIDIA driver here, and leaves it to the image to search there.
+ENV PATH=${PATH}:/usr/local/nvidia/bin LD_LIBRARY_PATH=/usr/local/nvidia/lib64
 ENTRYPOINT ["node", "/opt/notebookos/dist/cli/main.js"]

@@ -33,6 +33,8 @@ export interface GpuAccess {
   readonly numbers: readonly number[];
   /** NVIDIA UUID of each device. */
   readonly uuids?: readonly string[];
+  /** Whether kernels run in containers. */
+  readonly isContained?: boolean;
   /** The mechanism that keeps kernels from opening devices without a lease. */
   readonly enforced: 'cgroup-v1' | 'cgroup-v2' | 'none';
   /** Why leases are not enforced, or '' if they are. */
@@ -53,6 +55,13 @@ export interface GpuAccess {
   freeMb?(): Promise<readonly (number | undefined)[]>;
   /** GPU memory of a container's processes in MB, with their contexts; 0 if unknown. */
   heldMb?(container: GpuUser): Promise<number>;
+  /**
+   * MB that these containers, and any process that is exiting, still hold on a device. Undefined if
+   * the driver's processes cannot be identified.
+   */
+  leftMb?(device: number, containers: readonly GpuUser[]): Promise<number | undefined>;
+  /** MB that processes other than kernels held on a device at the last `check`. */
+  foreignMb?(device: number): number;
   /** Utilization of each device in percent, or undefined where unknown. */
   busy?(): Promise<readonly (number | undefined)[]>;
   /**

@@ -12,7 +12,7 @@ const RUN = { timeout: 10_000, killSignal: 'SIGKILL', encoding: 'utf8' } as cons
 export function missingBpftool(): string {
   return spawnSync('bpftool', ['version'], RUN).status === 0
     ? ''
-    : 'cgroup v2 needs bpftool (Debian: bpftool, Ubuntu: linux-tools-generic)';
+    : 'cgroup v2 needs bpftool (Debian: bpftool, Ubuntu: linux-tools-$(uname -r))';
 }
 
 /**

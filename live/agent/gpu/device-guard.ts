@@ -7,6 +7,7 @@ import type { Logger } from '../raft/options.ts';
 import type { GpuAccess, GpuUser } from './access.ts';
 import { FreedMemory } from './freed-memory.ts';
 import { type Asked, HostGpus, type Taken, type WayOut } from './host-gpus.ts';
+import { memoryLimitMb } from './memory-limit.ts';
 
 /** Demands that a kernel's process release devices for which it has no lease. */
 export interface DeviceClaim {
@@ -158,7 +159,8 @@ export class DeviceGuard {
   ) {
     this.#limits = { ...AGENT_LIMITS, ...limits };
     const { gpuContextMb: contextMb, parking, parkedMb, parkedMoves, gpuCopyMb } = this.#limits;
-    const hostMb = totalmem() / 2 ** 20;
+    // Containers are outside the agent's cgroup, so its limit does not apply to them.
+    const hostMb = access?.isContained ? totalmem() / 2 ** 20 : memoryLimitMb();
     this.#copyMb = gpuCopyMb < 0 ? Math.floor(hostMb / 8 / Math.max(1, count)) : gpuCopyMb;
     // A process can move only to GPUs that it could open when CUDA started.
     this.#moves = parkedMoves === 1 && access?.enforced === 'none';
@@ -166,6 +168,7 @@ export class DeviceGuard {
       log.warn({}, 'parkedMoves is off: leases are enforced here');
     this.gpus = new HostGpus(count, {
       memoryMb: access?.memoryMb ?? [],
+      foreignMb: (id) => access?.foreignMb?.(id) ?? 0,
       contextMb,
       ...(parking === 1 && { parkedMb: parkedMb < 0 ? hostMb / 4 : parkedMb }),
       moves: this.#moves,
@@ -181,8 +184,9 @@ export class DeviceGuard {
       const kept = gpus.keptBy(kernel);
       return kept === undefined || kept.state === 'parked' ? [] : kept.cards;
     };
+    const own = (): GpuUser[] => this.users().filter(({ id }) => id === kernel);
     const unbind = (ended?: Promise<unknown>): void => {
-      this.#freed.expect(resident(), ended);
+      this.#freed.expect(resident(), own(), ended);
       this.#freed.expectExit(gpus.possiblyUsedBy(kernel), ended);
       gpus.unbind(kernel);
       this.#claims.delete(kernel);
@@ -224,7 +228,7 @@ export class DeviceGuard {
       suspend: (cell, usedMb) => {
         const before = resident();
         const ids = gpus.suspend(kernel, cell, usedMb);
-        if (usedMb !== undefined) this.#freed.expect(before.length > 0 ? before : ids);
+        if (usedMb !== undefined) this.#freed.expect(before.length > 0 ? before : ids, own());
         this.#idleSince.delete(kernel);
         this.#changes++;
         this.#close(kernel, ids);
@@ -253,7 +257,7 @@ export class DeviceGuard {
       wayOut: () => gpus.wayOut(kernel),
       dropRequest: () => gpus.dropRequest(kernel),
       parked: () => {
-        this.#freed.expect(resident());
+        this.#freed.expect(resident(), own());
         gpus.parked(kernel);
         this.#changes++;
       },
@@ -268,8 +272,7 @@ export class DeviceGuard {
         if (this.#unused.has(kernel)) gpus.vacated(kernel);
       },
       vacateNow: async () => {
-        const users = this.users().filter(({ id }) => id === kernel);
-        const used = await this.#access?.usedBy(users).catch(() => undefined);
+        const used = await this.#access?.usedBy(own()).catch(() => undefined);
         if (used?.[0]?.length !== 0) return;
         gpus.vacated(kernel);
         this.#changes++;
@@ -516,7 +519,8 @@ export class DeviceGuard {
       never.length > 0 ? [never, 'was never given'] : [taken, 'does not have any more'];
     if (ids.length === 0) return;
     this.#log.warn({ kernel, devices: ids }, 'a kernel uses GPUs that it has no lease for');
-    const exit = `it used GPU ${ids.join(', ')}, which it ${why}`;
+    const hint = never.length > 0 ? ' (did a program set CUDA_VISIBLE_DEVICES, or ignore it?)' : '';
+    const exit = `it used GPU ${ids.join(', ')}, which it ${why}${hint}`;
     this.#claims.set(kernel, { letsGo: never.length === 0, exit });
   }
 }

@@ -2,7 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
 import { isOverWithin } from '../../async/within.ts';
 import type { AgentLimits } from '../limits.ts';
-import type { GpuAccess } from './access.ts';
+import type { GpuAccess, GpuUser } from './access.ts';
 
 type Limits = Pick<AgentLimits, 'gpuContextMb' | 'gpuFreeMs'>;
 
@@ -13,9 +13,9 @@ export class FreedMemory {
   readonly #access: GpuAccess | undefined;
   readonly #limits: Limits;
   /**
-   * By GPU id: resolves when the GPU's previous process has ended or moved its state off the GPU.
+   * By GPU id: the previous processes, and when they have ended or moved their state off the GPU.
    */
-  readonly #leaving = new Map<number, Promise<unknown>>();
+  readonly #leaving = new Map<number, { users: GpuUser[]; ended: Promise<unknown> }>();
   /** By GPU id: resolves when the exiting processes that may have used the GPU have ended. */
   readonly #exits = new Map<number, Promise<unknown>>();
   /** Lowest memory use seen on each device: the baseline of a display or the driver itself. */
@@ -27,9 +27,14 @@ export class FreedMemory {
     this.#limits = limits;
   }
 
-  expect(devices: readonly number[], ended?: Promise<unknown>): void {
-    for (const id of devices)
-      this.#leaving.set(id, Promise.allSettled([this.#leaving.get(id), ended]));
+  expect(devices: readonly number[], users: readonly GpuUser[], ended?: Promise<unknown>): void {
+    for (const id of devices) {
+      const before = this.#leaving.get(id);
+      this.#leaving.set(id, {
+        users: [...(before?.users ?? []), ...users],
+        ended: Promise.allSettled([before?.ended, ended]),
+      });
+    }
   }
 
   /**
@@ -47,7 +52,8 @@ export class FreedMemory {
 
   /**
    * Waits until the previous processes have left the GPUs. On a GPU that the kernel does not share
-   * (`isAlone`), also waits until memory beyond the kernel's `ownMb` is freed.
+   * (`isAlone`), also waits until the driver has freed their memory. Where the driver's processes
+   * cannot be identified, waits for the GPU's total to fall to the kernel's `ownMb`.
    * @throws NbosError gpu-lease-failed
    */
   async wait(devices: readonly number[], isAlone: (id: number) => boolean, ownMb: number) {
@@ -60,8 +66,9 @@ export class FreedMemory {
       if (exit !== undefined && !(await isOverWithin(exit, gpuFreeMs))) this.#exits.delete(id);
       const leaving = this.#leaving.get(id);
       if (leaving === undefined) continue;
-      await isOverWithin(leaving, gpuFreeMs);
+      await isOverWithin(leaving.ended, gpuFreeMs);
       const excessMb = async (): Promise<number> =>
+        (await this.#access?.leftMb?.(id, leaving.users).catch(() => undefined)) ??
         ((await this.#read())[id] ?? 0) - (this.#emptyMb[id] ?? 0) - ownMb;
       let excess = isAlone(id) ? await excessMb() : 0;
       for (; excess > gpuContextMb / 2 && performance.now() < until; excess = await excessMb())
@@ -69,12 +76,14 @@ export class FreedMemory {
       // Do not wait for this GPU again. Any memory still in use belongs to a process outside
       // NotebookOS, which the GPU health checks report.
       if (this.#leaving.get(id) === leaving) this.#leaving.delete(id);
-      if (excess > gpuContextMb / 2)
-        throw new NbosError(
-          'gpu-lease-failed',
-          `GPU ${id} still has ${excess} MB in use, ${gpuFreeMs} ms after its last kernel left`,
-          '`nvidia-smi` shows which process holds the memory.',
-        );
+      if (excess <= gpuContextMb / 2) continue;
+      // Raise the baseline, or every later handover would wait for that memory too.
+      this.#emptyMb[id] = (this.#emptyMb[id] ?? 0) + excess;
+      throw new NbosError(
+        'gpu-lease-failed',
+        `GPU ${id} still has ${excess} MB in use, ${gpuFreeMs} ms after its last kernel left`,
+        '`nvidia-smi` shows which process holds the memory.',
+      );
     }
   }
 

@@ -1,4 +1,5 @@
 import { existsSync, readlinkSync } from 'node:fs';
+import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
@@ -24,7 +25,7 @@ import {
   nvidiaUsers,
   tellsHostPids,
 } from './nvidia.ts';
-import { NvidiaHealth, nvidiaPrograms } from './nvidia-health.ts';
+import { NvidiaHealth, type NvidiaProgram, nvidiaPrograms } from './nvidia-health.ts';
 import { descendants, openDevices } from './open-devices.ts';
 
 /** Device files that CUDA opens beside those of its GPUs. */
@@ -36,6 +37,9 @@ const UNSEEN = "processes of containers are not seen: the agent needs the host's
 
 /** Linux's id for the root pid namespace, whose pids the driver reports. */
 const FIRST_PID_NAMESPACE = 'pid:[4026531836]';
+
+/** Share of a GPU's memory that small foreign processes may hold together. */
+const FOREIGN_SHARE = 1 / 4;
 
 export interface AccessSetting {
   /**
@@ -53,7 +57,7 @@ export interface AccessSetting {
 export class HostGpuAccess implements GpuAccess {
   readonly count: number;
   readonly memoryMb: readonly number[];
-  readonly #isContained: boolean;
+  readonly isContained: boolean;
   readonly #inventory: GpuInventory;
   readonly #nodes: readonly DeviceNode[];
   readonly #log: Logger;
@@ -67,6 +71,7 @@ export class HostGpuAccess implements GpuAccess {
   readonly #cgroups = new Map<number, string>();
   /** Serializes the changes of each cgroup. */
   readonly #changes = new KeyedQueue<string>();
+  #foreignPrograms: readonly NvidiaProgram[] = [];
   #reason: string;
   /** Whether changing a container's cgroup has ever succeeded on this host. */
   #proven = false;
@@ -77,7 +82,7 @@ export class HostGpuAccess implements GpuAccess {
     this.#nodes = inventory.gpus.flatMap(({ node }) => node ?? []);
     this.count = inventory.gpus.length;
     this.memoryMb = inventory.gpus.map(({ memoryMb }) => memoryMb);
-    this.#isContained = contained;
+    this.isContained = contained;
     this.#log = log;
     this.#files = files;
     this.#nvidia = nvidia;
@@ -101,7 +106,7 @@ export class HostGpuAccess implements GpuAccess {
    */
   get numbers(): readonly number[] {
     const { kind, gpus } = this.#inventory;
-    if (!this.#isContained && kind === 'nvidia') return gpus.map(({ index }) => index);
+    if (!this.isContained && kind === 'nvidia') return gpus.map(({ index }) => index);
     return gpus.map((_, place) => gpus.slice(0, place).filter((gpu) => !this.#isLost(gpu)).length);
   }
 
@@ -202,6 +207,24 @@ export class HostGpuAccess implements GpuAccess {
     return programs.reduce((sum, each) => sum + (pids.includes(each.pid) ? each.memoryMb : 0), 0);
   }
 
+  async leftMb(device: number, containers: readonly GpuUser[]): Promise<number | undefined> {
+    if (this.#inventory.kind !== 'nvidia' || (await this.#hasForeignPids())) return undefined;
+    const programs = await nvidiaPrograms(this.#nvidia);
+    const pids = programs.length === 0 ? [] : (await this.#processesOf(containers)).flat();
+    let mb = 0;
+    for (const { pid, memoryMb } of programs.filter(({ uuid }) => uuid === this.uuids[device]))
+      if (pids.includes(pid) || (await isExiting(pid, this.#files))) mb += memoryMb;
+    return mb;
+  }
+
+  foreignMb(device: number): number {
+    return this.#foreignOn(device).reduce((sum, { memoryMb }) => sum + memoryMb, 0);
+  }
+
+  #foreignOn(device: number): NvidiaProgram[] {
+    return this.#foreignPrograms.filter(({ uuid }) => uuid === this.uuids[device]);
+  }
+
   /**
    * Whether the driver reports pids from another namespace than the agent's. Such pids are
    * unusable, because one could equal a kernel's pid by chance.
@@ -219,27 +242,35 @@ export class HostGpuAccess implements GpuAccess {
     const uuids = gpus.map(({ uuid }) => uuid);
     this.#health ??= new NvidiaHealth(gpus, this.#nvidia);
     const health = await this.#health.poll();
-    const foreign = await this.#foreign(ours, foreignMb).catch(() => new Map<string, GpuFinding>());
-    return uuids.map((uuid) =>
-      health.has(uuid) ? (health.get(uuid) ?? foreign.get(uuid) ?? 'nothing') : 'unknown',
+    this.#foreignPrograms = await this.#foreign(ours).catch(() => []);
+    return uuids.map((uuid, id) =>
+      health.has(uuid)
+        ? (health.get(uuid) ?? this.#occupied(id, foreignMb) ?? 'nothing')
+        : 'unknown',
     );
   }
 
   /**
-   * Finds processes that hold GPU memory but belong to no kernel, by GPU UUID. Empty if the agent
+   * Finds processes that hold GPU memory but belong to no kernel, largest first. Empty if the agent
    * is outside the root pid namespace, where its pids may not match the driver's.
    */
-  async #foreign(ours: readonly GpuUser[], foreignMb: number): Promise<Map<string, GpuFinding>> {
-    if (!seesAllProcesses(this.#files)) return new Map();
+  async #foreign(ours: readonly GpuUser[]): Promise<NvidiaProgram[]> {
+    if (!seesAllProcesses(this.#files)) return [];
     const programs = await nvidiaPrograms(this.#nvidia);
     const own = new Set(programs.length === 0 ? [] : (await this.#processesOf(ours)).flat());
-    const others = programs.filter((each) => !own.has(each.pid) && each.memoryMb >= foreignMb);
-    return new Map(
-      others.map(({ uuid, pid, name, memoryMb }) => [
-        uuid,
-        { cause: 'foreign', reason: `process ${pid} (${name}) holds ${memoryMb} MB of its memory` },
-      ]),
-    );
+    return programs.filter(({ pid }) => !own.has(pid)).sort((a, b) => b.memoryMb - a.memoryMb);
+  }
+
+  /** The finding for a GPU that has a large foreign process, or too many small ones. */
+  #occupied(device: number, mostMb: number): GpuFinding | undefined {
+    const [largest] = this.#foreignOn(device);
+    if (largest === undefined) return undefined;
+    const { pid, name, memoryMb } = largest;
+    const reason = `process ${pid} (${name}) holds ${memoryMb} MB of its memory`;
+    if (memoryMb >= mostMb) return { cause: 'foreign', reason };
+    const allMb = this.foreignMb(device);
+    if (allMb < Math.max(mostMb, this.memoryMb[device]! * FOREIGN_SHARE)) return undefined;
+    return { cause: 'foreign', reason: `${reason}, and other programs ${allMb - memoryMb} MB` };
   }
 
   async #processesOf(containers: readonly GpuUser[]): Promise<number[][]> {
@@ -304,6 +335,18 @@ export class HostGpuAccess implements GpuAccess {
 
   #forgetGone(): void {
     for (const [pid, folder] of this.#cgroups) if (!existsSync(folder)) this.#cgroups.delete(pid);
+  }
+}
+
+/** Linux drops a process's command line before the driver frees its GPU memory. */
+async function isExiting(pid: number, { proc }: KernelFiles): Promise<boolean> {
+  const command = await readFile(join(proc, String(pid), 'cmdline')).catch(() => undefined);
+  if (command !== undefined) return command.length === 0;
+  try {
+    // The mount option `hidepid` hides the living processes of other users.
+    return !process.kill(pid, 0);
+  } catch (error) {
+    return (error as NodeJS.ErrnoException).code === 'ESRCH';
   }
 }
 

@@ -44,6 +44,8 @@ export interface Asked {
 export interface GpuMemory {
   /** Total memory of each GPU in MB. 0 if unknown, which turns off memory checks for that GPU. */
   readonly memoryMb: readonly number[];
+  /** MB that programs outside NotebookOS, such as a desktop, hold on a GPU. */
+  readonly foreignMb?: (id: number) => number;
   /** size of the CUDA context that a process has on each visible device, used or not, MB */
   readonly contextMb: number;
   /** MB of host memory that may hold the GPU state of parked processes. Absent disables parking. */
@@ -229,8 +231,10 @@ export class HostGpus {
     for (const each of this.#leases.values())
       if (each.kernel !== kernel && each.devices.includes(id))
         promised.set(each.kernel, each.vramMb);
-    let needed = 0;
-    for (const each of new Set([...promised.keys(), ...this.#residents(id)])) {
+    const kernels = new Set([...promised.keys(), ...this.#residents(id)]);
+    // A cell that is alone gets what is left: waiting would not free a foreign program's memory.
+    let needed = kernels.size > 1 ? (this.#memory.foreignMb?.(id) ?? 0) : 0;
+    for (const each of kernels) {
       const { usedMb = 0, cards = [id] } = this.#keepers.get(each) ?? {};
       needed += this.#memory.contextMb + Math.max(promised.get(each) ?? 0, usedMb / cards.length);
     }

@@ -1,7 +1,10 @@
 import { pino } from 'pino';
 import { findGpus } from '../../agent/gpu/discovery.ts';
 import { HostGpuAccess } from '../../agent/gpu/host-access.ts';
+import { NVIDIA_PLACES } from '../../agent/gpu/nvidia.ts';
+import { nvidiaPrograms } from '../../agent/gpu/nvidia-health.ts';
 import { recordTrial } from '../../agent/gpu/switched-off.ts';
+import { AGENT_LIMITS } from '../../agent/limits.ts';
 import { type Check, ok, problem } from '../finding.ts';
 import { starterOf } from '../gpu/starters.ts';
 import {
@@ -28,14 +31,19 @@ export const GPU_TRIALS: Check = {
     const inventory = await findGpus({ devices: [], count: undefined }, nvidia);
     const { gpus } = inventory;
     if (gpus.length === 0) return [problem('there is no GPU to try', 'Leave --gpu out.')];
-    const inUse = await gpusInUse(nvidia);
+    const hasEmpty = (await gpusInUse(nvidia)).size < gpus.length;
+    const programs = hasEmpty ? [] : await nvidiaPrograms(nvidia ?? NVIDIA_PLACES);
+    const isSmall = (pid: number): boolean =>
+      programs.every((each) => each.pid !== pid || each.memoryMb < AGENT_LIMITS.gpuForeignMb);
+    const bystanders = programs.map(({ pid }) => pid).filter(isSmall);
+    const inUse = await gpusInUse(nvidia, bystanders);
     // Try the last GPU first: a numbering bug would go unnoticed on GPU 0.
     const idle = [...gpus.keys()].filter((gpu) => !inUse.has(gpus[gpu]!.uuid)).reverse();
     if (idle.length === 0)
       return [problem('every GPU is in use', 'Drain this host, or end what runs on one GPU.')];
     const setting = { contained: docker !== undefined, ...(nvidia && { nvidia }) };
     const access = new HostGpuAccess(inventory, pino({ level: 'silent' }), setting);
-    const host = { gpus, access, nvidia, start: await starterOf(subject, access) };
+    const host = { gpus, access, nvidia, bystanders, start: await starterOf(subject, access) };
     const outcomes = await tryAll(host, idle);
     for (const { options, told } of outcomes)
       await recordTrial(subject.data, options, told[0]?.found ?? '');

@@ -8,6 +8,8 @@ import { type Starter, type TrialProcess, withTrialProcess } from './trial-proce
 
 /** The host that `nbos doctor --gpu` tests: its GPUs, and how to lease them and start processes. */
 export interface TrialHost {
+  /** Pids of small processes, such as a desktop service, that stay on their GPU meanwhile. */
+  readonly bystanders?: readonly number[];
   readonly gpus: readonly Gpu[];
   readonly access: GpuAccess;
   readonly start: Starter;
@@ -87,7 +89,7 @@ export async function tryParking(host: TrialHost, gpu: number): Promise<Outcome>
   const [{ uuid }, mb] = [host.gpus[gpu]!, trialMb(host.gpus[gpu]!)];
   const trial = withTrialProcess(host.start, async (process) => {
     const { canPark, uid } = await startOn(host, process, gpu);
-    if (!canPark) throw new NbosError('gpu-unusable', 'it needs driver 575 or later');
+    if (!canPark) throw new NbosError('gpu-unusable', 'it needs driver 575 or later (595 on Arm)');
     await process.ask('open');
     const parkAndRestore = async (): Promise<{ parkMs: number; restoreMs: number }> => {
       const { ms: parkMs } = await process.ask('park');
@@ -156,9 +158,13 @@ export async function tryMove(host: TrialHost, from: number, to: number): Promis
   }));
 }
 
-/** The GPUs that some process uses, by UUID. */
-export async function gpusInUse(nvidia: NvidiaPlaces | undefined): Promise<Set<string>> {
-  return new Set([...(await nvidiaUsers(nvidia)).values()].flat());
+/** The GPUs that some process uses, by UUID, apart from the processes in `ignored`. */
+export async function gpusInUse(
+  nvidia: NvidiaPlaces | undefined,
+  ignored: readonly number[] = [],
+): Promise<Set<string>> {
+  const users = [...(await nvidiaUsers(nvidia))];
+  return new Set(users.flatMap(([pid, uuids]) => (ignored.includes(pid) ? [] : uuids)));
 }
 
 /**
@@ -171,9 +177,9 @@ async function startOn({ access }: TrialHost, process: TrialProcess, gpu: number
   return { number, ...(await process.ask('start', String(number))) };
 }
 
-async function untilFree({ nvidia }: TrialHost, uuid: string): Promise<void> {
+async function untilFree({ nvidia, bystanders }: TrialHost, uuid: string): Promise<void> {
   const until = performance.now() + FREE_MS;
-  while ((await gpusInUse(nvidia)).has(uuid)) {
+  while ((await gpusInUse(nvidia, bystanders)).has(uuid)) {
     if (performance.now() > until)
       throw new NbosError('gpu-unusable', `${uuid} was not free after ${FREE_MS} ms`);
     await pause(POLL_MS);

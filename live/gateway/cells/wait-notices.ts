@@ -7,6 +7,7 @@ import { notice } from '../delivery/answers.ts';
 import type { Delivery } from '../delivery/delivery.ts';
 import type { Hosts } from '../hosts/hosts.ts';
 import { shortageNotice } from '../hosts/shortage.ts';
+import { unfitNotices } from '../hosts/unfit-gpus.ts';
 import { type Cell, headerOf } from '../kernels/cell.ts';
 import { REOPENED } from '../kernels/kept.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
@@ -161,7 +162,8 @@ export class WaitNotices {
     const { state } = this.#core;
     const execution = state.executions.slots[state.sessions[session]?.active ?? -1];
     if (execution?.state === 'quota-wait') return [`${NO_ESTIMATE}: it depends on when they end.`];
-    return execution?.state === 'gpu-wait' ? outlookOf(state, this.#forecast, execution) : [];
+    if (execution?.state !== 'gpu-wait') return [];
+    return [...unfitNotices(this.#hosts.all()), ...outlookOf(state, this.#forecast, execution)];
   }
 
   #headOf(kernel: LiveKernel): string {

@@ -6,6 +6,8 @@ import type { LiveHost } from './hosts.ts';
 
 type Parts = Uses<'loop' | 'table' | 'log'>;
 
+const MOST_NAMED = 3;
+
 /**
  * Excludes in the scheduler the GPUs that agents report as unusable, and restores those that
  * recover. The scheduler decides how many GPUs a cell gets and the agent chooses which, so any free
@@ -59,6 +61,18 @@ function deviceFor({ loop, table }: Parts, host: number, { gpu, cause, cells }: 
 export function lossOf({ id, unfit }: LiveHost, device: number): string {
   const found = [...unfit.values()].find((each) => each.device === device);
   return found === undefined ? '' : `GPU ${found.gpu} of ${id} failed (${found.reason})`;
+}
+
+/** Sentences on the excluded GPUs, for a cell that waits for one. */
+export function unfitNotices(hosts: readonly LiveHost[]): string[] {
+  const all = hosts.flatMap(({ id, unfit }) =>
+    Array.from(
+      unfit.values(),
+      ({ gpu, reason }) => `GPU ${gpu} of ${id} is out of use: ${reason}.`,
+    ),
+  );
+  if (all.length <= MOST_NAMED) return all;
+  return [...all.slice(0, MOST_NAMED), `In all, ${all.length} GPUs are out of use.`];
 }
 
 /** Describes the host's unusable GPUs, for its status. */

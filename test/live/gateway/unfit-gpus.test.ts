@@ -108,4 +108,15 @@ test('a host that comes back is told of anew', async () => {
   await until(() => stateOf('h1').excludedDevices === 1, 'it is out again');
 });
 
+test('a waiting cell is told about the excluded GPU', async () => {
+  await start({ hosts: 1, config: { replicas: 1 } });
+  const { controlPlane } = kit;
+  const kernel = await create(kit, { KERNEL_GPUS: '2' });
+  unfit.set('h1', [{ gpu: 0, ...FOREIGN }]);
+  await until(() => stateOf('h1').excludedDevices === 1, 'it is out');
+  new Client('a').attach(controlPlane, kernel).run('print 1');
+  const reason = (): string => controlPlane.waiting.reasonOf(controlPlane.table.get(kernel)!);
+  await until(() => reason().includes('GPU 0 of h1 is out of use: process 7'), 'the cell is told');
+});
+
 test.run();

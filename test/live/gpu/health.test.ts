@@ -16,6 +16,8 @@ import type { GpuAccess, GpuFinding } from '../../../live/agent/gpu/access.ts';
 import { DeviceGuard } from '../../../live/agent/gpu/device-guard.ts';
 import { GpuHealth } from '../../../live/agent/gpu/gpu-health.ts';
 import { HostGpuAccess } from '../../../live/agent/gpu/host-access.ts';
+import { memoryLimitMb } from '../../../live/agent/gpu/memory-limit.ts';
+import { AGENT_LIMITS } from '../../../live/agent/limits.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'nbh-'));
 const log = pino({ level: 'silent' });
@@ -227,6 +229,56 @@ test('cells get no dead GPU, and one with a foreign program last', () => {
   assert.equal(gpus.take('a', 2, [0]), [2]);
   assert.equal(gpus.take('b', 1, [1]), [1]);
   assert.is(gpus.take('c', 1, [2]), 'busy');
+});
+
+test('a desktop service only reduces the memory that cells can share', async () => {
+  const { access, file } = twoGpus();
+  const { gpus } = new DeviceGuard(2, access, log, { gpuContextMb: 0 });
+  writeFileSync(file('programs'), `41, GPU-aa, 400, desktop\n${'42, GPU-bb, 900, a\n'.repeat(30)}`);
+  const [small, many] = await access.check([], AGENT_LIMITS.gpuForeignMb);
+  assert.equal([small, (many as GpuFinding).cause], ['nothing', 'foreign']);
+  assert.equal(gpus.take('a', 1, [0], { shared: true, vramMb: 40_000 }), [0]);
+  assert.is(gpus.take('b', 1, [0], { shared: true, vramMb: 39_601 }), 'busy');
+  assert.equal(gpus.take('b', 1, [0], { shared: true, vramMb: 39_600 }), [0]);
+});
+
+test("a handover waits for the leaving process, not for the GPU's total", async () => {
+  const { access, says, file } = twoGpus();
+  const guard = new DeviceGuard(2, access, log, { gpuFreeMs: 1 });
+  for (const [pid, command] of Object.entries({ 41: 'python', 50: 'desktop', 60: '' })) {
+    mkdirSync(file(`proc/${pid}`));
+    writeFileSync(file(`proc/${pid}/cmdline`), command);
+  }
+  const [one, two] = [guard.devicesOf('k1'), guard.devicesOf('k2')];
+  const opensBeside = async (pid: number): Promise<boolean> => {
+    says(['GPU-aa, 100']);
+    await one.open!(41, [0]);
+    one.bind([0]);
+    one.unbind();
+    says(['GPU-aa, 900']);
+    writeFileSync(file('programs'), `${pid}, GPU-aa, 800, program`);
+    two.take(1, [0], { shared: false, vramMb: 0 });
+    const [opened] = await Promise.allSettled([two.open!(42, [0])]);
+    two.release(1);
+    return opened.status === 'fulfilled';
+  };
+  assert.ok(await opensBeside(50), 'the desktop has grown');
+  assert.not.ok(await opensBeside(41), 'the kernel is still there');
+  assert.not.ok(await opensBeside(60), 'its orphan is still exiting');
+});
+
+test('budgets follow the tightest cgroup above the agent', () => {
+  for (const [line, top, name, none] of [
+    ['0::/job/step', 'cgroups', 'memory.max', 'max'],
+    ['4:memory:/job/step\n0::/', 'cgroups/memory', 'memory.limit_in_bytes', String(2 ** 63)],
+  ] as const) {
+    const { file } = twoGpus();
+    writeFileSync(file('proc/self/cgroup'), `${line}\n`);
+    mkdirSync(file(`${top}/job/step`), { recursive: true });
+    writeFileSync(file(`${top}/job/step/${name}`), `${none}\n`);
+    writeFileSync(file(`${top}/job/${name}`), `${64 * 2 ** 20}\n`);
+    assert.is(memoryLimitMb({ proc: file('proc'), cgroups: file('cgroups') }), 64);
+  }
 });
 
 test.run();

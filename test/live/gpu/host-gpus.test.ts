@@ -223,7 +223,8 @@ test('a device used without CUDA being told of is taken from its user when anoth
   assert.is(two!.watch(102, 0), undefined);
   used['k2'] = [0, 1];
   await guard.poll();
-  const never = 'it used GPU 1, which it was never given';
+  const never =
+    'it used GPU 1, which it was never given (did a program set CUDA_VISIBLE_DEVICES, or ignore it?)';
   assert.equal(two!.watch(102, 0), { letsGo: false, exit: never });
   await guard.poll();
   one!.forget();
@@ -277,7 +278,11 @@ test('a poll that fails is told once, and the next one comes', async () => {
     await new Promise((resolve) => setImmediate(resolve));
   }
   assert.is(lines.filter((line) => line.includes('cannot be seen')).length, 1);
-  assert.ok(told.includes('it used GPU 0, which it was never given'));
+  assert.ok(
+    told.includes(
+      'it used GPU 0, which it was never given (did a program set CUDA_VISIBLE_DEVICES, or ignore it?)',
+    ),
+  );
 });
 
 test.run();

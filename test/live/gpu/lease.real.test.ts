@@ -96,7 +96,8 @@ testWithPart(
       // The next tick reports a process of k1 that has the device open, but never had a lease.
       assert.is(claimOf(one), undefined);
       await guard.poll();
-      const exit = 'it used GPU 0, which it was never given';
+      const exit =
+        'it used GPU 0, which it was never given (did a program set CUDA_VISIBLE_DEVICES, or ignore it?)';
       assert.equal(claimOf(one), { letsGo: false, exit });
       await two.container.tell('open', gpu0);
       await guard.poll();

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import os
 import sys
 import threading
@@ -152,23 +151,3 @@ def within_lease(text: str) -> str:
 
 def guard_environment() -> None:
     os.environ.__class__ = Environment
-
-
-def host_room() -> int:
-    """Bytes that this process can still take of its machine's memory and of its container's."""
-    rooms = [sys.maxsize]
-    with contextlib.suppress(OSError, KeyError):
-        rooms.append(numbers_in('/proc/meminfo')['MemAvailable:'] * 1024)
-    # Version 2 and version 1 of cgroups. Cached files give way, so they do not count.
-    for folder, limit, used in (('', 'memory.max', 'anon'),
-                                ('memory/', 'memory.limit_in_bytes', 'total_rss')):
-        with contextlib.suppress(OSError, ValueError, KeyError):
-            with open(f'/sys/fs/cgroup/{folder}{limit}') as file:
-                most = int(file.read())
-            rooms.append(most - numbers_in(f'/sys/fs/cgroup/{folder}memory.stat')[used])
-    return min(rooms)
-
-
-def numbers_in(path: str) -> dict[str, int]:
-    with open(path) as file:
-        return {line.split()[0]: int(line.split()[1]) for line in file}

@@ -19,10 +19,11 @@ import time
 from collections.abc import Sequence
 
 NAME = 'libcuda.so.1'
-OLD_DRIVER = 'parking needs driver 575 or later'
+# The first driver that can park on this processor, and the CUDA version that it reports.
+LEAST_DRIVER, LEAST_CUDA = (595, 13020) if os.uname().machine == 'aarch64' else (575, 12090)
+OLD_DRIVER = f'parking needs driver {LEAST_DRIVER} or later'
+INVALID_VALUE = 1
 OUT_OF_MEMORY = 2
-# The CUDA version that driver 575 reports.
-CUDA_12_9 = 12090
 # A program that keeps forking must not keep this one busy.
 MOST_ROUNDS = 10
 # Time for a SIGSTOP to reach the threads that run on other CPUs.
@@ -104,7 +105,7 @@ def can_checkpoint(library: ctypes.CDLL) -> bool:
     """Driver 570 has the calls too, but they fail when some GPUs of the host are hidden."""
     version = ctypes.c_int()
     library.cuDriverGetVersion(ctypes.byref(version))
-    return version.value >= CUDA_12_9 and hasattr(library, 'cuCheckpointProcessCheckpoint')
+    return version.value >= LEAST_CUDA and hasattr(library, 'cuCheckpointProcessCheckpoint')
 
 
 def call(name: str, pid: int, first: int = 0, count: int = 0) -> int:
@@ -193,13 +194,29 @@ def bring_back(parked: Sequence[int], locked: Sequence[int], pairs: Sequence = (
     return next(filter(None, restores), 0) or next(filter(None, unlocks), 0)
 
 
+def with_other_gpus(pairs: Sequence) -> list:
+    """The driver wants a pair for every GPU that it shows, also those that the agent leaves out."""
+    library, count = ctypes.CDLL(NAME), ctypes.c_int()
+    library.cuInit(0)
+    library.cuDeviceGetCount(ctypes.byref(count))
+    named = {old[-36:].replace('-', '') for old, _ in pairs}
+    uuids = [ctypes.create_string_buffer(16) for _ in range(count.value)]
+    shown = [uuid.raw.hex() for device, uuid in enumerate(uuids)
+             if library.cuDeviceGetUuid_v2(uuid, device) == 0]
+    return [*pairs, *([uuid, uuid] for uuid in shown if uuid not in named)]
+
+
 def restore(parked: Sequence, stopped: Sequence = (), pairs: Sequence = ()) -> dict:
-    """`pairs`: the old and the new UUID of every visible card; none for the same cards."""
+    """`pairs`: the old and the new UUID of each of the agent's cards; none for the same cards."""
     pids = living(parked)
     # The driver would wait forever for a job that its user has stopped meanwhile.
     asleep = list(filter(is_stopped, pids))
     send(asleep, signal.SIGCONT)
-    code = bring_back(pids, pids, pairs)
+    all_pairs = pairs and with_other_gpus(pairs)
+    code = bring_back(pids, pids, all_pairs)
+    # By some reports the driver refuses a GPU that was hidden from the parked process.
+    if code == INVALID_VALUE and len(all_pairs) > len(pairs):
+        code = bring_back(pids, pids, pairs)
     send(asleep, signal.SIGSTOP)
     send(living(stopped)[::-1], signal.SIGCONT)
     if code == 0:

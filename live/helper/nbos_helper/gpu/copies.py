@@ -15,9 +15,10 @@ from collections.abc import Callable
 from typing import Any
 
 from ..buffers.memory import untyped_storage
+from ..cgroups import host_room
 from ..kernel import HELPER
 from ..wire import Placeholder
-from .cards import CARDS, OTHER_LIBRARIES, host_room
+from .cards import CARDS, OTHER_LIBRARIES
 
 # Device types of DLPack: CUDA, and its managed memory.
 DLPACK_CUDA = (2, 13)

@@ -6,9 +6,10 @@ import contextlib
 import os
 import sys
 
+from ..cgroups import host_room
 from ..naming import loaded
 from ..shell.jobs import descendants
-from .cards import CARDS, OTHER_LIBRARIES, host_room, torch_cuda
+from .cards import CARDS, OTHER_LIBRARIES, torch_cuda
 from .checkpointer import OLD_DRIVER, has_thread, is_stopped, read, uses_cuda
 from .torch_settings import TorchCuda
 
