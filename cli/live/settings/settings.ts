@@ -88,7 +88,7 @@ export const SHARED = {
   ),
 };
 
-const { image, pids, shmMb } = STANDARD_DOCKER;
+const { image } = STANDARD_DOCKER;
 
 /** Container settings of gateways and hosts. They form the site file's section `docker`. */
 export const DOCKER = {
@@ -117,12 +117,14 @@ export const DOCKER = {
   'memory-mb': setting('count', 'memory of a kernel, MB (default: half of its machine)', {
     stored: 'docker.memoryMb',
   }),
-  pids: setting('count', 'processes and threads of a kernel', {
-    default: pids,
-    stored: 'docker.pids',
-  }),
-  'shm-mb': setting('count', 'shared memory of a kernel, MB', {
-    default: shmMb,
+  pids: setting(
+    'count',
+    'processes and threads of a kernel (default: 512 per CPU, at least 4096)',
+    {
+      stored: 'docker.pids',
+    },
+  ),
+  'shm-mb': setting('count', 'shared memory of a kernel, MB (default: half of its memory)', {
     stored: 'docker.shmMb',
   }),
   'workspace-mount': setting('text', 'nfs:HOST:/PATH or volume:NAME to mount as the workspace', {

@@ -1,3 +1,4 @@
+import { availableParallelism } from 'node:os';
 import type { ContainerCreateOptions, HostConfig } from 'dockerode';
 import type { GpuCreation } from '../gpu/access.ts';
 import { type ContainerKind, LABELS } from './names.ts';
@@ -5,7 +6,7 @@ import { seccompProfile } from './seccomp.ts';
 
 /**
  * Resource limits of a container. `limitsOn` replaces a CPU or memory limit of 0 by the machine's
- * default. A limit that is still 0 afterwards is not set.
+ * default. With 0, `pids` follows the CPUs and `shmMb` the memory.
  */
 export interface ContainerLimits {
   cpus: number;
@@ -50,6 +51,11 @@ export const SHARES = { normal: 1024, niced: 128 };
 export const HOME = '/tmp';
 
 const MB = 1024 * 1024;
+/** Each worker of a data loader can start several pools with a thread per CPU. */
+const PIDS_PER_CPU = 512;
+const LEAST_PIDS = 4_096;
+/** The default size of /dev/shm, as on Linux itself. Its content counts against the memory limit. */
+const SHM_SHARE = 1 / 2;
 
 /** A bind mount of a host path at the same path in the container. */
 export function bindOf(path: string): ContainerRequest['mounts'][number] {
@@ -68,6 +74,7 @@ export function creationOf(
   const { name, kind, argv, env, cwd, directory } = request;
   return {
     name,
+    ...(settings.network === 'none' && { Hostname: hostnameOf(request) }),
     Image: image,
     User: user,
     WorkingDir: cwd,
@@ -87,14 +94,23 @@ export function creationOf(
   };
 }
 
+/** The random end of the container's name. Libraries use the host name to keep files apart. */
+function hostnameOf({ name }: ContainerRequest): string {
+  return `nbos-${name.split('-').at(-1)}`;
+}
+
 function hostConfigOf(settings: ContainerSettings, request: ContainerRequest): HostConfig {
   const { network, limits, seccomp, gpus } = settings;
   const { mounts, niced } = request;
   const memory = limits.memoryMb * MB;
   const size = limits.memoryMb > 0 ? `,size=${limits.memoryMb}m` : '';
+  const pids = Math.ceil((limits.cpus || availableParallelism()) * PIDS_PER_CPU);
+  const shmBytes = limits.shmMb * MB || memory * SHM_SHARE;
   return {
     Init: true,
     NetworkMode: network,
+    // Without a network, Docker does not make the container's name resolve, and torchrun hangs.
+    ...(network === 'none' && { ExtraHosts: [`${hostnameOf(request)}:127.0.0.1`] }),
     ...(settings.groups && { GroupAdd: settings.groups.map(String) }),
     Mounts: mounts as NonNullable<HostConfig['Mounts']>,
     // Mount the home directory with `exec`: libraries compile code at run time and load it there.
@@ -108,8 +124,8 @@ function hostConfigOf(settings: ContainerSettings, request: ContainerRequest): H
     Memory: memory,
     // Equal to the memory limit, which disables swap.
     MemorySwap: memory,
-    PidsLimit: limits.pids > 0 ? limits.pids : null,
-    ...(limits.shmMb > 0 ? { ShmSize: limits.shmMb * MB } : {}),
+    PidsLimit: limits.pids || Math.max(LEAST_PIDS, pids),
+    ...(shmBytes > 0 && { ShmSize: shmBytes }),
     Ulimits: [{ Name: 'core', Soft: 0, Hard: 0 }],
     LogConfig: { Type: 'json-file', Config: { 'max-size': '1m', 'max-file': '1' } },
     RestartPolicy: { Name: 'no' },

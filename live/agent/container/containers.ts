@@ -3,7 +3,7 @@ import { readdir } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import type Docker from 'dockerode';
 import type { HostEnvironment, Rights } from '../../grants/grant.ts';
-import type { GpuAccess } from '../gpu/access.ts';
+import type { GpuAccess, GpuCreation } from '../gpu/access.ts';
 import { cdiDevices } from '../gpu/cdi.ts';
 import { died } from '../kernel/bare-kernel.ts';
 import { kernelsFolder } from '../kernel/connection/connection-file.ts';
@@ -204,7 +204,8 @@ class ContainerPlace implements KernelPlace {
       lifeline = await openLifeline(folder);
       for (const name of await readdir(folder)) await own(join(folder, name), owner);
       await own(folder, owner);
-      const started = await this.#startContainer(settings, await this.#request(options, id, share));
+      const request = await this.#request(options, id, share);
+      const started = await this.#startContainer(settings, request, options);
       const { log } = host;
       const { memoryMb } = settings.limits;
       return new ContainerProcess({
@@ -291,10 +292,17 @@ class ContainerPlace implements KernelPlace {
   async #startContainer(
     settings: PlaceParts['settings'],
     request: ContainerRequest,
+    { lacksHelper }: ProcessOptions,
   ): Promise<{ id: string; pid: number }> {
     const { engine, host, cdi } = this.#parts;
     const { image } = settings;
-    const gpus = host.gpus?.creation(cdi) ?? { devices: [], deviceRequests: [], env: {} };
+    const gpus: GpuCreation = host.gpus?.creation(cdi) ?? {
+      devices: [],
+      deviceRequests: [],
+      env: {},
+    };
+    // The agent cannot change the variable in every language, and an empty one hides all GPUs.
+    if (lacksHelper) delete gpus.env['CUDA_VISIBLE_DEVICES'];
     const creation = creationOf({ ...settings, gpus }, request);
     const what = `start of a kernel from ${image}`;
     const create = (docker: Docker): Promise<Docker.Container> => docker.createContainer(creation);

@@ -2,7 +2,7 @@ import { DEFAULT_IMAGE } from './names.ts';
 
 /**
  * How hosts run kernels in containers. 0 and '' select the agent's defaults; for CPUs and memory,
- * those are a share of the machine.
+ * those are a share of the machine, and threads and shared memory follow them.
  */
 export interface DockerSettings {
   /**
@@ -29,7 +29,7 @@ export const STANDARD_DOCKER: DockerSettings = {
   user: '',
   cpus: 0,
   memoryMb: 0,
-  pids: 1024,
-  shmMb: 256,
+  pids: 0,
+  shmMb: 0,
   mount: '',
 };

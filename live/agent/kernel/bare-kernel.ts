@@ -77,6 +77,7 @@ export class BareKernel {
   readonly session = randomUUID();
   #owner: KernelOwner;
   #helperError = '';
+  #language = '';
   #startedFrom: StartedFrom | undefined;
   readonly #options: BareOptions;
   readonly #waiting = new OpenQuestions<string, JupyterMessage>();
@@ -108,6 +109,11 @@ export class BareKernel {
   /** Why the Python helper could not be loaded into the kernel's process, or ''. */
   get helperError(): string {
     return this.#helperError;
+  }
+
+  /** The language that the process itself reports. */
+  get language(): string {
+    return this.#language;
   }
 
   get rights(): Rights {
@@ -159,6 +165,7 @@ export class BareKernel {
           pooled,
           logBytes: limits.processLogBytes,
         },
+        lacksHelper: !this.#options.python,
         onExit: (exit) => void this.#exited(exit),
       });
       if (this.#ending) throw died('it was stopped while it started');
@@ -213,7 +220,13 @@ export class BareKernel {
           header.msg_id,
           this.#options.limits.processStartMs + this.#options.limits.coreWaitMs,
         );
-        answer.then(() => (answered = true)).catch(() => undefined);
+        answer
+          .then(({ content }) => {
+            answered = true;
+            const info = parseObject(content)?.['language_info'] as { name?: unknown } | undefined;
+            if (typeof info?.name === 'string') this.#language = info.name;
+          })
+          .catch(() => undefined);
         this.send('shell', messageOf({ header }));
       }
       const waitMs = backoffMs(FIRST_NUDGE_MS, retries++, MAX_NUDGE_MS, NUDGE_GROWTH);
@@ -281,22 +294,26 @@ export class BareKernel {
    * succeed, and saved variables cannot be restored without the helper.
    */
   async #inject(process: StartedProcess): Promise<void> {
-    const { limits, log } = this.#options;
+    const { log } = this.#options;
     const program = await helperProgram();
     const file = await process.give('helper.json', program.archive);
-    const content = {
-      code: injection(program, file.inside, await process.cache()),
+    const reply = await this.runSilently(injection(program, file.inside, await process.cache()));
+    await rm(file.path, { force: true });
+    if (reply['status'] === 'ok') return;
+    this.#helperError = `${String(reply['ename'])}: ${String(reply['evalue'])}`;
+    log.warn({ kernelPid: this.pid, error: this.helperError }, 'helper is not in');
+  }
+
+  /** Runs code that clients and the history do not see. Rejects as `ask` does. */
+  runSilently(code: string): Promise<Record<string, unknown>> {
+    return this.ask('shell', 'execute_request', {
+      code,
       silent: true,
       store_history: false,
       user_expressions: {},
       allow_stdin: false,
       stop_on_error: false,
-    };
-    const reply = await this.ask('shell', 'execute_request', content, limits.answerMs);
-    await rm(file.path, { force: true });
-    if (reply['status'] === 'ok') return;
-    this.#helperError = `${String(reply['ename'])}: ${String(reply['evalue'])}`;
-    log.warn({ kernelPid: this.pid, error: this.helperError }, 'helper is not in');
+    });
   }
 
   /** Sends a request and returns the reply's content. Rejects `kernel-died`, `kernel-timeout`. */

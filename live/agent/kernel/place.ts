@@ -16,6 +16,8 @@ export interface ProcessOptions extends Launch {
   niced: boolean;
   /** The process is prewarmed, and not yet assigned to a kernel. */
   pooled: boolean;
+  /** True for kernels of other languages than Python. */
+  lacksHelper?: boolean;
   /** Size limit of the file that holds the process's stdout and stderr. */
   logBytes: number;
   /** Called once, with a line for the user on how the process ended. */

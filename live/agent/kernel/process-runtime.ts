@@ -22,6 +22,7 @@ import type { KernelChannel } from './connection/client.ts';
 import { forMainShell, Subshells } from './connection/subshells.ts';
 import { isWidgetQuery } from './connection/widget-queries.ts';
 import { HelperCuda, type KernelCuda } from './cuda.ts';
+import { gpuStatement } from './environment/gpu-statement.ts';
 import { helperSource } from './injection.ts';
 import { KERNEL_LIMITS, type KernelLimits } from './limits.ts';
 import { tellLoaded } from './loaded-ahead.ts';
@@ -113,6 +114,8 @@ export class ProcessRuntime implements KernelRuntime {
   #setUpError = '';
   /** The last error in saving the kernel's variables that was shown to the user, or ''. */
   #toldError = '';
+  /** The GPUs that a kernel without the helper was last told. */
+  #shownGpus: string | undefined;
   diedRecording = false;
   hasUntested = false;
   rechecks: readonly string[] = [];
@@ -239,6 +242,7 @@ export class ProcessRuntime implements KernelRuntime {
       outputBytes: this.#limits.outputBytes,
       outputBuffers: this.#limits.outputBuffers,
       excluded: [],
+      isContained: this.#host.place.isolates?.({}) === true,
       tree: kernel.process!.anchor,
     };
     const answer = await kernel.ask('shell', 'nbos_setup_request', content, this.#limits.answerMs);
@@ -280,6 +284,7 @@ export class ProcessRuntime implements KernelRuntime {
       const mayAnnounce = this.#skipsAnnouncement && !this.#mayBeBusy;
       const request = requestOf(cell, header, asked, mayAnnounce);
       this.#mayBeBusy = false;
+      if (!this.#helper) this.#showGpus(kernel, cell, header);
       kernel.send('shell', request.message);
       for (const each of request.announcement(this.#options.meta.kernel))
         events.message('iopub', each);
@@ -299,6 +304,29 @@ export class ProcessRuntime implements KernelRuntime {
       clearTimeout(running.timer);
       this.#running = undefined;
     }
+  }
+
+  /** Queues code that sets the cell's GPUs. If that is impossible, tells the user their numbers. */
+  #showGpus(kernel: BareKernel, { devices }: CellRun, header: Uint8Array): void {
+    if (devices.join() === this.#shownGpus) return;
+    this.#shownGpus = devices.join();
+    const tell = (): void => {
+      if (devices.every((number, at) => number === at)) return;
+      const text = `NotebookOS: CUDA_VISIBLE_DEVICES cannot be set in this kernel. Use only GPU ${devices.join(', ')}, as nvidia-smi numbers them.\n`;
+      this.#options.events.message('iopub', streamNote(text, header, 'nbos'));
+    };
+    const code = gpuStatement(kernel.language, devices);
+    if (code === undefined) tell();
+    else
+      kernel.runSilently(code).then(
+        ({ status }) => {
+          if (status === 'ok') return;
+          this.#shownGpus = undefined;
+          if (status === 'error') tell();
+        },
+        // A busy kernel still runs the code before the cell, and the cell reports a dead one.
+        () => undefined,
+      );
   }
 
   /**
@@ -411,7 +439,9 @@ export class ProcessRuntime implements KernelRuntime {
     try {
       const update = { reset: false, units: waiting, dropped: [], count: 0 };
       const { units } = waiting.length === 0 ? update : await this.#exchange!.shown(update);
-      return String((await this.#askOk(kernel, 'describe', { ids, units }))['copies']);
+      const { copies, gpu } = await this.#askOk(kernel, 'describe', { ids, units });
+      this.#cuda.learn(gpu);
+      return String(copies);
     } finally {
       this.#applying = false;
     }

@@ -122,7 +122,7 @@ export function prepared(context: Context, task: Task, phase: Preparing, result:
   else if (task.to === 'verify' && !replaceProcess(context, { is: 'voluntary' }))
     note(
       context,
-      'CUDA has started without a GPU in this kernel, and only a new process can find one. ' +
+      'CUDA or a library has started without a GPU in this kernel, and only a new process can find one. ' +
         `That would lose ${context.replica.held()}. Delete it, and the next cell has its GPU.`,
     );
 }

@@ -58,6 +58,7 @@ class Command:
         self.job = job
         self.terminal = job.get('terminal')
         self.sent = 0
+        self.last_output = b''
         self.child: Any = None
         self.early_signal = 0
         self.streams: dict[int, str] = {}
@@ -80,6 +81,7 @@ class Command:
             self.kernel.iopub_socket, 'stream', {'name': name, 'text': text}, self.request,
             metadata={'nbos_job': self.sent}, buffers=buffers)
         self.sent += 1
+        self.last_output = (self.last_output + data)[-CHUNK_BYTES:]
 
     def start(self) -> None:
         if self.terminal:
@@ -202,6 +204,10 @@ def run(shell: Any, job: dict) -> None:
         # An empty first output tells the gateway that the command runs.
         command.publish('stdout', b'')
         code, reason = command.relay(), ''
+        limits = getattr(shell.kernel, 'nbos_limits', None)
+        error = command.last_output.decode(errors='replace') if code else None
+        for note in limits.notes(error) if limits else ():
+            command.publish('stderr', f'NotebookOS: {note}\n'.encode())
         if code < 0:
             code, reason = 128 - code, f'ended by signal {-code} ({signal.strsignal(-code)})'
     # The reply is stored in the kernel's log, so the result outlasts the gateway.

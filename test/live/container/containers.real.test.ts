@@ -72,6 +72,29 @@ containerTest('started ahead it stands still; taken, it is a kernel at once', as
   }
 });
 
+containerTest('its name resolves, and a limit that is hit names its setting', async () => {
+  const limits = { cpus: 1, memoryMb: 300, pids: 60, shmMb: 0 };
+  const kernel = await containerKernel({ host: { limits } });
+  try {
+    await kernel.runtime.start();
+    await kernel.run('import os, socket; print(socket.gethostbyname(socket.getfqdn())); 1 / 0');
+    assert.is(kernel.printed(), '127.0.0.1\n');
+    await kernel.run(`file = os.open('/dev/shm/batch', os.O_CREAT | os.O_WRONLY)
+while True: os.write(file, bytes(1 << 20))`);
+    assert.match(kernel.printed(), /150 MB.*--shm-mb/);
+    await kernel.run(`def crowd():
+  import threading
+  done = threading.Event()
+  try:
+    for _ in range(70): threading.Thread(target=done.wait).start()
+  finally: done.set()
+crowd()`);
+    assert.match(kernel.printed(), /limit of 60 .*--pids/);
+  } finally {
+    await kernel.stop();
+  }
+});
+
 containerTest('what nobody took is ended, and what fits nobody', async () => {
   const factory = await factoryOf();
   const pooled = await factory.startPooled(pooledOptions('b'));

@@ -241,4 +241,40 @@ test('links in place of a record or of a buffer are not followed', async () => {
 });
 
 test.after(() => rmSync(folder, { recursive: true, force: true }));
+testWithPart(test, MISSING_PYTHON, 'a kernel of another language is told its GPUs', async () => {
+  const rename = "--IPKernelApp.exec_lines=get_ipython().kernel.language_info['name'] = 'cobol'";
+  for (const [words, said] of [
+    [[], /^2\n1,3\n\n$/],
+    [[rename], /CUDA_VISIBLE_DEVICES cannot be set.* GPU 1, 3,/],
+  ] as const) {
+    const kernel = new TestKernel({ language: 'other', argv: [...metaOf(folder).argv, ...words] });
+    try {
+      await kernel.runtime.start();
+      for (const devices of [[2], [1, 3], []])
+        await kernel.run('import os; print(os.getenv("CUDA_VISIBLE_DEVICES"))', { devices });
+      assert.match(kernel.printed(), said);
+    } finally {
+      await kernel.stop();
+    }
+  }
+});
+
+testWithPart(test, MISSING_PYTHON, 'child Pythons count the GPUs of the lease', async () => {
+  const kernel = new TestKernel();
+  const code = `import subprocess
+V = 'CUDA_VISIBLE_DEVICES'
+open('show.py', 'w').write(f'import os; os.system("echo $" + {V!r})')
+for command in ['python show.py', f'{V}=1 python show.py', f'env -u {V} python show.py',
+    f"""python -c 'import os; os.environ["{V}"] = "0"; os.system("python show.py")'""",
+    f'{V}=7 python show.py']:
+  print(subprocess.getoutput(command))`;
+  try {
+    await kernel.runtime.start();
+    await kernel.run(code, { devices: [1, 3] });
+    assert.match(kernel.printed(), /^1,3\n3\n1,3\n1\nNotebookOS: CUDA_VISIBLE_DEVICES=7 .*\n1\n$/);
+  } finally {
+    await kernel.stop();
+  }
+});
+
 test.run();

@@ -11,8 +11,11 @@ from typing import Any
 from ..naming import loaded
 from .driver import FATAL_ERRORS, Driver, loaded_driver
 from .forked import ask_fork
+from .imports import GPU_IMPORTS
+from .numbering import LEASED, MAPPED, VISIBLE, LeasedEnvironment, put
 
-VISIBLE = 'CUDA_VISIBLE_DEVICES'
+# Every call of `torch.cuda.is_available()` reads this variable.
+TORCH_CHECK = 'PYTORCH_NVML_BASED_CUDA_CHECK'
 # Libraries beside PyTorch that keep memory on a card.
 OTHER_LIBRARIES = frozenset('jax cupy cupyx cudf cuml rmm numba pycuda tensorflow'.split())
 
@@ -43,7 +46,8 @@ class Cards:
         shown = [*devices, *(() if self.has_started else spare)]
         # Numbers are those of nvidia-smi.
         os.environ['CUDA_DEVICE_ORDER'] = 'PCI_BUS_ID'
-        Environment.put(os.environ, VISIBLE, ','.join(map(str, shown)))
+        put(os.environ, ','.join(map(str, devices)), LEASED)
+        put(os.environ, ','.join(map(str, shown)), VISIBLE, MAPPED)
 
     def look(self, may_have_tried: bool) -> None:
         """Asks the driver, since PyTorch does not know that `backward()` has started CUDA."""
@@ -56,6 +60,8 @@ class Cards:
 
     def finds_cards(self) -> bool:
         """Under a lease: False if a library has started without cards, and will find none."""
+        if GPU_IMPORTS.misled():
+            return False
         if self.has_started or not self.is_doubtful or self.driver is None:
             return True
         # Starting CUDA here would break trainers that fork, so a forked copy tries it.
@@ -95,7 +101,7 @@ class Cards:
             return 'broken'
         if self.has_started:
             return 'on'
-        return 'doubtful' if self.is_doubtful else 'off'
+        return 'doubtful' if self.is_doubtful or GPU_IMPORTS.misled() else 'off'
 
 
 CARDS = Cards()
@@ -107,46 +113,19 @@ def torch_cuda() -> Any:
     return cuda if hasattr(cuda, 'is_initialized') and cuda.is_initialized() else None
 
 
-class Environment(os._Environ):
-    """`os.environ`, in which the numbers that a cell gives to CUDA_VISIBLE_DEVICES count the cards
-    of its lease. Notebooks often begin by setting that variable to 0."""
+class Environment(LeasedEnvironment):
+    """The kernel's `os.environ`, which also notices when an import looks for a GPU."""
 
-    # It is pickled as the environment, not refused as a part of the helper.
     __module__ = 'os'
-    put = os._Environ.__setitem__
 
-    def __setitem__(self, key: str, value: str) -> None:
-        if key == VISIBLE and isinstance(value, str) and value != self.get(key):
-            value = within_lease(value)
-        self.put(key, value)
+    def __getitem__(self, key: str) -> str:
+        # Literals are interned. The keys of a loop that copies all variables are not.
+        if key is VISIBLE or key is TORCH_CHECK:
+            GPU_IMPORTS.note_look(bool(CARDS.lease))
+        return super().__getitem__(key)
 
-    def __delitem__(self, key: str) -> None:
-        # Without the variable, CUDA would see all cards of the host.
-        if key == VISIBLE:
-            self.put(key, ','.join(map(str, CARDS.lease)))
-        else:
-            super().__delitem__(key)
-
-    def clear(self) -> None:
-        for key in list(self):
-            del self[key]
-
-
-def within_lease(text: str) -> str:
-    names = [name.strip() for name in text.split(',')]
-    if names[0] in ('', '-1'):
-        return text
-    lease = list(map(str, CARDS.lease))
-    if not lease:
-        return ''
-    if all(name.isdigit() and int(name) < len(lease) for name in names):
-        return ','.join(lease[int(name)] for name in names)
-    if not set(names) <= set(lease):
-        CARDS.notes.append(
-            f'{VISIBLE}={text} names GPUs that this cell does not have. It has {len(lease)}, '
-            'counted from 0, and uses those.')
-        names = lease[:len(names)]
-    return ','.join(names)
+    def warn(self, text: str) -> None:
+        CARDS.notes.append(text)
 
 
 def guard_environment() -> None:

@@ -12,6 +12,7 @@ from ..process.ambient import adapter
 from ..shell.reach import ALL_NAMES, READ_CHARACTERS, names_of_text
 from .cards import CARDS
 from .copies import CALLS_CUDA
+from .imports import GPU_IMPORTS
 
 # Functions and magics that reach variables which the cell does not name.
 REACH_ALL = frozenset('exec eval globals locals vars user_ns whos run store reset xdel'.split())
@@ -56,7 +57,8 @@ def cards_needed(registry: Any, code: str) -> int:
     calls_cuda = CARDS.has_started and (
         any(record.calls_cuda for record in records)
         or ('import' in code and any(CALLS_CUDA.match(name.encode()) for name in names or ())))
-    return max([int(calls_cuda), *(record.cards for record in records)])
+    imports = 'import' in code and any(name in GPU_IMPORTS.waiting for name in WORD.findall(code))
+    return max([int(calls_cuda or imports), *(record.cards for record in records)])
 
 
 @adapter('last-outputs')

@@ -11,6 +11,7 @@ from .capture import remove_unit, replace_unit
 from ..class_making import BY_NAME_ONLY, make_class, set_attribute
 from ..gpu.cards import CARDS
 from ..gpu.copies import calls_cuda
+from ..gpu.imports import GPU_IMPORTS
 from ..pickling.classes import can_become
 from ..buffers.packs import unpack
 from .patches import apply_patch
@@ -59,7 +60,11 @@ class Load:
                 raise ClassMissing(class_id)
             return known
         self.settled.add(class_id)
-        declared = load_pickle(declared, ())
+        try:
+            declared = load_pickle(declared, ())
+        except NeedsCards:
+            self.settled.discard(class_id)
+            raise
         if known is None or not can_become(known, declared):
             known = make_class(declared)
             self.registry.learn_class(class_id, known)
@@ -118,6 +123,10 @@ class LoadedUnit:
         self.items = self.error = None
         self.busy = False
 
+    def names_any(self, packages: set[str]) -> bool:
+        pickles = [self.outer['body'], *(declared for _, declared in self.classes)]
+        return any(name.encode() in each for name in packages for each in pickles)
+
     def try_to_load(self):
         """Sets `items`, or `error`; nothing while it is at it already."""
         if self.busy or self.items is not None:
@@ -158,7 +167,10 @@ def apply_state(user_ns, update, registry, read_blob):
                 bring(unit, read_blob, loaded, failed)
         # What fails is tried once more, after the others.
         for each in loaded + loaded:
-            each.try_to_load()
+            # Hooks and patches cannot wait, because any cell may depend on them.
+            is_attached = any(name in registry.places for name in each.unit['names'])
+            with GPU_IMPORTS.refused(not uploads.cards and not is_attached):
+                each.try_to_load()
         for each in loaded:
             unit_id = each.unit['id']
             if each.items is not None:
@@ -168,6 +180,9 @@ def apply_state(user_ns, update, registry, read_blob):
                 continue
             if isinstance(each.error, NeedsCards):
                 put_off(each.unit, each.error.args[0], each.outer)
+                continue
+            if not uploads.cards and each.names_any(GPU_IMPORTS.misled()):
+                put_off(each.unit, 1, each.outer)
                 continue
             if each.outer.get('cards') and 'out of memory' in str(each.error).lower():
                 put_off(each.unit, each.outer['cards'], each.outer)

@@ -15,6 +15,8 @@ from os import chdir, getcwd  # A cell may replace those of the module.
 from ..shell.activity import BENIGN_PACKAGES
 from ..buffers.blobs import read_blob, write_blob
 from ..buffers.maps import LIBC
+from ..gpu.cards import CARDS
+from ..gpu.imports import GPU_IMPORTS
 from ..kernel import HELPER
 from ..library_tables import LIBRARIES
 from ..naming import is_lazy, module_names
@@ -220,6 +222,32 @@ def few_collections() -> Iterator[None]:
             gc.set_threshold(*before)
 
 
+@adapter('gpu-imports', early=True)
+class ImportsThatLooked:
+    @staticmethod
+    def take() -> 'dict[str, bool] | None':
+        return dict(GPU_IMPORTS.had_gpu) or ABSENT
+
+    @staticmethod
+    def give(value: dict[str, bool]) -> None:
+        GPU_IMPORTS.had_gpu.update(value)
+
+
+def import_waiting() -> None:
+    """Makes the imports that waited for a lease. Seeds and settings stay as cells left them."""
+    if not (GPU_IMPORTS.waiting and CARDS.lease):
+        return
+    before = []
+    for name, take, give, _ in ADAPTERS:
+        with contextlib.suppress(Exception):
+            before += [] if name == 'imports' else [(take(), take, give)]
+    Imports.give(list(GPU_IMPORTS.waiting))
+    for value, take, give in before:
+        with contextlib.suppress(Exception):
+            if value is not ABSENT and take() != value:
+                give(value)
+
+
 @adapter('imports', early=True)
 class Imports:
     """Modules loaded since the start, in order; loading them again runs their effects again."""
@@ -230,7 +258,8 @@ class Imports:
     @staticmethod
     def take():
         if len(sys.modules) != Imports.seen[0]:
-            Imports.seen = [len(sys.modules), tuple(Imports.loaded())]
+            names = dict.fromkeys((*Imports.loaded(), *GPU_IMPORTS.waiting))
+            Imports.seen = [len(sys.modules), tuple(names)]
         return Imports.seen[1] or ABSENT
 
     @staticmethod
@@ -248,9 +277,11 @@ class Imports:
         import importlib
 
         missing = [name for name in value if name not in sys.modules]
+        missing = GPU_IMPORTS.put_off(missing, bool(CARDS.lease))
+        Imports.seen = [0, ()]
         if not missing:
             return
-        with packages_at_rest(), few_collections():
+        with packages_at_rest(), few_collections(), GPU_IMPORTS.refused():
             for name in missing:
                 # What is not found here is told by the unit that needs it.
                 with contextlib.suppress(BaseException):

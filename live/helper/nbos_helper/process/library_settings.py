@@ -9,6 +9,7 @@ from typing import Any
 
 from .ambient import ABSENT, adapter
 from .attached import place
+from ..gpu.imports import GPU_IMPORTS
 from ..gpu.torch_settings import DefaultDevice, give_old_states
 from ..kernel import HELPER
 from ..library_tables import LIBRARIES, Table
@@ -269,6 +270,7 @@ class KerasState:
 
     @staticmethod
     def give(value: dict) -> None:
+        GPU_IMPORTS.import_now([KerasState.MODULE])
         module = loaded(KerasState.MODULE)
         if module is None:
             return

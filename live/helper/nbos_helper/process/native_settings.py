@@ -11,6 +11,7 @@ import types
 from collections.abc import Callable, Iterator
 from typing import Any
 
+from ..gpu.imports import GPU_IMPORTS
 from ..kernel import no_warnings
 from ..library_tables import LIBRARIES
 from ..naming import is_plain, loaded
@@ -185,6 +186,7 @@ class NativeSettings:
 
     @staticmethod
     def give(value: dict) -> None:
+        GPU_IMPORTS.import_now(package for package, _ in value)
         # In the order of their discovery: the older ways to set TF32 come before the newer one.
         for key, (get, put, first) in NativeSettings.known.items():
             wanted, now = value.get(key, first), read(get)

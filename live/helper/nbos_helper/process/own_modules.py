@@ -6,6 +6,7 @@ import types
 
 from .ambient import START
 from .attached import place
+from ..gpu.imports import GPU_IMPORTS
 from ..pickling.caches import is_data
 from ..naming import is_installed, module_names
 from .settings import Autoreload
@@ -59,6 +60,7 @@ class OwnValues:
 
     @staticmethod
     def give(value):
+        GPU_IMPORTS.import_now(name for name, _, _ in value)
         for (name, cls, key), each in value.items():
             with contextlib.suppress(Exception):
                 owner = sys.modules[name]

@@ -18,6 +18,7 @@ from ..process.secrets import take_secrets
 from ..process.history import begin_input
 from ..kernel import HELPER, on_main_thread
 from ..gpu.cards import CARDS, guard_environment
+from .container_limits import ContainerLimits
 from .interrupts import defer_interrupts, run_interruptibly
 from .jobs import mark_descendants
 from .lifetime import end_with_agent, volunteer_for_oom_killer
@@ -83,6 +84,8 @@ def handle_setup(content):
     for folder in (content.get('home'), content.get('cwd')):
         with contextlib.suppress(OSError):
             os.chdir(folder or '.')
+    # On the kernel, where the program of a job finds it too.
+    HELPER.kernel.nbos_limits = ContainerLimits() if content.get('isContained') else None
     if not START['cwd']:
         guard_environment()
         search_user_site()
@@ -230,6 +233,8 @@ def wrap_do_execute(original):
             with contextlib.suppress(OSError):
                 add_record(reply, cell['record'], reached)
             with contextlib.suppress(Exception):
+                if HELPER.kernel.nbos_limits is not None:
+                    CARDS.notes += HELPER.kernel.nbos_limits.notes(reply.get('evalue'))
                 note = waiting_note()
                 say(CARDS.take_notes() + (note if HELPER.is_watched else ''))
         return reply

@@ -9,10 +9,13 @@ from typing import Any
 
 from ..gpu.backlog import BACKLOG
 from ..gpu.cards import CARDS
+from ..gpu.children import number_gpus_in_children
+from ..gpu.imports import GPU_IMPORTS
 from ..gpu.parking import Parking, measure, prepare, unparked
 from ..gpu.reach import cards_needed
 from ..gpu.torch_settings import DefaultDevice
-from ..kernel import HELPER
+from ..kernel import HELPER, no_interrupts, no_output
+from ..process.ambient import import_waiting
 from .records import REGISTRY, cuda_facts
 
 BROKEN = (
@@ -27,6 +30,7 @@ def lend(request: dict) -> None:
 
 def end_lease() -> None:
     """A thread or a widget that starts CUDA between cells finds no card."""
+    GPU_IMPORTS.is_in_cell = False
     if CARDS.lease:
         CARDS.lend(())
 
@@ -46,6 +50,12 @@ def prepare_cards(cell: dict) -> None:
     HELPER.copy_bytes = cell.get('copyBytes', HELPER.copy_bytes)
     CARDS.notes += cell.get('notes') or ()
     Parking.refusal = ''
+    GPU_IMPORTS.is_in_cell = True
+    number_gpus_in_children()
+    # The agent has asked for no load if no variable needs these modules.
+    if GPU_IMPORTS.waiting and CARDS.lease:
+        with no_interrupts(), no_output(), HELPER.shell.builtin_trap:
+            import_waiting()
     DefaultDevice.begin_cell()
 
 

@@ -8,7 +8,9 @@ import time
 from collections.abc import Iterator
 
 from .activity import activity, mark_gone, open_controls, pins
-from ..process.ambient import AMBIENT, AMBIENT_KIND, apply_ambient, capture_ambient, reset_ambient
+from ..process.ambient import (
+    AMBIENT, AMBIENT_KIND, apply_ambient, capture_ambient, import_waiting, reset_ambient,
+)
 from ..process.attached import PLACES, attach, attached_values
 from ..namespace.apply import apply_state
 from ..buffers.blobs import room_fields, write_whole
@@ -282,6 +284,7 @@ def apply_update(update):
             forget_set_up()
             forget_users_names()
         failed = apply_ambient(units, early=True)
+        import_waiting()
         reload_changed()
         result = apply_state(HELPER.shell.user_ns, update, REGISTRY, TRACKER.read_blob)
         calls = apply_set_up(units)
@@ -314,7 +317,9 @@ def is_only_for_cards(update: dict) -> bool:
 
 def apply_waiting(update: dict) -> dict:
     """Cells without a GPU may have run in this process, so nothing else of it is renewed."""
-    with HELPER.lock, no_interrupts(), no_output(), HELPER.shell.builtin_trap, contexts_aside():
+    with HELPER.lock, no_interrupts(), no_output(), HELPER.shell.builtin_trap, \
+            contexts_aside(), refusing_imports(update.get('hungImports', ())):
+        import_waiting()
         aliases = LastOutputs.take()
         result = apply_state(HELPER.shell.user_ns, update, REGISTRY, TRACKER.read_blob)
         while REGISTRY.to_attach:

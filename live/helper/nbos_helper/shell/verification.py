@@ -23,7 +23,7 @@ from ..verify.fingerprint import (
 )
 from ..verify.shapes import reader_of
 from .activity import activity
-from .records import REGISTRY, TRACKER, marked_as_recording
+from .records import REGISTRY, TRACKER, cuda_facts, marked_as_recording
 
 REASON_CHARS = 200
 
@@ -61,7 +61,7 @@ def handle_describe(request: dict) -> dict:
                 size += copies[unit_id]['size']
             if size >= MOST_REFERENCES:
                 break
-    return {'copies': json.dumps(copies, separators=(',', ':'))}
+    return {'copies': json.dumps(copies, separators=(',', ':')), 'gpu': cuda_facts()}
 
 
 def load_on_host(units: list[dict]) -> tuple[dict, Registry, set[str]]:

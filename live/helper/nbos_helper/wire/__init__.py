@@ -21,7 +21,7 @@ from .arrays import (  # noqa: F401 Pickles look for them here.
     set_array_state, storage_on_array,
 )
 from .caches import make_remembering, set_remembered  # noqa: F401 Pickles look for them here.
-from .cards import WAITS_FOR_GPU
+from .cards import WAITS_FOR_GPU, NeedsCards
 from .csv import LinesLeft, csv_reader, csv_writer  # noqa: F401 Pickles look for them here.
 from .elements import (  # noqa: F401 Pickles look for them here.
     element_at, parse_element, tree_of,
@@ -185,6 +185,8 @@ def import_named(name, submodules):
         if each not in sys.modules:
             try:
                 importlib.import_module(each)
+            except NeedsCards:
+                raise
             except Exception:
                 # made by other means than an import; the package itself is there
                 pass

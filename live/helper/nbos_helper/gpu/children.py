@@ -1,0 +1,48 @@
+"""Installs numbering.py for the Pythons that this kernel starts."""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import os
+import site
+from pathlib import Path
+from typing import Any
+
+from . import numbering
+from .numbering import LEASED
+
+MODULE = '_nbos_gpus'
+STARTER = f'import os; {LEASED!r} in os.environ and __import__({MODULE!r}).start_child()\n'
+
+
+def package_folder() -> Path | None:
+    """Where NotebookOS keeps the user's packages. It never writes to a user's own environment."""
+    for folder in map(Path, site.getsitepackages()):
+        if (folder / 'nbos_packages.pth').exists():
+            return folder
+    has_user_site = site.ENABLE_USER_SITE and os.environ.get('PYTHONUSERBASE')
+    return Path(site.getusersitepackages()) if has_user_site else None
+
+
+@functools.cache
+def number_gpus_in_children() -> None:
+    """Where this fails, the agent names the variable when a child uses a neighbour's GPU."""
+    loader: Any = numbering.__loader__
+    with contextlib.suppress(OSError):
+        folder = package_folder()
+        if folder is not None:
+            install(folder / f'{MODULE}.py', loader.get_source(numbering.__name__))
+            install(folder / f'{MODULE}.pth', STARTER)
+
+
+def install(path: Path, text: str) -> None:
+    """Keeps the folder's time, or the agent would replace prewarmed processes as after a pip."""
+    if path.exists() and path.read_text() == text:
+        return
+    before, part = path.parent.stat(), path.with_suffix('.' + os.urandom(4).hex())
+    part.write_text(text)
+    part.replace(path)
+    with contextlib.suppress(PermissionError):
+        for each in (path, path.parent):
+            os.utime(each, ns=(before.st_atime_ns, before.st_mtime_ns))

@@ -1,0 +1,23 @@
+import { join } from 'node:path';
+import { test } from 'uvu';
+import * as assert from 'uvu/assert';
+import { PROJECT_ROOT, testWithPart } from '../../skip.ts';
+import { missingPython } from '../e2e/parts.ts';
+import { runPython } from './python.ts';
+
+testWithPart(
+  test,
+  missingPython,
+  'parking under Slurm, on Arm, and with a GPU left out',
+  async () => {
+    const argv = ['test/live/helper/parking_cases.py', 'live/helper'].map((each) =>
+      join(PROJECT_ROOT, each),
+    );
+    assert.is(
+      await runPython(process.env['NBOS_PYTHON'] ?? 'python3', argv),
+      'room 700\nx86_64 True\naarch64 False\npairs 12 21 00\npairs 12 21\n',
+    );
+  },
+);
+
+test.run();
