@@ -82,11 +82,15 @@ interface Episode {
 
 async function damage(system: System, site: Site, until: number, wrong: string[]) {
   const done: Episode[] = [];
+  let due: Damage[] = [];
   // The last gateway and agents live for a quarter of the time, so that their leaks can show.
   const lastRestartAt = until - (until - Date.now()) / 4;
   while (Date.now() < until) {
     await sleep(5_000 + Math.random() * 15_000);
-    const kind = pick(Object.keys(DAMAGES) as Damage[]);
+    // Every kind has its turn before any is repeated.
+    if (due.length === 0) due = Object.keys(DAMAGES) as Damage[];
+    const kind = pick(due);
+    due = due.filter((each) => each !== kind);
     const from = Date.now();
     if (RESTARTS.includes(kind) && from > lastRestartAt) continue;
     try {
