@@ -57,7 +57,10 @@ export function isExempt(list: string, host: string, port: number): boolean {
   });
 }
 
-/** Opens its TLS connections through a proxy's CONNECT method. */
+/**
+ * Opens its TLS connections through a proxy's CONNECT method. The package https-proxy-agent waits
+ * for the proxy without a timeout, and passes a proxy's refusal on as the store's own answer.
+ */
 class TunnelAgent extends Agent {
   readonly #proxy: URL;
   readonly #exempt: string;

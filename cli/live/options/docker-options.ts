@@ -22,7 +22,7 @@ export const DOCKER_SHAPE = z.object({
   user: z.string(),
   cpus: z.number().min(0),
   memoryMb: z.int().min(0),
-  pids: z.int().min(0),
+  pids: z.int().min(-1),
   shmMb: z.int().min(0),
   mount: z.string(),
 });

@@ -6,7 +6,7 @@ import { seccompProfile } from './seccomp.ts';
 
 /**
  * Resource limits of a container. `limitsOn` replaces a CPU or memory limit of 0 by the machine's
- * default. With 0, `pids` follows the CPUs and `shmMb` the memory.
+ * default. `shmMb` of 0 follows the memory. `pids` of -1 follows the CPUs, and 0 is no limit.
  */
 export interface ContainerLimits {
   cpus: number;
@@ -124,7 +124,7 @@ function hostConfigOf(settings: ContainerSettings, request: ContainerRequest): H
     Memory: memory,
     // Equal to the memory limit, which disables swap.
     MemorySwap: memory,
-    PidsLimit: limits.pids || Math.max(LEAST_PIDS, pids),
+    PidsLimit: limits.pids < 0 ? Math.max(LEAST_PIDS, pids) : limits.pids || null,
     ...(shmBytes > 0 && { ShmSize: shmBytes }),
     Ulimits: [{ Name: 'core', Soft: 0, Hard: 0 }],
     LogConfig: { Type: 'json-file', Config: { 'max-size': '1m', 'max-file': '1' } },

@@ -2,7 +2,8 @@ import { DEFAULT_IMAGE } from './names.ts';
 
 /**
  * How hosts run kernels in containers. 0 and '' select the agent's defaults; for CPUs and memory,
- * those are a share of the machine, and threads and shared memory follow them.
+ * those are a share of the machine, and shared memory follows the memory. `pids` is -1 to follow
+ * the CPUs, and 0 for no limit.
  */
 export interface DockerSettings {
   /**
@@ -29,7 +30,7 @@ export const STANDARD_DOCKER: DockerSettings = {
   user: '',
   cpus: 0,
   memoryMb: 0,
-  pids: 0,
+  pids: -1,
   shmMb: 0,
   mount: '',
 };
