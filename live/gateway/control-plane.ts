@@ -31,6 +31,7 @@ import { isAwaited } from './hosts/silence.ts';
 import { TimeLimits } from './hosts/time-limits.ts';
 import { Forgotten, type ForgottenFile } from './kernel-control/forgotten.ts';
 import { forkKernel } from './kernel-control/forks.ts';
+import { Homes, type HomesFile } from './kernel-control/homes.ts';
 import { Kernels } from './kernel-control/kernels.ts';
 import { LifecycleRunner } from './kernel-control/lifecycle-runner.ts';
 import {
@@ -82,6 +83,7 @@ export interface ControlPlaneOptions {
         quotas?: QuotasOptions['file'];
         usage?: QuotasOptions['history'];
         forgotten?: ForgottenFile;
+        homes?: HomesFile;
       }
     | undefined;
   /**
@@ -269,7 +271,7 @@ export class ControlPlane {
     this.#suspensions = suspensions;
     this.#driver = new Driver({ ...parts, suspensions, provisioning: this.provisioning });
     const onNotice = (host: string, notice: AgentNotice) => this.notice(host, notice, []);
-    const recovery = new Recovery({ ...parts, onNotice });
+    const recovery = new Recovery({ ...parts, onNotice, homes: new Homes(files?.homes, log) });
     this.recovery = recovery;
     this.recover = new RecoverKernel({ ...parts, recovery });
     this.#notices = new Notices({ ...parts, recovery, cellLimits: this.#cellLimits });
@@ -320,6 +322,7 @@ export class ControlPlane {
         for (const position of positions) {
           const kernel = this.table.get(position.kernel);
           if (kernel) {
+            if (kernel.life.isUnreported && !kernel.moving) this.hosts.askReport(host);
             this.lifecycle.step(kernel, { kind: 'position', host: host.id, position });
             reportKept(this.loop, kernel, host.id, position);
             if (position.member === kernel.running?.executor)

@@ -28,6 +28,7 @@ import type { KnownHosts, Provisioner } from './hosts/provisioner.ts';
 import { HTTP_LIMITS, type HttpLimits } from './http/limits.ts';
 import { Jobs } from './jobs/jobs.ts';
 import { forgottenFile } from './kernel-control/forgotten.ts';
+import { homesFile } from './kernel-control/homes.ts';
 import { rememberRemoved } from './kernels/removed.ts';
 import type { KernelSpecs } from './kernels/service.ts';
 import type { Leadership } from './leadership/leadership.ts';
@@ -369,6 +370,7 @@ function createControlPlane(
       quotas: quotasFile(folder, log),
       usage: new UsageHistory({ folder: join(folder, 'usage'), log }),
       forgotten: forgottenFile(folder, log),
+      homes: homesFile(folder, log),
     },
     onBroken: (error) => options.onBroken?.(error),
     revoked: () => revokedKeys(join(options.data, 'keys')),

@@ -16,6 +16,7 @@ const GATEWAY_FILES = [
   'removed-kernels',
   'drained-hosts.json',
   'stored-kernels.json',
+  'kernel-hosts.json',
   'quotas.json',
   'accounts.json',
   'secret-names.json',

@@ -36,6 +36,10 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
     'live/keys/keys.ts': ['key files in `keys/`', 'CURVE keys'],
     'live/keys/host-keys.ts': ['`ID.keys`, `gateway.keys`', 'keys for another machine'],
     'live/gateway/state-file.ts': ['`gateway/*.json`', 'common version check of the next four'],
+    'live/gateway/kernel-control/homes.ts': [
+      '`gateway/kernel-hosts.json`',
+      'the host of each kernel with one replica',
+    ],
     'live/gateway/hosts/drains.ts': ['`gateway/drained-hosts.json`', 'hosts out of service'],
     'live/gateway/kernel-control/forgotten.ts': [
       '`gateway/stored-kernels.json`',

@@ -1,3 +1,4 @@
+import { Periodic } from '../../async/periodic.ts';
 import type { AgentHello, AgentNotice, KernelReport, OpenCell } from '../../wire/messages.ts';
 import type { Cells } from '../cells/cells.ts';
 import { startedAtOf, submittedAtOf } from '../cells/core-terms.ts';
@@ -16,6 +17,7 @@ import { failedCell, isMissed, kernelOf, repliedIn } from '../kernels/reports.ts
 import type { Uses } from '../shared.ts';
 import { Waiters } from '../waiters.ts';
 import type { Forgotten } from './forgotten.ts';
+import type { Homes } from './homes.ts';
 import type { LifecycleRunner } from './lifecycle-runner.ts';
 
 export interface RecoveryOptions
@@ -25,6 +27,7 @@ export interface RecoveryOptions
   reconciler: Reconciler;
   delivery: Delivery;
   forgotten: Forgotten;
+  homes: Homes;
   lifecycle: LifecycleRunner;
   /** handles an agent's notice that was buffered until this gateway had taken over its kernel */
   onNotice: (host: string, notice: AgentNotice) => void;
@@ -32,6 +35,7 @@ export interface RecoveryOptions
 
 /** Most agent notices buffered for a kernel that this gateway has not taken over yet. */
 const MOST_KEPT = 10_000;
+const TRACK_HOMES_MS = 1_000;
 
 interface Kept {
   host: string;
@@ -54,6 +58,7 @@ export class Recovery {
   readonly #kept = new Map<string, Kept[]>();
   /** ids of unknown kernels for which a report was requested */
   readonly #askedFor = new Set<string>();
+  #tracking: Periodic | undefined;
   #done = false;
   #timer: NodeJS.Timeout | undefined;
   readonly #timers = new Set<NodeJS.Timeout>();
@@ -78,6 +83,7 @@ export class Recovery {
   }
 
   close(): void {
+    this.#tracking?.stop();
     clearTimeout(this.#timer);
     for (const timer of this.#timers) clearTimeout(timer);
   }
@@ -137,11 +143,27 @@ export class Recovery {
         onlyWaits(a) - onlyWaits(b) || latestOf(a).meta.createdAt - latestOf(b).meta.createdAt,
     );
     for (const reports of kernels) this.#adoptWhole(reports);
+    this.#awaitHomes();
     for (const kernel of this.#kept.keys())
       if (!this.#awaited.has(kernel)) this.#kept.delete(kernel);
     this.#options.log.info({ kernels: kernels.length, hosts: this.#early.size }, 'recovered');
     this.#early.clear();
     this.#waiters.changed();
+  }
+
+  /** Adds the kernels whose only host has not reported, so that they wait for it. */
+  #awaitHomes(): void {
+    const { homes, table, loop } = this.#options;
+    // There, hosts end with their gateway, and awake kernels are listed with the archived ones.
+    if (scalesToZero(loop.core.state)) return;
+    for (const [host, report] of homes.standIns()) {
+      const { kernel, member } = report;
+      const isKnown = table.get(kernel) !== undefined || this.#awaited.has(kernel);
+      const isOver = table.wasRemoved(kernel) || table.isDisowned(kernel, member);
+      if (!isKnown && !isOver && !this.#early.has(host))
+        this.#adopt(new Map([[host, report]]), true);
+    }
+    this.#tracking = new Periodic(TRACK_HOMES_MS, () => homes.track(table)).unref();
   }
 
   /**
@@ -210,11 +232,16 @@ export class Recovery {
         if (origin !== undefined) origin.notice += setAsideNotice(host, report.meta);
         continue;
       }
+      const { isUnreported } = kernel.life;
       lifecycle.step(kernel, { kind: 'reported', host, report });
       if (kernel.minority !== undefined && !kernel.members.has(report.member)) continue;
       if (kernel.isStale(report.member)) {
         kernel.needsReport ||= kernel.moving;
         continue;
+      }
+      if (isUnreported) {
+        this.#takeOutputs(kernel, [report]);
+        this.#takeDecided(kernel, report, report.outputs.replied);
       }
       reconciler.take(kernel, report);
       delivery.catchUp(kernel, host, report);
@@ -227,14 +254,14 @@ export class Recovery {
           lifecycle.step(kernel, { kind: 'missing', replica });
   }
 
-  #adopt(reports: Reports): void {
+  #adopt(reports: Reports, isUnreported = false): void {
     const { table, lifecycle } = this.#options;
     const best = latestOf(reports);
     if (this.#isForeign(best)) return;
     const kernel = kernelOf(best, table.newSession());
     table.add(kernel);
     this.#options.onNamed(kernel);
-    lifecycle.step(kernel, { kind: 'adoption-began', reports });
+    lifecycle.step(kernel, { kind: 'adoption-began', reports, isUnreported });
     try {
       const replied = repliedIn(reports.values());
       this.#takeOutputs(kernel, [...reports.values()]);

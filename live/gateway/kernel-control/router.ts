@@ -77,7 +77,9 @@ export class Router {
       notePage(kernel, readField(message.header, 'session') ?? '');
     if (!PASSIVE.has(type)) kernel.lastActivityMs = Date.now();
     const isAlone =
-      kernel.front() === undefined && (kernel.isPerCell || (kernel.isAsleep && PASSIVE.has(type)));
+      kernel.front() === undefined &&
+      (kernel.isPerCell ||
+        ((kernel.isAsleep || kernel.life.awaited !== undefined) && PASSIVE.has(type)));
     if (channel === 'stdin') {
       if (kernel.pendingInput && answersPrompt(message, kernel.pendingInput))
         kernel.pendingInput = undefined;

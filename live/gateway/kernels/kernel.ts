@@ -153,8 +153,9 @@ export class LiveKernel implements Line {
     return this.meta.replicas === 1 && !this.isPerCell;
   }
 
-  /** Whether the member's log is not the kernel's, or is being replaced by one from the store. */
+  /** Whether the member's log is not known to be the kernel's, or is being replaced. */
   isStale(member: number): boolean {
+    if (this.life.isUnreported) return true;
     const replica = this.members.get(member);
     return this.hasOneLog && (replica === undefined || (this.moving && replica.joined));
   }

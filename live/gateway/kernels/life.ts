@@ -160,6 +160,8 @@ export class Life {
   absent: { readonly cell: number; until: number } | undefined;
   /** The replica with the kernel's only up-to-date copy, while the kernel waits for its host. */
   awaited: Member | undefined;
+  /** This gateway knows only the kernel's host, which has not reported its cells and variables. */
+  isUnreported = false;
   /** earliest time to ask whether the store is up to date after all, while the kernel waits */
   askStoreAt = 0;
   /** members whose logs are replaced for good once a restore has succeeded */

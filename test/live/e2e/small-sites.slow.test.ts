@@ -42,7 +42,7 @@ async function siteOf(folder: string, system: System, hosts: readonly string[]) 
         async () => (await system.status()).hosts.filter(({ up }) => up).length === hosts.length,
       ),
     waits: (id: string) =>
-      system.until('the kernel waits', async () => (await system.kernel(id)).waitsForHost),
+      system.untilAvailable('the kernel waits', async () => (await system.kernel(id)).waitsForHost),
     open: async (path: string) => {
       writeFileSync(join(work, path), JSON.stringify({ cells: [{ source: '1' }] }));
       const body = JSON.stringify({ path });
@@ -77,12 +77,16 @@ onSite(
   ['h1', 'h2'],
   async (site) => {
     const { system } = site;
-    const { id, client } = await site.open('a.ipynb');
+    const { id, client: first } = await site.open('a.ipynb');
     for (const code of ['result = bytearray(1_000_000)', '%keep base', 'result = bytes(500_000)'])
-      await client.run(code);
+      await first.run(code);
     const { host } = (await system.kernel(id)).replicas[0]!;
     await site.kill(host);
     await site.waits(id);
+    await site.kill('gateway');
+    await site.gateway();
+    await site.waits(id);
+    const client = await system.client(id);
     assert.match((await system.nbos(['status'])).stdout, `waits: ${host} has the only`);
     site.agent(host);
     assert.match((await client.run('print(len(result))')).text, /^500000$/m);

@@ -8,6 +8,7 @@ import {
   Client,
   controlPlaneOver,
   create,
+  fileInMemory,
   type Kit,
   type KitOptions,
   pause,
@@ -32,6 +33,7 @@ async function site(hosts: number, hasStore: boolean, more: KitOptions = {}) {
   const removed: string[] = [];
   const options: KitOptions = {
     config: { replicas: hosts < 3 ? 1 : 3 },
+    files: { homes: fileInMemory() },
     witness: ({ table }) => {
       for (const each of removed) table.markRemoved(each);
       return { removed: (each) => void removed.push(each) };
@@ -103,6 +105,33 @@ test('a restart ends the wait, and the cells from before it', async () => {
   assert.is((await client.reply(client.run('set b')))['execution_count'], 1);
   assert.equal([...log().units.keys()], ['b']);
 });
+
+const ENDS_OF_WAIT: [string, string[], (id: string, host: string) => unknown][] = [
+  ['its return', ['a', 'b', 'c', 'd'], (_, host) => kit.agents.hello(host)],
+  ['a restart', ['d'], (id) => kit.controlPlane.kernels.restart(id)],
+  [
+    'a recovery',
+    ['a', 'd'],
+    (id) => kit.controlPlane.recover.fromStore(kit.controlPlane.table.get(id)!),
+  ],
+];
+for (const [how, names, end] of ENDS_OF_WAIT)
+  test(`a gateway that starts without a kernel's host waits for it until ${how}`, async () => {
+    const { agents, id, client, host, log, replaceGateway } = await site(2, true);
+    await pause(LONG_MS);
+    agents.save(id);
+    await client.reply(client.run('set b'));
+    agents.powerOff();
+    await replaceGateway(agents.hosts.filter((each) => each !== host));
+    const again = new Client('s').attach(kit.controlPlane, id);
+    await again.reply(again.ask('kernel_info_request', {}), 'kernel_info_reply');
+    const cell = again.run('set c', IN_NOTEBOOK);
+    assert.match(JSON.stringify(await again.reply(cell, 'display_data')), `${host} has the only`);
+    await end(id, host);
+    await again.reply(cell);
+    await again.reply(again.run('set d'));
+    assert.equal([...log().units.keys()], names);
+  });
 
 const STALLS: [string, number, boolean, KitOptions][] = [
   ['the only host', 1, true, {}],

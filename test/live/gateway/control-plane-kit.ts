@@ -9,6 +9,7 @@ import type { LiveKernel } from '../../../live/gateway/kernels/kernel.ts';
 import { locateIn } from '../../../live/gateway/kernels/notebook.ts';
 import type { Attachment, KernelClient } from '../../../live/gateway/kernels/service.ts';
 import { GATEWAY_LIMITS, type GatewayLimits } from '../../../live/gateway/limits.ts';
+import type { StateFile } from '../../../live/gateway/state-file.ts';
 import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
 import type { Channel, JupyterMessage } from '../../../live/jupyter/message.ts';
 import type { StoredKernel } from '../../../live/wire/messages.ts';
@@ -101,6 +102,16 @@ export function controlPlaneOver(agents: FakeAgents, options: KitOptions): Contr
   });
   controlPlane.start();
   return controlPlane;
+}
+
+export function fileInMemory<State>(): StateFile<State> {
+  let stored: State | undefined;
+  return {
+    read: () => stored,
+    write: (state) => {
+      stored = state;
+    },
+  };
 }
 
 /** The list of kernels that are in the store only, in memory. */

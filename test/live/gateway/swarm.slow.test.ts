@@ -7,9 +7,9 @@ import { Swarm } from './swarm/swarm.ts';
 
 const SEEDS = seedCount(2_000);
 const REGRESSIONS = Object.values({
-  'a kernel leaves the host of its only copy': [254, 266, 374],
-  'a cell is given up although nothing can take over': [6, 144, 230],
-  'a cell that never began fails with its host': [121, 175, 179],
+  'a kernel leaves the host of its only copy': [248, 390, 492],
+  'a cell is given up although nothing can take over': [125, 144, 450],
+  'a cell that never began fails with its host': [127, 179, 253],
   'Run All goes on after a failure': [36, 44, 86],
   'a replaced log runs its queue again after a reboot': [100_259],
 }).flat();

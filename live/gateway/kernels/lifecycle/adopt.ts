@@ -156,6 +156,8 @@ function dropUnreported(context: Context, reports: Reports): void {
 /** Handles a host's report that arrives after the kernel was adopted. */
 export function reported(context: Context, { host, report }: Of<'reported'>): void {
   const { kernel } = context;
+  if (kernel.life.isUnreported && !kernel.moving && kernel.members.size > 0)
+    firstReported(context, host, report);
   if (isSuccessor(kernel, report)) {
     evict(context, kernel.members.values());
     takeNumbers(kernel, report);
@@ -171,6 +173,19 @@ export function reported(context: Context, { host, report }: Of<'reported'>): vo
     resetApplied(context, report.resetAt!, report.epoch);
   }
   returned(context, host, report);
+}
+
+/** Replaces what the gateway assumed of a kernel whose only host was away at its start. */
+function firstReported(context: Context, host: string, report: KernelReport): void {
+  const { kernel } = context;
+  const { count, meta, resetAt = 0 } = report;
+  kernel.life.isUnreported = false;
+  kernel.members.clear();
+  addReplicas(context, new Map([[host, report]]));
+  takeNumbers(kernel, report);
+  Object.assign(kernel, { count, executed: count, resetAt });
+  if (!kernel.life.isAnnotatedHere) kernel.meta = { ...meta, userId: kernel.meta.userId };
+  takeStateReport(context, report);
 }
 
 /**

@@ -94,6 +94,7 @@ export function heartbeat(context: Context, { host, position }: Of<'position'>):
   const { member } = position;
   const { strangers } = kernel.life;
   const replica = kernel.members.get(member);
+  if (kernel.life.isUnreported && !kernel.moving) return;
   if (replica?.host === host) positioned(context, replica, position);
   const isKnown = kernel.hasLog(view.isUp) || kernel.isForgotten;
   if (replica !== undefined || !isKnown || kernel.minority !== undefined) return;

@@ -69,7 +69,7 @@ export function awaitHost(context: Context): void {
 function checkStore(context: Context, replica: Member): void {
   const { kernel, view, now } = context;
   const host = now < kernel.life.askStoreAt ? undefined : view.hostWithStore();
-  if (host === undefined) return;
+  if (host === undefined || kernel.life.isUnreported) return;
   kernel.life.askStoreAt = now + ASK_STORE_AGAIN_MS;
   ask(context, host, { t: 'stored-kernel', kernel: kernel.id }, { kind: 'store-checked', replica });
 }

@@ -76,7 +76,11 @@ export type LifeEvent =
   | { kind: 'host-lost' | 'given-up'; replica: Member }
   // Events from taking over an earlier gateway's kernel. The kernel's cells are added between
   // `adoption-began` and `adoption-ended`.
-  | { kind: 'adoption-began' | 'adoption-ended'; reports: ReadonlyMap<string, KernelReport> }
+  | {
+      kind: 'adoption-began' | 'adoption-ended';
+      reports: ReadonlyMap<string, KernelReport>;
+      isUnreported?: boolean;
+    }
   | { kind: 'run-adopted'; cell: Cell; submittedAt: number }
   // Events from the kernel's cells.
   | { kind: 'cell-answered' }

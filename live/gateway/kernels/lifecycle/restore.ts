@@ -44,6 +44,8 @@ export function restoreAsked(context: Context, { host }: Of<'restore-asked'>): v
   const { life, members } = context.kernel;
   life.restoreError = undefined;
   if (life.log.is === 'restoring') return;
+  // Clients repeat their requests to a new gateway, and the absent host may have run those.
+  if (life.isUnreported) context.effects.push({ kind: 'withdraw-cells' });
   if (host !== undefined) beginRestore(context, { host, container: -1, pooled: '' });
   else {
     if (life.log.is !== 'archived') life.log = { is: 'lost' };
@@ -140,6 +142,7 @@ function restored(context: Context, { replica }: Restore, answer: RestoreAnswer)
     kernel.notice =
       newProcessNotice(kernel, replica.host) || lossNotice(kernel, answer) || kernel.notice;
   life.beginsEmpty = false;
+  life.isUnreported = false;
   const { unreplicated, stateBytes } = kernel;
   takeStateReport(context, { unreplicated, stateBytes, pinned: [], ...historyOf(report) });
   kernel.count = Math.max(kernel.count, report.count);
@@ -170,6 +173,8 @@ function lossNotice(kernel: LiveKernel, { index, store }: RestoreAnswer): string
     const why = store === '' ? 'there is no store' : `${store} had nothing of it yet`;
     return `${gone} Its variables are lost too, since ${why}: run its cells again.`;
   }
+  if (kernel.life.isUnreported)
+    return `${gone} Its variables are as ${store} had them; changes of the last cells may be missing.`;
   if (lost.length === 0) return '';
   const some = lost.slice(-NAMES_TOLD).map(({ count }) => `[${count}]`);
   const more = lost.length > NAMES_TOLD ? ` and ${lost.length - NAMES_TOLD} before` : '';

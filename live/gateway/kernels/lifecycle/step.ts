@@ -107,7 +107,10 @@ const HANDLERS: { [Kind in LifeEvent['kind']]: (context: Context, event: Of<Kind
   'executor-gone': ({ kernel }, { member }) => kernel.members.delete(member),
   'cell-answered': () => undefined,
 
-  'adoption-began': (context, { reports }) => beginAdoption(context, reports),
+  'adoption-began': (context, { reports, isUnreported = false }) => {
+    context.kernel.life.isUnreported = isUnreported;
+    beginAdoption(context, reports);
+  },
   'run-adopted': adoptRun,
   'adoption-ended': (context, { reports }) => endAdoption(context, reports),
   'recovery-began': (context, { replica }) => {

@@ -8,6 +8,7 @@ import { HostPool } from '../../../../live/gateway/hosts/host-pool.ts';
 import type { LiveKernel } from '../../../../live/gateway/kernels/kernel.ts';
 import {
   controlPlaneOver,
+  fileInMemory,
   type KitOptions,
   locateNowhere,
   pause,
@@ -114,7 +115,7 @@ export class Swarm {
       ...kind,
       config: { ...kind.config, replicas, gpusPerHost: this.agents.gpus },
       limits,
-      files: { forgotten: storedList() },
+      files: { forgotten: storedList(), homes: fileInMemory() },
       locate: locateNowhere,
       witness: ({ drains, table }) => {
         drains.recall(this.#drained ? [this.#drained] : []);
@@ -456,13 +457,22 @@ export class Swarm {
     this.#controlPlane = controlPlane;
     this.#gateways++;
     agents.connect(controlPlane, early);
+    const attached = new Set<Notebook>();
     while (late.length > 0) {
       await pause(this.#draw(2_000));
+      for (const notebook of this.#inState('open')) {
+        const kernel = controlPlane.table.get(notebook.kernel);
+        if (!kernel?.life.isUnreported || kernel.isKept || attached.has(notebook)) continue;
+        attached.add(notebook);
+        notebook.attach(controlPlane);
+        notebook.sendAgain();
+      }
       const host = late.splice(this.#draw(late.length), 1)[0]!;
       this.history.push(`${performance.now()}   ${host} has booted`);
       agents.hello(host);
     }
     await controlPlane.recovery.done;
+    if (isReboot) await pause(1);
     for (const notebook of this.#notebooks) {
       const { kernel } = notebook;
       const isKnown = (): boolean => this.#deleted.has(kernel) || !!controlPlane.table.get(kernel);
@@ -471,7 +481,7 @@ export class Swarm {
       const isKept = controlPlane.table.get(kernel)?.isKept ?? true;
       if (notebook.state === 'retained' && !isKept) await controlPlane.kernels.remove(kernel);
       else if (notebook.state === 'open' && isKept) notebook.state = 'retained';
-      if (notebook.state !== 'open') continue;
+      if (notebook.state !== 'open' || attached.has(notebook)) continue;
       notebook.attach(controlPlane);
       notebook.sendAgain();
     }
