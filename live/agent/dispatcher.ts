@@ -53,8 +53,8 @@ export class Dispatcher {
   } = {
     'start-replica': (request) =>
       this.#deps.processes.keepFor(request.pooled, this.#deps.replicas.start(request)),
-    'stop-replica': ({ kernel, member, closed, isUnknown }) =>
-      this.#deps.replicas.stop(kernel, member, closed === true, isUnknown),
+    'stop-replica': ({ kernel, member, closed, isUnknown, recovered }) =>
+      this.#deps.replicas.stop(kernel, member, closed === true, { isUnknown, recovered }),
     'rest-replica': ({ kernel, member, force }) => this.#deps.replicas.rest(kernel, member, force),
     'save-replica': ({ kernel, member }) => this.#deps.replicas.get(kernel, member).save(),
     'flush-replica': ({ kernel, member }) => this.#deps.replicas.get(kernel, member).flush(),

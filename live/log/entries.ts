@@ -108,6 +108,15 @@ export interface KernelMeta {
   visits?: true;
   /** Id of the kernel that had this log, and went on without it while its host was away. */
   setAsideFrom?: string;
+  recovered?: Recovered;
+}
+
+/** An operator has continued the kernel without a majority of its replicas. */
+export interface Recovered {
+  /** The first member of the new Raft group. Lower numbers belong to the old one. */
+  readonly member: number;
+  /** The new group has all that the old log had up to this index. */
+  readonly index: number;
 }
 
 /** The first entry of a kernel's Raft log, which records the kernel's identity and settings. */
@@ -361,10 +370,11 @@ export interface Annotation {
   detachedAt?: number;
   keepsRunning?: boolean;
   loss?: string;
+  recovered?: Recovered;
   annotatedAt?: number;
 }
 
-const OPTIONAL = ['file', 'cellNeed', 'detachedAt', 'keepsRunning', 'loss'] as const;
+const OPTIONAL = ['file', 'cellNeed', 'detachedAt', 'keepsRunning', 'loss', 'recovered'] as const;
 
 /** The session type of a fork until it has its variables and its notebook. */
 export const UNFINISHED_FORK = 'unfinished-fork';

@@ -171,6 +171,7 @@ const SHAPES: Readonly<Record<LogEntryType, Shape>> = {
     cellNeed: optional((need) => hasShape(need, NEED)),
     removedAt: optional(isDuration),
     ...DETACHMENT,
+    recovered: optional((value) => hasShape(value, { member: isCount, index: isCount })),
     annotatedAt: optional(isDuration),
   },
 };

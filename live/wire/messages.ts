@@ -77,9 +77,16 @@ export type GatewayRequest =
    * Stops a replica's kernel process and Raft member, and deletes their files. `closed` is set if
    * the whole kernel has ended, not just this replica. The only log of a kernel that goes on
    * becomes a kernel of its own if the store lacks a part of it, or if the gateway never used it
-   * (`isUnknown`).
+   * (`isUnknown`). So does a log with changes that a `recovered` kernel lacks.
    */
-  | { t: 'stop-replica'; kernel: string; member: number; closed?: true; isUnknown?: true }
+  | {
+      t: 'stop-replica';
+      kernel: string;
+      member: number;
+      closed?: true;
+      isUnknown?: true;
+      recovered?: KernelMeta['recovered'];
+    }
   /** Proposes log entries through the kernel's Raft leader. Answered when committed or refused. */
   | { t: 'propose'; kernel: string; entries: readonly LogEntry[] }
   /**

@@ -15,28 +15,40 @@ export interface AsidePlace {
   share(to: string, files: readonly Blob[]): Promise<void>;
 }
 
-/** Whether the replica may have a notebook's variables, and shares its log with no other host. */
-export function mayBeLastCopy({ meta, member, members }: KernelReport): boolean {
-  if (members.length !== 1 || members[0]!.member !== member) return false;
+/** What the gateway knows of the log that has replaced a replica's. */
+export interface Successor {
+  /** It did not begin with the replica's copy in the store. */
+  readonly isUnknown?: boolean | undefined;
+  readonly recovered?: KernelMeta['recovered'];
+}
+
+/** Whether the replica may have a notebook's variables that no replica in use has. */
+export function mayBeLastCopy(
+  { meta, member, members }: KernelReport,
+  { recovered }: Successor,
+): boolean {
+  const isAlone = members.length === 1 && members[0]!.member === member;
+  if (!isAlone && member >= (recovered?.member ?? 0)) return false;
   return meta.language === 'python' && !meta.visits && meta.sessionType !== JOB_SESSION;
 }
 
 /**
  * Copies the log of a stopped replica to a new kernel, because its own kernel went on without it.
- * Resolves with the new kernel's id, or undefined if the log has no variables, or none that the
- * store lacked. With `isUnknown`, the kernel did not go on from this log's copy in the store.
+ * Resolves with the new kernel's id, or undefined if the log has no variables, or none that its
+ * successor lacks.
  */
 export async function setAside(
   { host, logs, share }: AsidePlace,
   { kernel, member }: KernelReport,
-  isUnknown: boolean,
+  { isUnknown, recovered }: Successor,
 ): Promise<string | undefined> {
   const stored = await logs.load(kernel);
   if (stored === undefined) return undefined;
   const log = await logOf(kernel, stored);
   if (log.count === 0 && log.history.named.length === 0) return undefined;
   const units = [...log.units.values(), ...log.history.pastUnits()];
-  if (units.length === 0 || (log.saved >= log.changedAt && !isUnknown)) return undefined;
+  const shared = recovered !== undefined && member < recovered.member ? recovered.index : log.saved;
+  if (units.length === 0 || (shared >= log.changedAt && !isUnknown)) return undefined;
   const meta = metaOf(log.meta!, member, host);
   if ((await logs.load(meta.kernel)) !== undefined) return meta.kernel;
   await share(meta.kernel, filesOf(units));
@@ -54,6 +66,7 @@ function metaOf(original: KernelMeta, member: number, host: string): KernelMeta 
   return {
     ...original,
     kernel: derivedId('copy', original.kernel, member),
+    replicas: 1,
     setAsideFrom: original.kernel,
     env,
     path,

@@ -21,7 +21,7 @@ import type { Replica, Room, Tell } from '../ports.ts';
 import type { LevelStore } from '../raft/log-store.ts';
 import { recoverGroup } from '../raft/recover.ts';
 import { type Ground, restoreGroup } from '../raft/restore.ts';
-import { type AsidePlace, mayBeLastCopy, setAside } from '../raft/set-aside.ts';
+import { type AsidePlace, mayBeLastCopy, type Successor, setAside } from '../raft/set-aside.ts';
 import type { Saver } from '../saving/saver.ts';
 import type { DiskRoom } from '../undo/disk-room.ts';
 import { Watchdog } from '../watchdog/watchdog.ts';
@@ -140,7 +140,7 @@ export class Replicas {
       }
       if (wakes) throw this.#unusable.get(meta.kernel) ?? this.#unknown(meta.kernel);
       refuseOlder(before, member);
-      await this.#setAside(meta.kernel);
+      await this.#setAside(meta.kernel, meta);
       await this.#purge(meta.kernel);
       await this.#open(meta.kernel, niced, pooled, { meta, member, members, joins });
     });
@@ -176,11 +176,11 @@ export class Replicas {
    * Removes a replica's process, log and files, and if the kernel is `closed`, its copy in the
    * store. Does nothing if this host now has a replica with a different Raft member id.
    */
-  stop(kernel: string, member: number, closed: boolean, isUnknown = false): Promise<void> {
+  stop(kernel: string, member: number, closed: boolean, successor: Successor = {}): Promise<void> {
     return this.#asTold(kernel, { member, comes: false }, async () => {
       const replica = this.#replicas.get(kernel);
       if (replica !== undefined && replica.member !== member) return;
-      if (!closed) await this.#setAside(kernel, isUnknown);
+      if (!closed) await this.#setAside(kernel, successor);
       await this.#purge(kernel).finally(() => closed && this.#deps.saver?.ended(kernel));
     });
   }
@@ -403,18 +403,18 @@ export class Replicas {
    * Call before a replica is deleted while its kernel goes on. If it has variables that exist
    * nowhere else, stops it and keeps them as a hibernated kernel. On failure the replica stays.
    */
-  async #setAside(kernel: string, isUnknown = false): Promise<void> {
+  async #setAside(kernel: string, successor: Successor = {}): Promise<void> {
     const { store, blobs, options } = this.#deps;
     const { host, log } = options;
     const replica = this.#replicas.get(kernel);
     if (replica === undefined) return;
     const report = replica.report();
-    if (!mayBeLastCopy(report)) return;
+    if (!mayBeLastCopy(report, successor)) return;
     const share: AsidePlace['share'] = (to, files) => blobs.share(kernel, to, files, [host]);
     this.#replicas.delete(kernel);
     try {
       await replica.stop('leave');
-      const copy = await setAside({ host, logs: store, share }, report, isUnknown);
+      const copy = await setAside({ host, logs: store, share }, report, successor);
       if (copy === undefined || this.#replicas.has(copy)) return;
       log.warn({ kernel, copy }, 'a kernel went on without this log, which is kept as a copy');
       await this.#resting.add(copy);

@@ -285,7 +285,8 @@ export class LifecycleRunner {
 
   /** Removes a replica from its host. With `closed`, also the kernel's copy in the store. */
   discard(host: string, kernel: string, member: number, closed = false, isUnknown = false): void {
-    const { links, log, limits, waiters } = this.#options;
+    const { links, log, limits, waiters, table } = this.#options;
+    const recovered = table.get(kernel)?.meta.recovered;
     const pending = { host };
     this.#discards.add(pending);
     const request = {
@@ -294,6 +295,7 @@ export class LifecycleRunner {
       member,
       ...(closed && { closed }),
       ...(isUnknown && { isUnknown }),
+      ...(recovered && { recovered }),
     };
     const ask = () => links.request(host, request, limits.startMs);
     ask()

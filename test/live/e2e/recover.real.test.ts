@@ -59,4 +59,46 @@ testWithPart(test, missingKernel, 'nbos recover goes on from the one replica lef
   }
 });
 
+testWithPart(
+  test,
+  missingKernel,
+  'a host that returns keeps what the recovery lacked',
+  async () => {
+    const system = await System.up([...NO_POOL, '--split', '--hosts', '3', '--store', 'none']);
+    const start = (host: string) => system.spawn(['agent', '--host', host, '--data', system.data]);
+    try {
+      const { client, id } = await system.notebook();
+      await client.run('early = 1');
+      const { replicas, executor } = await system.until('all have it', async () => {
+        const kernel = await system.kernel(id);
+        return kernel.replicas.every(({ process }) => process === 'ready') && kernel;
+      });
+      const behind = replicas.find((each) => each.id !== executor)!;
+      const { hosts } = await system.status();
+      const ahead = hosts.filter((host) => host.id !== behind.host);
+      system.kill(hosts.find((host) => host.id === behind.host)!.pid);
+      await client.run('late = bytearray(500_000)');
+      for (const { pid } of ahead) system.kill(pid);
+      const { pid } = start(behind.host);
+      await system.until('only that host is up', async () =>
+        (await system.status()).hosts.every((host) =>
+          host.id === behind.host ? host.up && host.pid === pid : !host.up,
+        ),
+      );
+      const recovered = await system.nbos(['recover', id, '--from', behind.id]);
+      assert.is(recovered.status, 0, recovered.stderr);
+      start(ahead[0]!.id);
+      const copy = await system.until('the old log is a kernel', async () =>
+        (await system.status()).kernels.find((each) => each.id !== id),
+      );
+      assert.match((await (await system.client(copy.id)).run('print(len(late))')).text, '500000');
+      // The scheduler places a kernel that had lost all its hosts like a new one, on three at once.
+      start(ahead[1]!.id);
+      assert.match((await client.run('print("late" in globals())')).text, /^False$/m);
+    } finally {
+      assert.equal(await system.stop(), [], 'processes left behind');
+    }
+  },
+);
+
 test.run();

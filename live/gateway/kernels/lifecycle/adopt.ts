@@ -6,6 +6,7 @@ import type { LiveKernel } from '../kernel.ts';
 import type { Member } from '../life.ts';
 import { fairShareFieldsOf } from '../request.ts';
 import { missing, resetApplied, returned } from './agents.ts';
+import { annotated } from './annotation.ts';
 import { dismissSurplus } from './changes.ts';
 import { type Context, tellCore } from './context.ts';
 import type { Of } from './events.ts';
@@ -232,6 +233,9 @@ export function recovered(context: Context, { replica, report }: Of<'recovery-en
   takeNumbers(kernel, report);
   kernel.executor = report.executor;
   kernel.count = report.count;
+  annotated(context, {
+    recovered: { member: fresh.member, index: replica.position?.applied ?? 0 },
+  });
   announce(context, fresh);
   evict(context, othersOf(context, fresh));
 }

@@ -4,6 +4,7 @@ import type { RestoreAnswer } from '../../../wire/messages.ts';
 import type { LiveKernel } from '../kernel.ts';
 import type { Member, Restore, Start } from '../life.ts';
 import { isCounted } from '../request.ts';
+import { annotated } from './annotation.ts';
 import { hasWantedState, isStoreCurrent } from './away.ts';
 import { ask, type Context } from './context.ts';
 import type { Of } from './events.ts';
@@ -148,6 +149,8 @@ function restored(context: Context, { replica }: Restore, answer: RestoreAnswer)
   kernel.count = Math.max(kernel.count, report.count);
   takeNumbers(kernel, report);
   effects.push({ kind: 'restored', answer });
+  if (kernel.meta.replicas > 1 && old.some(({ joined }) => joined))
+    annotated(context, { recovered: { member: replica.member, index: answer.index } });
   evict(context, old);
   effects.push({ kind: 'disown', members: life.evicted.splice(0) });
   if (kernel.isPerCell && replica.container === -1) rest(context, replica);

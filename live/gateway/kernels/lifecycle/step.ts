@@ -1,11 +1,7 @@
-import {
-  type Annotation,
-  annotationOf,
-  type KernelMeta,
-  UNFINISHED_FORK,
-} from '../../../log/entries.ts';
+import { annotationOf, type KernelMeta, UNFINISHED_FORK } from '../../../log/entries.ts';
 import { adoptRun, beginAdoption, endAdoption, recovered, reported } from './adopt.ts';
 import { heartbeat, hostLost, missing, noticed, resetApplied } from './agents.ts';
+import { annotated } from './annotation.ts';
 import { awaitExecutor, awaitHost, readopt, storeChecked } from './away.ts';
 import { changed, changeMembers, join, reportJoined } from './changes.ts';
 import { type Context, tellCore } from './context.ts';
@@ -15,7 +11,7 @@ import { evict, leave, newReplica } from './replica.ts';
 import { beginEmpty, restart, restarted } from './restart.ts';
 import { askStore, restoreAsked, restoring } from './restore.ts';
 import { founded, started, startReplicas, stop, woken } from './starts.ts';
-import { hasLivingLog, isListed, isWorthKeeping } from './status.ts';
+import { hasLivingLog, isWorthKeeping } from './status.ts';
 import { verified } from './verification.ts';
 
 const HANDLERS: { [Kind in LifeEvent['kind']]: (context: Context, event: Of<Kind>) => void } = {
@@ -225,15 +221,6 @@ function shutDown(context: Context, { isFinal, loss }: Of<'shut-down'>): void {
     ...(loss && { loss }),
   });
   reconcile(context);
-}
-
-function annotated({ kernel, effects, dateMs }: Context, fields: Annotation): void {
-  const { life } = kernel;
-  const annotatedAt = Math.max(dateMs, (kernel.meta.annotatedAt ?? 0) + 1);
-  kernel.meta = { ...kernel.meta, ...fields, annotatedAt };
-  life.isAnnotatedHere = true;
-  life.annotation = life.annotation.startsWith('proposed') ? 'proposed-and-due' : 'due';
-  if (isListed(kernel)) effects.push({ kind: 'update-list' });
 }
 
 function namesOf(meta: KernelMeta): string {
