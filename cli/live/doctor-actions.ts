@@ -1,4 +1,5 @@
 import { existsSync } from 'node:fs';
+import { open } from 'node:fs/promises';
 import { resolve } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
 import { STANDARD_DOCKER } from '../../live/agent/container/docker-settings.ts';
@@ -9,8 +10,11 @@ import { containerDeath, deathsOf } from '../../live/doctor/dead-kernels.ts';
 import { examine } from '../../live/doctor/doctor.ts';
 import type { Finding } from '../../live/doctor/finding.ts';
 import { findingText, verdictText } from '../../live/doctor/findings-text.ts';
+import { reportText } from '../../live/doctor/gpu/report.ts';
 import type { Subject } from '../../live/doctor/subject.ts';
-import { type Arguments, isSet, numberOf, printResult, textOf } from '../arguments.ts';
+import { unwritable } from '../../traces/files/output.ts';
+import { type Arguments, isSet, numberOf, printNote, printResult, textOf } from '../arguments.ts';
+import { trialRequest } from './doctor-system.ts';
 import { dataFolder, servedFolder } from './options/cluster-file.ts';
 import { describedDocker } from './options/docker-options.ts';
 import { describedGrants } from './options/grant-options.ts';
@@ -35,7 +39,11 @@ export async function runChecks(
 ): Promise<Finding[]> {
   const host = hostSettings(storedArguments(given) ?? given);
   const [kernel, container] = [textOf(given, 'kernel'), textOf(given, 'container')];
-  if (kernel === undefined && container === undefined) return examine(described(given, host), tell);
+  const isOfHost = kernel === undefined && container === undefined;
+  if (isOfHost && isSet(given, 'gpu')) return examineGpus(given, host, tell);
+  if (textOf(given, 'report') !== undefined)
+    throw new NbosError('usage', '--report needs --gpu, without --kernel or --container');
+  if (isOfHost) return examine(described(given, host), tell);
   const findings: Finding[] = [];
   if (kernel !== undefined) findings.push(...(await kernelDeaths(servedFolder(host.data), kernel)));
   if (container !== undefined)
@@ -47,6 +55,33 @@ export async function runChecks(
     );
   findings.forEach(tell);
   return findings;
+}
+
+/**
+ * Runs all checks and the GPU trial, and writes the report, also after failures and Ctrl-C.
+ * @throws NbosError file-unwritable
+ */
+async function examineGpus(
+  given: Arguments,
+  host: Settings,
+  tell: (finding: Finding) => void,
+): Promise<Finding[]> {
+  const [subject, path] = [described(given, host), textOf(given, 'report')];
+  const gpuTrial = trialRequest(subject, host);
+  if (path === undefined) return examine({ ...subject, gpuTrial }, tell);
+  const refuse = (error: unknown): never => {
+    throw unwritable(path, error);
+  };
+  // Opened first, so that a wrong path does not cost a whole trial.
+  const file = await open(path, 'w').catch(refuse);
+  try {
+    const findings = await examine({ ...subject, gpuTrial }, tell);
+    await file.writeFile(await reportText(gpuTrial.evidence, findings)).catch(refuse);
+    printNote(given, `wrote ${path}`);
+    return findings;
+  } finally {
+    await file.close();
+  }
 }
 
 /**
@@ -122,6 +157,5 @@ function described(given: Arguments, host: Settings): Subject {
     env: process.env,
     certificate,
     grants: describedGrants(host),
-    triesGpus: isSet(given, 'gpu'),
   };
 }

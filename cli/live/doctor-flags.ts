@@ -8,7 +8,10 @@ export const DOCTOR_FLAGS: OptionTable = {
   workspace: word('working directory of kernels (default: the current one)'),
   store: word('store to try out: file:DIR, s3://, redis:// or webhdfs://'),
   python: word('Python of kernels that are processes (default: the one that is found first)'),
-  gpu: flag('try leases, parking and moves on idle GPUs, and measure them for the simulator'),
+  gpu: flag('run real kernels on the idle GPUs, and measure them for the simulator'),
+  report: word(
+    'with --gpu: JSON file for versions, raw answers and times, without names or tokens',
+  ),
   port: tcpPort(1, 'TCP port to check for availability'),
   join: word('tcp://HOST:PORT of the gateway that this host will join'),
   keys: word('file of keys to join with, as nbos keys made it'),

@@ -66,22 +66,24 @@ export async function examine(
   const findings: Finding[] = [];
   const failed = new Set<string>();
   for (const check of checks) {
+    if (subject.gpuTrial?.interrupted.aborted) break;
     const isVain = [check.after ?? []].flat().some((name) => failed.has(name));
     if (!check.applies(subject) || isVain) continue;
-    for (const told of await runCheck(check, subject, check.limitMs ?? limitMs)) {
+    const add = (told: Told): void => {
       const finding = { check: check.name, ...told };
       findings.push(finding);
       if (told.level === 'problem') failed.add(check.name);
       tell(finding);
-    }
+    };
+    (await runCheck(() => check.run(subject, add), check.limitMs ?? limitMs)).forEach(add);
   }
   return findings;
 }
 
-async function runCheck(check: Check, subject: Subject, limitMs: number): Promise<Told[]> {
+async function runCheck(run: () => Promise<Told[]>, limitMs: number): Promise<Told[]> {
   const hangs = problem(`no result within ${limitMs / 1000} s`, 'This check hangs: see above.');
   try {
-    return await within(check.run(subject), limitMs, () => [hangs]);
+    return await within(run(), limitMs, () => [hangs]);
   } catch (error) {
     return [problemOf(error)];
   }

@@ -8,6 +8,17 @@ const PARKING = "parking, which moves an idle notebook's GPU memory to host memo
 const WITHOUT_PARKING =
   'An idle notebook gives its GPU up by restarting with its saved variables, which is slower.';
 
+/** The major version of NVIDIA's driver; NaN if it is unknown. */
+export async function driverVersion(nvidia = NVIDIA_PLACES): Promise<number> {
+  const answer = await askNvidia(nvidia, '--query-gpu=driver_version').catch(() => undefined);
+  return Number.parseInt(answer ?? '', 10);
+}
+
+/** The first driver that can park a process. */
+export function parkingDriver(arch = process.arch): number {
+  return arch === 'arm64' ? 595 : 575;
+}
+
 /** Whether the host parks processes. `data` is its agent's data directory. */
 export async function parkingTold(
   data: string,
@@ -15,9 +26,7 @@ export async function parkingTold(
 ): Promise<Told> {
   const off = (why: string, todo: string): Told =>
     warning(`${PARKING} is off: ${why}`, `${WITHOUT_PARKING} ${todo}`);
-  const answer = await askNvidia(nvidia, '--query-gpu=driver_version').catch(() => undefined);
-  const driver = Number.parseInt(answer ?? '', 10);
-  const needed = arch === 'arm64' ? 595 : 575;
+  const [driver, needed] = [await driverVersion(nvidia), parkingDriver(arch)];
   if (driver < needed)
     return off(
       `it needs driver ${needed}, and this is ${driver}`,

@@ -30,8 +30,11 @@ export interface Check {
   limitMs?: number;
   /** Whether this check is relevant to the configuration being examined. */
   applies(subject: Subject): boolean;
-  /** Runs the check. An error that it throws is reported as a problem. */
-  run(subject: Subject): Promise<Told[]>;
+  /**
+   * Runs the check. An error that it throws is reported as a problem. A long check passes its early
+   * results to `tell` instead of returning them.
+   */
+  run(subject: Subject, tell?: (told: Told) => void): Promise<Told[]>;
 }
 
 export function ok(found: string): Told {

@@ -3,6 +3,7 @@ import type { Engine } from '../agent/container/engine.ts';
 import type { NvidiaPlaces } from '../agent/gpu/nvidia.ts';
 import type { Address } from '../client/running.ts';
 import type { GrantSettings } from '../grants/settings.ts';
+import type { TrialRequest } from './gpu/trial.ts';
 
 /**
  * The host configuration that `nbos doctor` checks. Parts that are not configured are undefined or
@@ -37,11 +38,8 @@ export interface Subject {
   /** the site's accounts, environments and data sets */
   grants?: GrantSettings;
   env: NodeJS.ProcessEnv;
-  /**
-   * True with --gpu: use idle GPUs to test leasing, checkpointing and moving a process between
-   * GPUs.
-   */
-  triesGpus?: boolean;
+  /** present with --gpu, which runs kernels on the idle GPUs */
+  gpuTrial?: TrialRequest;
   /** replaces the program and paths through which the NVIDIA driver is queried, for tests */
   nvidia?: NvidiaPlaces;
 }

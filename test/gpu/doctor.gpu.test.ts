@@ -1,65 +1,87 @@
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+// time-limit: 600 s
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import {
+  chmodSync,
+  existsSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { resolveConfig } from '../../core/config/config.ts';
-import { NVIDIA_PLACES } from '../../live/agent/gpu/nvidia.ts';
-import type { Subject } from '../../live/doctor/subject.ts';
+import { nvidiaUsers } from '../../live/agent/gpu/nvidia.ts';
+import type { Evidence } from '../../live/doctor/gpu/evidence.ts';
 import { startEngines } from '../live/container/engines.ts';
-import { findingsOf, subjectWith, withEngine } from '../live/doctor/subject-kit.ts';
-import { testWithPart } from '../skip.ts';
-import { GPUS, IS_CONTAINED, IS_PRETEND } from './one-host.ts';
+import { PROJECT_ROOT } from '../skip.ts';
+import { pythonWithTorch } from './device.ts';
+import { CAN_PARK, IS_CONTAINED } from './one-host.ts';
 
-const missing = GPUS.length > 0 ? '' : 'this machine has no NVIDIA GPU';
-
-/** A line for each finding of `nbos doctor --gpu`. */
-async function tried(more: Partial<Subject> = {}): Promise<string> {
+/**
+ * Runs the doctor with the programs in `bin` first on its path, presses Ctrl-C when it has printed
+ * `last`, and checks that it has cleaned up. The tutorial's test runs all steps.
+ */
+async function doctorUntil(last: RegExp, bin: Record<string, string> = {}) {
   const engines = IS_CONTAINED ? await startEngines(1) : undefined;
+  const folder = mkdtempSync(join(engines?.folder ?? tmpdir(), 'nbos-trial-'));
+  // Kernels in containers run as another user.
+  if (engines) chmodSync(folder, 0o777);
   try {
-    // The trials need no PyTorch, and its import would take most of the time.
-    const python = IS_PRETEND ? '' : (process.env['NBOS_TEST_PYTHON'] ?? '');
-    const place = engines ? withEngine(engines.all[0]!.engine) : { python };
-    const found = await findingsOf(
-      subjectWith({ ...place, triesGpus: true, ...more }),
-      'gpus',
-      'gpu trials',
+    for (const [name, text] of Object.entries(bin))
+      writeFileSync(join(folder, name), text, { mode: 0o755 });
+    const place = engines
+      ? ['--docker', engines.all[0]!.engine]
+      : ['--python', await pythonWithTorch()];
+    const words = ['doctor', '--gpu', '--report', 'report.json', '--data', folder, ...place];
+    const before = await nvidiaUsers();
+    const doctor = spawn(process.execPath, [join(PROJECT_ROOT, 'dist/cli/main.js'), ...words], {
+      cwd: folder,
+      env: { ...process.env, PATH: `${folder}:${process.env['PATH']}` },
+      stdio: ['ignore', 'pipe', 'inherit'],
+      detached: true,
+    });
+    let text = '';
+    doctor.stdout.on('data', (piece) => {
+      if (!last.test(text) && last.test(text + piece)) process.kill(-doctor.pid!, 'SIGINT');
+      text += piece;
+    });
+    await once(doctor, 'close');
+    assert.equal(await nvidiaUsers(), before);
+    assert.equal(
+      readdirSync(folder).filter((name) => name.includes('nbos-doctor')),
+      [],
     );
-    return found.map(({ level, found }) => `${level}: ${found}`).join('\n');
+    const report: Evidence = JSON.parse(readFileSync(join(folder, 'report.json'), 'utf8'));
+    return { text, report, isParkingOff: existsSync(join(folder, 'parking.off')) };
   } finally {
+    rmSync(folder, { recursive: true });
     assert.equal((await engines?.stop()) ?? [], []);
   }
 }
 
-testWithPart(
-  test,
-  missing,
-  'the doctor tries a GPU, and prints options of the simulator',
-  async () => {
-    const text = await tried();
-    assert.not.match(text, 'problem:');
-    assert.match(
-      text,
-      IS_CONTAINED ? /GPU \d+ is number 0 behind cgroup/ : /and CUDA finds it there/,
-    );
-    const set = [...text.matchAll(/--set (\w+)=(\S+)/g)];
-    const config = resolveConfig(
-      Object.fromEntries(set.map(([, name, is]) => [name, JSON.parse(is!)])),
-    );
-    assert.is.not(config.deviceToHostGbPerS, resolveConfig({}).deviceToHostGbPerS);
-    if (!IS_PRETEND) return void console.log(text);
-    assert.match(text, IS_CONTAINED ? /uid 1000 .* was parked/ : /moved from GPU 1 to GPU 0/);
-  },
-);
-
-testWithPart(test, missing, 'the doctor notices that CUDA finds another GPU', async () => {
-  const folder = mkdtempSync(join(tmpdir(), 'nbos-renamed-'));
-  const program = join(folder, 'nvidia-smi');
-  writeFileSync(program, '#!/bin/sh\nnvidia-smi "$@" | sed s/GPU-/GPU-0/\n', { mode: 0o755 });
-  const text = await tried({ nvidia: { ...NVIDIA_PLACES, program } });
-  rmSync(folder, { recursive: true });
-  assert.match(text, /problem: .*CUDA found GPU-\S+ there instead of GPU-0/);
-  assert.not.match(text, 'to simulate');
+test('after Ctrl-C the doctor cleans up, and reports what it has measured', async () => {
+  const { text, report, isParkingOff } = await doctorUntil(/trials +lease/);
+  assert.match(text, IS_CONTAINED ? /ok .*behind its cgroup/ : /ok .*CUDA finds it there/);
+  assert.match(text, 'not finished: the doctor was interrupted');
+  if (CAN_PARK) assert.not(isParkingOff);
+  assert.is(report.steps.at(-1)!.result, 'skipped');
+  assert.is.not(
+    resolveConfig(report.simulator).deviceToHostGbPerS,
+    resolveConfig({}).deviceToHostGbPerS,
+  );
 });
+
+if (!IS_CONTAINED)
+  test('the doctor notices that CUDA finds another GPU', async () => {
+    const renaming = `#!/bin/sh\nPATH='${process.env['PATH']}' nvidia-smi "$@" | sed s/GPU-/GPU-0/\n`;
+    const { text } = await doctorUntil(/trials +lease/, { 'nvidia-smi': renaming });
+    assert.match(text, /PROBLEM .*CUDA found GPU-\S+ instead of GPU-0/);
+    assert.not.match(text, 'to simulate');
+  });
 
 test.run();

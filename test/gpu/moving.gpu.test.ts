@@ -3,14 +3,19 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { nvidiaUsers } from '../../live/agent/gpu/nvidia.ts';
 import { skipAloud } from '../skip.ts';
-import { GPUS, LAGGING, OneHost, PID } from './one-host.ts';
+import { CAN_PARK, DRIVER_VERSION, GPUS, LAGGING, OneHost, PID } from './one-host.ts';
 
 function onTwoGpus(name: string, body: () => Promise<void>): void {
   if (GPUS.length === 2) test(name, body);
   else skipAloud(test, name, 'it needs two cards');
 }
 
-onTwoGpus('with parkedMoves (driver 580) a parked process continues on another card', async () => {
+function withMoves(name: string, body: () => Promise<void>): void {
+  if (CAN_PARK && DRIVER_VERSION >= 580) onTwoGpus(name, body);
+  else skipAloud(test, name, 'the driver cannot move a parked process');
+}
+
+withMoves('with parkedMoves (driver 580) a parked process continues on another card', async () => {
   const host = await OneHost.up(['parkedMoves=true']);
   try {
     const notebook = await host.notebook();

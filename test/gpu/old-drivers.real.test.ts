@@ -1,3 +1,4 @@
+// time-limit: 900 s
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -6,14 +7,14 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { withoutFailed } from '../../live/agent/gpu/switched-off.ts';
 import { PROJECT_ROOT, testWithPart } from '../skip.ts';
-import { missingMachine, onPretendMachine } from './pretend-machine.ts';
+import { CUDA, missingMachine, onPretendMachine } from './pretend-machine.ts';
 
 const DOCTOR = [join(PROJECT_ROOT, 'dist/cli/main.js'), 'doctor', '--gpu'];
 const SAID = [
-  [570, /needs driver 575.*\n.*with parking=false.*\n.*--set parking=false$/m, { parking: 0 }],
+  [570, /parking was skipped: it needs driver 575.*--set parking=false$/ms, { parking: 0 }],
   [
     575,
-    /cannot move to another GPU: .*error 801\)\n.*parkedMoves off.*\n.*parking=true.*parkedMoves=false$/m,
+    /ok [^\n]*suspension: .*move was skipped: it needs driver 580.*parking=true.*parkedMoves=false$/ms,
     { parkedMoves: 0 },
   ],
 ] as const;
@@ -35,5 +36,31 @@ for (const [driver, said, off] of SAID)
       assert.equal(limits, off);
     },
   );
+
+testWithPart(
+  test,
+  missingMachine,
+  'the doctor says that PyTorch cannot use the driver',
+  async () => {
+    const data = mkdtempSync(join(tmpdir(), 'nbos-trial-'));
+    // Without these files PyTorch loads its own CUDA runtime, which refuses this driver.
+    const script = `const { rmSync } = require('node:fs');
+    rmSync(process.env.PYTHONPATH + '/sitecustomize.py');
+    rmSync(process.env.LD_LIBRARY_PATH + '/libcudart.so.13');
+    require('node:child_process').spawnSync(process.execPath, process.argv.slice(1), { stdio: 'inherit' });`;
+    const words = ['-e', script, ...DOCTOR, '--data', data, '--python', join(CUDA, 'bin/python')];
+    const { output } = await onPretendMachine(words, { cards: 1, driver: 550, cardMb: 640 });
+    rmSync(data, { recursive: true });
+    assert.match(output, /^PROBLEM .*PyTorch failed: .*\n.*upgrade the driver/m);
+    assert.not.match(output, /^ok .*torch/im);
+  },
+);
+
+testWithPart(test, missingMachine, 'the tests of parking are skipped on driver 550', async () => {
+  const words = [join(PROJECT_ROOT, 'dist/test/run.js'), '--gpu', 'gpu/parking', 'gpu/processes'];
+  const { status, output } = await onPretendMachine(words, { driver: 550 });
+  assert.is(status, 0, output);
+  assert.match(output, 'it needs driver 575');
+});
 
 test.run();

@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import type { Test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { nvidiaGpus } from '../../live/agent/gpu/nvidia.ts';
+import { driverVersion, parkingDriver } from '../../live/doctor/features.ts';
 import { startEngines } from '../live/container/engines.ts';
 import { type NotebookClient, textOf } from '../live/e2e/notebook-client.ts';
 import { LONG_HOST_TIMEOUT, System } from '../live/e2e/system.ts';
@@ -17,6 +18,8 @@ export const IS_CONTAINED = process.env['NBOS_TEST_CONTAINERS'] === '1';
 /** The GPUs that the tests use. */
 export const GPUS = (await nvidiaGpus()).slice(0, 2);
 export const IS_PRETEND = process.env['NBOS_TEST_PRETEND'] === '1';
+export const DRIVER_VERSION = await driverVersion();
+export const CAN_PARK = DRIVER_VERSION >= parkingDriver();
 
 /** With these, 4 MB are a large state, and a cell after its first save is too short to be saved. */
 export const LAGGING = [
@@ -32,6 +35,12 @@ export const GPU = "'GPU-%s' % torch.cuda.get_device_properties(0).uuid";
 export const DRIVER = "__import__('ctypes').CDLL('libcuda.so.1')";
 export const COPIED_MB = `${DRIVER}.pretend_bytes_to_host() >> 20`;
 export const PID = "print(__import__('os').getpid(), open('/proc/self/stat').read().split()[21])";
+
+/** Returns `test`, or on a driver that cannot park a stand-in that skips each test aloud. */
+export function ifParking(test: Test): Test {
+  const skip = (name: string): void => skipAloud(test, name, `it needs driver ${parkingDriver()}`);
+  return CAN_PARK ? test : Object.assign(skip, test);
+}
 
 export function onPretend(test: Test, name: string, body: () => Promise<void>): void {
   if (IS_PRETEND) test(name, body);

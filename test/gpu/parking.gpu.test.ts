@@ -8,6 +8,7 @@ import {
   COPIED_MB,
   DRIVER,
   IS_PRETEND,
+  ifParking,
   type Notebook,
   OneHost,
   onPretend,
@@ -15,7 +16,7 @@ import {
 } from './one-host.ts';
 
 /** These need driver 575. They follow one notebook, because each new process imports torch. */
-const test = suite('parking');
+const test = ifParking(suite('parking'));
 let host: OneHost;
 let notebook: Notebook;
 let pid = '';

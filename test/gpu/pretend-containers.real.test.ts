@@ -11,7 +11,7 @@ testWithPart(
   'the tests of real cards pass in containers with enforced leases',
   () =>
     passOnPretendMachine(
-      ['gpu/parking', 'gpu/processes', 'gpu/rebuilding'],
+      ['gpu/doctor', 'gpu/parking', 'gpu/processes', 'gpu/rebuilding'],
       {},
       { NBOS_TEST_CONTAINERS: '1' },
     ),

@@ -7,6 +7,7 @@ import {
   GPUS,
   IS_CONTAINED,
   IS_PRETEND,
+  ifParking,
   type Notebook,
   OneHost,
   onPretend,
@@ -15,6 +16,7 @@ import {
 
 /** These use the driver directly, so that a new process need not import PyTorch. */
 const test = suite('the processes of a kernel');
+const parking = ifParking(test);
 let host: OneHost;
 let notebook: Notebook;
 
@@ -76,7 +78,7 @@ test('forked trainers can use CUDA until the notebook itself has started it', as
   assert.match(await notebook.printed(`gpu.allocate(1)\n${FORK}`), 'exit 1');
 });
 
-test('a cell whose script uses CUDA is suspended, and goes on', async () => {
+parking('a cell whose script uses CUDA is suspended, and goes on', async () => {
   const pid = await notebook.printed(`import sys; ${PID}`);
   const script = "import gpu; gpu.allocate(1); print('trains', flush=True); gpu.train('script')";
   const training = notebook.client.execute(
@@ -91,7 +93,7 @@ test('a cell whose script uses CUDA is suspended, and goes on', async () => {
   assert.is(await notebook.printed(PID), pid);
 });
 
-test('a server keeps running while its cell is parked', async () => {
+parking('a server keeps running while its cell is parked', async () => {
   const server = `import os, socket, time
 listener = socket.create_server(('127.0.0.1', 0)); print(flush=True)
 while not os.path.exists('served.ask'): time.sleep(0.05)
@@ -108,7 +110,7 @@ while not os.path.exists('served.go'): time.sleep(0.05)`);
   assert.is((await training.done)['status'], 'ok');
 });
 
-test('a detached job is counted and parked, although the kernel has no CUDA', async () => {
+parking('a detached job is counted and parked, although the kernel has no CUDA', async () => {
   const { text } = await notebook.client.run(job('alone'), {
     limitMs: CELL_MS,
     metadata: { cellId: 'job' },
@@ -121,29 +123,36 @@ test('a detached job is counted and parked, although the kernel has no CUDA', as
 
 // In a container, the job could not open the GPU.
 if (!IS_CONTAINED)
-  onPretend(test, 'a job that starts CUDA after its kernel was parked is parked too', async () => {
-    const late = job('late').replace('gpu.train(', "gpu.wait_for('late.may'); gpu.train(");
-    const pid = await notebook.printed(`gpu.allocate(1); ${PID}`);
-    await notebook.printed(late.replace("gpu.wait_for('late.began')", 'pass'));
-    await evictAll();
-    await (await host.neighbour()).printed(
-      "import gpu; open('late.may', 'w').close(); gpu.wait_for('late.began')",
-    );
-    await host.system.until('the GPUs are empty again', async () => (await host.evict()) === 0);
-    assert.match(await notebook.printed(`${finish('late')}; ${PID}`), pid);
-  });
+  onPretend(
+    parking,
+    'a job that starts CUDA after its kernel was parked is parked too',
+    async () => {
+      const late = job('late').replace('gpu.train(', "gpu.wait_for('late.may'); gpu.train(");
+      const pid = await notebook.printed(`gpu.allocate(1); ${PID}`);
+      await notebook.printed(late.replace("gpu.wait_for('late.began')", 'pass'));
+      await evictAll();
+      await (await host.neighbour()).printed(
+        "import gpu; open('late.may', 'w').close(); gpu.wait_for('late.began')",
+      );
+      await host.system.until('the GPUs are empty again', async () => (await host.evict()) === 0);
+      assert.match(await notebook.printed(`${finish('late')}; ${PID}`), pid);
+    },
+  );
 
-test('a thread that calls CUDA with the GIL while parked does not cost the process', async () => {
-  const pid = await notebook.printed(`import threading
+parking(
+  'a thread that calls CUDA with the GIL while parked does not cost the process',
+  async () => {
+    const pid = await notebook.printed(`import threading
 threading.Thread(target=gpu.train, args=['thread']).start()
 gpu.wait_for('thread.began'); ${PID}`);
-  await evictAll();
-  await (await host.neighbour()).printed(
-    "import gpu; open('thread.go', 'w').close(); gpu.wait_for('thread.calls')",
-  );
-  // Even a cell without GPUs needs the restore, which the periodic saves must not hold up.
-  assert.match(await notebook.printed(`# nbos: gpus=0\n${finish('thread')}; ${PID}`), pid);
-});
+    await evictAll();
+    await (await host.neighbour()).printed(
+      "import gpu; open('thread.go', 'w').close(); gpu.wait_for('thread.calls')",
+    );
+    // Even a cell without GPUs needs the restore, which the periodic saves must not hold up.
+    assert.match(await notebook.printed(`# nbos: gpus=0\n${finish('thread')}; ${PID}`), pid);
+  },
+);
 
 test('an idle kernel with the shared memory of NCCL is rebuilt, not parked', async () => {
   const pid = await notebook.printed(`gpu.allocate(1)
@@ -179,7 +188,7 @@ test('no checkpoint is tried on a kernel with managed memory', async () => {
   await evicted;
 });
 
-onPretend(test, "a job's failed checkpoint restores the kernel, which is warned", async () => {
+onPretend(parking, "a job's failed checkpoint restores the kernel, which is warned", async () => {
   await notebook.printed(`gpu.allocate(1)\n${job('managed', 'cuMemAllocManaged')}`);
   const evicted = host.evict();
   await untilStatusHas('"stuck"');

@@ -3,12 +3,35 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { counted } from '../../core/text.ts';
+import type { Evidence } from '../../live/doctor/gpu/evidence.ts';
 import { missingServer, Server } from '../live/install/server.ts';
-import { testWithPart } from '../skip.ts';
+import { skipAloud, testWithPart } from '../skip.ts';
 import { assertPrinted, readSteps } from './page.ts';
 
 /** The test's server has no network, and has this environment already. */
 const MAKES_PYTHON = /^sudo (python3 -m venv \/opt\/lab$|\/opt\/lab\/bin\/pip )/;
+
+/** Runs the doctor beside the service, and checks its report. Returns what it printed. */
+async function runDoctor(server: Server, line: string, cards: number): Promise<string> {
+  const { status, output } = await server.try(line.slice('sudo '.length));
+  const text = await server.run('cat gpu-report.json');
+  const { steps, facts, simulator }: Evidence = JSON.parse(text);
+  // The pretend driver computes nothing and cannot run NCCL, and the doctor must notice both.
+  const failing = ['compute', 'torchrun'];
+  const lacking = cards === 1 ? ['parking', 'suspension', 'two GPUs', 'move'] : [];
+  for (const { name, result, found } of steps) {
+    // On a busy machine, the doctor's own time limit may cut off the steps after `turns`.
+    if (found.endsWith('for all steps are over')) skipAloud(test, `doctor: ${name}`, found);
+    else if (failing.includes(name)) assert.is(result, 'failed', output);
+    else assert.is(result, lacking.includes(name) ? 'skipped' : 'passed', output);
+    if (name === 'hibernation' && result === 'passed') assert.ok(simulator['storeWriteMbPerS']);
+  }
+  assert.is(status, 1);
+  assert.is(facts['isRoot'], false);
+  assert.not.match(text, /example\.org|\bann\b|\/opt\/lab|GPU-[\da-f]{8}/);
+  assert.not.match(await server.run('ls -A /tmp /var/lib/nbos; ps -ef'), 'nbos-doctor');
+  return output;
+}
 
 for (const shape of [
   { cards: 1, driver: 550 },
@@ -22,6 +45,8 @@ for (const shape of [
         const { line, shown } = step;
         if (line.startsWith('export '))
           exports = line.replace('HER_TOKEN', all.trim().split('\n').at(-1)!);
+        else if (line.startsWith('sudo nbos doctor '))
+          assertPrinted(await runDoctor(server, line, shape.cards), shown);
         else if (!MAKES_PYTHON.test(line)) {
           const printed = line.startsWith('sudo ')
             ? await server.run(line.slice('sudo '.length))

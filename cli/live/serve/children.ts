@@ -39,12 +39,14 @@ export async function startChild(
   name: string,
   words: readonly string[],
   limitMs: number,
+  { variables = {}, detached = false }: { variables?: NodeJS.ProcessEnv; detached?: boolean } = {},
 ): Promise<{ child: Child; ready: string }> {
   const [node, ...program] = thisProgram();
   const process_ = spawn(node!, [...program, ...words], {
     // The child's stdin closes when this process ends, even if it is killed.
     stdio: ['pipe', 'pipe', 'pipe'],
-    env: { ...process.env, [CHILD]: '1' },
+    env: { ...process.env, ...variables, [CHILD]: '1' },
+    detached,
   });
   process_.stdin.on('error', () => undefined);
   let said = '';

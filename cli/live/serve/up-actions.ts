@@ -19,7 +19,7 @@ import { describedGrants } from '../options/grant-options.ts';
 import { type LoadPolicy, liveConfig } from '../options/system-options.ts';
 import { commandLineOf, settingsOf } from '../settings/flags.ts';
 import { gatewayStart } from '../site/remembered.ts';
-import { type Child, startChild } from './children.ts';
+import { type Child, endWithParent, startChild } from './children.ts';
 import { leavesRoot } from './leave-root.ts';
 import { openLog } from './log.ts';
 import { featuresOff, ownGpuSettings } from './own-gpus.ts';
@@ -37,6 +37,7 @@ type TellReady = (address: Address, text: string) => Promise<void>;
 
 /** `nbos up`: runs a gateway and its hosts on this machine until Ctrl-C. */
 export async function serveAll(typed: Arguments, load: LoadPolicy): Promise<void> {
+  endWithParent();
   putSessionFirst();
   const { given: start, isNew } = gatewayStart(typed);
   const data = dataFolder(start.data);

@@ -1,75 +1,71 @@
-import { pino } from 'pino';
+import { once } from 'node:events';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { findGpus } from '../../agent/gpu/discovery.ts';
-import { HostGpuAccess } from '../../agent/gpu/host-access.ts';
 import { NVIDIA_PLACES } from '../../agent/gpu/nvidia.ts';
-import { nvidiaPrograms } from '../../agent/gpu/nvidia-health.ts';
 import { recordTrial } from '../../agent/gpu/switched-off.ts';
-import { AGENT_LIMITS } from '../../agent/limits.ts';
-import { type Check, ok, problem } from '../finding.ts';
-import { starterOf } from '../gpu/starters.ts';
-import {
-  gpusInUse,
-  type Outcome,
-  type TrialHost,
-  tryLease,
-  tryMove,
-  tryParking,
-} from '../gpu/trials.ts';
+import { driverVersion } from '../features.ts';
+import { type Check, ok, problem, type Told, warning } from '../finding.ts';
+import type { StepRecord } from '../gpu/evidence.ts';
+import { idleGpus, untilWanted } from '../gpu/other-work.ts';
+import { STEPS } from '../gpu/steps.ts';
+import { type Step, Trial } from '../gpu/trial.ts';
 
-/**
- * Uses idle GPUs to test leasing a GPU, parking a process (moving its GPU state to host memory) and
- * moving a process between GPUs. Also measures timings for the simulator.
- */
+/** With the other checks and the clean-up, the command stays under five minutes. */
+const ALL_STEPS_MS = 270_000;
+const SEND_REPORT = 'The file of --report has the whole output. Please send it to the maintainers.';
+
+/** Runs real kernels on the idle GPUs, in a private system, and measures them for the simulator. */
 export const GPU_TRIALS: Check = {
   name: 'gpu trials',
   after: ['engine', 'python', 'gpus', 'image'],
-  // A generous timeout for the whole check, because each GPU operation has its own shorter one.
-  limitMs: 600_000,
-  applies: ({ triesGpus }) => triesGpus === true,
-  async run(subject) {
-    const { nvidia, docker } = subject;
-    const inventory = await findGpus({ devices: [], count: undefined }, nvidia);
-    const { gpus } = inventory;
-    if (gpus.length === 0) return [problem('there is no GPU to try', 'Leave --gpu out.')];
-    const hasEmpty = (await gpusInUse(nvidia)).size < gpus.length;
-    const programs = hasEmpty ? [] : await nvidiaPrograms(nvidia ?? NVIDIA_PLACES);
-    const isSmall = (pid: number): boolean =>
-      programs.every((each) => each.pid !== pid || each.memoryMb < AGENT_LIMITS.gpuForeignMb);
-    const bystanders = programs.map(({ pid }) => pid).filter(isSmall);
-    const inUse = await gpusInUse(nvidia, bystanders);
-    // Try the last GPU first: a numbering bug would go unnoticed on GPU 0.
-    const idle = [...gpus.keys()].filter((gpu) => !inUse.has(gpus[gpu]!.uuid)).reverse();
-    if (idle.length === 0)
+  limitMs: 2 * ALL_STEPS_MS,
+  applies: ({ gpuTrial }) => gpuTrial !== undefined,
+  async run({ gpuTrial, data, nvidia = NVIDIA_PLACES }, tell) {
+    const { devices, services, evidence, interrupted } = gpuTrial!;
+    const { kind, gpus: all } = await findGpus({ devices, count: undefined }, nvidia);
+    if (kind !== 'nvidia') return [problem('there is no GPU to try', 'Leave --gpu out.')];
+    const gpus = await idleGpus(all, services, nvidia);
+    if (gpus.length === 0)
       return [problem('every GPU is in use', 'Drain this host, or end what runs on one GPU.')];
-    const setting = { contained: docker !== undefined, ...(nvidia && { nvidia }) };
-    const access = new HostGpuAccess(inventory, pino({ level: 'silent' }), setting);
-    const host = { gpus, access, nvidia, bystanders, start: await starterOf(subject, access) };
-    const outcomes = await tryAll(host, idle);
-    for (const { options, told } of outcomes)
-      await recordTrial(subject.data, options, told[0]?.found ?? '');
-    const options = outcomes.flatMap((outcome) => Object.entries(outcome.options));
-    const words = options.map(([name, value]) => `--set ${name}=${value}`).join(' ');
-    const told = outcomes.flatMap((outcome) => outcome.told);
-    return words === '' ? told : [...told, ok(`to simulate this host: ${words}`)];
+    for (const { index } of all.filter((gpu) => !gpus.includes(gpu)))
+      tell?.(warning(`GPU ${index} is in use, and is left alone`, ''));
+    const driver = await driverVersion(nvidia);
+    if (interrupted.aborted) return [];
+    const stop = new AbortController();
+    const { signal } = stop;
+    Promise.race([
+      once(interrupted, 'abort', { signal }).then(() => 'the doctor was interrupted'),
+      sleep(ALL_STEPS_MS, `the ${ALL_STEPS_MS / 1000} s for all steps are over`, { signal }),
+      untilWanted(
+        gpus.map((gpu) => all.indexOf(gpu)),
+        services,
+        signal,
+      ).then(() => "a user's cell needs the GPUs"),
+    ]).then(
+      (why) => stop.abort(why),
+      ({ message }: Error) => stop.abort(`the running service does not answer: ${message}`),
+    );
+    const trial = new Trial({ gpus, driver, nvidia }, gpuTrial!, signal);
+    try {
+      for (const step of STEPS) {
+        const record = await trial.run(step);
+        tell?.(toldOf(step, record));
+        const option = step.feature?.option;
+        if (option) await recordTrial(data, { [option]: evidence.simulator[option] }, record.found);
+      }
+      if (signal.aborted)
+        return [problem(`not finished: ${signal.reason}`, 'Try again when the machine is idle.')];
+    } finally {
+      stop.abort();
+      await trial.stop();
+    }
+    const words = Object.entries(evidence.simulator).map(([name, is]) => `--set ${name}=${is}`);
+    return words.length === 0 ? [] : [ok(`to simulate this host: ${words.join(' ')}`)];
   },
 };
 
-async function tryAll(host: TrialHost, idle: readonly number[]): Promise<Outcome[]> {
-  const { gpus, access } = host;
-  const gpu = idle[0]!;
-  const lease = await tryLease(host, gpu).catch(({ message }: Error) => ({
-    told: [problem(`a process cannot use GPU ${gpu}: ${message}`, CANNOT_USE)],
-    options: {},
-  }));
-  if (lease.told.some(({ level }) => level === 'problem')) return [lease];
-  const parking = await tryParking(host, gpu);
-  if (parking.options['parking'] === false) return [lease, parking];
-  const other = idle.find((each) => each !== gpu && gpus[each]!.name === gpus[gpu]!.name);
-  if (access.enforced === 'none' && other !== undefined)
-    return [lease, parking, await tryMove(host, gpu, other)];
-  const why =
-    other === undefined ? 'no second idle GPU is of the same model' : 'enforced leases rule it out';
-  return [lease, parking, { told: [ok(`a move between GPUs was not tried: ${why}`)], options: {} }];
+function toldOf({ name, feature, cure = SEND_REPORT }: Step, { result, found }: StepRecord): Told {
+  if (result === 'passed') return ok(`${name}: ${found}`);
+  if (result === 'skipped') return warning(`${name} was skipped: ${found}`, '');
+  return (feature ? warning : problem)(`${name} failed: ${found.replaceAll(/\s+/g, ' ')}`, cure);
 }
-
-const CANNOT_USE = 'Until that is fixed, run this host without GPUs: --gpus-per-host 0.';

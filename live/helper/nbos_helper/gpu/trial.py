@@ -1,149 +1,183 @@
-"""The process with which `nbos doctor --gpu` tries a card. No kernel imports this module.
+"""The functions that the cells of `nbos doctor --gpu` call, and its script for torchrun.
 
-It connects to the socket that its argument names, and answers each line [step, *arguments] of JSON
-with one line: what the step returns, or {"error": …}.
+The doctor copies this file into its private workspace, so it must not import the helper.
 """
 
 from __future__ import annotations
 
 import ctypes
+import hashlib
 import importlib
+import importlib.util
 import json
 import os
+import platform
 import socket
 import subprocess
 import sys
 import time
 import uuid
-from collections.abc import Sequence
+from collections.abc import Callable
+from typing import Any
 
-from . import checkpointer
-from .checkpointer import NAME, uses_cuda
-from .driver import Driver
-
-CHUNK_BYTES = 16 << 20
-LOCK_MS = 10_000
-CHECKPOINT_MS = 120_000
+MB = 1 << 20
+TORCHRUN_S = 80
 
 
-class Trial:
-    def __init__(self) -> None:
-        self.driver = Driver(ctypes.CDLL(NAME))
-        self.chunks: list[ctypes.c_uint64] = []
-        self.pattern = b''
-        self.batches: object = None
-        self.parked: list = []
-
-    def call(self, name: str, *arguments: object) -> None:
-        require(name, getattr(self.driver.library, name)(*arguments))
-
-    def load(self) -> dict:
-        """Imports what a new kernel imports before its first cell on a card, where it is there."""
-        try:
-            for name in ('ipykernel.kernelapp', 'torch'):
-                importlib.import_module(name)
-        except Exception as error:
-            return {'lacks': str(error)}
-        return {'lacks': ''}
-
-    def start(self, devices: str) -> dict:
-        os.environ['CUDA_VISIBLE_DEVICES'] = devices
-        self.call('cuInit', 0)
-        uuids = [self.uuid_of(device) for device in range(self.driver.device_count())]
-        return {'uuids': uuids, 'uid': os.getuid(), 'canPark': self.driver.can_checkpoint()}
-
-    def uuid_of(self, device: int) -> str:
-        raw = ctypes.create_string_buffer(16)
-        self.call('cuDeviceGetUuid_v2', raw, device)
-        return f'GPU-{uuid.UUID(bytes=raw.raw)}'
-
-    def open(self) -> dict:
-        context = ctypes.c_void_p()
-        self.call('cuDevicePrimaryCtxRetain', ctypes.byref(context), 0)
-        self.call('cuCtxSetCurrent', context)
-        return {}
-
-    def fork(self) -> dict:
-        """Leaves a data loader's forked worker running beside CUDA, if PyTorch is installed."""
-        if not uses_cuda(os.getpid()):
-            raise RuntimeError('processes that use CUDA cannot be recognized by their threads')
-        if self.load()['lacks'] or not sys.modules['torch'].cuda.is_available():
-            return {'hasWorker': False}
-        torch = sys.modules['torch']
-        self.batches = batches = iter(torch.utils.data.DataLoader(
-            range(100), num_workers=1, multiprocessing_context='fork'))
-        next(batches).cuda()
-        return {'hasWorker': True}
-
-    def fill(self, mb: int) -> dict:
-        """Adds this much memory on the card. The time is that of the copies alone."""
-        self.pattern = self.pattern or os.urandom(CHUNK_BYTES)
-        size, seconds = ctypes.c_size_t(CHUNK_BYTES), 0.0
-        for _ in range((mb << 20) // CHUNK_BYTES):
-            chunk = ctypes.c_uint64()
-            self.call('cuMemAlloc_v2', ctypes.byref(chunk), size)
-            self.chunks.append(chunk)
-            seconds -= time.perf_counter()
-            self.call('cuMemcpyHtoD_v2', chunk, self.pattern, size)
-            self.call('cuCtxSynchronize')
-            seconds += time.perf_counter()
-        return {'ms': seconds * 1000}
-
-    def verify(self) -> dict:
-        """Copies all memory off the card, and compares it."""
-        copy, seconds = bytearray(CHUNK_BYTES), 0.0
-        target = (ctypes.c_char * CHUNK_BYTES).from_buffer(copy)
-        for chunk in self.chunks:
-            copy[:] = bytes(CHUNK_BYTES)
-            seconds -= time.perf_counter()
-            self.call('cuMemcpyDtoH_v2', target, chunk, ctypes.c_size_t(CHUNK_BYTES))
-            seconds += time.perf_counter()
-            if copy != self.pattern:
-                raise RuntimeError('the memory on the card has changed')
-        return {'ms': seconds * 1000}
-
-    def park(self) -> dict:
-        started = time.perf_counter()
-        if self.driver.has_managed_memory():
-            raise RuntimeError('ordinary memory is mistaken for managed memory')
-        own = [os.getpid()]
-        self.parked = checkpoint('park', roots=own, known=own, lock_ms=LOCK_MS)['parked']
-        return {'ms': (time.perf_counter() - started) * 1000}
-
-    def restore(self, pairs: Sequence[Sequence[str]] = ()) -> dict:
-        started = time.perf_counter()
-        checkpoint('restore', parked=self.parked, pairs=pairs)
-        return {'ms': (time.perf_counter() - started) * 1000}
+def answer(**values: object) -> None:
+    print('\nanswer:', json.dumps(values), flush=True)
 
 
-def checkpoint(action: str, **order: object) -> dict:
-    """Runs the checkpointer as a separate process, as the agent does."""
-    argument = json.dumps({'action': action, 'limit_ms': CHECKPOINT_MS, **order})
-    command = [sys.executable, '-I', '-S', checkpointer.__file__, argument]
-    answer = json.loads(subprocess.check_output(command))
-    if answer['state'] != 'done':
-        raise RuntimeError(answer['reason'])
-    return answer
+def require(condition: object, failure: str) -> None:
+    if not condition:
+        raise RuntimeError(failure)
 
 
-def require(call: str, result: int) -> None:
-    if result != 0:
-        raise RuntimeError(f'{call} gave CUDA error {result}')
+def call(name: str, *arguments: object) -> None:
+    code = getattr(ctypes.CDLL('libcuda.so.1'), name)(*arguments)
+    require(code == 0, f'{name} gave CUDA error {code}')
 
 
-def serve(path: str) -> None:
-    with socket.socket(socket.AF_UNIX) as link:
-        link.connect(path)
-        trial = None
-        for line in link.makefile():
-            step, *arguments = json.loads(line)
-            try:
-                trial = trial or Trial()
-                answer = getattr(trial, step)(*arguments)
-            except Exception as error:
-                answer = {'error': str(error)}
-            link.sendall(json.dumps(answer).encode() + b'\n')
+def describe() -> None:
+    """Reports the GPUs that CUDA shows to this process."""
+    count, version, raw = ctypes.c_int(), ctypes.c_int(), ctypes.create_string_buffer(16)
+    call('cuInit', 0)
+    call('cuDriverGetVersion', ctypes.byref(version))
+    call('cuDeviceGetCount', ctypes.byref(count))
+    uuids = []
+    for device in range(count.value):
+        call('cuDeviceGetUuid_v2', raw, device)
+        uuids.append(f'GPU-{uuid.UUID(bytes=raw.raw)}')
+    answer(uuids=uuids, cuda=version.value, python=platform.python_version(),
+           isRoot=os.getuid() == 0, hasTorch=importlib.util.find_spec('torch') is not None)
+
+
+def open_context() -> None:
+    context = ctypes.c_void_p()
+    call('cuInit', 0)
+    call('cuDevicePrimaryCtxRetain', ctypes.byref(context), 0)
+    call('cuCtxSetCurrent', context)
+
+
+def pattern(mb: int) -> bytes:
+    return hashlib.shake_128().digest(MB) * mb
+
+
+def fill(mb: int) -> tuple[int, int]:
+    """Fills GPU memory through the driver alone. Such memory survives parking, but no restart."""
+    open_context()
+    pointer, content, size = ctypes.c_uint64(), pattern(mb), ctypes.c_size_t(mb * MB)
+    call('cuMemAlloc_v2', ctypes.byref(pointer), size)
+    started = time.perf_counter()
+    call('cuMemcpyHtoD_v2', pointer, content, size)
+    call('cuCtxSynchronize')
+    answer(ms=(time.perf_counter() - started) * 1000)
+    return pointer.value, mb
+
+
+def verify(block: tuple[int, int]) -> float:
+    """Compares the memory of `fill`, and returns the ms that its copy to the host took."""
+    pointer, mb = block
+    copy = ctypes.create_string_buffer(b'.' * (mb * MB), mb * MB)
+    started = time.perf_counter()
+    call('cuMemcpyDtoH_v2', copy, ctypes.c_uint64(pointer), ctypes.c_size_t(mb * MB))
+    ms = (time.perf_counter() - started) * 1000
+    require(copy.raw == pattern(mb), 'the memory on the GPU has changed')
+    return ms
+
+
+def require_threads() -> None:
+    """Parking recognizes the child processes that use CUDA by the names of their threads."""
+    names = subprocess.getoutput(f'cat /proc/{os.getpid()}/task/*/comm').split()
+    require(any(name.startswith('cuda') for name in names), f'no thread of CUDA is among {names}')
+
+
+def repeat_until(path: str, work: Callable[[], object]) -> None:
+    answer()
+    while not os.path.exists(path):
+        work()
+        time.sleep(0.05)
+    work()
+
+
+def pytorch() -> Any:
+    return importlib.import_module('torch')
+
+
+def start_torch() -> None:
+    torch = pytorch()
+    answer(torch=torch.__version__, cuda=torch.version.cuda)
+    torch.cuda.init()
+    print(torch.cuda.get_arch_list(), torch.cuda.get_device_capability())
+    compare(sample(0).cuda(), 0)
+
+
+def sample(seed: int, mb: int = 1) -> Any:
+    torch = pytorch()
+    return torch.rand(mb * MB // 4, generator=torch.Generator().manual_seed(seed))
+
+
+def timed_sample(seed: int, mb: int) -> Any:
+    """Reports the time to make a tensor on the GPU, which is not part of the time to save it."""
+    started = time.perf_counter()
+    tensor = sample(seed, mb).cuda()
+    answer(ms=(time.perf_counter() - started) * 1000)
+    return tensor
+
+
+def compare(tensor: Any, seed: int, mb: int = 1) -> None:
+    require(tensor.is_cuda, 'a tensor has left the GPU')
+    require(tensor.cpu().equal(sample(seed, mb)), 'the values of a tensor have changed')
+
+
+def compute(device: str) -> None:
+    """Compares a forward and a backward pass with the CPU's. Small integers make both exact."""
+    def results(place: str) -> Any:
+        weights = (sample(1)[:256] * 4).floor().view(16, 16).to(place).requires_grad_()
+        yield (weights + weights).detach().cpu()
+        product = weights @ weights
+        yield product.detach().cpu()
+        product.sum().backward()
+        yield weights.grad.cpu()
+
+    for name, found, expected in zip(('sum', 'product', 'gradient'), results(device),
+                                     results('cpu')):
+        require(found.equal(expected), f"the {name} on {device} differs from the CPU's")
+
+
+def load_batches() -> None:
+    """Passes batches of 16 MB from four workers through shared memory to the GPU."""
+    rows = sample(2).expand(256, -1)
+    loader = pytorch().utils.data.DataLoader(rows, batch_size=16, num_workers=4, pin_memory=True)
+    intact = sum(batch.cuda().cpu().equal(rows[:16]) for batch in loader)
+    require(intact == 16, f'only {intact} of 16 batches arrived unchanged')
+
+
+def torchrun(ranks: int) -> None:
+    # A user's own torchrun may need the default port.
+    with socket.create_server(('127.0.0.1', 0)) as probe:
+        port = probe.getsockname()[1]
+    command = [sys.executable, '-m', 'torch.distributed.run', f'--nproc_per_node={ranks}',
+               f'--master_port={port}', __file__]
+    ended = subprocess.run(['timeout', str(TORCHRUN_S), *command], text=True,
+                           env={'NCCL_DEBUG': 'WARN', **os.environ},
+                           stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
+    print(ended.stdout)
+    answer(returnCode=ended.returncode)
+    require(ended.returncode == 0, f'torchrun ended with code {ended.returncode}')
+    require(ended.stdout.count('the sum is right') == ranks, 'not every rank has answered')
+
+
+def all_reduce() -> None:
+    torch, rank, ranks = pytorch(), int(os.environ['LOCAL_RANK']), int(os.environ['WORLD_SIZE'])
+    torch.cuda.set_device(rank)
+    torch.distributed.init_process_group('nccl')
+    value = torch.tensor([rank + 1.0]).cuda()
+    torch.distributed.all_reduce(value)
+    require(value.item() == ranks * (ranks + 1) / 2, f'the all-reduce gave {value.item()}')
+    torch.distributed.destroy_process_group()
+    print('the sum is right')
 
 
 if __name__ == '__main__':
-    serve(sys.argv[1])
+    all_reduce()

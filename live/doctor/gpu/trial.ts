@@ -1,0 +1,180 @@
+import { once } from 'node:events';
+import { open } from 'node:fs/promises';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { NbosError } from '../../../core/errors.ts';
+import type { Gpu } from '../../agent/gpu/discovery.ts';
+import type { NvidiaPlaces } from '../../agent/gpu/nvidia.ts';
+import { helperSource } from '../../agent/kernel/injection.ts';
+import type { AdminClient } from '../../client/admin-client.ts';
+import type { Evidence, Exchange, StepRecord } from './evidence.ts';
+import { Notebook } from './notebook.ts';
+
+const STEP_MS = 100_000;
+const POLL_MS = 50;
+
+/** A gateway and a host that only the doctor uses. */
+export interface PrivateSystem {
+  readonly client: AdminClient;
+  readonly workspace: string;
+  /** Ends its processes, and deletes its files. */
+  stop(): Promise<void>;
+}
+
+/** What the command line provides for `nbos doctor --gpu`. */
+export interface TrialRequest {
+  /** the host's --gpu-device */
+  readonly devices: readonly string[];
+  /** the systems that serve users with this machine's GPUs */
+  readonly services: readonly Pick<AdminClient, 'status'>[];
+  readonly evidence: Evidence;
+  readonly interrupted: AbortSignal;
+  start(gpus: readonly Gpu[], parkedMoves: boolean): Promise<PrivateSystem>;
+}
+
+export interface TrialHost {
+  /** the idle GPUs, in the order of the private system's device numbers */
+  readonly gpus: readonly Gpu[];
+  readonly driver: number;
+  readonly nvidia: NvidiaPlaces;
+}
+
+export interface Step {
+  readonly name: string;
+  /** the step that must have passed */
+  readonly after?: string;
+  /** the option that is switched off if the step fails, and the first driver that supports it */
+  readonly feature?: { option: 'parking' | 'parkedMoves'; driver: number };
+  /** advice after a failure */
+  readonly cure?: string;
+  /** Why the step cannot run on this host, if it cannot. */
+  whyNot?(trial: Trial): string | false;
+  /** Returns what was proved, or throws. */
+  run(trial: Trial): Promise<string>;
+}
+
+/** Runs steps in a private system, and owns that system and its notebooks. */
+export class Trial {
+  readonly host: TrialHost;
+  readonly evidence: Evidence;
+  readonly #start: TrialRequest['start'];
+  readonly #stopped: AbortSignal;
+  readonly #notebooks = new Map<string, Notebook>();
+  #system: Promise<PrivateSystem> | undefined;
+  #step: { cells: Exchange[]; over: AbortSignal };
+
+  /** When `stopped` aborts, the running step and all later ones are skipped with its reason. */
+  constructor(
+    host: TrialHost,
+    request: Pick<TrialRequest, 'start' | 'evidence'>,
+    stopped: AbortSignal,
+  ) {
+    this.host = host;
+    this.evidence = request.evidence;
+    this.#start = request.start;
+    this.#stopped = stopped;
+    this.#step = { cells: [], over: stopped };
+  }
+
+  async run(step: Step): Promise<StepRecord> {
+    const [startedAt, cells] = [performance.now(), [] as Exchange[]];
+    const [result, found] = await this.#attempt(step, cells);
+    const ms = Math.round(performance.now() - startedAt);
+    const record = { name: step.name, result, found, ms, cells };
+    this.evidence.steps.push(record);
+    if (step.feature && result !== 'skipped')
+      this.evidence.simulator[step.feature.option] = result === 'passed';
+    return record;
+  }
+
+  async #attempt(step: Step, cells: Exchange[]): Promise<[StepRecord['result'], string]> {
+    const [{ after, feature }, { driver }, stopped] = [step, this.host, this.#stopped];
+    if (stopped.aborted) return ['skipped', stopped.reason];
+    if (after && !this.hasPassed(after)) return ['skipped', `it needs the step "${after}"`];
+    if (feature && driver < feature.driver) {
+      this.evidence.simulator[feature.option] = false;
+      return ['skipped', `it needs driver ${feature.driver}, and this is ${driver}`];
+    }
+    const whyNot = step.whyNot?.(this);
+    if (whyNot) return ['skipped', whyNot];
+    const late = new AbortController();
+    const timer = setTimeout(() => late.abort(), STEP_MS);
+    const over = AbortSignal.any([stopped, late.signal]);
+    this.#step = { cells, over };
+    const givenUp = once(over, 'abort').then(() => {
+      throw new NbosError('gpu-unusable', `no result within ${STEP_MS / 1000} s`);
+    });
+    try {
+      return ['passed', await Promise.race([step.run(this), givenUp])];
+    } catch (error) {
+      if (stopped.aborted) return ['skipped', stopped.reason];
+      // A cell that still runs would keep its GPUs from the next step.
+      const isBusy = [...this.#notebooks.values()].some(({ output }) => output !== undefined);
+      if (isBusy || over.aborted) await this.stop();
+      return ['failed', (error as Error).message];
+    } finally {
+      clearTimeout(timer);
+      late.abort();
+    }
+  }
+
+  hasPassed(step: string): boolean {
+    return this.evidence.steps.some(({ name, result }) => name === step && result === 'passed');
+  }
+
+  /** The private system. The arguments apply if it has to be started. */
+  async system(gpus = this.host.gpus, parkedMoves = false): Promise<PrivateSystem> {
+    const { over } = this.#step;
+    over.throwIfAborted();
+    const isNew = this.#system === undefined;
+    this.#system ??= this.#start(gpus, parkedMoves);
+    const system = await this.#system;
+    over.throwIfAborted();
+    if (isNew) await this.write('nbos_trial.py', await helperSource('gpu.trial'));
+    return system;
+  }
+
+  /** Writes a new file into the workspace, for kernels of any account. */
+  async write(name: string, text = ''): Promise<void> {
+    const file = await open(join((await this.system()).workspace, name), 'wx');
+    try {
+      await file.writeFile(text);
+      await file.chmod(0o644);
+    } finally {
+      await file.close();
+    }
+  }
+
+  /** The notebook of this name, which is opened at its first use. */
+  async notebook(name: string, gpus = 1): Promise<Notebook> {
+    const { client } = await this.system();
+    const known = this.#notebooks.get(name);
+    if (known !== undefined) return known;
+    const notebook = new Notebook(client, gpus, (cell) => void this.#step.cells.push(cell));
+    this.#notebooks.set(name, notebook);
+    await notebook.run('# nbos: gpus=0\nimport nbos_trial as trial');
+    return notebook;
+  }
+
+  async close(name: string): Promise<void> {
+    const notebook = this.#notebooks.get(name);
+    this.#notebooks.delete(name);
+    await notebook?.close();
+  }
+
+  /** Waits for a condition, at most until the step is over. Returns the ms that it took. */
+  async until(holds: () => boolean | Promise<boolean>): Promise<number> {
+    const [startedAt, signal] = [performance.now(), this.#step.over];
+    while (!(await holds())) await sleep(POLL_MS, undefined, { signal });
+    return Math.round(performance.now() - startedAt);
+  }
+
+  async stop(): Promise<void> {
+    // A kernel that cannot be shut down ends with its system.
+    await Promise.allSettled([...this.#notebooks.keys()].map((name) => this.close(name)));
+    // A failed start was reported by its step, and has left nothing behind.
+    const system = await this.#system?.catch(() => undefined);
+    await system?.stop();
+    this.#system = undefined;
+  }
+}
