@@ -302,7 +302,7 @@ test("how a kernel's processes ended is found in the logs of this host", async (
   const findings = await deathsOf(data, 'abc');
   assert.is(findings.length, 2);
   assert.match(findings[0]!.found, /1970-01-01T00:00:01.* on h2: signal SIGKILL.*loading/);
-  assert.match(findings[0]!.todo, /--memory-mb/);
+  assert.match(findings[0]!.todo, /dmesg/);
   assert.match(findings[1]!.found, /exit code 3/);
   assert.is((await deathsOf(data, 'zzz'))[0]!.level, 'warning');
   assert.is((await deathsOf(data, 'zzz', true))[0]!.level, 'ok');
