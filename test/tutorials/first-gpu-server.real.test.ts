@@ -20,7 +20,7 @@ async function runDoctor(server: Server, line: string, cards: number): Promise<s
   const failing = ['compute', 'torchrun'];
   const lacking = cards === 1 ? ['parking', 'suspension', 'two GPUs', 'move'] : [];
   for (const { name, result, found } of steps) {
-    // On a busy machine, the doctor's own time limit may cut off the steps after `turns`.
+    // On a busy machine, the doctor's own time limit may cut off the steps after `loader`.
     if (found.endsWith('for all steps are over')) skipAloud(test, `doctor: ${name}`, found);
     else if (failing.includes(name)) assert.is(result, 'failed', output);
     else assert.is(result, lacking.includes(name) ? 'skipped' : 'passed', output);

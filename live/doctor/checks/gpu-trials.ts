@@ -10,7 +10,7 @@ import { idleGpus, untilWanted } from '../gpu/other-work.ts';
 import { STEPS } from '../gpu/steps.ts';
 import { type Step, Trial } from '../gpu/trial.ts';
 
-/** With the other checks and the clean-up, the command stays under five minutes. */
+/** Counted from the start of the command, which with its clean-up stays under five minutes. */
 const ALL_STEPS_MS = 270_000;
 const SEND_REPORT = 'The file of --report has the whole output. Please send it to the maintainers.';
 
@@ -33,9 +33,10 @@ export const GPU_TRIALS: Check = {
     if (interrupted.aborted) return [];
     const stop = new AbortController();
     const { signal } = stop;
+    const leftMs = Math.max(0, ALL_STEPS_MS - performance.now());
     Promise.race([
       once(interrupted, 'abort', { signal }).then(() => 'the doctor was interrupted'),
-      sleep(ALL_STEPS_MS, `the ${ALL_STEPS_MS / 1000} s for all steps are over`, { signal }),
+      sleep(leftMs, `the ${ALL_STEPS_MS / 1000} s for all steps are over`, { signal }),
       untilWanted(
         gpus.map((gpu) => all.indexOf(gpu)),
         services,

@@ -10,6 +10,7 @@ import type { AdminClient } from '../../client/admin-client.ts';
 import type { Evidence, Exchange, StepRecord } from './evidence.ts';
 import { Notebook } from './notebook.ts';
 
+/** A step fails if it starts no further cell for this long, because a driver can hang forever. */
 const STEP_MS = 100_000;
 const POLL_MS = 50;
 
@@ -61,7 +62,7 @@ export class Trial {
   readonly #stopped: AbortSignal;
   readonly #notebooks = new Map<string, Notebook>();
   #system: Promise<PrivateSystem> | undefined;
-  #step: { cells: Exchange[]; over: AbortSignal };
+  #step: { record(cell: Exchange): void; over: AbortSignal };
 
   /** When `stopped` aborts, the running step and all later ones are skipped with its reason. */
   constructor(
@@ -73,7 +74,7 @@ export class Trial {
     this.evidence = request.evidence;
     this.#start = request.start;
     this.#stopped = stopped;
-    this.#step = { cells: [], over: stopped };
+    this.#step = { record: () => {}, over: stopped };
   }
 
   async run(step: Step): Promise<StepRecord> {
@@ -100,7 +101,11 @@ export class Trial {
     const late = new AbortController();
     const timer = setTimeout(() => late.abort(), STEP_MS);
     const over = AbortSignal.any([stopped, late.signal]);
-    this.#step = { cells, over };
+    const record = (cell: Exchange): void => {
+      cells.push(cell);
+      timer.refresh();
+    };
+    this.#step = { record, over };
     const givenUp = once(over, 'abort').then(() => {
       throw new NbosError('gpu-unusable', `no result within ${STEP_MS / 1000} s`);
     });
@@ -150,7 +155,7 @@ export class Trial {
     const { client } = await this.system();
     const known = this.#notebooks.get(name);
     if (known !== undefined) return known;
-    const notebook = new Notebook(client, gpus, (cell) => void this.#step.cells.push(cell));
+    const notebook = new Notebook(client, gpus, (cell) => this.#step.record(cell));
     this.#notebooks.set(name, notebook);
     await notebook.run('# nbos: gpus=0\nimport nbos_trial as trial');
     return notebook;
