@@ -28,7 +28,7 @@ for (const [driver, said, off] of SAID)
       const data = mkdtempSync(join(tmpdir(), 'nbos-trial-'));
       const { output } = await onPretendMachine([...DOCTOR, '--data', data], {
         driver,
-        cardMb: 640,
+        cardMb: 2_048,
       });
       const limits = await withoutFailed({}, data, pino({ level: 'silent' }));
       rmSync(data, { recursive: true });
