@@ -26,9 +26,11 @@ const README = PAGES.get('README.md')!;
 const POLICY_PAGE = PAGES.get('docs/policies.md')!;
 const FIGURE = 'experiments/examples/demo.svg';
 
-test('the README is read in five minutes, and links every page of the manual', () => {
-  assert.ok(README.trimEnd().split('\n').length <= 130);
-  for (const page of PAGES.keys()) if (page.startsWith('docs/')) assert.match(README, `](${page})`);
+test('the README is short, and the index links every page of the manual', () => {
+  assert.ok(README.split(/\s+/).length <= 700);
+  for (const page of PAGES.keys())
+    if (page.startsWith('docs/') && page !== 'docs/README.md')
+      assert.match(PAGES.get('docs/README.md')!, `](${page.slice('docs/'.length)})`);
 });
 
 test('the manual names every policy', () => {
@@ -52,8 +54,8 @@ test('its figure and savings are those of the demo; `npm run figure` writes the 
     );
     const [, culled, losses] = /(\d+)\s% fewer GPU-hours than culling\D+(\d+)/.exec(report)!;
     assert.is(/([\d.]+) %/.exec(printed)![1], culled, 'the terminal leads with the same finding');
-    for (const said of [`saves ${Math.round(plain)} %`, `saves ${culled} %`, `${losses} times`])
-      assert.match(README, said);
+    assert.match(README, `saves ${Math.round(plain)} %`);
+    assert.match(PAGES.get('docs/performance.md')!, `${losses} times`);
     for (const percent of [plain.toFixed(1), culled])
       assert.match(PAGES.get('docs/performance.md')!, `| ${percent} % |`);
     const drawn = readFileSync(join(dir, 'demo/figures/overview.svg'), 'utf8');

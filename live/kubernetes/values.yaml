@@ -31,7 +31,7 @@ secrets:
   keys: ""
   # Environment variables for the store of state, such as AWS_ACCESS_KEY_ID.
   store: ""
-  # With openid.json, which names the provider with which people sign in: see docs/deploying.md.
+  # With openid.json, which names the provider with which people sign in: see docs/login.md.
   openid: ""
 
 # For the accounts of gateway and agents, RELEASE-gateway and RELEASE-agents. They can give rights on the

@@ -14,7 +14,7 @@ import { LONG_HOST_TIMEOUT, NO_POOL, System } from '../e2e/system.ts';
 import { JUPYTER_BIN, JUPYTER_PYTHON, missingJupyter } from '../stacks/python.ts';
 import { blocksOfManual } from './kit.ts';
 
-const SNIPPET = blocksOfManual('Login with JupyterHub')[0]!;
+const SNIPPET = blocksOfManual('Login with JupyterHub', 'login.md')[0]!;
 const TOKEN = randomBytes(16).toString('hex');
 const START_MS = 180_000;
 

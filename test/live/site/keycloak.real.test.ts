@@ -62,7 +62,7 @@ async function addRealm(secret: string): Promise<void> {
 }
 
 async function startGateway(secret: string): Promise<void> {
-  const settings = blocksOfManual('Login with OpenID Connect')[0]!
+  const settings = blocksOfManual('Login with OpenID Connect', 'login.md')[0]!
     .replace('https://login.example.org', keycloak.url)
     .replace('https://GATEWAY:8888', system.url)
     .replace('"..."', `"${secret}"`);

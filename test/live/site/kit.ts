@@ -21,9 +21,9 @@ export function writeCertificate(folder: string, address: string, days = 30): vo
   chmodSync(join(folder, 'key.pem'), 0o600);
 }
 
-/** The code blocks of a section of docs/deploying.md, before its first subsection. */
-export function blocksOfManual(heading: string): string[] {
-  const page = readFileSync(join(PROJECT_ROOT, 'docs', 'deploying.md'), 'utf8');
+/** The code blocks of a section of the manual, before its first subsection. */
+export function blocksOfManual(heading: string, file = 'deploying.md'): string[] {
+  const page = readFileSync(join(PROJECT_ROOT, 'docs', file), 'utf8');
   const section = page.split(`\n## ${heading}\n`)[1]!.split(/\n###? /)[0]!;
   return [...section.matchAll(/```\w+\n([^`]*)```/g)].map(([, block]) => block!);
 }

@@ -10,7 +10,7 @@ import { missingKernel } from '../e2e/parts.ts';
 import { LAST_RELEASE, missingRelease, Services } from './services.ts';
 
 const LIMIT_MS = 240_000;
-const MANUAL = readFileSync(join(PROJECT_ROOT, 'docs', 'operating.md'), 'utf8');
+const MANUAL = readFileSync(join(PROJECT_ROOT, 'docs', 'upgrading.md'), 'utf8');
 
 /** The commands of the manual's block that contains `text`. */
 function stepsWith(text: string): string[] {
