@@ -15,6 +15,7 @@ import type { Subject } from '../../live/doctor/subject.ts';
 import { unwritable } from '../../traces/files/output.ts';
 import { type Arguments, isSet, numberOf, printNote, printResult, textOf } from '../arguments.ts';
 import { trialRequest } from './doctor-system.ts';
+import { SITE_FILE, UNIT_FILE } from './install/layout.ts';
 import { dataFolder, servedFolder } from './options/cluster-file.ts';
 import { describedDocker } from './options/docker-options.ts';
 import { describedGrants } from './options/grant-options.ts';
@@ -37,7 +38,7 @@ export async function runChecks(
   given: Arguments,
   tell: (finding: Finding) => void,
 ): Promise<Finding[]> {
-  const host = hostSettings(storedArguments(given) ?? given);
+  const host = hostSettings(storedArguments(given) ?? withInstalledSite(given));
   const [kernel, container] = [textOf(given, 'kernel'), textOf(given, 'container')];
   const isOfHost = kernel === undefined && container === undefined;
   if (isOfHost && isSet(given, 'gpu')) return examineGpus(given, host, tell);
@@ -55,6 +56,14 @@ export async function runChecks(
     );
   findings.forEach(tell);
   return findings;
+}
+
+/** On a server of `nbos install`, root examines that site unless the flags name another. */
+function withInstalledSite(given: Arguments): Arguments {
+  const isInstalled = process.getuid?.() === 0 && [UNIT_FILE, SITE_FILE].every(existsSync);
+  if (!isInstalled || (given['config'] ?? given['data']) !== undefined) return given;
+  printNote(given, `using ${SITE_FILE}`);
+  return { ...given, config: SITE_FILE };
 }
 
 /**

@@ -1,11 +1,13 @@
 // time-limit: 1200 s
+// runs-last
+// The doctor has a time limit of its own, which it misses beside other tests.
 
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { counted } from '../../core/text.ts';
 import type { Evidence } from '../../live/doctor/gpu/evidence.ts';
 import { missingServer, Server } from '../live/install/server.ts';
-import { skipAloud, testWithPart } from '../skip.ts';
+import { testWithPart } from '../skip.ts';
 import { assertPrinted, readSteps } from './page.ts';
 
 /** The test's server has no network, and has this environment already. */
@@ -19,12 +21,10 @@ async function runDoctor(server: Server, line: string, cards: number): Promise<s
   // The pretend driver computes nothing and cannot run NCCL, and the doctor must notice both.
   const failing = ['compute', 'torchrun'];
   const lacking = cards === 1 ? ['parking', 'suspension', 'two GPUs', 'move'] : [];
-  for (const { name, result, found } of steps) {
-    // On a busy machine, the doctor's own time limit may cut off the steps after `loader`.
-    if (found.endsWith('for all steps are over')) skipAloud(test, `doctor: ${name}`, found);
-    else if (failing.includes(name)) assert.is(result, 'failed', output);
+  for (const { name, result } of steps) {
+    if (failing.includes(name)) assert.is(result, 'failed', output);
     else assert.is(result, lacking.includes(name) ? 'skipped' : 'passed', output);
-    if (name === 'hibernation' && result === 'passed') assert.ok(simulator['storeWriteMbPerS']);
+    if (name === 'hibernation') assert.ok(simulator['storeWriteMbPerS']);
   }
   assert.is(status, 1);
   assert.is(facts['isRoot'], false);
