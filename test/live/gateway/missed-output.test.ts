@@ -26,6 +26,19 @@ async function longCell(client: Client, kernel: string): Promise<string> {
   return id;
 }
 
+/** A START goes through its executor, so the link must hold until the next one is in the log. */
+function cutAtStart(host: string): void {
+  const { agents } = kit;
+  const apply = agents.apply.bind(agents);
+  agents.apply = (kernel, entry, group) => {
+    if (entry.type === 'start') {
+      agents.cut(host, true);
+      agents.apply = apply;
+    }
+    apply(kernel, entry, group);
+  };
+}
+
 for (const session of ['s', 'a reloaded page'])
   test(`what is not kept is told in the cell, for ${session}`, async () => {
     const kernel = await create(kit);
@@ -53,7 +66,7 @@ test('an executor that was one before, and is cut off as its cell starts: nothin
   const { host } = group.members.get(first)!;
   group.seen.clear();
   do {
-    kit.agents.cut(host, true);
+    cutAtStart(host);
     const { length } = group.outputs;
     const other = client.run('print 1');
     await until(() => group.outputs.length > length, 'it runs');
@@ -84,7 +97,7 @@ test('outputs are waited for while the link of their host is down', async () => 
   await client.reply(client.run('print 1'));
   const { log, members } = kit.agents.groups.get(kernel)!;
   const { host } = members.get(log.executor)!;
-  kit.agents.cut(host, true);
+  cutAtStart(host);
   const id = client.run('print 3');
   await until(() => log.decided.length === 2, 'it has ended');
   await pause(400);
