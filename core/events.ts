@@ -111,6 +111,8 @@ export interface DrainRequested {
   at: number;
   host: number;
   on: boolean;
+  /** The drain waits for pinned kernels instead of moving them without some of their values. */
+  keepsPinned?: true;
 }
 /** Reports that one GPU of a host must no longer be used. Work that runs on the GPU is aborted. */
 export interface DeviceExcluded {

@@ -1,6 +1,7 @@
 import { askExecutor } from '../asking/choices.ts';
 import { hasRoomFor, shutOut } from '../gpus/own-gpu.ts';
 import { ratioWith } from '../hosts/subscription.ts';
+import { mustStay } from '../kernels/must-stay.ts';
 import type { Execution } from '../state/execution.ts';
 import { keeperOf } from '../state/keeper.ts';
 import { fitsIn, ZERO } from '../state/resources.ts';
@@ -78,7 +79,7 @@ export function awaitsPinned(state: State, session: Session, execution: Executio
   if (!session.pinned || last === -1 || canLead(state, session, last, execution)) return false;
   const replica = session.replicas[last]!;
   if (replica.state !== 'ready' || (execution.yielded & (1 << last)) !== 0) return false;
-  if (session.stays === 'required' && fitsIn(execution.need, state.hosts[replica.host]!.spec))
+  if (mustStay(state, session) && fitsIn(execution.need, state.hosts[replica.host]!.spec))
     return true;
   const { waitingSince } = execution;
   return waitingSince === -1 || state.now - waitingSince < state.config.pinWaitMs;

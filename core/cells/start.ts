@@ -2,6 +2,7 @@ import { chooseAgain, holdGpus } from '../gpus/keeping.ts';
 import { couldEverFit } from '../hosts/admission.ts';
 import { fewestHostsOf } from '../hosts/spread.ts';
 import { isFailing, openKernel, waitStep } from '../kernels/kernel.ts';
+import { mustStay } from '../kernels/must-stay.ts';
 import { type Execution, enterStep } from '../state/execution.ts';
 import type { Host } from '../state/host.ts';
 import { release } from '../state/ledger.ts';
@@ -68,9 +69,9 @@ export function startCells(state: State): void {
 function resumeOnDraining(state: State): void {
   const needsDrainingHost = (execution: Execution): boolean => {
     if (execution.state === 'suspended') return state.draining.includes(execution.ranOn);
-    const { stays, replicas, lastReplica } = state.sessions[execution.session]!;
-    const mustStay = execution.state === 'gpu-wait' && stays === 'required';
-    return mustStay && state.draining.includes(replicas[lastReplica]?.host ?? -1);
+    const session = state.sessions[execution.session]!;
+    if (execution.state !== 'gpu-wait' || !mustStay(state, session)) return false;
+    return state.draining.includes(session.replicas[session.lastReplica]?.host ?? -1);
   };
   for (const execution of state.queue.select(needsDrainingHost))
     if (serve(state, execution, null) === 'served') stopWaiting(state, execution);

@@ -1,3 +1,4 @@
+import { mustStay } from '../kernels/must-stay.ts';
 import type { Execution } from '../state/execution.ts';
 import { countBits, devicesOf, type Host } from '../state/host.ts';
 import { keeperOf, type TrackedKeeper } from '../state/keeper.ts';
@@ -30,10 +31,12 @@ export function hasRoomFor(state: State, replica: Replica, execution: Execution)
  * Whether the replica is on a draining host and holds variables that cannot move. Such a replica
  * may still run cells, so that its user can save those variables.
  */
-function blocksDrain(state: State, { session }: Execution, replica: Replica): boolean {
-  const { stays, replicas, lastReplica } = state.sessions[session]!;
+function blocksDrain(state: State, execution: Execution, replica: Replica): boolean {
+  const session = state.sessions[execution.session]!;
   const isDraining = state.hosts[replica.host]!.state === 'draining';
-  return isDraining && stays === 'required' && replicas[lastReplica] === replica;
+  return (
+    isDraining && mustStay(state, session) && session.replicas[session.lastReplica] === replica
+  );
 }
 
 /**

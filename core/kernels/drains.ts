@@ -10,10 +10,11 @@ import { drainTarget, prefersToStay, startMove, whyStuck } from './moves.ts';
 /** Drains hosts: migrates their replicas to other hosts, then releases them. */
 
 /** Starts or cancels a drain on an operator's request. */
-export function requestDrain(state: State, { host: id, on }: DrainRequested): void {
+export function requestDrain(state: State, { host: id, on, keepsPinned }: DrainRequested): void {
   const host = state.hosts[id];
   if (host === undefined || (host.state !== 'up' && host.state !== 'draining')) return;
   host.drainOrdered = on;
+  if (host.keepsPinned !== keepsPinned) host.keepsPinned = keepsPinned;
   if (!on) cancelDrain(state, host);
   else if (host.state === 'up') startDrain(state, host);
 }

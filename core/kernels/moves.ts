@@ -11,6 +11,7 @@ import { markClaims, markHost, markKernel } from '../state/marks.ts';
 import { isBeingMoved, type Migration, type Session, votingReplicas } from '../state/session.ts';
 import type { State } from '../state/state.ts';
 import { activeCell, markActive } from './kernel.ts';
+import { mustStay } from './must-stay.ts';
 import { startReplica } from './placing.ts';
 
 /**
@@ -182,7 +183,7 @@ export function whyStuck(state: State, session: Session, replica: number): strin
   if (activeCell(state, session)?.container === moved.container) {
     return 'the replica runs a cell; move it when the cell has ended';
   }
-  if (session.stays === 'required' && replica === session.lastReplica && !rests)
+  if (mustStay(state, session) && replica === session.lastReplica && !rests)
     return 'the replica has the only working copy of a variable; `nbos status` names it';
   return '';
 }

@@ -27,6 +27,8 @@ export interface Host {
    * host back in service
    */
   drainOrdered: boolean;
+  /** see `DrainRequested` */
+  keepsPinned?: true | undefined;
   readonly spec: ResourceVector;
   /** free resources: the capacity `spec`, less `allocated` and less the excluded GPUs */
   idle: ResourceVector;

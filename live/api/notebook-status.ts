@@ -76,6 +76,8 @@ export interface NotebookStatus {
   state: 'starting' | 'idle' | 'waiting' | 'running' | 'suspended' | 'hibernated';
   /** why the first cell in the kernel's queue is waiting or suspended; '' if it is neither */
   reason: string;
+  /** present while the kernel waits for the host that has its only copy */
+  waitsForHost?: true;
   /** host of the process that runs cells; '' when there is none */
   host: string;
   gpus: {

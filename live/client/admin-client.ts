@@ -122,9 +122,13 @@ export class AdminClient {
     return this.json(`/nbos/kernels/${kernel}/stop-waiting`, wanted);
   }
 
-  changeHost(host: string, change: 'drain' | 'enable' | 'revoke'): Promise<HostStatus> {
+  changeHost(
+    host: string,
+    change: 'drain' | 'enable' | 'revoke',
+    keepsPinned = false,
+  ): Promise<HostStatus> {
     const path = `/nbos/hosts/${encodeURIComponent(host)}/${change}`;
-    return this.json(path, { method: 'POST' });
+    return this.json(keepsPinned ? `${path}?pinned=keep` : path, { method: 'POST' });
   }
 
   async fault(body: FaultRequest): Promise<void> {

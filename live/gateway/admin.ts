@@ -276,10 +276,10 @@ export class Admin {
     throw new NbosError('request-invalid', `no host is called ${id}`, '`nbos hosts` lists them.');
   }
 
-  drainHost(id: string): HostStatus {
+  drainHost(id: string, keepsPinned = false): HostStatus {
     const { controlPlane } = this.#options;
     const host = this.#knownHost(id);
-    controlPlane.drains.begin(host);
+    controlPlane.drains.begin(host, keepsPinned);
     return hostStatus(controlPlane, host);
   }
 

@@ -21,7 +21,7 @@ import { WaitNotices } from './cells/wait-notices.ts';
 import { CoreLoop } from './core-loop.ts';
 import { Delivery } from './delivery/delivery.ts';
 import { Driver } from './driver.ts';
-import { Drains } from './hosts/drains.ts';
+import { Drains, type OnDrained } from './hosts/drains.ts';
 import { type HostEvents, Hosts } from './hosts/hosts.ts';
 import { reportKept } from './hosts/kept-gpus.ts';
 import { Pools } from './hosts/prewarm-pools.ts';
@@ -101,8 +101,8 @@ export interface Witness {
   named(kernel: LiveKernel): void;
   /** A kernel was deleted. */
   removed(kernel: string): void;
-  /** The set of drained hosts has changed; `hosts` is the whole set. */
-  drained(hosts: readonly string[]): void;
+  /** The set of drained hosts has changed. */
+  drained: OnDrained;
 }
 
 /**
@@ -185,7 +185,7 @@ export class ControlPlane {
       events: this.#hostEvents(),
     });
     this.hosts = hosts;
-    this.drains = new Drains(loop, (ids) => this.#witness.drained?.(ids));
+    this.drains = new Drains(loop, (...hosts) => this.#witness.drained?.(...hosts));
     this.provisioning = new Provisioning({
       ...base,
       hosts,

@@ -118,7 +118,10 @@ const SYSTEM: Descriptions = {
   },
   'GET /nbos/status': { summary: 'Hosts, and the kernels you may see', returns: 'SystemStatus' },
   'POST /nbos/join': { summary: 'Keys and site file for an invited host', body: JOIN_REQUEST },
-  'POST /nbos/hosts/{id}/drain': { summary: 'Take out of service', returns: 'HostStatus' },
+  'POST /nbos/hosts/{id}/drain': {
+    summary: 'Take out of service; with `?pinned=keep`, pinned kernels stay',
+    returns: 'HostStatus',
+  },
   'POST /nbos/hosts/{id}/enable': { summary: 'Return to service', returns: 'HostStatus' },
   'POST /nbos/hosts/{id}/revoke': { summary: "Revoke the host's key", returns: 'HostStatus' },
   'POST /nbos/faults': {

@@ -24,7 +24,8 @@ export function toneOf({ state, gpus }: NotebookStatus): 'holds' | 'waits' | 'no
   return gpus.held > 0 ? 'holds' : 'none';
 }
 
-function stateText({ state, gpus: { held, asked, each } }: NotebookStatus): string {
+function stateText({ state, waitsForHost, gpus: { held, asked, each } }: NotebookStatus): string {
+  if (waitsForHost) return 'Waiting for its host';
   if (state === 'waiting') return asked > 0 ? `Waiting for ${gpusText(asked)}` : 'Waiting';
   if (state === 'suspended') return 'Suspended';
   if (held > 0) return `Holding ${gpusText(held)}`;

@@ -6,6 +6,7 @@ import type { SavingState } from '../../../live/api/saving-status.ts';
 const POLL_MS = 500;
 /** A kernel begins to move a moment after its cell has ended, so one quiet poll proves nothing. */
 const QUIET_POLLS = 4;
+const SAVE_FIRST = 'Have the owners save their results, then run nbos sleep --force KERNEL';
 
 /** What a restart of the agent would mean for a kernel whose process is in that state. */
 const AT_RESTART: Record<SavingState, 'safe' | 'too-early' | 'loss'> = {
@@ -24,6 +25,22 @@ interface Obstacle {
   readonly text: string;
   /** Waiting does not remove the obstacle. */
   readonly isLasting: boolean;
+}
+
+/**
+ * Refuses to begin a drain that cannot finish, so that the host stays in service.
+ * @throws NbosError change-refused
+ */
+export function refuseKnownLoss({ kernels }: Pick<SystemStatus, 'kernels'>, host: string): void {
+  const losses = kernels
+    .flatMap((kernel) => obstacleOf(kernel, host) ?? [])
+    .filter(({ isLasting }) => isLasting);
+  if (losses.length === 0) return;
+  throw new NbosError(
+    'change-refused',
+    `draining ${host} would lose work: ${losses.map(({ text }) => text).join('; ')}`,
+    `${SAVE_FIRST}, and this command again.`,
+  );
 }
 
 /**
@@ -49,7 +66,7 @@ export async function untilSafeToStop(
       throw new NbosError(
         'change-refused',
         `stopping ${host} now would lose work: ${text}`,
-        `${quiet === 0 ? 'Run this command again to wait longer' : 'Have the owners save their results, then run nbos sleep --force KERNEL'}. ` +
+        `${quiet === 0 ? 'Run this command again to wait longer' : SAVE_FIRST}. ` +
           `The host stays out of service until you run nbos hosts enable ${host}.`,
       );
     if (quiet === 0 && text !== told) tell(`waiting: ${(told = text)}`);

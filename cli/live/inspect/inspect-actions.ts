@@ -14,7 +14,7 @@ import {
   printResult,
   textOf,
 } from '../../arguments.ts';
-import { untilSafeToStop } from './drain-wait.ts';
+import { refuseKnownLoss, untilSafeToStop } from './drain-wait.ts';
 import { insertOutputs } from './notebook-file.ts';
 import { outputsText } from './outputs-text.ts';
 import { hostsText, kernelsText, statusText } from './status-text.ts';
@@ -72,7 +72,8 @@ export async function showHosts(given: Arguments): Promise<void> {
     const host = textOf(given, 'host');
     if (host === undefined)
       throw new NbosError('usage', `hosts ${change}: which host?`, 'nbos hosts lists them.');
-    let status = await client.changeHost(host, change);
+    if (waitMs !== undefined) refuseKnownLoss(await client.status(), host);
+    let status = await client.changeHost(host, change, waitMs !== undefined);
     if (waitMs !== undefined) {
       const poll = (): Promise<SystemStatus> => {
         if (interruption.signal.aborted)

@@ -205,8 +205,11 @@ function hostRoutes({ admin }: AdminParts): Route[] {
     method: 'POST',
     path: `/nbos/hosts/:id/${verb}`,
     admin: true,
-    handle: async (context) =>
-      context.json(await admin[`${verb}Host`](context.req.param('id') ?? '')),
+    handle: async (context) => {
+      const id = context.req.param('id') ?? '';
+      if (verb !== 'drain') return context.json(await admin[`${verb}Host`](id));
+      return context.json(admin.drainHost(id, context.req.query('pinned') === 'keep'));
+    },
   }));
 }
 

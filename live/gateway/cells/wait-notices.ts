@@ -180,6 +180,8 @@ export class WaitNotices {
     if (kernel.startFailure !== '') return WAITING + kernel.startFailure;
     if (scalesToZero(state) && state.up.length === 0)
       return `${WAITING}a host has been requested. The gateway's log shows the request's progress.`;
+    if (state.up.length === 0 && state.draining.length > 0 && state.config.fixed)
+      return `${WAITING}an operator has taken the hosts out of service. nbos hosts enable HOST ends that.`;
     const shortage = shortageNotice(state, this.#hosts, kernel);
     if (shortage !== '') return WAITING + shortage;
     if (kernel.restoring) {

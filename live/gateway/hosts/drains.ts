@@ -6,7 +6,11 @@ import { stateFile } from '../state-file.ts';
 import type { LiveHost } from './hosts.ts';
 
 const FILE = 'drained-hosts.json';
-const DRAINED = z.object({ v: z.literal(1), hosts: z.array(z.string()).readonly() });
+const IDS = z.array(z.string()).readonly();
+const DRAINED = z.object({ v: z.literal(1), hosts: IDS, keepingPinned: IDS.optional() });
+
+/** Takes all drained hosts, and those among them whose drain waits for pinned kernels. */
+export type OnDrained = (hosts: readonly string[], keepingPinned: readonly string[]) => void;
 
 /**
  * Hosts that an operator has drained. The scheduler empties and releases them, and drains them
@@ -15,11 +19,12 @@ const DRAINED = z.object({ v: z.literal(1), hosts: z.array(z.string()).readonly(
  */
 export class Drains {
   readonly #ids = new Set<string>();
+  readonly #keepingPinned = new Set<string>();
   readonly #leaving = new Set<string>();
   readonly #loop: CoreLoop;
-  readonly #onChanged: (ids: readonly string[]) => void;
+  readonly #onChanged: OnDrained;
 
-  constructor(loop: CoreLoop, onChanged: (ids: readonly string[]) => void) {
+  constructor(loop: CoreLoop, onChanged: OnDrained) {
     this.#loop = loop;
     this.#onChanged = onChanged;
   }
@@ -38,19 +43,23 @@ export class Drains {
   }
 
   /** Restores the drained hosts after a gateway restart. */
-  recall(ids: readonly string[]): void {
+  recall(ids: readonly string[], keepingPinned: readonly string[] = []): void {
+    for (const id of keepingPinned) this.#keepingPinned.add(id);
     for (const id of ids) this.#ids.add(id);
   }
 
-  begin(host: LiveHost): void {
+  begin(host: LiveHost, keepsPinned = false): void {
     this.#ids.add(host.id);
-    this.#onChanged([...this.#ids]);
+    if (keepsPinned) this.#keepingPinned.add(host.id);
+    else this.#keepingPinned.delete(host.id);
+    this.#onChanged([...this.#ids], [...this.#keepingPinned]);
     this.#ask(host, true);
   }
 
   end(host: LiveHost): void {
     this.#ids.delete(host.id);
-    this.#onChanged([...this.#ids]);
+    this.#keepingPinned.delete(host.id);
+    this.#onChanged([...this.#ids], [...this.#keepingPinned]);
     this.#ask(host, false);
   }
 
@@ -83,8 +92,11 @@ export class Drains {
     if (this.#ids.has(host.id) && state === 'up') this.#ask(host, true);
   }
 
-  #ask({ number }: LiveHost, on: boolean): void {
-    if (number !== -1) this.#loop.post({ kind: 'drain-requested', host: number, on });
+  #ask({ id, number: host }: LiveHost, on: boolean): void {
+    if (host === -1) return;
+    // The values end with an agent that shuts down, so waiting for their kernels gains nothing.
+    const keepsPinned = this.#keepingPinned.has(id) && !this.#leaving.has(id);
+    this.#loop.post({ kind: 'drain-requested', host, on, ...(keepsPinned && { keepsPinned }) });
   }
 }
 
@@ -92,18 +104,15 @@ export class Drains {
  * Loads the drained hosts from a file. If the file is lost, all hosts return to service. Returns
  * the function that saves each change.
  */
-export function rememberDrains(
-  folder: string,
-  drains: Drains,
-  log: Logger,
-): (hosts: readonly string[]) => void {
+export function rememberDrains(folder: string, drains: Drains, log: Logger): OnDrained {
   const file = stateFile(join(folder, FILE), DRAINED, (fields) =>
     log.warn(fields, 'hosts out of service are not known'),
   );
-  drains.recall(file.read()?.hosts ?? []);
-  return (hosts) => {
+  const stored = file.read();
+  drains.recall(stored?.hosts ?? [], stored?.keepingPinned);
+  return (hosts, keepingPinned) => {
     try {
-      file.write({ v: 1, hosts });
+      file.write({ v: 1, hosts, ...(keepingPinned.length > 0 && { keepingPinned }) });
     } catch (error) {
       log.warn({ err: error }, 'hosts out of service were not written down');
     }

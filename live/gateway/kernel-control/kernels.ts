@@ -248,7 +248,8 @@ export class Kernels implements KernelService {
     // If there are too few hosts, fail after `hostsMs` instead of waiting for `startMs`.
     const isEarly = await lifecycle.until(kernel, isSettled, Math.min(hostsMs, startMs), signal);
     const shortage = hostShortage(loop.core.state, hosts, kernel);
-    if (!isEarly && !signal?.aborted && shortage !== '') throw tooFewHosts(shortage);
+    if (!isEarly && !signal?.aborted && shortage !== '')
+      throw tooFewHosts(shortage, hosts.all().length < kernel.meta.replicas);
     await lifecycle.until(kernel, isSettled, Math.max(0, startMs - hostsMs), signal);
     if (signal?.aborted) throw unwanted(kernel);
     if (kernel.isOver) throw kernel.isDeleted ? shutDown(kernel) : gatewayEnded();
@@ -343,7 +344,8 @@ export class Kernels implements KernelService {
   async remove(id: string, isFinal = false, successor = ''): Promise<void> {
     const kernel = this.#options.table.get(id);
     if (kernel === undefined || kernel.isOver || kernel.isKept) return;
-    if (successor !== '' && kernel.history.hasNamedStates && kernel.meta.file !== undefined)
+    const hasMore = kernel.history.hasNamedStates || kernel.life.awaited !== undefined;
+    if (successor !== '' && hasMore && kernel.meta.file !== undefined)
       return this.#restartForRelay(kernel);
     if (successor !== '') this.#bequeath(kernel.meta, successor);
     if (isFinal) this.#delete(formerKernels(this.#options.table, kernel));
@@ -352,8 +354,8 @@ export class Kernels implements KernelService {
 
   /**
    * The relay between Jupyter and the gateway restarts a kernel by replacing it, which would delete
-   * the states that the user named with `%keep`. Such a kernel is restarted in place instead, and
-   * released so that the next relay reopens it.
+   * the states that the user named with `%keep`, and the copy on a host that is away. Such a kernel
+   * is restarted in place instead, and released so that the next relay reopens it.
    */
   async #restartForRelay(kernel: LiveKernel): Promise<void> {
     const { table, lifecycle, delivery } = this.#options;

@@ -50,6 +50,9 @@ export function late(kernel: LiveKernel, ms: number): NbosError {
   );
 }
 
-export function tooFewHosts(shortage: string): NbosError {
-  return new NbosError('kernel-failed', `the kernel ${shortage}`, HOST_SHORTAGE_HINT);
+export function tooFewHosts(shortage: string, hasFewerHostsThanReplicas: boolean): NbosError {
+  const small =
+    ' If the site has only one or two hosts, start its gateway with --hosts 1 or --hosts 2.';
+  const hint = HOST_SHORTAGE_HINT + (hasFewerHostsThanReplicas ? small : '');
+  return new NbosError('kernel-failed', `the kernel ${shortage}`, hint);
 }

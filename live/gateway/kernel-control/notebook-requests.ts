@@ -169,6 +169,7 @@ export class NotebookRequests {
     return {
       state,
       reason: reason.replace('NotebookOS: ', ''),
+      ...(kernel.life.awaited !== undefined && { waitsForHost: true }),
       host: kernel.front()?.host ?? '',
       gpus: this.#gpus(kernel),
       gpuMemory: gpuMemoryOf(kernel),

@@ -120,7 +120,9 @@ export class RecoverKernel {
     throw new NbosError(
       'change-refused',
       `kernel ${id} was not found in the store`,
-      'Check that agents run with the --store that they had before.',
+      host.hello?.store === 'none'
+        ? `${host.id} runs without a store. If the site never had one, wait for the kernel's host or restart the kernel.`
+        : 'Check that agents run with the --store that they had before.',
     );
   }
 

@@ -39,9 +39,9 @@ export function setAsideNotice(host: string, { name }: KernelMeta): string {
 }
 
 /** The notice for the first cell after a notebook has claimed an existing kernel. */
-export function reopeningNotice({ notice, meta, history, restarting, count }: LiveKernel): string {
-  if (history.hasNamedStates && (restarting || count === 0)) return '';
-  if (notice.startsWith(FORKED)) return notice;
+export function reopeningNotice({ notice, meta, restarting, count }: LiveKernel): string {
+  if (notice.startsWith(FORKED) && !restarting) return notice;
+  if (restarting || (count === 0 && !meta.loss)) return '';
   return meta.loss
     ? `${REOPENED}. ${meta.loss} Cells that begin with "# nbos: detach" continue after a shutdown.\n`
     : `${REOPENED}, with its variables. Restart the kernel to begin without them.\n`;

@@ -57,6 +57,9 @@ async function siteOf(folder: string, system: System, hosts: readonly string[]) 
   return site;
 }
 
+const awaiting = (file: string): string =>
+  `import os, time\nprint('awaits ${file}', flush=True)\nwhile not os.path.exists('${file}'): time.sleep(0.05)`;
+
 type Site = Awaited<ReturnType<typeof siteOf>>;
 
 function onSite(name: string, hosts: string[], body: (site: Site) => Promise<void>): void {
@@ -107,13 +110,45 @@ onSite(
 );
 
 onSite(
+  'two hosts: neither a drain nor a restart by the relay erases a value',
+  ['h1', 'h2'],
+  async (site) => {
+    const { system, work } = site;
+    const { id, client } = await site.open('a.ipynb');
+    const cell = client.execute(`${awaiting('go')}\nresult, rest = 7, (n for n in range(3))`);
+    await client.printed('awaits go');
+    const { host } = (await system.kernel(id)).replicas[0]!;
+    const stateOfHost = async () =>
+      (await system.status()).hosts.find((each) => each.id === host)!.state;
+    const drain = () => system.nbos(['hosts', 'drain', host, '--wait', '1h']);
+    const draining = drain();
+    await system.until('the drain has begun', async () => (await stateOfHost()) === 'draining');
+    writeFileSync(join(work, 'go'), '');
+    await cell.done;
+    assert.match((await draining).stderr, /would lose work: .*a\.ipynb/);
+    assert.match((await client.run('print(next(rest))')).text, /^0$/m);
+    await system.nbos(['hosts', 'enable', host]);
+    assert.match((await drain()).stderr, `draining ${host} would lose work`);
+    assert.is(await stateOfHost(), 'up');
+
+    await site.kill(host);
+    await site.waits(id);
+    await system.fetch(`/api/kernels/${id}?final=1&successor=next`, { method: 'DELETE' });
+    const { client: empty } = await site.open('a.ipynb');
+    assert.is((await empty.run('print("result" in globals())')).text, 'False\n');
+    site.agent(host);
+    await system.until('the old log is a kernel', async () => (await system.status()).kernels[1]);
+    const { client: kept } = await site.open(`a-from-${host}.ipynb`);
+    assert.match((await kept.run('print(result)')).text, /^7$/m);
+  },
+);
+
+onSite(
   'one host: a cell outlives a stall, and Run All stops after a reboot',
   ['h1'],
   async (site) => {
     const { system, work } = site;
     const { id, client } = await site.open('a.ipynb');
-    const awaiting = (file: string): string =>
-      `import os, time\nprint('awaits ${file}', flush=True)\nwhile not os.path.exists('${file}'): time.sleep(0.05)`;
     const stalled = client.execute(awaiting('go'));
     await client.printed('awaits go');
     site.services.get('h1')!.kill('SIGSTOP');

@@ -68,6 +68,7 @@ for (const hasStore of [false, true])
     await pause(LONG_MS);
     const toolbar = await client.reply(client.ask(NOTEBOOK_REQUEST, {}), NOTEBOOK_REPLY);
     assert.match(String(toolbar['reason']), `${host} has the only up-to-date copy`);
+    assert.ok(toolbar['waitsForHost']);
     const unwanted = client.run('set never');
     await kit.controlPlane.kernels.interrupt(id);
     assert.is((await client.reply(unwanted))['ename'], 'KeyboardInterrupt');

@@ -1,3 +1,4 @@
+import { mustStay } from '../../../../core/kernels/must-stay.ts';
 import type { LiveKernel } from '../kernel.ts';
 import type { Change, Member } from '../life.ts';
 import { ask, type Context, tellCore } from './context.ts';
@@ -143,6 +144,11 @@ function replacedOriginal({ kernel, view }: Context, replica: Member): Member | 
   return isReplaced ? original : undefined;
 }
 
+/** A move begins when a cell ends, which can be before the agent reports what the cell has left. */
+function needsOriginal({ kernel, view: { core } }: Context): boolean {
+  return kernel.isUnverified || mustStay(core, core.sessions[kernel.session]!);
+}
+
 /**
  * Tells the scheduler that a migration's target replica has joined, once that replica is a Raft
  * voter and its process is ready. If it replaces the process with the original variables, first
@@ -161,7 +167,7 @@ export function reportJoined(context: Context): void {
     }
     replica.catchUp = undefined;
     if (catchUp.container !== container) continue;
-    if (original !== undefined && context.kernel.isUnverified) {
+    if (original !== undefined && needsOriginal(context)) {
       context.kernel.lastFailure = `the kernel must keep its process: ${context.kernel.saving.reason}`;
       loseContainer(context, replica);
       dismiss(context, replica);

@@ -1,0 +1,12 @@
+import type { Session } from '../state/session.ts';
+import type { State } from '../state/state.ts';
+
+/**
+ * Whether nothing may take the kernel away from the replica that ran its latest cell, because
+ * values would be lost. Its cells then run on that replica even while the host is draining.
+ */
+export function mustStay(state: State, session: Session): boolean {
+  if (session.stays === 'required') return true;
+  const last = session.pinned ? session.replicas[session.lastReplica] : undefined;
+  return last !== undefined && state.hosts[last.host]?.keepsPinned === true;
+}
