@@ -1,5 +1,6 @@
 import { askHosts } from '../asking/choices.ts';
-import { provision, unmatchedGpuMillis } from '../hosts/demand.ts';
+import { typeHolds } from '../hosts/admission.ts';
+import { hostsInAll, provision, unmatchedGpuMillis } from '../hosts/demand.ts';
 import { releaseHost } from '../hosts/lifecycle.ts';
 import { hostInGangsWay } from '../hosts/spread.ts';
 import { takeSample } from '../hosts/subscription.ts';
@@ -200,13 +201,21 @@ function isGangWaiting(state: State): boolean {
   return state.queue.gangs.length > 0;
 }
 
+/** Whether the first waiting cell needs a type of host for which other hosts must make room. */
+function headLacksItsType(state: State): boolean {
+  const { need, gpuType, nominated } = state.queue.first()!;
+  const suits = (id: number): boolean =>
+    typeHolds(state.hostTypes[state.hosts[id]!.type]!, need, gpuType);
+  return nominated === -1 && hostsInAll(state) >= state.bounds.max && !state.up.some(suits);
+}
+
 function emptyMayGo(state: State): boolean {
   // Keep empty hosts while a replicated kernel waits, because it needs several hosts at once. Also
   // keep them while cells wait under `strictOrder`: a cell behind the head of the queue would
   // request the host again at once.
   const isWanted =
     (state.config.replicas > 1 && state.placementQueue.length > 0) ||
-    (state.config.strictOrder && state.queue.size > 0);
+    (state.config.strictOrder && state.queue.size > 0 && !headLacksItsType(state));
   return !isWanted && !isGangWaiting(state) && active(state) > state.bounds.min;
 }
 

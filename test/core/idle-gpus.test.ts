@@ -69,6 +69,24 @@ test('a host that a cell behind the head of a strict queue asked for does not co
   assert.is(engine.replies, 3);
 });
 
+test('at the limit of hosts, empty ones make room for the type that a strict queue needs', () => {
+  const type = { cpuMillis: 8_000, memoryMb: 8_000, vramMb: 0, speed: 1, pricePerHour: 1, gpus: 1 };
+  const hostTypes = ['A100', 'V100'].map((name) => ({ ...type, name, gpuType: name, maxHosts: 1 }));
+  const builder = new TraceBuilder();
+  for (const [at, gpuType] of ['A100', 'V100'].entries()) {
+    const session = builder.addSession({ id: `j${at}`, startMs: at, endMs: 60_000, gpuType });
+    builder.addCell({ session, submitMs: at, durationMs: 50_000, shape: vector(1, 1, 1000, 0) });
+  }
+  const config = configFor(batchFcfs, IDEAL, {
+    hosts: 1,
+    hostTypes,
+    minHosts: 0,
+    strictOrder: true,
+  });
+  const trace = builder.build({ name: 'strict', source: 'written for a test' });
+  assert.is(runCells(trace, batchFcfs, config).get('j1/0')?.status, 'completed');
+});
+
 test('hosts that a kernel waits for are not released before the last of them is up', () => {
   const few = { minHosts: 1, bufferHosts: 0, scaleInHoldMs: 0, scaleIntervalMs: 1_000 };
   const config = configFor(notebookos, few, { replicas: 5, hostStartSdMs: 5_000 });
