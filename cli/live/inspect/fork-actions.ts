@@ -65,7 +65,7 @@ async function copyInWorkspace(client: AdminClient, from: string, to: string): P
       throw new NbosError(
         'file-not-found',
         `${from} is not here, and the gateway cannot copy it: ${message}`,
-        "Run the command in the notebook's directory.",
+        `Run nbos fork ${basename(from)} in the notebook's directory.`,
       );
     });
   if (path !== to)

@@ -79,6 +79,7 @@ export function isSameNotebook(
   if (known.need.gpuMillis !== need.gpuMillis) return false;
   if (file !== '' && known.file === file) return true;
   // Do not match a blank notebook by path: a new notebook often has the name of one that was
-  // renamed or deleted.
-  return known.path === path && known.cwd === cwd && !isBlank;
+  // renamed or deleted. The copy that a returning host made never had a notebook.
+  const awaitsNotebook = known.setAsideFrom !== undefined && known.file === '';
+  return known.path === path && known.cwd === cwd && (!isBlank || awaitsNotebook);
 }

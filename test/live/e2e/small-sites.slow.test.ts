@@ -43,8 +43,8 @@ async function siteOf(folder: string, system: System, hosts: readonly string[]) 
       ),
     waits: (id: string) =>
       system.untilAvailable('the kernel waits', async () => (await system.kernel(id)).waitsForHost),
-    open: async (path: string) => {
-      writeFileSync(join(work, path), JSON.stringify({ cells: [{ source: '1' }] }));
+    open: async (path: string, source = '1') => {
+      writeFileSync(join(work, path), JSON.stringify({ cells: [{ source }] }));
       const body = JSON.stringify({ path });
       const { id } = await system.json<{ id: string }>('/api/kernels', { method: 'POST', body });
       return { id, client: await system.client(id) };
@@ -138,7 +138,7 @@ onSite(
     assert.is((await empty.run('print("result" in globals())')).text, 'False\n');
     site.agent(host);
     await system.until('the old log is a kernel', async () => (await system.status()).kernels[1]);
-    const { client: kept } = await site.open(`a-from-${host}.ipynb`);
+    const { client: kept } = await site.open(`a-from-${host}.ipynb`, '');
     assert.match((await kept.run('print(result)')).text, /^7$/m);
   },
 );
