@@ -1,9 +1,9 @@
 import { askExecutor } from '../asking/choices.ts';
 import { hasRoomFor, shutOut } from '../gpus/own-gpu.ts';
 import { ratioWith } from '../hosts/subscription.ts';
-import { mustStay } from '../kernels/must-stay.ts';
 import type { Execution } from '../state/execution.ts';
 import { keeperOf } from '../state/keeper.ts';
+import { mustStay } from '../state/must-stay.ts';
 import { fitsIn, ZERO } from '../state/resources.ts';
 import { isBeingMoved, type Replica, type Session } from '../state/session.ts';
 import type { State } from '../state/state.ts';

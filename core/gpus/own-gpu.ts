@@ -1,8 +1,8 @@
-import { mustStay } from '../kernels/must-stay.ts';
 import type { Execution } from '../state/execution.ts';
 import { countBits, devicesOf, type Host } from '../state/host.ts';
 import { keeperOf, type TrackedKeeper } from '../state/keeper.ts';
 import { canAllocate } from '../state/ledger.ts';
+import { mustStay } from '../state/must-stay.ts';
 import { fitsIn } from '../state/resources.ts';
 import type { Replica, Session } from '../state/session.ts';
 import type { State } from '../state/state.ts';

@@ -8,10 +8,10 @@ import { type Execution, enterStep, STEP } from '../state/execution.ts';
 import type { Host } from '../state/host.ts';
 import { subscribe, unsubscribe } from '../state/ledger.ts';
 import { markClaims, markHost, markKernel } from '../state/marks.ts';
+import { mustStay } from '../state/must-stay.ts';
 import { isBeingMoved, type Migration, type Session, votingReplicas } from '../state/session.ts';
 import type { State } from '../state/state.ts';
 import { activeCell, markActive } from './kernel.ts';
-import { mustStay } from './must-stay.ts';
 import { startReplica } from './placing.ts';
 
 /**

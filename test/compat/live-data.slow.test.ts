@@ -44,12 +44,12 @@ function get({ system, token }: Site, path: string) {
   return fetch(system.url + path, { headers: { authorization: `token ${token}` } });
 }
 
-async function assertVariables({ system }: Site, token: string, kernel: string) {
+async function assertVariables({ system }: Site, token: string, kernel: string, note = '') {
   const open = () => NotebookClient.open(system.url, token, kernel);
   const client = await system.untilAvailable(`kernel ${kernel} is known`, open);
   const { text, reply } = await client.run(CHECK);
   client.close(true);
-  assert.is(text, 'whole\n', JSON.stringify(reply));
+  assert.match(text, new RegExp(`^${note}whole\n$`), text + JSON.stringify(reply));
 }
 
 /** Checks the formats that came with jobs. */
@@ -113,7 +113,9 @@ for (const release of readdirSync(RELEASES).filter((each) =>
       await system.start([...upWords(site), '--store', `file:${join(system.data, 'store')}`]);
       const recover = () => system.nbos(['recover', kernels.ann, '--from', 'store']);
       await system.until('the kernel is recovered', async () => (await recover()).status === 0);
-      await assertVariables(site, site.token, kernels.ann);
+      // A backup has the names of secrets, but not their values.
+      const note = site.job === undefined ? '' : '.* API_KEY was removed, or lost in a restore.*\n';
+      await assertVariables(site, site.token, kernels.ann, note);
     }),
   );
 }

@@ -112,7 +112,10 @@ for (const [release, expected] of Object.entries(RELEASES)) {
     assert.match(comparison, '<h1>lcp, reservation on ');
     assert.equal(shownRow(comparison, 'GPU-hours bound to running cells'), expected.compared);
     assert.is(comparison.includes('count until the trace ends'), isFirst);
-    assert.is(/count until (every cell is answered|all work is done)/.test(comparison), !isFirst);
+    assert.is(
+      /money count until (every cell is answered|all work is done)/.test(comparison),
+      !isFirst,
+    );
     const experiment = await pageOf('experiment', cwd);
     const { figures, tables } = jsonOf(cwd, 'experiment', 'report.json');
     for (const { name } of figures) {
@@ -120,7 +123,9 @@ for (const [release, expected] of Object.entries(RELEASES)) {
       assert.ok(experiment.includes(svg.slice(-400)), name);
     }
     for (const { title } of tables) assert.ok(experiment.includes(title), title);
-    for (const page of [run, comparison, experiment]) assert.match(page, 'An earlier release');
+    // 916ed3fd has the corrections that the warning is about.
+    for (const page of [run, comparison, experiment])
+      assert.is(page.includes('An earlier release'), release !== '916ed3fd');
     assert.not.match(run + comparison + experiment, /undefined|NaN/);
     assert.equal(
       stored.map((name) => textOf(cwd, name)),

@@ -81,7 +81,9 @@ testWithPart(test, MISSING, 'a host joins by invitation, and a cell runs on it',
   writeFileSync(at('etc', 'site.json'), JSON.stringify(SITE));
   gateway = await start(['gateway', '--config', 'etc/site.json']);
   assert.is(gateway.url, url);
-  await here.refuses(['status'], plain, /does not trust: DEPTH_ZERO.* NODE_EXTRA_CA_CERTS/);
+  assert.match(await here.works(['status'], plain), 'no kernels');
+  const elsewhere = { ...plain, XDG_STATE_HOME: at('none'), NBOS_URL: url, NBOS_TOKEN: 'any' };
+  await here.refuses(['status'], elsewhere, /does not trust: DEPTH_ZERO.* NODE_EXTRA_CA_CERTS/);
   agent = await start(['agent', '--host', 'h1'], { NBOS_INVITATION: await invitationOf() });
   const token = (await works(['token', 'add', 'ann'], env)).trim();
   ann = { ...env, NBOS_URL: url, NBOS_TOKEN: token };

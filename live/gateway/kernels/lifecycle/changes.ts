@@ -1,4 +1,4 @@
-import { mustStay } from '../../../../core/kernels/must-stay.ts';
+import { mustStay } from '../../../../core/state/must-stay.ts';
 import type { LiveKernel } from '../kernel.ts';
 import type { Change, Member } from '../life.ts';
 import { ask, type Context, tellCore } from './context.ts';

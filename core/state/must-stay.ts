@@ -1,5 +1,5 @@
-import type { Session } from '../state/session.ts';
-import type { State } from '../state/state.ts';
+import type { Session } from './session.ts';
+import type { State } from './state.ts';
 
 /**
  * Whether nothing may take the kernel away from the replica that ran its latest cell, because
