@@ -1,3 +1,4 @@
+import { readFile } from 'node:fs/promises';
 import { OPTIONS } from '../../core/config/options.ts';
 import { suggestion } from '../../core/config/suggest.ts';
 import { NbosError } from '../../core/errors.ts';
@@ -174,4 +175,11 @@ export async function sampleOne(given: Arguments): Promise<void> {
   if (textOf(given, 'window') === undefined && textOf(given, 'peak') === undefined)
     throw new NbosError('usage', 'sample: expected --window, --peak or both, found neither');
   save(given, sample(trace, windowRequest(given, seed)), seed, notes);
+}
+
+/** `nbos trace recorder`: prints the recorder's source, of which the build has no copy. */
+export async function printRecorder(given: Arguments): Promise<void> {
+  const root = new URL(import.meta.url.endsWith('.ts') ? '../../' : '../../../', import.meta.url);
+  const source = await readFile(new URL('traces/recorder/record_cells.py', root), 'utf8');
+  printResult(given, source.trimEnd(), { source });
 }

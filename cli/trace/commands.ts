@@ -29,14 +29,20 @@ const RUN_SETTINGS: OptionTable = {
   set: { type: 'array', string: true, requiresArg: true, describe: 'options as key=value …' },
 };
 
-type Action = 'importTrace' | 'checkOne' | 'describeOne' | 'synthesizeOne' | 'sampleOne';
+type Action =
+  | 'importTrace'
+  | 'checkOne'
+  | 'describeOne'
+  | 'synthesizeOne'
+  | 'sampleOne'
+  | 'printRecorder';
 
 /** Imports the actions lazily, so that other commands do not load the trace code. */
 function run(action: Action): (given: Arguments) => Promise<void> {
   return async (given) => (await import('./actions.ts'))[action](given);
 }
 
-/** Adds the command group `nbos trace`: import, check, describe, synthesize and sample. */
+/** Adds the command group `nbos trace`. */
 export function addTraceCommands(program: Program): void {
   addGroup(program, 'trace', 'import, check, describe, synthesize or sample workloads', (group) => {
     addCommand(
@@ -81,6 +87,13 @@ export function addTraceCommands(program: Program): void {
         ...OUT,
       },
       run('synthesizeOne'),
+    );
+    addCommand(
+      group,
+      'recorder',
+      "print a Python file for IPython's start-up folder, which logs each cell's times and GPU use",
+      {},
+      run('printRecorder'),
     );
     return addCommand(
       group,

@@ -11,6 +11,10 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
       'header of a [trace](trace-formats.md#the-native-format)',
     ],
     'traces/native/columns.ts': ['`columns.bin`', 'binary copy of a trace'],
+    'traces/formats/recorded-cells.ts': [
+      '`~/.nbos-cells/*.jsonl`',
+      'logs of [the recorder](trace-formats.md#the-recorder)',
+    ],
     'traces/runs/run-folder.ts': [
       '`run.json`',
       'options, seed and trace of a run and its [CSV files](columns.md); written last',

@@ -71,7 +71,8 @@ interface Device {
  */
 export async function readUtilisation(
   context: ImportContext,
-  ownerOf = (label: Labels): string => OWNER_LABELS.map(label).find(Boolean) ?? '',
+  ownerOf = podOf,
+  onMemory?: (owner: string, timeMs: number, mb: number) => void,
 ): Promise<Utilisation> {
   const { notes, options } = context;
   const path = options.gpuMetrics;
@@ -85,9 +86,11 @@ export async function readUtilisation(
     const where = `${path}: ${seriesName(label) || `series ${position + 1}`}`;
     if (label('__name__') === MEMORY_METRIC) {
       const name = ownerOf(label);
-      readValues(context, series['values'], where, MOST_MIB, (_, mib) =>
-        survey.addMemory(isUnassigned(name) ? '' : name, Math.round(mib * MB_PER_MIB)),
-      );
+      readValues(context, series['values'], where, MOST_MIB, (timeMs, mib) => {
+        const mb = Math.round(mib * MB_PER_MIB);
+        survey.addMemory(isUnassigned(name) ? '' : name, mb);
+        onMemory?.(name, timeMs, mb);
+      });
       return;
     }
     survey.addGpu(label);
@@ -147,6 +150,11 @@ export async function readUtilisation(
   };
 }
 
+/** The user or pod that holds a series' GPU, or ''. */
+export function podOf(label: Labels): string {
+  return OWNER_LABELS.map(label).find(Boolean) ?? '';
+}
+
 /** A selector that finds the series in Prometheus; '' if it has no identifying label. */
 function seriesName(label: Labels): string {
   const pairs = ['Hostname', label('gpu') ? 'gpu' : 'UUID', 'GPU_I_ID', 'hpc_job', ...OWNER_LABELS]
@@ -160,7 +168,7 @@ function seriesName(label: Labels): string {
  * Whether a GPU with this pod or user label is held by nobody. Prometheus labels such a GPU with
  * the DCGM exporter's own pod.
  */
-function isUnassigned(owner: string): boolean {
+export function isUnassigned(owner: string): boolean {
   return owner === '' || owner.includes('dcgm-exporter');
 }
 

@@ -9,6 +9,9 @@ const OTHER_FORMATS = [
   'columns',
   'kubernetes',
   'jupyterhub',
+  'recorder',
+  'dcgm',
+  'pbs',
 ] as const;
 /** The name of a file format that `loadTrace` can import. */
 export type TraceFormat = (typeof OTHER_FORMATS)[number] | JobFormatName;

@@ -3,10 +3,13 @@ import type { Importer } from './importer.ts';
 import { columns, JOB_IMPORTERS } from './jobs/importer.ts';
 import { jupyterhub } from './jupyterhub.ts';
 import { kubernetes } from './kubernetes.ts';
+import { dcgm } from './metrics-alone.ts';
 import { native } from './native.ts';
 import { openb } from './openb.ts';
+import { pbs } from './pbs.ts';
 import { philly } from './philly.ts';
 import { raw } from './raw.ts';
+import { recorder } from './recorded-cells.ts';
 import { run } from './run.ts';
 import { template } from './template.ts';
 
@@ -19,6 +22,9 @@ export const IMPORTERS: Readonly<Record<TraceFormat, Importer>> = {
   columns,
   kubernetes,
   jupyterhub,
+  recorder,
+  dcgm,
+  pbs,
   ...JOB_IMPORTERS,
   philly,
   openb,

@@ -7,13 +7,22 @@ import { PROFILES } from '../synthesize/profiles.ts';
 import { valueAt } from '../synthesize/tables.ts';
 import { readTable, type TableRow } from '../tables/table.ts';
 import { parseInstant } from '../tables/times.ts';
-import { GAP_SAMPLES, noteUnclaimed, ownerFinder, readUtilisation } from './dcgm.ts';
+import {
+  GAP_SAMPLES,
+  isUnassigned,
+  noteUnclaimed,
+  ownerFinder,
+  readUtilisation,
+  type Utilisation,
+} from './dcgm.ts';
 import type { ImportContext, Imported, Importer } from './importer.ts';
 import { type Head, headOf } from './jobs/headers.ts';
+import { readWithoutLog } from './metrics-alone.ts';
 import { addSampledSession } from './samples.ts';
 import type { Site } from './site.ts';
 
 const COLUMNS = ['__timestamp__', 'action', 'username'] as const;
+const EXPECTED_LABEL = 'a label pod="jupyter-NAME" or username="NAME"';
 const MINUTE_MS = 60_000;
 /**
  * Hashed with the seed, so that the random lengths of estimated cells and pauses are independent of
@@ -54,7 +63,11 @@ async function read(context: ImportContext): Promise<Imported> {
   const builder = new TraceBuilder();
   let site: Site | undefined;
   if (context.options.gpuMetrics === '') addEstimated(context, builder, serverRuns);
-  else site = await addMeasured(context, builder, serverRuns);
+  else {
+    const use = await readUtilisation(context);
+    if (use.owners.every(isUnassigned)) return readWithoutLog(context, EXPECTED_LABEL);
+    site = addMeasured(context, builder, serverRuns, use);
+  }
   const { name, source, licence } = context;
   return { trace: builder.build({ name, source, licence, rebase: true }), site };
 }
@@ -164,13 +177,13 @@ function addEstimated(
   notes.concerns('cells-assumed', 'estimated', 'all');
 }
 
-async function addMeasured(
+function addMeasured(
   context: ImportContext,
   builder: TraceBuilder,
   serverRuns: readonly ServerRun[],
-): Promise<Site> {
+  use: Utilisation,
+): Site {
   const { notes, options } = context;
-  const use = await readUtilisation(context);
   const { samples, owners, orders, shares, fromMs, site } = use;
   const { intervalMs } = site;
   const time = samples.timeMs.data.subarray(0, samples.timeMs.length);
@@ -214,8 +227,8 @@ async function addMeasured(
     throw new NbosError(
       'trace-empty',
       `${options.gpuMetrics}: no sample belongs to a server of ${context.path}; found GPUs of ` +
-        (owners.slice(1, 4).join(', ') || 'no pod or user'),
-      'Expected the same days in both files, and a label pod="jupyter-NAME" or username="NAME".',
+        owners.slice(1, 4).join(', '),
+      `Expected the same days in both files, and ${EXPECTED_LABEL}.`,
     );
   return noteUnclaimed(context, use, isUsed, 'servers');
 }

@@ -1,10 +1,11 @@
 import { NbosError } from '../../core/errors.ts';
 import { TraceBuilder } from '../native/build.ts';
 import type { Trace } from '../native/trace.ts';
-import { GAP_SAMPLES, noteUnclaimed, readUtilisation } from './dcgm.ts';
+import { GAP_SAMPLES, isUnassigned, noteUnclaimed, readUtilisation } from './dcgm.ts';
 import type { TraceFormat } from './import-options.ts';
 import type { ImportContext, Imported } from './importer.ts';
-import { addSampledSession } from './samples.ts';
+import { readWithoutLog } from './metrics-alone.ts';
+import { addSampledSession, splitAtGaps } from './samples.ts';
 import type { Labels } from './site.ts';
 
 /** How to read a job's id from the labels of a DCGM time series. */
@@ -44,6 +45,7 @@ export async function measureJobs(
   const { notes, options, name, source, licence } = context;
   const use = await readUtilisation(context, idOf);
   const { samples, owners, orders, shares, site } = use;
+  if (owners.every(isUnassigned)) return readWithoutLog(context, expected);
   const { intervalMs } = site;
   const time = samples.timeMs.data;
   const orderOf = new Map(owners.map((owner, at) => [owner, orders[at]!]));
@@ -77,7 +79,7 @@ export async function measureJobs(
     throw new NbosError(
       'trace-empty',
       `${options.gpuMetrics}: no sample belongs to a job of ${context.path}; found GPUs of ` +
-        (owners.slice(1, 4).join(', ') || 'no job'),
+        owners.slice(1, 4).join(', '),
       `Expected the same days in both files, and ${expected}.`,
     );
   // Warnings about the job log state what share of the GPU-hours they affect. Compute these shares
@@ -86,14 +88,4 @@ export async function measureJobs(
   notes.concerns('jobs-unmeasured', 'dropped', unmeasured);
   const surveyed = noteUnclaimed(context, use, isUsed, 'jobs');
   return { trace: builder.build({ name, source, licence, rebase: true }), site: surveyed };
-}
-
-function splitAtGaps(order: Uint32Array, time: Float64Array, gapMs: number): Uint32Array[] {
-  const parts: Uint32Array[] = [];
-  for (let from = 0, to = 1; to <= order.length; to++) {
-    if (to < order.length && time[order[to]!]! - time[order[to - 1]!]! <= gapMs) continue;
-    parts.push(order.subarray(from, to));
-    from = to;
-  }
-  return parts;
 }

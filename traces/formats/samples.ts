@@ -182,3 +182,14 @@ export function addSampledSession(
   }
   if (submitMs >= 0) close(endOf());
 }
+
+/** Splits sample indexes, which are sorted by time, wherever more than `gapMs` passes. */
+export function splitAtGaps(order: Uint32Array, time: Float64Array, gapMs: number): Uint32Array[] {
+  const parts: Uint32Array[] = [];
+  for (let from = 0, to = 1; to <= order.length; to++) {
+    if (to < order.length && time[order[to]!]! - time[order[to - 1]!]! <= gapMs) continue;
+    parts.push(order.subarray(from, to));
+    from = to;
+  }
+  return parts;
+}

@@ -16,6 +16,7 @@ export interface Site {
   readonly otherGpus?: number;
   /** time that the metrics cover: from the first sample to one interval after the last sample */
   readonly spanMs: number;
+  /** time between samples; 0 if every cell was recorded */
   readonly intervalMs: number;
 }
 

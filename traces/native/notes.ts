@@ -99,6 +99,12 @@ export class NoteList {
     this.add(`${code} ${subject}`, `${subject} ${message}`, first);
   }
 
+  /** Drops the notes of a reading that is not used. */
+  clear(): void {
+    this.#notes.clear();
+    this.#changes.clear();
+  }
+
   /** Adds the messages and counts of another list. */
   addAll(other: NoteList): void {
     for (const [key, { message, first, count }] of other.#notes)

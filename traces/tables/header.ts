@@ -19,6 +19,8 @@ export interface Header {
   readonly json?: 'lines' | 'array';
   /** dotted path of the JSON array of rows, if the array is nested in an object */
   readonly list?: string;
+  /** turns a line of another syntax than JSON into an object, or skips it; lines count from 1 */
+  readonly parseLine?: (line: string, number: number) => Record<string, unknown> | undefined;
   /** extracts a column's value from a JSON row */
   readonly member?: (object: Record<string, unknown>, column: number) => unknown;
   /**

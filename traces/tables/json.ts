@@ -7,7 +7,7 @@ import { readText } from './text.ts';
 
 export type Json = Record<string, unknown>;
 /** Where a JSON file holds its table: an object on each line, or in one array. */
-type JsonTable = Pick<Header, 'json' | 'list'>;
+type JsonTable = Pick<Header, 'json' | 'list' | 'parseLine'>;
 
 const SAMPLED_OBJECTS = 100;
 /** If a JSON row contains an array, this many of its elements become columns (`list.0`, …). */
@@ -118,7 +118,7 @@ export async function readJsonRows(
 
 async function readJson(
   path: string,
-  { json, list = '' }: JsonTable,
+  { json, list = '', parseLine = (line, number) => parsed(path, line, number - 1) }: JsonTable,
   onElement: (object: Json, position: number) => void,
   onProgress?: OnProgress,
 ): Promise<void> {
@@ -129,7 +129,8 @@ async function readJson(
   let rest = '';
   let position = 0;
   const read = (line: string): void => {
-    if (line.trim() !== '') onElement(parsed(path, line, position), position);
+    const object = line.trim() === '' ? undefined : parseLine(line, position + 1);
+    if (object !== undefined) onElement(object, position);
     position++;
   };
   const decoder = new TextDecoder();

@@ -1,0 +1,85 @@
+import { RowFault } from '../tables/faults.ts';
+import type { Json } from '../tables/json.ts';
+import type { ImportContext, Imported, Importer } from './importer.ts';
+import { importJobs } from './jobs/importer.ts';
+import type { JobFormat } from './jobs/known.ts';
+
+/** A line of the log: its time, the type of record, the job's id, and attributes. */
+const RECORD = /^\d\d\/\d\d\/\d{4} \d\d:\d\d:\d\d(?:\.\d+)?;(\w);([^;]*);(.*)/;
+const ATTRIBUTE = /(?:^| )([\w.]+)=("[^"]*"|'[^']*'|\S*)/g;
+
+/**
+ * Sums the GPUs of requests such as 2:ncpus=4:ngpus=1+1:ncpus=8, or Torque's 2:ppn=4:gpus=1. A part
+ * without a leading count is one chunk or one named host.
+ */
+function gpusIn(request: unknown): number {
+  return String(request ?? '')
+    .split('+')
+    .reduce((sum, part) => {
+      const gpus = Number(/(?:^|:)n?gpus=(\d+)/.exec(part)?.[1] ?? 0);
+      return sum + gpus * Number(/^(\d+):/.exec(part)?.[1] ?? 1);
+    }, 0);
+}
+
+const COLUMNS: Readonly<Record<string, (job: Json) => unknown>> = {
+  id: (job) => job['id'],
+  user: (job) => job['user'],
+  ctime: (job) => job['ctime'],
+  start: (job) => job['start'],
+  end: (job) => job['end'],
+  ncpus: (job) => job['Resource_List.ncpus'],
+  ngpus: (job) =>
+    job['Resource_List.ngpus'] ?? gpusIn(job['Resource_List.select'] ?? job['Resource_List.nodes']),
+};
+
+const JOBS: JobFormat = {
+  title: "PBS's or Torque's accounting log, from server_priv/accounting",
+  columns: {
+    id: 'id',
+    user: 'user',
+    submit: 'ctime:s',
+    start: 'start:s',
+    end: 'end:s',
+    gpus: 'ngpus',
+    cpus: 'ncpus',
+  },
+  mayLack: true,
+  mayRepeat: true,
+};
+
+/** Each record of an end (E) or of a run that was requeued (R) is a job. */
+async function read(context: ImportContext): Promise<Imported> {
+  const { path, notes, faults } = context;
+  const running = new Map<string, string>();
+  const parseLine = (line: string, number: number): Json | undefined => {
+    const where = `${path}:${number}`;
+    const [, type, id = '', text = ''] = RECORD.exec(line) ?? [];
+    if (type === undefined)
+      faults.take(new RowFault('trace-bad-value', where, 'expected a PBS record: TIME;TYPE;ID;…'));
+    // The record of a whole array repeats the work of its subjobs.
+    if (id.includes('[]')) return undefined;
+    if (type === 'S') running.set(id, where);
+    if (type !== 'E' && type !== 'R') return undefined;
+    running.delete(id);
+    const pairs = Array.from(text.matchAll(ATTRIBUTE), ([, name, value]) => [name, value]);
+    return { ...Object.fromEntries(pairs), id };
+  };
+  const members = Object.values(COLUMNS);
+  const imported = await importJobs(context, JOBS, {
+    ...{ line: 0, separator: ',', mark: '.', json: 'lines', names: Object.keys(COLUMNS) },
+    parseLine,
+    member: (job, column) => members[column]!(job),
+  });
+  for (const where of running.values())
+    notes.add('jobs-unfinished', 'jobs that start in the log but do not end there', where);
+  notes.concerns('jobs-unfinished', 'dropped', 'unknown');
+  return imported;
+}
+
+/** The importer for the accounting logs of PBS Professional, OpenPBS and Torque. */
+export const pbs: Importer = {
+  format: 'pbs',
+  title: JOBS.title,
+  tells: ({ text }) => RECORD.test(text.trimStart()),
+  read,
+};

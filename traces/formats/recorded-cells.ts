@@ -1,0 +1,95 @@
+import { NbosError } from '../../core/errors.ts';
+import { vectorForGpus } from '../../core/state/resources.ts';
+import { TraceBuilder } from '../native/build.ts';
+import { readTable, type TableRow } from '../tables/table.ts';
+import { MOST_GPUS, MS_PER_S } from './fields.ts';
+import type { ImportContext, Imported, Importer } from './importer.ts';
+import { headOf } from './jobs/headers.ts';
+import { SiteSurvey } from './site.ts';
+
+const VERSION = 1;
+const COLUMNS = 'nbos_cells user kernel cell start end gpu_use gpus gpu_mb'.split(' ');
+const MOST_SECONDS = 1e11;
+const MOST_MB = 1e7;
+
+interface Cell {
+  readonly startMs: number;
+  readonly endMs: number;
+  readonly gpus: number;
+  readonly isUncertain: boolean;
+}
+
+interface Kernel {
+  readonly user: string;
+  startMs: number;
+  endMs: number;
+  /** by number */
+  readonly cells: Map<number, Cell>;
+}
+
+async function readKernels(
+  { path, faults, onProgress }: ImportContext,
+  survey: SiteSurvey,
+): Promise<Map<string, Kernel>> {
+  const [header] = (await headOf(path)).headers;
+  const kernels = new Map<string, Kernel>();
+  const onRow = (row: TableRow): void => {
+    if (row.integer(0) !== VERSION) row.fail(0, `version ${VERSION} of the recorder`);
+    const [user, id, number, use] = [row.text(1), row.text(2), row.integer(3), row.text(6)];
+    const start = row.number(4, 0, MOST_SECONDS);
+    const startMs = Math.round(start * MS_PER_S);
+    const endMs = Math.round(row.number(5, start, MOST_SECONDS) * MS_PER_S);
+    if (!['yes', 'no', 'maybe'].includes(use)) row.fail(6, 'yes, no or maybe');
+    const gpus = use === 'no' ? 0 : row.integer(7, 1, MOST_GPUS);
+    survey.addMemory(id, row.number(8, 0, MOST_MB));
+    const kernel = kernels.get(id) ?? { user, startMs, endMs, cells: new Map<number, Cell>() };
+    kernels.set(id, kernel);
+    kernel.startMs = Math.min(kernel.startMs, startMs);
+    kernel.endMs = Math.max(kernel.endMs, endMs);
+    // Heartbeats repeat a running cell, and cell 0 only says that the kernel is open.
+    if (number > 0 && endMs >= (kernel.cells.get(number)?.endMs ?? 0))
+      kernel.cells.set(number, { startMs, endMs, gpus, isUncertain: use === 'maybe' });
+  };
+  await readTable(path, { required: COLUMNS, header }, onRow, { faults, onProgress });
+  return kernels;
+}
+
+/** Each kernel that used a GPU is a session, with all its cells. */
+async function read(context: ImportContext): Promise<Imported> {
+  const { path, notes, name, source, licence } = context;
+  const survey = new SiteSurvey();
+  const builder = new TraceBuilder();
+  let uncertainWork = 0;
+  for (const [id, { cells, ...span }] of await readKernels(context, survey)) {
+    if ([...cells.values()].every(({ gpus }) => gpus === 0)) {
+      notes.add('kernels-without-gpus', 'left out: kernels that were seen on no GPU', `"${id}"`);
+      continue;
+    }
+    const session = builder.addSession({ id, ...span });
+    for (const { startMs, endMs, gpus, isUncertain } of cells.values()) {
+      const [durationMs, shape] = [endMs - startMs, vectorForGpus(gpus * 1_000)];
+      builder.addCell({ session, submitMs: startMs, durationMs, shape });
+      if (!isUncertain) continue;
+      notes.add('gpu-use-assumed', 'cells that held a GPU are taken to have used it', `"${id}"`);
+      uncertainWork += shape.gpuMillis * durationMs;
+    }
+  }
+  if (builder.sessionCount === 0)
+    throw new NbosError(
+      'trace-empty',
+      `${path}: no kernel was seen on a GPU`,
+      "The recorder sees PyTorch, and other programs if nvidia-smi lists the kernel's processes.",
+    );
+  notes.concerns('gpu-use-assumed', 'estimated', uncertainWork);
+  const trace = builder.build({ name, source, licence, rebase: true });
+  const site = { ...survey.facts(), hasUnassigned: true, spanMs: trace.endMs, intervalMs: 0 };
+  return { trace, site };
+}
+
+/** The importer for the logs of traces/recorder/record_cells.py, concatenated in any order. */
+export const recorder: Importer = {
+  format: 'recorder',
+  title: 'the logs of nbos trace recorder',
+  tells: ({ headers: [header] }) => header?.names.includes(COLUMNS[0]!) === true,
+  read,
+};
