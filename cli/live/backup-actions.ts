@@ -3,7 +3,7 @@ import { readdir } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
 import { SECRET_NAMES } from '../../live/gateway/grants/secret-names.ts';
-import { usersIn } from '../../live/gateway/users.ts';
+import { usersIn } from '../../live/gateway/users/users.ts';
 import {
   type Backup,
   backupOf,

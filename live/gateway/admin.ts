@@ -38,12 +38,12 @@ import type { Member } from './kernels/life.ts';
 import { awayNotice } from './kernels/lifecycle/away.ts';
 import { isWorthKeeping, whyAwake } from './kernels/lifecycle/status.ts';
 import { sourceOf } from './kernels/request.ts';
-import type { User } from './kernels/service.ts';
 import { storeOf } from './kernels/store-standing.ts';
 import { totalsOf } from './kernels/totals.ts';
 import type { GatewayLimits } from './limits.ts';
 import type { Agents } from './links.ts';
 import type { Parts } from './record/parts.ts';
+import type { User } from './users/people.ts';
 
 export interface AdminOptions {
   controlPlane: ControlPlane;

@@ -50,8 +50,8 @@ import { KernelTable } from './kernels/table.ts';
 import type { GatewayLimits } from './limits.ts';
 import type { Agents } from './links.ts';
 import { Notices } from './notices.ts';
-import { Quotas, type QuotasOptions } from './quotas.ts';
 import type { Shared } from './shared.ts';
+import { Quotas, type QuotasOptions } from './users/quotas.ts';
 import { Waiters } from './waiters.ts';
 
 /** The scheduling policy, limits and I/O adapters from which a ControlPlane is built. */
@@ -173,7 +173,7 @@ export class ControlPlane {
     const proposals = new Proposals(base);
     this.quotas = new Quotas({
       ...base,
-      propose: (kernel, entry) => proposals.propose(kernel, entry),
+      propose: (id, entry) => proposals.propose(base.table.get(id)!, entry),
       file: files?.quotas,
       history: files?.usage,
     });

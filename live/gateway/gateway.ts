@@ -33,16 +33,16 @@ import { rememberRemoved } from './kernels/removed.ts';
 import type { KernelSpecs } from './kernels/service.ts';
 import type { Leadership } from './leadership/leadership.ts';
 import { GATEWAY_LIMITS, type GatewayLimits } from './limits.ts';
-import { mergeTwins } from './merge-twins.ts';
-import { quotasFile } from './quotas.ts';
 import { cellLog } from './record/cell-log.ts';
 import { Journal } from './record/journal.ts';
 import { gatewayMetrics } from './record/metrics.ts';
 import { RunRecord } from './record/run-record.ts';
 import { UsageHistory } from './record/usage.ts';
 import { usageCounter } from './record/use-metrics.ts';
-import { firstFolders, type WorkspaceSettings } from './user-folders.ts';
-import { FIRST_USER, openUsers, type Users } from './users.ts';
+import { firstFolders, type WorkspaceSettings } from './users/folders.ts';
+import { mergeTwins } from './users/merge-twins.ts';
+import { quotasFile } from './users/quotas.ts';
+import { FIRST_USER, openUsers, type Users } from './users/users.ts';
 import { openWorkloads, type WorkloadParts } from './workloads/open-workloads.ts';
 
 /** Everything that `startGateway` needs: addresses, hosts, scheduling policy and limits. */

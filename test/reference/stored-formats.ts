@@ -32,7 +32,7 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
   },
   Gateway: {
     'cli/live/options/cluster-file.ts': ['`cluster.json`', 'hosts, ports and options'],
-    'live/gateway/users.ts': [
+    'live/gateway/users/users.ts': [
       '`keys/tokens.json`',
       'hashed tokens, provider account ids, removed users',
     ],
@@ -49,7 +49,7 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
       '`gateway/stored-kernels.json`',
       'archived kernels',
     ],
-    'live/gateway/quotas.ts': ['`gateway/quotas.json`', 'quotas and GPU-hours used'],
+    'live/gateway/users/quotas.ts': ['`gateway/quotas.json`', 'quotas and GPU-hours used'],
     'live/gateway/record/usage.ts': ['`gateway/usage/YEAR.json`', 'GPU-seconds by user and day'],
     'live/gateway/grants/secrets.ts': ['`gateway/secrets.json`', 'encrypted secrets of users'],
     'live/gateway/grants/secret-names.ts': [

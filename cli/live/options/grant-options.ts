@@ -5,7 +5,7 @@ import { NbosError } from '../../../core/errors.ts';
 import type { InstalledSpecs } from '../../../live/agent/kernel/environment/kernelspecs.ts';
 import { containerOf, specsOf } from '../../../live/gateway/grants/environments.ts';
 import type { KernelSpecs } from '../../../live/gateway/kernels/service.ts';
-import { isIn } from '../../../live/gateway/user-folders.ts';
+import { isIn } from '../../../live/gateway/users/folders.ts';
 import { ACCOUNTS, GRANT_SECTIONS, type GrantSettings } from '../../../live/grants/settings.ts';
 import type { Settings } from '../settings/settings.ts';
 import { readSite } from '../settings/site-file.ts';

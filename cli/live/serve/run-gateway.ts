@@ -18,7 +18,7 @@ import { KeptGateway } from '../../../live/gateway/kept-gateway.ts';
 import type { KernelSpecs } from '../../../live/gateway/kernels/service.ts';
 import { Leadership } from '../../../live/gateway/leadership/leadership.ts';
 import { GATEWAY_LIMITS } from '../../../live/gateway/limits.ts';
-import { isIn, type WorkspaceSettings } from '../../../live/gateway/user-folders.ts';
+import { isIn, type WorkspaceSettings } from '../../../live/gateway/users/folders.ts';
 import type { WorkloadParts } from '../../../live/gateway/workloads/open-workloads.ts';
 import { installGatewayKeys } from '../../../live/keys/gateway-keys.ts';
 import type { GivenLimits } from '../../../live/options.ts';

@@ -8,7 +8,7 @@ import type { HttpLimits } from '../http/limits.ts';
 import { type ApiContext, Refusal, type Route } from '../http/responses.ts';
 import { FORK } from '../kernel-control/notebook-requests.ts';
 import type { KernelService } from '../kernels/service.ts';
-import type { Users } from '../users.ts';
+import type { Users } from '../users/users.ts';
 import { tooLate } from './client-gone.ts';
 import { ownKernel } from './kernel-routes.ts';
 import { textOf } from './output-text.ts';

@@ -5,7 +5,7 @@ import { readJson } from '../http/bodies.ts';
 import type { HttpLimits } from '../http/limits.ts';
 import { type ApiContext, noSuchKernel, Refusal, type Route } from '../http/responses.ts';
 import { KERNEL_ID, type KernelModel, type KernelService } from '../kernels/service.ts';
-import { isIn, type WorkspaceSettings } from '../user-folders.ts';
+import { isIn, type WorkspaceSettings } from '../users/folders.ts';
 import { clientGone, kernelFor, tooLate } from './client-gone.ts';
 
 const ENV_VALUE_CHARS = 32_768;

@@ -8,8 +8,8 @@ import {
   type KernelModel,
   type KernelService,
   type SessionFields,
-  type User,
 } from '../kernels/service.ts';
+import type { User } from '../users/people.ts';
 import { clientGone, kernelFor } from './client-gone.ts';
 import type { KernelParts } from './kernel-routes.ts';
 

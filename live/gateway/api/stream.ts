@@ -2,8 +2,8 @@ import { type SSEStreamingApi, streamSSE } from 'hono/streaming';
 import type { JournalSession } from '../../../core/record/journal.ts';
 import type { HttpLimits } from '../http/limits.ts';
 import { type ApiContext, Refusal, type Route } from '../http/responses.ts';
-import type { User } from '../kernels/service.ts';
 import type { Parts, Piece, Position } from '../record/parts.ts';
+import type { User } from '../users/people.ts';
 import { policyRoute } from './policy.ts';
 
 const POSITION = /^(\d+(?:-\d+)?):(\d{1,15})$/;

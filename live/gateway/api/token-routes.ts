@@ -1,10 +1,17 @@
 import { z } from 'zod';
-import { type DepartureParts, refuseInheritance, releaseName, removeUser } from '../departures.ts';
+import type { UserFiles } from '../contents/user-files.ts';
+import type { Accounts } from '../grants/accounts.ts';
 import type { Admission } from '../http/admission.ts';
 import { readJson } from '../http/bodies.ts';
 import type { HttpLimits } from '../http/limits.ts';
-import type { ApiContext, Route } from '../http/responses.ts';
-import { isVouched } from '../users.ts';
+import { type ApiContext, Refusal, type Route } from '../http/responses.ts';
+import {
+  type DepartureParts,
+  refuseInheritance,
+  releaseName,
+  removeUser,
+} from '../users/departures.ts';
+import { isVouched } from '../users/users.ts';
 
 const TOKEN = z.strictObject({
   name: z.string(),
@@ -20,10 +27,27 @@ export function tokenRequest(limits: Pick<HttpLimits, 'mostTokenDays' | 'tokenDa
   });
 }
 
+interface TokenParts extends Omit<DepartureParts, 'whenKernelsKnown'> {
+  files: UserFiles;
+  accounts?: Accounts | undefined;
+  limits: HttpLimits;
+  admission: Admission;
+}
+
+/** @throws Refusal 503, which says that the kernels of a user without access may still run */
+function refuseHalfRemoved(name: string, { message, headers }: Refusal): never {
+  const done = `${name} has no access any more: tokens, logins and secrets are deleted`;
+  throw new Refusal(503, `${done}. The user's kernels and processes may still run: ${message}`, {
+    reason: 'Run this command again when nbos hosts shows the hosts as up.',
+    headers,
+  });
+}
+
 /** /nbos/tokens and /nbos/sign-out: adding and removing users and tokens. */
-export function tokenRoutes(
-  parts: DepartureParts & { limits: HttpLimits; admission: Admission },
-): Route[] {
+export function tokenRoutes(given: TokenParts): Route[] {
+  const whenKernelsKnown = (name: string): Promise<void> =>
+    given.whenReady().catch((refusal) => refuseHalfRemoved(name, refusal));
+  const parts = { ...given, whenKernelsKnown };
   const { users, limits, files, accounts, admission, dropUser } = parts;
   const schema = tokenRequest(limits);
   const userIn = (context: ApiContext): string => users.nameFor(context.req.param('name') ?? '');

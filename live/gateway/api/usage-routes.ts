@@ -4,7 +4,7 @@ import type { AdminService } from '../admin.ts';
 import { readJson } from '../http/bodies.ts';
 import type { HttpLimits } from '../http/limits.ts';
 import type { Route } from '../http/responses.ts';
-import type { Users } from '../users.ts';
+import type { Users } from '../users/users.ts';
 
 const MOST = z.number().min(0).max(1e9).nullable().exactOptional();
 export const CHANGE = z.strictObject({

@@ -5,8 +5,8 @@ import type { Provisioning } from '../hosts/provisioning.ts';
 import type { Cell } from '../kernels/cell.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import { hintsOf } from '../kernels/request.ts';
-import type { Quotas } from '../quotas.ts';
 import type { Uses } from '../shared.ts';
+import type { Quotas } from '../users/quotas.ts';
 
 export interface AllowanceOptions extends Uses<'loop' | 'expected'> {
   hosts: Hosts;

@@ -15,8 +15,8 @@ import { type Cell, deviceBits, isUnstarted, type QueueEnding } from '../kernels
 import { cellKey, type LiveKernel } from '../kernels/kernel.ts';
 import { fairShareFieldsOf, needOfGpus } from '../kernels/request.ts';
 import { gracePeriodOf } from '../limits.ts';
-import type { Quotas } from '../quotas.ts';
 import type { Uses } from '../shared.ts';
+import type { Quotas } from '../users/quotas.ts';
 import { executionOf, isSuspended, submittedAtOf } from './core-terms.ts';
 import type { Prompts } from './prompts.ts';
 import type { Proposals } from './proposals.ts';

@@ -3,7 +3,7 @@ import { lstat, readlink, stat } from 'node:fs/promises';
 import { basename, dirname, relative, resolve, sep } from 'node:path';
 import { OpenFolder } from '../../files/open-folder.ts';
 import { Refusal } from '../http/responses.ts';
-import { isIn } from '../user-folders.ts';
+import { isIn } from '../users/folders.ts';
 
 const PATH_CHARS = 4096;
 /** Most symbolic links followed in one path, as in Linux. */

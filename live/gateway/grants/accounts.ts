@@ -7,8 +7,8 @@ import type { Directory, SystemUser } from '../../grants/directory.ts';
 import { type Account, HIGHEST_ID } from '../../grants/grant.ts';
 import { ACCOUNT_NAME, type AccountSettings } from '../../grants/settings.ts';
 import type { StateFile } from '../state-file.ts';
-import { isIn, SHARED_FOLDER } from '../user-folders.ts';
-import { FIRST_USER } from '../users.ts';
+import { isIn, SHARED_FOLDER } from '../users/folders.ts';
+import { FIRST_USER } from '../users/users.ts';
 
 /** The uid of `nobody`, and -1 as a 16-bit uid. */
 const NOBODY: readonly number[] = [65_534, 65_535];

@@ -1,5 +1,5 @@
 import type { IncomingMessage } from 'node:http';
-import { isVouched, type Pass, type Users } from '../users.ts';
+import { isVouched, type Pass, type Users } from '../users/users.ts';
 import { basePathOf } from './base-path.ts';
 import { Guesses } from './guesses.ts';
 import type { JupyterHub } from './jupyterhub.ts';

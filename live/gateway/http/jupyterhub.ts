@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
 import { z } from 'zod';
 import { NbosError } from '../../../core/errors.ts';
-import type { Pass, Users } from '../users.ts';
+import type { Pass, Users } from '../users/users.ts';
 import type { HttpLimits } from './limits.ts';
 import { forbidden, Refusal, unavailable } from './responses.ts';
 

@@ -1,7 +1,7 @@
 import { defaultsOf, NO_TIMER, OR_ZERO, optionsOf } from '../../limits.ts';
+import { TOKENS } from '../users/limits.ts';
 
 const MIB = 1024 * 1024;
-const TOKEN_LIFE = { type: 'integer', max: 36_500 } as const;
 
 const HTTP = {
   bodyBytes: [MIB, 'largest request body, except files'],
@@ -37,12 +37,8 @@ const HTTP = {
   signInMs: [43_200_000, 'lifetime of an OpenID login', NO_TIMER],
   freshSignInMs: [600_000, 'time after an OpenID login in which its user may create tokens'],
   ownTokens: [10, 'most tokens that an OpenID user may create', OR_ZERO],
-  mostTokens: [10_000, 'most tokens of all users together'],
-  mostUsers: [100_000, 'most users, including removed ones whose names are not released'],
+  ...TOKENS,
   mostInvitationMs: [604_800_000, 'longest lifetime of an invitation for hosts', NO_TIMER],
-  tokenDays: [90, 'default lifetime of a token', TOKEN_LIFE],
-  mostTokenDays: [366, 'longest lifetime of a token', TOKEN_LIFE],
-  cookieMs: [604_800_000, 'lifetime of the cookie that replaces a token in a browser', NO_TIMER],
   signInAttemptMs: [600_000, 'timeout of a login at the OpenID provider'],
   connections: [8_192, 'most HTTP connections'],
   webSockets: [4_096, 'most WebSocket connections to kernels'],

@@ -3,7 +3,7 @@ import type { Context } from 'hono';
 import type { ContentfulStatusCode } from 'hono/utils/http-status';
 import type { Logger } from 'pino';
 import { type ErrorCode, NbosError } from '../../../core/errors.ts';
-import type { User } from '../kernels/service.ts';
+import type { User } from '../users/people.ts';
 import type { Share } from './receiving.ts';
 
 /** The types of the per-request values that Hono passes to the gateway's handlers. */

@@ -6,8 +6,8 @@ import type { Proposals } from '../cells/proposals.ts';
 import { FORKED } from '../kernels/kept.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { Member } from '../kernels/life.ts';
-import type { User } from '../kernels/service.ts';
 import type { Uses } from '../shared.ts';
+import type { User } from '../users/people.ts';
 import type { Kernels } from './kernels.ts';
 import type { LifecycleRunner } from './lifecycle-runner.ts';
 

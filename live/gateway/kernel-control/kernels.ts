@@ -29,11 +29,11 @@ import type {
   KernelSpec,
   KernelSpecs,
   SessionFields,
-  User,
 } from '../kernels/service.ts';
 import { KERNEL_ID } from '../kernels/service.ts';
-import type { Quotas } from '../quotas.ts';
 import type { Uses } from '../shared.ts';
+import type { User } from '../users/people.ts';
+import type { Quotas } from '../users/quotas.ts';
 import type { Forgotten } from './forgotten.ts';
 import type { LifecycleRunner } from './lifecycle-runner.ts';
 import {

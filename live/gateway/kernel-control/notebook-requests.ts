@@ -23,9 +23,10 @@ import { cellOutputs, recentCells } from '../delivery/reattach.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import { whyAwake } from '../kernels/lifecycle/status.ts';
 import { needOfGpus } from '../kernels/request.ts';
-import type { ClientLink, User } from '../kernels/service.ts';
-import type { Quotas } from '../quotas.ts';
+import type { ClientLink } from '../kernels/service.ts';
 import type { Uses } from '../shared.ts';
+import type { User } from '../users/people.ts';
+import type { Quotas } from '../users/quotas.ts';
 
 export interface NotebookRequestsOptions extends Uses<'loop' | 'links' | 'log' | 'tellLife'> {
   allowance: Allowance;

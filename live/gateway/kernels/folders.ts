@@ -1,6 +1,6 @@
 import { stat } from 'node:fs/promises';
 import { basename, dirname, join, relative, resolve, sep } from 'node:path';
-import { foldersOf, isIn, makeFolders, type WorkspaceSettings } from '../user-folders.ts';
+import { foldersOf, isIn, makeFolders, type WorkspaceSettings } from '../users/folders.ts';
 import type { CreateKernel } from './service.ts';
 
 /** Where a kernel starts, and what its user is told when that is not the notebook's folder. */

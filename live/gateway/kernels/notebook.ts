@@ -1,7 +1,7 @@
 import { readFile, stat } from 'node:fs/promises';
 import { basename, extname, isAbsolute, join } from 'node:path';
 import type { KernelMeta } from '../../log/entries.ts';
-import type { WorkspaceSettings } from '../user-folders.ts';
+import type { WorkspaceSettings } from '../users/folders.ts';
 import { type KernelFolder, kernelFolder, reachedPath } from './folders.ts';
 import type { CreateKernel } from './service.ts';
 

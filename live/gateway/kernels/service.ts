@@ -1,4 +1,5 @@
 import type { Channel, JupyterMessage } from '../../jupyter/message.ts';
+import type { User } from '../users/people.ts';
 
 /** What the Jupyter API asks of the rest of the gateway. Users see their own kernels only. */
 export interface KernelService {
@@ -45,12 +46,6 @@ export interface KernelService {
 export type Departure = 'shutdown' | 'gone';
 
 export const KERNEL_ID = /^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/;
-
-/** An authenticated user; `id` is the user's name. */
-export interface User {
-  id: string;
-  admin: boolean;
-}
 
 /** The kernelspecs that the gateway offers, by name, and the name of the default one. */
 export interface KernelSpecs {

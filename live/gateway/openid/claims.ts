@@ -1,5 +1,5 @@
 import { forbidden } from '../http/responses.ts';
-import { foldedName } from '../user-names.ts';
+import { foldedName } from '../users/names.ts';
 
 /** What a provider says about a person, in an ID token or at its userinfo endpoint. */
 export type Claims = Readonly<Record<string, unknown>>;

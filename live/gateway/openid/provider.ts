@@ -2,7 +2,7 @@ import * as client from 'openid-client';
 import { z } from 'zod';
 import { forbidden, Refusal } from '../http/responses.ts';
 import { isLoopback } from '../http/secret-path.ts';
-import type { Subject } from '../people.ts';
+import type { Subject } from '../users/people.ts';
 import { admittedName, type Claims, mergedClaims } from './claims.ts';
 
 /** Requires HTTPS except on loopback, because authorization codes and tokens are sent there. */

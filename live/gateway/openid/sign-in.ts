@@ -12,7 +12,7 @@ import {
   Refusal,
   type Route,
 } from '../http/responses.ts';
-import type { Users } from '../users.ts';
+import type { Users } from '../users/users.ts';
 import { accountPage, doorPage, tokenPage } from './pages.ts';
 import { type Attempt, type OpenIdSettings, Provider } from './provider.ts';
 

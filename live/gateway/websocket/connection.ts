@@ -7,8 +7,9 @@ import { iterationBegins } from '../../wire/loop-iterations.ts';
 import type { HttpLimits } from '../http/limits.ts';
 import type { HttpMetrics } from '../http/metrics.ts';
 import type { Share } from '../http/receiving.ts';
-import type { Attachment, KernelClient, User } from '../kernels/service.ts';
-import type { Pass } from '../users.ts';
+import type { Attachment, KernelClient } from '../kernels/service.ts';
+import type { User } from '../users/people.ts';
+import type { Pass } from '../users/users.ts';
 import type { Framing } from './framing.ts';
 import { Pings } from './pings.ts';
 

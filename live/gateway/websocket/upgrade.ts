@@ -10,7 +10,7 @@ import type { Receiving } from '../http/receiving.ts';
 import { noSuchKernel, Refusal, refusalOf, unavailable, wrongHost } from '../http/responses.ts';
 import { hostAllowed, redacted, routingPath } from '../http/secret-path.ts';
 import type { KernelService } from '../kernels/service.ts';
-import type { Pass } from '../users.ts';
+import type { Pass } from '../users/users.ts';
 import { Connection } from './connection.ts';
 import { Connections } from './connections.ts';
 import { framingFor } from './framing.ts';

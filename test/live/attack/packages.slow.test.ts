@@ -8,7 +8,7 @@ import * as assert from 'uvu/assert';
 import { KernelFactory } from '../../../live/agent/kernel/processes.ts';
 import type { PooledKernel, PooledOptions } from '../../../live/agent/kernel/runtime.ts';
 import { Processes } from '../../../live/agent/pool.ts';
-import { FIRST_USER } from '../../../live/gateway/users.ts';
+import { FIRST_USER } from '../../../live/gateway/users/users.ts';
 import type { KernelMeta } from '../../../live/log/entries.ts';
 import { POOLED_HASH_SEED } from '../../../live/log/entries.ts';
 import { testWithPart } from '../../skip.ts';

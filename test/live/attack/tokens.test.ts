@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { WebSocket } from 'ws';
-import { openUsers, pathSecret } from '../../../live/gateway/users.ts';
+import { openUsers, pathSecret } from '../../../live/gateway/users/users.ts';
 import { fetched, type Served, served } from '../gateway/http-server.ts';
 
 /** Somebody who has no token, or has found one where it was left. */

@@ -15,10 +15,10 @@ import type {
   KernelModel,
   KernelService,
   SessionFields,
-  User,
 } from '../../../live/gateway/kernels/service.ts';
 import { Parts } from '../../../live/gateway/record/parts.ts';
-import { openUsers, type Users } from '../../../live/gateway/users.ts';
+import type { User } from '../../../live/gateway/users/people.ts';
+import { openUsers, type Users } from '../../../live/gateway/users/users.ts';
 import type { Channel, JupyterMessage } from '../../../live/jupyter/message.ts';
 import { until } from './control-plane-kit.ts';
 

@@ -1,7 +1,7 @@
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { pathSecret } from '../../../live/gateway/users.ts';
+import { pathSecret } from '../../../live/gateway/users/users.ts';
 import { eventually } from '../wire/eventually.ts';
 import { fetched, type Served, served } from './http-server.ts';
 

@@ -7,7 +7,7 @@ import * as assert from 'uvu/assert';
 import type { NbosError } from '../../../core/errors.ts';
 import type { ControlPlane } from '../../../live/gateway/control-plane.ts';
 import type { GatewayLimits } from '../../../live/gateway/limits.ts';
-import { quotasFile } from '../../../live/gateway/quotas.ts';
+import { quotasFile } from '../../../live/gateway/users/quotas.ts';
 import {
   Client,
   controlPlaneOver,

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { redacted } from '../../../live/gateway/http/secret-path.ts';
-import { FIRST_USER, openUsers, pathSecret } from '../../../live/gateway/users.ts';
+import { FIRST_USER, openUsers, pathSecret } from '../../../live/gateway/users/users.ts';
 
 let keys: string;
 test.before.each(async () => {

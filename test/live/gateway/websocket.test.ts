@@ -3,7 +3,7 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { WebSocket } from 'ws';
 import { Accounts } from '../../../live/gateway/grants/accounts.ts';
-import { pathSecret } from '../../../live/gateway/users.ts';
+import { pathSecret } from '../../../live/gateway/users/users.ts';
 import { ACCOUNTS } from '../../../live/grants/settings.ts';
 import type { JupyterMessage } from '../../../live/jupyter/message.ts';
 import { decodeLegacy, encodeLegacy } from '../../../live/jupyter/websocket-legacy.ts';

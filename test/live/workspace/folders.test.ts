@@ -4,7 +4,7 @@ import { basename, join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { kernelFolder } from '../../../live/gateway/kernels/folders.ts';
-import { firstFolders } from '../../../live/gateway/user-folders.ts';
+import { firstFolders } from '../../../live/gateway/users/folders.ts';
 import { Client, create, startKit, stopKit } from '../gateway/control-plane-kit.ts';
 
 const workspace = mkdtempSync(join(tmpdir(), 'nbf-'));

@@ -8,7 +8,7 @@ import type { Account } from '../../../grants/grant.ts';
 import { Refusal } from '../../http/responses.ts';
 import { locateIn } from '../../kernels/notebook.ts';
 import type { CreateKernel } from '../../kernels/service.ts';
-import { SHARED_FOLDER, type WorkspaceSettings } from '../../user-folders.ts';
+import { SHARED_FOLDER, type WorkspaceSettings } from '../../users/folders.ts';
 import { inFolder } from '../held-files.ts';
 import { Workspace } from '../workspace.ts';
 import { type BrokerSettings, type Call, type Outcome, receive, send } from './channel.ts';

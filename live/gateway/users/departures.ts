@@ -1,27 +1,28 @@
-import { NbosError } from '../../core/errors.ts';
-import type { AdminService } from './admin.ts';
-import type { UserFiles } from './contents/user-files.ts';
-import type { Accounts } from './grants/accounts.ts';
-import type { Secrets } from './grants/secrets.ts';
-import { Refusal } from './http/responses.ts';
-import type { Jobs } from './jobs/jobs.ts';
-import type { KernelService } from './kernels/service.ts';
+import { NbosError } from '../../../core/errors.ts';
+import type { AdminService } from '../admin.ts';
 import { noToken, type Users } from './users.ts';
 
-/** Dependencies for removing a user and for releasing the user's name. */
-
+/** Everything that holds something of a user, and must give it up when the user leaves. */
 export interface DepartureParts {
   admin: AdminService;
-  service: KernelService;
   users: Users;
-  files: UserFiles;
-  accounts?: Accounts | undefined;
-  secrets?: Secrets | undefined;
-  jobs?: Jobs | undefined;
+  service: { remove(kernel: string): Promise<void> };
+  files: { hasOwnFiles(user: string): Promise<boolean | undefined> };
+  accounts?: { forget(user: string): void } | undefined;
+  secrets?: UsersSecrets | undefined;
+  jobs?: { removeUser(user: string): void } | undefined;
   /** Ends the user's open connections. */
   dropUser: (user: string) => void;
-  /** Resolves when hosts have reported their kernels. @throws Refusal 503 */
+  /** Resolves when hosts have reported their kernels. Rejects if that takes too long. */
   whenReady: () => Promise<void>;
+  /** Like `whenReady`, but its error says that the user is removed only in part. */
+  whenKernelsKnown: (user: string) => Promise<void>;
+}
+
+interface UsersSecrets {
+  list(user: string): readonly unknown[];
+  remove(user: string): Promise<boolean>;
+  names: { forget(user: string): void };
 }
 
 /**
@@ -39,7 +40,7 @@ export async function removeUser(
   const hasSecrets = (secrets?.list(name).length ?? 0) > 0;
   // If the user was removed before, only kernels can be left to clean up. Those are known only once
   // the hosts have reported them.
-  if (users.hasLeft(name) && !hasSecrets && !keepsKernels) await whenKernelsKnown(parts, name);
+  if (users.hasLeft(name) && !hasSecrets && !keepsKernels) await parts.whenKernelsKnown(name);
   const hasRemains = admin.kernelsOf(name).length > 0 || hasSecrets;
   // Versions before 0.3.0 kept no record of removed users, except for their usage.
   const wasUser =
@@ -47,21 +48,6 @@ export async function removeUser(
     admin.usageBetween('1970', '9999').some(({ user }) => user === name);
   if (!hasRemains && (users.hasLeft(name) || !wasUser)) throw noToken(name);
   await endAll(parts, name, keepsKernels);
-}
-
-/**
- * Waits until the hosts have reported their kernels, while removing a user whose access is already
- * revoked.
- * @throws Refusal 503, which says that the user's kernels may still run
- */
-async function whenKernelsKnown({ whenReady }: DepartureParts, name: string): Promise<void> {
-  await whenReady().catch(({ message, headers }: Refusal) => {
-    const done = `${name} has no access any more: tokens, logins and secrets are deleted`;
-    throw new Refusal(503, `${done}. The user's kernels and processes may still run: ${message}`, {
-      reason: 'Run this command again when nbos hosts shows the hosts as up.',
-      headers,
-    });
-  });
 }
 
 async function endAll(parts: DepartureParts, name: string, keepsKernels: boolean): Promise<void> {
@@ -76,7 +62,7 @@ async function endAll(parts: DepartureParts, name: string, keepsKernels: boolean
   if (keepsKernels) return;
   for (const each of names) parts.jobs?.removeUser(each);
   for (const each of names) accounts?.forget(each);
-  await whenKernelsKnown(parts, name);
+  await parts.whenKernelsKnown(name);
   const kernels = names.flatMap((each) => admin.kernelsOf(each));
   await Promise.all(kernels.map((kernel) => service.remove(kernel)));
 }

@@ -1,8 +1,8 @@
 import { existsSync } from 'node:fs';
 import { mkdir } from 'node:fs/promises';
 import { join, relative, sep } from 'node:path';
-import { NbosError } from '../../core/errors.ts';
-import type { User } from './kernels/service.ts';
+import { NbosError } from '../../../core/errors.ts';
+import type { User } from './people.ts';
 
 /** The folder that all replicas of all kernels share, and which parts of it users see. */
 export interface WorkspaceSettings {

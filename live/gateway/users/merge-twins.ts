@@ -1,10 +1,15 @@
 import { join } from 'node:path';
 import type { Logger } from 'pino';
-import type { Accounts } from './grants/accounts.ts';
-import type { Secrets } from './grants/secrets.ts';
+import { UsageHistory } from '../record/usage.ts';
 import { quotasFile } from './quotas.ts';
-import { UsageHistory } from './record/usage.ts';
 import type { Users } from './users.ts';
+
+interface MergeParts {
+  users: Users;
+  /** `merge` resolves with the new names of the secrets that both users had. */
+  secrets: { merge(from: string, to: string): Promise<string[]> };
+  accounts: { merge(from: string, to: string): void } | undefined;
+}
 
 /**
  * Merges each pair of users NAME and NAME@domain into NAME. Must run before the gateway reads
@@ -13,7 +18,7 @@ import type { Users } from './users.ts';
  */
 export async function mergeTwins(
   folder: string,
-  { users, secrets, accounts }: { users: Users; secrets: Secrets; accounts: Accounts | undefined },
+  { users, secrets, accounts }: MergeParts,
   log: Logger,
 ): Promise<void> {
   for (const [from, to] of users.twins()) {

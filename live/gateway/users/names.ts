@@ -1,5 +1,5 @@
-import { NbosError } from '../../core/errors.ts';
-import { SHARED_FOLDER } from './user-folders.ts';
+import { NbosError } from '../../../core/errors.ts';
+import { SHARED_FOLDER } from './folders.ts';
 
 /** Valid user names. They become directory names and object keys, so `__proto__` must not match. */
 const NAME = /^(?!__)[\p{L}\p{N}_][\p{L}\p{M}\p{N}._@+'#-]*$/u;

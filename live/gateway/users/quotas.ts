@@ -1,18 +1,17 @@
 import { join } from 'node:path';
 import type { Logger } from 'pino';
 import { z } from 'zod';
-import type { Effect } from '../../core/effects.ts';
-import { NbosError } from '../../core/errors.ts';
-import type { Event } from '../../core/events.ts';
-import { heldGpus } from '../../core/gpus/keeping.ts';
-import { keptAfter } from '../../core/state/share.ts';
-import type { QuotaChange, Used, UserUsage } from '../api/admin-types.ts';
-import type { KernelMeta, LogEntry } from '../log/entries.ts';
-import { planTrims } from '../log/history.ts';
-import type { LiveKernel } from './kernels/kernel.ts';
-import { UsageHistory } from './record/usage.ts';
-import type { Uses } from './shared.ts';
-import { type StateFile, stateFile } from './state-file.ts';
+import type { Effect } from '../../../core/effects.ts';
+import { NbosError } from '../../../core/errors.ts';
+import type { Event } from '../../../core/events.ts';
+import { heldGpus } from '../../../core/gpus/keeping.ts';
+import { keptAfter } from '../../../core/state/share.ts';
+import type { QuotaChange, Used, UserUsage } from '../../api/admin-types.ts';
+import type { KernelMeta, LogEntry } from '../../log/entries.ts';
+import { planTrims } from '../../log/history.ts';
+import { UsageHistory } from '../record/usage.ts';
+import type { Uses } from '../shared.ts';
+import { type StateFile, stateFile } from '../state-file.ts';
 
 const DAY_MS = 86_400_000;
 const WEEK_DAYS = 7;
@@ -55,7 +54,7 @@ export interface QuotasOptions extends Uses<'loop' | 'table' | 'log' | 'limits'>
   /** the file that stores quotas and recent usage; if undefined, they are not persisted */
   file: StateFile<Stored> | undefined;
   history?: UsageHistory | undefined;
-  propose(kernel: LiveKernel, entry: LogEntry): void;
+  propose(kernel: string, entry: LogEntry): void;
 }
 
 /**
@@ -283,19 +282,20 @@ export class Quotas {
       refuse(usage, 'gpuHours', 0);
     }
     if (most === 0) return;
+    const { table, propose } = this.#options;
     // An archived kernel has no log to record this. Its turn comes once it is restored.
     for (const [kernel, entry] of planTrims(unnamed, (used - most) * BYTES_PER_MB + 1))
-      if (!kernel.isForgotten) this.#options.propose(kernel, entry);
+      if (!table.get(kernel)!.isForgotten) propose(kernel, entry);
   }
 
   /** The user's kernels with the bytes of their unnamed undo states, longest idle first. */
-  #unnamedStates(user: string): [LiveKernel, number][] {
+  #unnamedStates(user: string): [kernel: string, bytes: number][] {
     return [...this.#options.table]
       .filter(
         ({ meta, isKept, history }) => meta.userId === user && !isKept && history.historyBytes,
       )
       .sort((a, b) => a.lastActivityMs - b.lastActivityMs)
-      .map((kernel) => [kernel, kernel.history.unnamedBytes ?? 0]);
+      .map((kernel) => [kernel.id, kernel.history.unnamedBytes ?? 0]);
   }
 
   /** Why the user's quotas refuse a cell with this GPU need; '' if they allow it. */

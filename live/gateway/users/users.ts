@@ -2,22 +2,22 @@ import { createHash, createHmac, randomBytes, timingSafeEqual } from 'node:crypt
 import { mkdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import pLimit from 'p-limit';
-import { NbosError } from '../../core/errors.ts';
-import type { TokenRecord } from '../api/admin-types.ts';
-import { parseStored } from '../files/format-version.ts';
-import { writeWhole } from '../files/write-whole.ts';
-import { exposed } from './exposed.ts';
-import { HTTP_LIMITS } from './http/limits.ts';
-import type { User } from './kernels/service.ts';
+import { NbosError } from '../../../core/errors.ts';
+import type { TokenRecord } from '../../api/admin-types.ts';
+import { parseStored } from '../../files/format-version.ts';
+import { writeWhole } from '../../files/write-whole.ts';
+import { exposed } from '../exposed.ts';
+import { TOKEN_LIMITS } from './limits.ts';
+import { checkName } from './names.ts';
 import {
   KNOWN_USER,
   type KnownUser,
   type Subject,
+  type User,
   withLogin,
   withMerged,
   withUser,
 } from './people.ts';
-import { checkName } from './user-names.ts';
 
 /**
  * Format version of tokens.json. Version 1 had no `people` list, and stored the identity provider's
@@ -117,7 +117,7 @@ export class Users {
   }
 
   /** A signed cookie that stands in for a token. It expires with the token, or after `cookieMs`. */
-  cookieFor({ user, label, endsAt }: Pass, cookieMs = HTTP_LIMITS.cookieMs): string {
+  cookieFor({ user, label, endsAt }: Pass, cookieMs = TOKEN_LIMITS.cookieMs): string {
     const stored = this.#tokens.find((each) => isToken(each, user.id, label))!;
     const until = Math.min(endsAt, Date.now() + cookieMs);
     return `${inCookie(user.id)}~${until}~${cookieCode(stored, until).toString('hex')}`;
@@ -189,7 +189,7 @@ export class Users {
   async add(
     asked: string,
     admin: boolean,
-    days = HTTP_LIMITS.tokenDays,
+    days = TOKEN_LIMITS.tokenDays,
     label = '',
     isOwn = false,
   ): Promise<TokenRecord & { token: string }> {
@@ -372,7 +372,7 @@ export async function openUsers(
   keys: string,
   token = '',
   maySeveral = true,
-  mostTokens = HTTP_LIMITS.mostTokens,
+  mostTokens = TOKEN_LIMITS.mostTokens,
   site: Partial<UsersSite> = {},
 ): Promise<{ users: Users; adminToken: string }> {
   if (token !== '' && !/^[\x21-\x7e]{8,256}$/.test(token))
@@ -398,7 +398,7 @@ export async function openUsers(
   const names = new Set(others.map(({ user }) => user).filter((user) => user !== FIRST_USER));
   if (names.size > 0 && !maySeveral) throw exposed([...names]);
   const endless = others.filter(({ endsAt }) => endsAt === undefined);
-  for (const each of endless) each.endsAt = endAfter(HTTP_LIMITS.tokenDays);
+  for (const each of endless) each.endsAt = endAfter(TOKEN_LIMITS.tokenDays);
   if (known?.hash !== first.hash || endless.length > 0) {
     stored.tokens = [known?.hash === first.hash ? known : first, ...others];
     await write(file, fileText(stored));
@@ -408,7 +408,7 @@ export async function openUsers(
   const {
     twinOf = () => undefined,
     plainHosts = () => [],
-    mostUsers = HTTP_LIMITS.mostUsers,
+    mostUsers = TOKEN_LIMITS.mostUsers,
   } = site;
   const settings = { maySeveral, isGuessable, mostTokens, twinOf, plainHosts, mostUsers };
   return { users: new Users(file, stored, settings), adminToken };

@@ -1,10 +1,16 @@
 import { z } from 'zod';
-import { NbosError } from '../../core/errors.ts';
+import { NbosError } from '../../../core/errors.ts';
 
 /**
  * What the gateway remembers about users apart from their tokens. It outlives a user's removal,
  * because names and email addresses are given to other people in time.
  */
+
+/** An authenticated user; `id` is the user's name. */
+export interface User {
+  id: string;
+  admin: boolean;
+}
 
 /** A person's stable id at an identity provider. Some providers issue ids per client. */
 const SUBJECT = z.object({ issuer: z.string(), client: z.string(), id: z.string() });
