@@ -1,3 +1,4 @@
+import { QUOTAS } from '../../live/api/quotas.ts';
 import {
   type Arguments,
   addCommand,
@@ -95,10 +96,7 @@ function addUserCommands(program: Program): void {
     'quota <name>',
     "set a user's quotas (0: unlimited; default: the general limit)",
     {
-      kernels: word('most kernels'),
-      gpus: word('most GPUs that cells hold at once, and that kernels are started with'),
-      'gpu-hours': word('most GPU-hours in seven days'),
-      'state-mb': word('most MB of variables'),
+      ...Object.fromEntries(Object.values(QUOTAS).map((each) => [each.flag, word(each.help)])),
       weight: word('under policy fair: share of the GPUs when all want more (others have 1)'),
       priority: word('under policy fair: a higher number comes first (others have 0)'),
     },

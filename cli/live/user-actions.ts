@@ -1,16 +1,10 @@
 import { NbosError } from '../../core/errors.ts';
 import type { MonthlyUsage, QuotaChange, Used, UserUsage } from '../../live/api/admin-types.ts';
+import { QUOTA_KINDS, QUOTAS } from '../../live/api/quotas.ts';
 import { escapeCsv } from '../../traces/files/csv.ts';
 import { shortNumber, textTable } from '../../traces/files/text-table.ts';
 import { type Arguments, demandedText, isSet, printResult, textOf } from '../arguments.ts';
 import { connect } from './inspect/inspect-actions.ts';
-
-const KINDS = [
-  ['kernels', 'kernels'],
-  ['gpus', 'gpus'],
-  ['gpu-hours', 'gpuHours'],
-  ['state-mb', 'stateMb'],
-] as const;
 
 /** `nbos users`: prints usage and quotas. Administrators see all users, others only themselves. */
 export async function listUsers(given: Arguments): Promise<void> {
@@ -21,7 +15,8 @@ export async function listUsers(given: Arguments): Promise<void> {
 /** `nbos quota NAME`: sets a user's quotas, fair-share weight or priority. */
 export async function changeQuota(given: Arguments): Promise<void> {
   const change: QuotaChange = {};
-  for (const [option, kind] of KINDS) {
+  for (const kind of QUOTA_KINDS) {
+    const option = QUOTAS[kind].flag;
     const text = textOf(given, option);
     if (text !== undefined) change[kind] = text === 'default' ? null : numberIn(option, text);
   }
@@ -78,8 +73,8 @@ function shareIn(option: 'weight' | 'priority', text: string): number {
 }
 
 function usersText(users: readonly UserUsage[]): string {
-  const rows = users.map((user) => [user.name, ...KINDS.map(([, kind]) => usedText(user[kind]))]);
-  const header = ['user', 'kernels', 'GPUs', 'GPU-hours in 7 days', 'variables, MB'];
+  const rows = users.map((user) => [user.name, ...QUOTA_KINDS.map((kind) => usedText(user[kind]))]);
+  const header = ['user', ...QUOTA_KINDS.map((kind) => QUOTAS[kind].column)];
   // An older gateway reports neither weight nor priority.
   if (users.every(({ weight = 1, priority = 0 }) => weight === 1 && priority === 0))
     return textTable(header, rows);

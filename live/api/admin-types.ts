@@ -1,6 +1,7 @@
 import type { KeptGpus } from '../../core/gpus/kept.ts';
 import type { PinKind } from '../log/pins.ts';
 import type { ProcessState } from '../wire/messages.ts';
+import type { QuotaKind } from './quotas.ts';
 import type { SavingStatus } from './saving-status.ts';
 
 export type { JournalLine } from '../../core/record/journal.ts';
@@ -230,16 +231,9 @@ export interface CellRecord {
   cellId?: string;
 }
 
-/** A user's resource usage and quotas. A quota (`most`) of 0 means unlimited. */
-export interface UserUsage {
+/** A user's usage of each resource that has a quota (see quotas.ts), and share of the GPUs. */
+export interface UserUsage extends Record<QuotaKind, Used> {
   name: string;
-  kernels: Used;
-  /** number of GPUs that all the user's kernels use together, and the quota for that number */
-  gpus: Used;
-  /** GPU-hours that the user has consumed in the last seven days, and the quota for them */
-  gpuHours: Used;
-  /** total size of the variables of the user's kernels, in MB */
-  stateMb: Used;
   /** under the policy `fair`: the user's relative share of the GPUs when users compete for them */
   weight: number;
   /** under the policy `fair`: users with a higher number are served first */

@@ -2,6 +2,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { FAIR_SHARE_OPTIONS } from '../../../core/config/fair-share-options.ts';
 import type { Config } from '../../../core/config/options.ts';
 import type { EffectiveSetting, EffectiveSettings } from '../../../live/api/admin-types.ts';
+import { QUOTAS } from '../../../live/api/quotas.ts';
 import { DEPRECATED_OPTIONS, type GivenLimits } from '../../../live/options.ts';
 import { bracketed } from '../../../live/wire/addresses.ts';
 import { parseSettings } from '../../../traces/files/config.ts';
@@ -39,10 +40,7 @@ export interface InForce {
  * options (option group `sleep`) do so too.
  */
 const RELOADED = [
-  'kernelsPerUser',
-  'gpusPerUser',
-  'gpuHoursPerWeek',
-  'userStateMb',
+  ...Object.values(QUOTAS).map(({ option }) => option),
   'kernelQueue',
   'kernelQueueBytes',
   'userQueueBytes',

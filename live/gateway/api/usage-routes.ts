@@ -1,5 +1,6 @@
 import { z } from 'zod';
 import { NbosError } from '../../../core/errors.ts';
+import { perQuota } from '../../api/quotas.ts';
 import type { AdminService } from '../admin.ts';
 import { readJson } from '../http/bodies.ts';
 import type { HttpLimits } from '../http/limits.ts';
@@ -8,10 +9,7 @@ import type { Users } from '../users/users.ts';
 
 const MOST = z.number().min(0).max(1e9).nullable().exactOptional();
 export const CHANGE = z.strictObject({
-  kernels: MOST,
-  gpus: MOST,
-  gpuHours: MOST,
-  stateMb: MOST,
+  ...perQuota(() => MOST),
   weight: z.number().min(0.001).max(1e6).nullable().exactOptional(),
   priority: z.number().min(-1e6).max(1e6).nullable().exactOptional(),
 });

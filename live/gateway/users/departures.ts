@@ -1,6 +1,14 @@
 import { NbosError } from '../../../core/errors.ts';
+import type { QuotaChange } from '../../api/admin-types.ts';
+import { perQuota } from '../../api/quotas.ts';
 import type { AdminService } from '../admin.ts';
 import { noToken, type Users } from './users.ts';
+
+const DEFAULT_QUOTAS: Required<QuotaChange> = {
+  ...perQuota(() => null),
+  weight: null,
+  priority: null,
+};
 
 /** Everything that holds something of a user, and must give it up when the user leaves. */
 export interface DepartureParts {
@@ -92,8 +100,7 @@ export async function releaseName(
   secrets?.names.forget(name);
   if (!keepsFiles) {
     admin.deleteRetained(name);
-    const limits = { kernels: null, gpus: null, gpuHours: null, stateMb: null };
-    admin.setQuota(name, { ...limits, weight: null, priority: null });
+    admin.setQuota(name, DEFAULT_QUOTAS);
   }
   await users.release(name);
 }

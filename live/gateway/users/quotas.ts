@@ -7,6 +7,7 @@ import type { Event } from '../../../core/events.ts';
 import { heldGpus } from '../../../core/gpus/keeping.ts';
 import { keptAfter } from '../../../core/state/share.ts';
 import type { QuotaChange, Used, UserUsage } from '../../api/admin-types.ts';
+import { perQuota, QUOTAS, type QuotaKind } from '../../api/quotas.ts';
 import type { KernelMeta, LogEntry } from '../../log/entries.ts';
 import { planTrims } from '../../log/history.ts';
 import { UsageHistory } from '../record/usage.ts';
@@ -18,21 +19,9 @@ const WEEK_DAYS = 7;
 const GPU_MS_PER_HOUR = 3_600_000 * 1000;
 const BYTES_PER_MB = 1e6;
 
-type Kind = Exclude<keyof QuotaChange, 'weight' | 'priority'>;
-/** For each quota: its name in messages, and its option in `nbos quota`. */
-const WORDS: { readonly [K in Kind]: readonly [what: string, option: string] } = {
-  kernels: ['kernels', 'kernels'],
-  gpus: ['GPUs in all kernels', 'gpus'],
-  gpuHours: ['GPU-hours in 7 days', 'gpu-hours'],
-  stateMb: ['MB of variables', 'state-mb'],
-};
-
 const MOST = z.number().min(0).optional();
 const OWN = z.object({
-  kernels: MOST,
-  gpus: MOST,
-  gpuHours: MOST,
-  stateMb: MOST,
+  ...perQuota(() => MOST),
   weight: z.number().positive().optional(),
   priority: z.number().optional(),
 });
@@ -169,8 +158,7 @@ export class Quotas {
   }
 
   usageOf(name: string): UserUsage {
-    const { table, limits } = this.#options;
-    const own = this.#own.get(name) ?? {};
+    const { table } = this.#options;
     const kernels = [...table].filter(({ meta, isKept }) => meta.userId === name && !isKept);
     for (const session of this.#held.keys()) this.#count(session);
     const first = Math.floor(Date.now() / DAY_MS) - WEEK_DAYS + 1;
@@ -182,14 +170,18 @@ export class Quotas {
       (sum, { stateBytes, history }) => sum + stateBytes + (history.historyBytes ?? 0),
       0,
     );
-    return {
-      name,
-      kernels: { used: kernels.length, most: own.kernels ?? limits.kernelsPerUser },
-      gpus: { used: gpuMillis / 1000, most: own.gpus ?? limits.gpusPerUser },
-      gpuHours: { used: gpuMs / GPU_MS_PER_HOUR, most: own.gpuHours ?? limits.gpuHoursPerWeek },
-      stateMb: { used: bytes / BYTES_PER_MB, most: own.stateMb ?? limits.userStateMb },
-      ...this.#shareOf(name),
+    const used: Record<QuotaKind, number> = {
+      kernels: kernels.length,
+      gpus: gpuMillis / 1000,
+      gpuHours: gpuMs / GPU_MS_PER_HOUR,
+      stateMb: bytes / BYTES_PER_MB,
     };
+    const quotas = perQuota((kind) => ({ used: used[kind], most: this.#most(name, kind) }));
+    return { name, ...quotas, ...this.#shareOf(name) };
+  }
+
+  #most(name: string, kind: QuotaKind): number {
+    return this.#own.get(name)?.[kind] ?? this.#options.limits[QUOTAS[kind].option];
   }
 
   #shareOf(name: string): { weight: number; priority: number } {
@@ -221,11 +213,11 @@ export class Quotas {
 
   /** Tells the scheduler about changed GPU quotas, for the kernels of one user or of all users. */
   tellGpuLimits(name?: string): void {
-    const { loop, table, limits } = this.#options;
+    const { loop, table } = this.#options;
     for (const { session, meta } of table) {
       if (name !== undefined && meta.userId !== name) continue;
       const allocated = loop.core.state.sessions[session];
-      const gpuMillis = Math.ceil(1000 * (this.#own.get(meta.userId)?.gpus ?? limits.gpusPerUser));
+      const gpuMillis = Math.ceil(1000 * this.#most(meta.userId, 'gpus'));
       if (allocated === undefined || gpuMillis === (allocated.quota?.gpuMillis ?? 0)) continue;
       const user = table.numberOfUser(meta.userId);
       loop.post({ kind: 'session-limited', session, user, gpuMillis });
@@ -312,7 +304,7 @@ export class Quotas {
 }
 
 /** @throws NbosError quota if adding `more` exceeds the quota, or it is already used up */
-function refuse(usage: UserUsage, kind: Kind, more: number): void {
+function refuse(usage: UserUsage, kind: QuotaKind, more: number): void {
   const { used, most } = usage[kind];
   if (most === 0 || (more === 0 ? used < most : used + more <= most)) return;
   const excess = more === 0 || kind === 'kernels' ? '' : `, and this kernel takes ${more} more`;
@@ -320,12 +312,12 @@ function refuse(usage: UserUsage, kind: Kind, more: number): void {
   throw new NbosError('quota', `${usedUp(name, kind, usage[kind])}${excess}`, hint(name, kind));
 }
 
-function usedUp(user: string, kind: Kind, { used, most }: Used): string {
-  return `${user} has ${Math.round(used * 100) / 100} of ${most} ${WORDS[kind][0]}`;
+function usedUp(user: string, kind: QuotaKind, { used, most }: Used): string {
+  return `${user} has ${Math.round(used * 100) / 100} of ${most} ${QUOTAS[kind].unit}`;
 }
 
-function hint(user: string, kind: Kind): string {
-  return `An administrator can change that: nbos quota ${user} --${WORDS[kind][1]} N.`;
+function hint(user: string, kind: QuotaKind): string {
+  return `An administrator can change that: nbos quota ${user} --${QUOTAS[kind].flag} N.`;
 }
 
 /** The file of per-user quotas and usage. Without it, all users have the default limits. */
