@@ -2,7 +2,14 @@ import type { Logger } from 'pino';
 import { NbosError } from '../../core/errors.ts';
 import { inBackground } from '../async/background.ts';
 import { type Head, jupyterOf } from '../wire/codec.ts';
-import type { AgentFault, GatewayNotice, GatewayRequest } from '../wire/messages.ts';
+import type {
+  AgentFault,
+  AnswerTo,
+  GatewayNotice,
+  GatewayRequest,
+  RequestKind,
+  RequestOf,
+} from '../wire/messages.ts';
 import { type Answer, answerError, answerOk } from '../wire/requests.ts';
 import type { HostsKnown } from './agent-options.ts';
 import type { AskedGrants } from './grants/asked-grants.ts';
@@ -33,9 +40,6 @@ export interface DispatcherDependencies {
   setFull(full: boolean): void;
 }
 
-type RequestKind = GatewayRequest['t'];
-type RequestOf<Kind extends RequestKind> = Extract<GatewayRequest, { t: Kind }>;
-
 const MOST_FAULT_MS = 600_000;
 
 /** Routes the gateway's messages to the agent's parts, and answers each request exactly once. */
@@ -49,7 +53,7 @@ export class Dispatcher {
   );
 
   readonly #requests: {
-    [Kind in RequestKind]: (request: RequestOf<Kind>) => Promise<unknown> | unknown;
+    [Kind in RequestKind]: (request: RequestOf<Kind>) => Promise<AnswerTo<Kind>> | AnswerTo<Kind>;
   } = {
     'start-replica': (request) =>
       this.#deps.processes.keepFor(request.pooled, this.#deps.replicas.start(request)),
@@ -121,7 +125,10 @@ export class Dispatcher {
   async #request(rq: number, request: GatewayRequest): Promise<void> {
     const { answer, log } = this.#deps;
     try {
-      const handle = Object.hasOwn(this.#requests, request.t)
+      const handle: ((request: never) => unknown) | undefined = Object.hasOwn(
+        this.#requests,
+        request.t,
+      )
         ? this.#requests[request.t]
         : undefined;
       if (handle === undefined)

@@ -26,7 +26,7 @@ import { pinsOf } from '../log/pins.ts';
 import { isFailure } from '../log/queue-stop.ts';
 import type { ForkAnswer, ForkRequest } from '../wire/fork.ts';
 import { FORWARD_STEP_MS, type PortAnswer, type PortStep } from '../wire/forward.ts';
-import type { AgentFault, WorkspaceSight } from '../wire/messages.ts';
+import type { AgentFault } from '../wire/messages.ts';
 import { loadingOf } from './cells/wait-notices.ts';
 import type { ControlPlane } from './control-plane.ts';
 import type { LiveHost } from './hosts/hosts.ts';
@@ -267,7 +267,7 @@ export class Admin {
       );
     if (request.step === 'write') kernel.lastActivityMs = Date.now();
     const asked = { t: 'forward-port' as const, kernel: id, request };
-    return (await this.#options.links.request(host, asked, 1.5 * FORWARD_STEP_MS)) as PortAnswer;
+    return this.#options.links.request(host, asked, 1.5 * FORWARD_STEP_MS);
   }
 
   #knownHost(id: string): LiveHost {
@@ -461,7 +461,7 @@ export class Admin {
     const checks = up.map(async ({ id: host }): Promise<HostSight> => {
       try {
         const answer = await links.request(host, { t: 'see-workspace', mark }, SIGHT_MS);
-        return { host, sees: (answer as WorkspaceSight).sees };
+        return { host, sees: answer.sees };
       } catch {
         return { host, sees: 'unknown' };
       }

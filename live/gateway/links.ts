@@ -1,12 +1,4 @@
-import type { GatewayNotice, GatewayRequest } from '../wire/messages.ts';
+import type { AgentLinks } from '../wire/agent-links.ts';
 
-/** The gateway's connections to its agents; see AgentLinks of live/wire. */
-export interface Agents {
-  /**
-   * Sends a request and resolves with the answer, whose type depends on the request. Rejects with
-   * the agent's own error, `link-timeout` or `link-lost`.
-   */
-  request(host: string, request: GatewayRequest, timeoutMs?: number): Promise<unknown>;
-  /** Sends a notice without waiting. Returns false if the host is not connected. */
-  tell(host: string, notice: GatewayNotice, frames?: readonly Uint8Array[]): boolean;
-}
+/** The gateway's connections to its agents. */
+export type Agents = Pick<AgentLinks, 'request' | 'tell'>;

@@ -7,9 +7,11 @@ import { type LinkCounts, LinkServer } from './link-server.ts';
 import type {
   AgentHello,
   AgentNotice,
+  AnswerTo,
   GatewayNotice,
-  GatewayRequest,
   ManyNotices,
+  RequestKind,
+  RequestOf,
 } from './messages.ts';
 import type { Nearby } from './nearby.ts';
 import { type Answer, Requests } from './requests.ts';
@@ -132,16 +134,17 @@ export class AgentLinks {
   }
 
   /**
-   * Sends a request and resolves with the answer's value (see GatewayRequest). Rejects with the
+   * Sends a request and resolves with the answer's value. Rejects with the
    * agent's error, `link-timeout` or `link-lost`.
    */
-  request(
+  request<Kind extends RequestKind>(
     host: string,
-    request: GatewayRequest,
+    request: RequestOf<Kind>,
     timeoutMs = this.#options.answerMs ?? HOST_ANSWER_MS,
-  ): Promise<unknown> {
+  ): Promise<AnswerTo<Kind>> {
     const asked = { ...request, takesNotices: true } as const;
-    return this.#requests.ask(host, asked, (head) => this.#send(host, head), timeoutMs);
+    const answer = this.#requests.ask(host, asked, (head) => this.#send(host, head), timeoutMs);
+    return answer as Promise<AnswerTo<Kind>>;
   }
 
   /**

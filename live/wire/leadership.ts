@@ -3,9 +3,7 @@
  * See live/gateway/leadership.
  */
 export type LeadershipRequest =
-  /**
-   * Asks the host to follow only the gateway `by` for the next `forMs`. Answered by FollowAnswer.
-   */
+  /** Asks the host to follow only the gateway `by` for the next `forMs`. */
   | { t: 'follow'; by: string; forMs: number }
   /**
    * Reserves a leadership term number for the sending gateway. The host answers once the
@@ -14,7 +12,7 @@ export type LeadershipRequest =
   | { t: 'claim-term'; term: number }
   /** Stores a copy of the gateway's state. Answered once this or a newer version is on disk. */
   | ({ t: 'keep-state' } & KeptState)
-  /** Fetches the host's copy of the gateway's state. Answered by KeptState, or nothing if none. */
+  /** Fetches the host's copy of the gateway's state, if it has one. */
   | { t: 'kept-state' };
 
 /** Orders gateway states: by the term of the leader that wrote them, then by change number. */

@@ -5,8 +5,8 @@ import type { Delta, KernelMeta, LogEntry, Unreplicated } from '../log/entries.t
 import type { PinFields } from '../log/pins.ts';
 import type { AppliedEntry, DecidedCell, HistoryReport, OpenCell } from '../log/summaries.ts';
 import type { ForkAnswer, ForkRequest } from './fork.ts';
-import type { PortStep } from './forward.ts';
-import type { LeadershipRequest } from './leadership.ts';
+import type { PortAnswer, PortStep } from './forward.ts';
+import type { FollowAnswer, KeptState, LeadershipRequest } from './leadership.ts';
 import type { UnfitGpu } from './unfit-gpu.ts';
 
 export type { AppliedEntry, DecidedCell, OpenCell };
@@ -53,18 +53,15 @@ export type GatewayRequest =
   /** Ends the replica's kernel process, but keeps its Raft log; see `Replica.rest`. */
   | { t: 'rest-replica'; kernel: string; member: number; force?: boolean }
   /**
-   * Saves the log's current state to the store. Answered by SaveAnswer once the log records the
+   * Saves the log's current state to the store. Answered once the log records the
    * save. Fails with the store's error, or if the host has no store.
    */
   | { t: 'save-replica'; kernel: string; member: number }
-  /**
-   * Waits until all changes to the kernel's variables are in the Raft log and verified. Answered by
-   * StateReport, or by an empty answer from agents of version 0.2.
-   */
+  /** Waits until all changes to the kernel's variables are in the Raft log and verified. */
   | { t: 'flush-replica'; kernel: string; member: number }
   /**
    * Forks a kernel: makes its blobs (files of saved variables) available to the new kernel `to` on
-   * each of `hosts`. Answered by ForkedState.
+   * each of `hosts`.
    */
   | ({
       t: 'fork-replica';
@@ -101,38 +98,57 @@ export type GatewayRequest =
   | { t: 'recover-replica'; kernel: string; member: number; as: number }
   /**
    * Restores a kernel from the object store after its Raft logs are gone, as a Raft group of one
-   * member. Answered by RestoreAnswer once the member exists; `replica-ready` or `replica-failed`
-   * follows.
+   * member. Answered once the member exists; `replica-ready` or `replica-failed` follows.
    */
   | ({ t: 'restore-replica'; pooled: string } & Beginning)
-  /** Looks a kernel up in the store. Answered by StoredKernel, or nothing if it is not there. */
+  /** Looks a kernel up in the store. */
   | { t: 'stored-kernel'; kernel: string }
-  /**
-   * Asks whether the host's workspace contains `mark`, a test file that `nbos doctor` has created.
-   * Answered by WorkspaceSight.
-   */
+  /** Asks whether the host's workspace contains `mark`, a test file of `nbos doctor`. */
   | { t: 'see-workspace'; mark: string }
   /** Sends interrupt_request on the control channel, then SIGINT if there is no reply. */
   | { t: 'interrupt'; kernel: string; member: number }
   /**
    * Suspends a running cell to free its GPUs, unless it uses more than `mostMb` of GPU memory. Only
-   * for agents with `suspends` in their hello. Answered by SuspendAnswer.
+   * for agents with `suspends` in their hello.
    */
   | { t: 'suspend-cell'; kernel: string; member: number; attempt: number; mostMb: number }
-  /**
-   * Resumes a suspended cell. Answered by ResumeAnswer once the cell has its GPUs back and runs.
-   */
+  /** Resumes a suspended cell. Answered once the cell has its GPUs back and runs. */
   | { t: 'resume-cell'; kernel: string; member: number; attempt: number }
   | { t: 'start-pooled'; pooled: string; spec: string; argv: readonly string[] }
   | { t: 'stop-pooled'; pooled: string }
   /** Resends the kernel's outputs from number `from` on, and then an open `input()` prompt. */
   | { t: 'resend-outputs'; kernel: string; from: number }
-  /** One operation on a connection that is forwarded to a kernel's port. Answered by PortAnswer. */
+  /** One operation on a connection that is forwarded to a kernel's port. */
   | { t: 'forward-port'; kernel: string; request: PortStep }
   | { t: 'report' }
   /** Asks for the names of the host's prewarmed processes that are not assigned to a kernel. */
   | { t: 'list-pooled' }
   | { t: 'fault'; fault: AgentFault };
+
+/** The answer to each request that has one. Other requests only succeed or fail. */
+interface Answers {
+  follow: FollowAnswer;
+  'kept-state': KeptState | undefined;
+  /** undefined from agents of version 0.1 */
+  'save-replica': SaveAnswer | undefined;
+  /** undefined from agents of version 0.2 */
+  'flush-replica': StateReport | undefined;
+  'fork-replica': ForkedState;
+  'restore-replica': RestoreAnswer;
+  /** undefined if the store lacks the kernel */
+  'stored-kernel': StoredKernel | undefined;
+  'see-workspace': WorkspaceSight;
+  'suspend-cell': SuspendAnswer;
+  'resume-cell': ResumeAnswer;
+  'forward-port': PortAnswer;
+  report: readonly KernelReport[];
+  'list-pooled': readonly string[];
+}
+
+export type RequestKind = GatewayRequest['t'];
+export type RequestOf<Kind extends RequestKind> = GatewayRequest & { t: Kind };
+export type AnswerTo<Kind extends RequestKind> = (Answers &
+  Record<Exclude<RequestKind, keyof Answers>, void>)[Kind];
 
 export type ForkSource = Pick<ForkRequest, 'at' | 'force'>;
 
@@ -491,7 +507,7 @@ export interface KernelPosition {
 
 /**
  * The answer to `save-replica`: whether the agent verified the saved state by listing its objects
- * or by reading them back. Agents of version 0.1 verify nothing, and send an empty answer.
+ * or by reading them back.
  */
 export interface SaveAnswer {
   checked: 'listed' | 'read-back';

@@ -80,7 +80,7 @@ export class Reconciler {
     const member = members[asked % Math.max(1, members.length)];
     if (member === undefined) return undefined;
     try {
-      const reports = (await links.request(member.host, { t: 'report' })) as KernelReport[];
+      const reports = await links.request(member.host, { t: 'report' });
       const report = reports.find(
         (each) => each.kernel === kernel.id && each.applied >= kernel.heardIndex,
       );

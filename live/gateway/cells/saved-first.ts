@@ -116,7 +116,7 @@ export class SavedFirst {
       try {
         const answer = await links.request(member.host, request, limits.restoreMs);
         kernel.savedIndex = Math.max(kernel.savedIndex, appliedIndex);
-        return answer as SaveAnswer | undefined;
+        return answer;
       } catch (error) {
         const { code } = error as NbosError;
         if (over.aborted || kernel.isOver || !PASSING.has(code) || performance.now() > until)

@@ -1,6 +1,6 @@
 import type { ParkExecution, ResumeExecution } from '../../../core/effects.ts';
 import { bitsOf } from '../../../core/state/keeper.ts';
-import type { GatewayRequest, ResumeAnswer, SuspendAnswer } from '../../wire/messages.ts';
+import type { AnswerTo } from '../../wire/messages.ts';
 import { notice } from '../delivery/answers.ts';
 import type { Delivery } from '../delivery/delivery.ts';
 import type { Hosts } from '../hosts/hosts.ts';
@@ -75,7 +75,7 @@ export class Suspensions {
 
   #suspend(kernel: LiveKernel, cell: Cell, mostMb: number): void {
     const { execution, ticket } = cell;
-    this.#ask<SuspendAnswer>(kernel, cell, { t: 'suspend-cell', mostMb }, (answer) => {
+    this.#ask(kernel, cell, { t: 'suspend-cell', mostMb }, (answer) => {
       if ('refused' in answer && answer.refused === 'unparkable')
         this.#tellRefusal(kernel, cell, answer.reason ?? 'its process cannot be parked');
       const about = { execution, ticket, usedMb: answer.usedMb };
@@ -99,7 +99,7 @@ export class Suspensions {
 
   #resume(kernel: LiveKernel, cell: Cell): void {
     const { execution, ticket } = cell;
-    this.#ask<ResumeAnswer>(kernel, cell, { t: 'resume-cell' }, ({ isResumed, cards }) => {
+    this.#ask(kernel, cell, { t: 'resume-cell' }, ({ isResumed, cards }) => {
       if (isResumed)
         this.#options.loop.post({ kind: 'execution-resumed', execution, ticket, cards });
       return isResumed;
@@ -110,22 +110,22 @@ export class Suspensions {
    * Sends a suspend or resume request to the cell's agent, and passes the answer to `take`. If
    * `take` returns true, `align` runs again at once. Otherwise the next heartbeat retries.
    */
-  #ask<Answer>(
+  #ask<Kind extends 'suspend-cell' | 'resume-cell'>(
     kernel: LiveKernel,
     cell: Cell,
-    what: { t: 'suspend-cell'; mostMb: number } | { t: 'resume-cell' },
-    take: (answer: Answer) => boolean,
+    what: { t: Kind } & ({ t: 'suspend-cell'; mostMb: number } | { t: 'resume-cell' }),
+    take: (answer: AnswerTo<Kind>) => boolean,
   ): void {
     const { links, limits, log } = this.#options;
     const { executor: member, attempt } = cell;
     const host = kernel.members.get(member)?.host;
     if (host === undefined) return;
-    const request: GatewayRequest = { ...what, kernel: kernel.id, member, attempt };
+    const request = { ...what, kernel: kernel.id, member, attempt };
     this.#asked.add(cell);
     links
-      .request(host, request, limits.startMs)
+      .request<Kind>(host, request, limits.startMs)
       .finally(() => this.#asked.delete(cell))
-      .then((answer) => take(answer as Answer) && this.align(kernel))
+      .then((answer) => take(answer) && this.align(kernel))
       .catch((err) => log.warn({ err, kernel: kernel.id }, `${what.t} failed, and is asked again`));
   }
 }

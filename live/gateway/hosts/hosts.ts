@@ -1,7 +1,7 @@
 import type { Logger } from 'pino';
 import { backoffMs } from '../../../core/backoff.ts';
 import { Periodic } from '../../async/periodic.ts';
-import type { AgentHello, HostVitals, KernelPosition, KernelReport } from '../../wire/messages.ts';
+import type { AgentHello, HostVitals, KernelPosition } from '../../wire/messages.ts';
 import type { UnfitGpu } from '../../wire/unfit-gpu.ts';
 import type { CoreLoop } from '../core-loop.ts';
 import type { GatewayLimits } from '../limits.ts';
@@ -267,8 +267,8 @@ export class Hosts {
     this.#asked.add(host.id);
     const { links } = this.#options;
     Promise.all([
-      links.request(host.id, { t: 'report' }) as Promise<KernelReport[]>,
-      links.request(host.id, { t: 'list-pooled' }) as Promise<string[]>,
+      links.request(host.id, { t: 'report' }),
+      links.request(host.id, { t: 'list-pooled' }),
     ])
       .then(([kernels, pooled]) => this.hello({ ...host.hello!, kernels, pooled }))
       .catch((error) => this.#options.log.warn({ err: error, host: host.id }, 'no report'))

@@ -46,11 +46,7 @@ export async function forkKernel(
     await lifecycle.until(fork, hasLogs, limits.startMs);
     const hosts = [...fork.members.values()].filter((each) => each.joined).map(({ host }) => host);
     const request = { t: 'fork-replica' as const, kernel: source.id, member, to: fork.id, hosts };
-    const state = (await links.request(
-      host,
-      { ...request, ...which },
-      limits.restoreMs,
-    )) as ForkedState;
+    const state = await links.request(host, { ...request, ...which }, limits.restoreMs);
     await commit(parts, fork, state);
     fork.notice = `${FORKED} ${basename(source.meta.path)}, with the variables as they were ${state.when}.\n`;
     await kernels.giveToNotebook(fork, user, source.meta.sessionType);

@@ -163,9 +163,9 @@ export class LifecycleRunner {
   /** Performs an effect, and gives its outcome back to the state machine. */
   #follow(kernel: LiveKernel, effect: LifeEffect, outcome: Outcome): void {
     const { log } = this.#options;
-    const ended = (result: Pick<Outcome, 'error' | 'answer'>): void => {
+    const ended = (result: { error?: NbosError; answer?: unknown }): void => {
       if (outcome.kind === 'rest-ended') this.#ending.delete(outcome.replica);
-      this.step(kernel, { ...outcome, ...result });
+      this.step(kernel, { ...outcome, ...result } as Outcome);
     };
     const failed = (error: NbosError): void => {
       const what = effect.kind === 'ask' ? `${effect.request.t} on ${effect.host}` : effect.kind;

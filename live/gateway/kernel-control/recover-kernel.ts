@@ -114,8 +114,7 @@ export class RecoverKernel {
     const host = hosts.all().find((each) => hosts.isUp(each.id));
     if (host === undefined)
       throw new NbosError('change-refused', 'no host is up that could ask the store', 'Start one.');
-    const asked = links.request(host.id, { t: 'stored-kernel', kernel: id }, limits.startMs);
-    const stored = (await asked) as StoredKernel | undefined;
+    const stored = await links.request(host.id, { t: 'stored-kernel', kernel: id }, limits.startMs);
     if (stored !== undefined) return stored;
     throw new NbosError(
       'change-refused',
@@ -144,7 +143,7 @@ export class RecoverKernel {
 
   async #reportsOf({ id }: LiveKernel, host: string): Promise<KernelReport[]> {
     const { links, limits } = this.#options;
-    const reports = (await links.request(host, { t: 'report' }, limits.startMs)) as KernelReport[];
+    const reports = await links.request(host, { t: 'report' }, limits.startMs);
     return reports.filter(({ kernel }) => kernel === id);
   }
 }

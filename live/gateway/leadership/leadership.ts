@@ -182,7 +182,7 @@ export class Leadership {
     const askedAt = performance.now();
     try {
       const request = { t: 'follow', by: this.#by, forMs } as const;
-      const answer = (await links.request(host, request, forMs)) as FollowAnswer;
+      const answer = await links.request(host, request, forMs);
       const { follows, kept } = answer;
       this.#answers.set(host, answer);
       this.#voters.answered(host, follows, askedAt);
@@ -220,7 +220,7 @@ export class Leadership {
       await this.#toVoters({ t: 'claim-term', term });
       if (isNewer(answerOf(newest).kept, NO_STATE)) {
         const state = await this.#links!.request(newest, { t: 'kept-state' });
-        await takeFiles(data, this.#seal!.open(state as KeptState));
+        await takeFiles(data, this.#seal!.open(state!));
       }
       this.#text = '';
       await this.#keepNow();

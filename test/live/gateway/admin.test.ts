@@ -15,7 +15,7 @@ function start(hosts: number): void {
   kit = startKit({ hosts });
   admin = new Admin({
     controlPlane: kit.controlPlane,
-    links: kit.agents,
+    links: kit.agents.links,
     policyName: 'notebookos',
     version: '1.2.3',
     url: () => 'http://here',

@@ -85,7 +85,7 @@ export function controlPlaneOver(agents: FakeAgents, options: KitOptions): Contr
     policy,
     config: liveConfig(resolveConfig(...layers), agents.hosts.length, provisioner !== undefined),
     provisioner,
-    links: agents,
+    links: agents.links,
     log: LOG,
     limits: { ...GATEWAY_LIMITS, ...FAST, ...limits },
     hosts: agents.hosts,

@@ -34,7 +34,9 @@ import { answerTo, runCell } from './fake-run.ts';
  * a few words: `print N` says N lines, `fail` raises, `hang` waits for an interrupt or `end`, `slow
  * MS` takes that long. `runs` counts how often each cell's code ran.
  */
-export class FakeAgents implements Agents {
+export class FakeAgents {
+  /** These agents as the gateway sees them. Tests may replace `request` and answer anything. */
+  readonly links = this as Agents;
   readonly hosts: readonly string[];
   readonly #logs = new FakeGroups();
   readonly groups = this.#logs.now;

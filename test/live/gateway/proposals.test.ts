@@ -4,7 +4,9 @@ import * as assert from 'uvu/assert';
 import { Proposals } from '../../../live/gateway/cells/proposals.ts';
 import type { LiveKernel } from '../../../live/gateway/kernels/kernel.ts';
 import { GATEWAY_LIMITS } from '../../../live/gateway/limits.ts';
+import type { Agents } from '../../../live/gateway/links.ts';
 import type { LogEntry } from '../../../live/log/entries.ts';
+import type { GatewayRequest } from '../../../live/wire/messages.ts';
 
 const AT = { member: 1, host: 'h1' };
 
@@ -16,11 +18,11 @@ test('entries of one turn are one batch, and later entries of the kernel go on',
   const sent: number[] = [];
   const proposals = new Proposals({
     links: {
-      request: async (_host, request) => {
+      request: async (_host: string, request: GatewayRequest) => {
         if (request.t === 'propose') sent.push(request.entries.length);
       },
       tell: () => true,
-    },
+    } as Agents,
     isUp: () => true,
     isHeard: () => true,
     limits: GATEWAY_LIMITS,

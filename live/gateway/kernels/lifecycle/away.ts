@@ -2,7 +2,6 @@ import { fitsIn } from '../../../../core/state/resources.ts';
 import { isBeingMoved } from '../../../../core/state/session.ts';
 import { JOB_SESSION } from '../../../api/job-types.ts';
 import { lagOf } from '../../../log/pins.ts';
-import type { StoredKernel } from '../../../wire/messages.ts';
 import type { LiveKernel } from '../kernel.ts';
 import type { Member } from '../life.ts';
 import { ask, type Context, tellCore } from './context.ts';
@@ -76,7 +75,7 @@ function checkStore(context: Context, replica: Member): void {
 
 /** Takes the store's copy as the replica's last word, if it is newer than its last heartbeat. */
 export function storeChecked({ kernel }: Context, { replica, answer }: Of<'store-checked'>): void {
-  const { applied = 0, count = 0 } = (answer as StoredKernel | undefined) ?? {};
+  const { applied = 0, count = 0 } = answer ?? {};
   const { member, position } = replica;
   if (kernel.life.awaited !== replica || count === 0 || applied < (position?.applied ?? 0)) return;
   const unheard = {

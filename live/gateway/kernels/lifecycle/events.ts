@@ -3,6 +3,7 @@ import type { NbosError } from '../../../../core/errors.ts';
 import type { Annotation, LogEntry } from '../../../log/entries.ts';
 import type {
   AgentNotice,
+  AnswerTo,
   GatewayRequest,
   KernelPosition,
   KernelReport,
@@ -19,13 +20,20 @@ export type ReplicaNotice = Extract<
 >;
 
 /** The result of an effect. The runner adds the error, or the host's answer. */
-export type Outcome = { error?: NbosError; answer?: unknown } & (
-  | { kind: 'founded' | 'started' | 'rest-ended' | 'store-checked'; replica: Member }
+export type Outcome = { error?: NbosError } & (
+  | { kind: 'founded' | 'started' | 'rest-ended'; replica: Member }
+  | { kind: 'store-checked'; replica: Member; answer?: AnswerTo<'stored-kernel'> }
   | { kind: 'woken'; replica: Member; container: number }
   | { kind: 'changed' | 'change-due'; change: Change }
-  | { kind: 'read-back' | 'listed'; op: number }
-  | { kind: 'old-log-saved' | 'store-read' | 'restore-ended'; replica: Member }
-  | { kind: 'verified'; member: number; joining?: Member | undefined }
+  | { kind: 'read-back' | 'listed'; op: number; answer?: AnswerTo<'save-replica'> }
+  | { kind: 'old-log-saved'; replica: Member; answer?: never }
+  | { kind: 'store-read' | 'restore-ended'; replica: Member; answer?: RestoreAnswer | undefined }
+  | {
+      kind: 'verified';
+      member: number;
+      joining?: Member | undefined;
+      answer?: AnswerTo<'flush-replica'>;
+    }
   | { kind: 'annotation-ended' }
   | { kind: 'reset-committed'; epoch: number }
   | { kind: 'tick' }

@@ -1,4 +1,3 @@
-import type { SaveAnswer } from '../../../wire/messages.ts';
 import type { Member } from '../life.ts';
 import { startRequest } from '../wake-request.ts';
 import { isMove } from './changes.ts';
@@ -165,7 +164,7 @@ export function archiving(
   const { kernel, view, effects } = context;
   const { life, session } = kernel;
   if (life.log.is !== 'archiving' || life.log.op !== op) return;
-  const isRead = kind === 'listed' || (answer as SaveAnswer | undefined)?.checked === 'read-back';
+  const isRead = kind === 'listed' || answer?.checked === 'read-back';
   if (error !== undefined || !isRead) {
     life.log = { is: 'on-hosts' };
     life.archiveAgainAt = context.now + view.limits.archiveAgainMs;

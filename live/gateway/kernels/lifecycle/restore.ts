@@ -114,7 +114,7 @@ export function restoring(
     const why = 'the kernel was restarted while the store was read';
     restoring(context, { ...ended, error: new NbosError('change-refused', why) });
   } else if (kind === 'store-read') effects.push({ kind: 'unlist', outcome: { ...ended, answer } });
-  else restored(context, log, answer as RestoreAnswer);
+  else restored(context, log, answer!);
 }
 
 function restored(context: Context, { replica }: Restore, answer: RestoreAnswer): void {

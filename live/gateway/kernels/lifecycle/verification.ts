@@ -46,8 +46,7 @@ export function askToVerify(context: Context, { host, member }: Member, joining?
 /** Handles the result of the check that a kernel's saved variables can be loaded. */
 export function verified(context: Context, { member, joining, answer }: Of<'verified'>): void {
   const { kernel, view, now } = context;
-  if (answer !== undefined && member === kernel.executor)
-    takeStateReport(context, answer as StateReport);
+  if (answer !== undefined && member === kernel.executor) takeStateReport(context, answer);
   if (joining === undefined)
     kernel.life.sleepAgainAt = kernel.isUnverified ? now + view.limits.sleepAgainMs : 0;
   else if (joining.catchUp !== undefined) joining.catchUp.verification = 'answered';
