@@ -1,7 +1,7 @@
 // The last step of `npm run build`: bundles the command into dist/bundle, for main.ts to load.
 // The package's exports, workers and forked helpers remain the compiler's separate modules.
 import { mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
-import { basename, join, posix, relative, resolve, sep } from 'node:path';
+import { basename, dirname, join, posix, relative, resolve, sep } from 'node:path';
 import { build } from 'esbuild';
 
 const OUT = resolve('dist', 'bundle');
@@ -35,6 +35,23 @@ function originalUrl(file) {
   if (inYargs !== undefined) return `new URL('${inYargs}', import.meta.resolve('yargs')).href`;
   if (path.includes('node_modules/')) return 'import.meta.url';
   return `new URL('${posix.join('..', path.replace(/\.ts$/, '.js'))}', import.meta.url).href`;
+}
+
+/**
+ * Bypasses the index.ts of the gateway and the agent. esbuild splits code by file, so a command
+ * that imports one name from such a list would load all of it, native libraries included.
+ * @param {string} file
+ * @returns {string} the file's text, with its lines where they were
+ */
+function withDirectImports(file) {
+  const ofIndex = /^import \{([^}]+)\} from '(.*\/(?:agent|gateway))\/index\.ts';/gm;
+  return readFileSync(file, 'utf8').replace(ofIndex, (_, names, folder) => {
+    const index = readFileSync(resolve(dirname(file), folder, 'index.ts'), 'utf8');
+    return names.replace(/(type )?(\w+)( as \w+)?,?/g, (_, type, name, alias = '') => {
+      const [, from] = new RegExp(`\\b${name}\\b[^{}]*\\} from '\\.(.+)'`).exec(index);
+      return type ? '' : `import { ${name}${alias} } from '${folder}${from}';`;
+    });
+  });
 }
 
 /**
@@ -76,7 +93,7 @@ const { outputFiles, metafile } = await build({
       name: 'original URLs',
       setup(bundler) {
         bundler.onLoad({ filter: /\.(ts|mjs)$/ }, ({ path }) => ({
-          contents: readFileSync(path, 'utf8')
+          contents: withDirectImports(path)
             .replaceAll('import.meta.url', originalUrl(path))
             // Only a namespace import lets esbuild drop the unused two thirds of zod.
             .replace("import { z } from 'zod'", "import * as z from 'zod'"),

@@ -96,6 +96,40 @@ test('no two folders import each other, subfolders included, unless one lies in 
   assert.equal(mutual, []);
 });
 
+/** The imports of files in `folder` by the rest of the product. */
+function importsInto(folder: string): { path: string; target: string }[] {
+  return PRODUCT.filter(({ path }) => !path.startsWith(folder)).flatMap((source) =>
+    importsOf(source)
+      .filter(({ target }) => target.startsWith(folder))
+      .map(({ target }) => ({ path: source.path, target })),
+  );
+}
+
+const CROSSINGS = [...importsInto('live/gateway/'), ...importsInto('live/agent/')];
+
+test('the gateway and the agent do not import each other', () => {
+  const wrong = CROSSINGS.filter(({ path }) => /^live\/(gateway|agent)\//.test(path));
+  assert.equal(wrong, []);
+});
+
+/** What a file may import directly, because it must not load a whole gateway or agent. */
+const DIRECT: Record<string, RegExp> = {
+  // Most commands load these tables of defaults.
+  'live/options.ts': /\/(limits|options)\.ts$/,
+  'cli/live/settings/settings.ts': /\/docker-settings\.ts$/,
+  // Loaded on demand.
+  'cli/live/options/docker-options.ts': /\/containers\.ts$/,
+  // Runs in a browser.
+  'web/output.tsx': /\/output-text\.ts$/,
+};
+
+test('outsiders use the gateway and the agent through their index.ts', () => {
+  const wrong = CROSSINGS.filter(
+    ({ path, target }) => !/^live\/\w+\/index\.ts$/.test(target) && !DIRECT[path]?.test(target),
+  );
+  assert.equal(wrong, []);
+});
+
 const MAX_FOLDER_FILES = 25;
 
 test(`a folder has at most ${MAX_FOLDER_FILES} source files`, () => {

@@ -2,8 +2,7 @@ import { existsSync } from 'node:fs';
 import { readdir } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
-import { SECRET_NAMES } from '../../live/gateway/grants/secret-names.ts';
-import { usersIn } from '../../live/gateway/users/users.ts';
+import { SECRET_NAMES, usersIn } from '../../live/gateway/index.ts';
 import {
   type Backup,
   backupOf,

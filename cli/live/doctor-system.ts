@@ -1,10 +1,7 @@
 import { chmod, mkdir, mkdtemp, readFile, writeFile } from 'node:fs/promises';
 import { homedir, hostname, tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
-import { own } from '../../live/agent/container/state-share.ts';
-import { ownerOf } from '../../live/agent/container/workspace-mount.ts';
-import { removeTree } from '../../live/agent/kernel/remove-tree.ts';
-import { AGENT_LIMITS } from '../../live/agent/limits.ts';
+import { AGENT_LIMITS, own, ownerOf, removeTree } from '../../live/agent/index.ts';
 import { AdminClient } from '../../live/client/admin-client.ts';
 import { runningFolder, runningSystems } from '../../live/client/running.ts';
 import { nearest } from '../../live/doctor/checks/disk.ts';

@@ -1,6 +1,5 @@
 import { NbosError } from '../../core/errors.ts';
-import { engineAt } from '../../live/agent/container/engine.ts';
-import { DEFAULT_IMAGE } from '../../live/agent/container/names.ts';
+import { DEFAULT_IMAGE, engineAt } from '../../live/agent/index.ts';
 import { buildImage } from '../../live/image/build.ts';
 import {
   type Arguments,

@@ -17,7 +17,7 @@ import { readHistory } from '../../experiments/fidelity/run-history.ts';
 import { stepSamples } from '../../experiments/fidelity/step-samples.ts';
 import { AdminClient } from '../../live/client/admin-client.ts';
 import { findSystem } from '../../live/client/running.ts';
-import { partsIn } from '../../live/gateway/record/parts.ts';
+import { partsIn } from '../../live/gateway/index.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import { readRun } from '../../traces/runs/run-folder.ts';
 import { type Arguments, printNote } from '../arguments.ts';

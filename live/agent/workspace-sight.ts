@@ -2,10 +2,7 @@ import { stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../core/errors.ts';
-import type { WorkspaceSight } from '../wire/messages.ts';
-
-/** Names of the marker files that test whether hosts share a workspace. Others are refused. */
-export const WORKSPACE_MARK = /^\.nbos-doctor-[0-9a-f]{12}$/;
+import { WORKSPACE_MARK, type WorkspaceSight } from '../wire/messages.ts';
 
 /** How long a file created by another host may take to appear in a shared file system. */
 const SEEN_MS = 3_000;

@@ -3,12 +3,17 @@ import { access, mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type Docker from 'dockerode';
-import { lastLines, textOf } from '../agent/container/container-exit.ts';
-import { bindOf, creationOf } from '../agent/container/container-request.ts';
-import type { DockerSettings } from '../agent/container/docker-settings.ts';
-import type { Engine } from '../agent/container/engine.ts';
-import { own } from '../agent/container/state-share.ts';
-import { ownerOf, workspaceMountOf } from '../agent/container/workspace-mount.ts';
+import {
+  bindOf,
+  creationOf,
+  type DockerSettings,
+  type Engine,
+  lastLines,
+  own,
+  ownerOf,
+  textOf,
+  workspaceMountOf,
+} from '../agent/index.ts';
 import { succeeds } from '../async/succeeds.ts';
 import { PROBE, SOCKET } from './python-probe.ts';
 

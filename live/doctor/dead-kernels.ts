@@ -2,8 +2,7 @@ import { createReadStream } from 'node:fs';
 import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
-import { lastLines } from '../agent/container/container-exit.ts';
-import { type Engine, statusOf } from '../agent/container/engine.ts';
+import { type Engine, lastLines, statusOf } from '../agent/index.ts';
 import { adviceFor, DEATH_LOGGED, diagnoseExit, LAST_WORDS } from '../exit-diagnosis.ts';
 import { type Finding, ok, problem, problemOf, type Told, warning } from './finding.ts';
 

@@ -1,6 +1,6 @@
 import { z } from 'zod';
 import { NbosError } from '../../core/errors.ts';
-import type { Engine } from '../agent/container/engine.ts';
+import type { Engine } from '../agent/index.ts';
 
 const INFO = z.object({
   CgroupVersion: z.string().default('1'),

@@ -1,5 +1,4 @@
-import { askNvidia, NVIDIA_PLACES } from '../agent/gpu/nvidia.ts';
-import { failedTrial } from '../agent/gpu/switched-off.ts';
+import { askNvidia, failedTrial, NVIDIA_PLACES } from '../agent/index.ts';
 import { ok, type Told, warning } from './finding.ts';
 
 /** What a host can do with its real GPUs. The doctor and the start-up text both report this. */

@@ -1,7 +1,7 @@
 import { execFile } from 'node:child_process';
 import { z } from 'zod';
 import { NbosError } from '../../core/errors.ts';
-import { inheritedEnvironment } from '../agent/kernel/environment/environment.ts';
+import { inheritedEnvironment } from '../agent/index.ts';
 import { ok, problem, type Told, warning } from './finding.ts';
 
 const LOCAL_MS = 30_000;

@@ -1,7 +1,7 @@
 import { randomBytes, randomUUID } from 'node:crypto';
 import { join } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
-import type { CellResult, KernelRuntime, RuntimeFactory } from '../agent/kernel/runtime.ts';
+import type { CellResult, KernelRuntime, RuntimeFactory } from '../agent/index.ts';
 import type { Rights } from '../grants/grant.ts';
 import { parseObject } from '../jupyter/fields.ts';
 import { newHeader } from '../jupyter/headers.ts';

@@ -1,6 +1,4 @@
-import type { DockerSettings } from '../agent/container/docker-settings.ts';
-import type { Engine } from '../agent/container/engine.ts';
-import type { NvidiaPlaces } from '../agent/gpu/nvidia.ts';
+import type { DockerSettings, Engine, NvidiaPlaces } from '../agent/index.ts';
 import type { Address } from '../client/running.ts';
 import type { GrantSettings } from '../grants/settings.ts';
 import type { TrialRequest } from './gpu/trial.ts';

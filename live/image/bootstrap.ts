@@ -3,7 +3,7 @@ import { mkdtemp, readFile, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
-import type { Engine } from '../agent/container/engine.ts';
+import type { Engine } from '../agent/index.ts';
 import { followAnswers } from './engine-progress.ts';
 
 /** Name of the Debian base image that `nbos image build --bootstrap` creates with debootstrap. */

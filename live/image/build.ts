@@ -3,7 +3,7 @@ import { existsSync, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { NbosError } from '../../core/errors.ts';
-import { type Engine, statusOf } from '../agent/container/engine.ts';
+import { type Engine, statusOf } from '../agent/index.ts';
 import { BOOTSTRAPPED_BASE, bootstrapBase } from './bootstrap.ts';
 import { followAnswers } from './engine-progress.ts';
 

@@ -238,6 +238,9 @@ export type StoredKernel = Pick<
     wasAwake?: boolean;
   };
 
+/** Names of the marker files that test whether hosts share a workspace. Others are refused. */
+export const WORKSPACE_MARK = /^\.nbos-doctor-[0-9a-f]{12}$/;
+
 /**
  * Whether a host sees the test file that `nbos doctor` created in the workspace. `unknown`: the
  * host has no workspace directory.

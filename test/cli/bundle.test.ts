@@ -1,5 +1,5 @@
 import { spawnSync } from 'node:child_process';
-import { readFileSync } from 'node:fs';
+import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
@@ -14,6 +14,19 @@ test('the command runs from its bundle, and reports a bug with source files and 
   assert.ok(line, `${stderr}\nOnly \`npm run build\` makes the bundle.`);
   const source = readFileSync(join(PROJECT_ROOT, 'cli/program.ts'), 'utf8').split('\n');
   assert.match(source[Number(line) - 1]!, 'process.stdout.write');
+});
+
+test('a command that uses one name of the gateway does not load the gateway', () => {
+  const folder = join(PROJECT_ROOT, 'dist', 'bundle');
+  const loaded = new Set(readdirSync(folder).filter((name) => /^plan-\w+\.js$/.test(name)));
+  let code = '';
+  for (const name of loaded) {
+    const text = readFileSync(join(folder, name), 'utf8');
+    for (const [, chunk] of text.matchAll(/(?:from|import) "\.\/(.+)";/g)) loaded.add(chunk!);
+    code += text;
+  }
+  assert.ok(code.includes('// live/gateway/record/parts.ts'));
+  assert.not.ok(code.includes('// live/gateway/gateway.ts'));
 });
 
 test.run();

@@ -1,5 +1,5 @@
 import { counted } from '../../../core/text.ts';
-import { pathSecret } from '../../../live/gateway/users/users.ts';
+import { pathSecret } from '../../../live/gateway/index.ts';
 import type { ClusterFile, HostOfCluster } from '../options/cluster-file.ts';
 
 /** The facts about a started gateway that its startup message tells the user. */

@@ -4,7 +4,7 @@ import { existsSync, readFileSync, realpathSync, statSync } from 'node:fs';
 import { isIP } from 'node:net';
 import { dirname, join } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
-import { findPython } from '../../../live/agent/kernel/environment/python.ts';
+import { findPython } from '../../../live/agent/index.ts';
 import { isCertificateFor } from '../../../live/doctor/checks/certificate.ts';
 import { unbracketed } from '../../../live/wire/addresses.ts';
 import { ENVIRONMENT, NAME, SELF_SIGNED } from './layout.ts';

@@ -6,8 +6,7 @@ import { NbosError } from '../../../core/errors.ts';
 import { JOB_ID, type JobStatus } from '../../../live/api/job-types.ts';
 import { AdminClient } from '../../../live/client/admin-client.ts';
 import { findSystem } from '../../../live/client/running.ts';
-import type { JobRequest } from '../../../live/gateway/jobs/record.ts';
-import { readHints } from '../../../live/gateway/kernels/hints.ts';
+import { type JobRequest, readHints } from '../../../live/gateway/index.ts';
 import { textTable } from '../../../traces/files/text-table.ts';
 import {
   type Arguments,

@@ -3,13 +3,15 @@ import { join } from 'node:path';
 import type { Logger } from 'pino';
 import { z } from 'zod';
 import { NbosError } from '../../../core/errors.ts';
-import type { DockerSettings } from '../../../live/agent/container/docker-settings.ts';
-import { KERNEL_ARGV } from '../../../live/agent/container/names.ts';
-import { takePrecedence } from '../../../live/agent/container/precedence.ts';
-import { ownerOf } from '../../../live/agent/container/workspace-mount.ts';
-import type { GpuAccess } from '../../../live/agent/gpu/access.ts';
-import type { InstalledSpecs } from '../../../live/agent/kernel/environment/kernelspecs.ts';
-import type { RuntimeFactory } from '../../../live/agent/kernel/runtime.ts';
+import {
+  type DockerSettings,
+  type GpuAccess,
+  type InstalledSpecs,
+  KERNEL_ARGV,
+  ownerOf,
+  type RuntimeFactory,
+  takePrecedence,
+} from '../../../live/agent/index.ts';
 import type { GivenLimits } from '../../../live/options.ts';
 import { DOCKER, type Name, type Settings } from '../settings/settings.ts';
 import { mergedSection } from '../settings/stored.ts';

@@ -1,12 +1,17 @@
 import type { Logger } from 'pino';
 import { hostTypesOf, resolveConfig } from '../../../core/config/config.ts';
 import { NbosError } from '../../../core/errors.ts';
-import type { Capacity } from '../../../live/agent/agent-options.ts';
-import type { DockerSettings } from '../../../live/agent/container/docker-settings.ts';
-import type { GpuAccess } from '../../../live/agent/gpu/access.ts';
-import { cellMemoryMb, findGpus, type GpuSelection } from '../../../live/agent/gpu/discovery.ts';
-import { HostGpuAccess } from '../../../live/agent/gpu/host-access.ts';
-import { AGENT_LIMITS, type AgentLimits } from '../../../live/agent/limits.ts';
+import {
+  AGENT_LIMITS,
+  type AgentLimits,
+  type Capacity,
+  cellMemoryMb,
+  type DockerSettings,
+  findGpus,
+  type GpuAccess,
+  type GpuSelection,
+  HostGpuAccess,
+} from '../../../live/agent/index.ts';
 import type { Settings } from '../settings/settings.ts';
 
 /** A host's GPUs, as passed to its agent. */

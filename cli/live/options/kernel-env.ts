@@ -1,9 +1,6 @@
 import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
-import {
-  isReserved,
-  withheldVariables,
-} from '../../../live/agent/kernel/environment/environment.ts';
+import { isReserved, withheldVariables } from '../../../live/agent/index.ts';
 import type { Settings } from '../settings/settings.ts';
 
 const NAME = /^[A-Za-z_]\w*$/;

@@ -1,9 +1,9 @@
 import { existsSync, realpathSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
-import type { DockerSettings } from '../../../live/agent/container/docker-settings.ts';
+import type { DockerSettings } from '../../../live/agent/index.ts';
 import { runningFolder } from '../../../live/client/running.ts';
-import { isIn } from '../../../live/gateway/users/folders.ts';
+import { isIn } from '../../../live/gateway/index.ts';
 import { absoluteStore } from '../../../live/stores/open-store.ts';
 import { dataFolder } from './cluster-file.ts';
 import { runtimePath } from './runtime-folder.ts';

@@ -2,8 +2,11 @@ import { readFileSync } from 'node:fs';
 import { z } from 'zod';
 import { NbosError } from '../../../core/errors.ts';
 import { plainUrl } from '../../../live/client/running.ts';
-import type { GatewayOptions } from '../../../live/gateway/gateway.ts';
-import { OPENID_SETTINGS, type OpenIdSettings } from '../../../live/gateway/openid/provider.ts';
+import {
+  type GatewayOptions,
+  OPENID_SETTINGS,
+  type OpenIdSettings,
+} from '../../../live/gateway/index.ts';
 import type { Settings } from '../settings/settings.ts';
 
 /**

@@ -3,7 +3,7 @@ import { join, resolve } from 'node:path';
 import type { Config, PartialConfig } from '../../../core/config/options.ts';
 import { NbosError } from '../../../core/errors.ts';
 import type { Policy } from '../../../core/policies/policy.ts';
-import { AGENT_LIMITS, type AgentLimits, GPU_LIMITS } from '../../../live/agent/limits.ts';
+import { AGENT_LIMITS, type AgentLimits, GPU_LIMITS } from '../../../live/agent/index.ts';
 import { plainUrl } from '../../../live/client/running.ts';
 import { consistentLimits, type GivenLimits, LIVE_OPTIONS } from '../../../live/options.ts';
 import { CheckedStore } from '../../../live/stores/checked-store.ts';

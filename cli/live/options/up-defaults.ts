@@ -1,4 +1,4 @@
-import { liveConfig as gatewayConfig } from '../../../live/gateway/gateway.ts';
+import { liveConfig as gatewayConfig } from '../../../live/gateway/index.ts';
 import { configFor, resolvePolicy } from '../../../sim/policy-file.ts';
 import { describedCluster, liveConfig } from './system-options.ts';
 

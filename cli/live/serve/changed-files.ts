@@ -1,6 +1,6 @@
 import { unwatchFile, watchFile } from 'node:fs';
 import type { Logger } from 'pino';
-import type { Changeable } from '../../../live/gateway/gateway.ts';
+import type { Changeable } from '../../../live/gateway/index.ts';
 import { describedOptions, describedTls } from '../options/system-options.ts';
 import type { Settings } from '../settings/settings.ts';
 

@@ -1,6 +1,6 @@
 import pLimit from 'p-limit';
 import type { Logger } from 'pino';
-import type { KernelSpecs } from '../../../live/gateway/kernels/service.ts';
+import type { KernelSpecs } from '../../../live/gateway/index.ts';
 
 /** How long kernelspecs are cached. */
 const FRESH_MS = 1_000;

@@ -1,8 +1,10 @@
 import { NbosError } from '../../../core/errors.ts';
-import { AccountProcesses } from '../../../live/gateway/contents/accounts/processes.ts';
-import { gatewayAccount } from '../../../live/gateway/grants/accounts.ts';
-import type { GrantOptions } from '../../../live/gateway/grants/open-grants.ts';
-import { HTTP_LIMITS } from '../../../live/gateway/http/limits.ts';
+import {
+  AccountProcesses,
+  type GrantOptions,
+  gatewayAccount,
+  HTTP_LIMITS,
+} from '../../../live/gateway/index.ts';
 import { SYSTEM_DIRECTORY } from '../../../live/grants/directory.ts';
 import type { ClusterFile } from '../options/cluster-file.ts';
 import { ownFolders } from '../options/own-folders.ts';

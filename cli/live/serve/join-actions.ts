@@ -5,13 +5,16 @@ import { join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
-import { startAgent } from '../../../live/agent/agent.ts';
-import type { Agent, Reach } from '../../../live/agent/agent-options.ts';
-import { DEFAULT_IMAGE } from '../../../live/agent/container/names.ts';
-import type { GpuAccess } from '../../../live/agent/gpu/access.ts';
-import { withoutFailed } from '../../../live/agent/gpu/switched-off.ts';
-import type { RuntimeFactory } from '../../../live/agent/kernel/runtime.ts';
-import { replicaOpener } from '../../../live/agent/replica/open.ts';
+import {
+  type Agent,
+  DEFAULT_IMAGE,
+  type GpuAccess,
+  type Reach,
+  type RuntimeFactory,
+  replicaOpener,
+  startAgent,
+  withoutFailed,
+} from '../../../live/agent/index.ts';
 import { type HostKeys, readHostKeys } from '../../../live/keys/host-keys.ts';
 import { consistentLimits } from '../../../live/options.ts';
 import { sharedUrl } from '../../../live/stores/open-store.ts';

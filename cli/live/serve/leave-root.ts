@@ -1,8 +1,7 @@
 import { constants, openSync } from 'node:fs';
 import { type FileHandle, mkdir, open, readdir } from 'node:fs/promises';
 import { join } from 'node:path';
-import type { DockerSettings } from '../../../live/agent/container/docker-settings.ts';
-import { ownerOf } from '../../../live/agent/container/workspace-mount.ts';
+import { type DockerSettings, ownerOf } from '../../../live/agent/index.ts';
 import { holdsFolders } from '../../../live/files/open-folder.ts';
 import type { GrantSettings } from '../../../live/grants/settings.ts';
 import type { ClusterFile } from '../options/cluster-file.ts';

@@ -2,7 +2,7 @@ import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { type Logger, pino } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
-import { AGENT_LIMITS } from '../../../live/agent/limits.ts';
+import { AGENT_LIMITS } from '../../../live/agent/index.ts';
 import { unwritable } from '../../../traces/files/output.ts';
 import { sourceStack } from '../../source-stack.ts';
 import { LogFile, MOST_WAITING_BYTES } from './log-file.ts';

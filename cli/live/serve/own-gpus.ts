@@ -1,5 +1,5 @@
 import { NbosError } from '../../../core/errors.ts';
-import { findGpus } from '../../../live/agent/gpu/discovery.ts';
+import { findGpus } from '../../../live/agent/index.ts';
 import type { HostStatus } from '../../../live/api/admin-types.ts';
 import { leasesTold, parkingTold } from '../../../live/doctor/features.ts';
 import type { ClusterFile } from '../options/cluster-file.ts';

@@ -1,17 +1,19 @@
 import { join } from 'node:path';
 import type { Logger } from 'pino';
-import { startAgent } from '../../../live/agent/agent.ts';
-import type { Agent } from '../../../live/agent/agent-options.ts';
-import type { GpuAccess } from '../../../live/agent/gpu/access.ts';
-import { withoutFailed } from '../../../live/agent/gpu/switched-off.ts';
-import { accountPlace } from '../../../live/agent/grants/account-place.ts';
-import { checkedPlace } from '../../../live/agent/grants/checked-place.ts';
-import { prepareLaunch } from '../../../live/agent/kernel/environment/launch.ts';
-import { findPython } from '../../../live/agent/kernel/environment/python.ts';
-import { localPlace } from '../../../live/agent/kernel/local/local-place.ts';
-import { KernelFactory } from '../../../live/agent/kernel/processes.ts';
-import type { RuntimeFactory } from '../../../live/agent/kernel/runtime.ts';
-import { replicaOpener } from '../../../live/agent/replica/open.ts';
+import {
+  type Agent,
+  accountPlace,
+  checkedPlace,
+  findPython,
+  type GpuAccess,
+  KernelFactory,
+  localPlace,
+  prepareLaunch,
+  type RuntimeFactory,
+  replicaOpener,
+  startAgent,
+  withoutFailed,
+} from '../../../live/agent/index.ts';
 import { AllowList, allow, keyPair, publicKeyOf } from '../../../live/keys/keys.ts';
 import type { Nearby } from '../../../live/wire/nearby.ts';
 import type { ClusterFile } from '../options/cluster-file.ts';

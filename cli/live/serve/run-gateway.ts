@@ -5,21 +5,26 @@ import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
 import {
   findKernelSpecs,
+  findPython,
   type InstalledSpecs,
-} from '../../../live/agent/kernel/environment/kernelspecs.ts';
-import { findPython, pythonsBeside } from '../../../live/agent/kernel/environment/python.ts';
+  pythonsBeside,
+} from '../../../live/agent/index.ts';
 import type { EffectiveSettings } from '../../../live/api/admin-types.ts';
 import { inBackground } from '../../../live/async/background.ts';
 import { succeeds } from '../../../live/async/succeeds.ts';
 import { holdRunning } from '../../../live/client/running.ts';
-import type { Changeable } from '../../../live/gateway/gateway.ts';
-import { type GatewayOptions, liveConfig as gatewayConfig } from '../../../live/gateway/gateway.ts';
-import { KeptGateway } from '../../../live/gateway/kept-gateway.ts';
-import type { KernelSpecs } from '../../../live/gateway/kernels/service.ts';
-import { Leadership } from '../../../live/gateway/leadership/leadership.ts';
-import { GATEWAY_LIMITS } from '../../../live/gateway/limits.ts';
-import { isIn, type WorkspaceSettings } from '../../../live/gateway/users/folders.ts';
-import type { WorkloadParts } from '../../../live/gateway/workloads/open-workloads.ts';
+import {
+  type Changeable,
+  GATEWAY_LIMITS,
+  type GatewayOptions,
+  liveConfig as gatewayConfig,
+  isIn,
+  KeptGateway,
+  type KernelSpecs,
+  Leadership,
+  type WorkloadParts,
+  type WorkspaceSettings,
+} from '../../../live/gateway/index.ts';
 import { installGatewayKeys } from '../../../live/keys/gateway-keys.ts';
 import type { GivenLimits } from '../../../live/options.ts';
 import { endpointOf } from '../../../live/wire/addresses.ts';

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
-import type { Agent } from '../../../live/agent/agent-options.ts';
+import type { Agent } from '../../../live/agent/index.ts';
 import type { HostStatus } from '../../../live/api/admin-types.ts';
 import { AdminClient } from '../../../live/client/admin-client.ts';
 import { type Address, findSystem } from '../../../live/client/running.ts';

@@ -11,7 +11,7 @@ import {
 import type { Core } from '../../../core/scheduler.ts';
 import { historyOf, readJournal, whyNotRepeated } from '../../../experiments/fidelity/journal.ts';
 import { epochOfOrigin, readHistory } from '../../../experiments/fidelity/run-history.ts';
-import { partName } from '../../../live/gateway/record/parts.ts';
+import { partName } from '../../../live/gateway/index.ts';
 import type { Arguments } from '../../arguments.ts';
 import { type RepeatableRun, repeatable, repeatRun } from '../repeat.ts';
 

@@ -4,12 +4,15 @@ import { type HttpBindings, serve } from '@hono/node-server';
 import { Hono } from 'hono';
 import { getCookie, setCookie } from 'hono/cookie';
 import type { ViewedRun } from '../../../core/record/history.ts';
-import { pageRoutes } from '../../../live/gateway/api/page.ts';
-import { Streams } from '../../../live/gateway/api/stream.ts';
-import { HTTP_LIMITS } from '../../../live/gateway/http/limits.ts';
-import type { ApiContext, ApiEnvironment } from '../../../live/gateway/http/responses.ts';
-import { hostAllowed } from '../../../live/gateway/http/secret-path.ts';
-import { Parts } from '../../../live/gateway/record/parts.ts';
+import {
+  type ApiContext,
+  type ApiEnvironment,
+  HTTP_LIMITS,
+  hostAllowed,
+  Parts,
+  pageRoutes,
+  Streams,
+} from '../../../live/gateway/index.ts';
 
 /** The local HTTP server of `nbos view`. */
 export interface ViewServer {

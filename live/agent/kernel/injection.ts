@@ -1,9 +1,7 @@
 import { createHash } from 'node:crypto';
-import { existsSync } from 'node:fs';
 import { lstat, mkdir, readdir, readFile, rm } from 'node:fs/promises';
-import { dirname, join, sep } from 'node:path';
-import { fileURLToPath } from 'node:url';
-import { NbosError } from '../../../core/errors.ts';
+import { join, sep } from 'node:path';
+import { helperFolder, LOADER } from '../../files/helper-folder.ts';
 import { userRuntimePath } from '../../files/user-runtime.ts';
 
 /** The Python helper, packaged for injection into a kernel. */
@@ -17,7 +15,6 @@ export interface HelperProgram {
 }
 
 const PACKAGE = 'nbos_helper';
-const LOADER = 'load.py';
 
 let program: Promise<HelperProgram> | undefined;
 
@@ -47,20 +44,6 @@ async function readProgram(folder: string): Promise<HelperProgram> {
   const archive = JSON.stringify(Object.fromEntries(await Promise.all(modules)));
   const digest = createHash('sha256').update(archive).digest('hex');
   return { archive, digest, loader: await readFile(join(folder, LOADER), 'utf8') };
-}
-
-/** Finds live/helper from the sources or from the build, which has no copy of it. */
-export function helperFolder(): string {
-  const here = dirname(fileURLToPath(import.meta.url));
-  const candidates = [join(here, '../../helper'), join(here, '../../../../live/helper')];
-  const folder = candidates.find((each) => existsSync(join(each, LOADER)));
-  if (folder === undefined)
-    throw new NbosError(
-      'file-not-found',
-      `live/helper: the Python helper is not where it was installed (${candidates.join(', ')})`,
-      'Install the package again.',
-    );
-  return folder;
 }
 
 /**

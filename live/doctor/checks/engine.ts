@@ -1,8 +1,7 @@
 import { stat } from 'node:fs/promises';
 import { z } from 'zod';
 import { NbosError } from '../../../core/errors.ts';
-import { refuseUnfit } from '../../agent/container/engine.ts';
-import { missingBpftool } from '../../agent/gpu/bpftool.ts';
+import { missingBpftool, refuseUnfit } from '../../agent/index.ts';
 import { hasSeccomp, infoOf } from '../engine-info.ts';
 import { type Check, ok, problem, type Told, warning } from '../finding.ts';
 import type { Subject } from '../subject.ts';

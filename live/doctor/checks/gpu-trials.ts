@@ -1,8 +1,6 @@
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { findGpus } from '../../agent/gpu/discovery.ts';
-import { NVIDIA_PLACES } from '../../agent/gpu/nvidia.ts';
-import { recordTrial } from '../../agent/gpu/switched-off.ts';
+import { findGpus, NVIDIA_PLACES, recordTrial } from '../../agent/index.ts';
 import { driverVersion } from '../features.ts';
 import { type Check, ok, problem, type Told, warning } from '../finding.ts';
 import type { StepRecord } from '../gpu/evidence.ts';

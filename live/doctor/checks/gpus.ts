@@ -2,10 +2,15 @@ import { existsSync } from 'node:fs';
 import { delimiter, join } from 'node:path';
 import { pino } from 'pino';
 import { counted } from '../../../core/text.ts';
-import { cdiDevices, cdiNames } from '../../agent/gpu/cdi.ts';
-import { findGpus, type Gpu } from '../../agent/gpu/discovery.ts';
-import { HostGpuAccess } from '../../agent/gpu/host-access.ts';
-import { askNvidia, NVIDIA_PLACES } from '../../agent/gpu/nvidia.ts';
+import {
+  askNvidia,
+  cdiDevices,
+  cdiNames,
+  findGpus,
+  type Gpu,
+  HostGpuAccess,
+  NVIDIA_PLACES,
+} from '../../agent/index.ts';
 import { type EngineInfo, infoOf } from '../engine-info.ts';
 import { leasesTold, parkingTold } from '../features.ts';
 import { type Check, ok, problem, type Told, warning } from '../finding.ts';

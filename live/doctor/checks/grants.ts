@@ -1,7 +1,5 @@
 import { stat } from 'node:fs/promises';
-import { datasetMountsOf } from '../../agent/container/dataset-mounts.ts';
-import { findSetpriv } from '../../agent/grants/account-place.ts';
-import { findPython } from '../../agent/kernel/environment/python.ts';
+import { datasetMountsOf, findPython, findSetpriv } from '../../agent/index.ts';
 import type { Dataset } from '../../grants/grant.ts';
 import type { EnvironmentSettings } from '../../grants/settings.ts';
 import { runProbe } from '../container-probe.ts';

@@ -1,4 +1,4 @@
-import { findPython } from '../../agent/kernel/environment/python.ts';
+import { findPython } from '../../agent/index.ts';
 import { type Check, ok } from '../finding.ts';
 import { localProbe, probeTold } from '../python-probe.ts';
 

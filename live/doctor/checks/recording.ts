@@ -2,14 +2,16 @@ import { constants } from 'node:fs';
 import { access, mkdtemp } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { containerFactory } from '../../agent/container/containers.ts';
-import { KERNEL_ARGV } from '../../agent/container/names.ts';
-import { accountPlace } from '../../agent/grants/account-place.ts';
-import { findPython } from '../../agent/kernel/environment/python.ts';
-import { KernelFactory } from '../../agent/kernel/processes.ts';
-import { removeTree } from '../../agent/kernel/remove-tree.ts';
+import {
+  accountPlace,
+  containerFactory,
+  findPython,
+  KERNEL_ARGV,
+  KernelFactory,
+  removeTree,
+} from '../../agent/index.ts';
 import { succeeds } from '../../async/succeeds.ts';
-import { argvOf, containerOf } from '../../gateway/grants/environments.ts';
+import { argvOf, containerOf } from '../../gateway/index.ts';
 import type { Account } from '../../grants/grant.ts';
 import type { EnvironmentSettings } from '../../grants/settings.ts';
 import { type Check, ok, problem, problemOf, type Told, warning } from '../finding.ts';

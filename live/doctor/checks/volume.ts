@@ -1,4 +1,4 @@
-import { statusOf } from '../../agent/container/engine.ts';
+import { statusOf } from '../../agent/index.ts';
 import { type Check, ok, problem, warning } from '../finding.ts';
 import type { Subject } from '../subject.ts';
 

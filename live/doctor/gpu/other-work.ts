@@ -1,8 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { Gpu } from '../../agent/gpu/discovery.ts';
-import type { NvidiaPlaces } from '../../agent/gpu/nvidia.ts';
-import { nvidiaPrograms } from '../../agent/gpu/nvidia-health.ts';
-import { AGENT_LIMITS } from '../../agent/limits.ts';
+import { AGENT_LIMITS, type Gpu, type NvidiaPlaces, nvidiaPrograms } from '../../agent/index.ts';
 import type { KernelStatus } from '../../api/admin-types.ts';
 import type { TrialRequest } from './trial.ts';
 

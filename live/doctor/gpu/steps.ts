@@ -1,7 +1,6 @@
 import { NbosError } from '../../../core/errors.ts';
 import { counted } from '../../../core/text.ts';
-import type { Gpu } from '../../agent/gpu/discovery.ts';
-import { nvidiaUsers } from '../../agent/gpu/nvidia.ts';
+import { type Gpu, nvidiaUsers } from '../../agent/index.ts';
 import { parkingDriver } from '../features.ts';
 import type { Notebook } from './notebook.ts';
 import type { Step, Trial } from './trial.ts';

@@ -1,7 +1,7 @@
 import { z } from 'zod';
-import { WORKSPACE_MARK } from '../../agent/workspace-sight.ts';
 import type { EffectiveSettings } from '../../api/admin-types.ts';
 import { within } from '../../async/within.ts';
+import { WORKSPACE_MARK } from '../../wire/messages.ts';
 import type { AdminService } from '../admin.ts';
 import { readJson } from '../http/bodies.ts';
 import type { HttpLimits } from '../http/limits.ts';

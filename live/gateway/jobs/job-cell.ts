@@ -1,8 +1,8 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { z } from 'zod';
-import { helperFolder } from '../../agent/kernel/injection.ts';
 import { JOB_SESSION } from '../../api/job-types.ts';
+import { helperFolder } from '../../files/helper-folder.ts';
 import { messageOf, newHeader } from '../../jupyter/headers.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import type { JobRecord } from './record.ts';

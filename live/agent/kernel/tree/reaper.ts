@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { NbosError } from '../../../../core/errors.ts';
 import { isOverWithin } from '../../../async/within.ts';
-import { helperFolder } from '../injection.ts';
+import { helperFolder } from '../../../files/helper-folder.ts';
 import { descendantsOf } from './descendants.ts';
 import {
   END_MS,
