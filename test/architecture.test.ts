@@ -197,6 +197,29 @@ test('the state machine of a kernel does no I/O, and calls no other part of the 
   assert.equal(wrong, []);
 });
 
+/** These files fill in a kernel before any other part sees it. */
+const BUILDERS = /^live\/gateway\/kernels\/(reports|table)\.ts$/;
+
+/** Who may write each group of a kernel's fields. The runner passes `own` to the state machine. */
+const WRITERS: Record<string, string> = {
+  '.own,': 'kernel-control/lifecycle-runner.ts',
+  '.own.line': 'cells/',
+  '.own.audience': 'delivery/',
+  '.own.routing': 'kernel-control/router.ts',
+  '.own.activity': 'kernel-control/',
+};
+
+test("each group of a kernel's fields has one writer", () => {
+  const writes = ALL.filter(
+    ({ path }) => path.startsWith('live/gateway/') && !BUILDERS.test(path),
+  ).flatMap((source) => uses(source, /(?<=kernel)\.own\b[^.]|(?<!\.)\.own\.\w+/));
+  assert.ok(writes.length > 20);
+  const wrong = writes.filter(
+    (use) => !use.startsWith(`live/gateway/${WRITERS[use.split(' ')[1]!]}`),
+  );
+  assert.equal(wrong, []);
+});
+
 test('only its state machine writes the life and the replicas of a kernel', () => {
   const owners = String.raw`\b(life|rest|replica|member)`;
   const writes = new RegExp(
@@ -204,7 +227,8 @@ test('only its state machine writes the life and the replicas of a kernel', () =
       String.raw`\b(members|life\.\w+)\.(set|delete|clear|push|shift|splice)\(`,
   );
   const others = ALL.filter(
-    ({ path }) => path.startsWith('live/gateway/') && !path.startsWith(LIFECYCLE),
+    ({ path }) =>
+      path.startsWith('live/gateway/') && !path.startsWith(LIFECYCLE) && !BUILDERS.test(path),
   );
   assert.equal(
     others.flatMap((source) => uses(source, writes)),

@@ -121,7 +121,9 @@ export class Admin {
   }
 
   #kernel(kernel: LiveKernel): KernelStatus {
-    const { meta, state, unreplicated, pinned, stateBytes, savedMs } = kernel;
+    const { meta, state } = kernel;
+    const { savedMs } = kernel.life;
+    const { unreplicated, pinned, stateBytes } = kernel.report;
     const executor = kernel.members.get(kernel.executor);
     const isLost = kernel.lacksMajority((host) => this.#options.controlPlane.hosts.isUp(host));
     const { dynamicRequests } = this.#options.controlPlane.loop.core.state.policy;
@@ -138,7 +140,7 @@ export class Admin {
       replicas: [...kernel.members.values()].map((member) => this.#replica(kernel, member)),
       unreplicated: [...unreplicated],
       pinned: [...pinned],
-      pinKinds: pinsOf(kernel).map(({ kind }) => kind),
+      pinKinds: pinsOf(kernel.report).map(({ kind }) => kind),
       saving: kernel.saving,
       stateBytes,
       savedMs,
@@ -147,7 +149,7 @@ export class Admin {
         meta.sessionType !== JOB_SESSION && { waitsForHost: awayNotice(kernel) }),
       ...this.#shortage(kernel),
       gpus: (dynamicRequests ? usualNeed(meta) : meta.need).gpuMillis / 1000,
-      idleMs: kernel.cells.size > 0 ? 0 : Math.max(0, Date.now() - kernel.lastActivityMs),
+      idleMs: kernel.cells.size > 0 ? 0 : Math.max(0, Date.now() - kernel.activity.lastActivityMs),
       ...(noSleep === '' ? {} : { noSleep }),
       ...(keepDeletedDays > 0 && isWorthKeeping(kernel) ? { keptDays: keepDeletedDays } : {}),
       devices: [...(kernel.running?.devices ?? [])],
@@ -265,7 +267,7 @@ export class Admin {
         'the kernel has no process now',
         'Start the server in a cell.',
       );
-    if (request.step === 'write') kernel.lastActivityMs = Date.now();
+    if (request.step === 'write') kernel.activity.used(Date.now());
     const asked = { t: 'forward-port' as const, kernel: id, request };
     return this.#options.links.request(host, asked, 1.5 * FORWARD_STEP_MS);
   }
@@ -353,7 +355,7 @@ export class Admin {
       throw new NbosError('migrate-refused', `the move did not end within ${moveMs / 1000} s`);
     const now = kernel.memberOfContainer(session.replicas[index]?.container ?? -1);
     if (now === undefined || now === from)
-      throw new NbosError('migrate-refused', `the move failed: ${kernel.lastFailure}`);
+      throw new NbosError('migrate-refused', `the move failed: ${kernel.life.lastFailure}`);
     const replica = replicaId(kernel, now);
     return { kernel: kernel.id, replica, from: from.host, to: now.host };
   }
@@ -434,7 +436,7 @@ export class Admin {
 
   cellsOf(id: string): readonly CellRecord[] {
     const kernel = this.#known(id);
-    const decided = [...kernel.decided.values()].map((cell) => {
+    const decided = [...kernel.line.decided.values()].map((cell) => {
       const { decision } = cell;
       const failed = decision?.type === 'end' && isFailure(decision.reply.content);
       return record(cell, decision?.type === 'abort' ? 'aborted' : failed ? 'error' : 'ok');

@@ -395,7 +395,7 @@ export class ControlPlane {
     this.#cellLimits.close();
     this.loop.close();
     // Marking the kernels as handed over ends their background retries and waits for agents.
-    for (const kernel of this.table) kernel.isHandedOver = true;
+    for (const kernel of this.table) this.lifecycle.step(kernel, { kind: 'handed-over' });
     this.lifecycle.close();
     this.waiters.changed();
   }

@@ -189,7 +189,8 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
       else
         void grants.answer(notice).then((answer) => {
           const kernel = controlPlane.table.get(notice.wish.kernel ?? '');
-          if (kernel !== undefined) kernel.refusal = answer.refusal ?? '';
+          if (kernel !== undefined)
+            controlPlane.lifecycle.step(kernel, { kind: 'granted', refusal: answer.refusal ?? '' });
           links.tell(host, answer);
         });
     },

@@ -83,7 +83,7 @@ export class Notices {
     const { cells, reconciler, lifecycle } = this.#options;
     if (kernel.isStale(notice.member)) {
       // If the restore fails, this log counts again.
-      kernel.needsReport ||= kernel.moving;
+      if (kernel.moving) kernel.line.missedEntries();
       return;
     }
     const isOfLife = notice.entry.type === 'create' || notice.entry.type === 'reset';
@@ -91,7 +91,7 @@ export class Notices {
       lifecycle.step(kernel, { kind: 'applied', notice });
     if (notice.entry.type === 'start' && kernel.running?.ticket === 0)
       lifecycle.step(kernel, { kind: 'reconciled' });
-    if (kernel.needsReport) reconciler.requestReport(kernel);
+    if (kernel.line.needsReport) reconciler.requestReport(kernel);
   }
 
   #message(

@@ -113,7 +113,7 @@ export class CellLimits {
    * How many ms the kernel has had no client. If the client vanished under an earlier gateway and
    * the time was not stored, this counts from the start of this gateway.
    */
-  #unattendedMs({ links, lastOpenMs, meta }: LiveKernel): number {
+  #unattendedMs({ meta, activity: { lastOpenMs }, audience: { links } }: LiveKernel): number {
     if (links.size > 0) return 0;
     return Date.now() - Math.max(lastOpenMs, meta.detachedAt || this.#startedMs);
   }

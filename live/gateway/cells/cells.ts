@@ -12,7 +12,8 @@ import { noteAnswered } from '../delivery/reattach.ts';
 import type { Hosts } from '../hosts/hosts.ts';
 import { couldContinueElsewhere } from '../hosts/silence.ts';
 import { type Cell, deviceBits, isUnstarted, type QueueEnding } from '../kernels/cell.ts';
-import { cellKey, type LiveKernel } from '../kernels/kernel.ts';
+import type { LiveKernel } from '../kernels/kernel.ts';
+import { cellKey } from '../kernels/line.ts';
 import { fairShareFieldsOf, needOfGpus } from '../kernels/request.ts';
 import { gracePeriodOf } from '../limits.ts';
 import type { Uses } from '../shared.ts';
@@ -66,7 +67,7 @@ export class Cells {
   step(kernel: LiveKernel, cell: Cell, event: CellEvent): void {
     // A gateway that is shutting down leaves its cells to the next gateway.
     if (kernel.isOver) return;
-    for (const effect of step(kernel, cell, event, this.#options.loop.now()))
+    for (const effect of step(kernel.own.line, cell, event, this.#options.loop.now()))
       this.#perform(kernel, cell, effect);
     if (cell.state === 'answered') this.#options.tellLife(kernel, { kind: 'cell-answered' });
   }
@@ -79,7 +80,9 @@ export class Cells {
     const now = this.#options.loop.now();
     const effects = cells
       .toReversed()
-      .map((cell) => step(kernel, cell, eventOf(cell), now).map((effect) => ({ cell, effect })));
+      .map((cell) =>
+        step(kernel.own.line, cell, eventOf(cell), now).map((effect) => ({ cell, effect })),
+      );
     const isForCore = (each: { effect: CellEffect }): boolean => each.effect.kind === 'tell-core';
     const ofCore = effects.flat().filter(isForCore);
     const others = effects.reverse().flat();
@@ -104,7 +107,7 @@ export class Cells {
         // output numbers anew. Skip this while a finished cell still waits for that replica's
         // outputs.
         if (effect.hasNewExecutor && !kernel.waitsFor(cell.executor))
-          kernel.streams.begin(cell.executor, cell.firstOutput);
+          kernel.audience.streams.begin(cell.executor, cell.firstOutput);
         this.#options.notices.started(kernel, cell);
         break;
       case 'interrupt':
@@ -132,7 +135,7 @@ export class Cells {
         this.withdraw(kernel, effect);
         break;
       case 'request-report':
-        kernel.needsReport = true;
+        kernel.own.line.needsReport = true;
     }
   }
 
@@ -190,11 +193,11 @@ export class Cells {
     const { delivery } = this.#options;
     this.#options.notices.ended(kernel, cell);
     this.#options.suspensionNotices.ended(kernel, cell);
-    kernel.cells.delete(cell.cell);
+    kernel.own.line.cells.delete(cell.cell);
     remember(kernel, cell);
     noteAnswered(kernel, cell);
-    kernel.replay.decided(cell.cell);
-    if (kernel.running === undefined) kernel.pendingInput = undefined;
+    kernel.audience.replay.decided(cell.cell);
+    if (kernel.running === undefined) kernel.routing.closePrompt();
     sendReply(delivery, kernel, cell);
     delivery.replied(kernel, kernel.executor);
   }
@@ -205,9 +208,9 @@ export class Cells {
    */
   #drop(kernel: LiveKernel, cell: Cell): void {
     const key = cellKey(cell.submit.session, cell.submit.msgId);
-    kernel.cells.delete(cell.cell);
-    if (kernel.known.get(key) === cell) kernel.known.delete(key);
-    kernel.dropped.push(cell);
+    kernel.own.line.cells.delete(cell.cell);
+    if (kernel.line.known.get(key) === cell) kernel.own.line.known.delete(key);
+    kernel.own.line.dropped.push(cell);
   }
 
   /** Whether the kernel currently has a Raft log that can commit a cell's END or ABORT. */
@@ -328,7 +331,8 @@ export class Cells {
   adoptRun(kernel: LiveKernel): void {
     const { loop, tellLife } = this.#options;
     const { containers, hosts, reserves } = loop.core.state;
-    const { running: cell, deferred } = kernel;
+    const { running: cell } = kernel;
+    const { deferred } = kernel.line;
     if (cell?.state !== 'running' || cell.ticket > 0 || cell.ending?.reason === 'host-lost') return;
     const executor = kernel.members.get(cell.executor);
     const host = hosts[containers.get(executor?.container ?? -1)?.host ?? -1];
@@ -355,7 +359,8 @@ export class Cells {
     const cell = kernel?.cells.get(number);
     if (kernel === undefined || cell === undefined) return;
     const { reason, slot } = execution;
-    const { restoring, isPerCell, lastFailure } = kernel;
+    const { restoring, isPerCell } = kernel;
+    const { lastFailure } = kernel.life;
     const isBegun = isPerCell && reason === 'rejected-attempts' && lastFailure !== '';
     const isKept = reason === 'rejected-attempts' && kernel.isUnverified;
     const usual = isKept ? whyKept(kernel) : `${reason}: ${REASONS[reason]}`;
@@ -373,9 +378,9 @@ export class Cells {
     kernel: LiveKernel,
     { index, entry, member }: Extract<AgentNotice, { t: 'applied' }>,
   ): boolean {
-    kernel.heardIndex = Math.max(kernel.heardIndex, index);
-    if (index <= kernel.appliedIndex || kernel.isOver) return false;
-    kernel.appliedIndex = index;
+    kernel.own.line.heardIndex = Math.max(kernel.line.heardIndex, index);
+    if (index <= kernel.line.appliedIndex || kernel.isOver) return false;
+    kernel.own.line.appliedIndex = index;
     if (entry.type === 'submit') this.#submitted(kernel, entry);
     else if (entry.type === 'start') this.#started(kernel, entry);
     else if (entry.type === 'end' || entry.type === 'abort') {
@@ -384,11 +389,11 @@ export class Cells {
       if (entry.won && cell !== undefined)
         this.step(kernel, cell, { kind: 'decided', entry, at: index, hasOutputs });
     } else if (entry.type === 'reset') {
-      kernel.epoch = Math.max(kernel.epoch, entry.epoch);
-      Object.assign(kernel, { count: 0, stateBytes: 0 });
+      kernel.own.line.epoch = Math.max(kernel.line.epoch, entry.epoch);
+      kernel.own.line.count = 0;
       this.#stepAll(kernel, [...kernel.cells.values()], () => ({ kind: 'reset' }));
       // A cell sent after the restart may already have its execution count.
-      kernel.count = Math.max(0, ...kernel.waiting().map(({ count }) => count));
+      kernel.own.line.count = Math.max(0, ...kernel.waiting().map(({ count }) => count));
     }
     return true;
   }
@@ -398,19 +403,20 @@ export class Cells {
     const cell = kernel.cells.get(number);
     if (cell?.submit.session === session && cell.submit.msgId === msgId)
       this.step(kernel, cell, { kind: 'submitted', isRepeated });
-    else if (!isRepeated && !kernel.decided.has(number)) {
-      kernel.unknown.add(number);
-      kernel.needsReport = true;
+    else if (!isRepeated && !kernel.line.decided.has(number)) {
+      kernel.own.line.unknown.add(number);
+      kernel.own.line.needsReport = true;
     }
   }
 
   #started(kernel: LiveKernel, entry: Of<'start'>): void {
     const { attempt, epoch, executor, count, devices, running, won } = entry;
-    kernel.epoch = Math.max(kernel.epoch, epoch);
-    kernel.nextAttempt = Math.max(kernel.nextAttempt, attempt + 1);
+    kernel.own.line.epoch = Math.max(kernel.line.epoch, epoch);
+    kernel.own.line.nextAttempt = Math.max(kernel.line.nextAttempt, attempt + 1);
     const cell = kernel.cells.get(entry.cell);
-    const isAway = !kernel.members.has(executor) && kernel.minority === undefined;
-    if (cell === undefined) kernel.needsReport ||= won && !kernel.decided.has(entry.cell);
+    const isAway = !kernel.members.has(executor) && kernel.life.minority === undefined;
+    if (cell === undefined)
+      kernel.own.line.needsReport ||= won && !kernel.line.decided.has(entry.cell);
     else if (won)
       this.step(kernel, cell, {
         kind: 'started',
@@ -493,7 +499,7 @@ export class Cells {
     this.#stepAll(kernel, open, () => ({ kind: 'given-up', ...CLOSED }));
     if (!goesOn) return;
     for (const cell of open) {
-      const epoch = cell.attempt === 0 ? kernel.epoch : cell.epoch;
+      const epoch = cell.attempt === 0 ? kernel.line.epoch : cell.epoch;
       this.#options.proposals.propose(kernel, abortOf(cell, CLOSED, cell.attempt, epoch));
     }
   }
@@ -512,6 +518,7 @@ function whyKept({ original, saving }: LiveKernel): string {
  */
 function lossMessage(kernel: LiveKernel, cause: string, isAlone: boolean): string {
   const kept = `Variables are ${isAlone ? 'as they were last saved' : AS_SAVED}.`;
-  const outcome = kernel.meta.language === 'python' ? [kept, ...lossesOf(kernel)] : [ALL_LOST];
+  const outcome =
+    kernel.meta.language === 'python' ? [kept, ...lossesOf(kernel.report)] : [ALL_LOST];
   return `${cause} while the cell ran. ${outcome.join(' ')}`;
 }

@@ -7,7 +7,8 @@ import type { Delivery } from '../delivery/delivery.ts';
 import { missedNote } from '../delivery/reattach.ts';
 import { type Cell, headerOf, newCell } from '../kernels/cell.ts';
 import type { Hints } from '../kernels/hints.ts';
-import { cellKey, type LiveKernel } from '../kernels/kernel.ts';
+import type { LiveKernel } from '../kernels/kernel.ts';
+import { cellKey } from '../kernels/line.ts';
 import {
   hintsOf,
   isCounted,
@@ -56,7 +57,7 @@ export class Intake {
     }
     const session = readField(message.header, 'session') ?? '';
     const msgId = readField(message.header, 'msg_id') ?? '';
-    if (hasOtherCode(kernel.known.get(cellKey(session, msgId)), message)) {
+    if (hasOtherCode(kernel.line.known.get(cellKey(session, msgId)), message)) {
       refusals.refuse(kernel, link, message, REUSED_ID, true);
       return;
     }
@@ -89,7 +90,7 @@ export class Intake {
       submitEntryOf(kernel, { session, msgId, need, ...request }, message),
       link,
     );
-    kernel.addCell(cell);
+    kernel.line.add(cell);
     this.#note(kernel, cell, hints);
     cells.step(kernel, cell, { kind: 'received', isStopped: followsFailure(kernel, cell) });
   }
@@ -146,7 +147,7 @@ function hasOtherCode(earlier: Cell | undefined, { content }: JupyterMessage): b
 }
 
 /** Whether the request was delayed by an outage, in which the cell before it has failed. */
-function followsFailure({ known }: LiveKernel, { submit }: Cell): boolean {
+function followsFailure({ line: { known } }: LiveKernel, { submit }: Cell): boolean {
   const before = known.get(cellKey(submit.session, sentBehind(submit)));
   if (before?.decision === undefined) return before?.ending?.reason === 'stop-on-error';
   return stopsLatecomer({ entry: before.decision, goesOn: !stopsOnError(before.submit) });
@@ -169,12 +170,12 @@ function submitEntryOf(
   read: Pick<SubmitEntry, 'session' | 'msgId' | 'need' | 'content' | 'metadata'>,
   message: JupyterMessage,
 ): SubmitEntry {
-  const last = kernel.cells.get(kernel.nextCell - 1);
+  const last = kernel.cells.get(kernel.line.nextCell - 1);
   const isQueued = last !== undefined && last.decision === undefined && last.ending === undefined;
   return {
     v: 1,
     type: 'submit',
-    cell: kernel.nextCell++,
+    cell: kernel.own.line.nextCell++,
     userId: kernel.meta.userId,
     submittedAt: Date.now(),
     ...(isQueued && { behind: last.cell }),

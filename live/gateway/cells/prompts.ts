@@ -51,13 +51,13 @@ export class Prompts {
    * may catch the interrupt and continue to compute.
    */
   interrupted(kernel: LiveKernel): void {
-    kernel.pendingInput = undefined;
+    kernel.routing.closePrompt();
     if (kernel.running !== undefined) this.#stops.delete(kernel.running);
     this.align(kernel);
   }
 
   /** Tells the scheduler whether the running cell waits for its user, if that has changed. */
-  align({ running: cell, pendingInput, session }: LiveKernel): void {
+  align({ running: cell, session, routing: { pendingInput } }: LiveKernel): void {
     const turn = cell && executionOf(this.#loop, cell)?.turn;
     if (cell === undefined || turn === undefined) return;
     const stop = this.#stops.get(cell);

@@ -1,7 +1,8 @@
 import type { DecidedCell, KernelReport, OpenCell, RestoreAnswer } from '../../wire/messages.ts';
 import type { Delivery } from '../delivery/delivery.ts';
 import { type Cell, isUnstarted, newCell } from '../kernels/cell.ts';
-import { cellKey, type LiveKernel } from '../kernels/kernel.ts';
+import type { LiveKernel } from '../kernels/kernel.ts';
+import { cellKey } from '../kernels/line.ts';
 import type { Uses } from '../shared.ts';
 import type { Cells } from './cells.ts';
 import { startedAtOf } from './core-terms.ts';
@@ -37,13 +38,13 @@ export class Reconciler {
    */
   requestReport(kernel: LiveKernel): void {
     if (this.#asking.has(kernel)) return;
-    kernel.needsReport = false;
+    kernel.own.line.needsReport = false;
     this.#asking.add(kernel);
     this.#fetchReport(kernel)
       .catch((error) => this.#options.log.error({ err: error, kernel: kernel.id }, 'not compared'))
       .finally(() => {
         this.#asking.delete(kernel);
-        if (kernel.needsReport) this.requestReport(kernel);
+        if (kernel.line.needsReport) this.requestReport(kernel);
       });
   }
 
@@ -56,7 +57,7 @@ export class Reconciler {
       }
       await new Promise((resolve) => setTimeout(resolve, ASK_AGAIN_MS));
     }
-    for (const cell of kernel.dropped.splice(0)) this.#answer(kernel, cell);
+    for (const cell of kernel.own.line.dropped.splice(0)) this.#answer(kernel, cell);
   }
 
   /** Answers a duplicate request with the original's reply, or with an error if that is gone. */
@@ -82,7 +83,7 @@ export class Reconciler {
     try {
       const reports = await links.request(member.host, { t: 'report' });
       const report = reports.find(
-        (each) => each.kernel === kernel.id && each.applied >= kernel.heardIndex,
+        (each) => each.kernel === kernel.id && each.applied >= kernel.line.heardIndex,
       );
       return report && !kernel.isStale(report.member) ? report : undefined;
     } catch (error) {
@@ -98,15 +99,15 @@ export class Reconciler {
   take(kernel: LiveKernel, report: KernelReport): void {
     if (kernel.isOver) return;
     const { cells } = this.#options;
-    kernel.epoch = Math.max(kernel.epoch, report.epoch);
-    kernel.nextAttempt = Math.max(kernel.nextAttempt, report.nextAttempt);
+    kernel.own.line.epoch = Math.max(kernel.line.epoch, report.epoch);
+    kernel.own.line.nextAttempt = Math.max(kernel.line.nextAttempt, report.nextAttempt);
     for (const decided of report.decided) this.#decide(kernel, decided);
     this.#takeYield(kernel, report);
     // Ignore the unfinished cells that a lagging replica reports: they may have ended by now.
-    const isLate = report.applied < kernel.appliedIndex;
+    const isLate = report.applied < kernel.line.appliedIndex;
     for (const open of isLate ? [] : report.open) {
       const cell = kernel.cells.get(open.submit.cell);
-      const isAnswered = cell === undefined && kernel.decided.has(open.submit.cell);
+      const isAnswered = cell === undefined && kernel.line.decided.has(open.submit.cell);
       // The gateway has already ended this cell, and the Raft log has yet to record that.
       if (isAnswered) continue;
       if (cell === undefined) this.#open(kernel, open, report);
@@ -114,8 +115,9 @@ export class Reconciler {
       else cells.step(kernel, cell, { kind: 'submitted', isRepeated: false });
       if (cell !== undefined && open.isStopped) cells.step(kernel, cell, BEHIND_FAILURE);
     }
-    if (!isLate) kernel.unknown.clear();
-    if (kernel.deferred !== undefined) cells.step(kernel, kernel.deferred, { kind: 'free' });
+    if (!isLate) kernel.own.line.unknown.clear();
+    if (kernel.line.deferred !== undefined)
+      cells.step(kernel, kernel.line.deferred, { kind: 'free' });
   }
 
   /**
@@ -133,13 +135,13 @@ export class Reconciler {
   restored(kernel: LiveKernel, { index, store, report }: RestoreAnswer): void {
     const { cells, proposals, log } = this.#options;
     log.info({ kernel: kernel.id, index, store }, 'a kernel began anew');
-    const isOpen = ({ submit }: OpenCell): boolean => !kernel.decided.has(submit.cell);
+    const isOpen = ({ submit }: OpenCell): boolean => !kernel.line.decided.has(submit.cell);
     this.take(kernel, { ...report, open: report.open.filter(isOpen) });
     for (const { submit } of report.open) {
       // Abort in the restored log any cell that was cancelled while the store was being read.
-      const over = kernel.decided.get(submit.cell);
+      const over = kernel.line.decided.get(submit.cell);
       const why = { reason: 'interrupted', message: 'it was taken back' } as const;
-      if (over !== undefined) proposals.propose(kernel, abortOf(over, why, 0, kernel.epoch));
+      if (over !== undefined) proposals.propose(kernel, abortOf(over, why, 0, kernel.line.epoch));
     }
     cells.logBegun(kernel);
     // The restored log already has these cells, so mark them accepted: a pending restart ends them.
@@ -153,7 +155,7 @@ export class Reconciler {
         ? 'its host was lost just as it was sent there, so it may have begun to run'
         : 'its host was lost while it ran, and so were its changes to variables';
       const why = { reason: 'host-lost', message } as const;
-      if (cell.mayHaveBegun) proposals.propose(kernel, abortOf(cell, why, 0, kernel.epoch));
+      if (cell.mayHaveBegun) proposals.propose(kernel, abortOf(cell, why, 0, kernel.line.epoch));
       const restarted = {
         reason: 'kernel-restarted',
         message: 'the kernel was restarted',
@@ -165,7 +167,7 @@ export class Reconciler {
 
   #started(kernel: LiveKernel, cell: Cell, open: OpenCell, { epoch }: KernelReport): void {
     const { attempt, executor, count, devices } = open;
-    const isAway = !kernel.members.has(executor) && kernel.minority === undefined;
+    const isAway = !kernel.members.has(executor) && kernel.life.minority === undefined;
     const { cells, loop } = this.#options;
     const at = startedAtOf(loop, open);
     cells.step(kernel, cell, {
@@ -188,20 +190,20 @@ export class Reconciler {
       this.#options.cells.step(kernel, cell, event);
       return;
     }
-    if (kernel.decided.has(number)) return;
+    if (kernel.line.decided.has(number)) return;
     const key = cellKey(session, msgId);
-    const dropped = kernel.dropped.findLast(
+    const dropped = kernel.line.dropped.findLast(
       ({ submit }) => cellKey(submit.session, submit.msgId) === key,
     );
-    if (!kernel.unknown.delete(number) && dropped === undefined) return;
+    if (!kernel.own.line.unknown.delete(number) && dropped === undefined) return;
     const late = decidedCell(kernel, decided, dropped?.link);
     if (dropped === undefined) {
-      kernel.addCell(late);
+      kernel.line.add(late);
       this.#options.cells.step(kernel, late, event);
     } else {
       rememberAs(kernel, late, entry);
       sendReply(this.#options.delivery, kernel, late);
-      kernel.dropped.splice(kernel.dropped.indexOf(dropped), 1);
+      kernel.own.line.dropped.splice(kernel.line.dropped.indexOf(dropped), 1);
     }
   }
 
@@ -212,16 +214,15 @@ export class Reconciler {
   #open(kernel: LiveKernel, open: OpenCell, report: KernelReport): void {
     const { submit, attempt, devices, count } = open;
     const key = cellKey(submit.session, submit.msgId);
-    const dropped = kernel.dropped.findIndex(
+    const dropped = kernel.line.dropped.findIndex(
       (each) => cellKey(each.submit.session, each.submit.msgId) === key,
     );
-    const link = dropped === -1 ? undefined : kernel.dropped.splice(dropped, 1)[0]!.link;
+    const link = dropped === -1 ? undefined : kernel.own.line.dropped.splice(dropped, 1)[0]!.link;
     const cell = newCell(submit, link);
     Object.assign(cell, { count, devices });
-    kernel.unknown.delete(cell.cell);
-    kernel.addCell(cell);
-    if (submit.session !== '' && !kernel.positions.has(submit.session))
-      kernel.positions.set(submit.session, -1);
+    kernel.own.line.unknown.delete(cell.cell);
+    kernel.line.add(cell);
+    if (!kernel.audience.positions.has(submit.session)) kernel.audience.expect(submit.session);
     // If the cell is already running, do not submit it to the scheduler, which has another cell or
     // none as this kernel's active cell.
     if (attempt > 0) this.#started(kernel, cell, open, report);

@@ -78,7 +78,7 @@ export class Refusals {
   }
 
   #reply(kernel: LiveKernel, link: ClientLink, header: Uint8Array, fields: object): void {
-    const content = JSON.stringify({ execution_count: kernel.count, ...fields });
+    const content = JSON.stringify({ execution_count: kernel.line.count, ...fields });
     const reply = answerOf('execute_reply', kernel.id, header, content);
     this.#delivery.answer(kernel, { link, session: link.session }, 'shell', reply);
     this.#delivery.idle(kernel, link, header);

@@ -2,7 +2,8 @@ import type { SubmitEntry } from '../../log/entries.ts';
 import { abortAnswer, answerOf } from '../delivery/answers.ts';
 import type { Delivery } from '../delivery/delivery.ts';
 import { type Cell, type DecidedEntry, headerOf } from '../kernels/cell.ts';
-import { cellKey, DECIDED_BYTES, DECIDED_KEPT, type LiveKernel } from '../kernels/kernel.ts';
+import { DECIDED_BYTES, DECIDED_KEPT, type LiveKernel } from '../kernels/kernel.ts';
+import { cellKey } from '../kernels/line.ts';
 import { requestBytes } from '../kernels/request.ts';
 
 /** Sends a finished or aborted cell's execute_reply, followed by the idle status. */
@@ -10,7 +11,7 @@ export function sendReply(delivery: Delivery, kernel: LiveKernel, cell: Cell): v
   const { submit, decision } = cell;
   const header = headerOf(cell);
   const asker = { link: cell.link, session: submit.session };
-  kernel.lastActivityMs = Date.now();
+  kernel.activity.used(Date.now());
   if (decision?.type === 'end') {
     const { content, metadata } = decision.reply;
     const reply = answerOf('execute_reply', kernel.id, header, content, metadata);
@@ -38,7 +39,7 @@ export function answerAgain(
   { session, msgId }: Pick<SubmitEntry, 'session' | 'msgId'>,
   link: Cell['link'],
 ): boolean {
-  const known = kernel.known.get(cellKey(session, msgId));
+  const known = kernel.line.known.get(cellKey(session, msgId));
   if (known === undefined) return false;
   known.link = link;
   if (known.state === 'answered') sendReply(delivery, kernel, known);
@@ -53,14 +54,17 @@ export function rememberAs(kernel: LiveKernel, cell: Cell, decision: DecidedEntr
 
 /** Caches an answered cell for repeated requests, and evicts the oldest. */
 export function remember(kernel: LiveKernel, cell: Cell): void {
-  kernel.decided.set(cell.cell, cell);
-  kernel.known.set(cellKey(cell.submit.session, cell.submit.msgId), cell);
+  kernel.own.line.decided.set(cell.cell, cell);
+  kernel.own.line.known.set(cellKey(cell.submit.session, cell.submit.msgId), cell);
   let bytes = 0;
-  for (const { submit } of kernel.decided.values()) bytes += requestBytes(submit);
-  while (kernel.decided.size > DECIDED_KEPT || (bytes > DECIDED_BYTES && kernel.decided.size > 1)) {
-    const [number, { submit }] = kernel.decided.entries().next().value!;
+  for (const { submit } of kernel.line.decided.values()) bytes += requestBytes(submit);
+  while (
+    kernel.line.decided.size > DECIDED_KEPT ||
+    (bytes > DECIDED_BYTES && kernel.line.decided.size > 1)
+  ) {
+    const [number, { submit }] = kernel.line.decided.entries().next().value!;
     bytes -= requestBytes(submit);
-    kernel.decided.delete(number);
-    kernel.known.delete(cellKey(submit.session, submit.msgId));
+    kernel.own.line.decided.delete(number);
+    kernel.own.line.known.delete(cellKey(submit.session, submit.msgId));
   }
 }

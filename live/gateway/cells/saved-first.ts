@@ -82,7 +82,7 @@ export class SavedFirst {
     const { log, waiters, isLost, tellLife } = this.#options;
     const { host, position, member = 0 } = kernel.members.get(kernel.executor) ?? {};
     if (host === undefined || member !== leaving || isLost(host)) return undefined;
-    const isLogged = position?.kept === undefined && lagOf(kernel) === '';
+    const isLogged = position?.kept === undefined && lagOf(kernel.report) === '';
     if (isLogged && kernel.original === undefined) return undefined;
     const over = new AbortController();
     const flushed = this.#askToFlush(kernel.id, host, member, over.signal)
@@ -109,13 +109,13 @@ export class SavedFirst {
 
   async #ask(kernel: LiveKernel, member: Member, over: AbortSignal) {
     const { links, limits } = this.#options;
-    const { appliedIndex } = kernel;
+    const { appliedIndex } = kernel.line;
     const until = performance.now() + limits.saveMs;
     const request = { t: 'save-replica' as const, kernel: kernel.id, member: member.member };
     for (; ; await sleep(AGAIN_MS, undefined, { signal: over }))
       try {
         const answer = await links.request(member.host, request, limits.restoreMs);
-        kernel.savedIndex = Math.max(kernel.savedIndex, appliedIndex);
+        kernel.own.line.savedIndex = Math.max(kernel.line.savedIndex, appliedIndex);
         return answer;
       } catch (error) {
         const { code } = error as NbosError;

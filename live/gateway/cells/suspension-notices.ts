@@ -83,7 +83,7 @@ export class SuspensionNotices {
     if (sinceMs < 1_000) return;
     const [head, ...rest] = this.linesOf(cell);
     const text = [...rest, CAUTION].join('\n');
-    const after = kernel.lastOutput;
+    const after = kernel.line.lastOutput;
     const isLast = told?.after === after;
     // If only the duration has changed, update less often the longer the suspension lasts.
     if (isLast && text === told.text && sinceMs < (now - stoppedAt) / 10) return;

@@ -9,10 +9,10 @@ import type { Hosts } from '../hosts/hosts.ts';
 import { shortageNotice } from '../hosts/shortage.ts';
 import { unfitNotices } from '../hosts/unfit-gpus.ts';
 import { type Cell, headerOf } from '../kernels/cell.ts';
-import { REOPENED } from '../kernels/kept.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import { awayNotice } from '../kernels/lifecycle/away.ts';
 import { scalesToZero } from '../kernels/lifecycle/scale-to-zero.ts';
+import { noticeText } from '../kernels/pending-notices.ts';
 import { isCounted, isInteractive } from '../kernels/request.ts';
 import type { Allowance } from './allowance.ts';
 import type { Forecast } from './forecast.ts';
@@ -127,26 +127,24 @@ export class WaitNotices {
 
   /** Shows how long a cell that has started had to wait, and any pending notice of its kernel. */
   started(kernel: LiveKernel, cell: Cell): void {
-    if (isCounted(cell.submit)) kernel.notice += this.#secretsNote(kernel);
-    if (kernel.notice !== '' && isCounted(cell.submit)) {
-      const note = streamNote(kernel.notice, headerOf(cell), kernel.id);
+    const { notices } = kernel;
+    if (isCounted(cell.submit)) {
+      notices.add({ kind: 'secrets', text: this.#secretsNote(kernel) });
       // The notice for a reopened notebook already says what state the kernel has, so skip the
       // separate notice about waking from hibernation.
-      if (kernel.notice.startsWith(REOPENED) && !kernel.holds && !kernel.unloaded)
-        kernel.hasSlept = false;
-      kernel.notice = '';
-      this.#delivery.broadcast(kernel, note, cell.cell);
+      if (notices.has('reopened') && !kernel.holds && !kernel.report.unloaded) notices.slept(false);
+      const text = notices.take().map(noticeText).join('');
+      if (text !== '')
+        this.#delivery.broadcast(kernel, streamNote(text, headerOf(cell), kernel.id), cell.cell);
     }
-    if (kernel.hasSlept && isInteractive(cell.submit)) {
-      const lost = kernel.holds === '' ? '' : ` Lost in hibernation: ${allHeldBy(kernel)}.`;
-      const except = kernel.unloaded === undefined ? '' : ` except for ${kernel.unloaded}`;
+    if (notices.hasSlept && isInteractive(cell.submit)) {
+      const lost = kernel.holds === '' ? '' : ` Lost in hibernation: ${allHeldBy(kernel.report)}.`;
+      const except =
+        kernel.report.unloaded === undefined ? '' : ` except for ${kernel.report.unloaded}`;
       const text = `NotebookOS: the kernel woke from hibernation in ${secondsOf(cell)} s, with its variables${except}.${lost}`;
       this.#send(kernel, cell, text);
-      kernel.hasSlept = false;
-      return;
-    }
-    kernel.hasSlept = false;
-    if (cell.noticed) this.#sayStarted(kernel, cell);
+    } else if (cell.noticed) this.#sayStarted(kernel, cell);
+    notices.slept(false);
   }
 
   #sayStarted(kernel: LiveKernel, cell: Cell): void {
@@ -176,7 +174,8 @@ export class WaitNotices {
         `${WAITING}too few replicas of this kernel answer. ` +
         'Start the hosts that nbos hosts lists as down, or use nbos recover if they are gone for good.'
       );
-    if (kernel.refusal !== '' && kernel.front() === undefined) return WAITING + kernel.refusal;
+    if (kernel.life.refusal !== '' && kernel.front() === undefined)
+      return WAITING + kernel.life.refusal;
     if (kernel.startFailure !== '') return WAITING + kernel.startFailure;
     if (scalesToZero(state) && state.up.length === 0)
       return `${WAITING}a host has been requested. The gateway's log shows the request's progress.`;
@@ -185,7 +184,7 @@ export class WaitNotices {
     const shortage = shortageNotice(state, this.#hosts, kernel);
     if (shortage !== '') return WAITING + shortage;
     if (kernel.restoring) {
-      const why = kernel.lastFailure === '' ? '' : ` (${kernel.lastFailure})`;
+      const why = kernel.life.lastFailure === '' ? '' : ` (${kernel.life.lastFailure})`;
       return `NotebookOS: waiting: the variables come back from the store${why}.`;
     }
     if (execution?.state === 'quota-wait') {
@@ -194,7 +193,7 @@ export class WaitNotices {
     }
     const loading = loadingOf(kernel);
     if (loading !== '' && execution?.state !== 'gpu-wait') return `${WAITING}${loading}.`;
-    if (kernel.hasSlept && kernel.front() === undefined)
+    if (kernel.notices.hasSlept && kernel.front() === undefined)
       return 'NotebookOS: the kernel is waking up from hibernation.';
     if (execution?.state === 'gpu-wait') {
       // A kernel process that cannot be restarted is tied to its current GPUs on this host, so

@@ -84,7 +84,7 @@ export class Delivery {
   }
 
   /** Releases a deleted kernel's replay buffer. */
-  forget({ replay }: LiveKernel): void {
+  forget({ audience: { replay } }: LiveKernel): void {
     this.#budget.forget(replay);
   }
 
@@ -104,21 +104,21 @@ export class Delivery {
       const waited = this.#waiters.get(kernel)?.some((waiter) => waiter.member === member);
       if (waited !== true) return;
     }
-    const arrival = kernel.streams.arrive(member, seq, after);
+    const arrival = kernel.audience.streams.arrive(member, seq, after);
     if (arrival === 'known') return;
     if (arrival === 'gap') {
       this.#gap(kernel, output);
       return;
     }
     // An aborted run may continue for a moment. Its output is not shown.
-    const isGivenUp = kernel.decided.get(cell)?.decision?.type === 'abort';
+    const isGivenUp = kernel.line.decided.get(cell)?.decision?.type === 'abort';
     if (!isGivenUp) this.#show(kernel, message, output);
     if (isWatched(kernel)) this.#saw(kernel, member);
     this.#wake(kernel, member);
   }
 
   #show(kernel: LiveKernel, message: JupyterMessage, { member, seq, cell }: NumberedOutput): void {
-    const isKnown = seq <= (kernel.seenBefore.get(member) ?? -1);
+    const isKnown = seq <= (kernel.audience.seenBefore.get(member) ?? -1);
     const type = readField(message.header, 'msg_type');
     if (type === 'execute_input') {
       const known = kernel.cells.get(cell);
@@ -138,12 +138,12 @@ export class Delivery {
       this.broadcast(kernel, each, cell, isKnown);
     // An `idle` for a debugger or subshell request must not hide that a cell is running.
     if (isOfOthers && readField(message.content, 'execution_state') === 'idle')
-      for (const link of kernel.links) sayState(kernel, link);
+      for (const link of kernel.audience.links) sayState(kernel, link);
   }
 
   /** Asks the agent to resend the outputs missing before this one, and skips them on timeout. */
   #gap(kernel: LiveKernel, { member, seq, cell }: NumberedOutput): void {
-    const from = kernel.streams.expected(member)!;
+    const from = kernel.audience.streams.expected(member)!;
     const now = performance.now();
     let gap = this.#gaps.get(kernel);
     if (gap === undefined || gap.seq !== from) {
@@ -154,13 +154,13 @@ export class Delivery {
       this.#options.log.warn({ kernel: kernel.id, from, seq }, 'outputs are lost');
       const known = kernel.cells.get(cell);
       if (known !== undefined) this.#sayLost(kernel, known, seq - from);
-      kernel.streams.expect(member, seq);
+      kernel.audience.streams.expect(member, seq);
       this.#gaps.delete(kernel);
     }
     if (now - gap.asked < RESEND_AFTER_MS) return;
     gap.asked = now;
     const asked = gap;
-    this.resend(kernel, member, kernel.streams.expected(member)!, () => {
+    this.resend(kernel, member, kernel.audience.streams.expected(member)!, () => {
       asked.answered = Math.min(asked.answered, performance.now());
     });
   }
@@ -195,16 +195,36 @@ export class Delivery {
    * Tells the host of a new replica, or a restarted agent, up to which Raft log index clients have
    * their replies, so that the next gateway does not send those replies again.
    */
-  tellReplied({ id, toldReplied: replied }: LiveKernel, host: string): void {
+  tellReplied({ id, audience: { toldReplied: replied } }: LiveKernel, host: string): void {
     if (replied > 0)
       this.#options.links.tell(host, { t: 'outputs-seen', kernel: id, upTo: -1, replied });
   }
 
+  /** Requests the outputs that the previous gateway's clients may have missed. */
+  takeOver(kernel: LiveKernel, reports: readonly KernelReport[], replied?: number): void {
+    if (replied !== undefined) kernel.own.audience.toldReplied = replied;
+    for (const report of reports) {
+      const { first, seen } = report.outputs;
+      kernel.own.audience.seenBefore.set(report.member, seen);
+      kernel.audience.streams.expect(report.member, Math.max(first, seen + 1));
+    }
+    const executor = kernel.members.get(kernel.executor);
+    const own = reports.find(({ member }) => member === kernel.executor);
+    if (own === undefined || executor === undefined) return;
+    const { first, next, seen } = own.outputs;
+    kernel.audience.streams.last = next - 1;
+    // A reloaded page needs all output of the running cell, not only the undelivered part.
+    const runs = own.open.some(({ attempt }) => attempt > 0);
+    const from = runs ? first : Math.max(first, seen + 1);
+    kernel.audience.streams.expect(executor.member, from);
+    if (next > from) this.resend(kernel, executor.member, from);
+  }
+
   /** Asks a reconnected agent for the outputs and the prompt that it could not send meanwhile. */
   catchUp(kernel: LiveKernel, host: string, { member, outputs }: KernelReport): void {
-    if (kernel.toldReplied > (outputs.replied ?? 0)) this.tellReplied(kernel, host);
+    if (kernel.audience.toldReplied > (outputs.replied ?? 0)) this.tellReplied(kernel, host);
     if (member !== kernel.executor) return;
-    const { streams } = kernel;
+    const { streams } = kernel.audience;
     const missed = Math.max(outputs.first, outputs.seen + 1, streams.first(member));
     const from = streams.expected(member) ?? missed;
     streams.expect(member, from);
@@ -213,14 +233,14 @@ export class Delivery {
 
   /** Sends a message to all clients on iopub, and buffers it for replay. */
   broadcast(kernel: LiveKernel, message: JupyterMessage, cell = -1, known = false): void {
-    const entry = this.#budget.add(kernel.replay, {
+    const entry = this.#budget.add(kernel.audience.replay, {
       channel: 'iopub',
       message,
       cell,
       known,
       to: '',
     });
-    for (const link of kernel.links) this.#give(kernel, link, entry);
+    for (const link of kernel.audience.links) this.#give(kernel, link, entry);
   }
 
   status(kernel: LiveKernel, state: ExecutionState, parent?: Uint8Array, cell = -1): void {
@@ -246,7 +266,7 @@ export class Delivery {
     cell = -1,
   ): void {
     const { link, session } = asker;
-    const entry = this.#budget.add(kernel.replay, {
+    const entry = this.#budget.add(kernel.audience.replay, {
       channel,
       message,
       cell,
@@ -257,9 +277,11 @@ export class Delivery {
       this.#give(kernel, link, entry);
       return;
     }
-    const same = [...kernel.links].find((each) => session !== '' && each.session === session);
+    const same = [...kernel.audience.links].find(
+      (each) => session !== '' && each.session === session,
+    );
     if (same !== undefined) this.#give(kernel, same, entry);
-    else if (cell !== -1) for (const each of kernel.links) this.#give(kernel, each, entry);
+    else if (cell !== -1) for (const each of kernel.audience.links) this.#give(kernel, each, entry);
   }
 
   #give(kernel: LiveKernel, link: ClientLink, entry: ReplayEntry): void {
@@ -271,12 +293,12 @@ export class Delivery {
   attach(kernel: LiveKernel, connection: KernelClient): ClientLink {
     const client = inOneSession(kernel, connection);
     const { session } = client;
-    for (const other of [...kernel.links]) {
+    for (const other of [...kernel.audience.links]) {
       if (session === '' || other.session !== session) continue;
       other.client.close(1001, 'replaced by another connection of the same client');
       this.detach(kernel, other);
     }
-    const { positions, replay } = kernel;
+    const { positions, replay } = kernel.own.audience;
     if (connection.reconnects && session !== '' && !positions.has(session))
       positions.set(session, -1);
     const isTakenOver = positions.get(session) === -1;
@@ -288,7 +310,7 @@ export class Delivery {
       position: replay.next - 1,
     };
     const missed = missedBy(kernel, connection).filter(({ channel }) => channel !== 'stdin');
-    kernel.links.add(link);
+    kernel.own.audience.links.add(link);
     for (const cell of kernel.cells.values())
       if (cell.submit.session === session && cell.link?.open !== true) cell.link = link;
     const { state } = kernel;
@@ -299,7 +321,8 @@ export class Delivery {
     const dropped = droppedNote(kernel, session);
     if (dropped !== undefined) client.send('iopub', dropped);
     for (const entry of missed) if (!this.#replayed(kernel, link, entry)) return link;
-    if (kernel.pendingInput !== undefined) client.send('stdin', kernel.pendingInput);
+    if (kernel.routing.pendingInput !== undefined)
+      client.send('stdin', kernel.routing.pendingInput);
     this.replied(kernel, kernel.executor);
     return link;
   }
@@ -314,18 +337,25 @@ export class Delivery {
   detach(kernel: LiveKernel, link: ClientLink, received = link.position): void {
     if (!link.open) return;
     link.open = false;
-    kernel.links.delete(link);
+    kernel.own.audience.links.delete(link);
     if (link.session === '') return;
-    kernel.positions.delete(link.session);
-    kernel.positions.set(link.session, received);
-    if (kernel.positions.size <= POSITIONS_KEPT) return;
-    kernel.positions.delete(kernel.positions.keys().next().value!);
+    kernel.own.audience.positions.delete(link.session);
+    kernel.own.audience.positions.set(link.session, received);
+    if (kernel.audience.positions.size <= POSITIONS_KEPT) return;
+    kernel.own.audience.positions.delete(kernel.audience.positions.keys().next().value!);
+  }
+
+  /** Tells the clients that the kernel was shut down, and forgets them. */
+  dismiss(kernel: LiveKernel): void {
+    this.status(kernel, 'dead');
+    for (const link of [...kernel.audience.links]) this.detach(kernel, link);
+    kernel.own.audience.positions.clear();
   }
 
   /** Calls back once all outputs of the cell are delivered, or cannot come any more. */
   afterOutputs(kernel: LiveKernel, cell: Cell, lastOutput: number, done: () => void): void {
     const { executor: member } = cell;
-    kernel.streams.last = Math.max(kernel.streams.last, lastOutput);
+    kernel.audience.streams.last = Math.max(kernel.audience.streams.last, lastOutput);
     const waiter: Waiter = { cell, member, lastOutput, done, timer: undefined };
     if (this.#has(kernel, waiter) || !this.#mayCome(kernel, waiter)) {
       this.#end(kernel, waiter);
@@ -353,14 +383,14 @@ export class Delivery {
     this.resend(
       kernel,
       member,
-      kernel.streams.expected(member) ?? cell.firstOutput,
+      kernel.audience.streams.expected(member) ?? cell.firstOutput,
       later(this.#options.outputWaitMs, () => this.#release(kernel, waiter)),
       later(RESEND_AFTER_MS, () => this.#ask(kernel, waiter)),
     );
   }
 
   #has(kernel: LiveKernel, { member, lastOutput }: Waiter): boolean {
-    return lastOutput < (kernel.streams.expected(member) ?? 0);
+    return lastOutput < (kernel.audience.streams.expected(member) ?? 0);
   }
 
   #mayCome(kernel: LiveKernel, { member }: Waiter): boolean {
@@ -394,11 +424,11 @@ export class Delivery {
   #end(kernel: LiveKernel, waiter: Waiter): void {
     const { cell, member, lastOutput, done } = waiter;
     if (!this.#has(kernel, waiter)) {
-      const count = lastOutput + 1 - (kernel.streams.expected(member) ?? cell.firstOutput);
+      const count = lastOutput + 1 - (kernel.audience.streams.expected(member) ?? cell.firstOutput);
       this.#options.log.warn({ kernel: kernel.id, cell: cell.cell, count }, 'outputs are missing');
       this.#sayLost(kernel, cell, count);
-      if (kernel.streams.expected(member) !== undefined)
-        kernel.streams.expect(member, lastOutput + 1);
+      if (kernel.audience.streams.expected(member) !== undefined)
+        kernel.audience.streams.expect(member, lastOutput + 1);
     }
     done();
   }
@@ -410,7 +440,7 @@ export class Delivery {
 
   /** Schedules a batched acknowledgement to the agent that clients have this replica's outputs. */
   #saw(kernel: LiveKernel, member: number): void {
-    const next = kernel.streams.expected(member);
+    const next = kernel.audience.streams.expected(member);
     if (next === undefined) return;
     // Record the last delivered output now. By the time the acknowledgement is sent, clients may
     // have left, and outputs that nobody has received may have arrived.
@@ -423,7 +453,7 @@ export class Delivery {
   /** Acknowledges that a cell's reply was delivered, even if the cell had no outputs. */
   replied(kernel: LiveKernel, member: number): void {
     if (!isWatched(kernel)) return;
-    kernel.noteReplied();
+    kernel.own.audience.toldReplied = Math.max(kernel.audience.toldReplied, repliedUpTo(kernel));
     this.#saw(kernel, member);
   }
 
@@ -431,7 +461,8 @@ export class Delivery {
     this.#flushing = undefined;
     this.#flushAt = performance.now();
     for (const [kernel, { member, upTo }] of this.#unseen) {
-      const { id, toldReplied: replied } = kernel;
+      const { id } = kernel;
+      const { toldReplied: replied } = kernel.audience;
       const isNew = replied > (this.#shared.get(kernel) ?? 0);
       this.#shared.set(kernel, replied);
       const seen = { t: 'outputs-seen' as const, kernel: id, replied };
@@ -445,6 +476,16 @@ export class Delivery {
   }
 }
 
+/** The Raft log index up to which all replies were sent; 0 if that is not known. */
+function repliedUpTo({ line }: LiveKernel): number {
+  // Cells that an earlier gateway submitted may still await their replies.
+  if (line.unknown.size + line.dropped.length > 0) return 0;
+  let until = line.appliedIndex;
+  for (const { decidedAt } of line.cells.values())
+    if (decidedAt > 0) until = Math.min(until, decidedAt - 1);
+  return until;
+}
+
 /** Repeats the kernel's state, because clients treat the `idle` of any request as that state. */
 function sayState({ id, state, cells }: LiveKernel, { client }: ClientLink): void {
   const [first] = cells.values();
@@ -452,7 +493,7 @@ function sayState({ id, state, cells }: LiveKernel, { client }: ClientLink): voi
 }
 
 /** Whether the kernel has a connected client that is responsive. */
-function isWatched({ links }: LiveKernel): boolean {
+function isWatched({ audience: { links } }: LiveKernel): boolean {
   for (const { client } of links) if (!client.isAway) return true;
   return false;
 }

@@ -9,23 +9,26 @@ import type { KernelClient } from '../kernels/service.ts';
  * the running cell.
  */
 export function missedBy(kernel: LiveKernel, { session, reconnects }: KernelClient): ReplayEntry[] {
-  const position = session === '' ? undefined : kernel.positions.get(session);
+  const position = session === '' ? undefined : kernel.audience.positions.get(session);
   if (position === undefined) {
-    return kernel.running === undefined ? [] : [...kernel.replay.ofCell(kernel.running.cell)];
+    return kernel.running === undefined
+      ? []
+      : [...kernel.audience.replay.ofCell(kernel.running.cell)];
   }
   // A relay's cells carry other session ids than its connection, so it gets all cells' replies.
   const isForClient = ({ to, cell }: ReplayEntry): boolean =>
     to === '' || to === session || (reconnects === true && cell !== -1);
   // Position -1 marks a client of the previous gateway. Skip the messages that the previous gateway
   // has already sent to it (`known`).
-  return [...kernel.replay.after(position)].filter(
+  return [...kernel.audience.replay.after(position)].filter(
     (entry) => isForClient(entry) && (position !== -1 || !entry.known),
   );
 }
 
 /** A note for a returning client if some of the messages that it missed were evicted. */
 export function droppedNote(kernel: LiveKernel, session: string): JupyterMessage | undefined {
-  const { running, replay, positions } = kernel;
+  const { running } = kernel;
+  const { replay, positions } = kernel.audience;
   const position = positions.get(session) ?? -1;
   const cut = replay.firstKept(position);
   if (cut === undefined || cut.entry.cell === -1) return undefined;

@@ -30,6 +30,6 @@ export function inOneSession(kernel: LiveKernel, client: KernelClient): KernelCl
  * The `header.session` that clients see: the kernel's id, plus the Raft log index of its last
  * restart. The next gateway computes the same value from the log.
  */
-function sessionOf({ id, resetAt }: LiveKernel): string {
+function sessionOf({ id, life: { resetAt } }: LiveKernel): string {
   return resetAt === 0 ? id : `${id}-${resetAt}`;
 }

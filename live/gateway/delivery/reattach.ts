@@ -15,14 +15,15 @@ import { isCounted, isInteractive, sourceOf } from '../kernels/request.ts';
 const LONG_CELL_MS = 60_000;
 const CELLS_NAMED = 5;
 
-function notebookCells({ decided, cells }: LiveKernel): Cell[] {
+function notebookCells({ cells, line: { decided } }: LiveKernel): Cell[] {
   return [...decided.values(), ...cells.values()].filter(
     ({ submit }) => isInteractive(submit) && isCounted(submit),
   );
 }
 
-/** The cells whose outputs the notebook's file may lack, oldest first. */
-export function recentCells(kernel: LiveKernel): RecentCell[] {
+/** Gives a reloaded page the cells whose outputs the notebook's file may lack, oldest first. */
+export function reattachCells(kernel: LiveKernel, session: string | undefined): RecentCell[] {
+  kernel.own.audience.reattached = session;
   return notebookCells(kernel)
     .filter(({ outputs }) => outputs !== 'saved')
     .map(({ submit }) => ({ msgId: submit.msgId, session: submit.session, ...sourceOf(submit) }));
@@ -30,9 +31,9 @@ export function recentCells(kernel: LiveKernel): RecentCell[] {
 
 /** A cell's state and outputs at this moment; undefined if the cell is no longer known. */
 export function cellOutputs(kernel: LiveKernel, msgId: string): CellOutputs | undefined {
-  const cell = [...kernel.known.values()].find(({ submit }) => submit.msgId === msgId);
+  const cell = [...kernel.line.known.values()].find(({ submit }) => submit.msgId === msgId);
   if (cell === undefined) return undefined;
-  const messages = kernel.replay.outputsOf(cell.cell).messages();
+  const messages = kernel.audience.replay.outputsOf(cell.cell).messages();
   if (cell.attempt > 0 && cell.decision?.type === 'abort' && messages.at(-1)?.type !== 'error') {
     const text = `\nNotebookOS: this cell was lost, because ${cell.decision.entry.message}.\n`;
     messages.push({ type: 'stream', content: { name: 'stderr', text } });
@@ -42,7 +43,7 @@ export function cellOutputs(kernel: LiveKernel, msgId: string): CellOutputs | un
 }
 
 /** Records whether the page that started the cell may have missed its end. */
-export function noteAnswered({ links }: LiveKernel, cell: Cell): void {
+export function noteAnswered({ audience: { links } }: LiveKernel, cell: Cell): void {
   if (links.size === 0 || performance.now() - cell.arrivedAt > LONG_CELL_MS)
     cell.outputs = 'missed';
 }
@@ -61,13 +62,13 @@ export function notePage({ cells }: LiveKernel, session: string): void {
  * fetch their outputs. '' if there is nothing to tell.
  */
 export function missedNote(kernel: LiveKernel, { submit }: Cell): string {
-  const missed = [...kernel.known.values()].filter(({ outputs }) => outputs === 'missed');
+  const missed = [...kernel.line.known.values()].filter(({ outputs }) => outputs === 'missed');
   if (missed.length === 0 || !isInteractive(submit) || !isCounted(submit)) return '';
   for (const cell of missed) cell.outputs = 'sent';
   const told = notebookCells(kernel).filter(
     (cell) => missed.includes(cell) && cell.submit.session !== submit.session,
   );
-  if (told.length === 0 || kernel.reattached === submit.session) return '';
+  if (told.length === 0 || kernel.audience.reattached === submit.session) return '';
   const lines = told.slice(0, CELLS_NAMED).map((cell) => `  ${outcome(cell)}: ${cellTitle(cell)}`);
   if (told.length > CELLS_NAMED) lines.push(`  and ${told.length - CELLS_NAMED} more`);
   const name = kernel.meta.path.split('/').at(-1) || 'NOTEBOOK.ipynb';

@@ -7,7 +7,7 @@ import type { LiveKernel } from '../kernels/kernel.ts';
 
 /** Outputs of a cell so far, as a notebook shows them. */
 export function outputsOfCell(kernel: LiveKernel, { cell }: Cell): readonly NotebookOutput[] {
-  return kernel.replay.outputsOf(cell).outputs();
+  return kernel.audience.replay.outputsOf(cell).outputs();
 }
 
 /** For each cell, the number of the latest cell that redisplayed it with `nbos.output()`. */
@@ -20,7 +20,7 @@ export function shownAgain(
   by: number,
 ): JupyterMessage[] {
   const count = parseObject(asked.content)?.['count'];
-  const cell = [...kernel.known.values()].find((each) => each.count === count);
+  const cell = [...kernel.line.known.values()].find((each) => each.count === count);
   const note = (text: string): JupyterMessage => streamNote(text, asked.parent, kernel.id);
   if (cell === undefined) return [note(`NotebookOS: the output of cell ${count} is not kept.\n`)];
   // Redisplay a cell's outputs only once per calling cell. They can be megabytes in size, and the

@@ -13,7 +13,7 @@ export const SECRET_NAMES = z.object({ v: z.literal(1), names: z.array(NAME) });
 type Name = z.infer<typeof NAME>;
 
 /** The kernel fields that `noteFor` reads. */
-export type SecretsKernel = Pick<LiveKernel, 'meta' | 'hasSlept'>;
+export type SecretsKernel = Pick<LiveKernel, 'meta' | 'notices'>;
 
 /**
  * Which secrets users have and had, without the values. Backups hold this list, so that after a
@@ -68,7 +68,7 @@ export class SecretNames {
       ({ user, goneAt = 0 }) => goneAt > createdAt && user === userId,
     );
     if (gone.length === 0) return '';
-    const { hasSlept } = kernel;
+    const { hasSlept } = kernel.notices;
     const told = this.#told.get(kernel) ?? new Set<string>();
     this.#told.set(kernel, told);
     const untold = gone.filter(({ name, goneAt }) => {

@@ -78,7 +78,8 @@ function noteOf(
       if (runs.length > 0) return `is draining; kernels whose cells run here: ${runs.length}`;
       const kept = [...controlPlane.table]
         .filter(
-          ({ original, verification }) => original?.host === host.id && verification === 'failed',
+          ({ original, report: { verification } }) =>
+            original?.host === host.id && verification === 'failed',
         )
         .map(({ id }) => id.slice(0, 8));
       if (kept.length > 0)

@@ -48,7 +48,7 @@ export class TimeLimits {
       if (kernel.running?.state === 'running')
         cellLimits.interrupt(kernel, kernel.running, "outlast their host's time limit");
       else if (!isMoving && !kernel.isNeeded && kernel.life.sleep === 'when-idle')
-        tellLife(kernel, { kind: 'sleep-asked', force: kernel.verification === 'failed' });
+        tellLife(kernel, { kind: 'sleep-asked', force: kernel.report.verification === 'failed' });
     }
   }
 }

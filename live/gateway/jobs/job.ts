@@ -144,7 +144,7 @@ export class Job {
     const kernel = this.#kernel;
     if (kernel?.isKept || table.wasRemoved(record.kernel))
       this.#endCancelled('its kernel was shut down');
-    else if (kernel?.everReady === false && !record.isSent) this.#awaitProcess(kernel);
+    else if (kernel?.life.everReady === false && !record.isSent) this.#awaitProcess(kernel);
     else if (kernel !== undefined && !record.isSent && !maySend) this.#checkHost(kernel);
     else if (kernel !== undefined && this.#attachment === undefined) this.#attach();
     else if (kernel !== undefined) this.#checkHost(kernel);
@@ -168,7 +168,7 @@ export class Job {
       const made = this.#kernel;
       if (made)
         void controlPlane.lifecycle
-          .until(made, () => made.everReady, controlPlane.limits.startMs)
+          .until(made, () => made.life.everReady, controlPlane.limits.startMs)
           .then(changed);
     } catch (error) {
       const { message, hint = '' } = error as NbosError;
@@ -183,8 +183,8 @@ export class Job {
    * for as long as no host has room.
    */
   #awaitProcess(kernel: LiveKernel): void {
-    if (kernel.failedStarts > 0)
-      this.end(`its kernel did not start: ${kernel.refusal || kernel.lastFailure}`);
+    if (kernel.life.failedStarts > 0)
+      this.end(`its kernel did not start: ${kernel.life.refusal || kernel.life.lastFailure}`);
     else if (kernel.members.size === 0)
       this.#setNotice('waiting for a host that is up and has room. No estimate is possible.');
     else this.#checkHost(kernel);
@@ -434,7 +434,7 @@ export class Job {
   }
 
   #endCancelled(reason: string): void {
-    if (this.record.end !== undefined || this.#kernel?.isHandedOver) return;
+    if (this.record.end !== undefined || this.#kernel?.life.isHandedOver) return;
     this.record.cancelledAt ??= Date.now();
     this.end(reason);
   }
@@ -465,7 +465,7 @@ export class Job {
 
   /** Ends the job at once, and kills what is left of it. */
   end(reason: string, exitCode: number | null = null): void {
-    if (this.record.end !== undefined || this.#kernel?.isHandedOver) return;
+    if (this.record.end !== undefined || this.#kernel?.life.isHandedOver) return;
     this.record.end = { at: Date.now(), exitCode, reason: reason.slice(0, REASON_CHARS) };
     this.#parts.save();
     this.#removeKernel();

@@ -2,9 +2,9 @@ import { join } from 'node:path';
 import type { Logger } from 'pino';
 import { z } from 'zod';
 import { NbosError } from '../../../core/errors.ts';
+import { historyOf } from '../../log/summaries.ts';
 import type { KernelReport, StoredKernel } from '../../wire/messages.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
-import { Life } from '../kernels/life.ts';
 import { scalesToZero } from '../kernels/lifecycle/scale-to-zero.ts';
 import { kernelOf } from '../kernels/reports.ts';
 import type { Uses } from '../shared.ts';
@@ -36,16 +36,10 @@ export class Forgotten {
     const { table, loop, file, onNamed } = this.#options;
     for (const stored of file?.read()?.kernels ?? []) {
       if (table.wasRemoved(stored.meta.kernel)) continue;
-      const life = new Life('archived', stored.beginsEmpty);
-      const kernel = kernelOf(stored, table.newSession(), life);
+      const kernel = kernelOf(stored, table.newSession(), 'archived');
       this.#kernels.set(kernel.id, stored);
-      kernel.everReady = true;
       if (stored.wasAwake)
-        kernel.notice =
-          'NotebookOS: the gateway and its hosts ended while this kernel was awake. Its variables ' +
-          (stored.meta.language === 'python'
-            ? 'are as they were last saved; changes of the last cells may be missing.\n'
-            : 'are lost, because only Python variables are saved: run its cells again.\n');
+        kernel.notices.add({ kind: 'site-ended', isPython: stored.meta.language === 'python' });
       table.add(kernel);
       onNamed(kernel);
       const { need, gpuType, replicas } = kernel.meta;
@@ -56,13 +50,24 @@ export class Forgotten {
 
   /** @throws NbosError file-unwritable */
   add(kernel: LiveKernel, wasAwake = false): void {
-    const { id, meta, epoch, executor, nextCell, nextAttempt, count, resetAt, stateBytes } = kernel;
-    const applied = Math.max(kernel.appliedIndex, kernel.heardIndex);
+    const { id, meta, executor } = kernel;
+    const { resetAt } = kernel.life;
+    const { epoch, nextCell, nextAttempt, count } = kernel.line;
+    const { stateBytes } = kernel.report;
+    const applied = Math.max(kernel.line.appliedIndex, kernel.line.heardIndex);
     const numbers = { epoch, executor, nextCell, nextAttempt, count, resetAt };
     const { beginsEmpty } = kernel.life;
     const flags = { ...(wasAwake && { wasAwake }), ...(beginsEmpty && { beginsEmpty }) };
-    const stored = { meta, applied, ...numbers, stateBytes, activeAt: kernel.lastActivityMs };
-    this.#write(new Map(this.#kernels).set(id, { ...stored, ...flags, ...kernel.history }));
+    const stored = {
+      meta,
+      applied,
+      ...numbers,
+      stateBytes,
+      activeAt: kernel.activity.lastActivityMs,
+    };
+    this.#write(
+      new Map(this.#kernels).set(id, { ...stored, ...flags, ...historyOf(kernel.report) }),
+    );
   }
 
   /**
@@ -74,7 +79,12 @@ export class Forgotten {
     if (!scalesToZero(loop.core.state) || kernel.restoring || kernel.isPerCell || kernel.isOver)
       return;
     const { meta, count, resetAt, wasAwake } = this.#kernels.get(kernel.id) ?? {};
-    if (wasAwake && meta === kernel.meta && count === kernel.count && resetAt === kernel.resetAt)
+    if (
+      wasAwake &&
+      meta === kernel.meta &&
+      count === kernel.line.count &&
+      resetAt === kernel.life.resetAt
+    )
       return;
     try {
       this.add(kernel, true);
@@ -87,9 +97,11 @@ export class Forgotten {
    * Updates an archived kernel's list entry after a rename, restart, shutdown or reopening.
    * @throws NbosError file-unwritable
    */
-  update({ id, meta, count, stateBytes, history, life: { beginsEmpty } }: LiveKernel): void {
-    const changed = { ...this.#kernels.get(id)!, meta, count, stateBytes, beginsEmpty };
-    this.#write(new Map(this.#kernels).set(id, { ...changed, historyBytes: history.historyBytes }));
+  update({ id, meta, line: { count }, report, life: { beginsEmpty } }: LiveKernel): void {
+    const { stateBytes } = report;
+    const { historyBytes } = historyOf(report);
+    const changed = { meta, count, stateBytes, beginsEmpty, historyBytes };
+    this.#write(new Map(this.#kernels).set(id, { ...this.#kernels.get(id)!, ...changed }));
   }
 
   /**

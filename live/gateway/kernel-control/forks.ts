@@ -3,7 +3,6 @@ import { NbosError } from '../../../core/errors.ts';
 import type { ForkAnswer, ForkRequest } from '../../wire/fork.ts';
 import type { ForkedState } from '../../wire/messages.ts';
 import type { Proposals } from '../cells/proposals.ts';
-import { FORKED } from '../kernels/kept.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { Member } from '../kernels/life.ts';
 import type { Uses } from '../shared.ts';
@@ -37,8 +36,8 @@ export async function forkKernel(
   // If the source kernel must first be restored from the store, count this fork in `waitingForks`,
   // which keeps the kernel on its hosts until the fork is done.
   const holds = Number(source.life.log.is !== 'on-hosts');
-  source.waitingForks += holds;
-  source.lastOpenMs = Date.now();
+  source.own.activity.waitingForks += holds;
+  source.activity.seenOpen(Date.now());
   try {
     if (holds > 0) lifecycle.step(source, { kind: 'needed' });
     const { host, member } = await holderOf(parts, source);
@@ -48,14 +47,18 @@ export async function forkKernel(
     const request = { t: 'fork-replica' as const, kernel: source.id, member, to: fork.id, hosts };
     const state = await links.request(host, { ...request, ...which }, limits.restoreMs);
     await commit(parts, fork, state);
-    fork.notice = `${FORKED} ${basename(source.meta.path)}, with the variables as they were ${state.when}.\n`;
+    fork.notices.replace({
+      kind: 'forked',
+      notebook: basename(source.meta.path),
+      when: state.when,
+    });
     await kernels.giveToNotebook(fork, user, source.meta.sessionType);
     return { kernel: fork.id, path, when: state.when, notes: state.notes };
   } catch (error) {
     await kernels.remove(fork.id, true);
     throw error;
   } finally {
-    source.waitingForks -= holds;
+    source.own.activity.waitingForks -= holds;
   }
 }
 
@@ -102,7 +105,7 @@ async function commit(
   const { delta, count } = state;
   // The entry with the copied variables has epoch 0. The fork's Raft log would ignore it after a
   // cell or a restart, because both raise the epoch.
-  if (fork.epoch > 0) throw new NbosError('request-refused', 'the fork was used too early');
+  if (fork.line.epoch > 0) throw new NbosError('request-refused', 'the fork was used too early');
   const timeout = setTimeout(() => parts.kernels.remove(fork.id, true), parts.limits.restoreMs);
   await parts.proposals
     .commit(fork, { v: 1, type: 'state', epoch: 0, n: 0, delta, count })

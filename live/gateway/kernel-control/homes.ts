@@ -67,7 +67,7 @@ function homeOf(kernel: LiveKernel): Home[] {
   if (replica === undefined) return [];
   const { host, member, position } = replica;
   const hasStore = position?.store !== undefined;
-  return [{ meta: kernel.meta, host, member, applied: kernel.appliedIndex, hasStore }];
+  return [{ meta: kernel.meta, host, member, applied: kernel.line.appliedIndex, hasStore }];
 }
 
 /** Describes a kernel that has run a cell, and of which nothing else is known. */

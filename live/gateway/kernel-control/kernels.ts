@@ -12,7 +12,7 @@ import { specForImage } from '../grants/environments.ts';
 import type { Hosts } from '../hosts/hosts.ts';
 import { hostShortage } from '../hosts/shortage.ts';
 import { lossAtShutdown, outlives } from '../kernels/detached.ts';
-import { formerKernels, keptBeyond, kernelToReopen, reopeningNotice } from '../kernels/kept.ts';
+import { formerKernels, keptBeyond, kernelToReopen, noteReopened } from '../kernels/kept.ts';
 import { LiveKernel } from '../kernels/kernel.ts';
 import { Life } from '../kernels/life.ts';
 import type { LifeEvent } from '../kernels/lifecycle/events.ts';
@@ -68,10 +68,6 @@ export interface KernelsOptions
   lifecycle: LifecycleRunner;
 }
 
-/** Warning for a non-Python kernel under a policy that ends the process after each cell. */
-const FORGETS =
-  'NotebookOS: state of this language is not carried between cells, and this policy ends the ' +
-  'process after each.\n';
 /**
  * Jupyter sends an interrupt before each shutdown. For a cell that should outlive a shutdown, the
  * interrupt is delayed this long, and dropped if the client has left by then.
@@ -158,11 +154,11 @@ export class Kernels implements KernelService {
     // An earlier fork to this path that nobody has used would otherwise stay for ever.
     const former = kernelToReopen(this.#options.table, kernel.meta, { file: '', isBlank: false });
     if (former?.executor === 0) await this.remove(former.id);
-    kernel.lastActivityMs = Date.now();
-    kernel.claimedUntil = 0;
+    kernel.activity.used(Date.now());
+    kernel.own.activity.claimedUntil = 0;
     const { startMs } = this.#options.limits;
     await this.#annotated(kernel, { kind: 'annotated', fields: { file, sessionType } }, startMs);
-    if (kernel.isOver) throw kernel.isDeleted ? shutDown(kernel) : gatewayEnded();
+    if (kernel.isOver) throw kernel.life.isDeleted ? shutDown(kernel) : gatewayEnded();
     if (kernel.life.annotation !== 'logged') throw late(kernel, startMs);
   }
 
@@ -187,14 +183,11 @@ export class Kernels implements KernelService {
       !request.isFork &&
       !meta.visits &&
       couldEverFit(state, meta.need, meta.gpuType);
-    const kernel = new LiveKernel(
-      meta,
-      meta.session,
-      isDeferred ? new Life('archived', true) : undefined,
-    );
-    kernel.claimedUntil = Number.POSITIVE_INFINITY;
-    const isCarried = !kernel.isPerCell || meta.language === 'python';
-    kernel.notice = isCarried ? notice : `${notice}${FORGETS}`;
+    const life = isDeferred ? new Life(meta, 'archived', true) : new Life(meta);
+    const kernel = new LiveKernel(life, meta.session);
+    kernel.own.activity.claimedUntil = Number.POSITIVE_INFINITY;
+    kernel.notices.add({ kind: 'folder', text: notice });
+    if (kernel.isPerCell && meta.language !== 'python') kernel.notices.add({ kind: 'forgets' });
     table.add(kernel);
     this.#options.onNamed(kernel);
     const { session } = kernel;
@@ -202,9 +195,7 @@ export class Kernels implements KernelService {
     if (isDeferred) {
       // A host may take hours, and clients wait for a new kernel only for seconds. The kernel
       // therefore begins as an empty archived one, and its first cell asks for a host.
-      kernel.created = true;
-      kernel.everReady = true;
-      kernel.claimedUntil = performance.now() + CLAIM_MS;
+      kernel.own.activity.claimedUntil = performance.now() + CLAIM_MS;
       loop.post({ kind: 'session-opened', session, need, gpuType, replicas, isStored: true });
       this.#options.forgotten.add(kernel);
       return kernel;
@@ -220,7 +211,7 @@ export class Kernels implements KernelService {
       await this.remove(kernel.id);
       throw error;
     }
-    if (!request.isFork) kernel.claimedUntil = performance.now() + CLAIM_MS;
+    if (!request.isFork) kernel.own.activity.claimedUntil = performance.now() + CLAIM_MS;
     return kernel;
   }
 
@@ -230,9 +221,9 @@ export class Kernels implements KernelService {
    */
   async #reopen(kernel: LiveKernel, wanted: KernelMeta): Promise<KernelModel> {
     if (kernel.isKept) this.#options.quotas.admit(kernel.meta);
-    kernel.claimedUntil = performance.now() + CLAIM_MS;
-    kernel.lastActivityMs = Date.now();
-    kernel.notice = reopeningNotice(kernel);
+    kernel.own.activity.claimedUntil = performance.now() + CLAIM_MS;
+    kernel.activity.used(Date.now());
+    noteReopened(kernel);
     const { path, name, sessionType, jupyterSession, file = '' } = wanted;
     const fields = { path, name, sessionType, jupyterSession, file, removedAt: 0, detachedAt: 0 };
     await this.#note(kernel, { kind: 'annotated', fields });
@@ -244,7 +235,7 @@ export class Kernels implements KernelService {
     const { loop, hosts, lifecycle, limits } = this.#options;
     const { hostsMs, startMs } = limits;
     const isSettled = (): boolean =>
-      kernel.everReady || kernel.failedStarts >= kernel.meta.replicas;
+      kernel.life.everReady || kernel.life.failedStarts >= kernel.meta.replicas;
     // If there are too few hosts, fail after `hostsMs` instead of waiting for `startMs`.
     const isEarly = await lifecycle.until(kernel, isSettled, Math.min(hostsMs, startMs), signal);
     const shortage = hostShortage(loop.core.state, hosts, kernel);
@@ -252,8 +243,8 @@ export class Kernels implements KernelService {
       throw tooFewHosts(shortage, hosts.all().length < kernel.meta.replicas);
     await lifecycle.until(kernel, isSettled, Math.max(0, startMs - hostsMs), signal);
     if (signal?.aborted) throw unwanted(kernel);
-    if (kernel.isOver) throw kernel.isDeleted ? shutDown(kernel) : gatewayEnded();
-    if (kernel.everReady) return;
+    if (kernel.isOver) throw kernel.life.isDeleted ? shutDown(kernel) : gatewayEnded();
+    if (kernel.life.everReady) return;
     throw isSettled() ? failed(kernel) : late(kernel, startMs);
   }
 
@@ -324,7 +315,9 @@ export class Kernels implements KernelService {
   }
 
   #model(kernel: LiveKernel): KernelModel {
-    const { id, meta, state, links, lastActivityMs } = kernel;
+    const { id, meta, state } = kernel;
+    const { lastActivityMs } = kernel.activity;
+    const { links } = kernel.audience;
     const busy = state === 'busy' ? Date.now() : lastActivityMs;
     return {
       id,
@@ -344,7 +337,7 @@ export class Kernels implements KernelService {
   async remove(id: string, isFinal = false, successor = ''): Promise<void> {
     const kernel = this.#options.table.get(id);
     if (kernel === undefined || kernel.isOver || kernel.isKept) return;
-    const hasMore = kernel.history.hasNamedStates || kernel.life.awaited !== undefined;
+    const hasMore = kernel.report.hasNamedStates || kernel.life.awaited !== undefined;
     if (successor !== '' && hasMore && kernel.meta.file !== undefined)
       return this.#restartForRelay(kernel);
     if (successor !== '') this.#bequeath(kernel.meta, successor);
@@ -360,7 +353,7 @@ export class Kernels implements KernelService {
   async #restartForRelay(kernel: LiveKernel): Promise<void> {
     const { table, lifecycle, delivery } = this.#options;
     this.#delete(formerKernels(table, kernel));
-    for (const link of [...kernel.links]) delivery.detach(kernel, link);
+    for (const link of [...kernel.audience.links]) delivery.detach(kernel, link);
     lifecycle.step(kernel, { kind: 'restart-asked' });
     await this.#note(kernel, { kind: 'annotated', fields: { jupyterSession: '' } });
   }
@@ -379,7 +372,7 @@ export class Kernels implements KernelService {
     const kernel = table.get(id);
     if (kernel?.meta.userId !== user.id || kernel.isKept || !outlives(kernel, how))
       return this.remove(id);
-    for (const link of [...kernel.links]) {
+    for (const link of [...kernel.audience.links]) {
       link.client.send('iopub', statusMessage(id, 'dead'));
       delivery.detach(kernel, link);
     }
@@ -405,7 +398,7 @@ export class Kernels implements KernelService {
   #annotated(kernel: LiveKernel, event: LifeEvent, ms: number): Promise<unknown> {
     const { lifecycle, onNamed, isUp } = this.#options;
     lifecycle.step(kernel, event);
-    if (!kernel.isDeleted) onNamed(kernel);
+    if (!kernel.life.isDeleted) onNamed(kernel);
     // If the kernel has no Raft log now, do not wait: its next log will get the metadata.
     const hasNoLog = kernel.restoring || (kernel.isPerCell && !kernel.hasLog(isUp));
     return lifecycle.until(kernel, () => hasNoLog || kernel.life.annotation === 'logged', ms);
@@ -416,7 +409,7 @@ export class Kernels implements KernelService {
     const kernel = this.#known(id);
     if (!mayShutDown || !outlives(kernel, 'shutdown')) return cells.interrupt(kernel);
     const [first] = kernel.cells.keys();
-    const links = [...kernel.links];
+    const links = [...kernel.audience.links];
     setTimeout(() => {
       const hasLeft = !links.some(({ open }) => open);
       if (!hasLeft && kernel.cells.has(first!)) cells.interrupt(kernel);
@@ -434,7 +427,7 @@ export class Kernels implements KernelService {
     this.#delete(formerKernels(table, kernel));
     lifecycle.step(kernel, { kind: 'restart-asked' });
     await lifecycle.until(kernel, () => !kernel.restarting, startMs);
-    if (kernel.isHandedOver) throw gatewayEnded();
+    if (kernel.life.isHandedOver) throw gatewayEnded();
     if (kernel.state === 'dead') throw shutDown(kernel);
     if (kernel.life.restart?.isApplied) throw late(kernel, startMs);
     return this.#model(kernel);
@@ -462,8 +455,8 @@ export class Kernels implements KernelService {
     const kernel = this.#known(id);
     const { delivery, router } = this.#options;
     const link = delivery.attach(kernel, client);
-    kernel.claimedUntil = 0;
-    kernel.lastOpenMs = Date.now();
+    kernel.own.activity.claimedUntil = 0;
+    kernel.activity.seenOpen(Date.now());
     return {
       receive: (channel, message) => {
         if (link.open && !kernel.isOver) router.receive(kernel, link, channel, message);
@@ -475,7 +468,7 @@ export class Kernels implements KernelService {
 
   outputsOf(id: string, msgId: string): readonly unknown[] | undefined {
     const kernel = this.#known(id);
-    const cell = [...kernel.known.values()].find(({ submit }) => submit.msgId === msgId);
+    const cell = [...kernel.line.known.values()].find(({ submit }) => submit.msgId === msgId);
     if (cell === undefined) return undefined;
     return outputsOfCell(kernel, cell);
   }

@@ -76,7 +76,7 @@ export class LifecycleRunner {
 
   tick(): void {
     for (const kernel of this.#options.table) {
-      if (kernel.needsReport && kernel.hasLog(this.#view.isUp))
+      if (kernel.line.needsReport && kernel.hasLog(this.#view.isUp))
         this.#options.reconciler.requestReport(kernel);
       this.step(kernel, { kind: 'tick' });
     }
@@ -87,7 +87,10 @@ export class LifecycleRunner {
     const { loop, waiters, log } = this.#options;
     const times = { dateMs: Date.now(), now: performance.now(), coreMs: loop.now() };
     waiters.changed();
-    for (const effect of step({ kernel, view: this.#view, effects: [], ...times }, event))
+    for (const effect of step(
+      { kernel: kernel.own, view: this.#view, effects: [], ...times },
+      event,
+    ))
       if (effect.outcome === undefined)
         this.#perform(kernel, effect)?.catch((error) =>
           log.error({ err: error, kernel: kernel.id }, `${effect.kind} failed`),
@@ -119,7 +122,7 @@ export class LifecycleRunner {
     if ((kernel.holds !== '' || kernel.isUnverified) && !force)
       throw new NbosError(
         'change-refused',
-        `hibernating would lose unsaved state: ${allHeldBy(kernel) || kernel.saving.reason}`,
+        `hibernating would lose unsaved state: ${allHeldBy(kernel.report) || kernel.saving.reason}`,
         'To hibernate anyway, use nbos sleep --force.',
       );
     this.step(kernel, { kind: 'sleep-asked', force });
@@ -153,7 +156,7 @@ export class LifecycleRunner {
         'a process of the kernel is still starting, or moving to another host',
         'The kernel hibernates after that, unless a cell runs first.',
       );
-    const held = force ? '' : allHeldBy(kernel);
+    const held = force ? '' : allHeldBy(kernel.report);
     throw (
       kernel.members.get(kernel.executor)?.rest.refusal ??
       new NbosError('change-refused', `the kernel stays awake: ${held || 'it was used meanwhile'}`)
@@ -211,7 +214,7 @@ export class LifecycleRunner {
           effect.isUnknown &&
           !kernel.restoring &&
           !this.#options.table.isDisowned(kernel.id, member);
-        this.discard(host, kernel.id, member, kernel.isDeleted, isUnknown && kernel.hasOneLog);
+        this.discard(host, kernel.id, member, kernel.life.isDeleted, isUnknown && kernel.hasOneLog);
         proposals.wake(kernel);
         break;
       }
@@ -323,21 +326,17 @@ export class LifecycleRunner {
   }
 
   #dismiss(kernel: LiveKernel): void {
-    const { cells, delivery } = this.#options;
+    const { cells, delivery, router } = this.#options;
     cells.close(kernel, !kernel.restoring);
-    delivery.status(kernel, 'dead');
-    for (const link of [...kernel.links]) delivery.detach(kernel, link);
-    kernel.positions.clear();
-    kernel.asked.clear();
-    kernel.held.length = 0;
-    kernel.pendingInput = undefined;
+    delivery.dismiss(kernel);
+    router.dismiss(kernel);
   }
 
   #delete(kernel: LiveKernel): void {
     const { table, cells, delivery, loop, hosts, forgotten } = this.#options;
     cells.close(kernel);
     const isTold = [...kernel.members.values()].some(({ host }) => hosts.isUp(host));
-    if (kernel.created && !isTold) this.#unpurged.add(kernel.id);
+    if (kernel.life.created && !isTold) this.#unpurged.add(kernel.id);
     this.step(kernel, { kind: 'deleted' });
     delivery.status(kernel, 'dead');
     forgotten.remove(kernel);

@@ -31,7 +31,7 @@ export function shutDown({ id }: LiveKernel): NbosError {
   return new NbosError('kernel-failed', `kernel ${id} was shut down`);
 }
 
-export function failed({ lastFailure }: LiveKernel): NbosError {
+export function failed({ life: { lastFailure } }: LiveKernel): NbosError {
   return new NbosError(
     'kernel-failed',
     lastFailure,
@@ -41,7 +41,7 @@ export function failed({ lastFailure }: LiveKernel): NbosError {
 
 /** The error for a kernel of which no replica became ready within `ms`. */
 export function late(kernel: LiveKernel, ms: number): NbosError {
-  const failure = kernel.refusal || kernel.lastFailure || kernel.startFailure;
+  const failure = kernel.life.refusal || kernel.life.lastFailure || kernel.startFailure;
   const why = failure === '' ? '' : `: ${failure}`;
   return new NbosError(
     'kernel-failed',

@@ -19,7 +19,7 @@ import { isSuspended } from '../cells/core-terms.ts';
 import type { SuspensionNotices } from '../cells/suspension-notices.ts';
 import type { WaitNotices } from '../cells/wait-notices.ts';
 import { answerOf } from '../delivery/answers.ts';
-import { cellOutputs, recentCells } from '../delivery/reattach.ts';
+import { cellOutputs, reattachCells } from '../delivery/reattach.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import { whyAwake } from '../kernels/lifecycle/status.ts';
 import { needOfGpus } from '../kernels/request.ts';
@@ -122,7 +122,8 @@ export class NotebookRequests {
     const executor = kernel.members.get(kernel.executor);
     // Send nothing while the cell waits at `input()`. The status request is then a stale, resent
     // one, and its answer would be mistaken for the user's input.
-    if (kernel.isOver || executor === undefined || kernel.pendingInput !== undefined) return;
+    if (kernel.isOver || executor === undefined || kernel.routing.pendingInput !== undefined)
+      return;
     const reply = JSON.stringify({ status: 'ok', ...this.#status(kernel, '') });
     const { host, member } = executor;
     this.#options.links.tell(
@@ -180,7 +181,7 @@ export class NotebookRequests {
       page,
       keepsRunning: kernel.meta.keepsRunning === true,
       ...(kernel.meta.loss && { loss: kernel.meta.loss }),
-      finished: Math.min(kernel.nextCell, ...kernel.cells.keys()),
+      finished: Math.min(kernel.line.nextCell, ...kernel.cells.keys()),
       ...pendingInput(kernel),
     };
   }
@@ -212,7 +213,7 @@ function reattach(
   header: Uint8Array,
   request: Request,
 ) {
-  for (const cell of kernel.decided.values())
+  for (const cell of kernel.line.decided.values())
     if (cell.cell < (request.saved ?? 0)) cell.outputs = 'saved';
   if (request.outputs !== undefined) {
     const outputs = cellOutputs(kernel, request.outputs);
@@ -221,12 +222,11 @@ function reattach(
     const content = JSON.stringify({ msgId: request.outputs, ...outputs });
     client.send('iopub', answerOf(CELL_OUTPUTS, kernel.id, header, content));
   }
-  if (!request.cells) return {};
-  kernel.reattached = readField(header, 'session');
-  return { cells: recentCells(kernel) };
+  return request.cells ? { cells: reattachCells(kernel, readField(header, 'session')) } : {};
 }
 
-function pendingInput({ pendingInput: asked, running }: LiveKernel): Pick<NotebookStatus, 'input'> {
+function pendingInput({ running, routing }: LiveKernel): Pick<NotebookStatus, 'input'> {
+  const asked = routing.pendingInput;
   if (asked === undefined || running === undefined) return {};
   const { msgId } = running.submit;
   return {
@@ -251,13 +251,13 @@ function gpuMemoryOf(kernel: LiveKernel): NotebookStatus['gpuMemory'] {
 }
 
 function variablesOf(kernel: LiveKernel): NotebookStatus['variables'] {
-  const names = kernel.unreplicated.filter(({ isGone }) => !isGone);
+  const names = kernel.report.unreplicated.filter(({ isGone }) => !isGone);
   const unsaved = names.slice(0, UNSAVED_NAMED).map(({ name, reason }) => `${name}: ${reason}`);
   if (names.length > UNSAVED_NAMED) unsaved.push(`and ${names.length - UNSAVED_NAMED} more`);
-  const lag = lagOf(kernel);
+  const lag = lagOf(kernel.report);
   return {
     replicated: kernel.meta.language === 'python',
-    bytes: kernel.stateBytes,
+    bytes: kernel.report.stateBytes,
     unsaved: lag === '' ? unsaved : [`the changes of ${lag}`, ...unsaved],
     pin: kernel.holds,
     saving: kernel.saving,

@@ -4,7 +4,7 @@ import type { Reconciler } from '../cells/reconcile.ts';
 import type { Hosts } from '../hosts/hosts.ts';
 import { hostShortage } from '../hosts/shortage.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
-import { Life, type Member } from '../kernels/life.ts';
+import type { Member } from '../kernels/life.ts';
 import { kernelOf } from '../kernels/reports.ts';
 import type { Uses } from '../shared.ts';
 import type { LifecycleRunner } from './lifecycle-runner.ts';
@@ -43,7 +43,7 @@ export class RecoverKernel {
         'Name a replica on a host that is up.',
       );
     refuseWhole(kernel, (each) => hosts.isUp(each.host));
-    const as = kernel.nextMember;
+    const as = kernel.life.nextMember;
     let report: KernelReport | undefined;
     lifecycle.step(kernel, { kind: 'recovery-began', replica });
     try {
@@ -97,7 +97,7 @@ export class RecoverKernel {
     const { visits: _, ...meta } = stored.meta;
     const own = this.#options.isPerCell ? { replicas: 1, visits: true as const } : {};
     const session = table.newSession();
-    const kernel = kernelOf({ ...stored, meta: { ...meta, ...own } }, session, new Life('lost'));
+    const kernel = kernelOf({ ...stored, meta: { ...meta, ...own } }, session, 'lost');
     table.add(kernel);
     onNamed(kernel);
     const { need, gpuType, replicas } = kernel.meta;
@@ -133,7 +133,7 @@ export class RecoverKernel {
     const [member] = members.values();
     if (!kernel.restoring && member !== undefined) return member;
     const shortage = hostShortage(this.#options.loop.core.state, this.#options.hosts, kernel);
-    const why = shortage ? `it ${shortage}` : kernel.lastFailure || 'no host has room for it';
+    const why = shortage ? `it ${shortage}` : kernel.life.lastFailure || 'no host has room for it';
     throw new NbosError(
       'kernel-failed',
       `kernel ${kernel.id} is not restored yet: ${why}`,

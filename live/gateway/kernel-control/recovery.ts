@@ -9,7 +9,6 @@ import type { Delivery } from '../delivery/delivery.ts';
 import type { LiveHost } from '../hosts/hosts.ts';
 import type { Pools } from '../hosts/prewarm-pools.ts';
 import { newCell } from '../kernels/cell.ts';
-import { setAsideNotice } from '../kernels/kept.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import { hasMajority, latestOf, type Reports } from '../kernels/lifecycle/adopt.ts';
 import { scalesToZero } from '../kernels/lifecycle/scale-to-zero.ts';
@@ -229,18 +228,18 @@ export class Recovery {
         const reports = this.#await(host, report);
         if (isFirst || hasMajority(reports)) this.#adoptWhole(reports);
         const origin = table.get(report.meta.setAsideFrom ?? '');
-        if (origin !== undefined) origin.notice += setAsideNotice(host, report.meta);
+        origin?.notices.add({ kind: 'set-aside', host, notebook: report.meta.name });
         continue;
       }
       const { isUnreported } = kernel.life;
       lifecycle.step(kernel, { kind: 'reported', host, report });
-      if (kernel.minority !== undefined && !kernel.members.has(report.member)) continue;
+      if (kernel.life.minority !== undefined && !kernel.members.has(report.member)) continue;
       if (kernel.isStale(report.member)) {
-        kernel.needsReport ||= kernel.moving;
+        if (kernel.moving) kernel.line.missedEntries();
         continue;
       }
       if (isUnreported) {
-        this.#takeOutputs(kernel, [report]);
+        delivery.takeOver(kernel, [report]);
         this.#takeDecided(kernel, report, report.outputs.replied);
       }
       reconciler.take(kernel, report);
@@ -264,8 +263,7 @@ export class Recovery {
     lifecycle.step(kernel, { kind: 'adoption-began', reports, isUnreported });
     try {
       const replied = repliedIn(reports.values());
-      this.#takeOutputs(kernel, [...reports.values()]);
-      kernel.toldReplied = replied ?? 0;
+      this.#options.delivery.takeOver(kernel, [...reports.values()], replied);
       this.#takeDecided(kernel, best, replied);
       const failed = failedCell(best, kernel, replied);
       for (const open of best.open.toSorted((a, b) => a.submit.cell - b.submit.cell))
@@ -288,30 +286,11 @@ export class Recovery {
     return true;
   }
 
-  /** Requests the outputs that the previous gateway's clients may have missed. */
-  #takeOutputs(kernel: LiveKernel, reports: readonly KernelReport[]): void {
-    for (const report of reports) {
-      const { first, seen } = report.outputs;
-      kernel.seenBefore.set(report.member, seen);
-      kernel.streams.expect(report.member, Math.max(first, seen + 1));
-    }
-    const executor = kernel.members.get(kernel.executor);
-    const own = reports.find(({ member }) => member === kernel.executor);
-    if (own === undefined || executor === undefined) return;
-    const { first, next, seen } = own.outputs;
-    kernel.streams.last = next - 1;
-    // A reloaded page needs all output of the running cell, not only the undelivered part.
-    const runs = own.open.some(({ attempt }) => attempt > 0);
-    const from = runs ? first : Math.max(first, seen + 1);
-    kernel.streams.expect(executor.member, from);
-    if (next > from) this.#options.delivery.resend(kernel, executor.member, from);
-  }
-
   #takeDecided(kernel: LiveKernel, best: KernelReport, replied: number | undefined): void {
     for (const decided of best.decided) {
       const { session, at = 0, entry } = decided;
       const cell = decidedCell(kernel, decided, undefined);
-      if (session !== '') kernel.positions.set(session, -1);
+      kernel.audience.expect(session);
       // Rebooted hosts do not know which replies were sent, but the reboot has ended this cell.
       const isUnseen =
         replied === undefined &&
@@ -323,7 +302,7 @@ export class Recovery {
         continue;
       }
       // The cell ended while no gateway was running, so its reply must still be sent.
-      kernel.addCell(cell);
+      kernel.line.add(cell);
       this.#options.cells.step(kernel, cell, { kind: 'decided', entry, at, hasOutputs: true });
     }
   }
@@ -333,14 +312,14 @@ export class Recovery {
     const { submit, attempt, executor, devices, count } = open;
     const cell = newCell(submit, undefined);
     Object.assign(cell, { state: 'accepted', count, devices });
-    kernel.addCell(cell);
-    if (submit.session !== '') kernel.positions.set(submit.session, -1);
+    kernel.line.add(cell);
+    kernel.audience.expect(submit.session);
     if (attempt === 0) {
       if (isStopped) cells.step(kernel, cell, BEHIND_FAILURE);
       else cells.step(kernel, cell, { kind: 'taken-over' });
       return;
     }
-    const { epoch } = kernel;
+    const { epoch } = kernel.line;
     const at = startedAtOf(loop, open);
     cells.step(kernel, cell, { kind: 'started', attempt, epoch, executor, at, isAway: false });
     lifecycle.step(kernel, { kind: 'run-adopted', cell, submittedAt: submittedAtOf(loop, cell) });

@@ -76,14 +76,14 @@ export class Router {
     }
     if (type === 'kernel_info_request')
       notePage(kernel, readField(message.header, 'session') ?? '');
-    if (!PASSIVE.has(type)) kernel.lastActivityMs = Date.now();
+    if (!PASSIVE.has(type)) kernel.activity.used(Date.now());
     const isAlone =
       kernel.front() === undefined &&
       (kernel.isPerCell ||
         ((kernel.isAsleep || kernel.life.awaited !== undefined) && PASSIVE.has(type)));
     if (channel === 'stdin') {
-      if (kernel.pendingInput && answersPrompt(message, kernel.pendingInput))
-        kernel.pendingInput = undefined;
+      if (kernel.routing.pendingInput && answersPrompt(message, kernel.routing.pendingInput))
+        kernel.routing.closePrompt();
       if (!isAlone) this.#forward(kernel, link, channel, message);
     } else if (channel === 'shell' && type === 'execute_request') {
       this.#options.intake.submit(kernel, link, message);
@@ -118,8 +118,8 @@ export class Router {
     { header }: JupyterMessage,
   ): boolean {
     const isFree = kernel.running === undefined && kernel.front() !== undefined;
-    if (kernel.info === undefined || isFree) return false;
-    const { content, metadata } = kernel.info;
+    if (kernel.routing.info === undefined || isFree) return false;
+    const { content, metadata } = kernel.routing.info;
     const reply = answerOf('kernel_info_reply', kernel.id, header, '{}');
     const { delivery } = this.#options;
     link.client.send('iopub', statusMessage(kernel.id, 'busy', header));
@@ -155,8 +155,9 @@ export class Router {
     const most = this.#options.limits.cellHeaderBytes;
     if (message.header.length > most)
       throw new NbosError('message-invalid', `a message whose header has more than ${most} bytes`);
-    kernel.asked.set(id, { link, channel });
-    if (kernel.asked.size > ASKED_MOST) kernel.asked.delete(kernel.asked.keys().next().value!);
+    kernel.own.routing.asked.set(id, { link, channel });
+    if (kernel.routing.asked.size > ASKED_MOST)
+      kernel.own.routing.asked.delete(kernel.routing.asked.keys().next().value!);
     this.#forward(kernel, link, channel, message);
   }
 
@@ -165,28 +166,38 @@ export class Router {
     const { table, limits } = this.#options;
     const { userId } = kernel.meta;
     let waiting = this.#undelivered.of(userId);
-    for (const { meta, held } of member === undefined ? table : [])
-      if (meta.userId === userId) for (const each of held) waiting += sizeOf(each.message);
-    if (waiting >= limits.userMessageBytes || (member === undefined && isFull(kernel.held, limits)))
+    for (const { meta, routing } of member === undefined ? table : [])
+      if (meta.userId === userId) for (const each of routing.held) waiting += sizeOf(each.message);
+    if (
+      waiting >= limits.userMessageBytes ||
+      (member === undefined && isFull(kernel.routing.held, limits))
+    )
       link.client.send(...refusalOf(channel, message, kernel.id));
-    else if (member === undefined) kernel.held.push({ channel, message });
+    else if (member === undefined) kernel.own.routing.held.push({ channel, message });
     else this.#send(kernel, member, channel, message);
     if (member === undefined) this.#options.tellLife(kernel, { kind: 'needed' });
   }
 
   #send(kernel: LiveKernel, member: Member, channel: ToKernel, message: JupyterMessage): void {
-    kernel.addressed = member.member;
+    kernel.own.routing.addressed = member.member;
     const head = { t: 'to-kernel' as const, kernel: kernel.id, member: member.member, channel };
     this.#options.links.tell(member.host, head, framesOf(message));
     this.#undelivered.sent(member.host, kernel.meta.userId, sizeOf(message));
     this.#options.prompts.observe(kernel, message);
   }
 
+  /** Drops the unanswered messages of a kernel that was shut down. */
+  dismiss(kernel: LiveKernel): void {
+    kernel.own.routing.asked.clear();
+    kernel.own.routing.held.length = 0;
+    kernel.routing.closePrompt();
+  }
+
   /** Sends the held messages to a replica that has become ready. */
   ready(kernel: LiveKernel, member: Member): void {
-    for (const { channel, message } of kernel.held.splice(0))
+    for (const { channel, message } of kernel.own.routing.held.splice(0))
       this.#send(kernel, member, channel, message);
-    if (kernel.info !== undefined || member !== kernel.front()) return;
+    if (kernel.routing.info !== undefined || member !== kernel.front()) return;
     const header = newHeader('kernel_info_request', kernel.id);
     this.#send(kernel, member, 'shell', messageOf({ header }));
   }
@@ -200,13 +211,13 @@ export class Router {
     const isInfo = readField(said.header, 'msg_type') === 'kernel_info_reply';
     const message = isInfo ? withFeature(said) : said;
     if (isInfo) {
-      kernel.info = message;
+      kernel.own.routing.info = message;
       this.#options.withoutProcess.learn(kernel, message);
     }
     const id = readField(message.parent, 'msg_id') ?? '';
-    const asked = kernel.asked.get(id);
+    const asked = kernel.routing.asked.get(id);
     if (asked === undefined) return;
-    kernel.asked.delete(id);
+    kernel.own.routing.asked.delete(id);
     const { link } = asked;
     // Reply on the channel that the client used. It may differ from `channel`, because the agent
     // moves queries about widgets to the control channel.
@@ -217,9 +228,9 @@ export class Router {
     const cell = kernel.running;
     if (cell === undefined || member !== kernel.executor) return;
     // The agent repeats an open prompt whenever it resends outputs.
-    const shown = kernel.pendingInput?.header;
+    const shown = kernel.routing.pendingInput?.header;
     if (shown !== undefined && Buffer.compare(shown, message.header) === 0) return;
-    kernel.pendingInput = message;
+    kernel.own.routing.pendingInput = message;
     const asker = { link: cell.link, session: cell.submit.session };
     this.#options.delivery.answer(kernel, asker, 'stdin', message, cell.cell);
   }

@@ -3,10 +3,6 @@ import type { LiveKernel } from './kernel.ts';
 import { isSameNotebook, type Notebook } from './notebook.ts';
 import type { KernelTable } from './table.ts';
 
-/** How the notice for a reopened notebook begins. */
-export const REOPENED = 'NotebookOS: this notebook has the kernel back that it had before';
-export const FORKED = 'NotebookOS: this kernel is a fork of';
-
 /**
  * The kernel that a notebook had last and that nobody uses now. A Jupyter server that ends shuts
  * its kernels down, and a killed one leaves them behind. People expect their variables after both.
@@ -18,33 +14,27 @@ export function kernelToReopen(
 ): LiveKernel | undefined {
   return [...table]
     .filter((each) => isFree(each) && isSameNotebook(each.meta, wanted, notebook))
-    .sort((a, b) => b.lastActivityMs - a.lastActivityMs)[0];
+    .sort((a, b) => b.activity.lastActivityMs - a.activity.lastActivityMs)[0];
 }
 
 /** Whether a notebook may reopen the kernel. Not if it is in use or has a Jupyter session. */
 function isFree(kernel: LiveKernel): boolean {
-  const { isOver, isKept, links, claimedUntil, meta, everReady, lostQuorum } = kernel;
+  const { isOver, isKept, meta, lostQuorum } = kernel;
+  const { claimedUntil } = kernel.activity;
+  const { links } = kernel.audience;
+  const { everReady } = kernel.life;
   if (isOver || lostQuorum) return false;
   if (isKept || (kernel.isDetached && meta.jupyterSession === '')) return true;
   const isClaimed = links.size > 0 || claimedUntil > performance.now();
   return everReady && !isClaimed && meta.jupyterSession === '';
 }
 
-/** Tells a kernel's user of the copy that a returning host has made of its outdated log. */
-export function setAsideNotice(host: string, { name }: KernelMeta): string {
-  return (
-    `NotebookOS: ${host} is back, with variables that this kernel went on without. They are kept ` +
-    `in a kernel of their own: to use them, copy this notebook to ${name} and open that.\n`
-  );
-}
-
-/** The notice for the first cell after a notebook has claimed an existing kernel. */
-export function reopeningNotice({ notice, meta, restarting, count }: LiveKernel): string {
-  if (notice.startsWith(FORKED) && !restarting) return notice;
-  if (restarting || (count === 0 && !meta.loss)) return '';
-  return meta.loss
-    ? `${REOPENED}. ${meta.loss} Cells that begin with "# nbos: detach" continue after a shutdown.\n`
-    : `${REOPENED}, with its variables. Restart the kernel to begin without them.\n`;
+/** Leaves the notice for the first cell after a notebook has claimed an existing kernel. */
+export function noteReopened({ notices, meta, restarting, line }: LiveKernel): void {
+  if (notices.has('forked') && !restarting) return;
+  notices.take();
+  if (!restarting && (line.count > 0 || meta.loss))
+    notices.add({ kind: 'reopened', loss: meta.loss });
 }
 
 /**

@@ -1,146 +1,75 @@
 import { type SavingStatus, savingStatus } from '../../api/saving-status.ts';
-import type { JupyterMessage } from '../../jupyter/message.ts';
-import type { KernelMeta, Unreplicated } from '../../log/entries.ts';
+import type { KernelMeta } from '../../log/entries.ts';
 import { heldBy } from '../../log/pins.ts';
-import type { HistoryReport } from '../../log/summaries.ts';
-import type { KernelReport, Verification } from '../../wire/messages.ts';
-import { type Cell, isUnstarted, type Line } from './cell.ts';
-import { Life, type Member } from './life.ts';
-import { OutputStreams } from './output-streams.ts';
-import { ReplayBuffer } from './replay-buffer.ts';
-import type { ClientLink } from './service.ts';
-
-/** The gateway's state for one kernel. It is plain data, which other components change. */
+import type { StateReport } from '../../wire/messages.ts';
+import type { Cell } from './cell.ts';
+import { Activity, Audience, Routing } from './clients.ts';
+import type { Life, Member } from './life.ts';
+import { CellLine } from './line.ts';
+import { PendingNotices } from './pending-notices.ts';
 
 /** Most finished cells remembered per kernel. */
 export const DECIDED_KEPT = 64;
 /** Limit on the total size of the requests of a kernel's remembered finished cells. */
 export const DECIDED_BYTES = 4 * 2 ** 20;
 
-/** One kernel in the gateway's memory: its metadata, replicas, cells and connected clients. */
-export class LiveKernel implements Line {
-  readonly life: Life;
-  meta: KernelMeta;
+/** A group of fields as its readers see it. They can change it only through its methods. */
+type View<Group> = { readonly [Name in keyof Group]: Frozen<Group[Name]> };
+type Frozen<T> =
+  T extends Map<infer Key, infer Value>
+    ? ReadonlyMap<Key, Value>
+    : T extends Set<infer Item>
+      ? ReadonlySet<Item>
+      : T extends unknown[]
+        ? Readonly<T>
+        : T;
+
+/** One kernel in the gateway's memory. Its fields are grouped by the part that writes them. */
+export class LiveKernel {
   readonly id: string;
   readonly session: number;
-  readonly members = new Map<number, Member>();
-  nextMember = 1;
-  /** the kernel's Raft group has been created */
-  created = false;
-  /** all of the kernel's data is to be removed, on hosts and in the store */
-  isDeleted = false;
-  /** this gateway is exiting, and leaves the kernel untouched for the next one */
-  isHandedOver = false;
-  /** the kernel's Raft log is known to be saved in the store up to this index */
-  savedIndex = 0;
-  /** Raft log index of the kernel's last restart (RESET entry); 0 for none */
-  resetAt = 0;
-  /**
-   * True once a replica of the kernel has had a usable process. True from the start if the kernel
-   * gets no process before its first cell.
-   */
-  everReady: boolean;
-  failedStarts = 0;
-  lastFailure = '';
-  /** why the site's settings forbid starting the kernel's process; '' if they allow it */
-  refusal = '';
-  /** notice to show under the kernel's next cell; '' for none */
-  notice = '';
+  readonly life: View<Life>;
+  readonly line: View<CellLine>;
+  readonly audience: View<Audience> = new Audience();
+  readonly routing: View<Routing> = new Routing();
+  readonly activity: View<Activity> = new Activity();
+  readonly notices = new PendingNotices();
 
-  /** cells that are not answered yet, by cell number, oldest first */
-  readonly cells = new Map<number, Cell>();
-  /** unanswered and recently answered cells, by client session and msg_id */
-  readonly known = new Map<string, Cell>();
-  /** answered cells, oldest first */
-  readonly decided = new Map<number, Cell>();
-  running: Cell | undefined;
-  /** the cell that the scheduler has placed, and that starts once the running cell has ended */
-  deferred: Cell | undefined;
-  nextCell = 0;
-  nextAttempt = 1;
-  count = 0;
-  epoch = 0;
-  /** Raft member id of the replica that started the latest cell; 0 before the first cell */
-  executor = 0;
-  /** Raft member id of the replica that got the latest client message; 0 before the first */
-  addressed = 0;
-  appliedIndex = 0;
-  /** highest index of the kernel's Raft log that any replica has reported as applied */
-  heardIndex = 0;
-  /** the kernel's Raft log has entries that the gateway must fetch with a host's report */
-  needsReport = false;
-  /**
-   * Numbers of cells that an earlier gateway submitted, and whose details this gateway has yet to
-   * fetch from a host.
-   */
-  readonly unknown = new Set<number>();
-  /** duplicate requests that wait for the outcome of the original */
-  readonly dropped: Cell[] = [];
-  /** Raft log index up to which clients have their cells' replies; agents are told this value */
-  toldReplied = 0;
-  executed = 0;
-
-  /** by Raft member id: sequence number of the last output that an earlier gateway delivered */
-  readonly seenBefore = new Map<number, number>();
-
-  readonly links = new Set<ClientLink>();
-  /**
-   * By session of a disconnected client: index of the last replay buffer entry that it received, or
-   * -1 for a client of an earlier gateway.
-   */
-  readonly positions = new Map<string, number>();
-  /**
-   * Session id of the client that last fetched missed outputs itself, as JupyterLab's extension
-   * does after a reload. That client needs no note about missed outputs.
-   */
-  reattached: string | undefined;
-  readonly replay = new ReplayBuffer();
-  readonly streams = new OutputStreams();
-  /** senders of unanswered shell and control requests, by msg_id */
-  readonly asked = new Map<string, { link: ClientLink; channel: 'shell' | 'control' }>();
-  /** client messages held until the kernel has a process */
-  readonly held: { channel: 'shell' | 'control' | 'stdin'; message: JupyterMessage }[] = [];
-  pendingInput: JupyterMessage | undefined;
-  /** the last kernel_info_reply message of the kernel's process */
-  info: JupyterMessage | undefined;
-
-  /** performance.now() until which the kernel is reserved for the client that requested it */
-  claimedUntil = 0;
-  lastActivityMs: number;
-  /** when a client was last seen connected, ms since the epoch */
-  lastOpenMs = 0;
-  unreplicated: readonly Unreplicated[] = [];
-  pinned: readonly string[] = [];
-  pinKinds: readonly string[] | undefined;
-  verification: Verification | undefined;
-  hasUntested: boolean | undefined;
-  unloaded: string | undefined;
-  stateBytes = 0;
-  /** size of the undo history, and whether `%keep` has named a state in it */
-  history: HistoryReport = {};
-  /** number of forks that wait for this kernel to be restored from the store */
-  waitingForks = 0;
-  savedMs = 0;
-  /**
-   * Set when a replica reports a lost Raft quorum. `index` is the last log index applied by then,
-   * and `hasLeader` is whether a replica has reported itself as leader since.
-   */
-  stall: { readonly index: number; hasLeader: boolean } | undefined;
-  /** the kernel has hibernated; the user is told so under the next interactive cell */
-  hasSlept = false;
-  /**
-   * The hosts' reports on this kernel, by host. Set only while this gateway has taken the kernel
-   * over without reports from a majority of its replicas.
-   */
-  minority: Map<string, KernelReport> | undefined;
-
-  constructor(meta: KernelMeta, session: number, life = new Life()) {
-    this.life = life;
-    this.meta = meta;
-    this.id = meta.kernel;
+  constructor(life: Life, session: number) {
+    this.id = life.meta.kernel;
     this.session = session;
-    this.lastActivityMs = meta.createdAt;
-    this.everReady = this.isPerCell;
+    this.life = life;
+    this.line = new CellLine(session, this.isPerCell, this.audience.streams);
+    this.activity.used(life.meta.createdAt);
+  }
+
+  /** The groups for writing. test/architecture.test.ts holds each part to its own group. */
+  get own(): WritableKernel {
+    return this as LiveKernel as WritableKernel;
+  }
+
+  get meta(): KernelMeta {
+    return this.life.meta;
+  }
+
+  get members(): ReadonlyMap<number, Member> {
+    return this.life.members;
+  }
+
+  get report(): Readonly<StateReport> {
+    return this.life.report;
+  }
+
+  get cells(): ReadonlyMap<number, Cell> {
+    return this.line.cells;
+  }
+
+  get running(): Cell | undefined {
+    return this.line.running;
+  }
+
+  get executor(): number {
+    return this.line.executor;
   }
 
   /** Whether this is a per-cell kernel: one that has a process only while a cell runs. */
@@ -188,14 +117,14 @@ export class LiveKernel implements Line {
 
   /** Whether the kernel was deleted, or this gateway is exiting and leaves it to the next one. */
   get isOver(): boolean {
-    return this.isDeleted || this.isHandedOver;
+    return this.life.isDeleted || this.life.isHandedOver;
   }
 
   /** Whether the replicas report that they cannot commit, or too few of them have reported. */
   get lostQuorum(): boolean {
-    if (this.minority !== undefined) return true;
-    if (this.stall?.index !== this.appliedIndex) return false;
-    return !this.stall.hasLeader || this.cells.size > 0;
+    if (this.life.minority !== undefined) return true;
+    if (this.life.stall?.index !== this.line.appliedIndex) return false;
+    return !this.life.stall.hasLeader || this.cells.size > 0;
   }
 
   /**
@@ -236,7 +165,7 @@ export class LiveKernel implements Line {
   front(): Member | undefined {
     const executor = this.members.get(this.executor);
     if (executor?.ready === true) return executor;
-    const addressed = this.members.get(this.addressed);
+    const addressed = this.members.get(this.routing.addressed);
     if (addressed?.ready === true) return addressed;
     for (const member of this.members.values()) if (member.ready && member.joined) return member;
     return undefined;
@@ -247,7 +176,7 @@ export class LiveKernel implements Line {
     if (this.front() !== undefined || this.restoring) return '';
     for (const { host, position } of this.members.values()) {
       // Agents of 0.2.0 give a reason only when they stop trying.
-      const why = position?.startFailure ?? (position?.process === 'dead' && this.lastFailure);
+      const why = position?.startFailure ?? (position?.process === 'dead' && this.life.lastFailure);
       if (why) return `the kernel's process does not start on ${host}: ${why}`;
     }
     return '';
@@ -265,7 +194,12 @@ export class LiveKernel implements Line {
 
   /** Whether a cell, a client's message, a restart or a fork is waiting for the kernel. */
   get isNeeded(): boolean {
-    return this.cells.size > 0 || this.held.length > 0 || this.restarting || this.waitingForks > 0;
+    return (
+      this.cells.size > 0 ||
+      this.routing.held.length > 0 ||
+      this.restarting ||
+      this.activity.waitingForks > 0
+    );
   }
 
   /** Whether the kernel is hibernated or archived, and nothing needs it. */
@@ -288,11 +222,11 @@ export class LiveKernel implements Line {
 
   /** Describes what would be lost if the kernel's processes ended, as last reported; or ''. */
   get holds(): string {
-    return heldBy(this);
+    return heldBy(this.report);
   }
 
   get saving(): SavingStatus {
-    return savingStatus(this.meta.language, this);
+    return savingStatus(this.meta.language, this.report);
   }
 
   /**
@@ -301,7 +235,7 @@ export class LiveKernel implements Line {
    */
   get original(): Member | undefined {
     const executor = this.members.get(this.executor);
-    return this.verification !== undefined && executor?.ready ? executor : undefined;
+    return this.report.verification !== undefined && executor?.ready ? executor : undefined;
   }
 
   /**
@@ -309,21 +243,9 @@ export class LiveKernel implements Line {
    * because the test load of the saved variables is pending or has failed.
    */
   get isUnverified(): boolean {
-    const { original, verification } = this;
+    const { original } = this;
+    const { verification } = this.report;
     return original !== undefined && (verification === 'pending' || verification === 'failed');
-  }
-
-  /**
-   * Advances `toldReplied`, the Raft log index up to which replies count as delivered. Call this
-   * when clients have all replies sent so far.
-   */
-  noteReplied(): void {
-    // Do not advance while cells that an earlier gateway submitted still await their replies.
-    if (this.unknown.size + this.dropped.length > 0) return;
-    let until = this.appliedIndex;
-    for (const { decidedAt } of this.cells.values())
-      if (decidedAt > 0) until = Math.min(until, decidedAt - 1);
-    this.toldReplied = Math.max(this.toldReplied, until);
   }
 
   /** Whether a cell that has ended on this replica is still waiting for its last outputs. */
@@ -333,28 +255,28 @@ export class LiveKernel implements Line {
     return false;
   }
 
-  addCell(cell: Cell): void {
-    this.cells.set(cell.cell, cell);
-    this.known.set(cellKey(cell.submit.session, cell.submit.msgId), cell);
-  }
-
   /** Cells that have not started, oldest first. */
   waiting(): Cell[] {
-    return [...this.cells.values()].filter(isUnstarted);
-  }
-
-  get lastOutput(): number {
-    return this.streams.last;
+    return this.line.waiting();
   }
 
   get state(): 'starting' | 'idle' | 'busy' | 'restarting' | 'dead' {
-    if (this.isDeleted || this.isKept) return 'dead';
+    if (this.life.isDeleted || this.isKept) return 'dead';
     if (this.restarting) return 'restarting';
-    if (!this.everReady) return 'starting';
+    if (!this.life.everReady) return 'starting';
     return this.cells.size > 0 ? 'busy' : 'idle';
   }
 }
 
-export function cellKey(session: string, msgId: string): string {
-  return `${session}\0${msgId}`;
+/** A kernel as `lifecycle/` gets it. */
+export interface KernelWithLife extends LiveKernel {
+  readonly life: Life;
+  readonly members: Map<number, Member>;
+}
+
+interface WritableKernel extends KernelWithLife {
+  readonly line: CellLine;
+  readonly audience: Audience;
+  readonly routing: Routing;
+  readonly activity: Activity;
 }

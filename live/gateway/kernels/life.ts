@@ -1,6 +1,12 @@
 import type { Execute } from '../../../core/effects.ts';
 import type { NbosError } from '../../../core/errors.ts';
-import type { KernelPosition, MemberAddress } from '../../wire/messages.ts';
+import type { KernelMeta } from '../../log/entries.ts';
+import type {
+  KernelPosition,
+  KernelReport,
+  MemberAddress,
+  StateReport,
+} from '../../wire/messages.ts';
 
 /** A kernel's lifecycle state. Only `lifecycle/` writes it. Times are on the monotonic clock. */
 
@@ -120,8 +126,42 @@ export interface Restart {
   until: number;
 }
 
-/** Where a kernel's Raft log is, and which starts, restarts and membership changes are pending. */
+/** A kernel's metadata and replicas, where its Raft log is, and which changes are pending. */
 export class Life {
+  meta: KernelMeta;
+  readonly members = new Map<number, Member>();
+  nextMember = 1;
+  /** the kernel's Raft group has been created */
+  created: boolean;
+  /** all of the kernel's data is to be removed, on hosts and in the store */
+  isDeleted = false;
+  /** this gateway is exiting, and leaves the kernel untouched for the next one */
+  isHandedOver = false;
+  /** Raft log index of the kernel's last restart (RESET entry); 0 for none */
+  resetAt = 0;
+  /**
+   * True once a replica of the kernel has had a usable process. True from the start if the kernel
+   * gets no process before its first cell.
+   */
+  everReady: boolean;
+  failedStarts = 0;
+  lastFailure = '';
+  /** why the site's settings forbid starting the kernel's process; '' if they allow it */
+  refusal = '';
+  /**
+   * Set when a replica reports a lost Raft quorum. `index` is the last log index applied by then,
+   * and `hasLeader` is whether a replica has reported itself as leader since.
+   */
+  stall: { readonly index: number; hasLeader: boolean } | undefined;
+  /**
+   * The hosts' reports on this kernel, by host. Set only while this gateway has taken the kernel
+   * over without reports from a majority of its replicas.
+   */
+  minority: Map<string, KernelReport> | undefined;
+  /** what the executor last reported on the kernel's variables */
+  report: Readonly<StateReport> = { unreplicated: [], pinned: [], stateBytes: 0 };
+  savedMs = 0;
+
   log: LogPlace;
   /** The user restarted this kernel while it had no log. Restore it without variables. */
   beginsEmpty: boolean;
@@ -177,7 +217,14 @@ export class Life {
   /** by host: Raft member id of the last unknown replica that the host was told to discard */
   readonly strangers = new Map<string, number>();
 
-  constructor(log: 'on-hosts' | 'archived' | 'lost' = 'on-hosts', beginsEmpty = false) {
+  constructor(
+    meta: KernelMeta,
+    log: 'on-hosts' | 'archived' | 'lost' = 'on-hosts',
+    beginsEmpty = false,
+  ) {
+    this.meta = meta;
+    this.created = log !== 'on-hosts';
+    this.everReady = log === 'archived' || meta.visits === true;
     this.log = { is: log };
     this.beginsEmpty = beginsEmpty;
   }

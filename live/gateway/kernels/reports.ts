@@ -2,7 +2,7 @@ import { isFailure } from '../../log/queue-stop.ts';
 import { historyOf } from '../../log/summaries.ts';
 import type { DecidedCell, KernelReport, StoredKernel } from '../../wire/messages.ts';
 import { LiveKernel } from './kernel.ts';
-import type { Life } from './life.ts';
+import { Life } from './life.ts';
 
 /** Derives a kernel's state from its hosts' reports. */
 
@@ -41,7 +41,7 @@ export function failedCell(
 
 /** Whether the previous gateway probably never sent a finished cell's reply. */
 export function isMissed(
-  { seenBefore }: LiveKernel,
+  { audience: { seenBefore } }: LiveKernel,
   { entry, at = 0 }: DecidedCell,
   replied: number | undefined,
 ): boolean {
@@ -56,9 +56,15 @@ export function repliedIn(reports: Iterable<KernelReport>): number | undefined {
 }
 
 /** Builds a kernel from its latest report or its stored record. */
-export function kernelOf(best: StoredKernel, session: number, life?: Life): LiveKernel {
-  const kernel = new LiveKernel(best.meta, session, life);
-  kernel.created = true;
+export function kernelOf(
+  best: StoredKernel,
+  session: number,
+  log?: 'archived' | 'lost',
+): LiveKernel {
+  const life = new Life(best.meta, log, best.beginsEmpty);
+  const kernel = new LiveKernel(life, session);
+  const line = kernel.own.line;
+  life.created = true;
   const highest = Math.max(0, ...(best.members ?? []).map(({ member }) => member));
   const ageMs = Math.max(0, Math.floor(Date.now() - best.meta.createdAt));
   // If the clock was set back, the logged cell, attempt and epoch numbers still give a lower bound
@@ -67,23 +73,21 @@ export function kernelOf(best: StoredKernel, session: number, life?: Life): Live
   // Raft member ids must not be reused, and reports omit members that were removed or have not
   // joined. So derive an unused id from the kernel's age.
   const passed = Math.ceil(Math.max(ageMs, loggedMs) / MEMBER_MS);
-  kernel.nextMember = Math.max(highest, best.meta.replicas + passed) + 1;
+  life.nextMember = Math.max(highest, best.meta.replicas + passed) + 1;
   // The previous gateway's log entries may still commit, so skip the cell, attempt and epoch
   // numbers that they could have.
   const own = ageMs * NUMBERS_A_MS;
-  kernel.nextCell = Math.max(own, best.nextCell + NUMBERS_APART);
-  kernel.nextAttempt = Math.max(own, best.nextAttempt + NUMBERS_APART);
-  kernel.epoch = Math.max(own, best.epoch + NUMBERS_APART);
-  kernel.count = best.count;
-  kernel.executor = best.executor;
-  kernel.executed = best.count;
-  kernel.resetAt = best.resetAt ?? 0;
-  kernel.appliedIndex = best.applied;
-  kernel.unreplicated = best.unreplicated ?? [];
-  kernel.pinned = best.pinned ?? [];
-  kernel.pinKinds = best.pinKinds;
-  kernel.stateBytes = best.stateBytes ?? 0;
-  kernel.history = historyOf(best);
-  kernel.lastActivityMs = best.activeAt ?? Date.now();
+  line.nextCell = Math.max(own, best.nextCell + NUMBERS_APART);
+  line.nextAttempt = Math.max(own, best.nextAttempt + NUMBERS_APART);
+  line.epoch = Math.max(own, best.epoch + NUMBERS_APART);
+  line.count = best.count;
+  line.executor = best.executor;
+  line.executed = best.count;
+  life.resetAt = best.resetAt ?? 0;
+  line.appliedIndex = best.applied;
+  // Only the executor's own report says whether the variables are verified.
+  const { unreplicated = [], pinned = [], pinKinds, stateBytes = 0 } = best;
+  life.report = { unreplicated, pinned, pinKinds, stateBytes, ...historyOf(best) };
+  kernel.activity.used(best.activeAt ?? Date.now());
   return kernel;
 }

@@ -24,7 +24,7 @@ export class KernelTable {
 
   add(kernel: LiveKernel): void {
     const userId = this.#ownerOf(kernel.meta.userId);
-    if (userId !== kernel.meta.userId) kernel.meta = { ...kernel.meta, userId };
+    if (userId !== kernel.meta.userId) kernel.own.life.meta = { ...kernel.meta, userId };
     this.#byId.set(kernel.id, kernel);
     this.#bySession.set(kernel.session, kernel);
   }

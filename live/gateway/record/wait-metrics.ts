@@ -21,7 +21,7 @@ function reasonOf(kernel: LiveKernel, at: number): Reason {
   if (at > 0 || kernel.running !== undefined) return 'earlier-cell';
   if (kernel.lostQuorum || kernel.life.awaited !== undefined) return 'no-majority';
   if (kernel.front() !== undefined) return 'scheduler';
-  if (kernel.refusal !== '' || kernel.startFailure !== '') return 'start-failed';
+  if (kernel.life.refusal !== '' || kernel.startFailure !== '') return 'start-failed';
   // A kernel with a process per cell gets that process only after the scheduler has placed the
   // cell.
   return kernel.isPerCell ? 'scheduler' : 'starting';

@@ -167,7 +167,7 @@ export class Quotas {
     const ofCells = kernels.reduce((sum, { session }) => sum + this.#cellGpuMillis(session), 0);
     const gpuMillis = Math.max(this.#startedGpuMillis(name), ofCells);
     const bytes = kernels.reduce(
-      (sum, { stateBytes, history }) => sum + stateBytes + (history.historyBytes ?? 0),
+      (sum, { report }) => sum + report.stateBytes + (report.historyBytes ?? 0),
       0,
     );
     const used: Record<QuotaKind, number> = {
@@ -283,11 +283,9 @@ export class Quotas {
   /** The user's kernels with the bytes of their unnamed undo states, longest idle first. */
   #unnamedStates(user: string): [kernel: string, bytes: number][] {
     return [...this.#options.table]
-      .filter(
-        ({ meta, isKept, history }) => meta.userId === user && !isKept && history.historyBytes,
-      )
-      .sort((a, b) => a.lastActivityMs - b.lastActivityMs)
-      .map((kernel) => [kernel.id, kernel.history.unnamedBytes ?? 0]);
+      .filter(({ meta, isKept, report }) => meta.userId === user && !isKept && report.historyBytes)
+      .sort((a, b) => a.activity.lastActivityMs - b.activity.lastActivityMs)
+      .map((kernel) => [kernel.id, kernel.report.unnamedBytes ?? 0]);
   }
 
   /** Why the user's quotas refuse a cell with this GPU need; '' if they allow it. */

@@ -119,7 +119,7 @@ test('the gateway keeps no huge id of a message that is never answered', async (
     const id = await create(kit);
     const client = new Client('s'.repeat(2 ** 20)).attach(kit.controlPlane, id);
     assert.throws(() => client.ask('comm_msg', {}), /header has more/);
-    assert.is(kit.controlPlane.table.get(id)!.asked.size, 0);
+    assert.is(kit.controlPlane.table.get(id)!.routing.asked.size, 0);
   } finally {
     stopKit(kit);
   }
@@ -148,7 +148,8 @@ test('a cell that calls nbos.output() in a loop has the gateway do the work once
     await client.reply(client.run('print 1'));
     const asking = client.run('hang');
     await until(() => client.of(asking, 'execute_input').length > 0, 'it runs');
-    const { executor: member, running, streams } = kit.controlPlane.table.get(kernel)!;
+    const { executor: member, running } = kit.controlPlane.table.get(kernel)!;
+    const { streams } = kit.controlPlane.table.get(kernel)!.audience;
     const [header, parent] = [newHeader('nbos_output', 'k'), { msg_id: asking }];
     const frames = framesOf(messageOf({ header, parent, content: { count: 1 } }));
     for (let call = 0; call < 2; call++) {

@@ -128,7 +128,7 @@ export function storedList(kernels: readonly StoredKernel[] = []) {
 
 /** Archives a kernel that sleeps, as its idle time would, and waits for the outcome. */
 export async function archive({ controlPlane }: Kit, kernel: LiveKernel): Promise<void> {
-  Object.assign(kernel, { lastActivityMs: 0, lastOpenMs: 0 });
+  Object.assign(kernel.activity, { lastActivityMs: 0, lastOpenMs: 0 });
   controlPlane.lifecycle.step(kernel, { kind: 'sleep-asked', force: false });
   await until(() => kernel.life.log.is !== 'archiving', 'the store has answered');
 }

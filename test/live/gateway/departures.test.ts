@@ -7,6 +7,8 @@ import * as assert from 'uvu/assert';
 import { twinOf } from '../../../live/gateway/grants/accounts.ts';
 import { Secrets } from '../../../live/gateway/grants/secrets.ts';
 import { HTTP_LIMITS } from '../../../live/gateway/http/limits.ts';
+import { LiveKernel } from '../../../live/gateway/kernels/kernel.ts';
+import { Life } from '../../../live/gateway/kernels/life.ts';
 import { KernelTable } from '../../../live/gateway/kernels/table.ts';
 import { UsageHistory } from '../../../live/gateway/record/usage.ts';
 import { mergeTwins } from '../../../live/gateway/users/merge-twins.ts';
@@ -178,8 +180,8 @@ test('two users of 0.2.0 on one account become one, with all that they had', asy
   assert.equal(history().between('2026-03-09', '2026-03-09'), [
     { month: '2026-03', user: 'ann', gpuHours: 2 },
   ]);
-  const kernel = { id: 'k', session: 0, meta: { userId: long } };
-  new KernelTable(String, (user) => users.nameFor(user)).add(kernel as never);
+  const kernel = new LiveKernel(new Life({ kernel: 'k', userId: long } as never), 0);
+  new KernelTable(String, (user) => users.nameFor(user)).add(kernel);
   assert.is(kernel.meta.userId, 'ann');
 });
 
@@ -196,13 +198,13 @@ test('a restore names its users and their missing secrets, and so do their kerne
   const restored = await secretsIn(next);
   const kernelOf = (userId: string, createdAt = 0) => ({
     meta: { userId, createdAt },
-    hasSlept: false,
+    notices: { hasSlept: false },
   });
   const noteFor = (kernel: object): string => restored.names.noteFor(kernel as never);
   const kernel = kernelOf('ann');
   assert.match(noteFor(kernel), /secret HF_TOKEN was removed, or lost in a restore/);
   assert.is(noteFor(kernel), '');
-  kernel.hasSlept = true;
+  kernel.notices.hasSlept = true;
   assert.match(noteFor(kernel), /HF_TOKEN .* lacks it now/);
   assert.equal([kernel, kernelOf('bob'), kernelOf('ann', Date.now())].map(noteFor), ['', '', '']);
   await restored.set('ann', 'HF_TOKEN', 'again');

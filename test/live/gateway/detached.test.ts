@@ -64,7 +64,7 @@ test('cells outlive a client that is gone, and the next page is told once', asyn
   const { id, kernel } = await training();
   await kit.controlPlane.kernels.leave(id, 'gone', USER);
   kit.agents.end(id);
-  await until(() => kernel.executed === 2 && kernel.cells.size === 0, 'both have run');
+  await until(() => kernel.line.executed === 2 && kernel.cells.size === 0, 'both have run');
   const { client } = await open('second');
   const text = await nextCellText(client);
   assert.match(text, 'finished: [1] hang\n  finished: [2] print 1\n');
@@ -108,7 +108,7 @@ test("a killed batch client's cell ends", async () => {
   const { id, client, kernel } = await open('batch');
   client.run('hang');
   await kit.controlPlane.kernels.leave(id, 'gone', USER);
-  assert.ok(kernel.isDeleted);
+  assert.ok(kernel.life.isDeleted);
 });
 
 test('the limits on detached cells and kernels hold under the next gateway', async () => {
@@ -168,7 +168,7 @@ test('output beyond the limit leaves a note in its place', async () => {
     const message = messageOf({ header: newHeader('stream', id), content });
     kit.controlPlane.delivery.broadcast(kernel, message, kernel.running!.cell);
   }
-  assert.ok(kernel.replay.bytes <= 100_000);
+  assert.ok(kernel.audience.replay.bytes <= 100_000);
   assert.match(
     JSON.stringify(kit.controlPlane.kernels.outputsOf(id, cell)),
     /<0>.*missing here.*<499>/,
@@ -188,11 +188,11 @@ test("the status of the gateway's own request is hidden while a cell runs", asyn
   const { id, kernel, client } = await training();
   const { length } = client.received;
   const parent = bytesOf(JSON.stringify(newHeader('kernel_info_request', id)));
-  const seq = kernel.streams.expected(kernel.executor)!;
+  const seq = kernel.audience.streams.expected(kernel.executor)!;
   const output = { member: kernel.executor, seq, after: seq - 1, cell: -1 };
   kit.controlPlane.delivery.output(kernel, output, statusMessage(id, 'idle', parent));
   assert.equal(
-    [kernel.streams.expected(kernel.executor), client.received.length],
+    [kernel.audience.streams.expected(kernel.executor), client.received.length],
     [seq + 1, length],
   );
 });

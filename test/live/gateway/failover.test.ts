@@ -26,7 +26,7 @@ test('a kernel of another language that dies between cells says so at once, and 
   const id = await create(kit);
   const client = new Client('s').attach(kit.controlPlane, id);
   const kernel = kit.controlPlane.table.get(id)!;
-  kernel.meta = { ...kernel.meta, language: 'bash' };
+  kernel.own.life.meta = { ...kernel.meta, language: 'bash' };
   await client.reply(client.run('print 1'));
   const states = (): unknown[] =>
     client.received
@@ -66,7 +66,9 @@ test('the host is lost mid-cell: an error reply once its lease is over', async (
   const behind = client.run('print 1');
   await until(() => kit.controlPlane.table.get(kernel)!.running !== undefined, 'it runs');
   const host = executorHost(kernel);
-  kit.controlPlane.table.get(kernel)!.unreplicated = [{ name: 'g', reason: 'generator' }];
+  Object.assign(kit.controlPlane.table.get(kernel)!.report, {
+    unreplicated: [{ name: 'g', reason: 'generator' }],
+  });
   kit.agents.kill(host);
   const reply = await client.reply(id);
   assert.is(reply['ename'], 'ExecutorLost');
@@ -84,7 +86,7 @@ test("a cell that comes just after the loss of an unverified kernel's host runs 
   const live = kit.controlPlane.table.get(kernel)!;
   await until(() => [...live.members.values()].every(({ ready }) => ready), 'all are ready');
   await client.reply(client.run('print 1'));
-  live.verification = 'pending';
+  Object.assign(live.own.report, { verification: 'pending' });
   kit.controlPlane.moveEveryCell = true;
   kit.agents.kill(executorHost(kernel));
   const reply = await client.reply(client.run('print 1'));

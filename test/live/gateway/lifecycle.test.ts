@@ -187,7 +187,7 @@ scenario(
     const [first] = kernel.members.values();
     const host = agents.hosts.find((each) => !kernel.reachable((at) => at === each).length)!;
     const rest = { isCold: true, wokenAt: 0 };
-    kernel.members.set(9, { ...first!, member: 9, host, container: -1, rest });
+    kernel.own.members.set(9, { ...first!, member: 9, host, container: -1, rest });
     const group = agents.groups.get(id)!;
     group.members.set(9, { host, process: 'resting' });
     group.addresses.set(9, host);

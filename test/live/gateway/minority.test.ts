@@ -76,7 +76,7 @@ test('numbers of members do not come again when the clock was set back', async (
     } finally {
       Date.now = now;
     }
-    return kit.controlPlane.table.get(kernel)!.nextMember;
+    return kit.controlPlane.table.get(kernel)!.life.nextMember;
   };
   const late = await restart(1_000_000);
   const page = new Client('s').attach(kit.controlPlane, kernel);

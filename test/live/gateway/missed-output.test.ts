@@ -82,7 +82,7 @@ test('an executor that was one before, and is cut off as its cell starts: nothin
 test('a replica that spoke before the first cell hides nothing of it', async () => {
   const kernel = await create(kit);
   const client = new Client('s').attach(kit.controlPlane, kernel);
-  kit.controlPlane.table.get(kernel)!.streams.last = 1;
+  kit.controlPlane.table.get(kernel)!.audience.streams.last = 1;
   const id = client.run('print 1');
   await client.reply(id);
   assert.is(client.of(id, 'execute_input').length, 1);

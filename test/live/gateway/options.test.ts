@@ -13,6 +13,7 @@ import { KERNEL_OPTIONS } from '../../../live/agent/kernel/limits.ts';
 import { AGENT_OPTIONS } from '../../../live/agent/limits.ts';
 import { GROUP_OPTIONS } from '../../../live/agent/raft/options.ts';
 import { REPLICA_OPTIONS } from '../../../live/agent/replica/options.ts';
+import { QUOTAS } from '../../../live/api/quotas.ts';
 import { HTTP_OPTIONS } from '../../../live/gateway/http/limits.ts';
 import { GATEWAY_OPTIONS } from '../../../live/gateway/limits.ts';
 import { WORKLOAD_OPTIONS } from '../../../live/gateway/workloads/limits.ts';
@@ -59,6 +60,7 @@ test('each limit is read by some part of the system', () => {
     // Comments, texts and the lines that define limits are no use of a limit.
     .replace(/^\s*(\/?\*|\/\/).*|^ {2}\w+: \[|'.*'/gm, '');
   const words = new Set(code.match(/\w+/g));
+  for (const { option } of Object.values(QUOTAS)) words.add(option);
   assert.equal(
     Object.keys(LIVE_OPTIONS).filter((name) => !words.has(name)),
     [],

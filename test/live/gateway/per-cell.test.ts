@@ -104,9 +104,9 @@ for (const policy of [batchFcfs, lcp] as Policy[]) {
   test(`${name}: what one user's kernel says of itself is not told to another user`, async () => {
     start(policy);
     const { client, live } = await notebook();
-    live.meta = { ...live.meta, userId: 'ben' };
+    live.own.life.meta = { ...live.meta, userId: 'ben' };
     await client.reply(client.run('print 1'));
-    await until(() => live.info !== undefined, 'its process has told what it is');
+    await until(() => live.routing.info !== undefined, 'its process has told what it is');
     const other = (await notebook('other')).client;
     const info = await other.reply(other.ask('kernel_info_request', {}), 'kernel_info_reply');
     assert.is(info['implementation'], 'ipython');
@@ -391,7 +391,7 @@ test('what a gateway before this one had begun elsewhere is told to go', async (
   const { kernel, client, live } = await notebook();
   await client.reply(client.run('print 1'));
   const other = kit.agents.hosts.find((host) => host !== hostOf(live))!;
-  const beginning = { beyond: live.appliedIndex, after: 0, empty: false, waiting: [] };
+  const beginning = { beyond: live.line.appliedIndex, after: 0, empty: false, waiting: [] };
   const request = { t: 'restore-replica' as const, pooled: '', meta: live.meta, member: 99 };
   await kit.agents.request(other, { ...request, ...beginning });
   await until(() => {

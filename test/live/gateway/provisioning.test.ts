@@ -225,12 +225,12 @@ test('a host that keeps replicas in spite of being given back is not ended', asy
   const live = kit.controlPlane.table.get(kernel)!;
   const host = kit.controlPlane.hosts.get(placesOf(kernel)[0]!)!;
   const stray = { ...live.members.values().next().value!, member: 99, joined: false };
-  live.members.set(99, { ...stray, container: 999, host: host.id });
+  live.own.members.set(99, { ...stray, container: 999, host: host.id });
   kit.controlPlane.drains.begin(host);
   await until(() => host.number === -1, 'it is given back');
   await pause(50);
   assert.equal(ended, []);
-  live.members.delete(99);
+  live.own.members.delete(99);
 });
 
 test('a gateway that exits while a host is on its way asks for no further one', async () => {

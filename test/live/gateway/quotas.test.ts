@@ -88,7 +88,7 @@ test('a cell that reaches variables on GPUs is given those, within the quota', a
 test('too many variables keep new kernels away', async () => {
   start({ userStateMb: 5 });
   const id = await create(kit);
-  kit.controlPlane.table.get(id)!.stateBytes = 6e6;
+  Object.assign(kit.controlPlane.table.get(id)!.report, { stateBytes: 6e6 });
   assert.match(await refusal(), /^ann has 6 of 5 MB of variables/);
 });
 

@@ -181,10 +181,10 @@ test('a gateway learns late that a kernel was shut down under the one before', a
   const { host, member } = [...kernel.members.values()][0]!;
   // Raft applies the last entries of a log only once there is a leader again.
   const entry = { type: 'create', meta: { ...kernel.meta, removedAt: Date.now() } } as const;
-  const index = kernel.appliedIndex + 1;
+  const index = kernel.line.appliedIndex + 1;
   kit.controlPlane.notice(host, { t: 'applied', kernel: id, member, index, entry }, []);
   assert.equal(kit.controlPlane.kernels.list(OWNER), []);
-  kernel.meta = { ...kernel.meta, removedAt: 0 };
+  kernel.own.life.meta = { ...kernel.meta, removedAt: 0 };
 });
 
 test('a kernel that was shut down is kept for a while, and never in the way of others', async () => {
@@ -337,7 +337,7 @@ test('the restart of an archived kernel frees its share of the quota', async () 
   start({ ...LONG_TIMEOUTS, userStateMb: 100 }, files);
   const id = await open();
   await use(id);
-  kit.controlPlane.table.get(id)!.stateBytes = 2e8;
+  Object.assign(kit.controlPlane.table.get(id)!.report, { stateBytes: 2e8 });
   await store(id);
   assert.is(await open('b.ipynb').catch(({ code }) => code), 'quota');
   await kit.controlPlane.kernels.restart(id);
@@ -386,7 +386,7 @@ test('a gateway that exits while a replica leaves does not delete the kernel', a
     return answer;
   };
   controlPlane.drains.begin(controlPlane.hosts.get(hostsOf(id)[0]!)!);
-  await until(() => controlPlane.table.get(id)!.isHandedOver, 'the gateway has exited');
+  await until(() => controlPlane.table.get(id)!.life.isHandedOver, 'the gateway has exited');
   kit.controlPlane = newControlPlane(agents, {}, LONG_TIMEOUTS);
   agents.connect(kit.controlPlane);
   await until(() => agents.requests.some(({ t }) => t === 'stop-replica'), 'the replica leaves');

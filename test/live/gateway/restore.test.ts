@@ -115,8 +115,8 @@ test('a gateway that starts anew knows of a restart of the kernel as its host do
     ...{ meta: live.meta, applied: 9, epoch: 3, executor: 1, nextCell: 2, nextAttempt: 2 },
     count: 0,
   };
-  assert.is(kernelOf({ ...report, resetAt: 7 }, 0).resetAt, 7, kernel);
-  assert.is(kernelOf(report, 0).resetAt, 0);
+  assert.is(kernelOf({ ...report, resetAt: 7 }, 0).life.resetAt, 7, kernel);
+  assert.is(kernelOf(report, 0).life.resetAt, 0);
 });
 
 test('a host that comes back with its log goes on with it, and the store is left alone', async () => {

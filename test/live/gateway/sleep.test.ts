@@ -82,7 +82,7 @@ for (const replicas of [1, 3])
         );
       await until(() => /does not start on h\d: no image mistyped:1/.test(shown()), 'the reason');
       await until(
-        () => controlPlane.table.get(id)!.failedStarts >= replicas,
+        () => controlPlane.table.get(id)!.life.failedStarts >= replicas,
         'all replicas have failed',
       );
       const metrics = await registry.metrics();
@@ -105,7 +105,7 @@ scenario(
       client.ask('comm_msg', { data: 'x'.repeat(6_000) }),
     );
     const request = client.ask('complete_request', { code: 'x', cursor_pos: 1 });
-    assert.is(kit.controlPlane.table.get(id)!.held.length, 2);
+    assert.is(kit.controlPlane.table.get(id)!.routing.held.length, 2);
     assert.is(client.text(second!), '');
     assert.match(client.text(third!), /not delivered/);
     assert.is((await client.reply(request, 'complete_reply'))['ename'], 'KernelBusy');
@@ -118,7 +118,7 @@ scenario('kernels that fall asleep together end a few processes of a host at a t
   const members = () =>
     [...kit.controlPlane.table].flatMap((kernel) => [...kernel.members.values()]);
   await until(() => members().filter(({ ready }) => ready).length === 9, 'all run');
-  for (const kernel of kit.controlPlane.table) kernel.lastActivityMs = 0;
+  for (const kernel of kit.controlPlane.table) kernel.own.activity.lastActivityMs = 0;
   void kit.controlPlane.lifecycle.hibernate(kit.controlPlane.table.get(ids[2]!)!, false);
   kit.controlPlane.lifecycle.tick();
   // Any two kernels share a host. The user of the third has asked, and the others wait whole.
@@ -140,10 +140,12 @@ scenario(
     assert.throws(send(true), /A cell runs/);
     await kit.controlPlane.kernels.interrupt(id);
     await until(() => kernel.cells.size === 0, 'it is idle');
-    kernel.unreplicated = [
-      { name: 'f', reason: 'an open file' },
-      { name: 's', reason: 'socket of type socket' },
-    ];
+    Object.assign(kernel.report, {
+      unreplicated: [
+        { name: 'f', reason: 'an open file' },
+        { name: 's', reason: 'socket of type socket' },
+      ],
+    });
     assert.throws(send(false), /f: an open file; s: socket$/);
     assert.not.ok(kernel.isAsleep);
     await send(true)();
@@ -184,11 +186,11 @@ scenario(
     const client = new Client('s').attach(kit.controlPlane, id);
     await client.reply(client.run('print 1'));
     const kernel = kit.controlPlane.table.get(id)!;
-    kernel.unreplicated = [{ name: 'f', reason: 'an open file' }];
+    Object.assign(kernel.report, { unreplicated: [{ name: 'f', reason: 'an open file' }] });
     await pause(1_500);
     assert.not.ok(kernel.isAsleep);
     assert.is(kernel.holds, 'f: an open file');
-    kernel.unreplicated = [];
+    Object.assign(kernel.report, { unreplicated: [] });
     await asleep(id);
   },
 );
@@ -196,7 +198,7 @@ scenario(
 scenario('after hibernatePinnedAfterMin a kernel sleeps whatever it holds', async () => {
   kit = startKit({ limits: { hibernateAfterMin: 0, hibernatePinnedAfterMin: 0.005 } });
   const id = await create(kit);
-  kit.controlPlane.table.get(id)!.pinned = ['a thread'];
+  Object.assign(kit.controlPlane.table.get(id)!.report, { pinned: ['a thread'] });
   await asleep(id);
   assert.ok(kit.agents.requests.every((each) => each.t !== 'rest-replica' || each.force));
 });
@@ -206,9 +208,9 @@ scenario('autograd graphs keep a kernel awake only until hibernateGraphAfterMin'
   const reason = 'graph of a tensor: backward() works only here';
   const graph = { unreplicated: [{ name: 'pred', reason }], pinned: [`pred: ${reason}`] };
   const busy = kit.controlPlane.table.get(await create(kit))!;
-  Object.assign(busy, graph, { pinned: [...graph.pinned, 'a thread'] });
+  Object.assign(busy.report, graph, { pinned: [...graph.pinned, 'a thread'] });
   const id = await create(kit);
-  Object.assign(kit.controlPlane.table.get(id)!, graph);
+  Object.assign(kit.controlPlane.table.get(id)!.report, graph);
   await asleep(id);
   assert.not.ok(busy.isAsleep, 'the thread still keeps the older kernel awake');
 });
@@ -221,7 +223,8 @@ scenario(
     const pinned = kit.controlPlane.table.get(await create(kit));
     await until(() => [...pinned!.members.values()].every(({ ready }) => ready), 'all run');
     // As in a report: the last cell began long before this gateway.
-    Object.assign(pinned!, { pinned: ['a widget'], lastActivityMs: 0 });
+    Object.assign(pinned!.report, { pinned: ['a widget'] });
+    pinned!.activity.used(0);
     kit.controlPlane.lifecycle.tick();
     assert.not.ok(pinned!.isAsleep);
   },
@@ -349,7 +352,8 @@ scenario(
     kit = startKit();
     const id = await create(kit);
     const client = new Client('s').attach(kit.controlPlane, id);
-    const { meta, epoch, executor, nextCell, nextAttempt, count } = kit.controlPlane.table.get(id)!;
+    const { meta, executor } = kit.controlPlane.table.get(id)!;
+    const { epoch, nextCell, nextAttempt, count } = kit.controlPlane.table.get(id)!.line;
     const numbers = { applied: 0, epoch, executor, nextCell, nextAttempt, count };
     const ids = [client.run('print 1'), client.run('print 1')];
     for (const each of ids) await client.reply(each);
@@ -421,7 +425,7 @@ scenario(
     const saved = kit.agents.saved.get(id)!;
     kit.agents.saved.clear();
     client.run('print 1');
-    await until(() => kernel.lastFailure !== '' || !kernel.restoring, 'the store was asked');
+    await until(() => kernel.life.lastFailure !== '' || !kernel.restoring, 'the store was asked');
     assert.match(kit.controlPlane.waiting.reasonOf(kernel), /does not have it/);
     kit.agents.saved.set(id, saved);
     assert.is(await countUnderNextGateway(), 2);
@@ -461,7 +465,7 @@ scenario(
   async () => {
     const { kernel, client, sleep } = await used({ limits: LONG_TIMEOUTS });
     await sleep();
-    kernel.executor = 0;
+    kernel.own.line.executor = 0;
     const [first, joining, last] = [...kernel.members.values()];
     joining!.joined = false;
     client.ask('complete_request', { code: 'pri', cursor_pos: 3 });
@@ -486,7 +490,7 @@ scenario(
     await sleep();
     client.attachment!.detach();
     const other = kit.controlPlane.table.get(await create(kit))!;
-    for (const each of [kernel, other]) each.lastActivityMs = 0;
+    for (const each of [kernel, other]) each.own.activity.lastActivityMs = 0;
     await until(() => other.isForgotten, 'a kernel that nobody opened is in the store');
     assert.not.ok(kernel.isForgotten);
   },
@@ -518,7 +522,7 @@ scenario(
     await archive(kit, kernel);
     assert.not.ok(kernel.isForgotten);
     // No host has room for the cell, so all replicas would be woken.
-    kernel.meta = { ...kernel.meta, need: { ...kernel.meta.need, gpuMillis: 1e6 } };
+    kernel.own.life.meta = { ...kernel.meta, need: { ...kernel.meta.need, gpuMillis: 1e6 } };
     new Client('t').attach(kit.controlPlane, kernel.id).run('print 1', { nbos: { gpus: 1 } });
     const woken = [...kernel.members.values()].filter(({ rest }) => !rest.isCold);
     assert.equal(

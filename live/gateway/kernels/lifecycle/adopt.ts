@@ -44,10 +44,11 @@ export function hasMajority(reports: Reports): boolean {
 /** Adopts a kernel that predates this gateway, and registers it with the scheduler. */
 export function beginAdoption(context: Context, reports: Reports): void {
   const { kernel, view } = context;
-  const { session, meta, executed } = kernel;
+  const { session, meta } = kernel;
+  const { executed } = kernel.line;
   const { need, gpuType, replicas: replicaCount } = meta;
   kernel.life.isFrozen = true;
-  if (!hasMajority(reports)) kernel.minority = new Map(reports);
+  if (!hasMajority(reports)) kernel.life.minority = new Map(reports);
   addReplicas(context, reports);
   if (kernel.isPerCell)
     tellCore(context, { kind: 'session-opened', session, need, gpuType, replicas: replicaCount });
@@ -69,7 +70,8 @@ export function beginAdoption(context: Context, reports: Reports): void {
     const about = { session, need, gpuType, replicas, replicaCount, lastReplica, executed };
     tellCore(context, { kind: 'session-adopted', ...about });
   }
-  if (kernel.pinned.length > 0 || isBoundToProcess(kernel)) tellCore(context, pinEventOf(kernel));
+  if (kernel.report.pinned.length > 0 || isBoundToProcess(kernel))
+    tellCore(context, pinEventOf(kernel));
   const own = [...reports.values()].find(({ member }) => member === kernel.executor);
   if (own?.verification !== undefined) takeStateReport(context, own);
 }
@@ -83,10 +85,10 @@ function addReplicas(context: Context, reports: Reports): void {
     replica.position = { ...own };
     replica.ready = !kernel.isPerCell && own.process === 'ready';
     replica.rest.isCold = !kernel.isPerCell && own.process === 'resting';
-    kernel.everReady ||= replica.ready || replica.rest.isCold;
+    kernel.life.everReady ||= replica.ready || replica.rest.isCold;
   }
   for (const [host, report] of reports)
-    if (kernel.minority === undefined && !kernel.members.has(report.member))
+    if (kernel.life.minority === undefined && !kernel.members.has(report.member))
       context.effects.push({ kind: 'discard', host, member: report.member, isUnknown: true });
 }
 
@@ -143,7 +145,7 @@ export function endAdoption(context: Context, reports: Reports): void {
       if (replica.member === kernel.running.executor) replica.container = -1;
   // Clean up after a migration that the previous gateway left unfinished. Not for a single-replica
   // kernel, where it is unknown which of the two copies is complete.
-  if (kernel.minority !== undefined || kernel.meta.replicas === 1) return;
+  if (kernel.life.minority !== undefined || kernel.meta.replicas === 1) return;
   dropUnreported(context, reports);
   dismissSurplus(context);
 }
@@ -162,15 +164,15 @@ export function reported(context: Context, { host, report }: Of<'reported'>): vo
   if (isSuccessor(kernel, report)) {
     evict(context, kernel.members.values());
     takeNumbers(kernel, report);
-    kernel.count = Math.max(kernel.count, report.count);
+    kernel.line.continueFrom({ count: Math.max(kernel.line.count, report.count) });
     addReplicas(context, new Map([[host, report]]));
   }
-  const reports = kernel.minority?.set(host, report);
+  const reports = kernel.life.minority?.set(host, report);
   if (reports !== undefined && hasMajority(reports)) majorityReported(context, reports, host);
-  if (kernel.minority !== undefined && !kernel.members.has(report.member)) return;
+  if (kernel.life.minority !== undefined && !kernel.members.has(report.member)) return;
   // The report shows a kernel restart whose notice was lost in a link outage, so apply it now.
-  if ((report.resetAt ?? 0) > kernel.resetAt) {
-    kernel.count = report.count;
+  if ((report.resetAt ?? 0) > kernel.life.resetAt) {
+    kernel.line.continueFrom({ count: report.count });
     resetApplied(context, report.resetAt!, report.epoch);
   }
   returned(context, host, report);
@@ -184,8 +186,9 @@ function firstReported(context: Context, host: string, report: KernelReport): vo
   kernel.members.clear();
   addReplicas(context, new Map([[host, report]]));
   takeNumbers(kernel, report);
-  Object.assign(kernel, { count, executed: count, resetAt });
-  if (!kernel.life.isAnnotatedHere) kernel.meta = { ...meta, userId: kernel.meta.userId };
+  kernel.line.continueFrom({ count, executed: count });
+  kernel.life.resetAt = resetAt;
+  if (!kernel.life.isAnnotatedHere) kernel.life.meta = { ...meta, userId: kernel.meta.userId };
   takeStateReport(context, report);
 }
 
@@ -195,7 +198,8 @@ function firstReported(context: Context, host: string, report: KernelReport): vo
  * newer log is recognized by its higher indexes.
  */
 function isSuccessor(kernel: LiveKernel, { member, applied }: KernelReport): boolean {
-  const { isPerCell, moving, members, appliedIndex, heardIndex } = kernel;
+  const { isPerCell, moving, members } = kernel;
+  const { appliedIndex, heardIndex } = kernel.line;
   const isAway = [...members.values()].some(({ container }) => container !== -1);
   if (!isPerCell || moving || isAway || members.has(member)) return false;
   return applied > Math.max(appliedIndex, heardIndex);
@@ -208,7 +212,7 @@ function isSuccessor(kernel: LiveKernel, { member, applied }: KernelReport): boo
 function majorityReported(context: Context, reports: Reports, last: string): void {
   const { kernel } = context;
   const best = latestOf(reports);
-  if (best.applied > kernel.appliedIndex) kernel.count = best.count;
+  if (best.applied > kernel.line.appliedIndex) kernel.line.continueFrom({ count: best.count });
   takeNumbers(kernel, best);
   const isNamed = ({ member }: Member) => best.members.some((each) => each.member === member);
   const replaced = [...kernel.members.values()].filter((each) => !isNamed(each));
@@ -231,8 +235,7 @@ export function recovered(context: Context, { replica, report }: Of<'recovery-en
   [fresh.container, replica.container] = [replica.container, -1];
   fresh.position = { ...report };
   takeNumbers(kernel, report);
-  kernel.executor = report.executor;
-  kernel.count = report.count;
+  kernel.line.continueFrom({ executor: report.executor, count: report.count });
   annotated(context, {
     recovered: { member: fresh.member, index: replica.position?.applied ?? 0 },
   });

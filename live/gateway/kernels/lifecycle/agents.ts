@@ -1,5 +1,4 @@
 import { NbosError } from '../../../../core/errors.ts';
-import { LAST_WORDS } from '../../../exit-diagnosis.ts';
 import type { KernelPosition, KernelReport } from '../../../wire/messages.ts';
 import type { Member } from '../life.ts';
 import { hasWantedState, isIrreplaceable } from './away.ts';
@@ -17,7 +16,7 @@ import { takeStateReport } from './verification.ts';
 export function noticed(context: Context, notice: ReplicaNotice): void {
   const { kernel } = context;
   if (notice.t === 'kernel-state') {
-    kernel.savedMs = notice.savedMs;
+    kernel.life.savedMs = notice.savedMs;
     takeStateReport(context, notice);
     return;
   }
@@ -36,7 +35,7 @@ export function noticed(context: Context, notice: ReplicaNotice): void {
       if (isBoundToProcess(kernel)) stateDied(context, notice.exit);
       break;
     case 'lost-quorum':
-      kernel.stall = { index: kernel.appliedIndex, hasLeader: false };
+      kernel.life.stall = { index: kernel.line.appliedIndex, hasLeader: false };
   }
 }
 
@@ -53,14 +52,15 @@ function ready(context: Context, replica: Member): void {
 
 /** A non-Python kernel loses its state with its process. Clients are told as in plain Jupyter. */
 function stateDied({ kernel, effects }: Context, exit: string): void {
-  if (!kernel.everReady || kernel.restarting) return;
+  if (!kernel.life.everReady || kernel.restarting) return;
   // With a running cell, that cell's error explains the loss instead.
-  const [how] = exit.split(LAST_WORDS);
-  if (kernel.running === undefined && kernel.count > 0)
-    kernel.notice =
-      `NotebookOS: the process of this kernel had died (${how}) and was restarted. Its ` +
-      'variables are lost, since only Python variables can be restored: run its cells again.\n';
-  kernel.life.restart = { epoch: kernel.epoch, isApplied: true, until: Number.POSITIVE_INFINITY };
+  if (kernel.running === undefined && kernel.line.count > 0)
+    kernel.notices.replace({ kind: 'process-died', exit });
+  kernel.life.restart = {
+    epoch: kernel.line.epoch,
+    isApplied: true,
+    until: Number.POSITIVE_INFINITY,
+  };
   effects.push({ kind: 'tell-state', state: 'died' });
 }
 
@@ -71,7 +71,7 @@ function stateDied({ kernel, effects }: Context, exit: string): void {
 export function resetApplied(context: Context, index: number, epoch: number): void {
   const { kernel } = context;
   const { restart } = kernel.life;
-  kernel.resetAt = index;
+  kernel.life.resetAt = index;
   for (const replica of kernel.members.values()) {
     replica.readyFrom = index;
     died(context, replica);
@@ -97,7 +97,7 @@ export function heartbeat(context: Context, { host, position }: Of<'position'>):
   if (kernel.life.isUnreported && !kernel.moving) return;
   if (replica?.host === host) positioned(context, replica, position);
   const isKnown = kernel.hasLog(view.isUp) || kernel.isForgotten;
-  if (replica !== undefined || !isKnown || kernel.minority !== undefined) return;
+  if (replica !== undefined || !isKnown || kernel.life.minority !== undefined) return;
   // An unknown replica, from a start or restore that an earlier gateway had requested.
   if (strangers.get(host) !== member)
     context.effects.push({ kind: 'discard', host, member, isUnknown: true });
@@ -113,10 +113,10 @@ function positioned(context: Context, replica: Member, position: KernelPosition)
   replica.position = { ...position };
   if (replica.isMissing) {
     Object.assign(replica, { isMissing: false, givenUp: false });
-    kernel.needsReport = true;
+    kernel.line.missedEntries();
   }
   replica.founders = undefined;
-  if (role === 'leader' && kernel.stall !== undefined) kernel.stall.hasLeader = true;
+  if (role === 'leader' && kernel.life.stall !== undefined) kernel.life.stall.hasLeader = true;
   if (kernel.isPerCell && replica.container === -1) {
     const isIdle = replica.joined && kernel.running?.executor !== replica.member;
     if (isIdle && process !== 'resting' && process !== 'dead') rest(context, replica);

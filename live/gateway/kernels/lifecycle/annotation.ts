@@ -6,7 +6,7 @@ import { isListed } from './status.ts';
 export function annotated({ kernel, effects, dateMs }: Context, fields: Annotation): void {
   const { life } = kernel;
   const annotatedAt = Math.max(dateMs, (kernel.meta.annotatedAt ?? 0) + 1);
-  kernel.meta = { ...kernel.meta, ...fields, annotatedAt };
+  kernel.life.meta = { ...kernel.meta, ...fields, annotatedAt };
   life.isAnnotatedHere = true;
   life.annotation = life.annotation.startsWith('proposed') ? 'proposed-and-due' : 'due';
   if (isListed(kernel)) effects.push({ kind: 'update-list' });

@@ -17,9 +17,11 @@ const ASK_STORE_AGAIN_MS = 30_000;
 
 /** Whether the store is known to have everything that the kernel's only replica has. */
 export function isStoreCurrent(kernel: LiveKernel, { position }: Member): boolean {
-  const { meta, holds, decided, cells, resetAt } = kernel;
+  const { meta, holds, cells } = kernel;
+  const { resetAt } = kernel.life;
+  const { decided } = kernel.line;
   if (meta.language !== 'python' || meta.sessionType === JOB_SESSION) return false;
-  if (position?.store?.saved !== true || holds !== '' || lagOf(kernel) !== '') return false;
+  if (position?.store?.saved !== true || holds !== '' || lagOf(kernel.report) !== '') return false;
   const ends = [...decided.values(), ...cells.values()]
     .filter(({ decision }) => decision?.type === 'end')
     .map(({ decidedAt }) => decidedAt);
@@ -27,9 +29,9 @@ export function isStoreCurrent(kernel: LiveKernel, { position }: Member): boolea
 }
 
 /** Whether the kernel has variables or named states, and its user has not asked for a restart. */
-export function hasWantedState({ meta, life, executed, count, history }: LiveKernel): boolean {
+export function hasWantedState({ meta, life, report, line }: LiveKernel): boolean {
   if (meta.sessionType === JOB_SESSION || life.restart?.isApplied === false) return false;
-  return (executed > 0 && count > 0) || history.hasNamedStates === true;
+  return (line.executed > 0 && line.count > 0) || report.hasNamedStates === true;
 }
 
 /** Whether continuing without the kernel's only replica would lose variables, or gain nothing. */
@@ -172,7 +174,8 @@ function vacancyFor({ kernel, view }: Context, replica: Member): number {
 }
 
 /** Tells the user that the kernel waits for its host, and how to go on; '' if it does not wait. */
-export function awayNotice({ id, life, lastFailure, meta }: LiveKernel): string {
+export function awayNotice({ id, life, meta }: LiveKernel): string {
+  const { lastFailure } = life;
   if (life.awaited === undefined) return '';
   const { host, position, isMissing } = life.awaited;
   const trouble = isMissing

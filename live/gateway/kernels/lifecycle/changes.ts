@@ -128,7 +128,7 @@ export function join(context: Context, replica: Member): void {
  * In the migration of a single-replica kernel, the source has the only copy of the kernel's files.
  * So the target counts as ready only once it has caught up with the Raft log.
  */
-function awaitFiles({ meta, heardIndex }: LiveKernel, replica: Member): void {
+function awaitFiles({ meta, line: { heardIndex } }: LiveKernel, replica: Member): void {
   if (meta.replicas === 1) Object.assign(replica, { readyFrom: heardIndex, ready: false });
 }
 
@@ -168,12 +168,12 @@ export function reportJoined(context: Context): void {
     replica.catchUp = undefined;
     if (catchUp.container !== container) continue;
     if (original !== undefined && needsOriginal(context)) {
-      context.kernel.lastFailure = `the kernel must keep its process: ${context.kernel.saving.reason}`;
+      context.kernel.life.lastFailure = `the kernel must keep its process: ${context.kernel.saving.reason}`;
       loseContainer(context, replica);
       dismiss(context, replica);
       continue;
     }
-    context.kernel.notice = newProcessNotice(context.kernel, replica.host) || context.kernel.notice;
+    context.kernel.notices.replace(newProcessNotice(context.kernel, replica.host));
     const migrationMs = context.coreMs - catchUp.at;
     tellCore(context, { kind: 'replica-joined', container, migrationMs, stateReadMs: 0 });
     dismissSurplus(context);

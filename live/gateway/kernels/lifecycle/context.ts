@@ -2,7 +2,7 @@ import type { State } from '../../../../core/state/state.ts';
 import type { GatewayRequest } from '../../../wire/messages.ts';
 import type { Occurrence } from '../../core-loop.ts';
 import type { GatewayLimits } from '../../limits.ts';
-import type { LiveKernel } from '../kernel.ts';
+import type { KernelWithLife, LiveKernel } from '../kernel.ts';
 import type { LifeEffect, Outcome } from './events.ts';
 
 /** The state machine's read-only view of hosts, the scheduler and limits. */
@@ -27,7 +27,7 @@ export interface View {
 
 /** The context of one step of one kernel: the current time, and the effects so far. */
 export interface Context {
-  readonly kernel: LiveKernel;
+  readonly kernel: KernelWithLife;
   readonly view: View;
   /** the current time in ms since the epoch, for timestamps that must survive a gateway restart */
   readonly dateMs: number;

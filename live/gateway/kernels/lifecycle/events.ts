@@ -66,7 +66,11 @@ export type LifeEvent =
   | { kind: 'stop' | 'join'; container: number }
   /** The process of another kernel has left the container. */
   | { kind: 'vacated'; start: Start }
+  /** This gateway is exiting. */
+  | { kind: 'handed-over' }
   // Events from agents.
+  /** A host has asked for the rights of a new process. `refusal` is '' if it got them. */
+  | { kind: 'granted'; refusal: string }
   | { kind: 'notice'; notice: ReplicaNotice }
   | { kind: 'applied'; notice: Extract<AgentNotice, { t: 'applied' }> }
   | { kind: 'position'; host: string; position: KernelPosition }

@@ -32,7 +32,8 @@ export function reconcile(context: Context): void {
  */
 function hibernate(context: Context): void {
   const { kernel, view, now } = context;
-  const { life, isUnverified, verification } = kernel;
+  const { life, isUnverified } = kernel;
+  const { verification } = kernel.report;
   if (!isUnverified || kernel.isKept || life.sleep === 'forced') restAll(context);
   else if (verification === 'pending') {
     if (now < life.sleepAgainAt) return;
@@ -63,7 +64,7 @@ export function wakeFirst(context: Context): void {
     (view.core.hosts[view.numberOf(host)]?.idle.gpuMillis ?? -1) >= kernel.meta.need.gpuMillis;
   const found = [...cold.filter(({ member }) => member === kernel.executor), ...cold].find(hasRoom);
   for (const replica of found === undefined ? cold : [found]) wake(context, replica);
-  kernel.hasSlept ||= cold.length > 0;
+  if (cold.length > 0) kernel.notices.slept(true);
 }
 
 /**

@@ -1,6 +1,6 @@
 import type { NbosError } from '../../../../core/errors.ts';
 import type { KernelReport } from '../../../wire/messages.ts';
-import type { LiveKernel } from '../kernel.ts';
+import type { KernelWithLife } from '../kernel.ts';
 import type { Member } from '../life.ts';
 import { ask, type Context, tellCore } from './context.ts';
 import { restarted } from './restart.ts';
@@ -35,7 +35,7 @@ export function knownReplica({ kernel }: Context, member: number, host: string):
 
 /** Adds a replica with a fresh member number. It has not joined the group yet. */
 export function newReplica(context: Context, host: string, container: number): Member {
-  const replica = knownReplica(context, context.kernel.nextMember++, host);
+  const replica = knownReplica(context, context.kernel.life.nextMember++, host);
   return Object.assign(replica, { container, joined: false, startedAt: context.now });
 }
 
@@ -61,9 +61,9 @@ export function use(context: Context, replica: Member): void {
   if (run !== undefined && kernel.cells.get(run.cell)?.ticket === run.ticket)
     effects.push({ kind: 'place', run });
   life.runs.delete(replica.container);
-  if (!kernel.everReady && !kernel.isFounded) return;
-  if (!kernel.everReady && !kernel.restarting) effects.push({ kind: 'tell-state' });
-  kernel.everReady = true;
+  if (!kernel.life.everReady && !kernel.isFounded) return;
+  if (!kernel.life.everReady && !kernel.restarting) effects.push({ kind: 'tell-state' });
+  kernel.life.everReady = true;
   if (life.restart?.isApplied === true) restarted(context);
 }
 
@@ -112,8 +112,8 @@ export function loseContainer(context: Context, replica: Member): void {
 /** The replica's process failed to start. */
 export function failed(context: Context, replica: Member, why: NbosError | string): void {
   const { kernel } = context;
-  kernel.lastFailure = typeof why === 'string' ? why : `${why.code}: ${why.message}`;
-  kernel.failedStarts++;
+  kernel.life.lastFailure = typeof why === 'string' ? why : `${why.code}: ${why.message}`;
+  kernel.life.failedStarts++;
   const neverWas =
     kernel.meta.replicas === 1 && !kernel.isPerCell && replica.position === undefined;
   if (replica.position !== undefined) replica.position.process = 'dead';
@@ -129,7 +129,7 @@ export function leave({ kernel, view, effects }: Context, replica: Member): void
   const { life, members, isPerCell } = kernel;
   const { member, host } = replica;
   if (!members.delete(member)) return;
-  kernel.streams.forget(member);
+  kernel.audience.streams.forget(member);
   if (life.log.is === 'restoring' && life.log.replica === replica) {
     // The restore is cancelled. A replicated kernel goes back to waiting for its other replicas. A
     // single replica's log counts as lost, until `settle` finds it on a live host.
@@ -162,13 +162,10 @@ export function othersOf({ kernel }: Context, replica: Member): Member[] {
  * Updates the kernel's next member and cell numbers, log indexes and executor from a host's report.
  * The report must come from a Raft group that is able to commit.
  */
-export function takeNumbers(kernel: LiveKernel, report: KernelReport): void {
+export function takeNumbers(kernel: KernelWithLife, report: KernelReport): void {
   const highest = Math.max(report.member, ...report.members.map(({ member }) => member));
-  kernel.nextMember = Math.max(kernel.nextMember, highest + 1);
-  kernel.nextCell = Math.max(kernel.nextCell, report.nextCell);
-  kernel.heardIndex = Math.max(kernel.heardIndex, report.applied);
-  if (report.applied > kernel.appliedIndex) kernel.executor = report.executor;
-  kernel.appliedIndex = Math.max(kernel.appliedIndex, report.applied);
-  kernel.minority = undefined;
-  kernel.stall = undefined;
+  kernel.life.nextMember = Math.max(kernel.life.nextMember, highest + 1);
+  kernel.line.catchUp(report);
+  kernel.life.minority = undefined;
+  kernel.life.stall = undefined;
 }

@@ -21,7 +21,7 @@ export function restart(context: Context): void {
   }
   // The RESET may go to a new log, which would get the waiting cells only after it.
   if (kernel.life.awaited !== undefined) effects.push({ kind: 'withdraw-cells' });
-  const epoch = ++kernel.epoch;
+  const epoch = kernel.line.newEpoch();
   kernel.life.restart = { epoch, isApplied: false, until: Number.POSITIVE_INFINITY };
   const outcome = { kind: 'reset-committed', epoch } as const;
   effects.push({ kind: 'propose', entry: { v: 1, type: 'reset', epoch }, outcome });
@@ -30,11 +30,11 @@ export function restart(context: Context): void {
 /** Restarts a kernel that has no log: its next log begins without variables. */
 export function beginEmpty(context: Context): void {
   const { kernel } = context;
-  kernel.life.beginsEmpty = kernel.created;
-  kernel.count = 0;
-  kernel.stateBytes = 0;
-  if (!kernel.history.hasNamedStates) kernel.history = {};
-  kernel.lastFailure = '';
+  kernel.life.beginsEmpty = kernel.life.created;
+  kernel.line.continueFrom({ count: 0 });
+  const history = !kernel.report.hasNamedStates && { historyBytes: 0, unnamedBytes: 0 };
+  kernel.life.report = { ...kernel.report, ...history, stateBytes: 0 };
+  kernel.life.lastFailure = '';
   restarted(context);
   if (isListed(kernel)) context.effects.push({ kind: 'update-list' });
 }

@@ -3,6 +3,7 @@ import { historyOf } from '../../../log/summaries.ts';
 import type { RestoreAnswer } from '../../../wire/messages.ts';
 import type { LiveKernel } from '../kernel.ts';
 import type { Member, Restore, Start } from '../life.ts';
+import type { KernelNotice } from '../pending-notices.ts';
 import { isCounted } from '../request.ts';
 import { annotated } from './annotation.ts';
 import { hasWantedState, isStoreCurrent } from './away.ts';
@@ -50,7 +51,7 @@ export function restoreAsked(context: Context, { host }: Of<'restore-asked'>): v
   if (host !== undefined) beginRestore(context, { host, container: -1, pooled: '' });
   else {
     if (life.log.is !== 'archived') life.log = { is: 'lost' };
-    context.kernel.minority = undefined;
+    context.kernel.life.minority = undefined;
     evict(context, members.values());
   }
 }
@@ -78,11 +79,11 @@ export function askStore(context: Context): void {
     t: 'restore-replica' as const,
     meta: kernel.meta,
     member: replica.member,
-    beyond: Math.max(kernel.appliedIndex, kernel.heardIndex),
-    after: Math.max(kernel.resetAt, left?.position?.storedIndex ?? 0),
+    beyond: Math.max(kernel.line.appliedIndex, kernel.line.heardIndex),
+    after: Math.max(kernel.life.resetAt, left?.position?.storedIndex ?? 0),
     waiting: kernel.waiting().map(({ cell }) => cell),
     empty,
-    hasNamedStates: kernel.history.hasNamedStates,
+    hasNamedStates: kernel.report.hasNamedStates,
     pooled,
     isStored: isStored || left !== undefined,
   };
@@ -107,7 +108,7 @@ export function restoring(
     log.phase = 'due';
   } else if (error !== undefined) {
     life.restoreError = error;
-    kernel.lastFailure = `${error.code}: ${error.message}`;
+    kernel.life.lastFailure = `${error.code}: ${error.message}`;
     if (kind === 'restore-ended' || !PASSING.has(error.code)) failed(context, replica, error);
     else effects.push({ kind: 'wait', ms: REST_MS, outcome: { ...ended, error } });
   } else if (life.beginsEmpty && log.phase !== 'asked-empty') {
@@ -135,18 +136,17 @@ function restored(context: Context, { replica }: Restore, answer: RestoreAnswer)
   // Cells that changed nothing are not saved again, and must not be reported as lost.
   for (const each of old)
     if (kernel.hasOneLog && isStoreCurrent(kernel, each))
-      kernel.savedIndex = each.position!.applied;
+      kernel.line.continueFrom({ savedIndex: each.position!.applied });
   life.log = { is: 'on-hosts' };
   replica.joined = true;
   replica.position = { ...report };
   if (!life.beginsEmpty && !kernel.restarting)
-    kernel.notice =
-      newProcessNotice(kernel, replica.host) || lossNotice(kernel, answer) || kernel.notice;
+    kernel.notices.replace(newProcessNotice(kernel, replica.host) ?? lossNotice(kernel, answer));
   life.beginsEmpty = false;
   life.isUnreported = false;
-  const { unreplicated, stateBytes } = kernel;
+  const { unreplicated, stateBytes } = kernel.report;
   takeStateReport(context, { unreplicated, stateBytes, pinned: [], ...historyOf(report) });
-  kernel.count = Math.max(kernel.count, report.count);
+  kernel.line.continueFrom({ count: Math.max(kernel.line.count, report.count) });
   takeNumbers(kernel, report);
   effects.push({ kind: 'restored', answer });
   if (kernel.meta.replicas > 1 && old.some(({ joined }) => joined))
@@ -157,30 +157,20 @@ function restored(context: Context, { replica }: Restore, answer: RestoreAnswer)
   else announce(context, replica);
 }
 
-const NAMES_TOLD = 8;
-
-/** Tells the user which cells ended after the store's copy was made; '' if nothing was lost. */
-function lossNotice(kernel: LiveKernel, { index, store }: RestoreAnswer): string {
-  const { executed, resetAt, isPerCell } = kernel;
-  const saved = Math.max(index, kernel.savedIndex);
-  const lost = [...kernel.decided.values(), ...kernel.cells.values()]
+/** What the kernel has lost by continuing from the store's copy, if anything. */
+function lossNotice(kernel: LiveKernel, { index, store }: RestoreAnswer): KernelNotice | undefined {
+  const { isPerCell } = kernel;
+  const { resetAt } = kernel.life;
+  const { executed } = kernel.line;
+  const saved = Math.max(index, kernel.line.savedIndex);
+  const lost = [...kernel.line.decided.values(), ...kernel.cells.values()]
     .filter(({ decision }) => decision?.type === 'end')
     .filter(({ decidedAt, submit }) => decidedAt > saved && isCounted(submit))
-    .sort((a, b) => a.count - b.count);
-  const hosts = isPerCell
-    ? 'the host that had this kernel is'
-    : 'all hosts that had this kernel are';
-  const gone = `NotebookOS: ${hosts} lost.`;
-  if (index === -1) {
-    if (executed === 0 || (resetAt > 0 && lost.length === 0)) return '';
-    const why = store === '' ? 'there is no store' : `${store} had nothing of it yet`;
-    return `${gone} Its variables are lost too, since ${why}: run its cells again.`;
-  }
-  if (kernel.life.isUnreported)
-    return `${gone} Its variables are as ${store} had them; changes of the last cells may be missing.`;
-  if (lost.length === 0) return '';
-  const some = lost.slice(-NAMES_TOLD).map(({ count }) => `[${count}]`);
-  const more = lost.length > NAMES_TOLD ? ` and ${lost.length - NAMES_TOLD} before` : '';
-  const what = `what ${some.join(', ')}${more} did to them was not saved yet: run that again`;
-  return `${gone} Its variables are as ${store} had them; ${what}.`;
+    .map(({ count }) => count)
+    .sort((a, b) => a - b);
+  const about = { kind: 'hosts-lost', isPerCell, store } as const;
+  const wasEmpty = executed === 0 || (resetAt > 0 && lost.length === 0);
+  if (index === -1) return wasEmpty ? undefined : { ...about, lost: 'all' };
+  if (kernel.life.isUnreported) return { ...about, lost: 'unknown' };
+  return lost.length === 0 ? undefined : { ...about, lost };
 }

@@ -16,7 +16,7 @@ export function startReplicas(context: Context): void {
   const { life } = kernel;
   // Start nothing while the Raft membership is uncertain: a host may have a replica that the
   // gateway does not know, and starting another there would remove it.
-  if (kernel.minority !== undefined || life.awaited !== undefined || life.isFrozen) return;
+  if (kernel.life.minority !== undefined || life.awaited !== undefined || life.isFrozen) return;
   if (life.absent !== undefined && !(kernel.hasOneLog && isGone(context))) return;
   if (life.starts.length === 0 || life.log.is === 'restoring') return;
   life.starts = life.starts.filter(({ container }) => view.holds(kernel, container));
@@ -36,14 +36,16 @@ function isGone({ kernel, view }: Context): boolean {
 }
 
 function isUnborn(context: Context): boolean {
-  return !context.kernel.created || (context.kernel.appliedIndex === 0 && isGone(context));
+  return (
+    !context.kernel.life.created || (context.kernel.line.appliedIndex === 0 && isGone(context))
+  );
 }
 
 /** Creates a new Raft group with an empty log. */
 function foundLog(context: Context, starts: readonly Start[]): void {
   const { kernel } = context;
-  if (kernel.created && kernel.isPerCell) context.effects.push({ kind: 'log-begun' });
-  kernel.created = true;
+  if (kernel.life.created && kernel.isPerCell) context.effects.push({ kind: 'log-begun' });
+  kernel.life.created = true;
   kernel.life.log = { is: 'on-hosts' };
   kernel.life.beginsEmpty = false;
   evict(context, kernel.members.values());
@@ -77,7 +79,7 @@ export function founded(context: Context, { replica, error }: Of<'founded'>): vo
   if (!replica.ready) announce(context, replica);
   // A process that was ready before a majority of the Raft group existed can be used now.
   const front = kernel.front();
-  if (front !== undefined && !kernel.everReady) use(context, front);
+  if (front !== undefined && !kernel.life.everReady) use(context, front);
 }
 
 /**

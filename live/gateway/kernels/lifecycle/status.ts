@@ -1,9 +1,11 @@
 import type { LiveKernel } from '../kernel.ts';
+import type { KernelNotice } from '../pending-notices.ts';
 import type { View } from './context.ts';
 
 /** Whether ending the kernel's processes could lose state, because no complete log has it. */
 export function cannotSleep(kernel: LiveKernel): boolean {
-  const { isPerCell, meta, restoring, minority, everReady, created } = kernel;
+  const { isPerCell, meta, restoring } = kernel;
+  const { minority, everReady, created } = kernel.life;
   // Only Python kernels have a copy of their variables in the Raft log.
   if (isPerCell || meta.language !== 'python' || !everReady || !created) return true;
   return restoring || minority !== undefined;
@@ -14,16 +16,12 @@ export function isBoundToProcess({ meta, isPerCell }: LiveKernel): boolean {
   return meta.language !== 'python' && !isPerCell;
 }
 
-/**
- * The notice that a non-Python kernel lost its variables by moving to `host`; '' if nothing was
- * lost.
- */
-export function newProcessNotice(kernel: LiveKernel, host: string): string {
-  if (!isBoundToProcess(kernel) || kernel.executed === 0 || kernel.count === 0) return '';
-  return (
-    `NotebookOS: this kernel had to leave its host, and has a new process on ${host}. Its ` +
-    'variables are lost, because only Python variables are saved: run its cells again.\n'
-  );
+/** The notice that a non-Python kernel lost its variables by moving to `host`, if it had any. */
+export function newProcessNotice(kernel: LiveKernel, host: string): KernelNotice | undefined {
+  const { executed, count } = kernel.line;
+  return isBoundToProcess(kernel) && executed > 0 && count > 0
+    ? { kind: 'new-process', host }
+    : undefined;
 }
 
 /** Why the kernel cannot hibernate now, as text for the user; '' if it can. */
@@ -36,9 +34,10 @@ export function whyAwake(kernel: LiveKernel): string {
 }
 
 /** Whether the kernel may have variables, and has a notebook that may be opened again. */
-export function isWorthKeeping({ meta, count, isPerCell, minority, history }: LiveKernel): boolean {
+export function isWorthKeeping({ meta, line, isPerCell, life, report }: LiveKernel): boolean {
   // A minority of the replicas may not know of the cells that have run.
-  const mayHaveState = count > 0 || history.hasNamedStates === true || minority !== undefined;
+  const mayHaveState =
+    line.count > 0 || report.hasNamedStates === true || life.minority !== undefined;
   return mayHaveState && meta.language === 'python' && !isPerCell && meta.file !== undefined;
 }
 

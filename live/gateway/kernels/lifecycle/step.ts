@@ -32,8 +32,14 @@ const HANDLERS: { [Kind in LifeEvent['kind']]: (context: Context, event: Of<Kind
   listed: archiving,
   'shut-down': shutDown,
   deleted: (context) => {
-    context.kernel.isDeleted = true;
+    context.kernel.life.isDeleted = true;
     for (const replica of [...context.kernel.members.values()]) leave(context, replica);
+  },
+  'handed-over': ({ kernel }) => {
+    kernel.life.isHandedOver = true;
+  },
+  granted: ({ kernel }, { refusal }) => {
+    kernel.life.refusal = refusal;
   },
   annotated: (context, { fields }) => annotated(context, fields),
   'annotation-ended': ({ kernel: { life } }) => {
@@ -81,12 +87,15 @@ const HANDLERS: { [Kind in LifeEvent['kind']]: (context: Context, event: Of<Kind
   applied: (context, { notice: { entry, index } }) => {
     const { kernel } = context;
     const { life } = kernel;
-    if (entry.type === 'reset') resetApplied(context, index, entry.epoch);
+    if (entry.type === 'reset') {
+      life.report = { ...life.report, stateBytes: 0 };
+      resetApplied(context, index, entry.epoch);
+    }
     if (entry.type !== 'create' || life.annotation !== 'logged') return;
     // An earlier gateway's metadata may commit late, and must not overwrite newer metadata.
     const isOlder = (entry.meta.annotatedAt ?? 0) < (kernel.meta.annotatedAt ?? 0);
     if (!life.isAnnotatedHere && !isOlder)
-      kernel.meta = { ...entry.meta, userId: kernel.meta.userId };
+      kernel.life.meta = { ...entry.meta, userId: kernel.meta.userId };
     else if (namesOf(entry.meta) !== namesOf(kernel.meta)) life.annotation = 'due';
   },
   position: heartbeat,
@@ -126,7 +135,7 @@ export function step(context: Context, event: LifeEvent): LifeEffect[] {
   const { kernel, effects } = context;
   if (!kernel.isOver)
     (HANDLERS[event.kind] as (context: Context, event: LifeEvent) => void)(context, event);
-  else if (kernel.isDeleted && (event.kind === 'started' || event.kind === 'store-read'))
+  else if (kernel.life.isDeleted && (event.kind === 'started' || event.kind === 'store-read'))
     // The host created a replica while the kernel was being deleted.
     effects.push({ kind: 'discard', host: event.replica.host, member: event.replica.member });
   if (!kernel.isOver && effects.at(-1)?.kind !== 'delete') settle(context);
@@ -138,7 +147,7 @@ function settle(context: Context): void {
   const { life } = kernel;
   // A kernel with a process per cell has its Raft log on one host only, so the log is available
   // exactly while that host is up.
-  if (kernel.isPerCell && kernel.created && !kernel.moving)
+  if (kernel.isPerCell && kernel.life.created && !kernel.moving)
     life.log = { is: kernel.hasLog(view.isUp) ? 'on-hosts' : 'lost' };
   else if (life.log.is === 'lost' && hasLivingLog(kernel, view)) life.log = { is: 'on-hosts' };
   awaitExecutor(context);
@@ -152,9 +161,10 @@ function settle(context: Context): void {
 
 function tick(context: Context): void {
   const { kernel, effects } = context;
-  const { life, isKept, links } = kernel;
+  const { life, isKept } = kernel;
+  const { links } = kernel.audience;
   readopt(context);
-  if (links.size > 0 && !isKept) kernel.lastOpenMs = context.dateMs;
+  if (links.size > 0 && !isKept) kernel.activity.seenOpen(context.dateMs);
   if (life.restart !== undefined && context.now > life.restart.until) restarted(context);
   // A kernel with a process per cell has lost its Raft log during a restart. No host would commit
   // the restart before the next cell, so finish it here.
@@ -172,8 +182,8 @@ function tick(context: Context): void {
  * notebook can get it. A gateway keeps its own forks claimed while it makes them.
  */
 function isInterruptedFork({ kernel, view }: Context): boolean {
-  if (kernel.meta.sessionType !== UNFINISHED_FORK || kernel.claimedUntil > 0) return false;
-  if (kernel.executor !== 0 || kernel.isNeeded || kernel.links.size > 0) return false;
+  if (kernel.meta.sessionType !== UNFINISHED_FORK || kernel.activity.claimedUntil > 0) return false;
+  if (kernel.executor !== 0 || kernel.isNeeded || kernel.audience.links.size > 0) return false;
   // Without a leader, the log may have an entry that finished the fork and is not yet applied.
   return kernel.reachable(view.isUp).some(({ position }) => position?.role === 'leader');
 }
@@ -183,9 +193,13 @@ function isInterruptedFork({ kernel, view }: Context): boolean {
  * after `keepDetachedMs`, or at once if the policy reserves GPUs for idle kernels.
  */
 function isAbandoned({ kernel, view, dateMs }: Context): boolean {
-  if (!kernel.isDetached || kernel.isNeeded || kernel.links.size > 0) return false;
-  if (kernel.meta.jupyterSession !== '' || kernel.minority !== undefined) return false;
-  const usedMs = Math.max(kernel.lastActivityMs, kernel.lastOpenMs, view.startedMs);
+  if (!kernel.isDetached || kernel.isNeeded || kernel.audience.links.size > 0) return false;
+  if (kernel.meta.jupyterSession !== '' || kernel.life.minority !== undefined) return false;
+  const usedMs = Math.max(
+    kernel.activity.lastActivityMs,
+    kernel.activity.lastOpenMs,
+    view.startedMs,
+  );
   return view.core.reserves || dateMs - usedMs > view.limits.keepDetachedMs;
 }
 
@@ -193,11 +207,11 @@ function needed(context: Context): void {
   const { kernel } = context;
   const { life, session } = kernel;
   life.sleep = 'when-idle';
-  kernel.lastActivityMs = context.dateMs;
+  kernel.activity.used(context.dateMs);
   // Cancel archiving: the saved copy would miss what the kernel does next.
   if (life.log.is === 'archiving') life.log = { is: 'on-hosts' };
   if (life.log.is === 'archived') {
-    kernel.hasSlept = kernel.count > 0 || !life.beginsEmpty;
+    kernel.notices.slept(kernel.line.count > 0 || !life.beginsEmpty);
     tellCore(context, { kind: 'kernel-stored', session, on: false });
   } else if (!kernel.isPerCell && kernel.front() === undefined) wakeFirst(context);
 }

@@ -1,4 +1,3 @@
-import { historyOf } from '../../../log/summaries.ts';
 import type { StateReport } from '../../../wire/messages.ts';
 import type { Occurrence } from '../../core-loop.ts';
 import type { LiveKernel } from '../kernel.ts';
@@ -16,10 +15,7 @@ import { isBoundToProcess } from './status.ts';
 export function takeStateReport(context: Context, report: StateReport): void {
   const { kernel } = context;
   const before = JSON.stringify(pinEventOf(kernel));
-  const { unreplicated, pinned, pinKinds, stateBytes, verification, hasUntested } = report;
-  Object.assign(kernel, { unreplicated, pinned, pinKinds, stateBytes, verification, hasUntested });
-  kernel.history = historyOf(report);
-  kernel.unloaded = report.unloaded;
+  kernel.life.report = report;
   if (JSON.stringify(pinEventOf(kernel)) !== before) tellCore(context, pinEventOf(kernel));
 }
 
@@ -28,8 +24,9 @@ export function takeStateReport(context: Context, report: StateReport): void {
  * some of its state is not saved or not known to load.
  */
 export function pinEventOf(kernel: LiveKernel): Occurrence {
-  const { session, verification, hasUntested } = kernel;
-  const pinned = kernel.pinned.length > 0 || isBoundToProcess(kernel);
+  const { session } = kernel;
+  const { verification, hasUntested } = kernel.report;
+  const pinned = kernel.report.pinned.length > 0 || isBoundToProcess(kernel);
   const stays = verification === 'failed' ? 'required' : hasUntested ? 'preferred' : undefined;
   return { kind: 'session-pinned', session, pinned, ...(stays && { stays }) };
 }

@@ -23,7 +23,7 @@ export function wanted({ kernel, view, dateMs }: Context): Wanted {
   if (kernel.isKept) return kernel.isAsleep ? 'archived' : 'no-process';
   if (kernel.isNeeded) return 'all';
   if (kernel.isAsleep && limits.forgetAfterDays > 0 && scalesToZero(view.core)) return 'archived';
-  const { lastActivityMs, lastOpenMs } = kernel;
+  const { lastActivityMs, lastOpenMs } = kernel.activity;
   const seenMs = Math.max(lastActivityMs, lastOpenMs);
   if (kernel.isAsleep && isOver(limits.forgetAfterDays * DAY_MINUTES, seenMs)) return 'archived';
   const isIdle = isOver(limits.hibernateAfterMin, lastActivityMs);
@@ -35,7 +35,7 @@ export function wanted({ kernel, view, dateMs }: Context): Wanted {
       ? isIdle
       : isOver(limits.hibernatePinnedAfterMin, usedMs) ||
         (isIdle &&
-          holdsOnlyGraphs(kernel) &&
+          holdsOnlyGraphs(kernel.report) &&
           isOver(limits.hibernateGraphAfterMin, lastActivityMs));
   if (isUnused || kernel.life.sleep !== 'when-idle') return 'no-process';
   if (kernel.front() === undefined) return 'unchanged';

@@ -223,7 +223,8 @@ export class Swarm {
   /** The kernels as the gateway has them now. */
   describe(): string[] {
     return [...this.#controlPlane.table].map((kernel) => {
-      const { id, state, life, lastFailure, cells, members } = kernel;
+      const { id, state, life, cells, members } = kernel;
+      const { lastFailure } = kernel.life;
       const open = [...cells.values()].map((cell) => cell.state);
       const replicas = [...members.values()].map(({ position, ...member }) => member);
       const booked = this.#controlPlane.loop.core.state.sessions[kernel.session]?.replicas;
@@ -582,7 +583,7 @@ export class Swarm {
     // The cell may have met the last effects of a failure.
     if (reply['status'] !== 'ok') reply = await run();
     if (reply['status'] !== 'ok' && this.#happened.has('store forgets')) {
-      assert.match(this.#kernelOf(notebook).lastFailure, /does not have it/);
+      assert.match(this.#kernelOf(notebook).life.lastFailure, /does not have it/);
       assert.equal(notebook.acknowledged(), []);
       await this.#controlPlane.kernels.restart(kernel);
       reply = await run();

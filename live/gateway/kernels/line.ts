@@ -1,0 +1,85 @@
+import type { KernelReport } from '../../wire/messages.ts';
+import { type Cell, isUnstarted, type Line } from './cell.ts';
+import type { OutputStreams } from './output-streams.ts';
+
+/** A kernel's cells, and how far the gateway has followed its Raft log. Only `cells/` writes it. */
+export class CellLine implements Line {
+  readonly session: number;
+  readonly isPerCell: boolean;
+  readonly #streams: OutputStreams;
+  /** cells that are not answered yet, by cell number, oldest first */
+  readonly cells = new Map<number, Cell>();
+  /** unanswered and recently answered cells, by client session and msg_id */
+  readonly known = new Map<string, Cell>();
+  /** answered cells, oldest first */
+  readonly decided = new Map<number, Cell>();
+  running: Cell | undefined;
+  deferred: Cell | undefined;
+  executor = 0;
+  nextCell = 0;
+  nextAttempt = 1;
+  count = 0;
+  executed = 0;
+  epoch = 0;
+  appliedIndex = 0;
+  /** highest index of the kernel's Raft log that any replica has reported as applied */
+  heardIndex = 0;
+  /** the kernel's Raft log is known to be saved in the store up to this index */
+  savedIndex = 0;
+  /** the kernel's Raft log has entries that the gateway must fetch with a host's report */
+  needsReport = false;
+  /**
+   * Numbers of cells that an earlier gateway submitted, and whose details this gateway has yet to
+   * fetch from a host.
+   */
+  readonly unknown = new Set<number>();
+  /** duplicate requests that wait for the outcome of the original */
+  readonly dropped: Cell[] = [];
+
+  constructor(session: number, isPerCell: boolean, streams: OutputStreams) {
+    this.session = session;
+    this.isPerCell = isPerCell;
+    this.#streams = streams;
+  }
+
+  get lastOutput(): number {
+    return this.#streams.last;
+  }
+
+  waiting(): Cell[] {
+    return [...this.cells.values()].filter(isUnstarted);
+  }
+
+  add(cell: Cell): void {
+    this.cells.set(cell.cell, cell);
+    this.known.set(cellKey(cell.submit.session, cell.submit.msgId), cell);
+  }
+
+  /** Advances to a host's report, which must come from a Raft group that is able to commit. */
+  catchUp({ nextCell, applied, executor }: KernelReport): void {
+    this.nextCell = Math.max(this.nextCell, nextCell);
+    this.heardIndex = Math.max(this.heardIndex, applied);
+    if (applied > this.appliedIndex) this.executor = executor;
+    this.appliedIndex = Math.max(this.appliedIndex, applied);
+  }
+
+  /** Takes the numbers of a log that was restarted, restored or recovered. They may go back. */
+  continueFrom(
+    log: Partial<Pick<CellLine, 'count' | 'executed' | 'executor' | 'savedIndex'>>,
+  ): void {
+    Object.assign(this, log);
+  }
+
+  newEpoch(): number {
+    return ++this.epoch;
+  }
+
+  /** Notes that the log may have entries which the gateway has not seen. */
+  missedEntries(): void {
+    this.needsReport = true;
+  }
+}
+
+export function cellKey(session: string, msgId: string): string {
+  return `${session}\0${msgId}`;
+}

@@ -1,0 +1,114 @@
+import { LAST_WORDS } from '../../exit-diagnosis.ts';
+
+/** Something that happened to a kernel between cells, and that its user must learn. */
+export type KernelNotice =
+  /** Worded by the part that has checked the kernel's directory or secrets. */
+  | { kind: 'folder' | 'secrets'; text: string }
+  /** A kernel of another language than Python gets a new process for each cell. */
+  | { kind: 'forgets' }
+  | { kind: 'forked'; notebook: string; when: string }
+  /** `loss` names the cells that the last shutdown ended. */
+  | { kind: 'reopened'; loss: string | undefined }
+  /** A returning host has made a kernel of its outdated log. */
+  | { kind: 'set-aside'; host: string; notebook: string }
+  | { kind: 'site-ended'; isPython: boolean }
+  | { kind: 'process-died'; exit: string }
+  | { kind: 'new-process'; host: string }
+  | HostsLost;
+
+interface HostsLost {
+  kind: 'hosts-lost';
+  isPerCell: boolean;
+  /** name of the store that the kernel continues from; '' for none */
+  store: string;
+  /** execution counts of the cells whose changes the store lacks */
+  lost: readonly number[] | 'all' | 'unknown';
+}
+
+/** What to show under a kernel's next cell. */
+export class PendingNotices {
+  #all: KernelNotice[] = [];
+  #hasSlept = false;
+
+  /** Whether the kernel has hibernated since its last cell. */
+  get hasSlept(): boolean {
+    return this.#hasSlept;
+  }
+
+  slept(hasSlept: boolean): void {
+    this.#hasSlept = hasSlept;
+  }
+
+  has(kind: KernelNotice['kind']): boolean {
+    return this.#all.some((each) => each.kind === kind);
+  }
+
+  add(notice: KernelNotice): void {
+    this.#all.push(notice);
+  }
+
+  /** Adds a notice, if there is one, that outdates all earlier ones. */
+  replace(notice: KernelNotice | undefined): void {
+    if (notice !== undefined) this.#all = [notice];
+  }
+
+  take(): KernelNotice[] {
+    return this.#all.splice(0);
+  }
+}
+
+const ONLY_PYTHON = 'are lost, because only Python variables are saved: run its cells again.';
+const MAY_LACK = 'changes of the last cells may be missing.';
+const CELLS_NAMED = 8;
+
+export function noticeText(notice: KernelNotice): string {
+  return 'text' in notice ? notice.text : `NotebookOS: ${sentencesOf(notice)}\n`;
+}
+
+function sentencesOf(notice: Exclude<KernelNotice, { text: string }>): string {
+  switch (notice.kind) {
+    case 'forgets':
+      return 'state of this language is not carried between cells, and this policy ends the process after each.';
+    case 'forked':
+      return `this kernel is a fork of ${notice.notebook}, with the variables as they were ${notice.when}.`;
+    case 'reopened': {
+      const back = 'this notebook has the kernel back that it had before';
+      return notice.loss
+        ? `${back}. ${notice.loss} Cells that begin with "# nbos: detach" continue after a shutdown.`
+        : `${back}, with its variables. Restart the kernel to begin without them.`;
+    }
+    case 'set-aside':
+      return (
+        `${notice.host} is back, with variables that this kernel went on without. They are kept ` +
+        `in a kernel of their own: to use them, copy this notebook to ${notice.notebook} and open that.`
+      );
+    case 'site-ended': {
+      const fate = notice.isPython ? `are as they were last saved; ${MAY_LACK}` : ONLY_PYTHON;
+      return `the gateway and its hosts ended while this kernel was awake. Its variables ${fate}`;
+    }
+    case 'process-died':
+      return (
+        `the process of this kernel had died (${notice.exit.split(LAST_WORDS)[0]}) and was restarted. ` +
+        'Its variables are lost, since only Python variables can be restored: run its cells again.'
+      );
+    case 'new-process':
+      return `this kernel had to leave its host, and has a new process on ${notice.host}. Its variables ${ONLY_PYTHON}`;
+    case 'hosts-lost': {
+      const hosts = notice.isPerCell
+        ? 'the host that had this kernel is'
+        : 'all hosts that had this kernel are';
+      return `${hosts} lost. Its variables are ${remainsOf(notice)}`;
+    }
+  }
+}
+
+function remainsOf({ store, lost }: HostsLost): string {
+  if (lost === 'unknown') return `as ${store} had them; ${MAY_LACK}`;
+  if (lost === 'all') {
+    const why = store === '' ? 'there is no store' : `${store} had nothing of it yet`;
+    return `lost too, since ${why}: run its cells again.`;
+  }
+  const some = lost.slice(-CELLS_NAMED).map((count) => `[${count}]`);
+  const more = lost.length > CELLS_NAMED ? ` and ${lost.length - CELLS_NAMED} before` : '';
+  return `as ${store} had them; what ${some.join(', ')}${more} did to them was not saved yet: run that again.`;
+}
