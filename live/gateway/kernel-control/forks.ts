@@ -113,5 +113,5 @@ async function commit(
   // What hosts have said of the store so far was about the empty kernel.
   for (const { position } of fork.members.values()) delete position?.store;
   const { stateBytes, unreplicated } = delta;
-  Object.assign(fork, { count, executed: count, stateBytes, unreplicated });
+  parts.lifecycle.step(fork, { kind: 'forked', count, report: { stateBytes, unreplicated } });
 }

@@ -41,6 +41,8 @@ export class LiveKernel {
     this.life = life;
     this.line = new CellLine(session, this.isPerCell, this.audience.streams);
     this.activity.used(life.meta.createdAt);
+    // The compiler does not check what Object.assign writes.
+    Object.freeze(this);
   }
 
   /** The groups for writing. test/architecture.test.ts holds each part to its own group. */

@@ -8,6 +8,7 @@ import type {
   KernelPosition,
   KernelReport,
   RestoreAnswer,
+  StateReport,
 } from '../../../wire/messages.ts';
 import type { Occurrence } from '../../core-loop.ts';
 import type { Cell } from '../cell.ts';
@@ -50,6 +51,8 @@ export type LifeEvent =
   /** The kernel's metadata changed. With `removedAt: 0`, its notebook has reclaimed it. */
   | { kind: 'annotated'; fields: Annotation }
   | { kind: 'restart-asked' }
+  /** The log of this new kernel has got the variables of its original. */
+  | { kind: 'forked'; count: number; report: Partial<StateReport> }
   /**
    * The operator asks to restore the kernel from the store, and to discard its logs on hosts. If
    * `host` is set, the logs are discarded only after a restore on that host has succeeded.

@@ -41,6 +41,10 @@ const HANDLERS: { [Kind in LifeEvent['kind']]: (context: Context, event: Of<Kind
   granted: ({ kernel }, { refusal }) => {
     kernel.life.refusal = refusal;
   },
+  forked: ({ kernel: { life, line } }, { count, report }) => {
+    line.continueFrom({ count, executed: count });
+    life.report = { ...life.report, ...report };
+  },
   annotated: (context, { fields }) => annotated(context, fields),
   'annotation-ended': ({ kernel: { life } }) => {
     life.annotation = life.annotation === 'proposed' ? 'logged' : 'due';
