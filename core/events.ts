@@ -386,6 +386,11 @@ export interface ExecutionYielded {
   at: number;
   execution: number;
   ticket: number;
+  /**
+   * Set if the cell has turned out to need more GPUs. With `devices`, a bit set, its code has begun
+   * and waits for those GPUs like a suspended cell.
+   */
+  needs?: { session: number; cell: number; need: Readonly<ResourceVector>; devices?: number };
 }
 /**
  * A cell's code has ended and its GPUs are free. If the policy holds GPUs while the state is

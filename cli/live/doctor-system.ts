@@ -56,7 +56,7 @@ export function trialRequest(subject: Subject, host: Settings): TrialRequest {
     start: (gpus, parkedMoves) =>
       startSystem(
         subject,
-        { ...flags, hosts: 1, 'gpu-device': gpus.map(({ uuid }) => uuid) },
+        { ...flags, hosts: 1, 'take-gpus': 'always', 'gpu-device': gpus.map(({ uuid }) => uuid) },
         { ...content, parkedMoves },
         evidence,
       ),

@@ -57,9 +57,11 @@ export async function explainLive(given: Arguments): Promise<Explanation> {
   const parts = await (user?.admin === false ? partsSince(client, wanted) : liveJournal());
   const { text, json } = await explained(parts, wanted, title);
   const now = queue.find((each) => each.cell === cell.cell)?.reason.replace('NotebookOS: ', '');
-  return now
-    ? { text: `${text}\nnow: ${now}`, json: { ...(json as object), now } }
-    : { text, json };
+  const { gpuReason } = cell;
+  return {
+    text: [text, gpuReason, now && `now: ${now}`].filter(Boolean).join('\n'),
+    json: { ...(json as object), ...(gpuReason && { gpuReason }), ...(now && { now }) },
+  };
 }
 
 /**

@@ -16,7 +16,7 @@ import { answer, noteReason, retry } from './answer.ts';
 import { chooseExecutor } from './election.ts';
 import { endRun, loseRun, returnContainers } from './run.ts';
 import { equalNext, startSuccessor } from './successor.ts';
-import { stoodStillMs } from './suspension.ts';
+import { awaitGpusInRun, stoodStillMs } from './suspension.ts';
 
 /**
  * Handles the ways in which a cell's run ends: the cell completes, is suspended or fails, or its
@@ -123,11 +123,26 @@ export function yielded(state: State, event: ExecutionYielded): void {
   const execution = current(state, event.execution, event.ticket);
   if (execution === null) return;
   const session = state.sessions[execution.session]!;
+  const { need, devices } = (state.policy.dynamicRequests && event.needs) || {};
+  if (need !== undefined && devices !== undefined) {
+    awaitGpusInRun(state, execution, need, devices);
+    return;
+  }
   execution.steps[execution.started ? STEP.suspended : STEP.election]! +=
     state.now - execution.executedAt;
   execution.stepSince = state.now;
   const host = endRun(state, session, execution);
   execution.ticket = 0;
+  if (need !== undefined) {
+    // Nothing has failed, so the cell keeps its attempt and its place in the kernel's queue.
+    returnContainers(state, execution);
+    execution.need = need;
+    session.lastGpuMillis = need.gpuMillis;
+    execution.container = -1;
+    execution.state = 'new';
+    markCell(state, execution.slot);
+    return;
+  }
   execution.immediate = false;
   execution.yielded |= 1 << execution.replica;
   // Under policies with a container for each cell, stop the container that could not run this cell,

@@ -6,7 +6,7 @@ import { keeperOf } from '../state/keeper.ts';
 import { allocate, holdDevices, release } from '../state/ledger.ts';
 import { markHost } from '../state/marks.ts';
 import { fitsIn } from '../state/resources.ts';
-import { earlyOf, shareToChange, URGENCY, userOf } from '../state/share.ts';
+import { earlyOf, newTurn, shareToChange, URGENCY, userOf } from '../state/share.ts';
 import { fact, type State } from '../state/state.ts';
 import type { Served } from '../state/wait-queue.ts';
 import { noteReason } from './answer.ts';
@@ -132,6 +132,26 @@ export function parked(state: State, event: ExecutionParked): void {
   const { session, cell, need } = execution;
   fact(state, 'suspend', host.id, session, cell, need.gpuMillis, '');
   if (state.policy.rate !== undefined) updateRates(state, [host.id], execution);
+}
+
+/** Queues a running cell without GPUs for `devices`, on which its parked process must continue. */
+export function awaitGpusInRun(
+  state: State,
+  execution: Execution,
+  need: Execution['need'],
+  devices: number,
+): void {
+  if (execution.state !== 'running' || state.reserves) return;
+  const { session, cell, ranOn, container } = execution;
+  execution.turn ??= newTurn(false);
+  execution.turn.stoppedAt = state.now;
+  giveBack(state, execution);
+  execution.need = need;
+  awaitTurn(state, execution, devices);
+  const keeper = keeperOf(state.hosts[ranOn]!, container);
+  if (keeper !== undefined) keeper.isBusy = true;
+  markHost(state, ranOn);
+  fact(state, 'wait', -1, session, cell, need.gpuMillis, 'suspended');
 }
 
 /** Releases the GPUs of a cell that is suspended, without ending its run. */

@@ -302,6 +302,18 @@ export function noteKept(state: State, container: number, kept: KeptGpus | undef
   keeper.keptMb = kept.keptMb;
   keeper.canPark = kept.canPark;
   keeper.canRestart = kept.canRestart;
+  keeper.isBusy = isBusyAfter(state, keeper, kept);
+}
+
+/**
+ * A cell without GPUs does not hold its process's GPUs once the host offers to park that process,
+ * which it does by reporting parking as the only way out.
+ */
+function isBusyAfter(state: State, keeper: TrackedKeeper, kept: KeptGpus): boolean {
+  const cell = state.executions.slots[state.sessions[keeper.session]!.active];
+  const hasNoGpus =
+    cell?.state === 'running' && cell.container === keeper.container && cell.need.gpuMillis === 0;
+  return hasNoGpus ? !kept.canPark || kept.canRestart || kept.state === 'stuck' : keeper.isBusy;
 }
 
 /**
@@ -321,6 +333,7 @@ export function agreesWithState(state: State, container: number, kept: KeptGpus 
     keeper.isParked === (kept.state === 'parked') &&
     keeper.isStuck === (kept.state === 'stuck') &&
     keeper.keptMb === kept.keptMb &&
+    keeper.isBusy === isBusyAfter(state, keeper, kept) &&
     keeper.canPark === kept.canPark &&
     keeper.canRestart === kept.canRestart &&
     keeper.cards.length === kept.cards.length &&
@@ -409,11 +422,14 @@ export function stuckGpus(host: Host, session: number): number {
 
 /**
  * The number of GPUs that the session's processes occupy and cannot free, besides those allocated
- * to a running cell.
+ * to a running cell. During a cell without GPUs, only a process that is reported stuck counts.
  */
 export function heldGpus(state: State, session: Session): number {
+  const hasNoGpus = state.executions.slots[session.active]?.need.gpuMillis === 0;
   let held = 0;
-  for (const { host, container } of session.replicas)
-    if (host !== -1) held += countBits(keeperOf(state.hosts[host]!, container)?.held ?? 0);
+  for (const { host, container } of session.replicas) {
+    const keeper = host === -1 ? undefined : keeperOf(state.hosts[host]!, container);
+    if (keeper && (keeper.isStuck || !(keeper.isBusy && hasNoGpus))) held += countBits(keeper.held);
+  }
   return held;
 }

@@ -183,6 +183,12 @@ class PartReader {
         if (this.#couldBeRejected(cell)) this.#matcher?.doubt();
         break;
       }
+      case 'execution-yielded': {
+        const open = event.needs && this.#open.get(`${event.needs.session} ${event.needs.cell}`);
+        if (open !== undefined) Object.assign(open.cell, { need: copyVector(event.needs!.need) });
+        this.#matcher?.event(event);
+        break;
+      }
       default:
         this.#matcher?.event(event);
     }

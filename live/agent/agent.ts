@@ -318,6 +318,7 @@ class RunningAgent implements Agent {
       ...(this.#grants && { grants: process.getuid?.() === 0 ? 'any-account' : 'own-account' }),
       hasContainers: this.#options.runtimes.hasContainers,
       suspends: true,
+      checksNeed: true,
       ...capacity,
       ...this.#unguarded(),
       ...(storeUrl === undefined ? {} : { store: storeUrl }),

@@ -229,6 +229,8 @@ export interface CellRecord {
   code?: string;
   /** the cell's id in the notebook file, if the client sent it as `cellId` in the metadata */
   cellId?: string;
+  /** why the cell took GPUs or none; absent if that is not known, as after a gateway's restart */
+  gpuReason?: string;
 }
 
 /** A user's usage of each resource that has a quota (see quotas.ts), and share of the GPUs. */

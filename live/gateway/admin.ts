@@ -27,6 +27,7 @@ import { isFailure } from '../log/queue-stop.ts';
 import type { ForkAnswer, ForkRequest } from '../wire/fork.ts';
 import { FORWARD_STEP_MS, type PortAnswer, type PortStep } from '../wire/forward.ts';
 import type { AgentFault } from '../wire/messages.ts';
+import { gpuReasonOf } from './cells/on-demand.ts';
 import { loadingOf } from './cells/wait-notices.ts';
 import type { ControlPlane } from './control-plane.ts';
 import type { LiveHost } from './hosts/hosts.ts';
@@ -498,5 +499,7 @@ function replicaId(kernel: LiveKernel, { member }: Member): string {
 
 function record(cell: Cell, state: CellRecord['state']): CellRecord {
   const { submit, count } = cell;
-  return { cell: cell.cell, msgId: submit.msgId, count, state, ...sourceOf(submit) };
+  const gpuReason = gpuReasonOf(cell);
+  const about = { ...sourceOf(submit), ...(gpuReason && { gpuReason }) };
+  return { cell: cell.cell, msgId: submit.msgId, count, state, ...about };
 }

@@ -10,6 +10,7 @@ import { CellLimits } from './cells/cell-limits.ts';
 import { Cells } from './cells/cells.ts';
 import { Forecast } from './cells/forecast.ts';
 import { Intake } from './cells/intake.ts';
+import type { TakeGpus } from './cells/on-demand.ts';
 import { Prompts } from './cells/prompts.ts';
 import { Proposals } from './cells/proposals.ts';
 import { Reconciler } from './cells/reconcile.ts';
@@ -72,6 +73,7 @@ export interface ControlPlaneOptions {
   /** A notice about the kernel's secrets to show with its next cell, or ''. */
   secretsNote?: (kernel: LiveKernel) => string;
   defaultGpus: number;
+  takeGpus?: TakeGpus | undefined;
   clock: () => number;
   /** Called when the scheduler has failed. The caller must replace this ControlPlane. */
   onBroken: (error: unknown) => void;
@@ -203,7 +205,13 @@ export class ControlPlane {
     });
     this.delivery = delivery;
     const { quotas, provisioning } = this;
-    const allowance = new Allowance({ ...base, hosts, provisioning, quotas });
+    const allowance = new Allowance({
+      ...base,
+      hosts,
+      provisioning,
+      quotas,
+      takeGpus: options.takeGpus ?? 'always',
+    });
     const forecast = new Forecast(base);
     const suspensionNotices = new SuspensionNotices({ loop, delivery, forecast });
     this.suspensionNotices = suspensionNotices;
@@ -244,6 +252,7 @@ export class ControlPlane {
     };
     const cells = new Cells({
       ...low,
+      allowance,
       notices: this.waiting,
       moveEveryCell: () => this.moveEveryCell,
     });
@@ -267,7 +276,7 @@ export class ControlPlane {
       drains: this.drains,
       cellLimits: this.#cellLimits,
     });
-    const suspensions = new Suspensions(low);
+    const suspensions = new Suspensions({ ...low, allowance, cells });
     this.#suspensions = suspensions;
     this.#driver = new Driver({ ...parts, suspensions, provisioning: this.provisioning });
     const onNotice = (host: string, notice: AgentNotice) => this.notice(host, notice, []);
@@ -326,7 +335,7 @@ export class ControlPlane {
             this.lifecycle.step(kernel, { kind: 'position', host: host.id, position });
             reportKept(this.loop, kernel, host.id, position);
             if (position.member === kernel.running?.executor)
-              this.#suspensions.align(kernel, position.isSuspended === true);
+              this.#suspensions.align(kernel, position.isSuspended === true, position.lateGpus);
           } else if (this.table.wasRemoved(position.kernel))
             this.lifecycle.discard(host.id, position.kernel, position.member, true);
           else if (this.recovery.isNews(position.kernel)) this.hosts.askReport(host);

@@ -16,6 +16,7 @@ import type { AgentHello } from '../wire/messages.ts';
 import type { Nearby } from '../wire/nearby.ts';
 import { Admin, type AdminService } from './admin.ts';
 import { type HttpOptions, type HttpServer, serveHttp } from './api/serve.ts';
+import type { TakeGpus } from './cells/on-demand.ts';
 import { ControlPlane, type ControlPlaneOptions, type Witness } from './control-plane.ts';
 import { exposed } from './exposed.ts';
 import { twinOf } from './grants/accounts.ts';
@@ -91,6 +92,8 @@ export interface GatewayOptions {
   workloads?: WorkloadParts;
   /** for testing: run each cell on another replica than the previous cell, if one has room */
   moveEveryCell?: boolean;
+  /** When cells take their kernel's GPUs; by default `always`. */
+  takeGpus?: TakeGpus;
   /** the first admin's token; '' generates one */
   token: string;
   version: string;
@@ -376,6 +379,7 @@ function createControlPlane(
     onBroken: (error) => options.onBroken?.(error),
     revoked: () => revokedKeys(join(options.data, 'keys')),
     provisioner: elastic && provisionerOf(elastic, limits.provisionCommandMs, log),
+    takeGpus: options.takeGpus,
     defaultGpus: config.gpusPerHost > 0 ? 1 : 0,
     // Monotonic: setting the wall clock back would delay all of the scheduler's timers.
     clock: () => Math.floor(performance.timeOrigin + performance.now()),

@@ -2,6 +2,7 @@
 
 export { pageRoutes } from './api/page.ts';
 export { Streams } from './api/stream.ts';
+export { TAKE_GPUS } from './cells/on-demand.ts';
 export { AccountProcesses } from './contents/accounts/processes.ts';
 export { type Changeable, type GatewayOptions, liveConfig } from './gateway.ts';
 export { gatewayAccount } from './grants/accounts.ts';

@@ -67,7 +67,7 @@ export class Notices {
         if (kernel.isPerCell && 'member' in notice && !kernel.members.has(notice.member)) return;
         if (notice.t === 'applied') this.#applied(kernel, notice);
         else if (notice.t === 'yielded')
-          cells.yielded(kernel, notice.cell, notice.attempt, notice.gpus);
+          cells.yielded(kernel, notice.cell, notice.attempt, notice.gpus, notice.why);
         else if (notice.t === 'output' || notice.t === 'from-kernel')
           this.#message(kernel, notice, frames);
         else {

@@ -147,6 +147,11 @@ export interface SubmitEntry {
   behind?: number;
   need: Readonly<ResourceVector>;
   /**
+   * The cell may be started without GPUs, and its executor then yields if it can reach one. Before
+   * 0.4.0 this is ignored, and the cell gets its `need` at once.
+   */
+  onDemand?: boolean;
+  /**
    * Header of the execute_request. Like `metadata` and `content` it is JSON text, whereas `buffers`
    * are base64.
    */
@@ -199,6 +204,8 @@ export interface YieldEntry {
   epoch: number;
   /** Number of GPUs that the cell's variables need, if it was declined for being given fewer. */
   gpus?: number;
+  /** Why the cell needs them, for its user. */
+  why?: string;
 }
 
 /**

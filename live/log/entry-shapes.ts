@@ -131,7 +131,7 @@ const SHAPES: Readonly<Record<LogEntryType, Shape>> = {
     startedAt: optional(isDuration),
     patience: optional((gracePeriod) => hasShape(gracePeriod, GRACE_PERIOD_SHAPE)),
   },
-  yield: { ...CELL, gpus: optional(isCount) },
+  yield: { ...CELL, gpus: optional(isCount), why: optional(isText) },
   state: {
     epoch: isCount,
     executor: optional(isCount),

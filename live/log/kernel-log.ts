@@ -38,7 +38,7 @@ export interface LoggedCell {
   readonly submit: SubmitEntry;
   /** The START entry under which the cell is running, or undefined while the cell waits. */
   start: StartEntry | undefined;
-  /** How many times a replica has declined to run the cell, with a YIELD entry. */
+  /** How many times a replica has declined to run the cell, other than to ask for GPUs. */
   yields: number;
   /**
    * A cell before this one has failed. The gateway aborts the cell: the log cannot do that itself,
@@ -223,12 +223,12 @@ export class KernelLog {
     return true;
   }
 
-  #yield({ cell, attempt, epoch }: YieldEntry): boolean {
+  #yield({ cell, attempt, epoch, gpus }: YieldEntry): boolean {
     const start = this.running?.start;
     if (start === undefined || start.cell !== cell || start.attempt !== attempt) return false;
     if (start.epoch !== epoch) return false;
     this.running!.start = undefined;
-    this.running!.yields++;
+    if (gpus === undefined) this.running!.yields++;
     this.running = undefined;
     return true;
   }

@@ -382,7 +382,15 @@ export type AgentNotice =
    * GPU. Every replica sends this once the YIELD entry commits, and the gateway uses the first.
    * `gpus`: how many GPUs the cell needs.
    */
-  | { t: 'yielded'; kernel: string; cell: number; attempt: number; member: number; gpus?: number }
+  | {
+      t: 'yielded';
+      kernel: string;
+      cell: number;
+      attempt: number;
+      member: number;
+      gpus?: number;
+      why?: string;
+    }
   /**
    * Carries one Jupyter iopub message in binary frames, sent once and in order. `seq` numbers the
    * kernel's outputs across all cells and replicas; this replica has no output numbered between
@@ -447,6 +455,8 @@ export interface AgentHello {
   hasContainers?: boolean | undefined;
   /** The agent can suspend a running cell. */
   suspends?: boolean;
+  /** The agent checks whether a cell that is `onDemand` needs GPUs. Absent before 0.4.0. */
+  checksNeed?: boolean;
   /** The kernels' workspace directory, if the gateway should compare it across hosts. */
   workspace?: string;
   /** URL of the agent's object store without secrets, or 'none'. Absent in version 0.1. */
@@ -502,6 +512,8 @@ export interface KernelPosition {
   kept?: KeptGpus;
   /** The running cell is suspended and holds no GPUs. */
   isSuspended?: boolean;
+  /** The GPUs that the running cell needs after all, because it called CUDA while parked. */
+  lateGpus?: readonly number[];
   /** Total time for which the running cell has been suspended. Absent in version 0.2.0. */
   suspendedMs?: number;
   /** How long the running cell's current suspension has lasted. Included in `suspendedMs`. */

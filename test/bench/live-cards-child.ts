@@ -60,7 +60,17 @@ async function replayed(settings: readonly string[]): Promise<Fidelity> {
   writeNativeTrace(randomOrder(), join(files, 'trace'));
   process.env['IPYTHONDIR'] = files;
   const system = await System.up([
-    ...['--hosts', '1', '--replicas', '1', '--gpu-device', 'nvidia', ...LONG_HOST_TIMEOUT],
+    ...[
+      '--hosts',
+      '1',
+      '--replicas',
+      '1',
+      '--take-gpus',
+      'always',
+      '--gpu-device',
+      'nvidia',
+      ...LONG_HOST_TIMEOUT,
+    ],
     ...['--workspace', join(files, 'work')],
     ...['--python', await pythonWithTorch(), ...settings.flatMap((each) => ['--set', each])],
   ]);

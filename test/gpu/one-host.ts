@@ -82,7 +82,12 @@ export class OneHost {
     this.#end = end;
   }
 
-  static async up(options: readonly string[] = [], hosts = 1): Promise<OneHost> {
+  /** Most tests are about leases, so by default every cell has one. */
+  static async up(
+    options: readonly string[] = [],
+    hosts = 1,
+    flags = ['--take-gpus', 'always'],
+  ): Promise<OneHost> {
     const engines = IS_CONTAINED ? await startEngines(1) : undefined;
     const workspace = mkdtempSync(join(engines?.folder ?? tmpdir(), 'nbos-gpu-work-'));
     // Kernels in containers run as another user.
@@ -98,6 +103,7 @@ export class OneHost {
     };
     const system = await System.up([
       ...['--hosts', String(hosts), '--replicas', '1', ...LONG_HOST_TIMEOUT, ...settings, ...place],
+      ...flags,
       ...['--workspace', workspace, '--gpu-device', ...GPUS.map(({ uuid }) => uuid)],
     ]).catch(async (error) => {
       await end();

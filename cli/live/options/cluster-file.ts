@@ -7,6 +7,7 @@ import { NbosError } from '../../../core/errors.ts';
 import { runningData } from '../../../live/client/running.ts';
 import { refuseNewer } from '../../../live/files/format-version.ts';
 import { HeldFile } from '../../../live/files/held-file.ts';
+import { TAKE_GPUS } from '../../../live/gateway/index.ts';
 import { readJson } from '../../../traces/files/config.ts';
 import { makeFolder, writeWholeFile } from '../../../traces/files/output.ts';
 import { DOCKER_SHAPE } from './docker-options.ts';
@@ -88,6 +89,8 @@ const CLUSTER = z.object({
   hostStores: z.record(z.string(), z.string()).exactOptional(),
   enableFaults: z.boolean(),
   moveEveryCell: z.boolean().default(false),
+  // Sites of older versions gave GPUs to every cell, and go on doing so.
+  takeGpus: z.enum(TAKE_GPUS).default('always'),
   // Defaults to true for files of older versions: they gave every user the whole workspace, so
   // users' files are not in per-user folders.
   sharedWorkspace: z.boolean().default(true),

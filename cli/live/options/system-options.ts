@@ -5,6 +5,7 @@ import { NbosError } from '../../../core/errors.ts';
 import type { Policy } from '../../../core/policies/policy.ts';
 import { AGENT_LIMITS, type AgentLimits, GPU_LIMITS } from '../../../live/agent/index.ts';
 import { plainUrl } from '../../../live/client/running.ts';
+import { TAKE_GPUS } from '../../../live/gateway/index.ts';
 import { consistentLimits, type GivenLimits, LIVE_OPTIONS } from '../../../live/options.ts';
 import { CheckedStore } from '../../../live/stores/checked-store.ts';
 import { KernelStore } from '../../../live/stores/kernel-store.ts';
@@ -65,6 +66,11 @@ export async function describedCluster(given: Settings, data: string): Promise<C
     'kernel-env': describedKernelEnv(given),
   };
   const top = mergedSection('', checked, before);
+  if (!TAKE_GPUS.includes(top.takeGpus))
+    throw new NbosError(
+      'config-bad-value',
+      `--take-gpus (gateway.takeGpus): expected one of ${TAKE_GPUS.join(', ')}, found "${top.takeGpus}"`,
+    );
   return {
     ...top,
     v: 1,

@@ -158,6 +158,7 @@ export async function runGateway(
       ...{ trustUsers: described.trustUsers, workloads: workloadsOf(described) },
       enableFaults: described.enableFaults,
       moveEveryCell: described.moveEveryCell,
+      takeGpus: described.takeGpus,
       token,
       version: version(),
       ...{ nearby, log, onGivenUp: endProcess },

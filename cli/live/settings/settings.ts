@@ -194,6 +194,11 @@ export const GATEWAY = {
     'simulated GPUs of a host (default 2); with --listen, most GPUs of any host (default 0)',
   ),
   'gpu-device': setting('texts', GPU_DEVICE),
+  'take-gpus': setting(
+    'text',
+    'when cells take GPUs: when-needed, always (sites from before 0.4), or auto: when-needed if GPUs are real',
+    { default: 'auto', stored: 'takeGpus' },
+  ),
   'kernel-spec': setting('text', 'kernelspec for clients that name none', { stored: 'kernelSpec' }),
   'shared-workspace': setting(
     'switch',

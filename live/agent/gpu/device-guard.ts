@@ -67,6 +67,7 @@ export interface KernelDevices {
   kept(): KeptGpus | undefined;
   /** Whether the running cell has leased all GPUs on which the process keeps state. */
   leasesAll(): boolean;
+  awaitLease(cell: number, devices: readonly number[], asked: Asked): void;
   hasDeadGpu(): boolean;
   wayOut(): WayOut | undefined;
   /** Clears the request to free this kernel's GPUs. A cell that still needs them must ask again. */
@@ -234,6 +235,7 @@ export class DeviceGuard {
         this.#close(kernel, ids);
         return ids;
       },
+      awaitLease: (cell, ids, asked) => gpus.awaitLease(kernel, cell, ids, asked),
       reclaim: (cell) => gpus.reclaim(kernel, cell),
       withdraw: () => gpus.withdraw(kernel),
       open: this.#access && ((pid, ids) => this.#open(kernel, pid, ids)),

@@ -190,8 +190,9 @@ export class HostGpus {
   #freeFor(kernel: string, allocated: readonly number[], asked: Asked): number[] {
     const { effort, turn } = survey(this.count, this.#keepers.values(), (keeper, id) => {
       if (!this.#inTheWay(id, kernel, asked).includes(keeper.kernel)) return 'stays';
-      // A process cannot be made to free its GPUs while a cell runs in it.
-      return this.#isLeasing(keeper.kernel) ? undefined : this.#wayOf(keeper);
+      // While a cell runs, its process can at most be parked, and only if the cell has no GPUs.
+      const onlyParks = !keeper.canRestart && this.leasedTo(keeper.kernel).length === 0;
+      return this.#isLeasing(keeper.kernel) && !onlyParks ? undefined : this.#wayOf(keeper);
     });
     const free: { id: number; cost: number[] }[] = [];
     for (let id = 0; id < this.count; id++) {
@@ -385,6 +386,12 @@ export class HostGpus {
       this.#wanted.set(other.kernel, { way: 'restart', by: '' });
     keeper.isParked = true;
     return lease.devices;
+  }
+
+  /** Treats a running cell without GPUs as one that was suspended on `devices`. */
+  awaitLease(kernel: string, cell: number, devices: readonly number[], asked: Asked): void {
+    this.release(kernel, cell);
+    this.#suspended.set(kernel, { kernel, cell, allocated: devices, devices, ...asked });
   }
 
   /** Gives a suspended cell its lease back. Returns undefined while the devices are occupied. */

@@ -1,3 +1,4 @@
+import { readFile } from 'node:fs/promises';
 import { NbosError } from '../../../core/errors.ts';
 import { isOverWithin } from '../../async/within.ts';
 import { isCount } from '../../log/value-checks.ts';
@@ -43,11 +44,25 @@ export interface ShownDevices {
   readonly spare?: readonly number[];
 }
 
+/** The least number of GPUs that a cell needs, and the reason as a clause for its user. */
+export interface GpuNeed {
+  readonly gpus: number;
+  readonly why: string;
+}
+
+export const NO_NEED: GpuNeed = { gpus: 0, why: '' };
+export const UNCHECKED: GpuNeed = { gpus: 1, why: 'its code could not be checked' };
+
 /** GPU requests to one process. They reject `kernel-died` and `kernel-timeout`. */
 export interface KernelCuda {
   readonly facts: CudaFacts;
-  /** How many GPUs are needed to load the variables that a cell's `code` can reach. */
-  needs(code: string): Promise<number>;
+  /**
+   * How many GPUs hold the variables that a cell's `code` can reach. With `onDemand` it is at least
+   * one, unless all that the code can reach is known to use no GPU.
+   */
+  needs(code: string, onDemand: boolean): Promise<GpuNeed>;
+  /** Whether the cell that runs in the parked process `pid` waits in a call of CUDA. */
+  isBlocked(pid: number): Promise<boolean>;
   /**
    * Whether the process can use these GPUs. False if CUDA has already started with none visible.
    */
@@ -55,9 +70,10 @@ export interface KernelCuda {
   /**
    * Moves the GPU state of all of the kernel's CUDA processes to host memory, or of none. During a
    * cell with GPUs, also stops the kernel's other processes. After `done`, the caller must later
-   * call `restore`. Neither method works while the kernel is paused.
+   * call `restore`. Neither method works while the kernel is paused. `isBesideCell`: a cell without
+   * GPUs is running, and goes on.
    */
-  park(limitMs: number): Promise<ParkAnswer>;
+  park(limitMs: number, isBesideCell?: boolean): Promise<ParkAnswer>;
   /**
    * Moves parked state back onto GPUs. `pairs` has the old and the new UUID of every visible GPU,
    * or is empty to use the same GPUs as before.
@@ -107,8 +123,8 @@ export type CheckpointOrder = { action: 'check' | 'park' | 'restore' } & Record<
 export interface CudaDependencies {
   readonly ask: Ask;
   checkpoint(python: string, order: CheckpointOrder, limitMs: number): Promise<Answer>;
-  /** Whether a cell with GPUs is running. */
-  isLeased(): boolean;
+  /** The running cell. A restore sets its `hasGpus`, because only a lease allows a restore. */
+  runningCell(): { hasGpus: boolean } | undefined;
 }
 
 /**
@@ -173,11 +189,21 @@ export class HelperCuda implements KernelCuda {
     return working;
   }
 
-  async needs(code: string): Promise<number> {
-    const ask = (): Promise<Answer> => this.#ask('shell', 'nbos_needs_request', { code });
+  async needs(code: string, onDemand: boolean): Promise<GpuNeed> {
+    const ask = (): Promise<Answer> => this.#ask('shell', 'nbos_needs_request', { code, onDemand });
     // If the parked process is blocked, ask for one GPU: it can run no cell until it is restored.
-    const { cards } = await this.unlessBlocked(ask, () => ({ cards: 1 }));
-    return isCount(cards) ? (cards as number) : 0;
+    const answer = await this.unlessBlocked(ask, () => ({ cards: 1, reason: UNCHECKED.why }));
+    const { cards } = answer;
+    if (isCount(cards)) return { gpus: cards as number, why: answerOf(answer).reason };
+    return onDemand ? UNCHECKED : NO_NEED;
+  }
+
+  async isBlocked(pid: number): Promise<boolean> {
+    const answer = await this.#askBriefly('blocked', {}, MEASURE_MS);
+    if (answer !== undefined) return answer['isBlocked'] === true;
+    // Some thread keeps the GIL. A computation or a disk access would not leave the process asleep.
+    const status = await readFile(`/proc/${pid}/status`, 'utf8').catch(() => '');
+    return !/^State:\s+[RD]/m.test(status);
   }
 
   async finds(shown: ShownDevices): Promise<boolean> {
@@ -186,14 +212,19 @@ export class HelperCuda implements KernelCuda {
     return finds !== false;
   }
 
-  async park(limitMs: number): Promise<ParkAnswer> {
+  async park(limitMs: number, isBesideCell = false): Promise<ParkAnswer> {
     if (this.#tree !== undefined) return this.#parkLatecomers(this.#tree, limitMs);
-    const isInCell = this.#deps.isLeased();
-    const plan = isInCell
-      ? await this.#askBriefly('park', { isInCell }, limitMs)
-      : await this.#ask('control', 'nbos_park_request', { isInCell }, limitMs);
-    if (plan === undefined)
-      return { state: 'refused', reason: 'the cell keeps the interpreter for itself' };
+    const isInCell = this.#deps.runningCell()?.hasGpus === true;
+    const plan =
+      isInCell || isBesideCell
+        ? await this.#askBriefly('park', { isInCell, isBesideCell }, limitMs)
+        : await this.#ask('control', 'nbos_park_request', { isInCell }, limitMs);
+    if (plan === undefined) {
+      const reason = 'the cell keeps the interpreter for itself';
+      // The helper will still handle the request, and must not take itself for parked then.
+      if (isBesideCell) await this.#askBriefly('unparked', { isInCell, refusal: reason }, LEND_MS);
+      return { state: 'refused', reason };
+    }
     const isReady = plan['state'] === 'done';
     const answer = isReady ? await this.#checkpoint(plan, isInCell, limitMs) : answerOf(plan);
     if (answer.state === 'refused') this.#facts = { ...this.#facts, canPark: false };
@@ -244,12 +275,17 @@ export class HelperCuda implements KernelCuda {
   ): Promise<ParkAnswer> {
     if (this.#tree === undefined) return { state: 'done', reason: '' };
     const { python, isInCell, parked, stopped } = this.#tree;
-    if (!isInCell) await this.#askBriefly('restore', shown, LEND_MS);
+    const cell = this.#deps.runningCell();
+    const isLate = cell?.hasGpus === false;
+    if (isLate) cell.hasGpus = true;
+    if (!isInCell) await this.#askBriefly('restore', { ...shown, isLate }, LEND_MS);
     const order = { action: 'restore', parked, stopped, pairs } as const;
     const answer = answerOf(await this.#deps.checkpoint(python, order, limitMs));
     if (answer.state !== 'done') return { ...answer, state: 'failed' };
     this.#tree = undefined;
-    if (!isInCell) await this.#ask('control', 'nbos_unparked_request', { isInCell, parked });
+    // A cell that continues may keep the GIL for long, which is no failure of the restore.
+    if (isLate) await this.#askBriefly('unparked', { isInCell, parked }, LEND_MS);
+    else if (!isInCell) await this.#ask('control', 'nbos_unparked_request', { isInCell, parked });
     return answer;
   }
 

@@ -99,7 +99,7 @@ export class ProcessRuntime implements KernelRuntime {
     ask: (channel, type, content, ms = this.#limits.loadMs) =>
       this.#kernel!.ask(channel, type, content, ms),
     checkpoint: (...order) => runCheckpointer(this.#kernel!.process!, ...order),
-    isLeased: () => this.#running?.hasGpus === true,
+    runningCell: () => this.#running,
   });
   #isPaused = false;
   #endPartialPause: (() => void) | undefined;

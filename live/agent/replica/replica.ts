@@ -253,9 +253,16 @@ export class KernelReplica implements Replica, GroupMachine {
         this.#onStart(index, former);
         break;
       case 'yield': {
-        const { cell, attempt, gpus } = entry;
+        const { cell, attempt, gpus, why = '' } = entry;
         this.#supervisor.send({ kind: 'cell-decided', isCommitted: false });
-        this.#options.tell({ t: 'yielded', kernel, cell, attempt, member, ...(gpus && { gpus }) });
+        this.#options.tell({
+          t: 'yielded',
+          kernel,
+          cell,
+          attempt,
+          member,
+          ...(gpus && { gpus, why }),
+        });
         break;
       }
       case 'end':
@@ -576,14 +583,18 @@ export class KernelReplica implements Replica, GroupMachine {
     return { ...this.#reporter.report(), ...this.#kept() };
   }
 
-  #kept(): Pick<KernelPosition, 'kept' | 'isSuspended' | 'suspendedMs' | 'suspensionMs'> {
+  #kept(): Pick<
+    KernelPosition,
+    'kept' | 'lateGpus' | 'isSuspended' | 'suspendedMs' | 'suspensionMs'
+  > {
     const kept = this.#options.devices.kept();
     if (this.#cell === undefined) return { ...(kept && { kept }) };
     const now = this.#options.now();
-    const { phase, suspendedAt = now, suspendedMs } = this.#cell;
+    const { phase, suspendedAt = now, suspendedMs, lateGpus } = this.#cell;
     const isSuspended = phase.is === 'over' ? phase.wasSuspended : phase.is === 'suspended';
     return {
       ...(kept && { kept }),
+      ...(lateGpus && phase.is !== 'over' && { lateGpus }),
       ...(isSuspended && { isSuspended, suspensionMs: Math.round(now - suspendedAt) }),
       suspendedMs: Math.round(suspendedMs + now - suspendedAt),
     };

@@ -87,7 +87,12 @@ function close(context: Context, cell: Cell): void {
   for (const request of cell.requests.splice(0)) refuse(context, request, !wasSuspended);
   // Abandon the cell's task if it changes nothing on the GPUs, since it might wait for a long time.
   const to = state.task?.cell === cell ? state.task.to : undefined;
-  if (to === 'count' || to === 'run' || (to === 'load' && !state.lease?.allowsLoading))
+  if (
+    to === 'count' ||
+    to === 'watch' ||
+    to === 'run' ||
+    (to === 'load' && !state.lease?.allowsLoading)
+  )
     state.task = undefined;
 }
 

@@ -2,7 +2,7 @@ import type { GpuWork } from '../../../core/gpus/kept.ts';
 import type { AbortReason, Delta, HistoryChange } from '../../log/entries.ts';
 import type { ResumeAnswer, SuspendAnswer } from '../../wire/messages.ts';
 import type { DeviceClaim } from '../gpu/device-guard.ts';
-import type { ParkAnswer } from '../kernel/cuda.ts';
+import type { GpuNeed, ParkAnswer } from '../kernel/cuda.ts';
 import type { CellResult } from '../kernel/runtime.ts';
 import type { Cell, SuspensionRequest, Task } from './state.ts';
 
@@ -67,7 +67,8 @@ export type TaskResult =
   | { is: 'commanded'; result: CommandResult }
   | { is: 'done' }
   | { is: 'failed'; message: string }
-  | { is: 'counted'; gpus: number }
+  | ({ is: 'counted' } & GpuNeed)
+  | { is: 'watched'; isBlocked: boolean }
   /**
    * The process may now use its GPUs. `fits` is false if they lack the free memory for its parked
    * state, in which case a restore would destroy the process.
@@ -108,5 +109,5 @@ export type Outcome =
    * Gives a cell that has not begun back to the scheduler. `gpus` is the number of GPUs that the
    * cell needs, if it was given too few.
    */
-  | { readonly type: 'yield'; readonly gpus?: number }
+  | { readonly type: 'yield'; readonly gpus?: number; readonly why?: string }
   | { readonly type: 'abort'; readonly reason: AbortReason; readonly message: string };

@@ -4,7 +4,7 @@ import { type Context, hasCuda, note, perform } from './context.ts';
 import type { Size, TaskResult } from './events.ts';
 import { measure, whyNotPark } from './park.ts';
 import { replaceProcess } from './process.ts';
-import { isCellInProcess, type Supervised, type Task } from './state.ts';
+import { isCellInProcess, runsWithoutGpus, type Supervised, type Task } from './state.ts';
 
 /**
  * Whether the kernel may be made to free its GPUs. That includes a kernel whose cell still waits
@@ -24,7 +24,10 @@ export function tickIdle(context: Context): void {
   if (state.process && (!kept || !isIdle(state))) state.process.eviction = undefined;
   if (kept === undefined) return;
   describe(context);
-  if (!isIdle(state) || state.task !== undefined || !facts.isLoaded) return;
+  if (state.task !== undefined) return;
+  // A short cell is left to end, because saving is simpler and cheaper between cells.
+  if (runsWithoutGpus(state) && isLongCell(context) && ledger.wayOut() === 'park') giveWay(context);
+  if (!isIdle(state) || !facts.isLoaded) return;
   // The child process that tied this kernel to its GPUs may have ended.
   const mayBeVacant = !hasCuda(context) && kept.state !== 'parked';
   if (mayBeVacant) ledger.vacate();
@@ -43,17 +46,24 @@ export function tickIdle(context: Context): void {
   else giveWay(context);
 }
 
+function isLongCell({ state, limits, now }: Context): boolean {
+  return now - (state.cell?.run?.at ?? now) > limits.devicesMs;
+}
+
 /**
  * Tells the host's GPU bookkeeping whether the process can free its GPUs, by moving their state to
- * host memory or by restarting. Neither is possible once a cell that has not leased those GPUs has
- * run for over `devicesMs`.
+ * host memory or by restarting. During a long cell without GPUs it can only be parked. During one
+ * that has leased just some of those GPUs, neither is possible.
  */
-export function describe({ state, ledger, facts, replica, limits, now }: Context): void {
+export function describe(context: Context): void {
+  const { state, ledger, facts, replica, now } = context;
   if (ledger.kept() === undefined) return;
   const { usedMb, canPark } = facts.cuda;
-  const isBusy = now - (state.cell?.run?.at ?? now) > limits.devicesMs && !ledger.leasesAll();
+  const hasNoGpus = isLongCell(context) && state.lease?.gpus.length === 0;
+  const isBusy = isLongCell(context) && !hasNoGpus && !ledger.leasesAll();
   const isFree = !isBusy && now >= state.stuckUntil;
-  ledger.describe({ usedMb, canPark: isFree && canPark, canRestart: isFree && !replica.held() });
+  const canRestart = isFree && !hasNoGpus && !replica.held();
+  ledger.describe({ usedMb, canPark: isFree && canPark, canRestart });
 }
 
 /**
@@ -128,13 +138,18 @@ function goOn(context: Context, task: Task, result: TaskResult): void {
 }
 
 function measured(context: Context, countedMb: number, size: Size | undefined): void {
-  const { state, ledger, facts } = context;
+  const { state, ledger, facts, limits, now } = context;
   // Stop if the process uses more GPU memory than was assumed. The host must first check again that
   // this much fits into the host memory allowed for GPU state (`parkedMb`).
   if (!state.process?.eviction && (ledger.kept()?.keptMb ?? 0) > countedMb) return;
   const reason = size === undefined ? '' : whyNotPark(context, size);
   if (reason !== '')
     context.effects.push({ kind: 'warn', message: 'a process was not parked', reason });
+  // Beside a cell, the Python helper saves by itself, unless the cell keeps it from answering.
+  else if (runsWithoutGpus(state) && size === undefined) state.stuckUntil = now + limits.gpuParkMs;
+  else if (runsWithoutGpus(state)) park(context);
+  // The cell has just ended, and its changes must commit first. The neighbour asks again.
+  else if (!isIdle(state)) return;
   // Park without saving first if all GPU state is saved, or already copied to host memory for
   // saving.
   else if (facts.cuda.unsaved === 'copied' || facts.cuda.unsaved === 'nothing') park(context);
@@ -142,7 +157,8 @@ function measured(context: Context, countedMb: number, size: Size | undefined): 
 }
 
 function park(context: Context): void {
-  perform(context, { to: 'park', usedMb: context.facts.cuda.usedMb });
+  const beside = runsWithoutGpus(context.state) && { isBesideCell: true };
+  perform(context, { to: 'park', usedMb: context.facts.cuda.usedMb, ...beside });
 }
 
 function endEviction(context: Context, isParked: boolean): void {

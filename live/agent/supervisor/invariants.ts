@@ -15,7 +15,8 @@ export function brokenInvariant({ state, ledger }: Context): string | undefined 
     'a cell that has begun is in the current process': !hasBegun || isCellInProcess(state),
     'a running cell has its lease': phase !== 'running' || lease?.cell === cell,
     'a lease ends with its cell': !lease || lease.cell === cell || lease.cell === task?.cell,
-    'no work between cells runs under a lease': !lease || !task || task.cell === lease.cell,
+    'no work between cells runs under a lease':
+      !lease?.gpus.length || !task || task.cell === lease.cell,
     'a suspended cell is paused': phase !== 'suspended' || process?.is === 'paused',
     'only a cell is paused': process?.is !== 'paused' || hasBegun,
     'a suspended cell leases only to resume':

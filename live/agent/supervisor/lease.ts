@@ -1,5 +1,5 @@
 import { type KernelMeta, type SubmitEntry, usualNeed } from '../../log/entries.ts';
-import type { Taken } from '../gpu/host-gpus.ts';
+import type { Asked, Taken } from '../gpu/host-gpus.ts';
 import { type Context, hasCuda } from './context.ts';
 import type { Cell } from './state.ts';
 
@@ -11,15 +11,24 @@ import type { Cell } from './state.ts';
 const MILLIS_PER_GPU = 1_000;
 
 /** Tries to lease GPUs for a cell. Returns their ids, or the reason why the cell got none. */
-export function takeLease({ state, ledger, replica }: Context, cell: Cell): Taken {
+export function takeLease(context: Context, cell: Cell): Taken {
+  const { state, ledger } = context;
   const { devices: allocated } = cell.start;
-  const { gpuMillis, vramMb } = needOf(cell.submit, allocated.length, replica.log().meta);
-  const taken = ledger.take(cell.start.cell, allocated, {
-    shared: gpuMillis < MILLIS_PER_GPU,
-    vramMb: vramMb / Math.max(1, allocated.length),
-  });
+  const taken = ledger.take(cell.start.cell, allocated, askedOf(context, cell, allocated.length));
   if (typeof taken !== 'string') state.lease = { cell, gpus: taken, allowsLoading: false };
   return taken;
+}
+
+/** Makes a running cell without GPUs wait for those of its parked process, until `reclaimLease`. */
+export function awaitLateLease(context: Context, cell: Cell, gpus: readonly number[]): void {
+  context.state.lease = undefined;
+  cell.lateGpus = gpus;
+  context.ledger.awaitLease(cell.start.cell, gpus, askedOf(context, cell, gpus.length));
+}
+
+function askedOf({ replica }: Context, { submit }: Cell, gpus: number): Asked {
+  const { gpuMillis, vramMb } = needOf(submit, gpus, replica.log().meta);
+  return { shared: gpuMillis < MILLIS_PER_GPU, vramMb: vramMb / Math.max(1, gpus) };
 }
 
 /**

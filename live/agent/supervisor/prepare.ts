@@ -5,12 +5,13 @@ import {
   historyCommandOf,
   MAY_BE_COMMAND,
 } from '../../log/history-command.ts';
+import { type GpuNeed, UNCHECKED } from '../kernel/cuda.ts';
 import { conclude, enter, reject, YIELD } from './cell.ts';
 import { type Context, hasCuda, note, perform, RETRY_MS } from './context.ts';
 import type { TaskResult } from './events.ts';
 import { bind, takeLease } from './lease.ts';
 import { replaceProcess } from './process.ts';
-import type { Cell, Preparing, Task } from './state.ts';
+import { type Cell, isOnDemand, type Preparing, type Task } from './state.ts';
 
 /** Advances a started cell until it can run: leases its GPUs and moves the variables onto them. */
 export function prepare(context: Context, cell: Cell, phase: Preparing): void {
@@ -41,7 +42,9 @@ function runStage(context: Context, cell: Cell, phase: Preparing): Next {
       const command = commandOf(context, cell);
       if (command !== undefined) return { to: 'command', command };
       const mayLack = facts.hasWaiting || cell.start.devices.length < (kept?.cards.length ?? 0);
-      return mayLack ? { to: 'count', code: String(contentOf(cell)['code']) } : 'book';
+      const onDemand = isOnDemand(cell);
+      if (!mayLack && !onDemand) return 'book';
+      return { to: 'count', code: String(contentOf(cell)['code']), onDemand };
     }
     case 'book':
       return allocate(context, cell, phase);
@@ -95,7 +98,7 @@ export function prepared(context: Context, task: Task, phase: Preparing, result:
       conclude(context, { type: 'command', result: result.result });
       return;
     case 'counted':
-      counted(context, cell, phase, result.gpus);
+      counted(context, cell, phase, result);
       return;
     case 'opened':
       if (result.fits) enter(context, phase, 'restore');
@@ -131,19 +134,21 @@ function failed(context: Context, { to }: Task, phase: Preparing, why: string): 
   const { now, state } = context;
   if (to === 'open' && now < phase.giveUpAt) phase.retryAt = now + RETRY_MS;
   else if (to === 'command') reject(context, why);
+  else if (to === 'count' && isOnDemand(state.cell!))
+    conclude(context, { type: 'yield', ...UNCHECKED });
   else if (to === 'load' && state.lease === undefined) {
     const message = `No process could be started: ${why}.`;
     conclude(context, { type: 'abort', reason: 'executor-died', message });
   } else conclude(context, YIELD);
 }
 
-/** Gives a cell back to the scheduler if its variables need more GPUs than it was assigned. */
-function counted(context: Context, cell: Cell, phase: Preparing, gpus: number): void {
+/** Gives a cell back to the scheduler if it needs more GPUs than it was assigned. */
+function counted(context: Context, cell: Cell, phase: Preparing, { gpus, why }: GpuNeed): void {
   const { silent, store_history } = contentOf(cell);
   phase.borrows = gpus > cell.start.devices.length;
   // Silent or unnumbered requests come from extensions, not from the user, and never get GPUs.
   const isExtension = silent === true || store_history === false;
-  if (phase.borrows && !isExtension) conclude(context, { type: 'yield', gpus });
+  if (phase.borrows && !isExtension) conclude(context, { type: 'yield', gpus, why });
   else enter(context, phase, 'book');
 }
 

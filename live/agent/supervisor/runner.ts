@@ -10,6 +10,7 @@ import type { Outcome, SupervisorEffect, SupervisorEvent } from './events.ts';
 import { KernelProcess, messageOf, type ProcessDependencies } from './kernel-process.ts';
 import {
   type Cell,
+  isOnDemand,
   newSupervised,
   type Supervised,
   type SuspensionRequest,
@@ -254,6 +255,7 @@ export class Supervisor {
         count,
         request: cell.submit,
         ...gpus,
+        ...(isOnDemand(cell) && { cards: { ...gpus.cards, onDemand: true } }),
       });
       this.send({ kind: 'cell-ran', cell, result });
     } catch (error) {

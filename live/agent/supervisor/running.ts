@@ -2,10 +2,10 @@ import type { ResumeAnswer, SuspendAnswer } from '../../wire/messages.ts';
 import { concludeWithResult } from './cell.ts';
 import { type Context, perform, RETRY_MS } from './context.ts';
 import type { Size, TaskResult } from './events.ts';
-import { bind, reclaimLease, suspendLease } from './lease.ts';
+import { awaitLateLease, bind, reclaimLease, suspendLease } from './lease.ts';
 import { checkpointed, measure, whyNotPark } from './park.ts';
 import { settleProcess } from './process.ts';
-import type { Cell, Suspended, Task } from './state.ts';
+import { type Cell, runsWithoutGpus, type Suspended, type Task } from './state.ts';
 
 /**
  * This file suspends and resumes running cells. Suspending moves the GPU state to host memory,
@@ -14,15 +14,36 @@ import type { Cell, Suspended, Task } from './state.ts';
  */
 
 const BUSY: SuspendAnswer = { refused: 'busy' };
+/** How often a parked process that runs a cell without GPUs is asked whether it waits for CUDA. */
+const WATCH_MS = 500;
 
 /** Pauses a cell on an isolated host, and resumes a suspended cell if the gateway stays silent. */
 export function tickRunning(context: Context, cell: Cell): void {
   const { replica, limits, now } = context;
   if (cell.requests.length > 0) return;
+  watch(context, cell);
   if (cell.phase.is === 'running') cell.fence.check(now, replica.silentMs(), now - cell.run!.at);
   // Do not resume on a host cut off from the other replicas: the cell would be paused again.
   else if (cell.phase.is === 'suspended' && replica.silentMs() < limits.resumeAloneMs)
     if (isAlone(context)) cell.requests.push({ to: 'resume-alone' });
+}
+
+function watch(context: Context, cell: Cell): void {
+  const { state, ledger, now } = context;
+  if (!runsWithoutGpus(state) || state.task !== undefined) return;
+  if (ledger.kept()?.state === 'parked' && now >= (cell.watchedAt ?? cell.run!.at) + WATCH_MS)
+    perform(context, { to: 'watch', cell });
+}
+
+/** A cell that is blocked in CUDA counts as suspended, and the scheduler resumes it with GPUs. */
+function watched(context: Context, cell: Cell, isBlocked: boolean): void {
+  const { state, ledger, facts, now } = context;
+  const kept = ledger.kept();
+  cell.watchedAt = now;
+  if (!isBlocked || !runsWithoutGpus(state) || kept?.state !== 'parked') return;
+  awaitLateLease(context, cell, kept.cards);
+  const given = { devices: kept.cards, usedMb: facts.cuda.usedMb };
+  cell.phase = { is: 'suspended', answer: given, retryAt: 0 };
 }
 
 function isAlone({ replica, limits }: Context): boolean {
@@ -72,7 +93,8 @@ export function runningTaskEnded(context: Context, task: Task, result: TaskResul
   const { state, ledger, now } = context;
   const cell = task.cell!;
   const { phase, requests } = cell;
-  if (phase.is === 'suspended') {
+  if (task.to === 'watch') watched(context, cell, result.is === 'watched' && result.isBlocked);
+  else if (phase.is === 'suspended') {
     if (result.is === 'opened' && result.fits) {
       resume(context, cell);
       return;

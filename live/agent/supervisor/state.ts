@@ -85,6 +85,10 @@ export interface Cell {
    * True if the user interrupted the cell while suspended. The interrupt is sent once it resumes.
    */
   isInterrupted: boolean;
+  /** When the last `watch` task ended. */
+  watchedAt?: number;
+  /** The GPUs that a cell which began without any waits for, or has got since. */
+  lateGpus?: readonly number[];
 }
 
 export interface Run {
@@ -141,8 +145,10 @@ export type SuspensionRequest =
 export type Task = { readonly cell?: Cell | undefined } & (
   | { readonly to: 'load' }
   | { readonly to: 'command'; readonly command: HistoryCommand }
-  /** Asks how many GPUs hold the variables that this code can reach. */
-  | { readonly to: 'count'; readonly code: string }
+  /** Asks how many GPUs this code needs; see `KernelCuda.needs`. */
+  | { readonly to: 'count'; readonly code: string; readonly onDemand: boolean }
+  /** Asks whether a cell without GPUs is blocked in a CUDA call of its parked process. */
+  | { readonly to: 'watch' }
   /**
    * Asks the driver whether the kernel's processes have left their GPUs, and frees the GPUs if so.
    */
@@ -159,7 +165,7 @@ export type Task = { readonly cell?: Cell | undefined } & (
    * Measures GPU memory before parking. `countedMb` is the size that the host has assumed so far.
    */
   | { readonly to: 'measure'; readonly countedMb: number }
-  | { readonly to: 'park'; readonly usedMb: number }
+  | { readonly to: 'park'; readonly usedMb: number; readonly isBesideCell?: boolean }
   /** Waits for exclusive use of the process, and then runs the cell. */
   | { readonly to: 'run' }
 );
@@ -178,6 +184,17 @@ export function newSupervised(): Supervised {
     stuckUntil: 0,
     notes: [],
   };
+}
+
+/** Whether the cell has no GPUs only because it is expected to need none. */
+export function isOnDemand({ submit, start }: Cell): boolean {
+  return submit.onDemand === true && start.devices.length === 0;
+}
+
+/** Whether the code of a cell without GPUs is running. */
+export function runsWithoutGpus({ cell, lease, process }: Supervised): boolean {
+  const runs = cell?.phase.is === 'running' && cell.result === undefined && process?.is === 'up';
+  return runs && lease?.gpus.length === 0;
 }
 
 /** Whether the current process has run at least part of the current cell. */

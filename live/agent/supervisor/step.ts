@@ -106,7 +106,8 @@ function decided(context: Context, isCommitted: boolean): void {
   }
   if (pinReason(replica.log(), 'activity') !== '') presumeOccupied(context);
   describe(context);
-  if (facts.cuda.unsaved === 'partly-copied') perform(context, { to: 'finish-save' });
+  if (facts.cuda.unsaved === 'partly-copied' && state.task === undefined)
+    perform(context, { to: 'finish-save' });
 }
 
 function interrupt(context: Context): void {

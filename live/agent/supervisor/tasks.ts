@@ -1,6 +1,6 @@
 import type { HistoryCommand } from '../../log/history-command.ts';
 import type { KernelDevices } from '../gpu/device-guard.ts';
-import type { KernelCuda, ParkAnswer } from '../kernel/cuda.ts';
+import { type KernelCuda, NO_NEED, type ParkAnswer, UNCHECKED } from '../kernel/cuda.ts';
 import type { CommandResult, Size, TaskResult } from './events.ts';
 import type { KernelProcess } from './kernel-process.ts';
 import type { SupervisorLimits } from './options.ts';
@@ -41,9 +41,11 @@ export async function performTask(parts: TaskParts, task: Task): Promise<TaskRes
     case 'command':
       return { is: 'commanded', result: await parts.runCommand(task.command) };
     case 'count': {
-      const gpus = await process.use(async ({ cards }) => cards?.needs(task.code));
-      return { is: 'counted', gpus: gpus ?? 0 };
+      const need = await process.use(async ({ cards }) => cards?.needs(task.code, task.onDemand));
+      return { is: 'counted', ...(need ?? (task.onDemand ? UNCHECKED : NO_NEED)) };
     }
+    case 'watch':
+      return { is: 'watched', isBlocked: (await process.cards?.isBlocked(process.pid)) === true };
     case 'vacate':
       await devices.vacateNow();
       break;
@@ -70,9 +72,10 @@ export async function performTask(parts: TaskParts, task: Task): Promise<TaskRes
     case 'park': {
       // Park without waiting for exclusive use of the process if a running cell, or the hashing of
       // GPU state already copied to host memory, is occupying it.
-      const isBeside = task.cell !== undefined || process.cuda.unsaved === 'copied';
+      const isBeside =
+        task.cell !== undefined || task.isBesideCell || process.cuda.unsaved === 'copied';
       const answer = await checkpoint(parts, (cuda, limitMs) =>
-        isBeside ? cuda.park(limitMs) : process.use(() => cuda.park(limitMs)),
+        isBeside ? cuda.park(limitMs, task.isBesideCell) : process.use(() => cuda.park(limitMs)),
       );
       return { is: 'parked', answer };
     }

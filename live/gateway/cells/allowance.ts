@@ -7,11 +7,13 @@ import type { LiveKernel } from '../kernels/kernel.ts';
 import { hintsOf } from '../kernels/request.ts';
 import type { Uses } from '../shared.ts';
 import type { Quotas } from '../users/quotas.ts';
+import { startsWithoutGpus, type TakeGpus } from './on-demand.ts';
 
 export interface AllowanceOptions extends Uses<'loop' | 'expected'> {
   hosts: Hosts;
   provisioning: Provisioning;
   quotas: Quotas;
+  takeGpus: TakeGpus;
 }
 
 /** Limits a cell's GPUs to what the hosts have and the user's quota allows. */
@@ -32,6 +34,19 @@ export class Allowance {
 
   get isFairShare(): boolean {
     return this.#options.loop.core.state.isFairShare;
+  }
+
+  /** Whether the kernel's cells start without GPUs, and get them if their executor asks. */
+  isOnDemand({ meta }: LiveKernel): boolean {
+    const { loop, hosts, takeGpus } = this.#options;
+    const { reserves, keepsKernels } = loop.core.state;
+    if (!this.isPerCell || reserves || !keepsKernels || meta.language !== 'python') return false;
+    return hosts.all().some(({ hello }) => startsWithoutGpus(takeGpus, hello));
+  }
+
+  /** Whether this host finds out that a cell needs GPUs before it runs the cell without any. */
+  checksNeed(host: string): boolean {
+    return this.#options.hosts.get(host)?.hello?.checksNeed === true;
   }
 
   most(kernel: LiveKernel): number {
@@ -55,7 +70,7 @@ export class Allowance {
   }
 
   /** Advice for the user of a cell that waits for GPUs, or ''. */
-  advice(kernel: LiveKernel, { submit }: Cell): string {
+  advice(kernel: LiveKernel, { submit, gpuReason }: Cell): string {
     if (!this.isPerCell) return '';
     const { hosts, sessions, executions } = this.#options.loop.core.state;
     const { gpuMillis } = submit.need;
@@ -66,7 +81,8 @@ export class Allowance {
     const isOverQuota = executions.slots[sessions[kernel.session]?.active ?? -1]?.isOverQuota;
     if (!isOverQuota && free > 0 && free * 1000 < gpuMillis)
       return `One host has ${free} free. To take fewer, interrupt this cell and begin it with %%gpus ${free}.`;
-    return 'If this cell needs no GPU, interrupt it and begin it with %%gpus 0.';
+    const why = gpuReason ? `This cell takes a GPU, because ${gpuReason}. ` : '';
+    return `${why}If this cell needs no GPU, interrupt it and begin it with %%gpus 0.`;
   }
 
   /**

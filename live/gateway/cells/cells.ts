@@ -3,7 +3,7 @@ import type { Abort, Execute, Reply } from '../../../core/effects.ts';
 import { REASONS } from '../../../core/reasons.ts';
 import { devicesIn } from '../../../core/state/keeper.ts';
 import { inBackground } from '../../async/background.ts';
-import { type StartEntry, usualNeed } from '../../log/entries.ts';
+import type { StartEntry } from '../../log/entries.ts';
 import { ENDLESS_GRACE } from '../../log/grace-period.ts';
 import { ALL_LOST, AS_SAVED, lossesOf } from '../../log/losses.ts';
 import type { AgentNotice, AppliedEntry } from '../../wire/messages.ts';
@@ -11,14 +11,21 @@ import type { Delivery } from '../delivery/delivery.ts';
 import { noteAnswered } from '../delivery/reattach.ts';
 import type { Hosts } from '../hosts/hosts.ts';
 import { couldContinueElsewhere } from '../hosts/silence.ts';
-import { type Cell, deviceBits, isUnstarted, type QueueEnding } from '../kernels/cell.ts';
+import {
+  type Cell,
+  currentNeed,
+  deviceBits,
+  isUnstarted,
+  type QueueEnding,
+} from '../kernels/cell.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import { cellKey } from '../kernels/line.ts';
-import { fairShareFieldsOf, needOfGpus } from '../kernels/request.ts';
+import { fairShareFieldsOf } from '../kernels/request.ts';
 import { gracePeriodOf } from '../limits.ts';
 import type { Uses } from '../shared.ts';
-import type { Quotas } from '../users/quotas.ts';
+import type { Allowance } from './allowance.ts';
 import { executionOf, isSuspended, submittedAtOf } from './core-terms.ts';
+import { needFor } from './on-demand.ts';
 import type { Prompts } from './prompts.ts';
 import type { Proposals } from './proposals.ts';
 import { remember, sendReply } from './replies.ts';
@@ -37,7 +44,7 @@ export interface CellsOptions
   suspensionNotices: SuspensionNotices;
   prompts: Prompts;
   savedFirst: SavedFirst;
-  quotas: Quotas;
+  allowance: Allowance;
   /** for testing: run each cell on a different replica than the previous cell */
   moveEveryCell: () => boolean;
 }
@@ -170,7 +177,7 @@ export class Cells {
   #schedule(kernel: LiveKernel, cell: Cell): void {
     const { loop, notices, moveEveryCell } = this.#options;
     const moves = moveEveryCell() ? { moves: true } : {};
-    const asked = { session: kernel.session, cell: cell.cell, need: cell.submit.need, ...moves };
+    const asked = { session: kernel.session, cell: cell.cell, need: currentNeed(cell), ...moves };
     const submittedAt = submittedAtOf(loop, cell);
     const turn = loop.core.state.isFairShare && fairShareFieldsOf(cell.submit);
     loop.post({ kind: 'cell-submitted', ...asked, ...turn, expectedMs: -1, submittedAt });
@@ -239,6 +246,13 @@ export class Cells {
     const cell = kernel?.cells.get(number);
     if (kernel === undefined || cell === undefined) return;
     const memberOf = (): number => kernel.memberOfContainer(container)?.member ?? 0;
+    const host = kernel.memberOfContainer(container)?.host;
+    const needsCheck =
+      cell.submit.onDemand && bits === 0 && cell.ticket === ticket && isUnstarted(cell);
+    if (needsCheck && host !== undefined && !this.#options.allowance.checksNeed(host)) {
+      this.yielded(kernel, number, cell.attempt, 1, `${host} does not check what cells need`);
+      return;
+    }
     const placed = (): void => {
       const where = { member: memberOf(), devices: devicesIn(bits) };
       this.step(kernel, cell, { kind: 'placed', ...where, hasLog: this.#hasLog(kernel) });
@@ -342,7 +356,7 @@ export class Cells {
     const hasRoom = (): boolean =>
       reserves ||
       executor!.position?.isSuspended ||
-      hasRoomToAdopt(host, cell.submit.need, deviceBits(cell));
+      hasRoomToAdopt(host, currentNeed(cell), deviceBits(cell));
     const isInTheWay =
       deferred?.executor === cell.executor && (deviceBits(deferred) & deviceBits(cell)) !== 0;
     if (!hasRoom() && !isInTheWay) return;
@@ -432,17 +446,21 @@ export class Cells {
 
   /**
    * Handles a cell that the agent has returned without running it. `gpus` is the number of GPUs
-   * that the variables used by the cell occupy.
+   * that the cell needs at least, if that is the reason.
    */
-  yielded(kernel: LiveKernel, number: number, attempt: number, gpus = 0): void {
+  yielded(kernel: LiveKernel, number: number, attempt: number, gpus = 0, why = ''): void {
     const cell = kernel.cells.get(number);
-    if (cell === undefined) return;
-    const { userId } = kernel.meta;
-    const usual = usualNeed(kernel.meta);
-    const need = Math.ceil(usual.gpuMillis / 1000) === gpus ? usual : needOfGpus(gpus);
-    const why = gpus > 0 ? this.#options.quotas.whyNot(userId, need.gpuMillis) : '';
-    const refusal = why && `this cell uses variables on a GPU, and so needs one: ${why}`;
-    this.step(kernel, cell, { kind: 'yielded', attempt, ...(gpus > 0 && { need, refusal }) });
+    if (cell?.attempt !== attempt) return;
+    if (gpus === 0) {
+      this.step(kernel, cell, { kind: 'yielded', attempt });
+      return;
+    }
+    const asked = Math.ceil(cell.submit.need.gpuMillis / 1000);
+    const need = needFor(kernel, cell, Math.max(gpus, asked));
+    cell.gpuReason = why || 'it uses variables on a GPU';
+    const limit = this.#options.allowance.whyNot(kernel, need.gpuMillis);
+    const refusal = limit && `this cell needs a GPU, because ${cell.gpuReason}: ${limit}`;
+    this.step(kernel, cell, { kind: 'yielded', attempt, need, refusal });
   }
 
   /** Whether the kernel's first cell waits to start, or is suspended. */

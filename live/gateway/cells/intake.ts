@@ -12,6 +12,7 @@ import { cellKey } from '../kernels/line.ts';
 import {
   hintsOf,
   isCounted,
+  isPlainCell,
   needOf,
   needOfGpus,
   requestBytes,
@@ -77,7 +78,9 @@ export class Intake {
     const hints = hintsOf(request);
     const cellNeed = allowance.isPerCell ? chosenNeed(kernel, hints) : undefined;
     const need = needOf(cellNeed ?? usualNeed(kernel.meta), hints);
-    const most = Math.max(need.gpuMillis, cellNeed?.gpuMillis ?? 0);
+    const isUsual = need.gpuMillis > 0 && hints.gpus === undefined;
+    const onDemand = isUsual && allowance.isOnDemand(kernel) && isPlainCell(request);
+    const most = Math.max(onDemand ? 0 : need.gpuMillis, cellNeed?.gpuMillis ?? 0);
     const why = hints.refusal ?? allowance.whyNot(kernel, most);
     if (why !== '') {
       refusals.refuse(kernel, link, message, why, stopsOnError(request));
@@ -87,7 +90,11 @@ export class Intake {
     if (kernel.meta.loss && isCounted(request))
       tellLife(kernel, { kind: 'annotated', fields: { loss: '' } });
     const cell = newCell(
-      submitEntryOf(kernel, { session, msgId, need, ...request }, message),
+      submitEntryOf(
+        kernel,
+        { session, msgId, need, ...(onDemand && { onDemand }), ...request },
+        message,
+      ),
       link,
     );
     kernel.line.add(cell);
@@ -167,7 +174,7 @@ function chosenNeed({ meta }: LiveKernel, { notebookGpus: gpus }: Hints) {
 
 function submitEntryOf(
   kernel: LiveKernel,
-  read: Pick<SubmitEntry, 'session' | 'msgId' | 'need' | 'content' | 'metadata'>,
+  read: Pick<SubmitEntry, 'session' | 'msgId' | 'need' | 'onDemand' | 'content' | 'metadata'>,
   message: JupyterMessage,
 ): SubmitEntry {
   const last = kernel.cells.get(kernel.line.nextCell - 1);

@@ -127,8 +127,10 @@ export class Reconciler {
   #takeYield(kernel: LiveKernel, { member, nextAttempt, open }: KernelReport): void {
     const cell = kernel.running;
     if (cell?.executor !== member || nextAttempt <= cell.attempt) return;
+    // The usual reason is the need for GPUs, which must not make the cell leave this replica.
+    const gpus = cell.submit.onDemand && cell.devices.length === 0 ? 1 : 0;
     if (open.some(({ submit, attempt }) => submit.cell === cell.cell && attempt === 0))
-      this.#options.cells.yielded(kernel, cell.cell, cell.attempt);
+      this.#options.cells.yielded(kernel, cell.cell, cell.attempt, gpus, 'its host asked for one');
   }
 
   /** Reconciles the cells after the kernel's log was restored from the store. */

@@ -316,6 +316,7 @@ function interrupted(line: Line, cell: Cell): CellEffect[] {
   if (cell.state === 'running') {
     // The cell's host may be away, and then gets the interrupt when it returns.
     cell.interrupt = cell.ticket === 0;
+    cell.wasInterrupted = true;
     return [{ kind: 'interrupt' }];
   }
   if (!isUnstarted(cell)) return [];
@@ -375,9 +376,13 @@ function yielded(line: Line, cell: Cell, event: Of<'yielded'>): CellEffect[] {
     return [...(stopsOnError(cell.submit) ? [STOPPED] : []), ...reschedule(line, cell)];
   }
   if (need === undefined || cell.ending !== undefined) return reschedule(line, cell);
-  Object.assign(cell, { attempt: 0, state: 'accepted', submit: { ...cell.submit, need } });
-  // Resubmit before releasing, so that later cells cannot overtake this one.
-  return [{ kind: 'schedule' }, release(line, cell)];
+  Object.assign(cell, { submit: { ...cell.submit, need, onDemand: false } });
+  if (!cell.wasInterrupted && !cell.interrupt) return reschedule(line, cell, need);
+  cell.ending = {
+    reason: 'interrupted',
+    message: 'interrupted while it waited; nothing of it ran',
+  };
+  return [...(stopsOnError(cell.submit) ? [STOPPED] : []), ...reschedule(line, cell)];
 }
 
 /**
@@ -394,13 +399,14 @@ function requeueDeferred(line: Line, queued: Cell): CellEffect[] {
  * Asks the scheduler to place a cell again that has not run. If the scheduler has already dropped
  * the cell, submits it anew.
  */
-function reschedule(line: Line, cell: Cell): CellEffect[] {
+function reschedule(line: Line, cell: Cell, need?: SubmitEntry['need']): CellEffect[] {
   const { execution, ticket, ending } = cell;
   cell.attempt = 0;
   if (cell.state !== 'received') cell.state = 'accepted';
   if (ending !== undefined) return [release(line, cell), abort(line, cell, ending)];
   leave(line, cell);
-  const event = { kind: 'execution-yielded', execution, ticket } as const;
+  const needs = need && { needs: { session: line.session, cell: cell.cell, need } };
+  const event = { kind: 'execution-yielded', execution, ticket, ...needs } as const;
   return [ticket === 0 ? { kind: 'schedule' } : { kind: 'tell-core', event }];
 }
 

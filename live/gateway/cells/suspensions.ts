@@ -1,5 +1,6 @@
 import type { ParkExecution, ResumeExecution } from '../../../core/effects.ts';
 import { bitsOf } from '../../../core/state/keeper.ts';
+import { streamNote } from '../../jupyter/headers.ts';
 import type { AnswerTo } from '../../wire/messages.ts';
 import { notice } from '../delivery/answers.ts';
 import type { Delivery } from '../delivery/delivery.ts';
@@ -8,7 +9,10 @@ import { type Cell, headerOf } from '../kernels/cell.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import { isInteractive } from '../kernels/request.ts';
 import type { Uses } from '../shared.ts';
+import type { Allowance } from './allowance.ts';
+import type { Cells } from './cells.ts';
 import { executionOf } from './core-terms.ts';
+import { needFor } from './on-demand.ts';
 import type { Prompts } from './prompts.ts';
 import type { SuspensionNotices } from './suspension-notices.ts';
 
@@ -17,6 +21,8 @@ export interface SuspensionsOptions extends Uses<'loop' | 'table' | 'links' | 'l
   delivery: Delivery;
   suspensionNotices: SuspensionNotices;
   prompts: Prompts;
+  allowance: Allowance;
+  cells: Cells;
 }
 
 /**
@@ -56,13 +62,17 @@ export class Suspensions {
 
   /**
    * Suspends or resumes the kernel's running cell to match the scheduler's state. `isSuspended` is
-   * the cell's state on its host, and is given only when a heartbeat reports it.
+   * the cell's state on its host, and like `lateGpus` is given only when a heartbeat reports it.
    */
-  align(kernel: LiveKernel, isSuspended?: boolean): void {
+  align(kernel: LiveKernel, isSuspended?: boolean, lateGpus?: readonly number[]): void {
     const cell = kernel.running;
     if (cell?.state !== 'running' || kernel.isOver) return;
     this.#options.prompts.align(kernel);
     const execution = executionOf(this.#options.loop, cell);
+    if (lateGpus?.length && execution?.state === 'running' && execution.need.gpuMillis === 0) {
+      this.#leaseLate(kernel, cell, lateGpus);
+      return;
+    }
     if (execution !== undefined) this.#options.suspensionNotices.update(kernel, cell, execution);
     if (this.#asked.has(cell)) return;
     const state = execution?.state;
@@ -71,6 +81,23 @@ export class Suspensions {
     else if (state !== 'suspended' && (isStopped || isSuspended)) this.#resume(kernel, cell);
     else if (state === 'suspended' && isSuspended === false)
       this.#suspend(kernel, cell, Number.MAX_SAFE_INTEGER);
+  }
+
+  /** Queues a cell that began without GPUs for those of its parked process. */
+  #leaseLate(kernel: LiveKernel, cell: Cell, gpus: readonly number[]): void {
+    const { loop, allowance, cells, delivery } = this.#options;
+    const { execution, ticket } = cell;
+    const need = needFor(kernel, cell, gpus.length);
+    const needs = { session: kernel.session, cell: cell.cell, need, devices: bitsOf(gpus) };
+    const limit = allowance.whyNot(kernel, need.gpuMillis);
+    cell.gpuReason = 'it called CUDA while it ran';
+    // A call of CUDA cannot be interrupted, so even a cell over its quota needs the GPUs to stop.
+    if (limit !== '') {
+      const text = `NotebookOS: this cell is interrupted, because it needs a GPU: ${limit}\n`;
+      delivery.broadcast(kernel, streamNote(text, headerOf(cell), kernel.id), cell.cell);
+      cells.interrupt(kernel);
+    }
+    loop.post({ kind: 'execution-yielded', execution, ticket, needs });
   }
 
   #suspend(kernel: LiveKernel, cell: Cell, mostMb: number): void {

@@ -39,6 +39,8 @@ export class WaitNotices {
   readonly #said = new WeakMap<Cell, string>();
   /** running cells whose notice says that their host is silent */
   readonly #cutOff = new WeakSet<Cell>();
+  /** the notice that a cell has woken its kernel, which stays if the cell then waits for GPUs */
+  readonly #woke = new WeakMap<Cell, string>();
   #timer: NodeJS.Timeout | undefined;
 
   constructor(
@@ -119,7 +121,8 @@ export class WaitNotices {
 
   #send(kernel: LiveKernel, cell: Cell, text: string): void {
     const id = `nbos-wait-${cell.cell}`;
-    const message = notice(kernel.id, headerOf(cell), id, text, cell.noticed);
+    const whole = [this.#woke.get(cell), text].filter(Boolean).join('\n');
+    const message = notice(kernel.id, headerOf(cell), id, whole, cell.noticed);
     cell.noticed = true;
     this.#said.set(cell, text);
     this.#delivery.broadcast(kernel, message, cell.cell);
@@ -143,6 +146,7 @@ export class WaitNotices {
         kernel.report.unloaded === undefined ? '' : ` except for ${kernel.report.unloaded}`;
       const text = `NotebookOS: the kernel woke from hibernation in ${secondsOf(cell)} s, with its variables${except}.${lost}`;
       this.#send(kernel, cell, text);
+      this.#woke.set(cell, text);
     } else if (cell.noticed) this.#sayStarted(kernel, cell);
     notices.slept(false);
   }

@@ -20,6 +20,7 @@ import type { SuspensionNotices } from '../cells/suspension-notices.ts';
 import type { WaitNotices } from '../cells/wait-notices.ts';
 import { answerOf } from '../delivery/answers.ts';
 import { cellOutputs, reattachCells } from '../delivery/reattach.ts';
+import { currentNeed } from '../kernels/cell.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import { whyAwake } from '../kernels/lifecycle/status.ts';
 import { needOfGpus } from '../kernels/request.ts';
@@ -193,7 +194,7 @@ export class NotebookRequests {
     const canChange = allowance.isPerCell;
     const each = (canChange ? usualNeed(meta) : meta.need).gpuMillis / 1000;
     const first = running ?? kernel.waiting()[0];
-    const asked = first === undefined ? 0 : canChange ? first.submit.need.gpuMillis / 1000 : each;
+    const asked = first === undefined ? 0 : canChange ? currentNeed(first).gpuMillis / 1000 : each;
     const session = state.sessions[kernel.session];
     const stuck = session === undefined ? 0 : heldGpus(state, session);
     const reserved = state.reserves && kernel.front() !== undefined ? each : 0;

@@ -1,3 +1,4 @@
+import { type ResourceVector, ZERO } from '../../../core/state/resources.ts';
 import type { AbortReason, SubmitEntry } from '../../log/entries.ts';
 import type { AppliedEntry } from '../../wire/messages.ts';
 import type { ClientLink } from './service.ts';
@@ -78,12 +79,16 @@ export interface Cell {
   interrupt: boolean;
   /** true if the cell was interrupted while other cells were queued behind it */
   stopsQueue: boolean;
+  /** an interrupt was sent to the executor, which may have given the cell back just before */
+  wasInterrupted?: true;
   decision: DecidedEntry | undefined;
   /** Raft log index of the cell's END or ABORT entry; 0 if unknown */
   decidedAt: number;
 
   // The remaining fields are for talking to clients. `step` never reads them.
 
+  /** why the cell's executor has asked for GPUs, as a clause */
+  gpuReason?: string;
   /** the requesting client, while it is connected */
   link: ClientLink | undefined;
   /** performance.now() when this gateway learned of the cell */
@@ -132,6 +137,11 @@ export interface Line {
 /** The header of the cell's request, which is the parent of all its messages. */
 export function headerOf({ submit }: Cell): Buffer {
   return Buffer.from(submit.header);
+}
+
+/** The resources that the cell has or waits for. */
+export function currentNeed({ submit, devices }: Cell): Readonly<ResourceVector> {
+  return submit.onDemand && devices.length === 0 ? ZERO : submit.need;
 }
 
 /** The cell's GPUs as the scheduler's bit set. */

@@ -15,6 +15,7 @@ interface Wanted {
   silent?: unknown;
   store_history?: unknown;
   stop_on_error?: unknown;
+  user_expressions?: object | null;
 }
 
 /** A request's scheduling hints, from its code and its metadata. The metadata takes precedence. */
@@ -48,6 +49,12 @@ function countsAsCell({ silent, store_history: stored }: Wanted): boolean {
 /** Whether an execute_request gets an execution count: it is not silent, and is kept in history. */
 export function isCounted(submit: Pick<SubmitEntry, 'content'>): boolean {
   return countsAsCell(parse(submit.content) as Wanted);
+}
+
+/** Whether a request is no job, and runs nothing but its code. */
+export function isPlainCell({ content, metadata }: Pick<SubmitEntry, 'content' | 'metadata'>) {
+  const { user_expressions: expressions } = parse(content) as Wanted;
+  return !('job' in nbosOf(parse(metadata))) && Object.keys(expressions ?? {}).length === 0;
 }
 
 /** The fields that mark background cells and jobs in the scheduler's events. */

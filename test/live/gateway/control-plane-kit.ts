@@ -46,6 +46,7 @@ export interface KitOptions {
   witness?: ControlPlaneOptions['witness'];
   provisioner?: ControlPlaneOptions['provisioner'];
   policy?: Policy;
+  takeGpus?: ControlPlaneOptions['takeGpus'];
   files?: ControlPlaneOptions['files'];
   locate?: ControlPlaneOptions['locate'];
   /** those whose agents are there from the start; all when left out */
@@ -92,6 +93,7 @@ export function controlPlaneOver(agents: FakeAgents, options: KitOptions): Contr
     specs: () => Promise.resolve(SPECS),
     locate: options.locate ?? (isTimeVirtual() ? locateNowhere : locateIn(WORKSPACE)),
     defaultGpus: 1,
+    takeGpus: options.takeGpus,
     clock: Date.now,
     witness,
     files,

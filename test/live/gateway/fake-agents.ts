@@ -62,6 +62,7 @@ export class FakeAgents {
   storeSays: NbosError | undefined;
   /** as agents of the last release, they do not check the store's copy */
   isOld = false;
+  beforeYield: (() => void) | undefined;
   /** ms that a save takes */
   saveMs = 1;
   /** outputs that are lost on their way, once each */
@@ -198,6 +199,7 @@ export class FakeAgents {
       kernels,
       store: this.hasStore ? 'shelf:' : 'none',
       suspends: !this.isOld,
+      checksNeed: !this.isOld,
       pooled: [...this.pooled.get(host)!],
     };
   }
@@ -469,6 +471,7 @@ export class FakeAgents {
     if (gpus > start.devices.length) {
       const { cell, attempt, epoch, executor: member } = start;
       const yields = (): void => {
+        this.beforeYield?.();
         this.apply(kernel, { v: 1, type: 'yield', cell, attempt, epoch, gpus }, group);
         const { host } = group.members.get(member)!;
         this.#tellGateway(host, { t: 'yielded', kernel, cell, attempt, member, gpus });

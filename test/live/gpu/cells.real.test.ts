@@ -36,7 +36,7 @@ testWithPart(
     try {
       const { engine } = engines.all[0]!;
       const options = ['--hosts', '1', '--replicas', '1', '--workspace', engines.folder];
-      const gpus = ['--gpu-device', ...devices.paths];
+      const gpus = ['--take-gpus', 'always', '--gpu-device', ...devices.paths];
       system = await System.up([...options, '--docker', engine, ...gpus]);
       const [first] = (await system.status()).hosts;
       assert.is(first!.gpus, 2);

@@ -52,7 +52,16 @@ testWithPart(test, missing, 'a card that is lost ends its cell and comes back', 
   try {
     for (const node of nodes) assert.is(spawnSync('mknod', [node, 'c', '1', '3']).status, 0, node);
     process.env['PATH'] = [folder, path].join(delimiter);
-    const hosts = ['--hosts', '1', '--replicas', '1', '--gpu-device', 'nvidia'];
+    const hosts = [
+      '--hosts',
+      '1',
+      '--replicas',
+      '1',
+      '--take-gpus',
+      'always',
+      '--gpu-device',
+      'nvidia',
+    ];
     system = await System.up([...hosts, '--set', 'gpuCheckMs=300']);
     const { client } = await system.notebook({ KERNEL_GPUS: '1' });
     const probeCode = 'import os; print(os.environ["CUDA_VISIBLE_DEVICES"])';

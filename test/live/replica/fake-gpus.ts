@@ -2,8 +2,10 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { GpuAccess, GpuUser } from '../../../live/agent/gpu/access.ts';
 import {
   type CudaFacts,
+  type GpuNeed,
   type KernelCuda,
   NO_CUDA,
+  NO_NEED,
   type ParkAnswer,
 } from '../../../live/agent/kernel/cuda.ts';
 import type { CellRun } from '../../../live/agent/kernel/runtime.ts';
@@ -92,6 +94,7 @@ export class GpuProcess implements KernelCuda {
   #jobContexts: number[] = [];
   #isParked = false;
   #canPark = true;
+  #callsCuda = false;
 
   constructor(machine: FakeGpus, python: FakePython) {
     this.#machine = machine;
@@ -135,6 +138,7 @@ export class GpuProcess implements KernelCuda {
   #begin({ request, devices }: CellRun): CudaFacts['state'] {
     const words: string[] = JSON.parse(request.content).code.split(';');
     const { state } = this.facts;
+    this.#callsCuda = words.includes('cuda');
     if (devices.length === 0) return state === 'off' && words.includes('cuda') ? 'doubtful' : state;
     const leased = devices.map((number) => [...this.allowed].sort()[number]!);
     this.#enter(leased, 'runs a cell');
@@ -166,8 +170,13 @@ export class GpuProcess implements KernelCuda {
     if (this.#python.state === 'dead') throw new Error('the process is dead');
   }
 
-  async needs(): Promise<number> {
-    return 0;
+  async needs(): Promise<GpuNeed> {
+    return NO_NEED;
+  }
+
+  async isBlocked(): Promise<boolean> {
+    await this.#call();
+    return this.#isParked && this.#callsCuda;
   }
 
   async finds(): Promise<boolean> {

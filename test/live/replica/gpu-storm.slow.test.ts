@@ -141,7 +141,11 @@ class Notebook {
         isReset = true;
       }
     }
-    await Promise.all([storm.until(`${this.#name} gets its answer`, isOver), suspended]);
+    await Promise.all([
+      storm.until(`${this.#name} gets its answer`, isOver),
+      suspended,
+      this.#leaseLate(isOver),
+    ]);
     this.#release();
     const outcome = isReset ? 'reset' : (decisionOf(world, cell)?.type ?? 'yield');
     this.#say(outcome);
@@ -163,6 +167,17 @@ class Notebook {
     this.#allocated = await storm.allocate(gpus);
     this.#say('is asked to resume');
     if ((await replica.resume(this.#attempt)).isResumed) seen.add('resumed');
+  }
+
+  /** Gives a cell without GPUs those of its parked process, if it calls CUDA. */
+  async #leaseLate(isOver: () => boolean): Promise<void> {
+    const [storm, replica] = [this.#storm, this.#host.replica!];
+    await storm.until('it ends or asks', () => isOver() || 'lateGpus' in replica.position());
+    const { lateGpus } = replica.position();
+    if (lateGpus === undefined) return;
+    this.#allocated = await storm.allocate(lateGpus.length);
+    this.#say('gets a late lease');
+    if ((await replica.resume(this.#attempt)).isResumed) seen.add('leased late');
   }
 
   #release(): void {
@@ -187,6 +202,7 @@ test('kernels share two GPUs through parking, suspension, restarts and crashes',
   assert.is(failures.length, 0, failures.join('\n'));
   const wanted = [
     'abort',
+    'leased late',
     'parked with a job',
     'replaced under a lease',
     'reset',

@@ -1,7 +1,7 @@
 import { gracePeriodMs } from '../../../log/grace-period.ts';
 import type { KernelReport } from '../../../wire/messages.ts';
 import { gracePeriodOf } from '../../limits.ts';
-import { deviceBits } from '../cell.ts';
+import { currentNeed, deviceBits } from '../cell.ts';
 import type { LiveKernel } from '../kernel.ts';
 import type { Member } from '../life.ts';
 import { fairShareFieldsOf } from '../request.ts';
@@ -120,7 +120,7 @@ export function adoptRun(context: Context, { cell, submittedAt }: Of<'run-adopte
     ? { replica: 0, container, host }
     : { replica: replicas.findIndex((each) => each.container === container) };
   const devices = deviceBits(cell);
-  const run = { session, cell: cell.cell, need: cell.submit.need, devices, submittedAt };
+  const run = { session, cell: cell.cell, need: currentNeed(cell), devices, submittedAt };
   const isSuspended = executor.position?.isSuspended && { isSuspended: true };
   const { suspendedMs = 0, suspensionMs = 0 } = executor.position ?? {};
   if (suspendedMs + suspensionMs > 0) cell.beforeAdoption = { suspendedMs, suspensionMs };

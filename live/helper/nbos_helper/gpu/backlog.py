@@ -34,14 +34,18 @@ class Backlog:
         # Copies made at the end of the last cell.
         self.copies: Copies | None = None
         self.began = 0.0
+        # The text of the running cell.
+        self.code = ''
 
     def begin_cell(self, registry: Any, code: str) -> None:
-        self.copies, self.began = None, time.monotonic()
+        self.copies, self.began, self.code = None, time.monotonic(), code
         on_cards = {key for key, record in registry.index.notable.items() if record.cards}
-        if not on_cards or not CARDS.lease:
+        # Without a lease, a cell can still change the values of a process that is not parked.
+        if not on_cards or not (CARDS.lease or (CARDS.has_started and not CARDS.is_parked)):
             return
         names = names_in(code)
-        self.reached |= units_reached(registry, names)
+        if CARDS.lease:
+            self.reached |= units_reached(registry, names)
         values = map(HELPER.shell.user_ns.get, names or ())
         if HELPER.foreign or 'import' in code or any(type(each) not in SCALARS for each in values):
             self.unchecked |= {key for key in on_cards if not registry.units[key].is_waiting}

@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from ..naming import loaded
+from ..need.guard import GUARD
 from .driver import FATAL_ERRORS, Driver, loaded_driver
 from .forked import ask_fork
 from .imports import GPU_IMPORTS
@@ -121,6 +122,8 @@ class Environment(LeasedEnvironment):
     def __getitem__(self, key: str) -> str:
         # Literals are interned. The keys of a loop that copies all variables are not.
         if key is VISIBLE or key is TORCH_CHECK:
+            if not CARDS.has_started:
+                GUARD.stop()
             GPU_IMPORTS.note_look(bool(CARDS.lease))
         return super().__getitem__(key)
 

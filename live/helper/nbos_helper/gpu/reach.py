@@ -30,7 +30,8 @@ def names_in(code: str) -> frozenset[str] | None:
     return frozenset(WORD.findall(text)) if REACH_ALL.isdisjoint(calls) else ALL_NAMES
 
 
-def units_reached(registry: Any, names: frozenset[str] | None) -> set[str]:
+def units_reached(registry: Any, names: frozenset[str] | None,
+                  follows_code: bool = True) -> set[str]:
     if names is None:
         return set(registry.units)
     roots = [('n', name) for name in names]
@@ -43,11 +44,17 @@ def units_reached(registry: Any, names: frozenset[str] | None) -> set[str]:
         record = registry.units.get(registry.unit_of.get(roots.pop()))
         if record is None or record.id in found:
             continue
-        if '*' in record.globals:
+        mentioned = record.globals if follows_code else ()
+        if '*' in mentioned:
             return set(registry.units)
         found.add(record.id)
-        roots += [('n', name) for name in record.globals] + [('c', key) for key in record.classes]
+        roots += [('n', name) for name in mentioned] + [('c', key) for key in record.classes]
     return found
+
+
+def cards_reached(registry: Any, names: frozenset[str] | None, follows_code: bool = True) -> int:
+    reached = units_reached(registry, names, follows_code)
+    return max((registry.units[unit_id].cards for unit_id in reached), default=0)
 
 
 def cards_needed(registry: Any, code: str) -> int:

@@ -8,15 +8,20 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 from ..gpu.backlog import BACKLOG
+from ..gpu.blocked import is_blocked
 from ..gpu.cards import CARDS
 from ..gpu.children import number_gpus_in_children
 from ..gpu.imports import GPU_IMPORTS
 from ..gpu.parking import Parking, measure, prepare, unparked
-from ..gpu.reach import cards_needed
+from ..gpu.reach import cards_needed, cards_reached, names_in
 from ..gpu.torch_settings import DefaultDevice
 from ..kernel import HELPER, no_interrupts, no_output
+from ..need.check import why_gpu
+from ..need.guard import GUARD, HAD_NONE
 from ..process.ambient import import_waiting
-from .records import REGISTRY, cuda_facts
+from .activity import activity
+from .magics import code_without_hints
+from .records import REGISTRY, cuda_facts, save_beside_cell
 
 BROKEN = (
     'a CUDA error (%s) has made this process unusable. The next cell runs in a new process, with '
@@ -31,6 +36,7 @@ def lend(request: dict) -> None:
 def end_lease() -> None:
     """A thread or a widget that starts CUDA between cells finds no card."""
     GPU_IMPORTS.is_in_cell = False
+    GUARD.disarm()
     if CARDS.lease:
         CARDS.lend(())
 
@@ -61,11 +67,16 @@ def prepare_cards(cell: dict) -> None:
 
 def begin_on_cards(code: str) -> None:
     BACKLOG.begin_cell(REGISTRY, code)
+    if HELPER.cell.get('onDemand'):
+        GUARD.begin(code)
 
 
 def end_on_cards(reply: dict) -> None:
     """The lease ends only when the cards have finished the cell's work."""
+    had_driver = CARDS.driver is not None
     CARDS.look(may_have_tried=not CARDS.lease)
+    if GUARD.end(reply, has_loaded_driver=CARDS.driver is not None and not had_driver):
+        CARDS.notes.append(HAD_NONE)
     CARDS.synchronize()
     if not CARDS.error:
         return
@@ -80,8 +91,17 @@ def end_on_cards(reply: dict) -> None:
 
 
 def handle_needs(content: dict) -> dict:
-    # What unsaved cells have made is not known.
-    return {'cards': max(cards_needed(REGISTRY, content['code']), int(bool(BACKLOG.cells)))}
+    code = code_without_hints(content['code'])
+    if not content.get('onDemand'):
+        # What unsaved cells have made is not known.
+        return {'cards': max(cards_needed(REGISTRY, code), int(bool(BACKLOG.cells)))}
+    if GUARD.has_missed(code):
+        reason = 'it looked for one when it last ran'
+    else:
+        # The cell may hand work to a thread or a child, or wait for one.
+        reason = why_gpu(code) or next(iter(activity(REGISTRY.idle_workers)), '')
+    cards = max(1, cards_reached(REGISTRY, names_in(code))) if reason else 0
+    return {'cards': cards, 'reason': reason}
 
 
 def handle_check(content: dict) -> dict:
@@ -91,6 +111,11 @@ def handle_check(content: dict) -> dict:
 
 
 def handle_park(content: dict) -> dict:
+    if content.get('isBesideCell'):
+        try:
+            save_beside_cell()
+        except Exception:
+            return {'state': 'refused', 'reason': 'its values on the GPU could not be saved first'}
     return prepare(content['isInCell'])
 
 
@@ -101,12 +126,18 @@ def handle_measure(content: dict) -> dict:
 def handle_restore(content: dict) -> dict:
     """Shows the cards for the restore, in case the driver reads the environment again."""
     lend(content)
+    if content.get('isLate'):
+        # The running cell gets the lease, and its text does not show what it touches.
+        GUARD.remember()
+        GUARD.disarm()
+        BACKLOG.reached |= set(REGISTRY.units)
+        HELPER.verified, HELPER.foreign = False, True
     return {}
 
 
 def handle_unparked(content: dict) -> dict:
     unparked(content)
-    if 'refusal' not in content:
+    if 'refusal' not in content and HELPER.cell is None:
         end_lease()
     return {}
 
@@ -132,4 +163,6 @@ def add_gpu_requests(answering: Callable) -> None:
     kernel.control_handlers['nbos_restore_request'] = answering(handle_restore)
     kernel.control_handlers['nbos_measure_request'] = answering(handle_measure)
     kernel.control_handlers['nbos_unparked_request'] = answering(handle_unparked)
+    kernel.control_handlers['nbos_blocked_request'] = answering(
+        lambda content: {'isBlocked': is_blocked()})
     kernel.do_inspect = not_while_parked(kernel.do_inspect)

@@ -35,7 +35,7 @@ from ..gpu.backlog import BACKLOG
 from ..gpu.cards import CARDS
 from ..gpu.copies import Copies, PutOff
 from ..gpu.parking import Parking, why_not_park
-from ..gpu.reach import LastOutputs
+from ..gpu.reach import LastOutputs, names_in, units_reached
 from .told import NAMES_SHOWN, Told, note_jobs, note_unreplicated
 from ..buffers.tracker import BufferTracker
 from ..verify.failures import failed_units, remaining_failures, take_notes
@@ -130,6 +130,28 @@ def add_record(reply, name, reached):
             reply['nbos_record'] = text
         else:
             put_record(name, record, text)
+
+
+def save_beside_cell() -> None:
+    """Before a process is parked during a cell without GPUs, captures what only its GPUs have.
+
+    The result goes into the cell's own record, so that no half of a cell is ever committed.
+    """
+    with HELPER.lock:
+        if BACKLOG.need() == 'nothing':
+            return
+        records = filter(None, map(REGISTRY.units.get, BACKLOG.reached | BACKLOG.unchecked))
+        names = frozenset(name for each in records for kind, name in each.roots if kind == 'n')
+        try:
+            HELPER.unsent = with_unsent(capture_delta(names, BACKLOG.for_collect(True)))
+        except PutOff:
+            raise
+        except Exception:
+            forget_captured()
+            raise
+        HELPER.verified, HELPER.foreign = False, True
+        if HELPER.cell is not None:
+            BACKLOG.reached |= units_reached(REGISTRY, names_in(BACKLOG.code))
 
 
 def delta_inside_cell(reached):

@@ -1,0 +1,114 @@
+// time-limit: 900 s
+import { suite } from 'uvu';
+import * as assert from 'uvu/assert';
+import type { CellRecord } from '../../live/api/admin-types.ts';
+import { textOf } from '../live/e2e/notebook-client.ts';
+import { seedCount, seedsWith } from '../seeds.ts';
+import { hidingProgram, PRELUDE } from './hidden-use.ts';
+import { CELL_MS, GPUS, IS_PRETEND, ifParking, type Notebook, OneHost, PID } from './one-host.ts';
+
+/** Cells take GPUs when they need them, as on a new site. The tests follow one notebook. */
+const test = ifParking(suite('GPUs on demand'));
+let host: OneHost;
+let notebook: Notebook;
+
+const NONE = 'it takes no GPU';
+/** Unpickles a call of the function `hidden`, in a way that the check cannot see. */
+const MISSED = "print(np.load('call.npy', None, True))";
+
+async function lastReason(): Promise<string> {
+  const cells = await host.system.json<CellRecord[]>(`/nbos/kernels/${notebook.id}/cells`);
+  return cells.at(-1)!.gpuReason ?? '';
+}
+
+/** Runs `work` while cells of other notebooks hold all GPUs. */
+async function whileTaken<T>(work: () => Promise<T>): Promise<T> {
+  const holders = await Promise.all(GPUS.map(() => host.hold()));
+  try {
+    return await work();
+  } finally {
+    for (const holder of holders) await holder.end();
+  }
+}
+
+test.before(async () => {
+  host = await OneHost.up([], 1, []);
+  notebook = await host.notebook();
+});
+test.after(() => host.stop());
+
+test('a missed cell that looks for a GPU stops, and has one when it is run again', async () => {
+  await notebook.printed(`import numpy as np, os, time, torch
+with open('call.npy', 'wb') as file: file.write(b'c__main__\\nhidden\\n)R.')
+def hidden(): return 'cuda' if torch.cuda.is_available() else 'cpu'`);
+  assert.match(
+    (await host.system.nbos(['explain', notebook.id])).stdout,
+    'because it imports torch',
+  );
+  assert.match(await notebook.failure(MISSED), 'GpuNeeded: this cell had no GPU');
+  assert.is(await notebook.printed(MISSED), 'cuda');
+});
+
+test('plain cells run while all GPUs are taken, and a missed one waits and continues', async () => {
+  await notebook.printed(`x = torch.arange(2.).cuda(); runs = []
+def hidden(): return x.copy_(torch.tensor([3., 4.])).tolist()`);
+  const pid = await notebook.printed(PID);
+  const { printed } = await whileTaken(async () => {
+    await notebook.printed('class Net(torch.nn.Module):\n  def forward(self): return x');
+    assert.is(await notebook.printed('time.sleep(1.5); print(np.arange(4).sum())'), '6');
+    assert.match(await lastReason(), NONE);
+    const missed = notebook.printed(`runs.append(1); ${MISSED}`);
+    await host.system.until(
+      'it waits',
+      async () => /called CUDA/.test(await lastReason()),
+      CELL_MS,
+    );
+    return { printed: missed };
+  });
+  assert.match(await printed, '[3.0, 4.0]');
+  assert.is(await notebook.printed(`print(runs); ${PID}`), `[1]\n${pid}`);
+});
+
+test('a missed call that keeps the GIL gets its GPU too', async () => {
+  await notebook.printed(`import ctypes
+def hidden(): return ctypes.PyDLL('libcuda.so.1').cuDeviceGetCount(ctypes.byref(ctypes.c_int()))`);
+  await host.evict();
+  assert.match(await notebook.printed(`# nbos: gpus=0\n${MISSED}`), /^0$/m);
+  assert.match(await lastReason(), 'called CUDA');
+});
+
+test('a long cell without a GPU goes on while its process is saved and parked', async () => {
+  await notebook.printed('y = torch.zeros(1).cuda()\ndef hidden(): y.copy_(torch.ones(1))');
+  const { outputs, done } = notebook.client.execute(
+    `${MISSED}; print('waits', flush=True)\nwhile not os.path.exists('go'): time.sleep(0.05)`,
+    { limitMs: CELL_MS },
+  );
+  await host.system.until('it runs', async () => textOf(outputs).includes('waits'), CELL_MS);
+  const usedMb = await host.evict();
+  if (IS_PRETEND) assert.is(usedMb, 0);
+  await (await host.neighbour()).printed("open('go', 'w').close()");
+  assert.is((await done)['status'], 'ok');
+  assert.match(await lastReason(), NONE);
+  const slept = await host.system.nbos(['sleep', notebook.id]);
+  assert.is(slept.status, 0, slept.stderr);
+  assert.is(await notebook.printed('print(runs)'), '[1]');
+  assert.match(await lastReason(), NONE);
+  assert.is(await notebook.printed('print(x.tolist(), y.tolist())'), '[3.0, 4.0] [1.0]');
+  assert.match(await lastReason(), 'not loaded through x');
+});
+
+test('random programs get a GPU before they run, if and only if they may use it', async () => {
+  await notebook.printed(PRELUDE);
+  for (const seed of seedsWith(seedCount(120), [])) {
+    const { setUp, cell, cleanUp, needsGpu } = hidingProgram(seed);
+    await notebook.printed(`%%gpus 1\n${setUp}`);
+    const [printed, reason] = [await notebook.printed(cell), await lastReason()];
+    const about = `NBOS_SEED=${seed}\n${setUp}\n----\n${cell}\n----\n${printed}\n${reason}`;
+    assert.match(printed, /^7$/m, about);
+    assert.match(reason, needsGpu ? 'because it can reach ' : NONE, about);
+    assert.is(reason.startsWith(NONE), !needsGpu, about);
+    await notebook.printed(cleanUp);
+  }
+});
+
+test.run();
