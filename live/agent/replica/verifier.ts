@@ -36,14 +36,35 @@ export interface VerifierDependencies {
   onChange(): void;
 }
 
+/** The variables that one process has changed itself, and so can compare with loaded copies. */
+interface Originals {
+  /** Serial number of the process. */
+  readonly generation: number;
+  /** Ids of the units (groups of variables) whose latest version is not verified yet. */
+  readonly pending: Set<string>;
+  changedAt: number;
+  /** When to verify in the background next. */
+  dueAt: number;
+  /** Attempts that have failed in a row. */
+  failures: number;
+  /** Why an urgent attempt has failed, or ''. */
+  problem: string;
+}
+
+type State = { readonly is: 'idle' | 'stopped' } | Run;
+
 /** One attempt to verify that all recently changed variables can be loaded in another process. */
 interface Run {
+  readonly is: 'running';
+  readonly originals: Originals;
   /** True if a caller is waiting for the result, as before the kernel's process is ended. */
   isUrgent: boolean;
   readonly deadline: number;
   readonly abort: AbortController;
   /** Rejects when this verification attempt is aborted or has finished. */
   readonly aborted: Promise<never>;
+  /** Resolves once the verifier has left this state. */
+  done?: Promise<void>;
   temporary?: Supervisor;
 }
 
@@ -68,20 +89,12 @@ const temporarySlots = pLimit(2);
  */
 export class Verifier {
   readonly #deps: VerifierDependencies;
-  /** Serial number of the process whose changes are being verified, or -1 if there is none. */
-  #generation = -1;
-  /** Ids of the units (groups of variables) whose latest version is not verified yet. */
-  readonly #pending = new Set<string>();
+  #state: State = { is: 'idle' };
+  /** Of the last process that changed variables, which may have ended. */
+  #latest: Originals | undefined;
   /** Ids of the units (groups of variables) whose latest version could not be verified. */
   readonly #skipped = new Set<string>();
-  #problem = '';
-  #run: Run | undefined;
-  #done: Promise<void> = Promise.resolve();
   #temporaryEnded: Promise<unknown> = Promise.resolve();
-  #changedAt = 0;
-  #nextRunAt = 0;
-  #failures = 0;
-  #isStopped = false;
 
   constructor(deps: VerifierDependencies) {
     this.#deps = deps;
@@ -96,7 +109,7 @@ export class Verifier {
     const { language, visits } = table.log.meta ?? {};
     if (language !== 'python' || visits || limits.verifyMs === 0 || !process.canVerify)
       return undefined;
-    const hasPending = this.#pending.size > 0;
+    const hasPending = (this.#latest?.pending.size ?? 0) > 0;
     if (this.hasOriginals) {
       if (this.problem !== '' || this.#isPinnedBy('unverified', 'unrecorded')) return 'failed';
       if (hasPending) return 'pending';
@@ -106,7 +119,7 @@ export class Verifier {
 
   /** Text for users on why a verification that a caller waited for could not finish, or ''. */
   get problem(): string {
-    return this.#hasWork ? this.#problem : '';
+    return this.#work?.problem ?? '';
   }
 
   /**
@@ -114,11 +127,12 @@ export class Verifier {
    * which loaded copies can be compared.
    */
   get hasOriginals(): boolean {
-    return this.#generation === this.#deps.process.generation;
+    return this.#latest?.generation === this.#deps.process.generation;
   }
 
-  get #hasWork(): boolean {
-    return this.hasOriginals && this.#pending.size > 0;
+  /** The current process's originals, if some of them are not verified. */
+  get #work(): Originals | undefined {
+    return this.hasOriginals && this.#latest!.pending.size > 0 ? this.#latest : undefined;
   }
 
   #isPinnedBy(...kinds: PinKind[]): boolean {
@@ -128,51 +142,52 @@ export class Verifier {
   /** Queues variables for verification, once the log has the changes that this process made. */
   recorded({ units: changed, dropped }: Delta, rechecks: readonly string[]): void {
     const { process, table, limits, now } = this.#deps;
-    if (!this.hasOriginals) {
-      for (const id of this.#pending) this.#skipped.add(id);
-      this.#pending.clear();
-      this.#generation = process.generation;
+    const { generation } = process;
+    if (this.#latest?.generation !== generation) {
+      for (const id of this.#latest?.pending ?? []) this.#skipped.add(id);
+      const pending = new Set<string>();
+      this.#latest = { generation, pending, changedAt: 0, dueAt: 0, failures: 0, problem: '' };
     }
+    const originals = this.#latest;
     // Do not recheck units whose verification was skipped. Their original objects may have been
     // lost with an earlier process, and comparing two loaded copies proves nothing.
     const again = rechecks.filter((id) => !this.#skipped.has(id));
     const units = [...changed, ...again.flatMap((id) => table.log.units.get(id) ?? [])];
-    if (this.#pending.size === 0) this.#problem = '';
+    if (originals.pending.size === 0) originals.problem = '';
     for (const id of [...dropped, ...units.map(({ id }) => id)]) {
-      this.#pending.delete(id);
+      originals.pending.delete(id);
       this.#skipped.delete(id);
     }
     if (this.status === undefined) return;
     for (const { id, kind, names } of units)
-      if (kind !== 'ambient' && !names.every(isUnnamed)) this.#pending.add(id);
-    this.#changedAt = now();
-    this.#nextRunAt = now() + limits.collectAfterMs;
+      if (kind !== 'ambient' && !names.every(isUnnamed)) originals.pending.add(id);
+    originals.changedAt = now();
+    originals.dueAt = now() + limits.collectAfterMs;
   }
 
   /**
    * Drops all verification results. Call when another replica runs a cell, or the kernel restarts.
    */
   forget(): void {
-    this.#generation = -1;
-    this.#pending.clear();
+    this.#latest = undefined;
     this.#skipped.clear();
   }
 
   get isBusy(): boolean {
-    return this.#run !== undefined;
+    return this.#state.is === 'running';
   }
 
   tick(): void {
     const { now, process, cellPhase, kernel, log } = this.#deps;
-    const run = this.#run;
-    if (run !== undefined) {
-      run.temporary?.tick();
-      if (this.#isObsolete(run) || now() > run.deadline) run.abort.abort();
-    } else if (this.#hasWork && now() >= this.#nextRunAt && cellPhase() === 'none') {
+    const [state, work] = [this.#state, this.#work];
+    if (state.is === 'running') {
+      state.temporary?.tick();
+      if (this.#isObsolete(state) || now() > state.deadline) state.abort.abort();
+    } else if (state.is === 'idle' && work && now() >= work.dueAt && cellPhase() === 'none') {
       // Do not verify while background work runs or GPU state is unsaved: the live variables would
       // differ from the saved ones.
       if (process.state !== 'ready' || this.#isPinnedBy('activity', 'lag')) return;
-      inBackground(log, 'verification failed', this.#start(false), { kernel });
+      inBackground(log, 'verification failed', this.#start(work, false), { kernel });
     }
   }
 
@@ -180,12 +195,14 @@ export class Verifier {
    * Verifies all unverified variables now. Never rejects: see `status` and `problem` afterwards.
    */
   async verify(): Promise<void> {
-    if (this.#run !== undefined) {
-      this.#run.isUrgent = true;
-      this.#run.temporary?.process.prioritize();
-      await this.#done;
+    const [state, work] = [this.#state, this.#work];
+    if (state.is === 'running') {
+      state.isUrgent = true;
+      state.temporary?.process.prioritize();
+      await state.done;
       if (this.problem === '') await this.verify();
-    } else if (this.#hasWork && this.#deps.cellPhase() !== 'running') await this.#start(true);
+    } else if (state.is === 'idle' && work && this.#deps.cellPhase() !== 'running')
+      await this.#start(work, true);
   }
 
   /**
@@ -196,7 +213,8 @@ export class Verifier {
     const { process, table, group, ticks, now } = this.#deps;
     const until = now() + CATCH_UP_MS;
     // A stopped replica gets no more ticks, and must still answer.
-    while (table.log.applied < index && now() < until && !this.#isStopped) await ticks.wait(0);
+    while (table.log.applied < index && now() < until && this.#state.is !== 'stopped')
+      await ticks.wait(0);
     const { state, isSpared } = process;
     if (table.log.applied < index || table.log.executor === group.member) return undefined;
     if (state === 'resting' || state === 'dead') return undefined;
@@ -204,54 +222,57 @@ export class Verifier {
   }
 
   async stop(): Promise<void> {
-    this.#isStopped = true;
+    if (this.#state.is === 'running') this.#state.abort.abort();
+    this.#state = { is: 'stopped' };
     this.#deps.ticks.tick();
     this.forget();
-    this.#run?.abort.abort();
     await this.#temporaryEnded;
   }
 
-  #isObsolete({ isUrgent }: Run): boolean {
+  #isObsolete({ originals, isUrgent }: Run): boolean {
+    if (originals !== this.#latest || !this.hasOriginals) return true;
     const phase = this.#deps.cellPhase();
-    return !this.hasOriginals || phase === 'running' || (phase === 'preparing' && !isUrgent);
+    return phase === 'running' || (phase === 'preparing' && !isUrgent);
   }
 
-  #start(isUrgent: boolean): Promise<void> {
+  #start(originals: Originals, isUrgent: boolean): Promise<void> {
     const { now, limits, table, onChange } = this.#deps;
     const abort = new AbortController();
     const aborted = new Promise<never>((_, reject) => {
       abort.signal.onabort = () => reject(new NbosError('kernel-timeout', 'it took too long'));
     });
     const deadline = now() + limits.verifyMs + table.log.stateBytes / SLOW_BYTES_PER_MS;
-    const run: Run = { isUrgent, deadline, abort, aborted };
-    this.#run = run;
-    this.#done = Promise.race([this.#verifyAll(run), aborted])
+    const run: Run = { is: 'running', originals, isUrgent, deadline, abort, aborted };
+    this.#state = run;
+    run.done = Promise.race([this.#verifyAll(run), aborted])
       .catch((error: Error) => this.#failed(run, error))
       .finally(() => {
         abort.abort();
-        this.#run = undefined;
+        if (this.#state === run) this.#state = { is: 'idle' };
         onChange();
       });
-    return this.#done;
+    return run.done;
   }
 
   #failed(run: Run, error: Error): void {
     const { log, kernel, limits, now } = this.#deps;
     if (this.#isObsolete(run)) return;
     log.warn({ kernel, err: error }, 'variables could not be verified');
-    const doublings = Math.min(this.#failures++, MOST_DOUBLINGS);
-    this.#nextRunAt = now() + backoffMs(limits.verifyIdleMs, doublings);
-    if (run.isUrgent) this.#problem = `its variables could not be verified: ${error.message}`;
+    const { originals } = run;
+    const doublings = Math.min(originals.failures++, MOST_DOUBLINGS);
+    originals.dueAt = now() + backoffMs(limits.verifyIdleMs, doublings);
+    if (run.isUrgent) originals.problem = `its variables could not be verified: ${error.message}`;
   }
 
   async #verifyAll(run: Run): Promise<void> {
     const { changes, table, limits, now } = this.#deps;
+    const { originals } = run;
     await changes.collect();
-    for (let round = 0; round < MOST_ROUNDS && this.#pending.size > 0; round++) {
-      const versions = new Map([...this.#pending].map((id) => [id, this.#versionOf(id)]));
+    for (let round = 0; round < MOST_ROUNDS && originals.pending.size > 0; round++) {
+      const versions = new Map([...originals.pending].map((id) => [id, this.#versionOf(id)]));
       const outcomes = await this.#compareAll(run, versions);
       if (outcomes === undefined) {
-        this.#nextRunAt = now() + limits.collectEveryMs;
+        originals.dueAt = now() + limits.collectEveryMs;
         return;
       }
       // Commit any differences that the comparison found before counting the variables as verified.
@@ -260,13 +281,15 @@ export class Verifier {
       this.#throwIfOver(run);
       for (const [id, outcome] of outcomes) {
         if (outcome === 'outdated' || versions.get(id) !== this.#versionOf(id)) continue;
-        this.#pending.delete(id);
+        originals.pending.delete(id);
         if (outcome === 'skipped' && table.log.units.has(id)) this.#skipped.add(id);
       }
     }
-    this.#failures = 0;
-    if (this.#pending.size > 0 && !run.isUrgent) this.#nextRunAt = Number.POSITIVE_INFINITY;
-    else for (const id of [...this.#pending]) this.#pending.delete(id) && this.#skipped.add(id);
+    originals.failures = 0;
+    if (originals.pending.size > 0 && !run.isUrgent) originals.dueAt = Number.POSITIVE_INFINITY;
+    else
+      for (const id of [...originals.pending])
+        originals.pending.delete(id) && this.#skipped.add(id);
   }
 
   #versionOf(id: string): number {
@@ -314,7 +337,7 @@ export class Verifier {
         this.#throwIfOver(run);
         if (copies !== undefined) return copies;
       }
-    if (!run.isUrgent && now() - this.#changedAt < limits.verifyIdleMs) return undefined;
+    if (!run.isUrgent && now() - run.originals.changedAt < limits.verifyIdleMs) return undefined;
     const { process } = run.temporary ?? (await this.#startTemporary(run));
     const copies = await process.describe(ids);
     if (copies !== undefined) return copies;
