@@ -7,6 +7,7 @@ import type { AppliedEntry, DecidedCell, HistoryReport, OpenCell } from '../log/
 import type { ForkAnswer, ForkRequest } from './fork.ts';
 import type { PortAnswer, PortStep } from './forward.ts';
 import type { FollowAnswer, KeptState, LeadershipRequest } from './leadership.ts';
+import type { ProcessFacts } from './process-facts.ts';
 import type { UnfitGpu } from './unfit-gpu.ts';
 
 export type { AppliedEntry, DecidedCell, OpenCell };
@@ -421,17 +422,15 @@ export type Verification = 'pending' | 'passed' | 'skipped' | 'failed';
 
 /**
  * How much of a kernel's state is saved. Only the replica that runs the cells knows `unloaded`,
- * `verification` and `hasUntested`.
+ * `verification` and the facts about its process.
  */
-export interface StateReport extends PinFields, HistoryReport {
+export interface StateReport extends PinFields, HistoryReport, ProcessFacts {
   unreplicated: readonly Unreplicated[];
   stateBytes: number;
   /** a saved variable that the process could not load, with the error */
   unloaded?: string | undefined;
   /** Result of checking the saved variables. Absent if checks are off, and in version 0.2. */
   verification?: Verification | undefined;
-  /** The process has imported libraries whose replication is untested. */
-  hasUntested?: boolean | undefined;
 }
 
 /** An agent's first message on each connection: its identity, capacity and kernels. */

@@ -14,6 +14,7 @@ import { bytesOf, streamNote } from '../../jupyter/headers.ts';
 import { refusalOf } from '../../jupyter/inbox.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import type { Delta, Unit } from '../../log/entries.ts';
+import { factsOf, type ProcessFacts } from '../../wire/process-facts.ts';
 import { BareKernel, died, type KernelOwner, type Parent } from './bare-kernel.ts';
 import { BegunMark } from './begun-mark.ts';
 import { runCheckpointer } from './checkpointer.ts';
@@ -117,7 +118,7 @@ export class ProcessRuntime implements KernelRuntime {
   /** The GPUs that a kernel without the helper was last told. */
   #shownGpus: string | undefined;
   diedRecording = false;
-  hasUntested = false;
+  facts: ProcessFacts = {};
   rechecks: readonly string[] = [];
   readonly #owner: KernelOwner = {
     message: (channel, message, parent) => this.#message(channel, message, parent),
@@ -393,7 +394,7 @@ export class ProcessRuntime implements KernelRuntime {
         return { delta: null, helperError: 'the helper left no record', captureMs: 0 };
       const { delta, error: helperError, gpu, captureMs } = record;
       this.#cuda.learn(gpu);
-      this.hasUntested ||= record.hasUntested === true;
+      this.facts = { ...this.facts, ...factsOf(record) };
       this.rechecks = record.rechecks ?? [];
       return { delta, helperError, captureMs };
     } catch (error) {

@@ -2,6 +2,7 @@ import type { Writable } from 'node:stream';
 import type { Grant, HostEnvironment, Rights } from '../../grants/grant.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import type { Delta, KernelMeta, SubmitEntry, Unit } from '../../log/entries.ts';
+import type { ProcessFacts } from '../../wire/process-facts.ts';
 import type { KernelCuda, ShownDevices } from './cuda.ts';
 import type { ProcessAddress } from './tree/tree.ts';
 import type { KernelUser } from './user-place.ts';
@@ -19,8 +20,7 @@ export interface KernelRuntime {
   readonly begun: boolean;
   /** Whether the helper was recording or verifying variables when the process died. */
   readonly diedRecording?: boolean;
-  /** Whether the process has imported libraries whose replication is untested. */
-  readonly hasUntested?: boolean;
+  readonly facts?: ProcessFacts;
   /**
    * Ids of the units (groups of variables) to verify again, because the latest cell may have
    * changed their objects without changing their pickled bytes.

@@ -113,7 +113,7 @@ export class Reporter {
       ...(history.named.length > 0 && { hasNamedStates: true }),
       ...(lost && { unloaded: `${name}: ${lost.message.slice(0, MESSAGE_CHARS)}` }),
       ...(verification && { verification }),
-      ...(process.hasUntested && { hasUntested: true }),
+      ...process.facts,
     };
   }
 }

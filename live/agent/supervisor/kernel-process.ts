@@ -7,6 +7,7 @@ import { filesOf } from '../../log/delta.ts';
 import type { Delta, Unit } from '../../log/entries.ts';
 import type { KernelLog } from '../../log/kernel-log.ts';
 import type { ProcessState } from '../../wire/messages.ts';
+import type { ProcessFacts } from '../../wire/process-facts.ts';
 import type { KernelDevices } from '../gpu/device-guard.ts';
 import { type CudaFacts, type KernelCuda, NO_CUDA } from '../kernel/cuda.ts';
 import type { KernelRuntime, PortBridge } from '../kernel/runtime.ts';
@@ -152,8 +153,8 @@ export class KernelProcess {
     return this.#up?.rechecks ?? [];
   }
 
-  get hasUntested(): boolean {
-    return this.#up?.hasUntested ?? false;
+  get facts(): ProcessFacts {
+    return this.#up?.facts ?? {};
   }
 
   /** Whether some variables are not loaded because they need GPUs. */

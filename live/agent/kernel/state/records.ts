@@ -10,6 +10,7 @@ import type { Blob, Delta } from '../../../log/entries.ts';
 import { isDelta } from '../../../log/entry-shapes.ts';
 import { pinFields } from '../../../log/pins.ts';
 import { areAll, isCount, isDuration, isText } from '../../../log/value-checks.ts';
+import { factsOf, type ProcessFacts } from '../../../wire/process-facts.ts';
 import { KERNEL_LIMITS } from '../limits.ts';
 import { type BlobFolders, takeBlobs } from './spooled-blobs.ts';
 
@@ -19,7 +20,7 @@ const { O_NOFOLLOW, O_NONBLOCK, O_RDONLY } = constants;
 const RECORD_FORMAT = 1;
 
 /** The Python helper's report of which variables a cell has changed, after parsing. */
-export interface PickedRecord {
+export interface PickedRecord extends ProcessFacts {
   /** The changes to the kernel's variables. Null if the Python helper could not determine them. */
   delta: Delta | null;
   error: string;
@@ -27,8 +28,6 @@ export interface PickedRecord {
   unwrittenBytes?: number;
   /** The process's CUDA state as unvalidated CudaFacts. Undefined until it has loaded CUDA. */
   gpu?: unknown;
-  /** The process has imported libraries whose replication is untested. */
-  hasUntested?: true;
   /**
    * Ids of the units (groups of variables) to verify again, because the cell may have changed their
    * objects without changing their pickled bytes.
@@ -136,7 +135,7 @@ async function parseRecord(text: string, file: string): Promise<PickedRecord> {
     error: String(error),
     ...(isCount(record.unwrittenBytes) && { unwrittenBytes: record.unwrittenBytes }),
     ...(gpu === undefined ? {} : { gpu }),
-    ...(record.hasUntested === true && { hasUntested: true }),
+    ...factsOf(record),
     ...(areAll(rechecks, isText) && { rechecks: rechecks as string[] }),
     captureMs: took,
   };
