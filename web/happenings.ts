@@ -57,7 +57,8 @@ function lineOf(happening: Happening): Line[] {
   const { number, at, kind: what, host, notebook, path, detail } = happening;
   if (notebook !== '' && path === undefined) return [];
   const text = textOf(happening);
-  const isBad = what === 'replica-lost' || text === 'went down' || detail === 'aborted';
+  const isLost = what === 'replica-lost' || (what === 'host-down' && detail === 'lost');
+  const isBad = isLost || detail === 'aborted';
   const name =
     path === undefined ? `Host ${host.replace(/^host /, '')}` : nameOf({ path, id: notebook });
   return [{ notebook, name, key: String(number), at, kind: KIND_OF[what], text, isBad }];

@@ -115,7 +115,7 @@ export function notebookRows(
     const kernel = kernels.get(allocated.id);
     // Show a cell as waiting while its process still loads the variables, although the scheduler
     // already counts the cell as running.
-    const isLoading = allocated.state === 'running' && kernel?.queue[0]?.reason.includes('loading');
+    const isLoading = allocated.state === 'running' && kernel?.queue[0]?.isLoading;
     const notebook: NotebookView = isLoading ? { ...allocated, state: 'waiting' } : allocated;
     kernels.delete(notebook.id);
     const { id, user, host, cell, replicas } = notebook;

@@ -123,6 +123,8 @@ export interface KernelStatus {
     state: 'waiting' | 'running';
     /** the cell is committed to the Raft log, so it gets a reply even if this gateway fails */
     isAccepted: boolean;
+    /** the cell has its GPUs, and waits while its process loads the variables */
+    isLoading?: true;
     reason: string;
     sinceMs: number;
   }[];

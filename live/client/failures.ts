@@ -43,6 +43,16 @@ export function unreachable(url: string, error: unknown, advice = START_IT): Nbo
   );
 }
 
+/** An error response without one of our error codes, such as a proxy's. */
+export class HttpFailure extends NbosError {
+  readonly httpStatus: number;
+
+  constructor(httpStatus: number, message: string, hint: string) {
+    super('request-refused', message, hint);
+    this.httpStatus = httpStatus;
+  }
+}
+
 /** Converts an HTTP error response into an error with advice for the user. */
 export function refusal(url: string, path: string, status: number, text: string): NbosError {
   const body = told(text);
@@ -63,8 +73,8 @@ export function refusal(url: string, path: string, status: number, text: string)
       message || `${url} knows no such kernel or cell`,
       'nbos kernels lists the kernels.',
     );
-  return new NbosError(
-    'request-refused',
+  return new HttpFailure(
+    status,
     `${url}${path} answered ${status}${message === '' ? '' : `: ${message}`}`,
     hint,
   );

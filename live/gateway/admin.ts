@@ -31,6 +31,7 @@ import { gpuReasonOf } from './cells/on-demand.ts';
 import { loadingOf } from './cells/wait-notices.ts';
 import type { ControlPlane } from './control-plane.ts';
 import type { LiveHost } from './hosts/hosts.ts';
+import { noteText } from './hosts/note.ts';
 import { shortageNotice } from './hosts/shortage.ts';
 import { hostStatus } from './hosts/status.ts';
 import { type Cell, isUnstarted } from './kernels/cell.ts';
@@ -194,7 +195,8 @@ export class Admin {
         : 'behind another cell';
     }
     const state = running ? 'running' : 'waiting';
-    return { cell: cell.cell, state, isAccepted: cell.state !== 'received', reason, sinceMs };
+    const isAccepted = cell.state !== 'received';
+    return { cell: cell.cell, state, isAccepted, ...(isLoading && { isLoading }), reason, sinceMs };
   }
 
   #known(id: string): LiveKernel {
@@ -344,7 +346,7 @@ export class Admin {
   #hostNumber(id: string): number {
     const host = this.#knownHost(id);
     if (host.number !== -1) return host.number;
-    throw new NbosError('migrate-refused', `host ${id} is not up: ${host.note}`);
+    throw new NbosError('migrate-refused', `host ${id} is not up: ${noteText(host.note)}`);
   }
 
   async #moved(kernel: LiveKernel, from: Member, index: number): Promise<MigrateAnswer> {

@@ -1,4 +1,4 @@
-import type { Delta } from './entries.ts';
+import type { Delta, Unreplicated } from './entries.ts';
 
 /** A pin is a reason to keep a kernel's process: a new process would lack something. */
 
@@ -67,6 +67,16 @@ function kindOfOldPin(reason: string): PinKind {
   if (reason.startsWith(LAG_PREFIX)) return 'lag';
   if (reason.startsWith('what the last cell changed could not be read')) return 'unrecorded';
   return /^[^:]+: graph of a tensor[^;]*$/.test(reason) ? 'graph' : 'value';
+}
+
+/** The variable that a pin is about. The log stores such a pin as `NAME: why`. */
+export function variableOf({ reason }: Pin): string {
+  return reason.split(':')[0]!;
+}
+
+/** Whether a variable is left out on purpose. The log stores that as a prefix of the reason. */
+export function isExcluded({ reason }: Unreplicated): boolean {
+  return reason.startsWith('excluded by ');
 }
 
 /** The first reason of category `wanted` why the kernel is tied to its process; '' if none. */

@@ -121,6 +121,16 @@ test('a notebook says what it waits for, what it holds, and where its copies are
   assert.equal(faults, ['Too few replicas are left for kernel c1234567.']);
 });
 
+test('a cell waits while its process loads, however the reason is worded', () => {
+  const stateWith = (more: { reason: string; isLoading?: true }): string => {
+    const queue = [{ cell: 0, state: 'waiting' as const, isAccepted: true, sinceMs: 0, ...more }];
+    const notebooks = [opened('a', { state: 'running', cell: cell() })];
+    return notebookRows(view({ notebooks }), status([], [kernelStatus('a', { queue })]))[0]!.state;
+  };
+  assert.is(stateWith({ reason: 'it imports torch', isLoading: true }), 'waiting');
+  assert.is(stateWith({ reason: 'behind loading.ipynb' }), 'running');
+});
+
 test('a suspended cell is called so, and an idle notebook has the GPUs that %gpus chose', () => {
   const suspended = cell({ status: 'waiting', isSuspended: true });
   const notebooks = [opened('a', { state: 'waiting', cell: suspended }), opened('b')];

@@ -8,6 +8,7 @@ import {
   type JobStatus,
 } from '../../../live/api/job-types.ts';
 import type { AdminClient } from '../../../live/client/admin-client.ts';
+import { HttpFailure } from '../../../live/client/failures.ts';
 import { type Arguments, isSet } from '../../arguments.ts';
 
 /** How long a command waits for a gateway that restarts. */
@@ -118,9 +119,8 @@ export class RemoteJob {
  */
 function isTransient(error: unknown): boolean {
   if (!(error instanceof NbosError)) return true;
-  return (
-    /^(gateway-unreachable|no-quorum)$/.test(error.code) || /answered 50[234]/.test(error.message)
-  );
+  if (error instanceof HttpFailure) return [502, 503, 504].includes(error.httpStatus);
+  return error.code === 'gateway-unreachable' || error.code === 'no-quorum';
 }
 
 export function write(stream: NodeJS.WriteStream, data: string | Buffer): Promise<void> {

@@ -12,6 +12,7 @@ import type { Grant, Rights } from '../../grants/grant.ts';
 import { parseObject, readField } from '../../jupyter/fields.ts';
 import { bytesOf, streamNote } from '../../jupyter/headers.ts';
 import { refusalOf } from '../../jupyter/inbox.ts';
+import { lossNote } from '../../jupyter/loss-note.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import type { Delta, Unit } from '../../log/entries.ts';
 import { factsOf, type ProcessFacts } from '../../wire/process-facts.ts';
@@ -346,7 +347,7 @@ export class ProcessRuntime implements KernelRuntime {
   async #checkOutputs(kernel: BareKernel, header: Uint8Array): Promise<void> {
     if (await kernel.publishes()) return;
     const text = `[nbos] Outputs were lost here, probably because one was larger than frameBytes (${this.#limits.frameBytes}) or had too many buffers.\n`;
-    this.#options.events.message('iopub', streamNote(text, header, 'nbos'));
+    this.#options.events.message('iopub', lossNote(text, header, 'nbos'));
     await kernel.subscribeAgain();
   }
 

@@ -2,7 +2,7 @@ import { isUnnamed, isVariable } from '../../log/delta.ts';
 import type { Delta, Unit } from '../../log/entries.ts';
 import { changedNames } from '../../log/history.ts';
 import type { KernelLog } from '../../log/kernel-log.ts';
-import { pinFieldsOf, pinsOf } from '../../log/pins.ts';
+import { isExcluded, pinFieldsOf, pinsOf, variableOf } from '../../log/pins.ts';
 import { IMPORTS } from '../supervisor/spare.ts';
 import { gapsOf, loadedCondition, type Target, unsavedValues } from './target.ts';
 
@@ -47,7 +47,7 @@ export function planUndo(log: KernelLog, target: Target, isReusable: boolean): U
   const absent = current.filter(({ id }) => !target.units.has(id));
   const replaced = current.filter((unit) => !isSame(unit, target.units.get(unit.id)));
   const unsaved = unsavedValues(log);
-  const excluded = log.unreplicated.filter(({ reason }) => reason.startsWith('excluded by '));
+  const excluded = log.unreplicated.filter(isExcluded);
   const tracked = new Set([...namesOf(current), ...excluded.map(({ name }) => name)]);
   const replacesProcesses =
     !isReusable ||
@@ -72,7 +72,7 @@ export function planUndo(log: KernelLog, target: Target, isReusable: boolean): U
       unreplicated: [
         ...new Map([...loaded.unreplicated, ...staying].map((each) => [each.name, each])).values(),
       ],
-      ...pinFieldsOf(pinsOf(log).filter(({ reason }) => stays(reason.split(':')[0]!))),
+      ...pinFieldsOf(pinsOf(log).filter((pin) => stays(variableOf(pin)))),
       stateBytes: loaded.stateBytes,
     },
     replacesProcesses,

@@ -66,6 +66,12 @@ export class SuspensionNotices {
     return [since, why, `${NO_ESTIMATE}: it depends on when they end.`];
   }
 
+  /** Whether the notice under the cell says that the cell is suspended. */
+  isShown(cell: Cell): boolean {
+    const told = this.#told.get(cell);
+    return told !== undefined && told.resumedAt === undefined;
+  }
+
   /** Updates the notice under the cell, and moves it below any newer output. */
   update(kernel: LiveKernel, cell: Cell, execution: Execution): void {
     const { suspensions, turn, state } = execution;

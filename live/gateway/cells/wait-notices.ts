@@ -23,6 +23,9 @@ const WAITING = 'NotebookOS: waiting: ';
 const CUT_OFF = 'NotebookOS: this cell may still be running, but is out of reach.';
 const BACK = "NotebookOS: this cell's host was out of reach for a while.";
 
+/** What the notice under a cell says: the cell waits, its host is silent, or that is over. */
+type NoticeKind = 'waiting' | 'cut-off' | 'over';
+
 /**
  * Tells users why a cell is waiting, in one message under the cell that is updated in place. As in
  * any notebook, cells queued behind another cell of the same kernel get no message.
@@ -36,11 +39,9 @@ export class WaitNotices {
   readonly #forecast: Forecast;
   readonly #secretsNote: (kernel: LiveKernel) => string;
   readonly #kernels = new Set<LiveKernel>();
-  readonly #said = new WeakMap<Cell, string>();
-  /** running cells whose notice says that their host is silent */
-  readonly #cutOff = new WeakSet<Cell>();
   /** the notice that a cell has woken its kernel, which stays if the cell then waits for GPUs */
   readonly #woke = new WeakMap<Cell, string>();
+  readonly #said = new WeakMap<Cell, { kind: NoticeKind; text: string }>();
   #timer: NodeJS.Timeout | undefined;
 
   constructor(
@@ -79,9 +80,9 @@ export class WaitNotices {
       if (first === undefined || kernel.isOver) this.#kernels.delete(kernel);
       else if (running !== undefined && this.#isCutOff(kernel, running))
         this.#sayCutOff(kernel, running);
-      else if (this.#cutOff.has(first)) this.ended(kernel, first);
+      else if (this.#said.get(first)?.kind === 'cut-off') this.ended(kernel, first);
       else if (running === undefined || loadingOf(kernel) !== '') this.#say(kernel, first);
-      else if (this.#said.get(running)?.startsWith(WAITING)) this.#sayStarted(kernel, running);
+      else if (this.#said.get(running)?.kind === 'waiting') this.#sayStarted(kernel, running);
     }
     if (this.#kernels.size > 0) return;
     clearInterval(this.#timer);
@@ -97,9 +98,9 @@ export class WaitNotices {
     const text = [this.#headOf(kernel), ...this.#outlookOf(kernel), advice]
       .filter(Boolean)
       .join('\n');
-    if (this.#said.get(cell) === text) return;
+    if (this.#said.get(cell)?.text === text) return;
     if (!cell.noticed) this.#delivery.status(kernel, 'busy', headerOf(cell), cell.cell);
-    this.#send(kernel, cell, text);
+    this.#send(kernel, cell, text, 'waiting');
   }
 
   #isCutOff({ life, members }: LiveKernel, { executor }: Cell): boolean {
@@ -109,22 +110,21 @@ export class WaitNotices {
 
   #sayCutOff(kernel: LiveKernel, cell: Cell): void {
     const text = `${CUT_OFF}\n${awayNotice(kernel)}`.trim();
-    if (!isInteractive(cell.submit) || this.#said.get(cell) === text) return;
-    this.#cutOff.add(cell);
-    this.#send(kernel, cell, text);
+    if (!isInteractive(cell.submit) || this.#said.get(cell)?.text === text) return;
+    this.#send(kernel, cell, text, 'cut-off');
   }
 
   /** Takes back the notice about a silent host, if the cell has one. */
   ended(kernel: LiveKernel, cell: Cell): void {
-    if (this.#cutOff.delete(cell)) this.#send(kernel, cell, BACK);
+    if (this.#said.get(cell)?.kind === 'cut-off') this.#send(kernel, cell, BACK);
   }
 
-  #send(kernel: LiveKernel, cell: Cell, text: string): void {
+  #send(kernel: LiveKernel, cell: Cell, text: string, kind: NoticeKind = 'over'): void {
     const id = `nbos-wait-${cell.cell}`;
     const whole = [this.#woke.get(cell), text].filter(Boolean).join('\n');
     const message = notice(kernel.id, headerOf(cell), id, whole, cell.noticed);
     cell.noticed = true;
-    this.#said.set(cell, text);
+    this.#said.set(cell, { kind, text });
     this.#delivery.broadcast(kernel, message, cell.cell);
   }
 

@@ -1,7 +1,7 @@
 import type { Logger } from 'pino';
 import type { NbosError } from '../../../core/errors.ts';
 import { readField } from '../../jupyter/fields.ts';
-import { streamNote } from '../../jupyter/headers.ts';
+import { lossNote } from '../../jupyter/loss-note.ts';
 import type { Channel, JupyterMessage } from '../../jupyter/message.ts';
 import type { KernelReport } from '../../wire/messages.ts';
 import { type Cell, headerOf } from '../kernels/cell.ts';
@@ -435,7 +435,7 @@ export class Delivery {
 
   #sayLost(kernel: LiveKernel, cell: Cell, count: number): void {
     const text = `NotebookOS: ${count} messages of output were lost here.\n`;
-    this.broadcast(kernel, streamNote(text, headerOf(cell), kernel.id), cell.cell);
+    this.broadcast(kernel, lossNote(text, headerOf(cell), kernel.id), cell.cell);
   }
 
   /** Schedules a batched acknowledgement to the agent that clients have this replica's outputs. */

@@ -1,4 +1,4 @@
-import { streamNote } from '../../jupyter/headers.ts';
+import { lossNote } from '../../jupyter/loss-note.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { ReplayEntry } from '../kernels/replay-buffer.ts';
@@ -36,5 +36,5 @@ export function droppedNote(kernel: LiveKernel, session: string): JupyterMessage
   const text =
     `NotebookOS: ${cut.dropped} messages before this one came while you were away and are not` +
     ' kept for you; nbos logs shows the latest.\n';
-  return streamNote(text, cut.entry.message.parent, kernel.id);
+  return lossNote(text, cut.entry.message.parent, kernel.id);
 }

@@ -7,6 +7,7 @@ import type { CoreLoop } from '../core-loop.ts';
 import type { GatewayLimits } from '../limits.ts';
 import type { Agents } from '../links.ts';
 import { DiskForecast } from './disk-forecast.ts';
+import { type HostNote, noteText } from './note.ts';
 
 export interface HostsOptions
   extends Pick<GatewayLimits, 'unsteadyMs' | 'unsteadyWaitMs' | 'unsteadyMostMs'> {
@@ -59,7 +60,7 @@ export interface LiveHost {
    * or released after sending it.
    */
   stale: boolean;
-  note: string;
+  note: HostNote;
   /** health figures, such as free disk space, from the host's latest heartbeat */
   vitals: HostVitals | undefined;
   /** forecast of when the host's disk will be full */
@@ -124,7 +125,7 @@ export class Hosts {
       isRevoked: false,
       hello: undefined,
       stale: false,
-      note: 'its agent has not reported yet',
+      note: { kind: 'unreported' },
       vitals: undefined,
       disk: new DiskForecast(),
       unfit: new Map(),
@@ -191,7 +192,7 @@ export class Hosts {
   unbind(host: LiveHost): void {
     this.#byNumber.delete(host.number);
     host.number = -1;
-    host.note = 'given back';
+    host.note = { kind: 'released' };
     host.stale = true;
     host.hello = { ...host.hello!, kernels: [], pooled: [] };
   }
@@ -214,7 +215,7 @@ export class Hosts {
     host.isLost = false;
     host.linked = true;
     host.lastHeartbeatAt = this.#options.monotone();
-    if (host.number === -1) host.note = 'waits for a place in the cluster';
+    if (host.number === -1) host.note = { kind: 'waiting' };
     this.#tellAddresses();
     if (host.number !== -1) {
       this.#options.events.reported(host, hello);
@@ -309,7 +310,7 @@ export class Hosts {
       const at = Math.max(0, this.#wanted.indexOf(own));
       const number = this.#wanted.splice(at, 1)[0]!;
       host.number = number;
-      host.note = '';
+      host.note = { kind: 'used' };
       // The scheduler treats this as a new host with no GPUs excluded, so forget old exclusions.
       host.unfit.clear();
       this.#byNumber.set(number, host);
@@ -333,8 +334,8 @@ export class Hosts {
     for (let device = gpus; device < counted; device++)
       loop.post({ kind: 'device-excluded', host: at, device, reason: 'operator' });
     if (gpus <= counted) return;
-    host.note = `${counted} of its ${gpus} GPUs are used: start the gateway with --gpus-per-host ${gpus}`;
-    log.warn({ host: id }, host.note);
+    host.note = { kind: 'partly-used', counted, gpus };
+    log.warn({ host: id }, noteText(host.note));
   }
 
   /**
@@ -383,7 +384,7 @@ export class Hosts {
     host.losses = now - host.lostAt < this.#options.unsteadyMs ? host.losses + 1 : 1;
     host.lostAt = now;
     host.isLost = true;
-    host.note = 'no heartbeat: the host, its agent or the network is down';
+    host.note = { kind: 'lost' };
     loop.post({ kind: 'host-lost', host: number });
     events.lost(host);
   }
@@ -398,7 +399,7 @@ export class Hosts {
     host.linked = false;
     host.isLost = false;
     host.isRevoked = true;
-    host.note = 'its key was revoked';
+    host.note = { kind: 'revoked' };
     this.#tellAddresses();
     return host;
   }

@@ -5,6 +5,7 @@ import type { Uses } from '../shared.ts';
 import type { Drains } from './drains.ts';
 import { HostPool } from './host-pool.ts';
 import type { Hosts, LiveHost } from './hosts.ts';
+import { noteText } from './note.ts';
 import type { KnownHosts, Provisioner } from './provisioner.ts';
 
 export interface ProvisioningOptions extends Uses<'loop' | 'table' | 'log' | 'limits' | 'waiters'> {
@@ -45,7 +46,10 @@ export class Provisioning {
       described: () =>
         hosts
           .all()
-          .map(({ id, number, note }) => `${id} ${number === -1 ? `(${note})` : 'is in use'}`)
+          .map(
+            ({ id, number, note }) =>
+              `${id} ${number === -1 ? `(${noteText(note)})` : 'is in use'}`,
+          )
           .join(', '),
     });
   }
@@ -189,7 +193,7 @@ export class Provisioning {
       hosts.match();
     }
     if (host.number === -1 && !drains.has(host.id) && this.accepts(host))
-      host.note = 'not needed now';
+      host.note = { kind: 'unneeded' };
   }
 
   /** Offers the scheduler a host that an operator has enabled. */

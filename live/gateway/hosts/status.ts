@@ -3,6 +3,7 @@ import { devicesIn } from '../../../core/state/keeper.ts';
 import type { HostState, HostStatus } from '../../api/admin-types.ts';
 import type { ControlPlane } from '../control-plane.ts';
 import type { LiveHost } from './hosts.ts';
+import { noteText } from './note.ts';
 import { unfitNote } from './unfit-gpus.ts';
 
 /** A host's status, for the admin API. */
@@ -89,8 +90,10 @@ function noteOf(
         : 'waits until its kernels are shut down: the policy moves none';
     }
     case 'down':
-      return hello === undefined || note !== 'not needed now' ? note : 'its agent is not connected';
+      return hello === undefined || note.kind !== 'unneeded'
+        ? noteText(note)
+        : 'its agent is not connected';
     default:
-      return note;
+      return noteText(note);
   }
 }

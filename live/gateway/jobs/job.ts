@@ -6,6 +6,7 @@ import { JOB_SESSION, type JobInput, type JobOutput, type JobStatus } from '../.
 import { inBackground } from '../../async/background.ts';
 import { parseObject, readField } from '../../jupyter/fields.ts';
 import { messageOf, newHeader } from '../../jupyter/headers.ts';
+import { isLossNote } from '../../jupyter/loss-note.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import { gracePeriodMs } from '../../log/grace-period.ts';
 import { isSuspended } from '../cells/core-terms.ts';
@@ -31,11 +32,6 @@ export interface JobParts {
 
 const REASON_CHARS = 1_000;
 const INPUT_REPLY_MS = 5_000;
-/**
- * Matches the gateway's notes about lost messages. A job ignores them, because its log may already
- * have those messages, and detects gaps by its own output numbers instead.
- */
-const LOSS_NOTE = /lost here|not kept for you/;
 
 /** A new kernel id that begins with the job's id, so that kernel commands accept the job's id. */
 export function newKernelId(job: string): string {
@@ -126,7 +122,9 @@ export class Job {
    * suspended the job, so a generic text is used until then.
    */
   #waitReason(): string {
-    const isUntold = this.state === 'suspended' && !this.#notice.startsWith('suspended');
+    const { suspensionNotices } = this.#parts.controlPlane;
+    const isUntold =
+      this.state === 'suspended' && !suspensionNotices.isShown(this.#kernel!.running!);
     return isUntold ? 'giving way to other work.' : this.#notice;
   }
 
@@ -374,7 +372,8 @@ export class Job {
   #stream({ metadata, buffers }: JupyterMessage, { name, text }: Record<string, unknown>): void {
     const number = parseObject(metadata)?.['nbos_job'];
     if (typeof number !== 'number') {
-      if (!LOSS_NOTE.test(String(text))) this.note(forJob(String(text)));
+      // The log may already have the lost messages: a job finds gaps by its own output numbers.
+      if (!isLossNote(metadata, String(text))) this.note(forJob(String(text)));
       return;
     }
     if (this.record.startedAt === undefined) {
@@ -419,13 +418,19 @@ export class Job {
     this.waiters.changed();
   }
 
+  /** Whether the replica that ran the job is gone, as opposed to one of its GPUs. */
+  get #isExecutorGone(): boolean {
+    const [cell] = this.#kernel?.line.decided.values() ?? [];
+    return !this.#kernel?.members.has(cell?.executor ?? 0);
+  }
+
   #conclude(reply: Record<string, unknown>): void {
     const { ename, evalue } = reply;
     const exit = EXITED.safeParse(reply).data?.payload[0];
     if (exit !== undefined) {
       const loss = this.#noteGap(exit.outputs) ? '' : 'the gateway could not write all output';
       this.end(exit.reason || loss, exit.code);
-    } else if (ename === 'ExecutorLost' && /^its host/.test(String(evalue)))
+    } else if (ename === 'ExecutorLost' && this.#isExecutorGone)
       this.#lost(`${this.record.host || 'its host'} was lost while the job ran`);
     else if (ename === 'ExecutorLost' || ename === 'ExecutorDied')
       this.#lost(forJob(String(evalue)));

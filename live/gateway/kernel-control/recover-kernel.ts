@@ -2,6 +2,7 @@ import { NbosError } from '../../../core/errors.ts';
 import type { KernelReport, StoredKernel } from '../../wire/messages.ts';
 import type { Reconciler } from '../cells/reconcile.ts';
 import type { Hosts } from '../hosts/hosts.ts';
+import { noteText } from '../hosts/note.ts';
 import { hostShortage } from '../hosts/shortage.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { Member } from '../kernels/life.ts';
@@ -39,7 +40,7 @@ export class RecoverKernel {
     if (!hosts.isUp(host))
       throw new NbosError(
         'change-refused',
-        `host ${host} is not up: ${hosts.get(host)?.note ?? 'it is not known'}`,
+        `host ${host} is not up: ${noteText(hosts.get(host)?.note ?? { kind: 'unknown' })}`,
         'Name a replica on a host that is up.',
       );
     refuseWhole(kernel, (each) => hosts.isUp(each.host));

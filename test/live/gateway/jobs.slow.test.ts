@@ -12,6 +12,7 @@ import { Jobs } from '../../../live/gateway/jobs/jobs.ts';
 import { JOB_REQUEST, type JobRequest } from '../../../live/gateway/jobs/record.ts';
 import { headerOf } from '../../../live/gateway/kernels/cell.ts';
 import { streamNote } from '../../../live/jupyter/headers.ts';
+import { lossNote } from '../../../live/jupyter/loss-note.ts';
 import { virtualSuite } from '../../virtual-time.ts';
 import {
   Client,
@@ -113,6 +114,22 @@ for (const [name, policy] of Object.entries({ notebookos, fair, reservation, bat
     assert.match(job.status().reason, `${job.record.host} was lost`);
   });
 }
+
+test("a job's log skips notes on lost outputs by their kind, and those of old agents", async () => {
+  start({});
+  const job = await started(await submit());
+  const kernel = kernelOf(job)!;
+  const parent = headerOf(kernel.running!);
+  const noted: string[] = [];
+  job.note = (text) => noted.push(text) > 0;
+  for (const message of [
+    lossNote('in other words', parent, ''),
+    streamNote('[nbos] 2 output messages were lost here.', parent, 'nbos'),
+    streamNote('nothing is lost here', parent, ''),
+  ])
+    kit.controlPlane.delivery.broadcast(kernel, message);
+  assert.equal(noted, ['nothing is lost here']);
+});
 
 test("a job waits for its user's quota, and leaves a lost host without a retry", async () => {
   start({ limits: { gpusPerUser: 2 } });

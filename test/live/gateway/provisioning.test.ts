@@ -63,7 +63,7 @@ test('a burst brings hosts into use; when it is quiet they are emptied and put b
     assert.is((await client.reply(lateCells[at]!))['status'], 'ok');
   await until(() => up().length === 3, 'one is put by');
   const [idle] = kit.controlPlane.hosts.all().filter(({ number }) => number === -1);
-  await until(() => idle!.note === 'not needed now', 'its agent has been heard since');
+  await until(() => idle!.note.kind === 'unneeded', 'its agent has been heard since');
   for (const kernel of [...kernels, ...more]) {
     assert.is(placesOf(kernel).length, 3);
     assert.not.ok(placesOf(kernel).includes(idle!.id), 'nothing is left there');

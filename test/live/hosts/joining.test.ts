@@ -1,5 +1,6 @@
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
+import { noteText } from '../../../live/gateway/hosts/note.ts';
 import { startKit, stopKit } from '../gateway/control-plane-kit.ts';
 import { eventually } from '../wire/eventually.ts';
 
@@ -27,7 +28,7 @@ test('GPUs beyond what the gateway counts with are named', async () => {
   try {
     const { hosts } = kit.controlPlane;
     await eventually(() => hosts.isUp('h1'));
-    assert.match(hosts.get('h1')!.note, /1 of its 2 GPUs are used.*--gpus-per-host 2/);
+    assert.match(noteText(hosts.get('h1')!.note), /1 of its 2 GPUs are used.*--gpus-per-host 2/);
   } finally {
     stopKit(kit);
   }

@@ -2,7 +2,8 @@ import { mkdirSync, rmSync } from 'node:fs';
 import { readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import pLimit from 'p-limit';
-import { bytesOf, streamNote } from '../../../jupyter/headers.ts';
+import { bytesOf } from '../../../jupyter/headers.ts';
+import { lossNote } from '../../../jupyter/loss-note.ts';
 import { type JupyterMessage, sizeOf } from '../../../jupyter/message.ts';
 import { OUTPUT_LIMITS, type OutputLimits } from '../limits.ts';
 import { decodeOutputs, encodeOutputs, type NumberedOutput } from './output-file.ts';
@@ -162,7 +163,7 @@ export class KernelOutputs {
   #gapBefore(from: number): NumberedOutput {
     const count = this.#lastLost - from + 1;
     const text = `[nbos] ${count} output message${count === 1 ? ' was' : 's were'} lost here.\n`;
-    const message = streamNote(text, this.#lostParent, 'nbos');
+    const message = lossNote(text, this.#lostParent, 'nbos');
     return { seq: this.#lastLost, cell: this.#decided + 1, attempt: 0, message };
   }
 
