@@ -1,8 +1,10 @@
 import { isDeepStrictEqual } from 'node:util';
 import { INTERNAL_OPTIONS } from '../../cli/live/options/internal-options.ts';
+import { SIMULATOR_OPTIONS } from '../../cli/live/options/simulator-options.ts';
 import { defaultsOfUp } from '../../cli/live/options/up-defaults.ts';
 import type { Option, OptionGroup } from '../../core/config/option.ts';
 import { OPTIONS } from '../../core/config/options.ts';
+import { QUOTAS } from '../../live/api/quotas.ts';
 import { LIVE_OPTIONS } from '../../live/options.ts';
 import { formOf } from '../../traces/files/config-schema.ts';
 import { code, page, table } from './markdown.ts';
@@ -17,7 +19,7 @@ const HEADINGS: Readonly<Record<OptionGroup, string>> = {
   turns: 'Fair turns',
   prewarm: 'Prewarming',
   reclamation: 'Idle reclamation',
-  latency: 'Simulated latencies',
+  latency: 'Latencies and speeds',
   faults: 'Simulated faults',
   money: 'Prices',
   replay: 'Trace replay',
@@ -29,10 +31,45 @@ const HEADINGS: Readonly<Record<OptionGroup, string>> = {
   kernel: 'Live system: kernels',
 };
 
+/** The options that the page leads with, by what an operator wants to do. */
+const FOR_OPERATORS: Readonly<Record<string, readonly string[]>> = {
+  'Limit users': Object.values(QUOTAS).map(({ option }) => option),
+  'Limit cells': ['maxCellMs', 'unattendedMs', 'idleGpuMs', 'maxOutputMb'],
+  'Share GPUs': ['timeSliceMs', 'userWeights', 'userPriorities', 'parking', 'parkedMb'],
+  'Save memory and disk': [
+    'hibernateAfterMin',
+    'hibernatePinnedAfterMin',
+    'forgetAfterDays',
+    'keepDeletedDays',
+    'undoStates',
+    'undoMb',
+    'prewarmPerHost',
+    'journalDays',
+  ],
+  'Logins, files and prices': ['tokenDays', 'signInMs', 'contentsBytes', 'hostPricePerHour'],
+};
+
 const UP_DEFAULTS = await defaultsOfUp();
 
 export function optionsPage(): string {
-  const all: [string, Option][] = Object.entries({ ...OPTIONS, ...LIVE_OPTIONS });
+  const all: Record<string, Option> = { ...OPTIONS, ...LIVE_OPTIONS };
+  const leading = Object.values(FOR_OPERATORS).flat();
+  const others = Object.keys(all).filter(
+    (name) => !leading.includes(name) && !INTERNAL_OPTIONS.has(name),
+  );
+  const section = (heading: string, names: readonly string[]): string[] => {
+    const rows = names.map((name) => [withDefaults(name, all[name]!), meaningOf(all[name]!)]);
+    return rows.length === 0
+      ? []
+      : [`### ${heading}`, table(['Option and default', 'Meaning'], rows)];
+  };
+  const byGroup = (names: readonly string[]): string[] =>
+    Object.entries(HEADINGS).flatMap(([group, heading]) =>
+      section(
+        heading,
+        names.filter((name) => all[name]!.group === group),
+      ),
+    );
   return page('Options', [
     'Set options with `--set name=value` or `--config file.json`. A name ends in its unit, and ' +
       'times in ms may be written like `30s` or `17.5h`. A ' +
@@ -40,17 +77,16 @@ export function optionsPage(): string {
       'the source of each default; with `--json`, it prints long defaults in full.',
     'Policies override some defaults. Where `nbos up` without flags uses another value, the row ' +
       'gives both. `nbos config --effective` shows the values of a running gateway.',
+    '## For operators',
+    'Most sites need no other options than these.',
+    ...Object.entries(FOR_OPERATORS).flatMap(([heading, names]) => section(heading, names)),
+    '## For tuning',
     "`nbos config --all` also lists the internal options, which tune the live system's " +
       'protocols, buffers and retries.',
-    ...Object.entries(HEADINGS).flatMap(([group, heading]) => [
-      `## ${heading}`,
-      table(
-        ['Option and default', 'Meaning'],
-        all
-          .filter(([name, option]) => option.group === group && !INTERNAL_OPTIONS.has(name))
-          .map(([name, option]) => [withDefaults(name, option), meaningOf(option)]),
-      ),
-    ]),
+    ...byGroup(others.filter((name) => !SIMULATOR_OPTIONS.has(name))),
+    '## For the simulator only',
+    'A live site accepts these options, and warns that they have no effect.',
+    ...byGroup(others.filter((name) => SIMULATOR_OPTIONS.has(name))),
   ]);
 }
 

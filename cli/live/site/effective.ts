@@ -1,5 +1,6 @@
 import { isDeepStrictEqual } from 'node:util';
 import { FAIR_SHARE_OPTIONS } from '../../../core/config/fair-share-options.ts';
+import type { Option } from '../../../core/config/option.ts';
 import type { Config } from '../../../core/config/options.ts';
 import type { EffectiveSetting, EffectiveSettings } from '../../../live/api/admin-types.ts';
 import { QUOTAS } from '../../../live/api/quotas.ts';
@@ -7,6 +8,7 @@ import { DEPRECATED_OPTIONS, type GivenLimits } from '../../../live/options.ts';
 import { bracketed } from '../../../live/wire/addresses.ts';
 import { parseSettings } from '../../../traces/files/config.ts';
 import type { ClusterFile } from '../options/cluster-file.ts';
+import { SIMULATOR_OPTIONS } from '../options/simulator-options.ts';
 import {
   AGENT,
   memberOf,
@@ -191,22 +193,20 @@ function optionRows(inForce: InForce, warn: Warn): EffectiveSetting[] {
   });
 }
 
-/** Warns if an option has no effect because it is deprecated, or needs `fair` or a state store. */
+/** Warns if an option is deprecated, is the simulator's, or needs `fair` or a state store. */
 function warnIfUnused(
   name: string,
   value: unknown,
   { config, cluster }: InForce,
   warn: Warn,
 ): void {
-  if (name in DEPRECATED_OPTIONS && value !== DEPRECATED_OPTIONS[name]!.default)
-    warn(name, 'is deprecated and has no effect');
-  const fairShareOption = Object.entries(FAIR_SHARE_OPTIONS).find(([each]) => each === name)?.[1];
-  if (
-    fairShareOption &&
-    !isDeepStrictEqual(value, fairShareOption.default) &&
-    config.queueOrder !== 'fair'
-  )
-    warn(name, 'has no effect without the policy fair');
+  if (!isDeepStrictEqual(value, (ALL_OPTIONS as Record<string, Option>)[name]!.default)) {
+    if (name in DEPRECATED_OPTIONS) warn(name, 'is deprecated and has no effect');
+    if (SIMULATOR_OPTIONS.has(name))
+      warn(name, 'has no effect on a live site: only the simulator reads it');
+    if (name in FAIR_SHARE_OPTIONS && config.queueOrder !== 'fair')
+      warn(name, 'has no effect without the policy fair');
+  }
   if (value && cluster.store === NONE && ['forgetAfterDays', 'keepDeletedDays'].includes(name))
     warn(name, 'has no effect without a store');
 }

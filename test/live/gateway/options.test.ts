@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
+import { SIMULATOR_OPTIONS } from '../../../cli/live/options/simulator-options.ts';
 import { kernelStoreAt } from '../../../cli/live/options/system-options.ts';
 import { OPTIONS } from '../../../core/config/options.ts';
 import { engineAt } from '../../../live/agent/container/engine.ts';
@@ -22,6 +23,7 @@ import { consistentLimits, LIVE_OPTIONS } from '../../../live/options.ts';
 import { Seal } from '../../../live/stores/seal.ts';
 import { parseSettings } from '../../../traces/files/config.ts';
 import { PROJECT_ROOT } from '../../skip.ts';
+import { sources } from '../../source-files.ts';
 import { served } from './http-server.ts';
 
 const PARTS = [
@@ -63,6 +65,19 @@ test('each limit is read by some part of the system', () => {
   for (const { option } of Object.values(QUOTAS)) words.add(option);
   assert.equal(
     Object.keys(LIVE_OPTIONS).filter((name) => !words.has(name)),
+    [],
+  );
+});
+
+test("neither the scheduler nor the live system reads what is called a simulator's option", () => {
+  const read = sources()
+    // A gateway switches reclamation off.
+    .filter(({ path }) => /^(core|live)\//.test(path) && !path.endsWith('/reclamation.ts'))
+    .flatMap(({ text }) => text.match(/\bconfig\.\w+|\{[^{}]*\}(?= =\s+[\w.#]*config;)/g) ?? [])
+    .flatMap((use) => use.split(/\W+/));
+  assert.ok(read.includes('storeWriteMbPerS'));
+  assert.equal(
+    read.filter((name) => SIMULATOR_OPTIONS.has(name) && name !== 'reclamation'),
     [],
   );
 });

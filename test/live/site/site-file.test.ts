@@ -212,6 +212,14 @@ test('containers with default settings do not look switched off', async () => {
   assert.match(String(shown.get('memory-mb')), 'half of');
 });
 
+test("a simulator's option gives a warning, unless the live scheduler reads it too", async () => {
+  write({ gatewayMaxMs: 70, pinnedShare: 0.5, storeWriteMbPerS: 77, hostPricePerHour: 3 });
+  assert.equal((await inForce({ config }))().warnings.sort(), [
+    'gatewayMaxMs has no effect on a live site',
+    'pinnedShare has no effect on a live site',
+  ]);
+});
+
 test('settings without effect, and deleted ones that are remembered, give warnings', async () => {
   const gateway = { kernelSpec: 'r', trustUsers: true };
   write({ gateway, userWeights: { ann: 2 }, fixed: false, gpusPerUser: 2 });
