@@ -19,6 +19,12 @@ test('only its owner can fork a kernel, and not even an admin', async () => {
       assert.match(await fork({ id: 'bob', admin }), "only a kernel's owner");
     assert.is(agents.groups.size, 1);
     assert.is(await fork(USER), 'b.ipynb');
+    const made = [...controlPlane.table].at(-1)!;
+    assert.is(made.line.count, 1);
+    assert.equal(
+      made.notices.take().map(({ kind }) => kind),
+      ['forked'],
+    );
   } finally {
     stopKit(kit);
   }
