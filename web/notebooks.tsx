@@ -1,5 +1,5 @@
 import { signal } from '@preact/signals';
-import { SAVING_LABELS, type SavingState } from '../live/api/saving-status.ts';
+import { needsAttention, SAVING_LABELS } from '../live/api/saving-status.ts';
 import { Outcome } from './actions.tsx';
 import { colourOf } from './colours.ts';
 import { chosen } from './model/model.ts';
@@ -83,12 +83,6 @@ function Heading({ by, rows }: { by: Column; rows: readonly NotebookRow[] }) {
   );
 }
 
-/**
- * States of saving a kernel's variables that need no attention. The notebook table omits these
- * states; only a notebook's details panel shows them.
- */
-const CALM: readonly SavingState[] = ['saved', 'verifying', 'unverified', 'unsupported'];
-
 function Row({ id, name, user, state, why, host, gpus, idleMs, kernel }: NotebookRow) {
   const saving = state === 'asleep' ? undefined : kernel?.saving;
   const isChosen = chosen.value === id;
@@ -99,7 +93,7 @@ function Row({ id, name, user, state, why, host, gpus, idleMs, kernel }: Noteboo
           <i class={`dot ${colourOf(id)}`} />
           {name}
         </button>
-        {saving !== undefined && !CALM.includes(saving.state) && (
+        {saving !== undefined && needsAttention(saving) && (
           <small>
             {SAVING_LABELS[saving.state]}: {saving.reason}
           </small>

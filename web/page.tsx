@@ -1,15 +1,22 @@
+import { signal } from '@preact/signals';
 import { render } from 'preact';
 import { Question } from './actions.tsx';
 import { Activity } from './activity.tsx';
 import { Cluster } from './cluster.tsx';
 import { follow, status, trouble } from './follow.ts';
 import { Health } from './health.tsx';
-import { chosen, isOver, journalTrouble, run, startModel, view } from './model/model.ts';
+import { Home, labUrl } from './home.tsx';
+import { chosen, isOver, journalTrouble, moment, run, startModel, view } from './model/model.ts';
 import { Notebook } from './notebook.tsx';
 import { Notebooks } from './notebooks.tsx';
 import { hostRows, notebookRows } from './rows.ts';
 import { Time, TimeBar } from './time.tsx';
 import { Workloads } from './workloads/workloads.tsx';
+
+const root = document.getElementById('page');
+const hasLab = root?.hasAttribute('data-lab') === true;
+/** An ordinary user has switched from the home page to the dashboard. */
+const showsAll = signal(false);
 
 /** The root component of the dashboard, for a live system or a finished run. */
 export function Page() {
@@ -25,17 +32,33 @@ export function Page() {
   const sleeping = notebooks.filter(({ state }) => state === 'asleep').length;
   const asleep = isPast || !told?.totals ? sleeping : told.totals.asleep + (told.keptKernels ?? 0);
   const open = notebooks.find(({ id }) => id === chosen.value);
+  const hasHome = hasLab && told?.user?.admin === false;
+  const isHome = hasHome && !showsAll.value;
+  const switchPage = (): void => {
+    moment.value = undefined;
+    showsAll.value = isHome;
+  };
   return (
     <>
       <header>
         <h1>NotebookOS</h1>
-        {now !== undefined && (
+        {hasLab && (
+          <a class="open-lab" href={labUrl()}>
+            Open JupyterLab
+          </a>
+        )}
+        {hasHome && (
+          <button type="button" onClick={switchPage}>
+            {isHome ? 'Show the dashboard' : 'Show my work'}
+          </button>
+        )}
+        {now !== undefined && !isHome && (
           <span>
             {run.value === undefined ? 'Policy ' : `${run.value.name} under `}
             <b>{now.policy}</b>
           </span>
         )}
-        <span class="help">GPU usage and waiting cells</span>
+        {!isHome && <span class="help">GPU usage and waiting cells</span>}
         <span class="help who">
           {told?.user !== undefined &&
             `${told.user.id}${told.user.admin ? ' (sees all notebooks)' : ''}`}{' '}
@@ -50,7 +73,7 @@ export function Page() {
       <p role="status" class={wrong === '' ? 'hidden' : 'trouble'}>
         {wrong}
       </p>
-      <TimeBar />
+      {!isHome && <TimeBar />}
       {simulated.length > 0 && (
         <p class="recorded">
           The GPUs of {simulated.map(({ id }) => id).join(', ')} are simulated: cells take turns on
@@ -64,6 +87,8 @@ export function Page() {
       )}
       {now === undefined && told === undefined ? (
         <p class="help">Loading …</p>
+      ) : isHome ? (
+        <Home status={told} notebooks={notebooks} />
       ) : (
         <main>
           <Health
@@ -92,7 +117,6 @@ export function Page() {
   );
 }
 
-const root = document.getElementById('page');
 if (root !== null) {
   render(<Page />, root);
   startModel();

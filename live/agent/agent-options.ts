@@ -23,6 +23,7 @@ export interface HostsKnown {
 export interface Capacity {
   gpus: number;
   hasSimulatedGpus?: boolean;
+  gpuModels?: readonly string[];
   cpuMillis: number;
   memoryMb: number;
   vramMb: number;

@@ -41,6 +41,8 @@ export interface HostStatus {
   gpus: number;
   /** no real GPU is behind the host's GPUs */
   hasSimulatedGpus?: true;
+  /** each model among the host's real GPUs, with its memory, such as "NVIDIA A100, 80 GB" */
+  gpuModels?: readonly string[];
   gpusCommitted: number;
   /**
    * number of allocated GPUs that run cells now; the other allocated GPUs are reserved for open

@@ -48,3 +48,8 @@ export function savingStatus(language: string, report: StateReport): SavingStatu
   const [state, reason] = problems.find(([, reason]) => reason) ?? ['saved', ''];
   return { state, reason: reason || '' };
 }
+
+/** Whether lists and the toolbar mention the state. The others show only among the details. */
+export function needsAttention({ state }: SavingStatus): boolean {
+  return !['saved', 'verifying', 'unverified', 'unsupported'].includes(state);
+}

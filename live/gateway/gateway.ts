@@ -32,6 +32,7 @@ import { forgottenFile } from './kernel-control/forgotten.ts';
 import { homesFile } from './kernel-control/homes.ts';
 import { rememberRemoved } from './kernels/removed.ts';
 import type { KernelSpecs } from './kernels/service.ts';
+import { Lab } from './lab/lab.ts';
 import type { Leadership } from './leadership/leadership.ts';
 import { GATEWAY_LIMITS, type GatewayLimits } from './limits.ts';
 import { cellLog } from './record/cell-log.ts';
@@ -82,6 +83,8 @@ export interface GatewayOptions {
   config: Config;
   /** where kernels start, and what /api/contents shows */
   workspace: WorkspaceSettings;
+  /** the `share/jupyter` directories in which to look for JupyterLab */
+  labPlaces?: readonly string[];
   /** allow several users although all kernels run under one Unix account */
   trustUsers: boolean;
   specs: () => Promise<KernelSpecs>;
@@ -248,6 +251,7 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
     ...{ service: controlPlane.kernels, admin, users, ...options.http, log, version, workloads },
     settings: options.settings,
     jobs,
+    lab: new Lab(options.labPlaces ?? [], join(data, 'gateway', 'lab')),
     enrolment:
       options.site && new Enrolment({ keysFolder, keys, allowed, most, site: options.site, log }),
     ...{ metrics: recording.registry, workspace: options.workspace, ...ofUsers },

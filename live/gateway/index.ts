@@ -16,6 +16,8 @@ export type { JobRequest } from './jobs/record.ts';
 export { KeptGateway } from './kept-gateway.ts';
 export { readHints } from './kernels/hints.ts';
 export type { KernelSpecs } from './kernels/service.ts';
+export { findJupyterLab } from './lab/installation.ts';
+export { EXTENSION_NAME, ownExtension } from './lab/own-extension.ts';
 export { Leadership } from './leadership/leadership.ts';
 export { GATEWAY_LIMITS } from './limits.ts';
 export { OPENID_SETTINGS, type OpenIdSettings } from './openid/provider.ts';

@@ -8,7 +8,12 @@ RUN tar -xzf notebookos-*.tgz --strip-components=1 && rm notebookos-*.tgz
 # A new volume belongs to the owner of the folder that it is mounted on: the user of the gateway.
 RUN install -d -o 1000 -g 1000 /data
 
+# The gateway serves these static files at /lab, and runs none of their Python.
+FROM python:3.12-slim-bookworm AS lab
+RUN pip install --no-deps --prefix /lab jupyterlab==4.6.6 jupyterlab_widgets==3.0.17
+
 FROM files
+COPY --from=lab /lab/share /opt/nbos/jupyterlab/share
 # With bpftool an agent in a pod enforces leases of GPUs on cgroup v2.
 RUN apt-get update -q && apt-get install -q -y --no-install-recommends bpftool \
  && rm -rf /var/lib/apt/lists/*

@@ -463,6 +463,8 @@ export interface AgentHello {
   gpus: number;
   /** No real GPU is behind the host's GPUs. Absent before version 0.4.0. */
   hasSimulatedGpus?: boolean;
+  /** See `HostStatus`. Absent without real GPUs, and before version 0.4.0. */
+  gpuModels?: readonly string[];
   cpuMillis: number;
   memoryMb: number;
   vramMb: number;

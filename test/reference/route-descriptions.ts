@@ -6,10 +6,14 @@ import * as sessions from '../../live/gateway/api/sessions.ts';
 import { RELEASE, tokenRequest } from '../../live/gateway/api/token-routes.ts';
 import * as usage from '../../live/gateway/api/usage-routes.ts';
 import * as contents from '../../live/gateway/contents/routes.ts';
+import { LAB_PAGE_ROUTES } from '../../live/gateway/http/lab-paths.ts';
 import { HTTP_LIMITS } from '../../live/gateway/http/limits.ts';
 import { JOB_REQUEST } from '../../live/gateway/jobs/record.ts';
 import { JOB_INPUT } from '../../live/gateway/jobs/routes.ts';
 import { FORK } from '../../live/gateway/kernel-control/notebook-requests.ts';
+import { WORKSPACE } from '../../live/gateway/lab/preferences.ts';
+import { SETTING } from '../../live/gateway/lab/routes.ts';
+import { NEW_TERMINAL } from '../../live/gateway/lab/terminals.ts';
 import * as workloads from '../../live/gateway/workloads/routes.ts';
 import { JOIN_REQUEST } from '../../live/keys/invitation.ts';
 
@@ -221,9 +225,10 @@ const USERS: Descriptions = {
   },
   'GET /nbos/jobs/{id}': { summary: 'One job', returns: 'JobStatus' },
   'GET /nbos/jobs/{id}/log': {
-    summary: "A page of a job's output; `wait` waits up to 3 s for more",
+    summary:
+      "A page of a job's output; `wait` waits up to 3 s for more, and `last` gives the log's last bytes",
     returns: 'JobLogPage',
-    query: ['from', 'wait'],
+    query: ['from', 'wait', 'last'],
   },
   'POST /nbos/jobs/{id}/interrupt': { summary: 'Send SIGINT to a job', returns: 'JobStatus' },
   'POST /nbos/jobs/{id}/cancel': { summary: 'Cancel a job', returns: 'JobStatus' },
@@ -285,6 +290,40 @@ const DASHBOARD: Descriptions = {
   'GET /web/policy.js': { summary: "The operator's own policy, if any" },
 };
 
+const LAB: Descriptions = {
+  ...Object.fromEntries(
+    LAB_PAGE_ROUTES.map((path) => path.replaceAll(/:(\w+)(\{.*\})?/g, '{$1}')).map((path) => [
+      `GET ${path}`,
+      { summary: 'The page' },
+    ]),
+  ),
+  'GET /logout': { summary: 'A page with a button that signs out' },
+  'GET /lab/static/{file}': { summary: "JupyterLab's files" },
+  'GET /lab/extensions/{file}': { summary: "The files of the operator's extensions" },
+  'GET /lab/api/themes/{file}': { summary: 'The files of themes' },
+  'GET /lab/api/settings': { summary: 'All schemas, with your settings', query: ['ids_only'] },
+  'GET /lab/api/settings/{id}': { summary: 'The same for one plugin' },
+  'PUT /lab/api/settings/{id}': { summary: 'Save your settings', status: 204, body: SETTING },
+  'GET /lab/api/workspaces': { summary: 'Your workspaces' },
+  'GET /lab/api/workspaces/{id}': { summary: 'One workspace' },
+  'PUT /lab/api/workspaces/{id}': { summary: 'Save it', status: 204, body: WORKSPACE },
+  'DELETE /lab/api/workspaces/{id}': { summary: 'Delete it', status: 204 },
+  'GET /lab/api/translations': { summary: 'Only English' },
+  'GET /lab/api/translations/{locale}': { summary: 'Empty' },
+  'GET /api/config/{section}': { summary: 'Empty' },
+  'GET /api/nbconvert': { summary: 'No exporters' },
+  'GET /lsp/status': { summary: 'No language servers' },
+  'GET /api/terminals': { summary: 'Your terminals' },
+  'POST /api/terminals': {
+    summary: 'Open a terminal; connect to `/terminals/websocket/NAME`',
+    body: NEW_TERMINAL,
+  },
+  'GET /api/terminals/{name}': { summary: 'One terminal' },
+  'DELETE /api/terminals/{name}': { summary: 'End it', status: 204 },
+  'GET /nbos/trash': { summary: 'Your deleted directories' },
+  'DELETE /nbos/trash': { summary: 'Empty your trash', status: 204 },
+};
+
 /** Every route by section. The generator fails unless these are the routes of the gateway. */
 export const ROUTE_SECTIONS: Readonly<Record<string, Descriptions>> = {
   'Jupyter API': JUPYTER,
@@ -293,4 +332,5 @@ export const ROUTE_SECTIONS: Readonly<Record<string, Descriptions>> = {
   'Users and login': USERS,
   'Trace replays': REPLAYS,
   Dashboard: DASHBOARD,
+  JupyterLab: LAB,
 };

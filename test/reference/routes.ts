@@ -26,6 +26,7 @@ export function registeredRoutes(): Map<string, Access> {
     files: unused,
     secrets: unused,
     jobs: unused,
+    lab: unused,
     admission: unused,
     receiving: unused,
     signIn: new SignIn({ settings: unused, users: unused, admission: unused, limits: HTTP_LIMITS }),

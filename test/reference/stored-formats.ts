@@ -57,6 +57,10 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
       'names of present and former secrets',
     ],
     'live/gateway/jobs/record.ts': ['`gateway/jobs.json`', 'commands, states and results of jobs'],
+    'live/gateway/lab/preferences.ts': [
+      '`gateway/lab/`',
+      "users' settings and workspaces in JupyterLab",
+    ],
     'live/gateway/jobs/job-log.ts': ['`gateway/job-logs/ID/`', "a job's output, as NDJSON"],
     'live/gateway/kernels/removed.ts': ['`gateway/removed-kernels`', 'ids of deleted kernels'],
     'live/gateway/workloads/workload-list.ts': ['`workload.json`', 'one trace replay'],

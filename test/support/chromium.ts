@@ -10,6 +10,7 @@ const PATH =
 /** Why no browser can be started here; '' if one can. */
 export const missingChromium = existsSync(PATH) ? '' : `${PATH} is missing: set NBOS_CHROMIUM`;
 
-export function launchChromium(): Promise<Browser> {
-  return chromium.launch({ executablePath: PATH, args: ['--no-sandbox', '--disable-gpu'] });
+/** `wrap` returns a program that starts the browser, for example in another network. */
+export function launchChromium(wrap = (path: string) => path): Promise<Browser> {
+  return chromium.launch({ executablePath: wrap(PATH), args: ['--no-sandbox', '--disable-gpu'] });
 }

@@ -1,5 +1,6 @@
 import { addIndicator, kernelOf } from './indicator.ts';
-import type { Application, Lab } from './jupyterlab.ts';
+import type { Application, FileBrowser, Lab, Launcher } from './jupyterlab.ts';
+import { addServedCommands } from './served/commands.ts';
 import { STYLE } from './style.ts';
 import { addRestoreCommand } from './variables.ts';
 
@@ -16,8 +17,11 @@ const PACKAGES = [
   '@lumino/widgets',
   '@lumino/commands',
   '@jupyterlab/apputils',
+  '@jupyterlab/coreutils',
   '@jupyterlab/ui-components',
 ];
+/** Notebook 7 does not have all of these. */
+const SERVED_PACKAGES = ['@jupyterlab/filebrowser', '@jupyterlab/launcher'];
 
 function pluginOf(lab: Lab) {
   return {
@@ -34,6 +38,22 @@ function pluginOf(lab: Lab) {
   };
 }
 
+function servedPluginOf(lab: Lab) {
+  return {
+    id: 'notebookos:served',
+    description: 'Adds jobs, terminals with a GPU and the trash.',
+    autoStart: true,
+    requires: [lab.IDefaultFileBrowser, lab.ILauncher],
+    activate: (app: Application, browser: FileBrowser, launcher: Launcher): void =>
+      addServedCommands(lab, app, browser, launcher),
+  };
+}
+
+async function load(packages: readonly string[]): Promise<Lab> {
+  const loaded = packages.map(async (name) => (await Object.values(shared[name]!)[0]!.get())());
+  return Object.assign({}, ...(await Promise.all(loaded)));
+}
+
 let shared: SharedScope = {};
 const containers = ((window as { _JUPYTERLAB?: Record<string, object> })._JUPYTERLAB ??= {});
 containers['notebookos'] = {
@@ -41,8 +61,9 @@ containers['notebookos'] = {
     shared = scope;
   },
   get: async () => {
-    const loaded = PACKAGES.map(async (name) => (await Object.values(shared[name]!)[0]!.get())());
-    const lab: Lab = Object.assign({}, ...(await Promise.all(loaded)));
-    return () => ({ __esModule: true, default: pluginOf(lab) });
+    const lab = await load(PACKAGES);
+    const isServed = lab.PageConfig.getOption('nbosUser') !== '';
+    const more = isServed ? [servedPluginOf({ ...lab, ...(await load(SERVED_PACKAGES)) })] : [];
+    return () => ({ __esModule: true, default: [pluginOf(lab), ...more] });
   },
 };

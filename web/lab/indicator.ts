@@ -119,10 +119,16 @@ class Indicator {
   #open(): void {
     if (this.#status === undefined) return;
     const { left, bottom } = this.#button.getBoundingClientRect();
-    const fork = () =>
-      duplicate(this.#lab, this.#app, this.#panel, this.#kernel!).catch(({ message }: Error) =>
-        this.#lab.showErrorMessage('The notebook was not duplicated', message),
-      );
+    const { Notification, showErrorMessage } = this.#lab;
+    const fork = () => {
+      const text = 'Duplicating the notebook with its variables…';
+      const progress = Notification.emit(text, 'in-progress', { autoClose: false });
+      return duplicate(this.#lab, this.#app, this.#panel, this.#kernel!)
+        .finally(() => Notification.dismiss(progress))
+        .catch(({ message }: Error) =>
+          showErrorMessage('The notebook was not duplicated', message),
+        );
+    };
     openMenu(this.#lab, this.#status, [left, bottom], (request) => this.#change(request), fork);
   }
 

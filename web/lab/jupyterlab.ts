@@ -15,6 +15,8 @@ export interface Message {
 }
 
 export interface Widget {
+  id: string;
+  readonly title: { label: string; caption: string };
   readonly node: HTMLElement;
   readonly isVisible: boolean;
   readonly isDisposed: boolean;
@@ -68,6 +70,7 @@ export interface NotebookPanel extends Widget {
     readonly ready: Promise<void>;
     readonly saveState: Signal<string>;
     readonly path: string;
+    readonly model: { readonly dirty: boolean; readonly defaultKernelName: string };
     save(): Promise<void>;
   };
   readonly content: {
@@ -89,19 +92,40 @@ export interface NotebookPanel extends Widget {
 /** The JupyterLab application object, which the extension receives when it is activated. */
 export interface Application {
   readonly commands: Commands;
-  readonly shell: { readonly currentWidget: NotebookPanel | null };
+  readonly shell: {
+    readonly currentWidget: NotebookPanel | null;
+    widgets(area: 'main'): Iterable<Partial<Pick<NotebookPanel, 'context'>>>;
+    add(widget: Widget, area: 'right'): void;
+    activateById(id: string): void;
+  };
   readonly contextMenu: {
     addItem(item: { command: string; selector: string; rank: number }): void;
   };
   readonly serviceManager: {
+    readonly kernelspecs: {
+      readonly ready: Promise<void>;
+      readonly specs: { kernelspecs: object };
+    };
     readonly contents: {
       copy(path: string, directory: string): Promise<{ name: string; path: string }>;
       delete(path: string): Promise<void>;
     };
   };
   readonly docRegistry: {
-    addWidgetExtension(name: string, added: { createNew(panel: NotebookPanel): Widget }): void;
+    addWidgetExtension(
+      name: string,
+      added: { createNew(panel: NotebookPanel): Widget | undefined },
+    ): void;
   };
+}
+
+export interface FileBrowser {
+  readonly model: { readonly path: string };
+  selectedItems(): Iterable<{ path: string }>;
+}
+
+export interface Launcher {
+  add(item: { command: string; category: string; rank: number }): void;
 }
 
 export interface Command {
@@ -140,5 +164,15 @@ export interface Lab {
     body: string | Widget;
     buttons: object[];
   }): Promise<{ button: { accept: boolean } }>;
+  InputDialog: { getNumber(options: object): Promise<{ value: number | null }> };
+  Notification: {
+    emit(text: string, type: 'in-progress', options: object): string;
+    warning(text: string, options: object): void;
+    dismiss(id: string): void;
+  };
+  PageConfig: { getOption(name: string): string };
+  IDefaultFileBrowser: object;
+  ILauncher: object;
+  terminalIcon: object;
   showErrorMessage(title: string, message: string): Promise<void>;
 }

@@ -58,6 +58,24 @@ export const STYLE = `
 }
 .nbos-Indicator span + span { color: var(--jp-ui-font-color2); }
 .nbos-Indicator span + span::before { content: '·'; margin: 0 6px; }
+#nbos-jobs {
+  min-width: 320px;
+  padding: 0 10px;
+  overflow: auto;
+  overflow-wrap: anywhere;
+  background: var(--jp-layout-color1);
+  color: var(--jp-ui-font-color1);
+  font-size: var(--jp-ui-font-size1);
+}
+#nbos-jobs :is(article, p) { padding: 10px 0; border-bottom: 1px solid var(--jp-border-color2); }
+#nbos-jobs small { display: block; margin: 3px 0; color: var(--jp-ui-font-color2); }
+#nbos-jobs button {
+  padding: 3px 10px;
+  border: 0;
+  background: var(--jp-layout-color2);
+  color: inherit;
+}
+#nbos-jobs pre { max-height: 24em; margin-top: 6px; overflow: auto; white-space: pre-wrap; }
 .nbos-Menu { max-width: 460px; }
 .nbos-Menu .nbos-Text.lm-mod-disabled { color: var(--jp-ui-font-color2); }
 .nbos-Menu .nbos-Text .lm-Menu-itemLabel {

@@ -1,4 +1,5 @@
 import { ask, CHANGE_MS } from './ask.ts';
+import { dialog } from './dialog.ts';
 import type { Application, Kernel, Lab, NotebookPanel } from './jupyterlab.ts';
 
 /**
@@ -73,19 +74,4 @@ export async function duplicate(
   }
   await commands.execute('docmanager:open', { path });
   if (reply.fork.notes.length > 0) await dialog(lab, name, reply.fork.notes.join('\n'));
-}
-
-/**
- * Shows `text` in a dialog. If `action` is given, the dialog has Cancel and a button with that
- * label, and the result says whether the user clicked that button.
- */
-async function dialog(lab: Lab, title: string, text: string, action?: string): Promise<boolean> {
-  const { Dialog, Widget } = lab;
-  const body = new Widget();
-  body.node.textContent = text;
-  body.node.style.whiteSpace = 'pre-line';
-  const buttons = action
-    ? [Dialog.cancelButton(), Dialog.warnButton({ label: action })]
-    : [Dialog.okButton({ label: 'OK' })];
-  return (await lab.showDialog({ title, body, buttons })).button.accept;
 }

@@ -1,6 +1,6 @@
 import { gpusText } from '../../core/text.ts';
 import type { NotebookStatus } from '../../live/api/notebook-status.ts';
-import { SAVING_LABELS } from '../../live/api/saving-status.ts';
+import { needsAttention, SAVING_LABELS } from '../../live/api/saving-status.ts';
 
 /** This file builds the texts of the toolbar button, its tooltip and its menu. */
 
@@ -35,11 +35,13 @@ function stateText({ state, waitsForHost, gpus: { held, asked, each } }: Noteboo
 }
 
 function savedText({ variables: { replicated, unsaved, pin, saving } }: NotebookStatus): string {
-  if (saving !== undefined) return SAVING_LABELS[saving.state];
+  // A lag ends by itself.
+  if (saving?.state === 'lagging') return '';
+  if (saving !== undefined) return needsAttention(saving) ? SAVING_LABELS[saving.state] : '';
   // Fall back to the older status fields: gateways of version 0.2 do not send `saving`.
-  if (!replicated) return 'State not saved';
+  if (!replicated) return '';
   if (pin !== '') return 'Pinned';
-  return unsaved.length > 0 ? 'Partly saved' : 'State saved';
+  return unsaved.length > 0 ? 'Partly saved' : '';
 }
 
 /** The text segments of the toolbar button, most important first. */
@@ -51,7 +53,7 @@ export function summaryOf(status: NotebookStatus): string[] {
     ...(gpuMemory === null ? [] : [memoryText(gpuMemory)]),
     status.loss ? 'Cell lost' : savedText(status),
     hours.left === 0 ? 'No GPU-hours left' : `${hoursText(hours.used)}${most} h`,
-  ];
+  ].filter(Boolean);
 }
 
 /** The sentences of the tooltip and the menu. */

@@ -1,6 +1,7 @@
 import { counted } from '../../../core/text.ts';
-import { pathSecret } from '../../../live/gateway/index.ts';
+import { findJupyterLab, pathSecret } from '../../../live/gateway/index.ts';
 import type { ClusterFile, HostOfCluster } from '../options/cluster-file.ts';
+import { labPlaces } from '../options/lab-places.ts';
 
 /** The facts about a started gateway that its startup message tells the user. */
 export interface Connectable {
@@ -37,7 +38,12 @@ export function connectText(system: Connectable): string {
     ...(joins === '' && hosts.some(isSimulated) ? [SIMULATED] : []),
     ...trusted(cluster),
     '',
-    'JupyterLab or Notebook on this machine, with all widgets. Once:',
+    findJupyterLab(labPlaces(cluster))
+      ? 'JupyterLab:'
+      : 'JupyterLab, once it is installed (the page says how):',
+    `  ${url}/lab?token=${token}`,
+    '',
+    'Your own JupyterLab or Notebook on this machine, with all widgets. Once:',
     '  npx nbos kernelspec install',
     '  npx nbos extension install      (optional: GPUs in the toolbar)',
     'Then start a plain "jupyter lab", and choose the kernel "NotebookOS" for a notebook. papermill,',

@@ -31,6 +31,7 @@ import {
   certificateIn,
   checkName,
   notRoots,
+  provideJupyterLab,
   selfSign,
   sharedProgram,
   sharedPython,
@@ -49,6 +50,11 @@ export async function install(given: Arguments): Promise<void> {
   if (url !== undefined) await checkName(url);
   if (!site.docker && !machine.isChanged(SITE_FILE))
     site.python = await sharedPython(machine, site.python);
+  const noLab = site.gateway?.['jupyterlab'] ? '' : provideJupyterLab(machine, site.python);
+  if (noLab !== '')
+    warn(
+      `JupyterLab was not installed: ${noLab}\n  It needs python3-venv and a network. Run this command again with both.`,
+    );
   for (const path of [...program, site.python ?? '/'].flatMap((each) => notRoots(each) ?? []))
     warn(`the service runs code from ${path} as root, so its owner can become root`);
 

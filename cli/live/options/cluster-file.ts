@@ -82,6 +82,8 @@ const CLUSTER = z.object({
   kernelEnv: WORDS.default([]),
   /** name of the default kernelspec; '' lets the gateway choose */
   kernelSpec: z.string(),
+  /** the environment with JupyterLab; '' or absent to search for one, 'none' to serve none */
+  jupyterlab: z.string().exactOptional(),
   workspace: z.string(),
   /** URL of the kernel state store; '' for DATA/store, 'none' to run without a store */
   store: z.string().default(''),

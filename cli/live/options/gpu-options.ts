@@ -41,9 +41,11 @@ export async function gpusOf(
   const { devices, count = isElsewhere ? 0 : undefined } = selection;
   const inventory = await findGpus({ devices, count });
   const { kind, gpus } = inventory;
+  const models = gpus.map(({ name, memoryMb }) => `${name}, ${Math.round(memoryMb / 1024)} GB`);
   const capacity = {
     ...capacityOf(gpus.length),
     ...(kind === 'pretend' && { hasSimulatedGpus: true }),
+    ...(kind === 'nvidia' && { gpuModels: [...new Set(models)] }),
   };
   for (const reason of inventory.leftOut ?? []) log.warn({ reason }, 'a GPU is left out');
   const isReal = kind === 'nvidia' ? gpus.length > 0 : gpus.some(({ node }) => node !== undefined);

@@ -75,6 +75,7 @@ export async function describedCluster(given: Settings, data: string): Promise<C
     ...top,
     v: 1,
     workspace: resolve(top.workspace),
+    ...(top.jupyterlab && top.jupyterlab !== 'none' && { jupyterlab: resolve(top.jupyterlab) }),
     http: mergedSection('http', checked, before?.http),
     ...link,
     hosts,

@@ -40,6 +40,7 @@ import {
 } from '../options/cluster-file.ts';
 import { checkWorkspace, plainSpecs } from '../options/docker-options.ts';
 import { changedGrants, checkGrants, withEnvironments } from '../options/grant-options.ts';
+import { labPlaces } from '../options/lab-places.ts';
 import { ownFolders, refuseOwnFolders } from '../options/own-folders.ts';
 import { signInSettings } from '../options/sign-in.ts';
 import {
@@ -153,6 +154,7 @@ export async function runGateway(
       hasStore: described.store !== NO_STORE,
       ...{ config, limits: described.limits, httpLimits: described.limits },
       workspace: workspaceOf(described, data, reached),
+      labPlaces: labPlaces({ ...described, python }),
       specs: freshSpecs(specs, find, log),
       grants: { settings: () => grants, unix },
       ...{ trustUsers: described.trustUsers, workloads: workloadsOf(described) },

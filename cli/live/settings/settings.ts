@@ -173,6 +173,11 @@ export const GATEWAY = {
     whenDeleted: false,
     stored: 'access.jupyterhub-admins',
   }),
+  jupyterlab: setting(
+    'pathOrNone',
+    "Python environment whose JupyterLab is served at /lab, or none (default: the kernels', or that on the PATH)",
+    { whenDeleted: '', stored: 'jupyterlab' },
+  ),
   policy: setting('nameOrPath', 'name of a policy, or path of a .ts or .js file', {
     default: 'notebookos',
     stored: 'policy',

@@ -8,6 +8,7 @@ import type { Accounts } from '../grants/accounts.ts';
 import type { Secrets } from '../grants/secrets.ts';
 import type { Enrolment } from '../hosts/enrolment.ts';
 import { type Admission, type Admitted, cleanAddress, isPageOpened } from '../http/admission.ts';
+import { LAB_PAGE } from '../http/lab-paths.ts';
 import type { HttpLimits } from '../http/limits.ts';
 import type { HttpMetrics } from '../http/metrics.ts';
 import type { Receiving } from '../http/receiving.ts';
@@ -25,7 +26,11 @@ import { hostAllowed, redacted, routingPath } from '../http/secret-path.ts';
 import type { Jobs } from '../jobs/jobs.ts';
 import { jobRoutes } from '../jobs/routes.ts';
 import type { KernelService } from '../kernels/service.ts';
+import type { Lab } from '../lab/lab.ts';
+import { labRoutes } from '../lab/routes.ts';
+import { terminalRoutes } from '../lab/terminals.ts';
 import type { Leadership } from '../leadership/leadership.ts';
+import { signOutPage } from '../openid/pages.ts';
 import type { SignIn } from '../openid/sign-in.ts';
 import type { WorkspaceSettings } from '../users/folders.ts';
 import type { Users } from '../users/users.ts';
@@ -54,6 +59,7 @@ export interface AppParts extends ContentsParts {
   accounts?: Accounts | undefined;
   secrets?: Secrets | undefined;
   jobs?: Jobs | undefined;
+  lab?: Lab | undefined;
   service: KernelService;
   admin: AdminService;
   users: Users;
@@ -102,7 +108,9 @@ export function httpApp(parts: AppParts): App {
 /** The routes that need a token. `npm run docs` describes them in the reference. */
 export function guardedRoutes(parts: AppParts): Route[] {
   return [
-    ...pageRoutes(),
+    ...pageRoutes(parts.lab),
+    ...(parts.lab ? labRoutes({ ...parts, lab: parts.lab }) : []),
+    ...(parts.jobs ? terminalRoutes(parts.jobs, parts.limits) : []),
     ...(parts.signIn?.routes() ?? []),
     ...serverRoutes(parts.service, parts.registry, parts.version, new Date()),
     ...kernelspecRoutes(parts.service, parts.limits),
@@ -181,18 +189,25 @@ function guard(app: App, parts: AppParts): void {
     try {
       admitted = await admission.admit(incoming, url);
     } catch (error) {
-      const isPage = isFrontDoor(url) || url.pathname === '/nbos/account';
+      const hasForm = isFrontDoor(url) || LAB_PAGE.test(context.req.path);
+      const isPage = hasForm || url.pathname === '/nbos/account';
       if (!isPage || refusalOf(error, parts.log).status !== 403) throw error;
       const door = signIn?.door(context);
-      if (door === undefined && !isFrontDoor(url)) throw error;
+      if (door === undefined && !hasForm) throw error;
       return door ?? frontPage(context, 403);
     }
     context.set('user', admitted.user);
     context.set('label', admitted.label);
+    context.set('dashboardKey', admitted.dashboardKey);
     const share = parts.receiving.shareOf(admitted.user.id);
     context.set('share', share);
     if (!admitted.isInAddress || !isPageOpened(incoming))
       return next().finally(() => share.release());
+    if (admission.changesUser(incoming, admitted))
+      return signOutPage(
+        context,
+        `This link signs you in as ${admitted.user.id}. If that is you, sign out, and open it again.`,
+      );
     // Swap the token in the URL for a cookie: browsers store, show and forward URLs.
     context.header('set-cookie', admission.cookie(incoming, admitted));
     return context.redirect(cleanAddress(url), 303);

@@ -1,6 +1,7 @@
 import type { Hono } from 'hono';
 import { bodyLimit } from 'hono/body-limit';
 import { type Admission, isPageOpened } from '../http/admission.ts';
+import { LAB_PAGE } from '../http/lab-paths.ts';
 import { type ApiContext, type ApiEnvironment, Refusal } from '../http/responses.ts';
 import { loginPage } from '../openid/pages.ts';
 
@@ -9,6 +10,8 @@ const WRONG = 'This token is wrong or has expired. An administrator can make a n
 
 const TEXT = `This is the gateway of NotebookOS. It runs the kernels of notebooks, which people
 open in JupyterLab, VS Code and other clients of Jupyter.
+
+In a browser, open ADDRESS/lab.
 
 On the machine of the gateway, as the user who started it:
 
@@ -34,8 +37,14 @@ makes new ones with "npx nbos token add NAME".
 export function frontPage(context: ApiContext, status: 200 | 403): Response | Promise<Response> {
   context.set('route', '/');
   const why = context.req.query('token') === undefined ? 'You are signed out.\n\n' : REFUSED;
-  if (isPageOpened(context.env.incoming)) return loginPage(context, why);
+  if (isPageOpened(context.env.incoming))
+    return loginPage(context, why, labPageOf(context.req.path));
   return context.text(status === 403 ? why + TEXT : TEXT, status);
+}
+
+/** Only JupyterLab's pages may follow a login: any other target would be an open redirect. */
+function labPageOf(path: string): string {
+  return LAB_PAGE.test(path) ? path : '';
 }
 
 /** Takes the login form. A POST keeps the token out of browser histories and proxy logs. */
@@ -45,14 +54,15 @@ export function openLoginRoute(app: Hono<ApiEnvironment>, admission: Admission):
   };
   app.post('/', bodyLimit({ maxSize: FORM_BYTES, onError: tooLarge }), async (context) => {
     context.set('route', '/');
-    const token = new URLSearchParams(await context.req.text()).get('token') ?? '';
+    const form = new URLSearchParams(await context.req.text());
+    const [token, page] = [form.get('token') ?? '', labPageOf(form.get('page') ?? '')];
     try {
       context.header('set-cookie', await admission.logIn(context.env.incoming, token.trim()));
     } catch (error) {
-      if (error instanceof Refusal && error.status === 403) return loginPage(context, WRONG);
+      if (error instanceof Refusal && error.status === 403) return loginPage(context, WRONG, page);
       throw error;
     }
-    return context.redirect('./', 303);
+    return context.redirect(page || './', 303);
   });
 }
 

@@ -16,20 +16,22 @@ const TYPES = {
  * arrive in that form.
  */
 const POLICY = "default-src 'self'; img-src 'self' data:; frame-ancestors 'none'";
-const HTML = `<!doctype html>
+
+/** With a `key`, all of the page's requests carry it, because their addresses are relative. */
+const pageText = (key: string | undefined, hasLab: boolean): string => `<!doctype html>
 <html lang="en">
 <meta charset="utf-8">
 <meta name="viewport" content="width=device-width">
-<title>NotebookOS</title>
+<title>NotebookOS</title>${key ? `\n<base href="t/${key}/">` : ''}
 <link rel="stylesheet" href="web/page.css">
-<div id="page"></div>
+<div id="page"${hasLab ? ' data-lab' : ''}></div>
 <script type="module" src="web/page.js"></script>
 <noscript>This page needs JavaScript. "nbos status" shows the same in a terminal.</noscript>
 </html>
 `;
 
 /** Serves the dashboard to browsers, and connection instructions to other clients. */
-export function pageRoutes(): Route[] {
+export function pageRoutes(lab?: { isServed: boolean }): Route[] {
   const files = Object.entries(TYPES).map(
     ([name, type]): Route => ({
       method: 'GET',
@@ -49,7 +51,10 @@ export function pageRoutes(): Route[] {
     handle: (context) => {
       if (!isPageOpened(context.env.incoming)) return frontPage(context, 200);
       context.header('content-security-policy', POLICY);
-      return context.html(HTML);
+      // A notebook's script must not read the key from a window that it opens, or from the cache.
+      context.header('cross-origin-opener-policy', 'same-origin');
+      context.header('cache-control', 'no-store');
+      return context.html(pageText(context.get('dashboardKey'), lab?.isServed === true));
     },
   };
   // Browsers request the icon on their own.

@@ -20,6 +20,7 @@ import { Receiving } from '../http/receiving.ts';
 import { unavailable } from '../http/responses.ts';
 import { isLoopback } from '../http/secret-path.ts';
 import type { KernelService } from '../kernels/service.ts';
+import { LabSockets } from '../lab/sockets.ts';
 import type { OpenIdSettings } from '../openid/provider.ts';
 import { SignIn } from '../openid/sign-in.ts';
 import type { WorkspaceSettings } from '../users/folders.ts';
@@ -31,7 +32,7 @@ import { Streams } from './stream.ts';
 
 /** The address, authentication settings and services with which `serveHttp` starts the server. */
 export interface HttpOptions
-  extends Partial<Pick<AppParts, 'files' | 'accounts' | 'secrets' | 'jobs' | 'trustFile'>> {
+  extends Partial<Pick<AppParts, 'files' | 'accounts' | 'secrets' | 'jobs' | 'lab' | 'trustFile'>> {
   service: KernelService;
   admin: AdminService;
   users: Users;
@@ -96,6 +97,9 @@ export async function serveHttp(options: HttpOptions): Promise<HttpServer> {
     metrics,
     hub,
     accounts,
+    // Elsewhere a kernel can read the administrator's token from the disk.
+    hasNotebookScripts: () =>
+      (options.workspace.isContained || accounts !== undefined) && options.lab?.isServed === true,
   });
   const shared = {
     service,
@@ -111,12 +115,14 @@ export async function serveHttp(options: HttpOptions): Promise<HttpServer> {
     checkHost: isLoopback(host) && !behindProxy,
     whenReady: () => whenReady(admin, limits.readyWaitMs),
   };
-  const channels = new Channels({ ...shared, publicUrl });
+  const labSockets = options.jobs && new LabSockets(options.jobs, limits.pingMs, log);
+  const channels = new Channels({ ...shared, publicUrl, labSockets });
   const streams = new Streams(() => admin.parts, limits);
   const files = options.files ?? new UserFiles(options.workspace, (name) => users.has(name));
   const dropUser = (user: string, why?: string): void => {
     channels.connections.dropUser(user, why);
     streams.drop(user);
+    labSockets?.dropUser(user);
   };
   const app = httpApp({
     ...{ ...options, ...shared, streams, basePath, registry: options.metrics },
@@ -149,7 +155,8 @@ export async function serveHttp(options: HttpOptions): Promise<HttpServer> {
   const accountTimer =
     accounts &&
     repeated(limits.accountCheckMs, log, async () => {
-      for (const user of new Set([...channels.connections.users(), ...streams.users()]))
+      const connected = [channels.connections, streams, labSockets];
+      for (const user of new Set(connected.flatMap((each) => each?.users() ?? [])))
         await accounts.refuseDisabled(user).catch((error: Error) => {
           log.warn({ user }, `connections are closed: ${error.message}`);
           dropUser(user, 'the Unix account has expired or may not log in');
@@ -221,13 +228,18 @@ function newServer(
   return server;
 }
 
+const GARBAGE_STATUS: Readonly<Record<string, string>> = {
+  HPE_HEADER_OVERFLOW: '431 Headers Too Large',
+  // Browsers open connections ahead, and repeat a request that meets this answer on one of them.
+  ERR_HTTP_REQUEST_TIMEOUT: '408 Request Timeout',
+};
+
 /** Rejects and counts malformed HTTP, CONNECT requests and connections over the limit. */
 function countGarbage(server: Server, metrics: HttpMetrics): void {
   const refuse = (error: NodeJS.ErrnoException, socket: Duplex): void => {
     metrics.refused.inc({ why: 'garbage' });
     if (error.code === 'ECONNRESET' || !socket.writable) return void socket.destroy();
-    const status =
-      error.code === 'HPE_HEADER_OVERFLOW' ? '431 Headers Too Large' : '400 Bad Request';
+    const status = GARBAGE_STATUS[error.code ?? ''] ?? '400 Bad Request';
     socket.once('finish', () => socket.destroy());
     socket.end(`HTTP/1.1 ${status}\r\nconnection: close\r\ncontent-length: 0\r\n\r\n`);
   };

@@ -1,3 +1,4 @@
+import { getMimeType } from 'hono/utils/mime';
 import { type ApiContext, Refusal } from '../http/responses.ts';
 import type { Files } from './user-files.ts';
 
@@ -24,8 +25,10 @@ export async function download(context: ApiContext, files: Files, path: string):
     },
   });
   const name = encodeURIComponent(entry.name).replaceAll("'", '%27');
+  // Markdown shows media by their type. No other type is sent, so that no file loads as a script.
+  const media = /^(image|audio|video)\/.*/.exec(getMimeType(entry.name.toLowerCase()) ?? '');
   return context.body(body, 200, {
-    'content-type': 'application/octet-stream',
+    'content-type': media?.[0] ?? 'application/octet-stream',
     'content-length': String(entry.size),
     'content-disposition': `attachment; filename*=utf-8''${name}`,
     'content-security-policy': "sandbox; default-src 'none'",

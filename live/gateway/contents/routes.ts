@@ -11,7 +11,7 @@ import { locationOf, messageOf, modelOf, stamp, typeOf, withContent } from './mo
 import { FileRequestQueue } from './request-queue.ts';
 import { TrustedNotebooks } from './trust.ts';
 import { Uploads } from './uploads.ts';
-import type { Files, UserFiles } from './user-files.ts';
+import { type Files, TRASH_ROUNDS, type UserFiles } from './user-files.ts';
 import { isHidden, partsOf } from './walk.ts';
 import type { Entry } from './workspace.ts';
 
@@ -92,7 +92,22 @@ export function contentsRoutes({ files, limits, trustFile }: ContentsParts): Rou
     downloads.take(context, async () =>
       download(context, await files.of(context.get('user')), context.req.param('path') ?? ''),
     );
-  return [...routes, { method: 'GET', path: '/files/:path{.+}', handle }];
+  const trash = (['GET', 'DELETE'] as const).map((method) => ({
+    ...{ method, path: '/nbos/trash' },
+    handle: (context: ApiContext) =>
+      queue.take(context, async () =>
+        answerOfTrash(context, await files.of(context.get('user')), limits.folderEntries),
+      ),
+  }));
+  return [...routes, ...trash, { method: 'GET', path: '/files/:path{.+}', handle }];
+}
+
+async function answerOfTrash(context: ApiContext, files: Files, most: number): Promise<Response> {
+  if (context.req.method !== 'DELETE') return context.json(await files.listTrash(most));
+  for (let round = 0; round < TRASH_ROUNDS; round++) if (!(await files.emptyTrash(most))) break;
+  const [left] = await files.listTrash(most);
+  if (left === undefined) return context.body(null, 204);
+  throw new Refusal(409, `${left.path} could not be deleted: check its permissions in a terminal`);
 }
 
 /**

@@ -1,11 +1,12 @@
 import { mkdir, rename } from 'node:fs/promises';
+import type { TrashEntry } from '../../api/trash.ts';
 import { succeeds } from '../../async/succeeds.ts';
 import type { OpenFolder } from '../../files/open-folder.ts';
 import { Refusal } from '../http/responses.ts';
 import { inFolder, type Named, namesIn } from './held-files.ts';
 
 /** How long a deleted directory is kept. */
-const KEPT_MS = 7 * 86_400_000;
+export const KEPT_MS = 7 * 86_400_000;
 /** Name prefix of a deleted directory that could not be moved to a trash. */
 const HIDDEN = '.nbos-deleted-';
 
@@ -37,19 +38,30 @@ export function hideInPlace({ folder, name }: Named): Promise<void> {
   return rename(folder.at(name), folder.at(HIDDEN + deletedName(name)));
 }
 
-/** Calls `remove` for each expired directory in `folder` and in its trash. Never rejects. */
-export async function forExpired(
+/**
+ * Calls `visit` for each deleted directory in `folder` and in its trash, with its path relative to
+ * `folder`. Never rejects.
+ */
+export async function forDeleted(
   folder: OpenFolder,
   most: number,
-  remove: (expired: Named) => Promise<void>,
+  visit: (deleted: Named, entry: TrashEntry) => Promise<unknown>,
 ): Promise<void> {
-  const scan = async (holder: OpenFolder, prefix: string): Promise<void> => {
-    for (const name of await namesIn(holder, '', most)) {
-      const time = name.startsWith(prefix) ? /^(\d+)-/.exec(name.slice(prefix.length)) : null;
-      if (time !== null && Number(time[1]) < Date.now() - KEPT_MS)
-        await succeeds(remove({ folder: holder, name }));
+  const scan = async (holder: OpenFolder, prefix: string, below: string): Promise<void> => {
+    for (const name of (await namesIn(holder, '', most)).filter((each) =>
+      each.startsWith(prefix),
+    )) {
+      const [, time, former] = /^(\d{1,15})-(.*)/s.exec(name.slice(prefix.length)) ?? [];
+      if (former === undefined) continue;
+      const entry = {
+        name: former,
+        path: below + name,
+        deletedAt: new Date(Number(time)).toJSON(),
+      };
+      await succeeds(visit({ folder: holder, name }, entry));
     }
   };
-  await succeeds(scan(folder, HIDDEN));
-  await succeeds(inFolder(trashIn(folder), (trash) => scan(trash, '')));
+  const trash = trashIn(folder);
+  await succeeds(scan(folder, HIDDEN, ''));
+  await succeeds(inFolder(trash, (inner) => scan(inner, '', `${trash.name}/`)));
 }

@@ -38,7 +38,7 @@ const ON_CONTENT: ReadonlySet<string> = new Set<keyof Workspace>([
  * Most calls made to empty one user's trash. A large trash takes several calls, because each call
  * to an account's process has a timeout.
  */
-const TRASH_ROUNDS = 1_000;
+export const TRASH_ROUNDS = 1_000;
 
 /** What file access needs if users have Unix accounts. */
 export interface FileAccounts {

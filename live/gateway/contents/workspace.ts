@@ -1,6 +1,8 @@
 import { createHash } from 'node:crypto';
 import { constants, type Stats } from 'node:fs';
 import { type FileHandle, lstat, mkdir, rename, rm, rmdir, unlink } from 'node:fs/promises';
+import { posix } from 'node:path';
+import type { TrashEntry } from '../../api/trash.ts';
 import { succeeds } from '../../async/succeeds.ts';
 import type { OpenFolder } from '../../files/open-folder.ts';
 import { Refusal } from '../http/responses.ts';
@@ -25,7 +27,7 @@ import {
   withFile,
 } from './held-files.ts';
 import { backupOf, saveInPlace } from './in-place.ts';
-import { forExpired, hideInPlace, moveToTrash } from './trash.ts';
+import { forDeleted, hideInPlace, KEPT_MS, moveToTrash } from './trash.ts';
 import {
   denied,
   holdsAny,
@@ -337,7 +339,30 @@ export class Workspace {
   }
 
   #expireIn(folder: OpenFolder, most: number, budget = this.#budget('', most)): Promise<void> {
-    return forExpired(folder, most, (expired) => deleteTree(expired, budget));
+    return forDeleted(folder, most, async (deleted, { deletedAt }) => {
+      if (Date.parse(deletedAt) < Date.now() - KEPT_MS) await deleteTree(deleted, budget);
+    });
+  }
+
+  /** Lists the trash of the user's own directory. That of `shared/` may hold others' files. */
+  async listTrash(most: number): Promise<TrashEntry[]> {
+    const top = this.#folders?.[0] ?? '';
+    const all: TrashEntry[] = [];
+    await this.#inFolder(top, (folder) =>
+      forDeleted(folder, most, async (_, each) =>
+        all.push({ ...each, path: posix.join(top, each.path) }),
+      ),
+    );
+    return all;
+  }
+
+  /** Removes up to `most` entries of what `listTrash` lists. True if more may be left. */
+  async emptyTrash(most: number): Promise<boolean> {
+    const budget = this.#budget('', most);
+    await this.#inFolder(this.#folders?.[0] ?? '', (folder) =>
+      forDeleted(folder, most, (deleted) => deleteTree(deleted, budget)),
+    );
+    return budget.entries <= 0;
   }
 
   /** Limits work on a tree to `entries`, and keeps it out of hidden folders. */

@@ -20,6 +20,7 @@ export function hostStatus(controlPlane: ControlPlane, host: LiveHost): HostStat
     state,
     gpus: hello?.gpus ?? 0,
     ...(hello?.hasSimulatedGpus ? { hasSimulatedGpus: true } : {}),
+    ...(hello?.gpuModels && { gpuModels: hello.gpuModels }),
     gpusCommitted: allocated === undefined ? 0 : allocated.allocated.gpuMillis / 1000,
     ...(allocated === undefined ? {} : gpusOf(allocated)),
     ...(controlPlane.drains.has(id) ? { isDrained: true } : {}),

@@ -1,3 +1,4 @@
+import { createHash } from 'node:crypto';
 import type { IncomingMessage } from 'node:http';
 import { isVouched, type Pass, type Users } from '../users/users.ts';
 import { basePathOf } from './base-path.ts';
@@ -9,6 +10,8 @@ import { forbidden, Refusal } from './responses.ts';
 import { withoutSecret } from './secret-path.ts';
 
 const SCHEME = /^(?:token|bearer)\s+(\S+)\s*$/i;
+/** Begins the secret of a path that is a dashboard's key, and not a token's. */
+const KEY_PREFIX = 'page-';
 
 export interface AdmissionOptions {
   users: Users;
@@ -20,6 +23,8 @@ export interface AdmissionOptions {
   metrics: HttpMetrics;
   /** the JupyterHub that checks tokens which the gateway does not know */
   hub?: JupyterHub | undefined;
+  /** whether notebooks' scripts run in this origin, on a site that keeps users apart */
+  hasNotebookScripts?: () => boolean;
   /** refuses users whose Unix account is disabled; set only if users have Unix accounts */
   accounts?: { refuseDisabled(user: string): Promise<void> } | undefined;
 }
@@ -28,6 +33,8 @@ export interface AdmissionOptions {
 export interface Admitted extends Pass {
   /** the secret was in the URL, which browsers store and show */
   isInAddress: boolean;
+  /** set if the user is an administrator only in requests that have this key; see `#inBrowser` */
+  dashboardKey?: string;
 }
 
 /** Authenticates a request by its Authorization header, `?token=`, secret path or cookie. */
@@ -50,7 +57,11 @@ export class Admission {
     const waitS = this.#guesses.waitOf(address);
     let ended: Pass | undefined;
     let refusal: Refusal | undefined;
-    for (const { secret, find, isInAddress } of this.#shownBy(request, url, waitS === 0)) {
+    for (const { secret, find, isInAddress, isCookie } of this.#shownBy(
+      request,
+      url,
+      waitS === 0,
+    )) {
       const pass = await find(secret);
       if (pass === undefined) this.#guesses.add(address, secret);
       else if (pass instanceof Refusal) refusal = pass;
@@ -58,7 +69,7 @@ export class Admission {
       // While throttled, refuse even a correct guessable token, so that guessing reveals nothing.
       else if (waitS === 0 || !pass.isGuessable) {
         await this.#options.accounts?.refuseDisabled(pass.user.id);
-        return { ...pass, isInAddress };
+        return { ...(isCookie ? this.#inBrowser(pass, request, url) : pass), isInAddress };
       }
     }
     this.#options.metrics.refused.inc({ why: 'token' });
@@ -75,6 +86,31 @@ export class Admission {
       reason: `Try again in ${waitS} s.`,
       headers: { 'retry-after': String(waitS) },
     });
+  }
+
+  /**
+   * A notebook's output can send requests with its reader's cookie. So in a browser, the cookie
+   * gives an administrator's rights only together with a key, which only the dashboard's page has.
+   */
+  #inBrowser(pass: Pass, { headers }: IncomingMessage, url: URL): Omit<Admitted, 'isInAddress'> {
+    const { users, hasNotebookScripts } = this.#options;
+    const isBrowser = (headers['sec-fetch-site'] ?? headers.origin) !== undefined;
+    if (!pass.user.admin || !isBrowser || !hasNotebookScripts?.()) return pass;
+    const digest = (text: string): string => createHash('sha256').update(text).digest('hex');
+    const dashboardKey = KEY_PREFIX + digest(users.cookieFor({ ...pass, endsAt: 0 }));
+    const admin = digest(withoutSecret(url.pathname).secret) === digest(dashboardKey);
+    return { ...pass, user: { ...pass.user, admin }, dashboardKey };
+  }
+
+  /**
+   * Whether a link would sign a signed-in browser in as somebody else. It would then run
+   * scripts that the link's author trusts, which could wait for its owner to sign in again.
+   */
+  changesUser(request: IncomingMessage, { user }: Pass): boolean {
+    const { users, hasNotebookScripts } = this.#options;
+    const before = users.withCookie(cookieOf(request) ?? '');
+    const isOther = before !== undefined && before.user.id !== user.id;
+    return isOther && before.endsAt > Date.now() && hasNotebookScripts?.() === true;
   }
 
   /** Checks a token from the login form, and returns the Set-Cookie value. Throws as `admit`. */
@@ -117,10 +153,12 @@ export class Admission {
         yield { secret, find: withToken, isInAddress: true };
     const { secret } = withoutSecret(url.pathname);
     const withPath = (path: string): Pass | undefined => users.withPath(path);
-    if (secret !== '') yield { secret, find: withPath, isInAddress: true };
+    if (secret !== '' && !secret.startsWith(KEY_PREFIX))
+      yield { secret, find: withPath, isInAddress: true };
     const cookie = isOwnPage(request, publicUrl) ? cookieOf(request) : undefined;
     const withCookie = (text: string): Pass | undefined => users.withCookie(text);
-    if (cookie !== undefined) yield { secret: cookie, find: withCookie, isInAddress: false };
+    if (cookie !== undefined)
+      yield { secret: cookie, find: withCookie, isInAddress: false, isCookie: true };
   }
 
   #addressOf({ headers, socket }: IncomingMessage): string {

@@ -1,5 +1,6 @@
 /** Matches the start of any of the gateway's own paths, relative to its base path. */
-const OWN = /^(\/(api|nbos|web|t|kernelspecs|metrics|healthz|favicon\.ico))?(\/?$|\/?\?|(?<=.)\/)/;
+const OWN =
+  /^(\/(api|nbos|web|t|kernelspecs|files|lab|doc|terminals|logout|lsp|metrics|healthz|favicon\.ico))?(\/?$|\/?\?|(?<=.)\/)/;
 
 /** The path of the gateway's public URL, such as `/notebooks`, or '' for the root. */
 export function basePathOf(url: string | undefined): string {

@@ -13,6 +13,8 @@ export interface ApiEnvironment {
     user: User;
     /** label of the token that authenticated the request */
     label: string;
+    /** see `Admitted` */
+    dashboardKey: string | undefined;
     basePath: string;
     route: string;
     /** charges the request body to the user's limit on incoming bytes while it is read */

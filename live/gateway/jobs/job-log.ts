@@ -1,5 +1,6 @@
 import {
   appendFileSync,
+  createReadStream,
   existsSync,
   mkdirSync,
   readdirSync,
@@ -89,6 +90,31 @@ export class JobLog {
     this.#end += line.length;
     while (starts.length > 1 && this.bytes > this.#mostBytes())
       rmSync(this.#file(starts.shift()!), { force: true });
+  }
+
+  /** The first position at or after `wanted` at which an output begins. */
+  async positionAfter(wanted: number): Promise<number> {
+    const start = this.#starts.findLast((each) => each < wanted);
+    if (start === undefined) return this.#starts[0] ?? 0;
+    let position = Math.min(wanted, this.#end) - 1;
+    for await (const chunk of createReadStream(this.#file(start), { start: position - start })) {
+      if (chunk.includes('\n')) return position + chunk.indexOf('\n') + 1;
+      position += chunk.length;
+    }
+    return position;
+  }
+
+  /** The outputs in the last `bytes` of the log. */
+  async tail(bytes: number): Promise<Omit<JobLogPage, 'job'>> {
+    const end = this.#end;
+    const first = await this.positionAfter(end - bytes);
+    const all = { outputs: [] as JobOutput[], next: first, end, isCut: first > 0 };
+    while (all.next < end) {
+      const { outputs, next } = await this.read(all.next);
+      all.outputs.push(...outputs);
+      all.next = next;
+    }
+    return all;
   }
 
   async read(from: number): Promise<Omit<JobLogPage, 'job'>> {

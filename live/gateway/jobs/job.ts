@@ -31,6 +31,8 @@ export interface JobParts {
 }
 
 const REASON_CHARS = 1_000;
+/** How long a terminal of JupyterLab that holds no GPU waits for its page to come back. */
+const LAB_TERMINAL_MS = 86_400_000;
 const INPUT_REPLY_MS = 5_000;
 
 /** A new kernel id that begins with the job's id, so that kernel commands accept the job's id. */
@@ -274,7 +276,9 @@ export class Job {
 
   #checkClient(): void {
     const { record } = this;
-    const isGone = Date.now() - this.#clientSeenAt > this.#parts.controlPlane.limits.jobClientMs;
+    const canWait = record.labName !== undefined && record.gpus === 0;
+    const limitMs = canWait ? LAB_TERMINAL_MS : this.#parts.controlPlane.limits.jobClientMs;
+    const isGone = Date.now() - this.#clientSeenAt > limitMs;
     if (!isGone || record.cancelledAt !== undefined) return;
     if (record.terminal !== undefined) {
       this.note('the terminal is gone, so the job is cancelled.');

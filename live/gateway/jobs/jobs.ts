@@ -75,7 +75,7 @@ export class Jobs {
    * Checks a user's request for a job, then stores and queues the job.
    * @throws NbosError request-invalid, quota, account-refused, file-unwritable
    */
-  async submit(request: JobRequest, user: User): Promise<Job> {
+  async submit(request: JobRequest & Pick<JobRecord, 'labName'>, user: User): Promise<Job> {
     const { controlPlane, locate } = this.#options;
     const { environment, gpus } = await this.#environmentOf(request);
     const env = { KERNEL_WORKING_DIR: request.cwd };
@@ -115,7 +115,9 @@ export class Jobs {
     }
     if (gpus > 1 && gpus > (request.gpus ?? gpus))
       job.note(`${request.gpus} GPUs are rounded up to ${gpus}: only a single GPU can be shared.`);
-    if (folder.cwd !== request.cwd) job.note(`the working directory is ${folder.cwd}`);
+    const isAsAsked =
+      request.labName === undefined ? folder.cwd === request.cwd : folder.notice === '';
+    if (!isAsAsked) job.note(`the working directory is ${folder.cwd}`);
     this.#advance();
     return job;
   }

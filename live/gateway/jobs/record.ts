@@ -47,6 +47,8 @@ const RECORD = z.object({
   kernel: z.string(),
   /** whether the job's execute_request may have been sent to the current attempt's kernel */
   isSent: z.boolean(),
+  /** the name of a terminal in JupyterLab */
+  labName: z.string().optional(),
   restarts: z.int(),
   host: z.string(),
   /** when the job was submitted, in ms since the epoch like the job's other times */

@@ -62,9 +62,12 @@ export function jobRoutes(jobs: Jobs | undefined, limits: HttpLimits): Route[] {
 }
 
 async function readLog(job: Job, context: ApiContext): Promise<JobLogPage> {
-  const { from: position = '0', wait } = context.req.query();
+  const { from: position = '0', wait, last } = context.req.query();
   if (!/^\d{1,15}$/.test(position))
     throw new Refusal(400, 'from: expected 0, or `next` of the previous answer');
+  if (last !== undefined && !/^\d{1,6}$/.test(last))
+    throw new Refusal(400, 'last: expected a number of bytes below 1,000,000');
+  if (last !== undefined) return { job: job.status(), ...(await job.output.tail(Number(last))) };
   const from = Number(position);
   const { state, reason } = job.status();
   const hasNews = (): boolean =>

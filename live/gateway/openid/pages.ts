@@ -47,10 +47,15 @@ export function doorPage(
   return page(context, 403, content);
 }
 
-/** The login form of a gateway without OpenID. It is served only at the gateway's root. */
-export function loginPage(context: ApiContext, trouble: string): Response | Promise<Response> {
+/** The login form of a gateway without OpenID. It leads to `next`, or else to the root. */
+export function loginPage(
+  context: ApiContext,
+  trouble: string,
+  next: string,
+): Response | Promise<Response> {
   const content = html`<p role="alert">${trouble}</p>
-    <form method="post" action="./">
+    <form method="post" action="${next ? context.get('basePath') : '.'}/">
+      <input name="page" type="hidden" value="${next}" />
       <label>Token <input name="token" type="password" required autofocus /></label>
       <button>Log in</button>
     </form>
@@ -61,6 +66,23 @@ export function loginPage(context: ApiContext, trouble: string): Response | Prom
   return page(context, 403, content);
 }
 
+/** Says why a page cannot be shown. */
+export function noticePage(context: ApiContext, text: string): Response | Promise<Response> {
+  const content = html`<p role="alert">${text}</p>
+    <p><a href="${context.get('basePath')}/">See what runs</a></p>`;
+  return page(context, 503, content);
+}
+
+/** Asks before it signs out, because any site can make a browser open a page. */
+export function signOutPage(context: ApiContext, why = ''): Response | Promise<Response> {
+  const content = html`<p role="alert">${why}</p>
+    <form method="post" action="${context.get('basePath')}/nbos/sign-out">
+      <p>Your kernels and jobs go on. Close your other tabs of this site too.</p>
+      <p><button>Sign out</button></p>
+    </form>`;
+  return page(context, why === '' ? 200 : 409, content);
+}
+
 /** The page on which a logged-in user creates tokens and signs out. */
 export function accountPage(
   context: ApiContext,
@@ -68,6 +90,7 @@ export function accountPage(
   { trouble = '' }: { trouble?: string } = {},
 ): Response | Promise<Response> {
   const content = html`<p>You are signed in as ${context.get('user').id}.</p>
+    <p><a href="${url}/lab">Open JupyterLab</a></p>
     <p><a href="${url}/">See what runs</a></p>
     <h2>Connect JupyterLab or another client</h2>
     <p role="alert">${trouble}</p>

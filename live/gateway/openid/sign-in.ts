@@ -4,6 +4,7 @@ import { z } from 'zod';
 import { NbosError } from '../../../core/errors.ts';
 import type { Accounts } from '../grants/accounts.ts';
 import { type Admission, cookieName, isPageOpened } from '../http/admission.ts';
+import { LAB_PAGE } from '../http/lab-paths.ts';
 import type { HttpLimits } from '../http/limits.ts';
 import {
   type ApiContext,
@@ -69,6 +70,7 @@ export class SignIn {
   door(context: ApiContext): Response | Promise<Response> | undefined {
     if (!isPageOpened(context.env.incoming)) return undefined;
     context.set('route', '/');
+    if (LAB_PAGE.test(context.req.path)) this.#setCookie(context, '-page', context.req.path);
     return doorPage(context, this.#parts.settings.url, 'You are signed out.');
   }
 
@@ -101,8 +103,10 @@ export class SignIn {
       endsAt: Date.now() + signInMs,
     });
     context.header('set-cookie', cookie, { append: true });
-    // A fixed target: one taken from the request would be an open redirect.
-    return context.redirect(`${settings.url}/nbos/account`, 303);
+    const asked = getCookie(context, `${this.#cookieName(context)}-page`) ?? '';
+    if (asked !== '') this.#setCookie(context, '-page', '');
+    // Only pages of ours: any other target would be an open redirect.
+    return context.redirect(settings.url + (LAB_PAGE.test(asked) ? asked : '/nbos/account'), 303);
   }
 
   /** Limits concurrent logins, and shows expected errors on the sign-in page. */
@@ -166,13 +170,17 @@ export class SignIn {
 
   /** Stores the attempt in a cookie. Without `attempt`, clears the cookie. */
   #keep(context: ApiContext, attempt?: Attempt): void {
-    const { state = '', nonce = '', verifier = '' } = attempt ?? {};
-    setCookie(context, this.#cookieName(context), `${state}.${nonce}.${verifier}`, {
+    const { state, nonce, verifier } = attempt ?? {};
+    this.#setCookie(context, '', attempt ? `${state}.${nonce}.${verifier}` : '');
+  }
+
+  #setCookie(context: ApiContext, suffix: string, value: string): void {
+    setCookie(context, this.#cookieName(context) + suffix, value, {
       path: context.get('basePath') || '/',
       httpOnly: true,
       sameSite: 'Lax',
       secure: this.#parts.settings.url.startsWith('https:'),
-      maxAge: attempt === undefined ? 0 : Math.ceil(this.#parts.limits.signInAttemptMs / 1000),
+      maxAge: value === '' ? 0 : Math.ceil(this.#parts.limits.signInAttemptMs / 1000),
     });
   }
 

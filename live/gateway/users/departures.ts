@@ -19,6 +19,7 @@ export interface DepartureParts {
   accounts?: { forget(user: string): void } | undefined;
   secrets?: UsersSecrets | undefined;
   jobs?: { removeUser(user: string): void } | undefined;
+  lab?: { preferences: { remove(user: string): Promise<void> } } | undefined;
   /** Ends the user's open connections. */
   dropUser: (user: string) => void;
   /** Resolves when hosts have reported their kernels. Rejects if that takes too long. */
@@ -69,6 +70,7 @@ async function endAll(parts: DepartureParts, name: string, keepsKernels: boolean
   }
   if (keepsKernels) return;
   for (const each of names) parts.jobs?.removeUser(each);
+  for (const each of names) await parts.lab?.preferences.remove(each);
   for (const each of names) accounts?.forget(each);
   await parts.whenKernelsKnown(name);
   const kernels = names.flatMap((each) => admin.kernelsOf(each));

@@ -10,6 +10,7 @@ import type { Receiving } from '../http/receiving.ts';
 import { noSuchKernel, Refusal, refusalOf, unavailable, wrongHost } from '../http/responses.ts';
 import { hostAllowed, redacted, routingPath } from '../http/secret-path.ts';
 import type { KernelService } from '../kernels/service.ts';
+import type { LabSockets } from '../lab/sockets.ts';
 import type { Pass } from '../users/users.ts';
 import { Connection } from './connection.ts';
 import { Connections } from './connections.ts';
@@ -29,6 +30,7 @@ export interface ChannelsParts {
   metrics: HttpMetrics;
   log: Logger;
   checkHost: boolean;
+  labSockets?: LabSockets | undefined;
   /** the gateway's public URL, if the operator has set it */
   publicUrl?: string | undefined;
   /** Resolves when kernels are known. @throws Refusal 503 */
@@ -75,10 +77,10 @@ export class Channels {
       socket.destroy();
     };
     socket.on('error', onError);
-    this.#admit(request).then(
+    this.#admit(request, socket, head).then(
       (admitted) => {
         socket.removeListener('error', onError);
-        if (socket.destroyed) return;
+        if (socket.destroyed || admitted === undefined) return;
         this.#server.handleUpgrade(request, socket, head, (ws) =>
           this.#opened(ws, request, socket, admitted),
         );
@@ -90,19 +92,27 @@ export class Channels {
   /** Closes all connections, with a code that makes clients reconnect. */
   async close(withinMs: number): Promise<void> {
     this.#closing = true;
+    this.#parts.labSockets?.close();
     await this.connections.closeAll(withinMs);
   }
 
-  async #admit(request: IncomingMessage): Promise<AdmittedClient> {
+  /** Undefined if the connection is not one to a kernel, and has been handed on. */
+  async #admit(
+    request: IncomingMessage,
+    socket: Duplex,
+    head: Buffer,
+  ): Promise<AdmittedClient | undefined> {
     const { service, admission, limits, checkHost, whenReady } = this.#parts;
     const { host = '' } = request.headers;
     if (checkHost && !hostAllowed(host)) throw this.#counted('host', wrongHost());
     const url = urlOf(request.url ?? '');
     const pass = await admission.admit(request, url);
-    const kernel = CHANNELS_PATH.exec(routingPath(url.pathname))?.[1];
+    if (this.#closing) throw unavailable('The gateway restarts');
+    const path = routingPath(url.pathname);
+    if (this.#parts.labSockets?.take(path, pass, request, socket, head)) return undefined;
+    const kernel = CHANNELS_PATH.exec(path)?.[1];
     if (kernel === undefined)
       throw this.#counted('handshake', new Refusal(404, 'No WebSocket is served here'));
-    if (this.#closing) throw unavailable('The gateway restarts');
     if (this.connections.size >= limits.webSockets)
       throw this.#counted('limit', unavailable('Too many WebSockets are open'));
     await whenReady();

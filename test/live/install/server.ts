@@ -1,6 +1,6 @@
 import { type ChildProcess, execFileSync, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { existsSync, mkdirSync, mkdtempSync, realpathSync, rmSync } from 'node:fs';
+import { existsSync, mkdirSync, mkdtempSync, realpathSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { basename, dirname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -24,7 +24,8 @@ export const missingServer =
 
 /**
  * A GPU server as its administrator finds it: a real systemd, the pretend driver, `nbos` on the
- * path, and PyTorch in /opt/lab. Its name is gpu.example.org, and its only network is a loopback.
+ * path, and PyTorch in /opt/lab. Its name is gpu.example.org, and its only network is a loopback,
+ * so it already has the JupyterLab that `nbos install` would download.
  */
 export class Server {
   readonly #folder = mkdtempSync(join(tmpdir(), 'nbos-server-'));
@@ -61,6 +62,7 @@ export class Server {
       for card in $(seq 0 ${shape.cards - 1}); do mknod -m 666 /dev/nvidia$card c 195 $card; done
       ln -sf ${this.#driver}/bin/nvidia-smi /usr/local/bin/
       printf '#!/bin/sh\\nexec /opt/node /opt/notebookos/dist/cli/main.js "$@"' >/usr/local/bin/nbos
+      mkdir -p /opt/nbos && ln -s ${realpathSync(join(CUDA, '../jupyter'))} /opt/nbos/jupyterlab
       chmod 755 /usr/local/bin/nbos
       echo '127.0.0.1 localhost gpu gpu.example.org' >/etc/hosts
       echo 'DefaultEnvironment=${this.#variables.join(' ')}' >>/etc/systemd/system.conf`;
@@ -121,6 +123,14 @@ export class Server {
     const { status, output } = await this.try(script, user);
     assert.is(status, 0, `${script}\n${output}`);
     return output;
+  }
+
+  /** Writes a script that runs this machine's `program` in the server's network. */
+  inNetwork(program: string): string {
+    const path = join(this.#driver, basename(program));
+    const text = `#!/bin/sh\nexec nsenter --net --target ${this.#init()} ${program} "$@"`;
+    writeFileSync(path, text, { mode: 0o755 });
+    return path;
   }
 
   async until(script: string): Promise<void> {

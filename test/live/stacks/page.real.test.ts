@@ -8,7 +8,17 @@ import { NO_POOL, System } from '../e2e/system.ts';
 
 const missing = missingKernel || missingChromium;
 const test = suite('the page of a system');
-const UP = [...NO_POOL, '--hosts', '4', '--gpus-per-host', '2', '--trust-users', '--split'];
+const UP = [
+  '--jupyterlab',
+  'none',
+  ...NO_POOL,
+  '--hosts',
+  '4',
+  '--gpus-per-host',
+  '2',
+  '--trust-users',
+  '--split',
+];
 
 /** A picture of one pixel. */
 const PIXEL =

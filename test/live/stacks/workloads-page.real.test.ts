@@ -16,6 +16,7 @@ testWithPart(test, missing, 'an admin plays a workload, and changes and stops it
     '--gpus-per-host',
     '2',
     '--trust-users',
+    ...['--jupyterlab', 'none'],
   ]);
   const browser = await launchChromium();
   const opened = async (token: string) => {

@@ -1,0 +1,43 @@
+import { readFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { getMimeType } from 'hono/utils/mime';
+import { type ApiContext, Refusal, type Route } from '../http/responses.ts';
+import type { Installation } from './installation.ts';
+import type { Lab } from './lab.ts';
+import { EXTENSION_NAME, ownExtension } from './own-extension.ts';
+
+/** A file with the hash of its content in its name never changes. */
+const HASHED = /\b[0-9a-f]{16,}\.\w+$/;
+
+/** The scripts, styles and themes of JupyterLab and its extensions. None comes from a user. */
+export function assetRoutes(lab: Lab): Route[] {
+  const from = (path: string, foldersOf: (installed: Installation) => string[]): Route => ({
+    method: 'GET',
+    path: `${path}/:file{.+}`,
+    handle: async (context) => {
+      const file = context.req.param('file')!;
+      if (file.startsWith(`${EXTENSION_NAME}/`)) return send(context, file, ownExtension().script);
+      const installed = await lab.installation();
+      for (const folder of file.split(/[/\\]/).includes('..') ? [] : foldersOf(installed)) {
+        const bytes = await readFile(join(installed.share, folder, file)).catch(() => undefined);
+        if (bytes !== undefined) return send(context, file, new Uint8Array(bytes));
+      }
+      throw new Refusal(404, `JupyterLab has no file ${file.slice(0, 200)}`);
+    },
+  });
+  return [
+    from('/lab/static', () => ['lab/static']),
+    from('/lab/extensions', () => ['labextensions']),
+    from('/lab/api/themes', ({ extensions }) => [
+      'lab/themes',
+      ...extensions.map(({ name }) => `labextensions/${name}/themes`),
+    ]),
+  ];
+}
+
+function send(context: ApiContext, file: string, body: string | Uint8Array<ArrayBuffer>): Response {
+  return context.body(body, 200, {
+    'content-type': getMimeType(file) ?? 'application/octet-stream',
+    'cache-control': HASHED.test(file) ? 'private, max-age=31536000, immutable' : 'no-cache',
+  });
+}

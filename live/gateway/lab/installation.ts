@@ -1,0 +1,108 @@
+import { existsSync } from 'node:fs';
+import { readdir, readFile } from 'node:fs/promises';
+import { basename, dirname, join } from 'node:path';
+import { z } from 'zod';
+import { NbosError } from '../../../core/errors.ts';
+import { EXTENSION_NAME } from './own-extension.ts';
+
+const ANY_OBJECT = z.record(z.string(), z.unknown());
+const APPLICATION = z.object({ jupyterlab: z.object({ version: z.string() }) });
+const EXTENSION = z.object({
+  version: z.string(),
+  jupyterlab: z.object({ _build: ANY_OBJECT, disabledExtensions: z.array(z.string()).default([]) }),
+});
+const SCHEMA = z.looseObject({ properties: z.record(z.string(), z.unknown()).default({}) });
+const OVERRIDES = z.record(z.string(), ANY_OBJECT);
+const PAGE_CONFIG = z.looseObject({
+  disabledExtensions: z.union([z.array(z.string()), z.record(z.string(), z.boolean())]).default([]),
+});
+
+/** The first of these `share/jupyter` directories that has JupyterLab. */
+export function findJupyterLab(places: readonly string[]): string | undefined {
+  return places.find((share) => existsSync(join(share, 'lab/static/index.html')));
+}
+
+/** The schema of one plugin's settings. */
+export interface PluginSchema {
+  id: string;
+  version: string;
+  schema: object;
+}
+
+/** What the operator has installed of JupyterLab. */
+export interface Installation {
+  share: string;
+  version: string;
+  /** the entry script in `lab/static` */
+  main: string;
+  /** prebuilt extensions, as the page's configuration lists them */
+  extensions: { name: string }[];
+  /** the operator's page_config.json, with all that extensions disable */
+  pageConfig: { disabledExtensions: string[] };
+  schemas: PluginSchema[];
+}
+
+/** @throws NbosError file-corrupt, format-version */
+export async function readInstallation(share: string): Promise<Installation> {
+  const lab = join(share, 'lab');
+  const { version } = (await readJson(join(lab, 'static/package.json'), APPLICATION)).jupyterlab;
+  const main = /\/(main\.\w+\.js)/.exec(
+    await readFile(join(lab, 'static/index.html'), 'utf8'),
+  )?.[1];
+  if (!version.startsWith('4.') || main === undefined)
+    throw new NbosError('format-version', `${lab} is JupyterLab ${version}`, 'Install version 4.');
+  const overrides = await readJson(join(lab, 'settings/overrides.json'), OVERRIDES);
+  const configured = await readJson(
+    join(share, '../../etc/jupyter/labconfig/page_config.json'),
+    PAGE_CONFIG,
+  );
+  const listed = configured.disabledExtensions;
+  const disabled = Array.isArray(listed) ? listed : Object.keys(listed).filter((id) => listed[id]);
+  const schemas = await schemasIn(lab, version, overrides);
+  const extensions: Installation['extensions'] = [];
+  for (const name of await packagesIn(join(share, 'labextensions'))) {
+    if (name === EXTENSION_NAME || disabled.includes(name)) continue;
+    const folder = join(share, 'labextensions', name);
+    const manifest = await readJson(join(folder, 'package.json'), EXTENSION);
+    extensions.push({ ...manifest.jupyterlab._build, name });
+    disabled.push(...manifest.jupyterlab.disabledExtensions);
+    schemas.push(...(await schemasIn(folder, manifest.version, overrides)));
+  }
+  const pageConfig = { ...configured, disabledExtensions: disabled };
+  return { share, version, main, extensions, pageConfig, schemas };
+}
+
+async function packagesIn(folder: string): Promise<string[]> {
+  const names: string[] = [];
+  for (const name of await readdir(folder).catch(() => []))
+    if (name.startsWith('@'))
+      names.push(...(await packagesIn(join(folder, name))).map((inner) => `${name}/${inner}`));
+    else if (existsSync(join(folder, name, 'package.json'))) names.push(name);
+  return names;
+}
+
+async function schemasIn(
+  folder: string,
+  version: string,
+  overrides: z.infer<typeof OVERRIDES>,
+): Promise<PluginSchema[]> {
+  const files = await readdir(join(folder, 'schemas'), { recursive: true }).catch(() => []);
+  const read = async (file: string): Promise<PluginSchema> => {
+    const id = `${dirname(file)}:${basename(file, '.json')}`;
+    const schema = await readJson(join(folder, 'schemas', file), SCHEMA);
+    for (const [name, value] of Object.entries(overrides[id] ?? {}))
+      schema.properties[name] = { ...Object(schema.properties[name]), default: value };
+    return { id, version, schema };
+  };
+  return Promise.all(files.filter((file) => file.endsWith('.json')).map(read));
+}
+
+/** A missing file counts as an empty object. */
+async function readJson<Shape extends z.ZodType>(path: string, shape: Shape) {
+  try {
+    return shape.parse(existsSync(path) ? JSON.parse(await readFile(path, 'utf8')) : {});
+  } catch (error) {
+    const why = error instanceof z.ZodError ? z.prettifyError(error) : (error as Error).message;
+    throw new NbosError('file-corrupt', `${path}: ${why}`, 'The operator must repair this file.');
+  }
+}

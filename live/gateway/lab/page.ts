@@ -1,0 +1,99 @@
+import { html, raw } from 'hono/html';
+import { NbosError } from '../../../core/errors.ts';
+import type { UserFiles } from '../contents/user-files.ts';
+import { isPageOpened } from '../http/admission.ts';
+import { LAB_PAGE, LAB_PAGE_ROUTES } from '../http/lab-paths.ts';
+import { type ApiContext, Refusal, type Route } from '../http/responses.ts';
+import { noticePage, signOutPage } from '../openid/pages.ts';
+import { FIRST_USER } from '../users/users.ts';
+import type { Lab } from './lab.ts';
+import { EXTENSION_NAME, ownExtension } from './own-extension.ts';
+
+/** Their commands need services of Jupyter Server or JupyterHub that the gateway does not have. */
+const CANNOT_WORK = [
+  '@jupyter-notebook/lab-extension',
+  '@jupyterlab/apputils-extension:announcements',
+  '@jupyterlab/extensionmanager-extension',
+  '@jupyterlab/apputils-extension:licenses-plugin',
+  '@jupyterlab/hub-extension',
+  '@jupyterlab/notebook-extension:export',
+  '@jupyterlab/pluginmanager-extension',
+  '@jupyterlab/translation-extension:plugin',
+];
+
+export interface LabPageParts {
+  lab: Lab;
+  files: UserFiles;
+  /** present if users have Unix accounts */
+  accounts?: object | undefined;
+}
+
+/** JupyterLab's page, at each address that JupyterLab writes into links. */
+export function labPageRoutes(parts: LabPageParts): Route[] {
+  const handle = (context: ApiContext) =>
+    labPage(context, parts).catch((error) => {
+      if (error instanceof NbosError) return noticePage(context, `${error.message}. ${error.hint}`);
+      throw error;
+    });
+  return [
+    ...LAB_PAGE_ROUTES.map((path): Route => ({ method: 'GET', path, handle })),
+    { method: 'GET', path: '/logout', handle: (context) => signOutPage(context) },
+  ];
+}
+
+async function labPage(context: ApiContext, { lab, files, accounts }: LabPageParts) {
+  const { version, main, extensions, pageConfig } = await lab.installation();
+  const [user, base] = [context.get('user'), context.get('basePath')];
+  // The guards between users need the Sec-Fetch headers, which browsers send only to secure sites.
+  if (!isPageOpened(context.env.incoming))
+    throw new Refusal(400, 'Open JupyterLab in a browser, over HTTPS or on localhost');
+  if (accounts !== undefined && user.id === FIRST_USER)
+    throw new NbosError(
+      'account-refused',
+      `The kernels of "${FIRST_USER}" run as the gateway, and could read its keys`,
+      'Sign in under the name of your Unix account: sudo nbos token add NAME --admin',
+    );
+  const [, mode, workspace = 'default'] = LAB_PAGE.exec(context.req.path) ?? [];
+  const config = {
+    ...pageConfig,
+    appName: 'JupyterLab',
+    appNamespace: 'lab',
+    appVersion: version,
+    appUrl: '/lab',
+    baseUrl: `${base}/`,
+    wsUrl: '',
+    fullAppUrl: `${base}/lab`,
+    fullStaticUrl: `${base}/lab/static`,
+    fullLabextensionsUrl: `${base}/lab/extensions`,
+    themesUrl: '/lab/api/themes',
+    treeUrl: '/lab/tree',
+    mode: mode === 'doc' ? 'single-document' : 'multiple-document',
+    workspace,
+    treePath: context.req.param('path') ?? '',
+    preferredPath: `/${(await files.of(user)).home}`,
+    // Older servers cannot take a file in chunks, so JupyterLab asks for the version.
+    notebookVersion: '[2, 21, 0]',
+    terminalsAvailable: true,
+    buildAvailable: false,
+    quitButton: false,
+    federated_extensions: [...extensions, { name: EXTENSION_NAME, ...ownExtension().build }],
+    disabledExtensions: [...pageConfig.disabledExtensions, ...CANNOT_WORK],
+    nbosUser: user.id,
+  };
+  context.header('content-security-policy', "frame-ancestors 'none'");
+  context.header('cache-control', 'no-store');
+  return context.html(
+    html`<!doctype html>
+      <html lang="en">
+        <meta charset="utf-8" />
+        <meta name="viewport" content="width=device-width,initial-scale=1" />
+        <title>JupyterLab</title>
+        <link rel="icon" href="data:," />
+        <script id="jupyter-config-data" type="application/json">
+          ${raw(JSON.stringify(config).replaceAll('<', '\\u003c'))}
+        </script>
+        <script defer src="${config.fullStaticUrl}/${main}"></script>
+        <body class="jp-ThemedContainer"></body>
+      </html>`,
+  );
+}

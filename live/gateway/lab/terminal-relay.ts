@@ -1,0 +1,111 @@
+import type { WebSocket } from 'ws';
+import { z } from 'zod';
+import { INPUT_BYTES, type TerminalSize } from '../../api/job-types.ts';
+import type { Job } from '../jobs/job.ts';
+import { SIZE } from '../jobs/record.ts';
+
+/** How much of the job's log a page gets when it connects. */
+const REPLAY_BYTES = 262_144;
+const MOST_TYPED_BYTES = 2 ** 20;
+const CHECK_MS = 5_000;
+
+const MESSAGE = z.union([
+  z.tuple([z.literal('stdin'), z.string()]),
+  z.tuple([z.literal('set_size'), SIZE.shape.rows, SIZE.shape.columns]).rest(z.unknown()),
+]);
+
+/** Connects a shell job to a page, in the protocol of terminado. */
+export class TerminalRelay {
+  readonly #ws: WebSocket;
+  readonly #job: Job;
+  #typed = Buffer.alloc(0);
+  #size: TerminalSize | undefined;
+
+  constructor(ws: WebSocket, job: Job) {
+    this.#ws = ws;
+    this.#job = job;
+  }
+
+  /** Resolves when the page has left or the shell has ended. */
+  async run(): Promise<void> {
+    this.#ws.on('message', (data) => this.#receive(String(data)));
+    this.#ws.on('close', () => this.#job.waiters.changed());
+    await this.#send('setup', {});
+    await Promise.all([this.#showOutput(), this.#passInput()]);
+  }
+
+  get #isOpen(): boolean {
+    return this.#ws.readyState === this.#ws.OPEN;
+  }
+
+  #until(holds: () => boolean): Promise<boolean> {
+    return this.#job.waiters.until(() => !this.#isOpen || holds(), CHECK_MS);
+  }
+
+  /** Waiting for each write keeps the output for a slow page in the log, not in memory. */
+  #send(...message: unknown[]): Promise<unknown> {
+    return new Promise((sent) => this.#ws.send(JSON.stringify(message), sent));
+  }
+
+  #note(text: string): Promise<unknown> {
+    return this.#send('stdout', `\r\nNotebookOS: ${text}\r\n`);
+  }
+
+  async #showOutput(): Promise<void> {
+    const job = this.#job;
+    const decoder = new TextDecoder();
+    let from = await job.output.positionAfter(job.output.end - REPLAY_BYTES);
+    for (let told = ''; this.#isOpen; ) {
+      const { state, reason, endedAt } = job.status();
+      const { outputs, next, end, isCut } = await job.output.read(from);
+      from = next;
+      if (isCut) await this.#note('some output is missing here.');
+      for (const { stream, data } of outputs) {
+        const text = decoder.decode(Buffer.from(data, 'base64'), { stream: true });
+        await this.#send('stdout', stream === 'note' ? text.replaceAll('\n', '\r\n') : text);
+      }
+      if (reason !== '' && told !== state) await this.#note(reason);
+      told = reason && state;
+      if (endedAt !== null && from >= end) {
+        await this.#send('disconnect', 1);
+        return this.#ws.close(1000);
+      }
+      await this.#until(
+        () => job.output.end > from || job.state !== state || job.status().reason !== reason,
+      );
+    }
+  }
+
+  #receive(text: string): void {
+    let message: z.infer<typeof MESSAGE>;
+    try {
+      message = MESSAGE.parse(JSON.parse(text));
+    } catch {
+      this.#ws.close(1008, 'expected stdin or set_size');
+      return;
+    }
+    if (message[0] === 'set_size') this.#size = { rows: message[1], columns: message[2] };
+    else this.#typed = Buffer.concat([this.#typed, Buffer.from(message[1])]);
+    if (this.#typed.length > MOST_TYPED_BYTES) this.#ws.pause();
+    this.#job.waiters.changed();
+  }
+
+  async #passInput(): Promise<void> {
+    const job = this.#job;
+    const isDue = (): boolean =>
+      job.state === 'running' && (this.#typed.length > 0 || this.#size !== undefined);
+    while (this.#isOpen) {
+      // Empty input tells the job that it still has a client.
+      await job.input({});
+      await this.#until(isDue);
+      if (!isDue()) continue;
+      const [bytes, size] = [this.#typed.subarray(0, INPUT_BYTES), this.#size];
+      [this.#typed, this.#size] = [this.#typed.subarray(INPUT_BYTES), undefined];
+      if (this.#typed.length <= MOST_TYPED_BYTES) this.#ws.resume();
+      // Several pages share a terminal, so input has no offset, and a retry could type it twice.
+      const isTaken = await job.input({ data: bytes.toString('base64'), size });
+      if (!isTaken && bytes.length > 0 && !job.record.end)
+        await this.#note('the shell has not confirmed your last input.');
+    }
+  }
+}

@@ -1,0 +1,236 @@
+import { existsSync, mkdirSync, readdirSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import type { Page } from 'playwright-core';
+import { suite } from 'uvu';
+import * as assert from 'uvu/assert';
+import { PROJECT_ROOT, testWithPart } from '../../skip.ts';
+import { missingChromium } from '../../support/chromium.ts';
+import { choose, kernelIsIdle, typeInTerminal } from './lab-page.ts';
+import { notebookOf, ServedSite, WAIT_MS } from './served-site.ts';
+
+/** Each test goes on from the one before. NBOS_PICTURES names a folder for screenshots. */
+const CHECKS: [name: string, body: () => Promise<void>, onlyIn?: string][] = [];
+const check = (...added: (typeof CHECKS)[number]) => CHECKS.push(added);
+const SVG = '<svg xmlns="http://www.w3.org/2000/svg" width="40" height="40"><circle r="30"/>';
+const MARK = "localStorage.setItem('ran', 'yes')";
+
+let site: ServedSite;
+let ann: Page;
+const put = (path: string, text: string) => writeFileSync(join(site.work, path), text);
+const appears = (path: string) =>
+  site.system.until(path, async () => existsSync(join(site.work, path)));
+const statusOf = (page: Page, path: string) =>
+  page.evaluate(`fetch('${site.url}/${path}').then((r) => r.status)`);
+const fileItem = (name: string) =>
+  ann.locator('.jp-DirListing-item').getByText(name, { exact: true });
+
+check('a link leads through the login to a notebook with images and widgets', async () => {
+  put('ann/dot.svg', `${SVG}</svg>`);
+  put('ann/wait.py', 'import time\nprint("epoch <b>1</b>")\ntime.sleep(3600)');
+  const cells = [{ cell_type: 'markdown', source: '![dot](dot.svg)', metadata: {} }];
+  const code = 'import ipywidgets, os; print(os.getcwd()); ipywidgets.IntSlider(42)';
+  put('ann/my ü.ipynb', notebookOf([...cells, code], 'conda-env-ml'));
+  ann = await site.signIn('ann', 'lab/tree/ann/my%20%C3%BC.ipynb');
+  await ann.getByText('This server has no kernel "conda-env-ml"').waitFor();
+  await kernelIsIdle(ann, WAIT_MS);
+  await choose(ann, 'Run', 'Run All Cells');
+  await ann.locator('.widget-readout').getByText('42').waitFor();
+  await ann.getByText(join(site.work, 'ann')).waitFor();
+  await ann.waitForFunction('document.querySelector("img[alt=dot]").naturalWidth === 40');
+  await ann.locator('.nbos-Indicator').getByText('on demand').waitFor();
+});
+
+check(
+  'a figure of %matplotlib widget is drawn',
+  async () => {
+    const code =
+      '%matplotlib widget\nfrom matplotlib import pyplot\npyplot.figure(facecolor="red");';
+    await ann.locator('.jp-CodeCell .cm-content').fill(code);
+    await choose(ann, 'Run', 'Run All Cells');
+    await ann.waitForFunction(`[...document.querySelectorAll('.jupyter-matplotlib canvas')]
+    .some((canvas) => canvas.getContext('2d').getImageData(5, 5, 1, 1).data.join() === '255,0,0,255')`);
+  },
+  'lab-latest',
+);
+
+check('the debugger stops at a breakpoint, and shows variables', async () => {
+  await ann
+    .locator('.jp-CodeCell .cm-content')
+    .fill('answer_so_far = 41\nprint("result", answer_so_far + 1)');
+  await ann.getByTitle('Enable Debugger').first().click();
+  const line = (await ann.locator('.jp-CodeCell .cm-line').last().boundingBox())!;
+  const gutter = ann.locator('.jp-CodeCell .cm-gutter.cm-breakpoint-gutter');
+  await gutter.click({ position: { x: 5, y: 1.8 * line.height } });
+  await ann.locator('.jp-DebuggerBreakpoint').waitFor();
+  await choose(ann, 'Run', 'Run All Cells');
+  await ann.locator('.jp-DebuggerVariables').getByText('answer_so_far').first().waitFor();
+  await ann
+    .getByTitle(/^Continue/)
+    .first()
+    .click();
+  await ann.getByText('result 42').waitFor();
+  await ann.getByTitle('Disable Debugger').first().click();
+});
+
+check('a large file is uploaded in chunks, and downloaded', async () => {
+  const buffer = Buffer.alloc(2_500_000, 'nbos');
+  const choosing = ann.waitForEvent('filechooser');
+  await ann.getByTitle('Upload Files').first().click();
+  await (await choosing).setFiles({
+    name: 'data.bin',
+    mimeType: 'application/octet-stream',
+    buffer,
+  });
+  await appears('ann/data.bin');
+  await fileItem('data.bin').click({ button: 'right' });
+  const download = ann.waitForEvent('download');
+  await choose(ann, 'Download');
+  assert.ok(
+    buffer.equals(Buffer.concat(await (await (await download).createReadStream()).toArray())),
+  );
+});
+
+check('a terminal holds no GPU, and outlives a reload and the gateway', async () => {
+  const saved = ann.waitForResponse((each) =>
+    /"terminal:1"\]/.test(each.request().postData() ?? ''),
+  );
+  await choose(ann, 'File', 'New', 'Terminal');
+  await typeInTerminal(ann, 'KEPT=kept; touch first$CUDA_VISIBLE_DEVICES');
+  await appears('ann/first');
+  await saved;
+  await site.restartGateway();
+  await ann.goto(`${site.url}/lab`);
+  await ann.getByRole('tab', { name: /Terminal 1|@/ }).click();
+  await typeInTerminal(ann, 'touch $KEPT');
+  await appears('ann/kept');
+});
+
+check('a script runs as a job, shows its log, and is cancelled', async () => {
+  await fileItem('wait.py').click({ button: 'right' });
+  await choose(ann, 'Run as a job…');
+  await ann.getByRole('dialog').getByRole('button', { name: 'Run' }).click();
+  const panel = ann.locator('#nbos-jobs');
+  await panel.getByText('epoch <b>1</b>').waitFor();
+  await panel.getByRole('button', { name: 'Cancel' }).click();
+  await panel.getByText(/^cancelled/).waitFor();
+});
+
+check('the trash is shown and emptied', async () => {
+  mkdirSync(join(site.work, 'ann/old/inner'), { recursive: true });
+  await ann.evaluate(`fetch('${site.url}/api/contents/ann/old', { method: 'DELETE' })`);
+  await fileItem('wait.py').click({ button: 'right' });
+  await choose(ann, 'Show the trash…');
+  await ann.getByText(/old, deleted/).waitFor();
+  const emptied = ann.waitForResponse(`${site.url}/nbos/trash`);
+  await ann.getByRole('button', { name: 'Empty the trash' }).click();
+  assert.is((await emptied).status(), 204);
+  const trash = readdirSync(join(site.work, 'ann')).find((name) => name.startsWith('.nbos-trash'));
+  assert.equal(readdirSync(join(site.work, 'ann', trash!)), []);
+});
+
+check("the home page has the user's own work, and the dashboard behind a switch", async () => {
+  const saved = ann.waitForResponse((each) => /Dark/.test(each.request().postData() ?? ''));
+  await choose(ann, 'Settings', 'Theme', 'JupyterLab Dark');
+  await saved;
+  await ann.goto(`${site.url}/`);
+  await ann.getByRole('link', { name: 'ann/my ü.ipynb' }).waitFor();
+  for (const text of ['python ./wait.py', '2 of 2 free', 'GPU-hours in 7 days'])
+    await ann.getByText(text).waitFor();
+  await ann.getByRole('button', { name: 'Show the dashboard' }).click();
+  await ann.getByRole('slider').first().waitFor();
+  await ann.getByRole('button', { name: 'Show my work' }).click();
+  await ann.getByRole('slider').first().waitFor({ state: 'detached' });
+});
+
+check('settings, layout and terminals belong to one user, and so does trust', async () => {
+  await ann.getByRole('link', { name: 'Open JupyterLab' }).click();
+  await ann.locator('body[data-jp-theme-light=false]').waitFor({ state: 'attached' });
+  const data = {
+    'text/html': `<b>result</b><img src=x onerror="${MARK}"><script>${MARK}</script>`,
+  };
+  const outputs = [{ output_type: 'display_data', data, metadata: {} }];
+  const cell = {
+    cell_type: 'code',
+    source: '',
+    execution_count: 1,
+    metadata: { trusted: true },
+    outputs,
+  };
+  put('shared/gift.ipynb', notebookOf([cell]));
+  put('shared/gift.svg', `${SVG}<script>${MARK}</script></svg>`);
+  put('shared/gift.js', MARK);
+  await ann.evaluate(
+    `fetch('${site.url}/api/contents/shared/gift.ipynb/trust', { method: 'POST' })`,
+  );
+  await ann.goto(`${site.url}/lab/tree/shared/gift.ipynb`);
+  await ann.waitForFunction('localStorage.ran');
+  await ann.close();
+
+  const bob = await site.signIn('bob', 'lab');
+  await bob.locator('.jp-Launcher').getByText('bob', { exact: true }).waitFor();
+  assert.is(await bob.locator('body').getAttribute('data-jp-theme-light'), 'true');
+  assert.is(await statusOf(bob, 'api/terminals/1'), 404);
+  await bob.goto(`${site.url}/lab/tree/shared/gift.ipynb`);
+  await bob.getByText('result', { exact: true }).waitFor();
+  const download = bob.waitForEvent('download');
+  await bob.evaluate(`location.href = '${site.url}/files/shared/gift.svg'`);
+  await download;
+  const outside = encodeURIComponent(`${'../'.repeat(20)}${site.work}/shared/gift.js`);
+  for (const path of ['files/shared/gift.js', `lab/extensions/${outside}`])
+    await bob.addScriptTag({ url: `${site.url}/${path}` }).catch(() => undefined);
+  assert.is(await bob.evaluate('localStorage.ran'), undefined);
+  await bob.goto(`${site.url}/lab?token=${site.tokens['ann']}`);
+  await bob.getByText('This link signs you in as ann').waitFor();
+});
+
+check('a page of another origin gets neither requests nor WebSockets', async () => {
+  const page = await site.signIn('ann', '');
+  const socket = `new Promise((end) => {
+    const ws = new WebSocket('${site.url.replace('http', 'ws')}/terminals/websocket/1');
+    ws.onopen = ws.onerror = ({ type }) => end(type);
+  })`;
+  await page.goto(`${site.url}/lab/api/workspaces`);
+  assert.is(await page.evaluate(socket), 'open');
+  await page.goto(await site.neighbourUrl());
+  assert.is(await page.evaluate(socket), 'error');
+  const post = "{ method: 'POST', mode: 'no-cors', credentials: 'include' }";
+  await page.evaluate(`fetch('${site.url}/api/terminals', ${post}).catch(String)`);
+  assert.is((await page.goto(`${site.url}/api/terminals/2`))!.status(), 404);
+});
+
+check("a notebook's script does not get its reader's rights as administrator", async () => {
+  const dashboard = await site.signIn('boss', '');
+  await dashboard.getByText('boss (sees all notebooks)').waitFor();
+  assert.is(await dashboard.evaluate("fetch('nbos/tokens').then((r) => r.status)"), 200);
+  const lab = await dashboard.context().newPage();
+  await lab.goto(`${site.url}/lab`);
+  assert.is(await statusOf(lab, 'nbos/tokens'), 403);
+  assert.is(await statusOf(lab, 't/page-guess/nbos/tokens'), 403);
+  assert.is(await statusOf(lab, 'api/contents/ann'), 404);
+  const cached = `fetch('${site.url}/', { cache: 'force-cache' }).then((r) => r.text())`;
+  assert.not.match(await lab.evaluate<string>(cached), 't/page-');
+  const framed = `new Promise((end) => {
+    const frame = Object.assign(document.createElement('iframe'), { src: '${site.url}/' });
+    document.body.appendChild(frame).onload = () => end(frame.contentDocument?.baseURI);
+  })`;
+  assert.is(await lab.evaluate(framed), undefined);
+  const opening = lab.context().waitForEvent('page');
+  await lab.evaluate(`void (window.popup = open('${site.url}/'))`);
+  await (await opening).getByText('boss (sees all notebooks)').waitFor();
+  const read = await lab.evaluate<string>('popup.document.baseURI').catch(String);
+  assert.not.match(read, 't/page-');
+});
+
+/** The checks, with the JupyterLab of this part of `.ci/install`. */
+export function servedLabSuite(part: string) {
+  const test = suite(`the JupyterLab of ${part} at the gateway`);
+  const folder = join(PROJECT_ROOT, '.cache', part);
+  const missing = existsSync(folder) ? missingChromium : `run .ci/install ${part}`;
+  test.before(async () => {
+    if (missing === '') site = await ServedSite.start(folder);
+  });
+  test.after(() => site?.stop());
+  for (const [name, body, onlyIn = part] of CHECKS)
+    if (onlyIn === part) testWithPart(test, missing, name, () => site.withPicture(name, body));
+  return test;
+}

@@ -1,0 +1,86 @@
+// time-limit: 900 s
+import { join } from 'node:path';
+import type { Browser, Page } from 'playwright-core';
+import { test } from 'uvu';
+import { missingServer, Server } from '../live/install/server.ts';
+import { choose, kernelIsIdle, logIn, typeInTerminal } from '../live/stacks/lab-page.ts';
+import { testWithPart } from '../skip.ts';
+import { launchChromium, missingChromium } from '../support/chromium.ts';
+import { readSteps } from './page.ts';
+
+const URL = 'https://localhost:8443';
+const WAIT_MS = 180_000;
+
+/** NBOS_PICTURES=docs/tutorials renews the page's pictures. */
+async function picture(page: Page, name: string, height: number): Promise<void> {
+  const folder = process.env['NBOS_PICTURES'];
+  const clip = { x: 0, y: 0, width: 1200, height };
+  if (folder) await page.screenshot({ path: join(folder, name), clip });
+}
+
+async function visit(browser: Browser, token: string): Promise<Page> {
+  const viewport = { width: 1200, height: 760 };
+  const page = await browser.newPage({ ignoreHTTPSErrors: true, viewport });
+  page.setDefaultTimeout(WAIT_MS);
+  await logIn(page, URL, token);
+  return page;
+}
+
+async function run(page: Page, code: string): Promise<void> {
+  await page.locator('.jp-Notebook .jp-CodeCell .cm-content').last().fill(code);
+  await page.keyboard.press('Shift+Enter');
+}
+
+async function follow(server: Server, browser: Browser, token: string): Promise<void> {
+  const [clone, training, ...rest] = readSteps('first-visit.md');
+  if (clone?.kind !== 'command' || training?.kind !== 'cell') throw new Error('other steps');
+  let page = await visit(browser, token);
+  await page.getByRole('link', { name: 'Open JupyterLab' }).click();
+  await choose(page, 'File', 'New', 'Terminal');
+  await typeInTerminal(page, clone.line.replace('YOUR_REPOSITORY', '/tmp/course.git'));
+  await server.until('test "$(stat -c %U /home/ann/course/.git)" = ann');
+  await page.getByRole('tab', { name: 'Launcher' }).click();
+  await page.locator('.jp-LauncherCard[data-category=Notebook]').first().click();
+  await kernelIsIdle(page, WAIT_MS);
+  await run(page, training.code);
+  await page.getByText(/: weight 3\.0/).waitFor();
+  await page.getByText('Holding 1 GPU').waitFor();
+  await choose(page, 'File', 'Save Notebook');
+  await page.getByRole('dialog').getByRole('textbox').fill('train.ipynb');
+  await page
+    .getByRole('dialog')
+    .getByRole('button', { name: /^Rename/ })
+    .click();
+  await server.until('grep linspace /home/ann/train.ipynb && nbos kernels | grep train.ipynb');
+  await page.close();
+
+  page = await visit(browser, token);
+  for (const text of ['Running', '1 of 2 free', 'Pretend A100, 8 GB', 'GPU-hours'])
+    await page.getByText(text).waitFor();
+  await picture(page, 'first-visit-home.png', 380);
+  await page.getByRole('link', { name: 'train.ipynb' }).click();
+  const output = page.getByText(/: weight 3\.0/);
+  await output.filter({ hasNotText: await output.innerText() }).waitFor();
+  await choose(page, 'Kernel', 'Interrupt Kernel');
+  await page.getByText('KeyboardInterrupt').first().waitFor();
+  for (const step of rest) {
+    if (step.kind !== 'cell') throw new Error('other steps');
+    await kernelIsIdle(page, WAIT_MS);
+    await run(page, step.code);
+    if (step.shown) await page.getByText(step.shown).waitFor();
+  }
+  await picture(page, 'first-visit.png', 760);
+}
+
+testWithPart(test, missingServer || missingChromium, 'as printed, on an installed server', () =>
+  Server.use({ cards: 2 }, async (server) => {
+    await server.run(`nbos install --python /opt/lab/bin/python --url ${URL}
+      useradd --create-home --shell /bin/bash ann`);
+    await server.run('git init --bare /tmp/course.git', 'ann');
+    const token = (await server.run('nbos token add ann')).trim().split('\n').at(-1)!;
+    const browser = await launchChromium((path) => server.inNetwork(path));
+    await follow(server, browser, token).finally(() => browser.close());
+  }),
+);
+
+test.run();

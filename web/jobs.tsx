@@ -1,0 +1,94 @@
+import type { Signal } from '@preact/signals';
+import { useEffect, useRef, useState } from 'preact/hooks';
+import { gpusText } from '../core/text.ts';
+import type { JobLogPage, JobStatus } from '../live/api/job-types.ts';
+import { ask } from './ask.ts';
+import { usePolled } from './polled.ts';
+
+/** How much of the end of a log is shown. */
+const LOG_BYTES = 100_000;
+
+interface JobsProps {
+  /** what goes before the gateway's paths */
+  base: string;
+  user: string;
+  /** id of the job whose log is shown, or '' */
+  opened: Signal<string>;
+  isShown: () => boolean;
+}
+
+/** A user's jobs, newest first, on the home page and in JupyterLab. Shells are left out. */
+export function Jobs(props: JobsProps) {
+  const [all, trouble] = usePolled<JobStatus[]>(`${props.base}nbos/jobs`, props.isShown);
+  const own = all?.filter(({ user, kind }) => user === props.user && kind !== 'shell').reverse();
+  return (
+    <div class="jobs">
+      {trouble !== '' && <p class="trouble">{trouble}</p>}
+      {own?.length === 0 && (
+        <p class="empty">
+          You have no jobs. In JupyterLab's file browser, right-click a script or a notebook, and
+          choose “Run as a job”.
+        </p>
+      )}
+      {own?.map((job) => (
+        <Job key={job.id} job={job} {...props} />
+      ))}
+    </div>
+  );
+}
+
+function Job({ job, base, opened, isShown }: JobsProps & { job: JobStatus }) {
+  const { id, kind, command, state, gpus, reason, exitCode, submittedAt, endedAt } = job;
+  const [outcome, setOutcome] = useState('');
+  const [url, isOpen] = [`${base}nbos/jobs/${id}`, opened.value === id];
+  const cancel = () =>
+    ask(`${url}/cancel`, 'POST').then(
+      () => setOutcome('Cancelling…'),
+      ({ message }: Error) => setOutcome(message),
+    );
+  return (
+    <article>
+      <b>{command.join(kind === 'notebook' ? ' → ' : ' ')}</b>
+      <small>
+        {state}
+        {exitCode ? ` with exit code ${exitCode}` : ''} · {gpusText(gpus)} ·{' '}
+        {new Date(submittedAt).toLocaleString()} · {id}
+      </small>
+      <small>{(endedAt === null && outcome) || reason}</small>
+      <button
+        type="button"
+        aria-expanded={isOpen}
+        onClick={() => (opened.value = isOpen ? '' : id)}
+      >
+        Log
+      </button>{' '}
+      {endedAt === null && (
+        <button type="button" onClick={cancel}>
+          Cancel
+        </button>
+      )}
+      {isOpen && <Log url={url} isShown={isShown} />}
+    </article>
+  );
+}
+
+function Log({ url, isShown }: { url: string; isShown: () => boolean }) {
+  const [page] = usePolled<JobLogPage>(`${url}/log?last=${LOG_BYTES}`, isShown);
+  const box = useRef<HTMLPreElement>(null);
+  useEffect(() => box.current?.scrollTo(0, box.current.scrollHeight), [page?.end]);
+  if (page === undefined) return null;
+  const bytes = page.outputs.map(({ data }) => atob(data)).join('');
+  const text = new TextDecoder().decode(Uint8Array.from(bytes, (each) => each.charCodeAt(0)));
+  return (
+    <>
+      {page.isCut && <small>This is only the end. For all of it: nbos logs {page.job.id}</small>}
+      <pre ref={box}>{asTerminalShows(text) || 'No output.'}</pre>
+    </>
+  );
+}
+
+/** Drops colours, and what a progress bar has overwritten. */
+function asTerminalShows(text: string): string {
+  const lines = text.replaceAll(/\p{Cc}(?<![\n\r\t])\[[\d;?]*[A-Za-z]/gu, '').split('\n');
+  return lines.map((line) => line.split('\r').filter(Boolean).at(-1)).join('\n');
+}

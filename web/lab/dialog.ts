@@ -1,0 +1,21 @@
+import type { Lab } from './jupyterlab.ts';
+
+/**
+ * Shows `text` in a dialog. If `action` is given, the dialog has Cancel and a button with that
+ * label, and the result says whether the user clicked that button.
+ */
+export async function dialog(
+  lab: Lab,
+  title: string,
+  text: string,
+  action?: string,
+): Promise<boolean> {
+  const { Dialog, Widget } = lab;
+  const body = new Widget();
+  body.node.textContent = text;
+  body.node.style.whiteSpace = 'pre-line';
+  const buttons = action
+    ? [Dialog.cancelButton(), Dialog.warnButton({ label: action })]
+    : [Dialog.okButton({ label: 'OK' })];
+  return (await lab.showDialog({ title, body, buttons })).button.accept;
+}

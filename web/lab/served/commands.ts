@@ -1,0 +1,107 @@
+import type { JobStatus } from '../../../live/api/job-types.ts';
+import type { TrashEntry } from '../../../live/api/trash.ts';
+import { ask } from '../../ask.ts';
+import { dialog } from '../dialog.ts';
+import type { Application, FileBrowser, Lab, Launcher, NotebookPanel } from '../jupyterlab.ts';
+import { addJobsPanel } from './jobs-panel.tsx';
+
+const PROGRAMS: Readonly<Record<string, string>> = { py: 'python', sh: 'bash' };
+const RUNNABLE = /\.(ipynb|py|sh)$/;
+
+/** Adds what only works where the gateway itself serves JupyterLab: jobs, GPU terminals, the trash. */
+export function addServedCommands(
+  lab: Lab,
+  app: Application,
+  browser: FileBrowser,
+  launcher: Launcher,
+): void {
+  const base = lab.PageConfig.getOption('baseUrl');
+  const showJob = addJobsPanel(lab, app, base);
+  const add = (id: string, label: string, act: () => Promise<unknown>, more = {}): string => {
+    const execute = () => act().catch(({ message }) => lab.showErrorMessage(label, message));
+    app.commands.addCommand(`notebookos:${id}`, { label, execute, ...more });
+    return `notebookos:${id}`;
+  };
+  const selected = (): string => [...browser.selectedItems()][0]?.path ?? '';
+  const runJob = async (): Promise<void> => {
+    const job = await submit(lab, app, base, selected());
+    if (job !== undefined) showJob(job.id);
+  };
+  const openTerminal = async () => {
+    const wanted = { cwd: browser.model.path, gpus: 1 };
+    const { name } = await ask<{ name: string }>(`${base}api/terminals`, 'POST', wanted);
+    return app.commands.execute('terminal:open', { name });
+  };
+  app.contextMenu.addItem({
+    command: add('run-job', 'Run as a job…', runJob, {
+      isVisible: () => RUNNABLE.test(selected()),
+    }),
+    selector: '.jp-DirListing-item[data-isdir="false"]',
+    rank: 2,
+  });
+  app.contextMenu.addItem({
+    command: add('trash', 'Show the trash…', () => showTrash(lab, base)),
+    selector: '.jp-DirListing-content',
+    rank: 100,
+  });
+  const caption = 'It holds one GPU until you exit it';
+  launcher.add({
+    command: add('gpu-terminal', 'Terminal with a GPU', openTerminal, {
+      icon: lab.terminalIcon,
+      caption,
+    }),
+    category: 'Other',
+    rank: 0.5,
+  });
+  app.docRegistry.addWidgetExtension('Notebook', {
+    createNew: (panel) => void warnOfUnknownKernel(lab, app, panel),
+  });
+}
+
+/** Asks for the GPUs, and submits a script or a notebook. Undefined if the user cancels. */
+async function submit(lab: Lab, app: Application, base: string, path: string) {
+  const [, cwd, name, stem, extension] = /^(.*?)\/?(([^/]*)\.(\w+))$/s.exec(path)!;
+  const program = PROGRAMS[extension!];
+  // An open notebook would overwrite the job's outputs with its own.
+  const output = `${stem}-job-${new Date().toLocaleString('sv').replaceAll(/\D/g, '')}.ipynb`;
+  const { value: gpus } = await lab.InputDialog.getNumber({
+    title: `Run ${name} as a job`,
+    label: `GPUs${program ? '' : ` (the outputs go to ${output})`}`,
+    value: 1,
+    okLabel: 'Run',
+  });
+  if (gpus === null) return undefined;
+  for (const { context } of app.shell.widgets('main'))
+    if (context?.path === path && context.model.dirty) await context.save();
+  const work = program
+    ? { command: [program, `./${name}`] }
+    : { kind: 'notebook', command: [name, output] };
+  return ask<JobStatus>(`${base}nbos/jobs`, 'POST', { ...work, cwd, gpus });
+}
+
+async function showTrash(lab: Lab, base: string): Promise<void> {
+  const url = `${base}nbos/trash`;
+  const entries = await ask<TrashEntry[]>(url);
+  const text = [
+    'Deleted folders stay here for seven days. Single files are deleted at once.',
+    entries.length > 0 ? 'To get one back, move it with mv in a terminal.' : 'The trash is empty.',
+    ...entries.map(
+      ({ name, deletedAt, path }) =>
+        `${name}, deleted ${new Date(deletedAt).toLocaleString()}\n${path}`,
+    ),
+  ].join('\n\n');
+  if (entries.length === 0) await dialog(lab, 'Trash', text);
+  else if (await dialog(lab, 'Trash', text, 'Empty the trash')) await ask(url, 'DELETE');
+}
+
+/** JupyterLab starts another kernel of the same language without a word. */
+async function warnOfUnknownKernel(lab: Lab, app: Application, { context }: NotebookPanel) {
+  const { kernelspecs } = app.serviceManager;
+  await Promise.all([context.ready, kernelspecs.ready]);
+  const name = context.model.defaultKernelName;
+  if (name === '' || Object.hasOwn(kernelspecs.specs.kernelspecs, name)) return;
+  lab.Notification.warning(
+    `This server has no kernel "${name}", so ${context.path.split('/').at(-1)} gets another, with other packages.`,
+    { autoClose: false },
+  );
+}

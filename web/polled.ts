@@ -1,0 +1,29 @@
+import { useEffect, useState } from 'preact/hooks';
+import { ask } from './ask.ts';
+
+const EVERY_MS = 1_000;
+
+/** The gateway's latest answer for `path`, and why it is not up to date. Asks only while it shows. */
+export function usePolled<T>(path: string, isShown = () => true): [T | undefined, string] {
+  const [answer, setAnswer] = useState<T>();
+  const [trouble, setTrouble] = useState('');
+  useEffect(() => {
+    let isOver = false;
+    const poll = async (): Promise<void> => {
+      if (isOver) return;
+      if (!document.hidden && isShown())
+        setTrouble(
+          await ask<T>(path)
+            .then(setAnswer)
+            .then(
+              () => '',
+              ({ message }: Error) => message,
+            ),
+        );
+      setTimeout(poll, EVERY_MS);
+    };
+    void poll();
+    return () => (isOver = true);
+  }, [path]);
+  return [answer, trouble];
+}
