@@ -220,6 +220,9 @@ export function faultsOf(hosts: readonly HostRow[], notebooks: readonly Notebook
       advice:
         'An administrator can add a host with "nbos invite" and "nbos agent", or undo a drain with "nbos hosts enable".',
     });
+  for (const { id, state, gpus, note } of hosts)
+    if (state !== 'lost' && note !== '' && gpus.some((gpu) => gpu.state === 'excluded'))
+      faults.push({ what: `Not all GPUs of ${id} can be used:`, advice: `${note}.` });
   for (const { name, kernel } of notebooks)
     if (kernel?.waitsForHost)
       faults.push({ what: `${name} waits for its host.`, advice: kernel.waitsForHost });

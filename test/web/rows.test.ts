@@ -159,6 +159,12 @@ test('a system without a host in service is not in order', () => {
   assert.equal(faultsOf([hostIn('unused'), hostIn('up')], []), []);
 });
 
+test('a GPU that is out of use is a fault, with its reason', () => {
+  const gpus = [{ state: 'excluded', notebook: '' } as const];
+  const [fault] = faultsOf([{ ...hostIn('up'), gpus, note: 'a process holds GPU 0' }], []);
+  assert.is(fault?.advice, 'a process holds GPU 0.');
+});
+
 test('a notebook of the past slept when none of its copies had a process', () => {
   const at = (state: 'recovering' | 'ready') => [{ host: 'h1', state }];
   const notebooks = [

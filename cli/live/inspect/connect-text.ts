@@ -60,7 +60,7 @@ export function connectText(system: Connectable): string {
 }
 
 const SIMULATED =
-  "Simulated GPUs reserve no real one. To lend this machine's NVIDIA GPUs: nbos up --data NEW_DIRECTORY";
+  'Simulated GPUs reserve no real one. If nvidia-smi shows GPUs here, lend them: nbos up --data NEW_DIRECTORY';
 
 function isSimulated({ gpus, devices }: HostOfCluster): boolean {
   return gpus > 0 && !devices?.every((name) => name.startsWith('GPU-'));

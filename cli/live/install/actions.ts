@@ -1,4 +1,4 @@
-import { existsSync, readFileSync } from 'node:fs';
+import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { userInfo } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
@@ -37,6 +37,8 @@ import {
   sharedPython,
 } from './prepare.ts';
 
+/** The wanted site file, while the doctor checks it. */
+const CANDIDATE = `${SITE_FILE}.new`;
 const START_MS = 180_000;
 const POLL_MS = 250;
 
@@ -50,6 +52,7 @@ export async function install(given: Arguments): Promise<void> {
   if (url !== undefined) await checkName(url);
   if (!site.docker && !machine.isChanged(SITE_FILE))
     site.python = await sharedPython(machine, site.python);
+  if (site.python) printNote(given, `kernels use ${site.python} (--python names another)`);
   const noLab = site.gateway?.['jupyterlab'] ? '' : provideJupyterLab(machine, site.python);
   if (noLab !== '')
     warn(
@@ -69,12 +72,21 @@ export async function install(given: Arguments): Promise<void> {
       '/usr/sbin/nologin',
       NAME,
     ]);
-  const hasNewSite = await machine.write(SITE_FILE, `${JSON.stringify(site, null, 2)}\n`);
+  const text = `${JSON.stringify(site, null, 2)}
+`;
+  // Settings that fail the check must not reach a service that works. Before there is one, they
+  // are kept, so that the next run needs only the corrected flag.
+  const isInstalled = existsSync(UNIT_FILE);
+  let hasNewSite = !isInstalled && (await machine.write(SITE_FILE, text));
   const isSelfSigned =
     url !== undefined && tlsCert === SELF_SIGNED.tlsCert && selfSign(machine, url);
   const wasRunning = holds(['systemctl', 'is-active', NAME]);
-  if (machine.isDryRun) printNote(given, `would run: nbos doctor --config ${SITE_FILE}`);
-  else await check(given, wasRunning);
+  if (machine.isDryRun) printNote(given, 'would run: nbos doctor');
+  else {
+    writeFileSync(CANDIDATE, text);
+    await check(given, isInstalled).finally(() => rmSync(CANDIDATE));
+  }
+  if (isInstalled) hasNewSite = await machine.write(SITE_FILE, text);
   const hasNewUnit = await machine.write(
     UNIT_FILE,
     unitText(program, [site.workspace ?? '/', data]),
@@ -147,30 +159,32 @@ function wantedSite(machine: Machine, given: Arguments): SiteContent {
   const before: SiteContent = JSON.parse(readFileSync(SITE_FILE, 'utf8'));
   const site = withFlags(before, given);
   if (!machine.isChanged(SITE_FILE) || isDeepStrictEqual(site, withFlags(before, {}))) return site;
+  process.stderr.write(`${JSON.stringify(site, null, 2)}\n`);
   throw new NbosError(
     'file-exists',
     `${SITE_FILE} has your changes, so these flags were not applied`,
-    `Edit it to read as follows, and run sudo nbos install again:\n${JSON.stringify(site, null, 2)}`,
+    'Edit it to read as above, and run sudo nbos install again.',
   );
 }
 
 /** Runs the doctor, after building the default image if that is needed. Stops at a problem. */
-async function check(given: Arguments, isRunning: boolean): Promise<void> {
-  const { docker, image = DEFAULT_IMAGE, port } = readSite(SITE_FILE).gateway;
+async function check(given: Arguments, isInstalled: boolean): Promise<void> {
+  const { docker, image = DEFAULT_IMAGE, port } = readSite(CANDIDATE).gateway;
   if (docker !== undefined && docker !== 'none' && image === DEFAULT_IMAGE) {
     const inspected = engineAt(docker, process.env).docker.getImage(image).inspect();
     if (!(await succeeds(inspected)))
       await buildKernelImage({ engine: docker, quiet: given['quiet'] || given['json'] });
   }
-  printNote(given, `running: nbos doctor --config ${SITE_FILE}`);
-  const findings = await runChecks({ config: SITE_FILE, ...(!isRunning && { port }) }, (finding) =>
-    printNote(given, findingText(finding).trimEnd()),
+  printNote(given, 'running: nbos doctor');
+  const findings = await runChecks(
+    { config: CANDIDATE, ...(!isInstalled && { port }) },
+    (finding) => printNote(given, findingText(finding).trimEnd()),
   );
   const problems = findings.filter(({ level }) => level === 'problem');
   if (problems.length === 0) return;
   throw new NbosError(
     'change-refused',
-    `the service was not ${isRunning ? 'changed' : 'started'}: ${problems.map(({ found }) => found).join('; ')}`,
+    `the service was not ${isInstalled ? 'changed' : 'started'}: ${problems.map(({ found }) => found).join('; ')}`,
     "Follow the doctor's advice, and run sudo nbos install again.",
   );
 }

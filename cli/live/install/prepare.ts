@@ -104,11 +104,15 @@ export async function checkName(url: string): Promise<void> {
 export function selfSign(machine: Machine, url: string): boolean {
   const { tlsCert, tlsKey } = SELF_SIGNED;
   const name = unbracketed(new URL(url).hostname);
+  const names = new Set([`${isIP(name) ? 'IP' : 'DNS'}:${name}`]);
   if (existsSync(tlsCert)) {
     const certificate = certificateIn(tlsCert);
     if (certificate?.issuer !== SUBJECT) return false;
     const lasts = Date.parse(certificate.validTo) > Date.now() + RENEW_WITHIN_MS;
     if (lasts && isCertificateFor(certificate, name) && existsSync(tlsKey)) return true;
+    // A running service takes the new certificate at once, but keeps its old name until a restart.
+    for (const old of certificate.subjectAltName?.split(', ') ?? [])
+      names.add(old.replace('IP Address', 'IP'));
   }
   const openssl = (words: string, ...more: string[]): void =>
     machine.run(['openssl', ...words.split(' '), ...more], 'Install openssl, or give --tls-cert.');
@@ -117,7 +121,7 @@ export function selfSign(machine: Machine, url: string): boolean {
   machine.run(['chown', `root:${NAME}`, tlsKey]);
   machine.run(['chmod', '640', tlsKey]);
   const extensions = [
-    `subjectAltName=${isIP(name) ? 'IP' : 'DNS'}:${name}`,
+    `subjectAltName=${[...names].join()}`,
     // Users will trust this certificate, so it must not be able to vouch for other sites.
     'basicConstraints=critical,CA:FALSE',
     'extendedKeyUsage=serverAuth',

@@ -26,7 +26,9 @@ export const GPU_TRIALS: Check = {
     if (gpus.length === 0)
       return [problem('every GPU is in use', 'Drain this host, or end what runs on one GPU.')];
     for (const { index } of all.filter((gpu) => !gpus.includes(gpu)))
-      tell?.(warning(`GPU ${index} is in use, and is left alone`, ''));
+      tell?.(
+        warning(`GPU ${index} has a notebook or another process on it, and is left alone`, ''),
+      );
     const driver = await driverVersion(nvidia);
     if (interrupted.aborted) return [];
     const stop = new AbortController();

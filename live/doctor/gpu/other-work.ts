@@ -6,11 +6,12 @@ import type { TrialRequest } from './trial.ts';
 /** Keeps the doctor out of the way of the people who use this machine's GPUs. */
 
 const WATCH_MS = 500;
+const WANTED_GPUS = 2;
 type Services = TrialRequest['services'];
 
 /**
- * The GPUs that nobody uses. If there are none, those with only small foreign processes, such as a
- * desktop service.
+ * The GPUs that nobody uses. If the trials need more, also those with only small foreign processes,
+ * such as a desktop service.
  */
 export async function idleGpus(
   gpus: readonly Gpu[],
@@ -25,7 +26,7 @@ export async function idleGpus(
   const on = (gpu: Gpu) => programs.filter(({ uuid }) => uuid === gpu.uuid);
   const free = gpus.filter((_, device) => !taken.includes(device));
   const empty = free.filter((gpu) => on(gpu).length === 0);
-  if (empty.length > 0) return empty;
+  if (empty.length >= WANTED_GPUS) return empty;
   return free.filter((gpu) =>
     on(gpu).every(({ memoryMb }) => memoryMb < AGENT_LIMITS.gpuForeignMb),
   );

@@ -34,9 +34,21 @@ testWithPart(test, missingServer, 'an installed server outlives crashes and its 
     const installed = await server.run(FILES);
     await server.run('nbos install');
     assert.is(await server.run(FILES), installed, 'a repetition changes and restarts nothing');
+    assert.is.not((await server.try('nbos install --docker')).status, 0);
+    assert.is(await server.run(FILES), installed, 'settings that cannot work change nothing');
+    assert.match(
+      await server.run('nbos install --url https://gpu.example.org:8443'),
+      'old settings',
+    );
+    await server.until('nbos hosts');
+    await server.run('nbos install --url https://gpu:8443');
     assert.is.not((await server.try('cat /etc/nbos/key.pem', 'ann')).status, 0);
 
     const { token } = JSON.parse(await server.run('nbos token add ann --json --quiet'));
+    const launched = `echo 'import sys; print("_nbos_gpus" in sys.modules, sys.prefix)' >p.py
+      export NBOS_URL=https://gpu:8443 NBOS_TOKEN=${token} NODE_EXTRA_CA_CERTS=/etc/nbos/cert.pem
+      nbos run --gpus 1 -- torchrun p.py`;
+    assert.match(await server.run(launched, 'ann'), 'True /home/ann/');
     const wait = "open('began', 'w').close()\nwhile not os.path.exists('go'): time.sleep(0.1)";
     const running = cell(
       server,

@@ -1,8 +1,18 @@
 import { execFile } from 'node:child_process';
 import { createHash, randomUUID } from 'node:crypto';
 import { existsSync } from 'node:fs';
-import { mkdir, readFile, readlink, realpath, rename, symlink } from 'node:fs/promises';
+import {
+  mkdir,
+  readdir,
+  readFile,
+  readlink,
+  realpath,
+  rename,
+  stat,
+  symlink,
+} from 'node:fs/promises';
 import { basename, dirname, join, sep } from 'node:path';
+import { shellWord } from '../../../../core/config/shell-word.ts';
 import { writeWhole } from '../../../files/write-whole.ts';
 import type { UserPlace } from '../user-place.ts';
 import { inheritedEnvironment, type PackagePlace } from './environment.ts';
@@ -43,6 +53,8 @@ print(json.dumps({
 }))
 `;
 const PYTHON = /^python(\d+(\.\d+)?)?$/;
+/** A larger program is no script that pip has generated. */
+const SCRIPT_BYTES = 4_096;
 
 const known = new Map<string, Promise<PackagePlace | undefined>>();
 
@@ -90,8 +102,38 @@ async function makePlace(
   const sites = [...below.map((each) => sitePackages(each, base)), ...base.sites];
   await writePlace(prefix, { ...base, sites });
   const bins = [prefix, ...below].map((each) => join(each, 'bin'));
+  // The system's own tools in /usr/bin must not see a user's packages.
+  await wrapScripts(base.prefix === '/usr' ? '/usr/local/bin' : own, own, bins);
   if (base.sites.length > 0) bins.push(own);
   return { python: join(prefix, 'bin', 'python'), prefix, bins };
+}
+
+/**
+ * A command such as `torchrun` names the interpreter in `baseBin`, which has neither the user's
+ * packages nor the numbers of the lease's GPUs. Makes each such command in `folder` run with the
+ * Python in `bins[0]`, unless the user has installed one of that name.
+ */
+async function wrapScripts(
+  folder: string,
+  baseBin: string,
+  bins: readonly string[],
+): Promise<void> {
+  for (const name of await readdir(folder).catch(() => [])) {
+    // Jupyter's commands find their templates below their interpreter's prefix.
+    if (name.startsWith('jupyter') || bins.some((bin) => existsSync(join(bin, name)))) continue;
+    const path = join(folder, name);
+    const found = await stat(path).catch(() => undefined);
+    if (!found?.isFile() || found.size > SCRIPT_BYTES) continue;
+    const named = /^#!(\S+)\/python[\d.]*\n/.exec(await readFile(path, 'utf8').catch(String))?.[1];
+    if (named === undefined || !(await isSameFolder(named, baseBin))) continue;
+    const text = `#!/bin/sh\nexec "\${0%/*}/python" ${shellWord(path)} "$@"\n`;
+    await writeOnce(join(bins[0]!, name), text, 0o755);
+  }
+}
+
+async function isSameFolder(one: string, other: string): Promise<boolean> {
+  const [a, b] = await Promise.all([stat(one).catch(() => undefined), stat(other)]);
+  return a?.ino === b.ino && a.dev === b.dev;
 }
 
 function sitePackages(prefix: string, { version }: Base): string {
