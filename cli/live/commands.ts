@@ -13,6 +13,7 @@ import {
 import { DOCTOR_FLAGS } from './doctor-flags.ts';
 import { addInstallCommands } from './install/commands.ts';
 import { addJobCommands, JOB_FLAGS } from './jobs/commands.ts';
+import { addLaptopCommands } from './laptop/commands.ts';
 import type { LoadPolicy } from './options/system-options.ts';
 import { addReplay } from './replay-commands.ts';
 import {
@@ -81,6 +82,7 @@ export function addLiveCommands(program: Program, { writeRun, loadPolicy }: Live
     { data: DATA, ...DOCTOR_FLAGS, ...DOCKER_FLAGS },
     async (given) => (await import('./doctor-actions.ts')).examineHost(given),
   );
+  addLaptopCommands(program);
   addUpkeepCommands(program);
   addReplay(program, writeRun);
 }

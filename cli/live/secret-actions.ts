@@ -1,11 +1,9 @@
-import { createInterface } from 'node:readline/promises';
-import { Writable } from 'node:stream';
-import { text } from 'node:stream/consumers';
 import { NbosError } from '../../core/errors.ts';
 import { VARIABLE_NAME } from '../../live/grants/grant.ts';
 import { textTable } from '../../traces/files/text-table.ts';
 import { type Arguments, demandedText, printResult } from '../arguments.ts';
 import { connect } from './inspect/inspect-actions.ts';
+import { readSecret } from './read-secret.ts';
 
 const APPLIES = 'kernels that run see the change after a restart, or after nbos sleep';
 
@@ -13,7 +11,7 @@ const APPLIES = 'kernels that run see the change after a restart, or after nbos 
 export async function setSecret(given: Arguments): Promise<void> {
   const name = nameOf(given);
   const client = connect();
-  const value = process.stdin.isTTY ? await typed(name) : await text(process.stdin);
+  const value = await readSecret(`Value of ${name}`);
   const record = await client.setSecret(name, value.replace(/\r?\n$/, ''));
   printResult(given, `${name}: set; ${APPLIES}`, record);
 }
@@ -45,20 +43,4 @@ function nameOf(given: Arguments): string {
     'expected the name of an environment variable, without its value',
     'nbos secret set HF_TOKEN asks for the value, or reads it from a pipe.',
   );
-}
-
-/** Prompts for the value without echoing it. */
-async function typed(name: string): Promise<string> {
-  const output = new Writable({ write: (_piece, _encoding, done) => done() });
-  const reader = createInterface({ input: process.stdin, output, terminal: true });
-  process.stderr.write(`Value of ${name}: `);
-  try {
-    return await new Promise((resolve, reject) => {
-      reader.once('line', resolve);
-      reader.once('close', () => reject(new NbosError('interrupted', 'nothing was set')));
-    });
-  } finally {
-    reader.close();
-    process.stderr.write('\n');
-  }
 }

@@ -52,8 +52,10 @@ export class AdminClient {
   readonly #urls: string[];
   readonly token: string;
   readonly #trust = new Map<string, Promise<RequestInit>>();
+  readonly #certificate: string | undefined;
 
-  constructor(address: Address) {
+  constructor(address: Address & { certificate?: string | undefined }) {
+    this.#certificate = address.certificate;
     this.#urls = address.url.split(',');
     this.token = address.token;
   }
@@ -226,14 +228,11 @@ export class AdminClient {
     const limit = AbortSignal.timeout(wanted.timeoutMs ?? ANSWER_MS);
     const signal = wanted.signal === undefined ? limit : AbortSignal.any([limit, wanted.signal]);
     const headers: Record<string, string> = {};
-    if (this.token !== '') headers['authorization'] = `token ${this.token}`;
     if (wanted.body !== undefined) headers['content-type'] = 'application/json';
-    if (!this.#trust.has(this.url)) this.#trust.set(this.url, fetchTrustOf(this.url));
     let answer: Response;
     let text: string;
     try {
-      answer = await fetch(`${this.url}${path}`, {
-        ...(await this.#trust.get(this.url)),
+      answer = await this.#fetch(path, {
         method: wanted.method ?? 'GET',
         headers,
         signal,
@@ -248,6 +247,22 @@ export class AdminClient {
     if (others > 0 && answer.headers.has(STANDBY)) return this.#sendToNext(path, wanted, others);
     if (answer.status >= 400) throw refusal(this.url, path, answer.status, text);
     return text;
+  }
+
+  /** The bytes of an answer of any size. `fetch` gives up when they stall for five minutes. */
+  async download(path: string, signal: AbortSignal): Promise<AsyncIterable<Uint8Array>> {
+    const answer = await this.#fetch(path, { signal }).catch((error) => {
+      throw unreachable(this.url, error);
+    });
+    if (!answer.ok) throw refusal(this.url, path, answer.status, await answer.text());
+    return answer.body!;
+  }
+
+  async #fetch(path: string, init: RequestInit): Promise<Response> {
+    const { url, token } = this;
+    if (!this.#trust.has(url)) this.#trust.set(url, fetchTrustOf(url, this.#certificate));
+    const headers = { ...init.headers, ...(token !== '' && { authorization: `token ${token}` }) };
+    return fetch(url + path, { ...(await this.#trust.get(url)), ...init, headers });
   }
 
   #sendToNext(path: string, wanted: Wanted, others: number): Promise<string> {
@@ -265,6 +280,8 @@ const WAYS: readonly Fits[] = [
   ({ id, path }, word) => id.startsWith(word) || endsWithPath(path, word),
   // Let an absolute path match by suffix: the gateway's paths are relative to the workspace.
   ({ path }, word) => isAbsolute(word) && endsWithPath(word, path),
+  // VS Code adds random ids to the name of a notebook's session.
+  ({ path }, word) => endsWithPath(path.replace(/-jvsc-[\da-f-]+(?=\.ipynb$)/, ''), word),
 ];
 
 /**

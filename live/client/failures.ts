@@ -15,7 +15,7 @@ const TLS_FAILURES: readonly [code: RegExp, what: string, hint: string][] = [
   [
     /SELF_SIGNED|^UNABLE_TO_(GET|VERIFY)_|^CERT_|^INVALID_(CA|PURPOSE)$/,
     'has a certificate that this machine does not trust',
-    'Set NODE_EXTRA_CA_CERTS to the PEM file of its authority, or to the certificate itself.',
+    'Set NODE_EXTRA_CA_CERTS to the PEM file of its authority, or to the certificate itself, or give it to nbos login --certificate.',
   ],
   [
     /^ERR_SSL_(WRONG_VERSION_NUMBER|PACKET_LENGTH)/,
@@ -63,7 +63,7 @@ export function refusal(url: string, path: string, status: number, text: string)
     return new NbosError(
       'token-invalid',
       `${url} does not accept this token`,
-      'Set NBOS_TOKEN to the token that nbos up printed.',
+      'Give nbos login URL, or NBOS_TOKEN, the token from your administrator or from nbos up.',
     );
   if (Object.hasOwn(ERROR_CODES, code))
     return new NbosError(code as ErrorCode, message || text, hint);

@@ -1,14 +1,19 @@
 import { readFileSync } from 'node:fs';
 import { rootCertificates } from 'node:tls';
+import { storedLogin } from './login.ts';
 import { runningSystems } from './running.ts';
 
 /**
- * TLS options that trust the certificate of this user's own gateway at `url`, even a self-signed
- * one. Undefined for any other gateway, whose certificate needs an authority that Node trusts.
+ * TLS options that trust the certificate of this user's own gateway or login at `url`, even a
+ * self-signed one. Undefined for any other gateway, which needs an authority that Node trusts.
  */
-export function trustOf(url: string): { ca: string[]; allowPartialTrustChain: true } | undefined {
+export function trustOf(
+  url: string,
+  given?: string,
+): { ca: string[]; allowPartialTrustChain: true } | undefined {
   if (!url.startsWith('https:')) return undefined;
-  const path = runningSystems().find((system) => system.url === url)?.certificate;
+  const path =
+    given ?? [...runningSystems(), storedLogin()].find((each) => each?.url === url)?.certificate;
   if (path === undefined) return undefined;
   try {
     // After a renewal the gateway serves the old certificate for some seconds, so keep the roots.
@@ -20,8 +25,8 @@ export function trustOf(url: string): { ca: string[]; allowPartialTrustChain: tr
 }
 
 /** The options of `fetch` that apply `trustOf(url)`. Keep them, so that connections are reused. */
-export async function fetchTrustOf(url: string): Promise<RequestInit> {
-  const connect = trustOf(url);
+export async function fetchTrustOf(url: string, given?: string): Promise<RequestInit> {
+  const connect = trustOf(url, given);
   if (connect === undefined) return {};
   const { Agent } = await import('undici');
   // Node's types describe its own copy of undici.

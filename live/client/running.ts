@@ -3,6 +3,7 @@ import { homedir } from 'node:os';
 import { join } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
 import { HeldFile } from '../files/held-file.ts';
+import { storedLogin } from './login.ts';
 
 /** The record that a running gateway writes, so that its user's commands can find it. */
 export interface RunningSystem {
@@ -111,7 +112,7 @@ export interface Address {
 
 /**
  * The system that a command talks to: `NBOS_URL` with `NBOS_TOKEN`, or else this user's newest
- * running one. Two gateways are separated by a comma, in `NBOS_URL` and in the result.
+ * running one, or else that of `nbos login`. Two gateways are separated by a comma.
  * @throws NbosError system-not-found, usage for an invalid URL
  */
 export function findSystem(
@@ -120,13 +121,13 @@ export function findSystem(
 ): Address {
   const urls = (env['NBOS_URL'] || undefined)?.split(',').map((each) => plainUrl(each));
   if (urls !== undefined)
-    return { url: urls.join(), token: env['NBOS_TOKEN'] ?? tokenFor(urls, folder) };
-  const [newest, ...others] = runningSystems(folder);
+    return { url: urls.join(), token: env['NBOS_TOKEN'] ?? tokenFor(urls, folder, env) };
+  const [newest = storedLogin(env), ...others] = runningSystems(folder);
   if (newest === undefined)
     throw new NbosError(
       'system-not-found',
       'no system of yours runs here',
-      'Start one with nbos up, or set NBOS_URL and NBOS_TOKEN.',
+      'Start one with nbos up, run nbos login URL, or set NBOS_URL and NBOS_TOKEN.',
     );
   if (others.length > 0) {
     const urls = others.map(({ url }) => url).join(', ');
@@ -176,9 +177,10 @@ function isNamed(url: string, named: string): boolean {
   return named.split(',').some((each) => `${each}/`.startsWith(`${url}/`));
 }
 
-/** The token that this user's running system at one of `urls` has recorded; '' if there is none. */
-function tokenFor(urls: readonly string[], folder: string): string {
-  return runningSystems(folder).find(({ url }) => urls.includes(url))?.token ?? '';
+/** The token of this user's running system or login at one of `urls`; '' if there is none. */
+function tokenFor(urls: readonly string[], folder: string, env: NodeJS.ProcessEnv): string {
+  const known = [...runningSystems(folder), storedLogin(env)];
+  return known.find((each) => each && urls.includes(each.url))?.token ?? '';
 }
 
 /** Checks a gateway's URL and drops the slash at its end. */

@@ -65,6 +65,7 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
     'live/gateway/kernels/removed.ts': ['`gateway/removed-kernels`', 'ids of deleted kernels'],
     'live/gateway/workloads/workload-list.ts': ['`workload.json`', 'one trace replay'],
     'live/maintenance/backup.ts': ['backup', 'a header line with length and SHA-256, then JSON'],
+    'live/client/login.ts': ['`login.json`', 'the server and token of `nbos login`'],
     'live/client/running.ts': ['`PID.json`', 'how commands find a local system'],
   },
   'Hosts and store': {

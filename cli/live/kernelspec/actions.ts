@@ -19,6 +19,7 @@ const NAME = /^[A-Za-z0-9._-]+$/;
 const PARENT_MS = 1_000;
 /** Pause between requests for a kernel. The gateway itself waits `hostsMs` in each request. */
 const RETRY_MS = 200;
+const TOKEN_RETRY_MS = 3_000;
 /**
  * How long `nbos kernelspec run` waits for an unreachable gateway. Eight hours let open notebooks
  * survive if the gateway is restarted within the working day.
@@ -163,9 +164,11 @@ export async function runRelay(given: Arguments): Promise<void> {
   whenOrphaned(() => resolveEnd('client-gone'));
   const kernel = await create().catch(async (error: unknown) => {
     // Scripts get the error. A notebook would never show it: Jupyter just starts another relay.
-    if (!notebook || !lacksHosts(error)) throw error;
+    if (!notebook || !mayPass(error)) throw error;
     onNote(reasonOf(error));
-    const pending = new PendingKernel(relay, (await describedSpec(spec)).language, reasonOf(error));
+    const language =
+      error.code === 'token-invalid' ? 'python' : (await describedSpec(spec)).language;
+    const pending = new PendingKernel(relay, language, reasonOf(error));
     relay.attach(pending);
     const started = await Promise.race([end, retryCreate(create, pending)]);
     if (typeof started !== 'string') return started;
@@ -187,15 +190,17 @@ export async function runRelay(given: Arguments): Promise<void> {
   process.exit(ending === 'kernel-lost' ? 1 : 0);
 }
 
-function lacksHosts(error: unknown): error is NbosError {
-  return error instanceof NbosError && reasonOf(error).includes(HOST_SHORTAGE_HINT);
+/** Whether the cause of an error can go away: hosts come up, or the user runs `nbos login`. */
+function mayPass(error: unknown): error is NbosError {
+  if (!(error instanceof NbosError)) return false;
+  return error.code === 'token-invalid' || reasonOf(error).includes(HOST_SHORTAGE_HINT);
 }
 
 function reasonOf({ message, hint }: NbosError): string {
   return hint ? `${message}. ${hint}` : message;
 }
 
-/** Requests the kernel until there are enough hosts, for at most AWAY_MS. */
+/** Requests the kernel until it starts, for at most AWAY_MS. */
 async function retryCreate(
   create: () => Promise<RemoteKernel>,
   pending: PendingKernel,
@@ -207,9 +212,9 @@ async function retryCreate(
       pending.handOver(kernel);
       return kernel;
     } catch (error) {
-      if (!lacksHosts(error) || performance.now() > deadline) throw error;
+      if (!mayPass(error) || performance.now() > deadline) throw error;
       pending.setReason(reasonOf(error));
-      await delay(RETRY_MS);
+      await delay(error.code === 'token-invalid' ? TOKEN_RETRY_MS : RETRY_MS);
     }
   }
 }

@@ -8,8 +8,6 @@ import { userOf } from '../../../core/state/share.ts';
 import type { State } from '../../../core/state/state.ts';
 import { type Forecast, HORIZON_MS } from './forecast.ts';
 
-export const NO_ESTIMATE = 'No estimate is possible';
-
 /**
  * Sentences that tell the user why a queued cell has no GPUs yet, and when it will get them. They
  * name no other user or notebook.
@@ -17,7 +15,7 @@ export const NO_ESTIMATE = 'No estimate is possible';
 export function outlookOf(state: State, forecast: Forecast, execution: Execution): string[] {
   const rivals = rivalsOf(state, execution);
   const cause = obstacleOf(state, execution, rivals) || causeOf(state, execution, rivals);
-  return [cause, estimateOf(state, forecast, execution, rivals)].filter(Boolean);
+  return [cause, estimateOf(state, forecast, execution)].filter(Boolean);
 }
 
 /** The running cells whose GPUs this cell could use. */
@@ -80,20 +78,13 @@ function whyNotYet(state: State, execution: Execution, outranked: readonly Execu
   return 'The cells that could give way would not free the GPUs that this cell needs.';
 }
 
-function estimateOf(
-  state: State,
-  forecast: Forecast,
-  execution: Execution,
-  rivals: readonly Execution[],
-): string {
+function estimateOf(state: State, forecast: Forecast, execution: Execution): string {
   const ms = state.isFairShare ? forecast.waitMs(execution) : Number.POSITIVE_INFINITY;
   if (ms === undefined) return 'Estimating the wait.';
   if (ms <= HORIZON_MS)
     return `Its turn comes in ${roughly(ms)}, unless other cells end or arrive.`;
-  if (execution.nominated !== -1 && !state.config.fixed)
-    return `${NO_ESTIMATE}: a new host has been requested for it.`;
-  const event = rivals.length === 0 ? 'GPUs become available' : 'other cells end';
-  return `${NO_ESTIMATE}: it depends on when ${event}.`;
+  const scalesOut = execution.nominated !== -1 && !state.config.fixed;
+  return scalesOut ? 'A new host has been requested for it.' : '';
 }
 
 /** Formats a waiting time, rounded up coarsely so that the user's notice seldom changes. */

@@ -10,7 +10,7 @@ import { isInteractive } from '../kernels/request.ts';
 import type { Uses } from '../shared.ts';
 import { executionOf } from './core-terms.ts';
 import type { Forecast } from './forecast.ts';
-import { NO_ESTIMATE, outlookOf } from './outlook.ts';
+import { outlookOf } from './outlook.ts';
 
 export interface SuspensionNoticesOptions extends Uses<'loop'> {
   delivery: Delivery;
@@ -63,7 +63,7 @@ export class SuspensionNotices {
     if (execution.state === 'suspending') return [since, 'It is giving way to another notebook.'];
     if (!execution.isOverQuota) return [since, ...outlookOf(loop.core.state, forecast, execution)];
     const why = 'Your other cells have all the GPUs that you may hold at once.';
-    return [since, why, `${NO_ESTIMATE}: it depends on when they end.`];
+    return [since, why];
   }
 
   /** Whether the notice under the cell says that the cell is suspended. */

@@ -16,7 +16,7 @@ import { noticeText } from '../kernels/pending-notices.ts';
 import { isCounted, isInteractive } from '../kernels/request.ts';
 import type { Allowance } from './allowance.ts';
 import type { Forecast } from './forecast.ts';
-import { NO_ESTIMATE, outlookOf } from './outlook.ts';
+import { outlookOf } from './outlook.ts';
 
 const POLL_MS = 500;
 const WAITING = 'NotebookOS: waiting: ';
@@ -94,7 +94,7 @@ export class WaitNotices {
     const { sessions, executions } = this.#core.state;
     const state = executions.slots[sessions[kernel.session]?.active ?? -1]?.state;
     const lacksGpus = state === 'gpu-wait' || state === 'quota-wait';
-    const advice = lacksGpus ? this.#allowance.advice(kernel, cell) : `${NO_ESTIMATE}.`;
+    const advice = lacksGpus ? this.#allowance.advice(kernel, cell) : '';
     const text = [this.#headOf(kernel), ...this.#outlookOf(kernel), advice]
       .filter(Boolean)
       .join('\n');
@@ -163,7 +163,6 @@ export class WaitNotices {
   #outlookOf({ session }: LiveKernel): string[] {
     const { state } = this.#core;
     const execution = state.executions.slots[state.sessions[session]?.active ?? -1];
-    if (execution?.state === 'quota-wait') return [`${NO_ESTIMATE}: it depends on when they end.`];
     if (execution?.state !== 'gpu-wait') return [];
     return [...unfitNotices(this.#hosts.all()), ...outlookOf(state, this.#forecast, execution)];
   }

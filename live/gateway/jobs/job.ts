@@ -186,7 +186,7 @@ export class Job {
     if (kernel.life.failedStarts > 0)
       this.end(`its kernel did not start: ${kernel.life.refusal || kernel.life.lastFailure}`);
     else if (kernel.members.size === 0)
-      this.#setNotice('waiting for a host that is up and has room. No estimate is possible.');
+      this.#setNotice('waiting for a host that is up and has room.');
     else this.#checkHost(kernel);
   }
 

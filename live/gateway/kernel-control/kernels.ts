@@ -102,7 +102,7 @@ export class Kernels implements KernelService {
     this.#refuseIfDraining();
     const { locate } = this.#options;
     const { folder, notebook } = await locate(request.isJob ? { ...request, path: '' } : request);
-    const { notice, ...place } = folder;
+    const { notice, guess = '', ...place } = folder;
     const file = notebook === undefined ? {} : { file: notebook.file };
     const heir = `${request.user.id}\0${request.successor}`;
     const meta = {
@@ -115,7 +115,7 @@ export class Kernels implements KernelService {
       throw new NbosError('kernel-exists', `Kernel already exists: ${meta.kernel}`);
     const known = notebook && !request.kernel ? kernelToReopen(table, meta, notebook) : undefined;
     if (known !== undefined) return this.#reopen(known, meta);
-    return this.#model(await this.#start(meta, notice, request));
+    return this.#model(await this.#start(meta, notice + guess, request));
   }
 
   #refuseIfDraining(): void {

@@ -1,5 +1,5 @@
 import { stat } from 'node:fs/promises';
-import { basename, dirname, join, relative, resolve, sep } from 'node:path';
+import { basename, dirname, isAbsolute, join, relative, resolve, sep } from 'node:path';
 import { foldersOf, isIn, makeFolders, type WorkspaceSettings } from '../users/folders.ts';
 import type { CreateKernel } from './service.ts';
 
@@ -10,6 +10,8 @@ export interface KernelFolder {
   folders?: readonly string[];
   /** warning that `cwd` is not the notebook's folder; '' if it is, or the client named none */
   notice: string;
+  /** tells the user that `cwd` was chosen by its name, and may hold other files */
+  guess?: string;
 }
 
 /**
@@ -38,16 +40,27 @@ export async function kernelFolder(
   if (folder === workspace) return { cwd: home, ...given, notice: '' };
   for (const place of places)
     if (mayStart(place) && (await isFolder(place, settings)))
-      return { cwd: place, ...given, notice: '' };
+      return {
+        cwd: place,
+        ...given,
+        notice: '',
+        ...(place !== folder && isAbsolute(wished) && { guess: guessText(place, folder) }),
+      };
+  const advice = user.admin
+    ? 'Start `nbos up` in the folder of your notebooks, or name it with --workspace.'
+    : `To copy them there, run this in the notebook's folder: nbos cp FILE server:${home === workspace ? '' : basename(home)}`;
   return {
     cwd: home,
     ...given,
     notice:
       `NotebookOS: the notebook's folder ${folder} is not on the kernels' machine, or not yours. ` +
       `This kernel works in ${home}: files beside the notebook are not found by their ` +
-      'names alone. Start `nbos up` in the folder of your notebooks, or name it with ' +
-      '--workspace.\n',
+      `names alone. ${advice}\n`,
   };
+}
+
+function guessText(used: string, wished: string): string {
+  return `NotebookOS: this kernel works in the server's ${used}. If that is only a copy of ${wished}, nbos cp updates it.\n`;
 }
 
 /** The directory of a notebook's path, or the workspace if the path leads outside of it. */

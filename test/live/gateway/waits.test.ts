@@ -94,8 +94,8 @@ test('a heavy user is told so, with an estimate that holds and changes no decisi
 });
 
 for (const [user, hint, config, policy, expected] of [
-  ['bob', '', {}, notebookos, /keep their GPUs until they end\.\nNo estimate is possible/],
-  ['bob', 'background', {}, fair, /would otherwise be idle\.\nNo estimate is possible/],
+  ['bob', '', {}, notebookos, /keep their GPUs until they end\.(?!\nIts turn)/],
+  ['bob', 'background', {}, fair, /would otherwise be idle\.(?!\nIts turn)/],
   ['bob', '', { userPriorities: { ann: 1 } }, fair, /lower priority.*about 6[05] min/s],
   ['ann', '', {}, fair, /Your other cells or jobs have the GPUs/],
 ] as const)

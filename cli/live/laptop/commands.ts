@@ -1,0 +1,26 @@
+import { addCommand, type Program, word } from '../../arguments.ts';
+
+const needed = (describe: string) => ({ type: 'string', describe, demandOption: true }) as const;
+
+/** Adds the commands for a user's own computer: `nbos login | logout | cp`. */
+export function addLaptopCommands(program: Program): void {
+  addCommand(
+    program,
+    'login <url>',
+    'store a server for all commands and the kernelspec; the token is asked for, or read from a pipe',
+    { certificate: word("PEM file of the server's self-signed certificate, or of its authority") },
+    async (given) => (await import('./login.ts')).logIn(given),
+    { url: needed("the server's URL") },
+  );
+  addCommand(program, 'logout', 'forget what nbos login has stored', {}, async (given) =>
+    (await import('./login.ts')).logOut(given),
+  );
+  addCommand(
+    program,
+    'cp <from> <to>',
+    'copy a file or folder to or from the server, whose paths are written as server:ann/data',
+    {},
+    async (given) => (await import('./copy.ts')).copy(given),
+    { from: needed('what to copy'), to: needed('its new path, or a folder to put it in') },
+  );
+}

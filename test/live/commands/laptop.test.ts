@@ -1,0 +1,61 @@
+import { spawn } from 'node:child_process';
+import { randomBytes } from 'node:crypto';
+import { readFileSync, statSync } from 'node:fs';
+import { join } from 'node:path';
+import { test } from 'uvu';
+import * as assert from 'uvu/assert';
+import type { KernelStatus } from '../../../live/api/admin-types.ts';
+import { kernelNamed } from '../../../live/client/admin-client.ts';
+import { findSystem } from '../../../live/client/running.ts';
+import { nbosHere } from '../../cli/here.ts';
+import { ended } from '../../cli/nbos.ts';
+import { PROGRAM } from '../../program.ts';
+import { put, scratchFolder } from '../../traces/scratch.ts';
+import { type Served, served } from '../gateway/http-server.ts';
+import { refuses, works } from './run-here.ts';
+
+const HOME = scratchFolder();
+const env = { HOME, XDG_STATE_HOME: HOME };
+let http: Served;
+test.before(async () => {
+  http = await served();
+});
+test.after(() => http.stop());
+
+function logIn(token: string) {
+  const child = spawn(process.execPath, [PROGRAM, 'login', `${http.server.url}/`], { env });
+  child.stdin.end(`${token}\n`);
+  return ended(child);
+}
+
+test('a login is stored privately, outlives a wrong one, and serves only its own URL', async () => {
+  assert.match((await logIn(http.token)).stdout, 'as admin');
+  assert.match((await logIn('wrong')).stderr, 'does not accept this token');
+  assert.is(statSync(join(HOME, 'nbos/login.json')).mode & 0o777, 0o600);
+  assert.equal(findSystem(env), { url: http.server.url, token: http.token });
+  assert.is(findSystem({ ...env, NBOS_URL: http.server.url }).token, http.token);
+  assert.is(findSystem({ ...env, NBOS_URL: `${http.server.url}/other` }).token, '');
+});
+
+test('a folder goes to the server and comes back byte for byte', async () => {
+  const files = { 'a #1?.ipynb': '{"cells":  []}', 'sub/empty': '', 'sub/ü': randomBytes(9e6) };
+  for (const [name, bytes] of Object.entries(files)) put(join(HOME, 'thesis', name), bytes);
+  put(join(HOME, 'thesis/.env'), 'hidden');
+  put(join(http.folder, 'thesis/sub/ü'), 'old');
+  const { stdout, stderr } = await nbosHere(['cp', 'thesis', 'server:'], HOME, env);
+  assert.match(stdout + stderr, /server:thesis: 3 files copied\nleft out.*\.env/);
+  await works(['cp', 'server:thesis', 'back'], env, HOME);
+  for (const [name, bytes] of Object.entries(files))
+    assert.ok(readFileSync(join(HOME, 'back', name)).equals(Buffer.from(bytes)), name);
+  await refuses(['cp', 'server:gone', HOME], env, /No such file or directory: gone/);
+  await refuses(['cp', 'a', 'b'], env, /exactly one of the paths/);
+  await works(['logout'], env);
+  await refuses(['cp', 'server:thesis', HOME], env, /system-not-found/);
+});
+
+test("a session of VS Code is known by its notebook's name", () => {
+  const path = `ann/train-jvsc-${crypto.randomUUID().repeat(2)}.ipynb`;
+  assert.is(kernelNamed([{ id: 'k', path } as KernelStatus], 'train.ipynb').id, 'k');
+});
+
+test.run();
