@@ -186,6 +186,7 @@ test('every setting with a place in cluster.json is remembered there', async () 
     store: 'none',
     docker: 'unix:///engine',
     'container-user': '5:5',
+    'take-gpus': 'always',
     'workspace-mount': 'volume:work',
     'kernel-env': ['NAME'],
     traces: [folder],
