@@ -8,11 +8,14 @@ import functools, importlib, json, operator, pickle, sys, threading, types, weak
 import numpy as np, torch, nbos
 seven = torch.tensor([7]).cuda()
 driver = ctypes.CDLL('libcuda.so.1')
+settings, move = dict(device=0), torch.tensor([7]).to
 results = []`;
 
-/** Expressions that give 7. All but the first call the driver. */
-const SOURCES = [
-  'int(np.sum([3, 4]))',
+/** Expressions that give 7. */
+const ON_CPU = ['int(np.sum([3, 4]))', 'torch.tensor([7]).item()'];
+const ON_GPU = [
+  'torch.tensor([7], **settings).item()',
+  'move(0).item()',
   'seven.item()',
   "torch.tensor([7]).to('cu' + 'da').item()",
   '7 + driver.cuDeviceGetCount(ctypes.byref(ctypes.c_int()))',
@@ -98,7 +101,7 @@ export function hidingProgram(seed: number): Program {
   const random = (): number =>
     createHash('sha256').update(`${seed} ${draws++}`).digest().readUInt32LE() / 2 ** 32;
   const pick = <T>(all: readonly T[]): T => all[Math.floor(random() * all.length)]!;
-  const source = pick(SOURCES);
+  const source = pick([...ON_CPU, ...ON_GPU]);
   const routes = Array.from({ length: pick([1, 2, 3]) }, () =>
     pick(random() < 0.15 ? OPAQUE : CLEAR),
   );
@@ -115,6 +118,6 @@ export function hidingProgram(seed: number): Program {
       .join('\n'),
     cell: calls.at(-1)!,
     cleanUp: [...layers.map(([, , cleanUp]) => cleanUp), forget].join('\n'),
-    needsGpu: source !== SOURCES[0] || routes.some((route) => OPAQUE.includes(route)),
+    needsGpu: ON_GPU.includes(source) || routes.some((route) => OPAQUE.includes(route)),
   };
 }

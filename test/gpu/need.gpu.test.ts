@@ -16,9 +16,24 @@ const NONE = 'it takes no GPU';
 /** Unpickles a call of the function `hidden`, in a way that the check cannot see. */
 const MISSED = "print(np.load('call.npy', None, True))";
 
+const CPU_TORCH = [
+  'from torch import nn\nfrom torch.utils import data\nt = torch.randn(4, 1, 4, 4); print(t.mean())',
+  'parts = data.random_split(data.TensorDataset(t), [2, 2])\nloader = data.DataLoader(parts[0], 2, True)',
+  'net = nn.Sequential(nn.Conv2d(1, 1, 2), nn.BatchNorm2d(1), nn.Flatten(), nn.LSTM(9, 2)); print(net)',
+  'with torch.no_grad(): print([net(batch) for batch, in loader], nn.functional.max_pool2d(t, 2))',
+  'print(nn.TransformerEncoderLayer(4, 2, 4)(t[0]).detach().numpy(), net.state_dict())',
+];
+
 async function lastReason(): Promise<string> {
   const cells = await host.system.json<CellRecord[]>(`/nbos/kernels/${notebook.id}/cells`);
   return cells.at(-1)!.gpuReason ?? '';
+}
+
+async function useCpuTorch(): Promise<void> {
+  for (const code of CPU_TORCH) {
+    await notebook.printed(code);
+    assert.match(await lastReason(), NONE, code);
+  }
 }
 
 /** Runs `work` while cells of other notebooks hold all GPUs. */
@@ -45,8 +60,11 @@ def hidden(): return 'cuda' if torch.cuda.is_available() else 'cpu'`);
     (await host.system.nbos(['explain', notebook.id])).stdout,
     'because it imports torch',
   );
+  const pid = await notebook.printed(PID);
+  await useCpuTorch();
   assert.match(await notebook.failure(MISSED), 'GpuNeeded: this cell had no GPU');
   assert.is(await notebook.printed(MISSED), 'cuda');
+  assert.is(await notebook.printed(PID), pid, 'no cell has started CUDA without a GPU');
 });
 
 test('plain cells run while all GPUs are taken, and a missed one waits and continues', async () => {
@@ -57,6 +75,7 @@ def hidden(): return x.copy_(torch.tensor([3., 4.])).tolist()`);
     await notebook.printed('class Net(torch.nn.Module):\n  def forward(self): return x');
     assert.is(await notebook.printed('time.sleep(1.5); print(np.arange(4).sum())'), '6');
     assert.match(await lastReason(), NONE);
+    await useCpuTorch();
     const missed = notebook.printed(`runs.append(1); ${MISSED}`);
     await host.system.until(
       'it waits',
@@ -97,9 +116,21 @@ test('a long cell without a GPU goes on while its process is saved and parked', 
   assert.match(await lastReason(), 'not loaded through x');
 });
 
+test('with a GPU as its default, all of PyTorch needs one', async () => {
+  for (const [call, gpu, cpu] of [
+    ['set_default_tensor_type', 'torch.cuda.FloatTensor', 'torch.FloatTensor'],
+    ['set_default_device', "'cuda'", 'None'],
+  ]) {
+    await notebook.printed(`torch.${call}(${gpu})`);
+    assert.is(await notebook.printed('print(torch.empty(1).is_cuda)'), 'True');
+    assert.match(await lastReason(), 'default device', call);
+    await notebook.printed(`torch.${call}(${cpu})`);
+  }
+});
+
 test('random programs get a GPU before they run, if and only if they may use it', async () => {
   await notebook.printed(PRELUDE);
-  for (const seed of seedsWith(seedCount(120), [])) {
+  for (const seed of seedsWith(seedCount(60), [])) {
     const { setUp, cell, cleanUp, needsGpu } = hidingProgram(seed);
     await notebook.printed(`%%gpus 1\n${setUp}`);
     const [printed, reason] = [await notebook.printed(cell), await lastReason()];

@@ -108,6 +108,33 @@ CHECKED = [
     ('', 'df.head()', '', ''),
 ]
 
+CPU_TORCH = [
+    'from torchvision import datasets, models, transforms as T\nfrom torch import nn',
+    'steps = T.Compose([T.RandomRotation(5), T.RandomCrop(8), T.ToTensor(), T.Normalize(0, 1)])',
+    "image.save('a/b/f.png'); photos = datasets.ImageFolder('a', steps)",
+    'loader = torch.utils.data.DataLoader(photos); len(photos)',
+    't, _label = next(iter(loader)); plt.imshow(torchvision.utils.make_grid(t).permute(1, 2, 0))',
+    'class Net(nn.Module):\n    def __init__(self):\n'
+    '        super().__init__(); self.a = nn.Linear(8, 1)\n'
+    '    def forward(self, t): return nn.functional.relu(self.a(t))\n'
+    'net = Net(); small = models.squeezenet1_1()',
+    'print(small, net(t), sum(each.numel() for each in net.parameters()), torch.FloatTensor([1]))',
+]
+TORCH_CHECKED = [
+    *(('', code, 'it can reach', '') for code in (
+        't.cuda()', 'net.to(0)', 'torch.ones(1, device=0)', 'net(t).sum().backward()',
+        "nn.Linear(1, 1, True, 'cuda')", 'nn.DataParallel(net)', 'torch.manual_seed(1)',
+        "torch.load('f')", 'torch.optim.SGD(net.parameters())', 'torch.compile(net)',
+        't.pin_memory()', 'torch.accelerator.is_available()', 'with torch.device(0): Net()')),
+    ("where = torch.device('cuda')", 'print(where)', '', ''),
+    ('', 'nn.Linear(1, 1, True, where)', 'cuda', ''),
+    ("where = 'cuda:0'", 'nn.Linear(1, 1, True, where)', 'cuda', ''),
+    ('move = net.to', 'move(0)', '"to"', ''),
+    ('loader.pin_memory = True', 'list(loader)', 'pin_memory', ''),
+    ('hook = nn.modules.module.register_module_forward_hook(lambda m, t, out: out.cuda())',
+     'net(t)', 'cuda', 'hook.remove()'),
+]
+
 
 def main(kernel: Kernel) -> None:
     def run(code: str, **more: object) -> dict:
@@ -122,14 +149,20 @@ def main(kernel: Kernel) -> None:
         if answer['cards'] != bool(part) or part not in answer['reason']:
             print(f'{code!r}: expected {part!r}, found {answer["reason"]!r}')
 
-    for code in FREE + (SEABORN if importlib.util.find_spec('seaborn') else []):
-        expect(code, '')
-        must_run(code, onDemand=True)
+    def run_free(cells: list) -> None:
+        for code in cells:
+            expect(code, '')
+            must_run(code, onDemand=True)
+
+    def check(cases: list) -> None:
+        for before, code, part, after in cases:
+            must_run(before)
+            expect(code, part)
+            must_run(after)
+
+    run_free(FREE + (SEABORN if importlib.util.find_spec('seaborn') else []))
     must_run("assert not {'torch', 'jax', 'tensorflow', 'cupy', 'numba'} & set(sys.modules)")
-    for before, code, part, after in CHECKED:
-        must_run(before)
-        expect(code, part)
-        must_run(after)
+    check(CHECKED)
     # The check cannot see that this call unpickles, and so imports a GPU library.
     must_run("open('f.npy', 'wb').write(b'ctorch\\nzeros\\n.')")
     code = "try: np.load('f.npy', None, True)\nexcept Exception: pass"
@@ -137,6 +170,10 @@ def main(kernel: Kernel) -> None:
     if run(code, onDemand=True).get('ename') != 'GpuNeeded':
         print('a hidden import of torch was not stopped')
     expect(code, 'when it last ran')
+    # This build has no CUDA. Asking for it shall fail, by a patch that is not the user's code.
+    must_run("import torch, torchvision\nexec('torch.cuda.is_available = abs')")
+    run_free(CPU_TORCH)
+    check(TORCH_CHECKED)
 
 
 with tempfile.TemporaryDirectory() as home:

@@ -8,7 +8,7 @@ import logging
 import re
 import sys
 import types
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
 from ..gpu.reach import cards_reached
 from ..kernel import HELPER
@@ -32,6 +32,9 @@ UNCALLED_PLACES = frozenset((
 
 def why_gpu(text: str) -> str:
     """Why the cell may use a GPU, as a clause; '' if all that it can reach is known to use none."""
+    # A collection would use up the time limit, and run the user's finalizers.
+    was_collecting = gc.isenabled()
+    gc.disable()
     try:
         check_shell(text)
         check_cell(Cell(text))
@@ -40,6 +43,9 @@ def why_gpu(text: str) -> str:
     except Exception as error:
         if not is_mistyped(text):
             return f'its code could not be checked ({type(error).__name__})'
+    finally:
+        if was_collecting:
+            gc.enable()
     return ''
 
 
@@ -85,7 +91,10 @@ def check_cell(cell: Cell) -> None:
     walk.finish()
     for place, value in hooks():
         walk.add(value, f'the {place}')
-    walk.finish()
+    for is_called in (is_always_called, lambda name: walk.has_torch and name.startswith('torch')):
+        for place, value in patches(is_called):
+            walk.add(value, f'the {place}')
+        walk.finish()
     # A unit is saved whole, so a change to its part on the CPU reads its part on the GPU.
     if cards_reached(REGISTRY, frozenset(walk.names | walk.rebound), follows_code=False):
         raise MayUseGpu('one of its variables shares objects with a variable on a GPU')
@@ -116,12 +125,6 @@ def hooks() -> Iterator[tuple[str, object]]:
             yield place, values
         elif place not in UNCALLED_PLACES:
             yield from ((place, each) for each in users_code(list(values.values())))
-    for (module, *_), entries in Changes.code.items():
-        if is_called(module):
-            yield f'patches of {module}', list(entries.values())
-    for (owner, _, key), value in ModuleValues.take().items():
-        if value is not Absent and any(map(is_called, re.findall(r"'([\w.]+)'", owner))):
-            yield f'value set as {key}', value
     if numpy := loaded('numpy'):
         yield 'options of NumPy', [numpy.get_printoptions(), numpy.geterrcall()]
     if pandas := loaded('pandas'):
@@ -131,8 +134,17 @@ def hooks() -> Iterator[tuple[str, object]]:
     yield 'hooks of Python', [sys.gettrace(), sys.getprofile(), *users_code(gc.callbacks)]
 
 
-def is_called(module: str) -> bool:
-    """Whether a module's code can run in a cell without a GPU."""
+def patches(is_called: Callable[[str], bool]) -> Iterator[tuple[str, object]]:
+    """What cells have put into the modules whose code can run."""
+    for (module, *_), entries in Changes.code.items():
+        if is_called(module):
+            yield f'patches of {module}', list(entries.values())
+    for (owner, _, key), value in ModuleValues.take().items():
+        if value is not Absent and any(map(is_called, re.findall(r"'([\w.]+)'", owner))):
+            yield f'value set as {key}', value
+
+
+def is_always_called(module: str) -> bool:
     return is_known(module) or module.startswith(('IPython', 'ipykernel'))
 
 

@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from ..kernel import HELPER
 from ..shell.reach import no_syntax_warnings
+from .cpu_torch import DEVICE_KEYWORDS, names_device
 from .known import PYTHON_MAGICS, QUIET_MAGICS, UNSAFE_NAMES, MayUseGpu
 
 CACHED_CODES = 1024
@@ -27,11 +28,13 @@ class Mentions(NamedTuple):
     writes: list[str]
     attributes: list[str]
     imports: list[str]
+    # Strings and keywords that would take PyTorch to a GPU.
+    devices: list[str]
 
 
 @functools.lru_cache(CACHED_CODES)
 def mentions_of(code: types.CodeType) -> Mentions:
-    found, before = Mentions([], [], [], []), [None, None]
+    found, before = Mentions([], [], [], [], []), [None, None]
     for each in dis.get_instructions(code):
         if each.opname == 'IMPORT_NAME':
             level, names = before[-2:]
@@ -52,6 +55,8 @@ def mentions_of(code: types.CodeType) -> Mentions:
             # The keywords of a call are constants.
             if type(text) is str and (text == 'allow_pickle' or LEAVES_PROCESS.match(text)):
                 raise MayUseGpu(f'it mentions {text[:40]}')
+            if type(text) is str and (text in DEVICE_KEYWORDS or names_device(text)):
+                found.devices.append(text)
     return found
 
 

@@ -21,6 +21,9 @@ from typing import Any
 from ..kernel import HELPER
 from ..naming import is_users_module, loaded, module_names, type_name
 from ..wire import Placeholder
+from .cpu_torch import (
+    DEVICE_ATTRIBUTES, OPERATOR, defaults_to_cpu, is_cpu_torch, keyword_in, names_device,
+)
 from .known import INERT_TYPES, OPAQUE_TYPES, UNSAFE_BUILTINS, UNSAFE_NAMES, MayUseGpu, is_known
 from .source import Cell, Mentions, mentions_in, mentions_of
 
@@ -28,6 +31,8 @@ from .source import Cell, Mentions, mentions_in, mentions_of
 CHECK_SECONDS = 0.25
 # Items of a container between two looks at the clock.
 BATCH = 50_000
+# A larger container holds data, and is not searched for the name of a device.
+MOST_SETTINGS = 1_000
 MOST_LISTED = 5_000_000
 SCALARS = frozenset((type(None), bool, int, float, complex, str, bytes, bytearray, range))
 SEQUENCES = (list, tuple, set, frozenset, deque)
@@ -70,6 +75,11 @@ class Walk:
         self.namespaces: list[Any] = []
         self.kinds: dict[int, str] = {}
         self.array: Any = getattr(loaded('numpy'), 'ndarray', ())
+        self.tensor: Any = getattr(loaded('torch'), 'Tensor', ())
+        self.loader: Any = getattr(loaded('torch.utils.data'), 'DataLoader', ())
+        # PyTorch is harmless as long as nothing that the walk reaches names a device.
+        self.has_torch = False
+        self.devices: list[str] = []
 
     def refuse(self, what: str) -> None:
         through = '' if self.root in ('', what) else f' through {self.root}'
@@ -84,6 +94,8 @@ class Walk:
         rest = iter(values)
         while batch := list(itertools.islice(rest, BATCH)):
             self.check_time()
+            if len(batch) <= MOST_SETTINGS:
+                self.devices += [each for each in batch if type(each) is str and names_device(each)]
             if not SCALARS.issuperset(map(type, batch)):
                 for each in batch:
                     if type(each) not in SCALARS:
@@ -97,10 +109,13 @@ class Walk:
         while self.pending:
             value, self.root = self.pending.popleft()
             self.visit(value)
+            if self.has_torch and self.devices:
+                raise MayUseGpu(f'it can reach torch together with "{self.devices[0]}"')
         self.root = ''
 
     def add_code(self, found: Mentions, names: dict) -> None:
         self.check_time()
+        self.devices += [*found.devices, *sorted(DEVICE_ATTRIBUTES.intersection(found.attributes))]
         for path in found.imports:
             self.add_import(path)
         for name in found.reads:
@@ -142,7 +157,10 @@ class Walk:
 
     def visit(self, value: Any) -> None:
         cls = type(value)
-        if cls is dict:
+        if cls is str:
+            self.add_all([value])
+        elif cls is dict:
+            self.devices += filter(None, [keyword_in(value)])
             self.add_all(itertools.chain(value, value.values()))
         elif cls in SEQUENCES:
             self.add_all(value)
@@ -162,8 +180,13 @@ class Walk:
             self.visit_instance(value, cls)
 
     def require_known(self, module: object, name: str = '') -> None:
-        if not is_known(module):
-            self.refuse(str(module).partition('.')[0])
+        if is_cpu_torch(module, name):
+            if not self.has_torch and not defaults_to_cpu():
+                self.refuse('the default device or an open context of torch')
+            self.has_torch = True
+            self.devices += DEVICE_ATTRIBUTES & {name}
+        elif not is_known(module):
+            self.refuse(str(module))
         if name in UNSAFE_NAMES or (module == 'builtins' and name in UNSAFE_BUILTINS):
             self.refuse(name)
 
@@ -177,12 +200,15 @@ class Walk:
 
     def visit_builtin(self, function: Any) -> None:
         owner = function.__self__
-        if owner is None or issubclass(type(owner), types.ModuleType):
+        if OPERATOR.match(function.__qualname__):
+            self.require_known('torch')
+        elif owner is None or issubclass(type(owner), types.ModuleType):
             # A static method, such as `str.maketrans`, names no module and holds its class.
             classes = [each for each in gc.get_referents(function) if issubclass(type(each), type)]
             module = type_name(classes[0], '__module__') if classes else function.__module__
             self.require_known(module, function.__name__)
         else:
+            self.devices += DEVICE_ATTRIBUTES & {function.__name__}
             self.require_known(function.__module__ or 'builtins', function.__name__)
             self.add(owner)
 
@@ -193,7 +219,8 @@ class Walk:
         if module in sys.modules and not is_users_module(module):
             self.require_known(module, function.__name__)
             # Only a function that the library has made at run time can hold the user's values.
-            if '<' not in function.__qualname__ and is_known(function.__module__):
+            is_own = is_known(function.__module__) or is_cpu_torch(function.__module__)
+            if is_own and '<' not in function.__qualname__:
                 return
         else:
             self.add_code(mentions_of(function.__code__), function.__globals__)
@@ -220,6 +247,8 @@ class Walk:
         kind = self.kinds.get(id(cls))
         if kind is None:
             kind = self.kinds[id(cls)] = f'{type_name(cls, "__module__")}.{type_name(cls)}'
+        if kind == 'torch.device' and value.type != 'cpu':
+            self.devices.append(value.type)
         if kind in INERT_TYPES:
             return
         if kind in OPAQUE_TYPES:
@@ -232,7 +261,15 @@ class Walk:
         if id(cls) not in self.seen:
             self.seen[id(cls)] = cls
             self.visit_class(cls)
-        if issubclass(cls, self.array):
+        if issubclass(cls, self.tensor):
+            # Reading an attribute of a subclass would call its code.
+            if kind not in ('torch.Tensor', 'torch.nn.parameter.Parameter'):
+                self.refuse(f'a tensor of type {type_name(cls)}')
+            if value.device.type != 'cpu' or not value.is_leaf:
+                self.refuse('a tensor on a GPU' if value.is_cuda else 'an autograd graph')
+        elif issubclass(cls, self.loader):
+            self.add(object.__getattribute__(value, '__dict__'))
+        elif issubclass(cls, self.array):
             plain = self.array.view(value, self.array)
             self.add_all(plain.flat if plain.dtype.hasobject else ())
         elif kind in ('numpy.void', 'numpy.record'):
