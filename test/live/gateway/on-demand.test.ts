@@ -87,6 +87,15 @@ test('a plain cell passes a full host, and a waiting one says why it takes a GPU
   assert.match(JSON.stringify(client.of(cell, 'update_display_data').at(-1)), 'woke from');
 });
 
+test('under fair, a long cell without a GPU is never suspended', async () => {
+  start({ policy: fair, config: { replicas: 1, timeSliceMs: 100 } });
+  const plain = await hanging('');
+  const holder = await hanging('%%gpus 2 background\n');
+  await hanging('%%gpus 2\n');
+  const isSuspended = (id: string) => kit.agents.groups.get(id)!.run!.isSuspended === true;
+  assert.equal([plain, holder].map(isSuspended), [false, true]);
+});
+
 test('a quota refuses only the cells that need GPUs', async () => {
   start();
   const { client } = await notebook();

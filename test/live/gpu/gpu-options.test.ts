@@ -1,9 +1,13 @@
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { describedGpus, gpusOf, sharedDevices } from '../../../cli/live/options/gpu-options.ts';
+import { describedCluster } from '../../../cli/live/options/system-options.ts';
 import { settingsOf as given } from '../../../cli/live/settings/flags.ts';
 import { STANDARD_DOCKER } from '../../../live/agent/container/docker-settings.ts';
+import { inFolder } from '../../cli/nbos.ts';
 import { refusal } from './refusal.ts';
 
 const log = pino({ level: 'silent' });
@@ -35,5 +39,16 @@ test('a host has its devices, so many pretend ones, or none of an engine elsewhe
   const wrong = gpusOf({ devices: ['/dev/zero'], count: undefined }, docker, log);
   assert.match(await refusal(wrong), /usage: --gpu-device: .* engine at tcp:\/\/10\.0\.0\.9:2375/);
 });
+
+test('only a new data directory has cells take GPUs when they need them', () =>
+  inFolder(async (data) => {
+    const { takeGpus, ...earlier } = await describedCluster({}, data);
+    assert.is(takeGpus, 'auto');
+    writeFileSync(join(data, 'cluster.json'), JSON.stringify(earlier));
+    assert.is((await describedCluster({}, data)).takeGpus, 'always');
+    assert.is((await describedCluster({ 'take-gpus': 'auto' }, data)).takeGpus, 'auto');
+    const wrong = describedCluster({ 'take-gpus': 'yes' }, data);
+    assert.match(await refusal(wrong), 'expected one of auto, when-needed, always');
+  }));
 
 test.run();
