@@ -11,7 +11,8 @@ import { noteText } from '../../traces/native/notes.ts';
 import { peakReservedGpus, sample } from '../../traces/native/sample.ts';
 import type { ImportNote, Trace } from '../../traces/native/trace.ts';
 import { writeNativeTrace } from '../../traces/native/writer.ts';
-import { PROFILES, type ProfileName, synthesize } from '../../traces/synthesize/index.ts';
+import { PROFILE_NAMES, synthesize } from '../../traces/synthesize/index.ts';
+import { isPeopleName } from '../../traces/synthesize/people.ts';
 import {
   type Arguments,
   demandedText,
@@ -146,21 +147,26 @@ export async function describeOne(given: Arguments): Promise<void> {
 
 /** `nbos trace synthesize`: generates a synthetic trace, and writes it to `--out`. */
 export function synthesizeOne(given: Arguments): Promise<void> {
-  const profile = demandedText(given, 'profile');
-  if (!Object.hasOwn(PROFILES, profile))
+  const name = demandedText(given, 'profile');
+  const profile = PROFILE_NAMES.find((each) => each === name);
+  if (profile === undefined)
     throw new NbosError(
       'usage',
-      `--profile: unknown profile "${profile}"`,
-      suggestion(profile, Object.keys(PROFILES)),
+      `--profile: unknown profile "${name}"`,
+      suggestion(name, PROFILE_NAMES),
     );
+  const users = numberOf(given, 'users');
+  if (users !== undefined && !isPeopleName(profile))
+    throw new NbosError('usage', '--users needs the profile lab or class', 'Use --sessions.');
   const seed = numberOf(given, 'seed')!;
   const trace = synthesize({
-    profile: profile as ProfileName,
-    sessions: numberOf(given, 'sessions')!,
+    profile,
+    sessions: users ?? numberOf(given, 'sessions')!,
     hours: numberOf(given, 'hours')!,
     seed,
     cells: numberOf(given, 'cells'),
     gapFactor: numberOf(given, 'gap-factor'),
+    runFactor: numberOf(given, 'run-factor'),
     peakGpus: numberOf(given, 'peak'),
   });
   save(given, trace, seed);

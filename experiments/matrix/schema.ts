@@ -8,6 +8,7 @@ import {
   type ImportOption,
   TRACE_FORMATS,
 } from '../../traces/formats/import-options.ts';
+import { PROFILE_NAMES } from '../../traces/synthesize/index.ts';
 import { MOST_SEEDS } from './limits.ts';
 import type { TraceSpec } from './trace-source.ts';
 
@@ -75,11 +76,11 @@ const FILE_TRACE = z.strictObject({
   import: IMPORT.optional(),
 });
 
-const PROFILE_NAMES = ['adobe-15s', 'adobe-60s'] as const;
 const SYNTHESIS = z.strictObject({
   profile: z.enum(PROFILE_NAMES, choices(PROFILE_NAMES)),
   sessions: whole(1),
   hours,
+  runFactor: positive.optional(),
   seed: seed.optional(),
 });
 const SYNTHETIC_TRACE = z.strictObject({ ...changes, synthesize: SYNTHESIS });

@@ -13,7 +13,7 @@ import {
   splitSessions,
 } from '../../traces/native/sample.ts';
 import type { Trace } from '../../traces/native/trace.ts';
-import { type ProfileName, synthesize, synthesizeDemo } from '../../traces/synthesize/index.ts';
+import { type SynthesisRequest, synthesize, synthesizeDemo } from '../../traces/synthesize/index.ts';
 
 /** Transformations that an experiment applies to a trace, in the order of these fields. */
 export interface TraceChanges {
@@ -42,10 +42,7 @@ export interface FileTrace extends TraceChanges {
 
 /** An experiment's workload that is generated from a statistical profile. */
 export interface SyntheticTrace extends TraceChanges {
-  readonly synthesize: {
-    readonly profile: ProfileName;
-    readonly sessions: number;
-    readonly hours: number;
+  readonly synthesize: Pick<SynthesisRequest, 'profile' | 'sessions' | 'hours' | 'runFactor'> & {
     readonly seed?: number | undefined;
   };
 }

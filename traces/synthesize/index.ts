@@ -1,6 +1,7 @@
 export { PROFILES, type ProfileName } from './profiles.ts';
 export {
   type DemoRequest,
+  PROFILE_NAMES,
   type SynthesisRequest,
   synthesize,
   synthesizeDemo,

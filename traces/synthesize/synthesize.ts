@@ -1,21 +1,26 @@
 import { NbosError } from '../../core/errors.ts';
 import type { Trace } from '../native/trace.ts';
+import { isPeopleName, type PeopleName, synthesizePeople } from './people.ts';
 import { FILE_HOURS, synthesizePopulation } from './population.ts';
 import { PROFILES, type ProfileName } from './profiles.ts';
 import { synthesizeWindow } from './short.ts';
 
+export const PROFILE_NAMES = ['adobe-15s', 'adobe-60s', 'lab', 'class'] as const;
+
 /** Options of `synthesize`: the profile, size and random seed of the trace to generate. */
 export interface SynthesisRequest {
-  readonly profile: ProfileName;
-  /** number of sessions to generate; only approximate if `peakGpus` is given */
+  readonly profile: ProfileName | PeopleName;
+  /** number of sessions, approximate if `peakGpus` is given; for lab and class, of users */
   readonly sessions: number;
-  /** length of the trace, hours */
+  /** length of the trace, hours; lab and class round it up to whole days */
   readonly hours: number;
   readonly seed: number;
   /** total number of cells to generate; allowed only for traces of 720 hours or more */
   readonly cells?: number | undefined;
   /** factor applied to the user's pauses between a session's cells; default 1 */
   readonly gapFactor?: number | undefined;
+  /** factor applied to the run times of GPU cells, only for lab and class; default 1 */
+  readonly runFactor?: number | undefined;
   /** limit on the GPUs that sessions reserve at once; only for traces shorter than 720 hours */
   readonly peakGpus?: number | undefined;
   /**
@@ -28,6 +33,8 @@ export interface SynthesisRequest {
 const MOST_HOURS = 1_000_000;
 const MOST_SESSIONS = 10_000_000;
 const MOST_CELLS = 4_000_000_000;
+/** A user's day has about 150 cells, so the largest trace of people has about 15 million. */
+const MOST_USER_DAYS = 100_000;
 
 /**
  * Generates a workload from a seed, with the distributions, correlations and burstiness of one of
@@ -38,21 +45,26 @@ const MOST_CELLS = 4_000_000_000;
  * window of a 720-hour trace in which notebooks close some hours after their last use, as they do
  * in two days of production data.
  *
+ * The profiles `lab` and `class` instead model people at the grain of single cells.
+ *
  * @throws NbosError usage for a request that contradicts itself; trace-unreachable when no seed
  * derived from the given one meets `peakGpus` and `busyShare`, or sessions cannot fit
  */
 export function synthesize(request: SynthesisRequest): Trace {
   const { sessions, hours, seed, cells, gapFactor = 1 } = request;
-  const profile = PROFILES[request.profile];
-  if (profile === undefined)
+  if (!PROFILE_NAMES.includes(request.profile))
     throw new NbosError(
       'usage',
-      `--profile: expected ${Object.keys(PROFILES).join(' or ')}, found "${request.profile}"`,
+      `--profile: expected ${PROFILE_NAMES.join(' or ')}, found "${request.profile}"`,
     );
   requireRange('--sessions', sessions, 1, MOST_SESSIONS, true);
   requireRange('--hours', hours, 1, MOST_HOURS, false);
   requireRange('--seed', seed, 0, Number.MAX_SAFE_INTEGER, true);
   requireRange('gap factor', gapFactor, 0, 1000, false);
+  if (isPeopleName(request.profile)) return people(request.profile, request);
+  if (request.runFactor !== undefined)
+    throw new NbosError('usage', '--run-factor needs the profile lab or class', 'Leave it out.');
+  const profile = PROFILES[request.profile];
   if (cells !== undefined) requireRange('--cells', cells, sessions, MOST_CELLS, true);
   const { peakGpus, busyShare } = request;
   if (hours >= FILE_HOURS) {
@@ -61,6 +73,20 @@ export function synthesize(request: SynthesisRequest): Trace {
   }
   if (cells !== undefined) refuse('a number of cells', 'of at least');
   return synthesizeWindow({ profile, sessions, hours, seed, gapFactor, peakGpus, busyShare });
+}
+
+function people(profile: PeopleName, request: SynthesisRequest): Trace {
+  const { sessions: users, hours, seed, gapFactor = 1, runFactor = 1 } = request;
+  if ((request.cells ?? request.peakGpus ?? request.busyShare) !== undefined)
+    throw new NbosError(
+      'usage',
+      `the profile ${profile} takes no number of cells, peak or busy share`,
+      'Set its size with --users and --hours.',
+    );
+  const days = Math.ceil(hours / 24);
+  requireRange('users times days', users * days, 1, MOST_USER_DAYS, true);
+  requireRange('--run-factor', runFactor, 0.1, 1000, false);
+  return synthesizePeople({ profile, users, days, seed, gapFactor, runFactor });
 }
 
 /** Options of `synthesizeDemo`, which generates the 17.5-hour demo workload. */

@@ -1,0 +1,149 @@
+import { type ResourceVector, vector, vectorForGpus } from '../../core/state/resources.ts';
+import { normalQuantile, streamOf, type Uniform } from '../draws.ts';
+import { TraceBuilder } from '../native/build.ts';
+import type { Trace } from '../native/trace.ts';
+
+/**
+ * Generates people who work in notebooks, cell by cell. "JuNE" is the study of Titov et al. (arXiv
+ * 2507.15831). Every parameter without a source is an assumption. Published results depend on these
+ * values: add a profile instead of changing one.
+ */
+
+const MINUTE_MS = 60_000;
+const HOUR_MS = 60 * MINUTE_MS;
+const DAY_MS = 24 * HOUR_MS;
+
+type Range = readonly [leastMs: number, mostMs: number];
+type LogNormal = readonly [medianMs: number, sigma: number];
+
+/** Run time of a cell. The mean of 6 s is JuNE's; the distribution is an assumption. */
+const RUN: LogNormal = [350, 2.4];
+/** Pause after a cell. With the mean of 40 s, cells run 13 % of the time, as in JuNE. */
+const PAUSE: LogNormal = [15_000, 1.4];
+/** Every cell that runs longer than this needs a GPU. */
+const SHORT_MS = 10_000;
+/** Makes 61 % of all cells need no GPU. In 50 public notebooks, 62 % showed no sign of one. */
+const SHORT_WITHOUT_GPU_SHARE = 2 / 3;
+const BEFORE_FIRST_CELL: Range = [MINUTE_MS, 5 * MINUTE_MS];
+const BREAK: Range = [20 * MINUTE_MS, 90 * MINUTE_MS];
+const TRAINING: Range = [HOUR_MS, 8 * HOUR_MS];
+const CLOSED_AFTER_MS = 10 * MINUTE_MS;
+const LEFT_OPEN_MS = 10 * HOUR_MS;
+const WITH_GPU = vectorForGpus(1000);
+const WITHOUT_GPU = vector(500, 4000, 0, 0);
+
+/** How people spend a day. A visit is one user's work on one day, in one notebook. */
+interface Habits {
+  /** share of the days on which a user comes */
+  readonly attendance: number;
+  /** time from the start of the day to the start of a visit */
+  readonly arrival: Range;
+  readonly visit: Range;
+  readonly longestCellMs: number;
+  /** mean number of breaks for each hour of pauses */
+  readonly breaksPerHour: number;
+  /** share of the visits that end by starting a long training */
+  readonly trainingShare: number;
+  /** share of the visits after which the user leaves the notebook open */
+  readonly leftOpenShare: number;
+}
+
+/** The profiles of people at work, by name. */
+export const PEOPLE = {
+  lab: {
+    attendance: 0.6,
+    arrival: [0, 7 * HOUR_MS],
+    visit: [HOUR_MS, 7 * HOUR_MS],
+    longestCellMs: 2 * HOUR_MS,
+    breaksPerHour: 0.5,
+    trainingShare: 0.2,
+    leftOpenShare: 0.3,
+  },
+  class: {
+    attendance: 1,
+    arrival: [0, 10 * MINUTE_MS],
+    visit: [90 * MINUTE_MS, 90 * MINUTE_MS],
+    longestCellMs: 15 * MINUTE_MS,
+    breaksPerHour: 0,
+    trainingShare: 0,
+    leftOpenShare: 0,
+  },
+} as const satisfies Record<string, Habits>;
+
+export type PeopleName = keyof typeof PEOPLE;
+
+export function isPeopleName(name: string): name is PeopleName {
+  return Object.hasOwn(PEOPLE, name);
+}
+
+interface PeopleRequest {
+  readonly profile: PeopleName;
+  readonly users: number;
+  readonly days: number;
+  readonly seed: number;
+  readonly gapFactor: number;
+  readonly runFactor: number;
+}
+
+interface Cell {
+  readonly submitMs: number;
+  readonly durationMs: number;
+  readonly shape: Readonly<ResourceVector>;
+}
+
+/** Each visit has its own random stream, so more users or days leave the other visits unchanged. */
+export function synthesizePeople(request: PeopleRequest): Trace {
+  const { profile, users, days, seed } = request;
+  const habits: Habits = PEOPLE[profile];
+  const builder = new TraceBuilder();
+  for (let user = 1; user <= users; user++)
+    for (let day = 1; day <= days; day++) {
+      const id = `u${user}-${day}`;
+      const uniform = streamOf(seed, `${profile}/${id}`);
+      // The first visit always takes place, so that no trace is empty.
+      if (uniform() >= habits.attendance && (user > 1 || day > 1)) continue;
+      const startMs = (day - 1) * DAY_MS + within(habits.arrival, uniform);
+      const openMs = uniform() < habits.leftOpenShare ? LEFT_OPEN_MS : CLOSED_AFTER_MS;
+      const cells = cellsOfVisit(request, startMs, uniform);
+      const endMs = endOf(cells) + openMs;
+      const session = builder.addSession({ id, user: `u${user}`, startMs, endMs, shape: WITH_GPU });
+      for (const cell of cells) builder.addCell({ session, ...cell });
+    }
+  return builder.build({
+    name: `${profile}-${days}d-${users}-${seed}`,
+    source: `synthetic, profile ${profile}, ${users} users, ${days} d, seed ${seed}`,
+  });
+}
+
+function cellsOfVisit(request: PeopleRequest, startMs: number, uniform: Uniform): Cell[] {
+  const habits: Habits = PEOPLE[request.profile];
+  const leavesMs = startMs + within(habits.visit, uniform);
+  const trainingMs = uniform() < habits.trainingShare ? within(TRAINING, uniform) : 0;
+  const cells: Cell[] = [];
+  for (let submitMs = startMs + within(BEFORE_FIRST_CELL, uniform); submitMs < leavesMs; ) {
+    const drawnMs = logNormal(RUN, uniform);
+    const needsGpu = uniform() >= SHORT_WITHOUT_GPU_SHARE || drawnMs > SHORT_MS;
+    const runMs = needsGpu ? request.runFactor * drawnMs : drawnMs;
+    const durationMs = Math.ceil(Math.min(runMs, habits.longestCellMs));
+    cells.push({ submitMs, durationMs, shape: needsGpu ? WITH_GPU : WITHOUT_GPU });
+    const pauseMs = Math.round(request.gapFactor * logNormal(PAUSE, uniform));
+    const takesBreak = uniform() < (habits.breaksPerHour * pauseMs) / HOUR_MS;
+    submitMs += durationMs + pauseMs + (takesBreak ? within(BREAK, uniform) : 0);
+  }
+  if (trainingMs > 0)
+    cells.push({ submitMs: endOf(cells) + MINUTE_MS, durationMs: trainingMs, shape: WITH_GPU });
+  return cells;
+}
+
+function endOf(cells: readonly Cell[]): number {
+  const { submitMs, durationMs } = cells.at(-1)!;
+  return submitMs + durationMs;
+}
+
+function within([leastMs, mostMs]: Range, uniform: Uniform): number {
+  return Math.round(leastMs + (mostMs - leastMs) * uniform());
+}
+
+function logNormal([medianMs, sigma]: LogNormal, uniform: Uniform): number {
+  return medianMs * Math.exp(sigma * normalQuantile(uniform()));
+}
