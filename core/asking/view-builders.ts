@@ -143,6 +143,7 @@ function copyHost(host: HostView, type: HostType): HostView {
     gpuType: host.gpuType,
     gpuMillis: host.gpuMillis,
     idleGpuMillis: host.idleGpuMillis,
+    warmGpuMillis: host.warmGpuMillis,
     freeGpuMillis: host.freeGpuMillis,
     idleCpuMillis: host.idleCpuMillis,
     idleMemoryMb: host.idleMemoryMb,

@@ -1,4 +1,5 @@
 import type { HostType } from '../config/options.ts';
+import { warmGpuMillis } from '../gpus/between-cells.ts';
 import { usedMbOf } from '../gpus/keeping.ts';
 import { ratioWith } from '../hosts/subscription.ts';
 import type { ExecutorView, NotebookView } from '../policies/views.ts';
@@ -60,6 +61,9 @@ export class HostWindow implements ExecutorView {
   }
   get gpuType(): string {
     return this.host.gpuType;
+  }
+  get warmGpuMillis(): number {
+    return warmGpuMillis(this.schedulerState, this.host);
   }
   get freeGpuMillis(): number[] {
     return this.schedulerState.config.deviceIds ? freeShares(this.host) : [];

@@ -1,5 +1,8 @@
 import { askExecutor } from '../asking/choices.ts';
+import { isRevised } from '../config/config.ts';
+import { warmGpuMillis } from '../gpus/between-cells.ts';
 import { hasRoomFor, shutOut } from '../gpus/own-gpu.ts';
+import { hasBusyGpus, isBufferAtStake } from '../hosts/buffer.ts';
 import { ratioWith } from '../hosts/subscription.ts';
 import type { Execution } from '../state/execution.ts';
 import { keeperOf } from '../state/keeper.ts';
@@ -35,13 +38,14 @@ function mustRebuild(state: State, session: Session, index: number, { need }: Ex
 
 /**
  * Chooses the replica that runs the cell: the last executor if it has room now, else the one whose
- * host has the most idle GPUs, then the lowest subscription ratio, then the lowest host id. A
- * replica whose process has lost its GPUs to a running cell ranks last. -1 if none is able.
+ * host has the most spare GPUs, then the lowest subscription ratio, then the lowest host id. A
+ * replica whose process has lost its GPUs to a running cell ranks last, and one on the idle buffer
+ * host before it. -1 if none is able.
  */
 export function chooseExecutor(state: State, session: Session, execution: Execution): number {
   const last = session.lastReplica;
   const lastCan = last !== -1 && canLead(state, session, last, execution);
-  if (lastCan && session.pinned) return last;
+  if (lastCan && (session.pinned || staysWithModel(state, session, execution))) return last;
   if (state.policy.executor !== undefined && !execution.moves) {
     const chosen = policyExecutor(state, session, execution);
     if (chosen !== undefined) return chosen;
@@ -60,6 +64,16 @@ export function chooseExecutor(state: State, session: Session, execution: Execut
     bestRebuilds = rebuilds;
   }
   return lastCan && (best === -1 || (bestRebuilds && !execution.moves)) ? last : best;
+}
+
+/**
+ * Whether the cell needs no GPU, and the last executor has GPU state. Running the cell elsewhere
+ * would discard that state and free nothing.
+ */
+function staysWithModel(state: State, session: Session, { need, moves }: Execution): boolean {
+  if (need.gpuMillis > 0 || moves || !isRevised(state.config)) return false;
+  const { host, container } = session.replicas[session.lastReplica]!;
+  return keeperOf(state.hosts[host]!, container)?.isKnown === true;
 }
 
 function policyExecutor(state: State, session: Session, execution: Execution): number | undefined {
@@ -88,9 +102,10 @@ export function awaitsPinned(state: State, session: Session, execution: Executio
 function leadsBefore(state: State, a: Replica, b: Replica): boolean {
   const left = state.hosts[a.host]!;
   const right = state.hosts[b.host]!;
-  if (left.idle.gpuMillis !== right.idle.gpuMillis) {
-    return left.idle.gpuMillis > right.idle.gpuMillis;
-  }
+  if (hasBusyGpus(left) !== hasBusyGpus(right) && isBufferAtStake(state)) return hasBusyGpus(left);
+  const spare = left.idle.gpuMillis - warmGpuMillis(state, left, 0);
+  const otherSpare = right.idle.gpuMillis - warmGpuMillis(state, right, 0);
+  if (spare !== otherSpare) return spare > otherSpare;
   const difference = ratioWith(state, left, ZERO) - ratioWith(state, right, ZERO);
   return difference !== 0 ? difference < 0 : left.id < right.id;
 }

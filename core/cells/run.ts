@@ -1,3 +1,4 @@
+import { leaveGpus } from '../gpus/between-cells.ts';
 import { takeGpus } from '../gpus/keeping.ts';
 import { stopContainer, unplaceContainer } from '../hosts/containers.ts';
 import { noteHeld, returnToPool } from '../hosts/pool.ts';
@@ -108,7 +109,7 @@ export function endRun(state: State, session: Session, execution: Execution): Ho
   const host = state.hosts[execution.ranOn]!;
   state.runs?.remove(execution);
   const keeper = keeperOf(host, execution.container);
-  if (keeper !== undefined) keeper.isBusy = false;
+  if (keeper !== undefined) leaveGpus(state, keeper, execution);
   if (state.policy.replicated) state.totals.standbyReplicas++;
   session.lastActiveAt = state.now;
   if (execution.turn !== undefined) leaveFairShare(state, execution);

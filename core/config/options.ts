@@ -136,6 +136,14 @@ export const OPTIONS = {
       source: 'code',
       meaning: "options of the policy's own, one by one with `--set policyOptions.NAME=VALUE`",
     },
+    schedulerRevision: {
+      default: 2,
+      min: 1,
+      max: 2,
+      source: 'code',
+      meaning:
+        'rules by which cells choose replicas and GPUs; 1: those of 0.3.0, to repeat its runs',
+    },
     seed: {
       default: 1,
       max: 2_147_483_647,

@@ -201,6 +201,7 @@ function enterRun(
   if (start === 'rebuilt') endProcess(own);
   if (!stays || start === 'new') setGpus(own, devicesIn(leased));
   own.hasEnded = false;
+  own.usedAt = -1;
   own.turn = ++host.turns;
   // A cell that needs a fraction of a GPU displaces no process here. The host's agent checks
   // whether the cell's memory fits beside the others.
@@ -223,6 +224,7 @@ function clearGpus(state: State, host: Host, own: TrackedKeeper) {
   const plan = { parked: [] as number[], restarted: [] as number[] };
   const firstGpu = ({ devices }: TrackedKeeper) => devicesIn(devices & own.devices)[0]!;
   for (const other of inTheWay.sort((a, b) => firstGpu(a) - firstGpu(b))) {
+    if (other.savingAt !== undefined) other.savingAt = Math.min(other.savingAt, state.now);
     const ending = displaced(state, host, other);
     other.isParked = wayOut(other, ending !== undefined) === 'park';
     if (other.isParked) plan.parked.push(other.session);
@@ -251,6 +253,9 @@ function newKeeper(container: number, session: number): TrackedKeeper {
     canRestart: true,
     turn: 0,
     held: 0,
+    savingAt: -1,
+    usedAt: -1,
+    ranMs: 0,
   };
 }
 

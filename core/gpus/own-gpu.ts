@@ -6,6 +6,7 @@ import { mustStay } from '../state/must-stay.ts';
 import { fitsIn } from '../state/resources.ts';
 import type { Replica, Session } from '../state/session.ts';
 import type { State } from '../state/state.ts';
+import { untilSavedMs } from './between-cells.ts';
 import { gpusFor, isMovable, suits, takenGpus, usedMbOf } from './keeping.ts';
 
 /**
@@ -92,6 +93,7 @@ export function startEstimateMs(state: State, session: Session, index: number, g
   const isBound = own?.isKnown === true;
   const isHome = isBound && suits(own, gpuMillis) && !shutOut(state, replica, gpuMillis);
   let ms = isHome && own === last ? 0 : loadEstimateMs(state, last ? usedMbOf(state, last) : 0);
+  if (last && !(isHome && own === last)) ms += untilSavedMs(state, last, state.now);
   if (isBound && !isHome) ms += config.processEndMs + config.rebuildMs;
   if (isHome && own.isParked) ms += config.unparkMs + usedMbOf(state, own) / config.unparkGbPerS;
   let kept = 0;
@@ -138,10 +140,14 @@ export function ownGpuWaitMs(state: State, session: Session, execution: Executio
   const { config } = state;
   if (!keeper.canRestart) return config.pinnedCardWaitMs;
   if (execution.moves) return 0;
-  const mostMs =
-    config.ownCardWaitMs === -1 ? savedMs(state, session, execution, keeper) : config.ownCardWaitMs;
   const since = execution.waitingSince === -1 ? state.now : execution.waitingSince;
-  const usualMs = isTakenForLong(state, host, keeper, since - mostMs) ? 0 : mostMs;
+  // No other process can run the cell before the state is saved, so waiting that long is free.
+  const isEstimated = config.ownCardWaitMs === -1;
+  const freeMs = isEstimated ? untilSavedMs(state, keeper, since) : 0;
+  const mostMs = isEstimated
+    ? freeMs + savedMs(state, session, execution, keeper)
+    : config.ownCardWaitMs;
+  const usualMs = isTakenForLong(state, host, keeper, since - mostMs) ? freeMs : mostMs;
   // Wait to preempt the cell on this process's GPUs only if no host has room. A suspended cell
   // cannot move to idle GPUs, whereas this cell can.
   const claimsOwn = state.isFairShare && !state.index.mayFit(execution.need);

@@ -2,7 +2,7 @@ import type { HostType } from '../config/options.ts';
 import type { Refusal } from '../reasons.ts';
 import type { Execution } from '../state/execution.ts';
 import { devicesServe, type Host } from '../state/host.ts';
-import { canAllocate } from '../state/ledger.ts';
+import { canAllocate, passesReservation } from '../state/ledger.ts';
 import type { PlacementRequest } from '../state/placement.ts';
 import { fitsIn, type ResourceVector } from '../state/resources.ts';
 import { isAvoided, type Session } from '../state/session.ts';
@@ -120,7 +120,8 @@ export function refusalOf(
   if (need.memoryMb > host.idle.memoryMb) return 'idle-memory';
   if (need.vramMb > host.idle.vramMb) return 'idle-vram';
   if (state.config.deviceIds && !devicesServe(host, need.gpuMillis)) return 'idle-devices';
-  if (host.reservedFor !== -1 && host.reservedFor !== execution.id) return 'reserved';
+  const isReserved = host.reservedFor !== -1 && host.reservedFor !== execution.id;
+  if (isReserved && !passesReservation(state, host, need)) return 'reserved';
   if (isAvoided(session, host.id, state.now)) return 'avoided';
   if (asMigration) {
     if (holdsReplica(session, host.id)) return 'replica-present';

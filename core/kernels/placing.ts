@@ -1,5 +1,6 @@
 import { askTarget } from '../asking/choices.ts';
 import { admitsReplica, chooseHost, couldHold } from '../hosts/admission.ts';
+import { hasBusyGpus, isBufferAtStake } from '../hosts/buffer.ts';
 import { placeContainer, startContainer } from '../hosts/containers.ts';
 import { askForHosts, nominate } from '../hosts/demand.ts';
 import { obtainContainer } from '../hosts/pool.ts';
@@ -187,6 +188,21 @@ function hostFor(state: State, session: Session, replica: number): Host | undefi
   // can try those hosts last.
   const chosen = session.avoided.length === 0 && askTarget(state, session, 'kernel', accept);
   if (chosen) return chosen;
+  // Give a new kernel one replica that can run its cells without taking the idle buffer host.
+  const spares =
+    replica === 0 && session.executed === 0 && !state.reserves && isBufferAtStake(state);
+  const hasRoom = (host: Host) =>
+    hasBusyGpus(host) && fitsIn(session.need, host.idle) && accept(host);
+  const busy = spares ? placementFor(state, session, replica, hasRoom) : undefined;
+  return busy ?? placementFor(state, session, replica, accept);
+}
+
+function placementFor(
+  state: State,
+  session: Session,
+  replica: number,
+  accept: (host: Host) => boolean,
+): Host | undefined {
   return chooseHost(state, session, {
     query: {
       need: state.reserves ? session.need : null,

@@ -1,5 +1,8 @@
 import { askHosts } from '../asking/choices.ts';
+import { isRevised } from '../config/config.ts';
+import { warmGpuMillis } from '../gpus/between-cells.ts';
 import { typeHolds } from '../hosts/admission.ts';
+import { bufferHostsOf, idleBufferHostsOf } from '../hosts/buffer.ts';
 import { hostsInAll, provision, unmatchedGpuMillis } from '../hosts/demand.ts';
 import { releaseHost } from '../hosts/lifecycle.ts';
 import { hostInGangsWay } from '../hosts/spread.ts';
@@ -26,13 +29,23 @@ function load(state: State): number {
 
 function hostsFor(state: State, factor: number): number {
   const gpuMillis = Math.max(1, state.hostTypes[0]!.gpus * 1000);
-  const { bufferHosts, loadBufferHosts, idleBufferHosts } = state.config;
-  const buffer = loadBufferHosts === -1 ? bufferHosts : loadBufferHosts;
-  const byLoad = Math.ceil((factor * load(state)) / gpuMillis) + buffer;
-  // Keep some hosts wholly idle: idle GPUs scattered over busy hosts cannot serve a large cell.
-  const idle = Math.min(buffer, idleBufferHosts);
+  const byLoad = Math.ceil((factor * load(state)) / gpuMillis) + bufferHostsOf(state.config);
+  const idle = idleBufferHostsOf(state.config);
   const busy = Math.ceil(state.totals.usedHostGpuMillis / gpuMillis);
-  return idle === 0 ? byLoad : Math.max(byLoad, busy + idle);
+  return idle === 0
+    ? byLoad
+    : Math.max(Math.min(byLoad, mostUseful(state, gpuMillis) + idle), busy + idle);
+}
+
+/**
+ * The hosts on which every open notebook could have its GPUs at once. Further hosts would be of no
+ * use to these notebooks, so they are kept only if `loadBufferHosts` asks for them.
+ */
+function mostUseful(state: State, hostGpuMillis: number): number {
+  const { config, policy, totals } = state;
+  if (policy.commit !== 'execution' || config.loadBufferHosts !== -1 || !isRevised(config))
+    return Number.POSITIVE_INFINITY;
+  return Math.ceil(Math.max(totals.demandedGpuMillis, load(state)) / hostGpuMillis);
 }
 
 /**
@@ -174,6 +187,7 @@ function mayBeReleased(state: State, host: Host): boolean {
     host.allocated.gpuMillis === 0 &&
     host.running === 0 &&
     host.poolTaken === 0 &&
+    warmGpuMillis(state, host) === 0 &&
     host.keepers.every(({ canRestart }) => canRestart) &&
     host.containers.length <= state.config.maxStandbyPerReleasedHost
   );

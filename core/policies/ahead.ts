@@ -66,6 +66,8 @@ const SOON_MS = 24 * HOUR_MS;
 const SUBSCRIBED_SHARE = 0.85;
 /** Prewarmed containers per host that proactive migrations must leave for waiting cells. */
 const KEPT_PREWARMED = 1;
+/** A host with more models in use than idle GPUs delays later cells too: this many in all. */
+const CROWDED_SWAPS = 4;
 /** A score that sorts a host after every busy host; lower scores are preferred. */
 const LAST = 1_000;
 
@@ -132,7 +134,13 @@ function rateOf({ cells, idleMs }: Learnt, bucket: number): number {
 }
 
 function isIdle(host: HostView): boolean {
-  return host.idleGpuMillis === host.gpuMillis;
+  return host.idleGpuMillis === host.gpuMillis && host.warmGpuMillis === 0;
+}
+
+/** Whether the host has this many idle GPUs that no recently used model will soon need again. */
+function hasSpareGpus(host: HostView, gpuMillis: number): boolean {
+  const left = host.idleGpuMillis - gpuMillis;
+  return gpuMillis === 0 || (left >= 0 && left >= host.warmGpuMillis);
 }
 
 /**
@@ -189,15 +197,20 @@ interface Fleet {
   spareGpus: number;
   /** number of hosts that have work, and at least half a host's GPUs idle */
   spareHalves: number;
+  /** the hosts, with fractions, that running cells and recently used models would fill */
+  filled: number;
 }
 
 function fleetOf({ hosts }: ClusterView): Fleet {
   const whole = hosts[0]?.gpuMillis ?? 1;
-  const fleet = { used: 0, subscribed: 0, spareGpus: 0, spareHalves: 0 };
-  for (const { state, idleGpuMillis, gpuMillis, subscriptionRatio } of hosts) {
+  const fleet = { used: 0, subscribed: 0, spareGpus: 0, spareHalves: 0, filled: 0 };
+  for (const host of hosts) {
+    const { state, gpuMillis, subscriptionRatio, warmGpuMillis } = host;
+    const idleGpuMillis = Math.max(0, host.idleGpuMillis - warmGpuMillis);
     fleet.subscribed += subscriptionRatio;
     if (idleGpuMillis === gpuMillis || state === 'draining') continue;
     fleet.used++;
+    fleet.filled += (gpuMillis - host.idleGpuMillis + warmGpuMillis) / gpuMillis;
     if (idleGpuMillis === 0 || state !== 'up') continue;
     fleet.spareGpus += idleGpuMillis / 1000;
     if (idleGpuMillis * 2 >= whole) fleet.spareHalves++;
@@ -283,7 +296,7 @@ function destinationsFor(
   const fitting = new Map<number, HostView>();
   const ranked: { host: HostView; rank: number }[] = [];
   for (const host of hosts) {
-    if (host.idleGpuMillis < gpuMillis || host.state !== 'up') continue;
+    if (host.state !== 'up' || !hasSpareGpus(host, gpuMillis)) continue;
     fitting.set(host.id, host);
     const ratio = host.subscriptionRatio + added / host.gpuMillis;
     if (host.prewarmed > KEPT_PREWARMED && ratio <= config.maxSubscriptionRatio)
@@ -440,7 +453,8 @@ export const ahead = {
     // Trade start time against packing: a start time of half of `targetDelayMs` costs a host as
     // much as two more idle GPUs. Hosts with longer start times rank last.
     const rank = (host: ExecutorView): number => {
-      const spent = host.startMs / Math.max(1, options['targetDelayMs']! / 2);
+      const swaps = host.warmGpuMillis > host.idleGpuMillis ? CROWDED_SWAPS : 1;
+      const spent = (swaps * host.startMs) / Math.max(1, options['targetDelayMs']! / 2);
       return spent > 1 ? 2 * LAST + spent : packingRank(host, nowMs) + 2 * spent;
     };
     return best(candidates, rank)?.id;
@@ -450,7 +464,7 @@ export const ahead = {
     // Put standby replicas on hosts that are in use, so that idle hosts stay easy to release.
     if (purpose === 'drain' || (purpose === 'kernel' && notebook.hosts.length > 0))
       return best(hosts, (host) => host.subscriptionRatio + (isIdle(host) ? 3 : 0), isAdmitted)?.id;
-    const fitting = hosts.filter((host) => host.idleGpuMillis >= notebook.gpuMillis);
+    const fitting = hosts.filter((host) => hasSpareGpus(host, notebook.gpuMillis));
     const rank = (host: HostView) => packingRank(host, nowMs) + (host.prewarmed > 0 ? 0 : 2 * LAST);
     return best(fitting, rank, isAdmitted)?.id;
   },
@@ -468,7 +482,8 @@ export const ahead = {
     );
     const price = PRICE * Math.exp(learnt.logPrice) * slowness * delayTolerance;
     const keptPrice = (price * KEPT_PRICE_SHARE) / Math.sqrt(slowness);
-    const { used, subscribed } = fleet;
+    const { subscribed } = fleet;
+    const used = Math.max(fleet.used, Math.ceil(fleet.filled));
     const forStandbys = subscribed / (SUBSCRIBED_SHARE * view.config.maxSubscriptionRatio);
     const kept = used + sparesFor(expected, leadMs, keptPrice);
     return [used + sparesFor(expected, leadMs, price), Math.max(kept, Math.ceil(forStandbys))];

@@ -1,7 +1,11 @@
 // A variant of the policy `notebookos` for a cluster that cannot grow: users share the GPUs by
 // weight, and long-running cells are suspended so that other cells can run.
+import { isRevised } from '../config/config.ts';
 import { notebookos } from './notebookos.ts';
 import type { Policy } from './policy.ts';
+
+/** Start times that differ by no more than this count as equal. */
+const UNNOTICED_MS = 1_000;
 
 export const fair = {
   ...notebookos,
@@ -16,12 +20,14 @@ export const fair = {
     maxSubscriptionRatio: 100,
     subscriptionSamples: 0,
   },
-  // Stay on the previous cell's replica if it starts fastest. Otherwise choose the fullest host, so
-  // that other hosts keep their GPUs free for large cells.
-  executor: (candidates) => {
+  // Stay on the previous cell's replica if it starts fastest. Otherwise choose the fullest of the
+  // quickest hosts, so that other hosts keep their GPUs free for large cells.
+  executor: (candidates, _cell, { config }) => {
     const last = candidates.find(({ isLast }) => isLast);
     if (last !== undefined && candidates.every(({ startMs }) => last.startMs <= startMs))
       return last.id;
-    return candidates.reduce((a, b) => (b.idleGpuMillis < a.idleGpuMillis ? b : a)).id;
+    const limitMs = Math.min(...candidates.map(({ startMs }) => startMs)) + UNNOTICED_MS;
+    const quick = candidates.filter(({ startMs }) => startMs <= limitMs || !isRevised(config));
+    return quick.reduce((a, b) => (b.idleGpuMillis < a.idleGpuMillis ? b : a)).id;
   },
 } satisfies Policy;

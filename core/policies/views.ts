@@ -40,6 +40,11 @@ export interface HostView {
    * unallocated GPUs, in thousandths; on a starting host, those not yet promised to waiting cells
    */
   readonly idleGpuMillis: number;
+  /**
+   * GPUs, in thousandths, of the models that are between two cells here, and were used so recently
+   * for their size that displacing them would be costly. May exceed `idleGpuMillis`.
+   */
+  readonly warmGpuMillis: number;
   /** the free share of each GPU, 0 to 1,000; empty with `deviceIds=false` */
   readonly freeGpuMillis: readonly number[];
   readonly idleCpuMillis: number;

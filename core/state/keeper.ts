@@ -42,6 +42,12 @@ export interface TrackedKeeper extends Keeper {
    * occupies them and cannot free them now
    */
   held: number;
+  /** when the saving of its latest GPU cell's result presumably began, or will; -1 or absent if unknown */
+  savingAt?: number;
+  /** when its latest finished GPU cell ended; -1 during a GPU cell; absent in older snapshots */
+  usedAt?: number;
+  /** how long that cell ran */
+  ranMs?: number;
 }
 
 /** Ids in a bit set of devices. */

@@ -1,3 +1,4 @@
+import { isRevised } from '../config/config.ts';
 import type { Execution, Part } from './execution.ts';
 import {
   allocateOn,
@@ -34,8 +35,24 @@ export function canAllocate(
     fitsIn(need, host.idle) &&
     isOpen &&
     !host.isSuspect &&
-    (host.reservedFor === -1 || host.reservedFor === executionId) &&
+    (host.reservedFor === -1 ||
+      host.reservedFor === executionId ||
+      passesReservation(state, host, need)) &&
     (!state.config.deviceIds || devicesServe(host, need.gpuMillis))
+  );
+}
+
+/**
+ * Whether a notebook's cell without GPUs may run on a host that is reserved for a waiting cell. It
+ * may while that cell lacks GPUs anyway, or if the cores and memory suffice for both.
+ */
+export function passesReservation(state: State, host: Host, need: Readonly<ResourceVector>) {
+  if (need.gpuMillis > 0 || !state.keepsKernels || !isRevised(state.config)) return false;
+  const awaited = state.executions.slots.find(({ id }) => id === host.reservedFor)!.need;
+  const { gpuMillis, cpuMillis, memoryMb } = host.idle;
+  if (awaited.gpuMillis > gpuMillis) return true;
+  return (
+    awaited.cpuMillis + need.cpuMillis <= cpuMillis && awaited.memoryMb + need.memoryMb <= memoryMb
   );
 }
 

@@ -1,0 +1,135 @@
+import { test } from 'uvu';
+import * as assert from 'uvu/assert';
+import { recordedConfig } from '../../core/config/config.ts';
+import type { PartialConfig } from '../../core/config/options.ts';
+import { POLICIES } from '../../core/policies/index.ts';
+import { vectorForGpus } from '../../core/state/resources.ts';
+import { simulate } from '../../experiments/run/simulate.ts';
+import { configFor } from '../../sim/policy-file.ts';
+import { modelsOf, SCENARIOS } from '../../sim/scenarios.ts';
+import { TraceBuilder } from '../../traces/native/build.ts';
+import type { Trace } from '../../traces/native/trace.ts';
+import { synthesize } from '../../traces/synthesize/index.ts';
+import { type Answer, notebooks, runCells } from '../sim/run-cells.ts';
+
+// Each test also runs the rules of 0.3.0, which must keep their faults so that old journals replay.
+const OLD = { schedulerRevision: recordedConfig({}).schedulerRevision };
+
+function answers(
+  trace: Trace,
+  name: string,
+  cell: string,
+  options: PartialConfig,
+): [Answer, Answer] {
+  const policy = POLICIES[name]!;
+  const run = (more: PartialConfig) =>
+    runCells(trace, policy, configFor(policy, { fixed: true }, options, more)).get(cell)!;
+  return [run(OLD), run({})];
+}
+
+async function measured(
+  trace: Trace,
+  policy: string,
+  column: string,
+  config: PartialConfig,
+): Promise<[number, number]> {
+  const run = async (more: PartialConfig) =>
+    Number((await simulate({ trace, policy, config: { ...config, ...more } })).summary[column]);
+  return [await run(OLD), await run({})];
+}
+
+/** 80 busy notebooks of one GPU, which fit on 10 hosts, and some idle ones of 8 GPUs. */
+function steady(idle: number): Trace {
+  const builder = new TraceBuilder();
+  const shape = vectorForGpus(1000);
+  for (let user = 0; user < 80; user++) {
+    const startMs = 90_000 * user;
+    const session = builder.addSession({ id: `u${user}`, startMs, endMs: startMs + 7_260_000 });
+    for (let cell = 0; cell < 20; cell++)
+      builder.addCell({
+        session,
+        submitMs: startMs + 60_000 + 360_000 * cell,
+        durationMs: 300_000,
+        shape,
+      });
+  }
+  for (let at = 0; at < idle; at++)
+    builder.addSession({
+      id: `idle${at}`,
+      startMs: 0,
+      endMs: 14_400_000,
+      shape: vectorForGpus(8000),
+    });
+  return builder.build({ name: 'steady', source: 'written for a test' });
+}
+
+for (const [idle, replicas, most] of [
+  [0, 3, 11],
+  [0, 1, 11],
+  [10, 3, 14],
+] as const)
+  test(`small cells leave the idle buffer host alone: ${replicas} replicas, ${idle} large notebooks`, async () => {
+    const config = { ...SCENARIOS.cloud, replicas };
+    const [old, now] = await measured(steady(idle), 'notebookos', 'hosts_peak', config);
+    assert.ok(old > most && now <= most, `${old}, ${now}`);
+  });
+
+test('a cell waits for its GPU while its state is too fresh to be loaded elsewhere', () => {
+  // c takes the GPU of a for 60 s. The other GPU is free by the time that a returns.
+  const trace = notebooks(
+    900,
+    [
+      [100, 1, 1],
+      [140, 1, 1],
+    ],
+    [[90, 30, 1]],
+    [[110, 60, 1]],
+  );
+  const [old, now] = answers(trace, 'notebookos', 'a/1', {
+    hosts: 1,
+    gpusPerHost: 2,
+    parkedMb: 100_000,
+    ...modelsOf(30),
+  });
+  assert.ok(2 * now.delayMs < old.delayMs, `${old.delayMs}, ${now.delayMs}`);
+});
+
+test('a cell without GPUs passes a cell that has reserved the host', () => {
+  const trace = notebooks(
+    4_000,
+    [[100, 3_000, 1]],
+    [[200, 10, 2]],
+    [
+      [600, 1, 0],
+      [700, 1, 0],
+    ],
+  );
+  const [old, now] = answers(trace, 'notebookos', 'c/1', { hosts: 1, gpusPerHost: 2 });
+  assert.ok(old.delayMs > 2_000_000 && now.delayMs < 100, `${old.delayMs}, ${now.delayMs}`);
+});
+
+test('a cell without GPUs stays with its model, although another host is better packed', () => {
+  const trace = notebooks(
+    4_000,
+    [
+      [100, 50, 8],
+      [300, 1, 0],
+      [400, 1, 8],
+    ],
+    [[120, 3_000, 1]],
+  );
+  const [old, now] = answers(trace, 'ahead', 'a/2', { hosts: 3, ...modelsOf(5) });
+  assert.ok(old.steps['device_load']! > 5_000);
+  assert.is(now.steps['device_load'], 0);
+});
+
+test('where hosts can be added, large models in use do not push each other off their GPUs', async () => {
+  const trace = synthesize({ profile: 'class', sessions: 12, hours: 2, seed: 1 });
+  const config = { ...modelsOf(30), gpusPerHost: 2 };
+  for (const policy of ['ahead', 'fair']) {
+    const [old, now] = await measured(trace, policy, 'daily_wait_minutes', config);
+    assert.ok(1.25 * now < old, `${policy}: ${old}, ${now}`);
+  }
+});
+
+test.run();
