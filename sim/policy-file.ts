@@ -7,6 +7,7 @@ import type { Config, PartialConfig } from '../core/config/options.ts';
 import { suggestion } from '../core/config/suggest.ts';
 import { NbosError } from '../core/errors.ts';
 import { PLACEMENTS } from '../core/placements/index.ts';
+import { AUTO, autoPolicy } from '../core/policies/auto.ts';
 import { POLICIES } from '../core/policies/index.ts';
 import { type Policy, SHAPES } from '../core/policies/policy.ts';
 import { checkConfig, parseConfig } from '../traces/files/config.ts';
@@ -30,8 +31,13 @@ export interface ResolvedPolicy {
  * A policy by the name of a built-in one, or by the path of a .ts or .js file whose default export
  * is a policy. Throws `policy-unknown`, `file-not-found` or `policy-invalid` naming file and
  * member.
+ * @param cluster the options by which the name `auto` chooses a policy
  */
-export async function resolvePolicy(nameOrPath: string): Promise<ResolvedPolicy> {
+export async function resolvePolicy(
+  nameOrPath: string,
+  ...cluster: readonly PartialConfig[]
+): Promise<ResolvedPolicy> {
+  if (nameOrPath === AUTO.name) return { policy: autoPolicy(...cluster), hash: '', file: '' };
   if (Object.hasOwn(POLICIES, nameOrPath))
     return { policy: POLICIES[nameOrPath]!, hash: '', file: '' };
   if (isPath(nameOrPath)) return loadPolicyFile(nameOrPath);
@@ -45,7 +51,9 @@ export async function resolvePolicy(nameOrPath: string): Promise<ResolvedPolicy>
   throw new NbosError(
     'policy-unknown',
     `no policy is named "${nameOrPath}"`,
-    file ? `Did you mean the file ${file}?` : suggestion(nameOrPath, Object.keys(POLICIES)),
+    file
+      ? `Did you mean the file ${file}?`
+      : suggestion(nameOrPath, [...Object.keys(POLICIES), AUTO.name]),
   );
 }
 

@@ -2,6 +2,7 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import type { PartialConfig } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
+import { AUTO, autoPolicy, autoText } from '../../core/policies/auto.ts';
 import { POLICIES } from '../../core/policies/index.ts';
 import { findStudy } from '../../experiments/builtin/index.ts';
 import { pointsOf, writePdfs } from '../../experiments/figures/drawing/pdf.ts';
@@ -9,6 +10,7 @@ import type { Names } from '../../experiments/figures/index.ts';
 import { pointCount } from '../../experiments/matrix/matrix.ts';
 import { planMatrices, runsOf } from '../../experiments/matrix/plan.ts';
 import { loadFile } from '../../experiments/matrix/trace-source.ts';
+import { withoutSales } from '../../experiments/report/overview.ts';
 import { writeReport } from '../../experiments/report/report.ts';
 import type { Study } from '../../experiments/report/study.ts';
 import {
@@ -38,7 +40,7 @@ import {
 } from '../arguments.ts';
 import { deprecatedMeasureFields } from '../deprecated.ts';
 import { configLayers, reportsAsked } from '../run-flags.ts';
-import { briefText, comparisonText, cullingHint, demoText, withoutSales } from '../text/compare.ts';
+import { briefText, comparisonText, cullingHint, demoText } from '../text/compare.ts';
 import { startProgress } from '../text/progress.ts';
 import { printImportNotes, withReadingBar } from '../trace/actions.ts';
 import { warnOfModelSize } from '../trace/model-size.ts';
@@ -68,6 +70,7 @@ export async function comparePolicies(given: Arguments): Promise<void> {
     printNote(given, `note: simulating up to ${replicas} hosts, one for each replica of a kernel`);
     config.hosts = replicas;
   }
+  if (policies.includes(AUTO.name)) printNote(given, `note: ${autoText(autoPolicy(config).name)}`);
   const out = textOf(given, 'out');
   const compared = await withBar(given, {
     trace: source,

@@ -32,7 +32,7 @@ const EXPERIMENT: OptionTable = {
   file: {
     type: 'string',
     describe:
-      'experiment file (JSON), or scenarios, paper, frontier, models, sensitivity, scale, faults',
+      'experiment file (JSON), or map, scenarios, paper, frontier, models, sensitivity, scale, faults',
     demandOption: true,
   },
 };

@@ -2,6 +2,7 @@ import { existsSync, statSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { DURATION_FORM } from '../../core/config/duration.ts';
 import { PLACEMENTS } from '../../core/placements/index.ts';
+import { AUTO, autoPolicy, autoText } from '../../core/policies/auto.ts';
 import { POLICIES } from '../../core/policies/index.ts';
 import { JOURNAL_FILE } from '../../core/record/journal.ts';
 import type { RunSource } from '../../experiments/run/execute.ts';
@@ -31,9 +32,10 @@ import type { Explanation } from './explanation.ts';
 
 /** `nbos simulate`: runs one trace under one policy, and prints a summary. */
 export async function simulateOne(given: Arguments): Promise<void> {
-  const { policy, hash, file } = await resolvePolicy(demandedText(given, 'policy'));
+  const name = demandedText(given, 'policy');
   const layers = await configLayers(given);
-  configFor(policy, ...layers);
+  const { policy: named, hash, file } = await resolvePolicy(name, ...layers);
+  configFor(named, ...layers);
   const source = sourceOf(given, demandedText(given, 'trace'));
   const { trace, notes, recordedOn, site } = await loadSource(given, source);
   warnOfModelSize(given, layers, site);
@@ -43,6 +45,8 @@ export async function simulateOne(given: Arguments): Promise<void> {
     given,
     notes.filter(({ share }) => share === undefined),
   );
+  const policy = name === AUTO.name ? autoPolicy(recordedOn, ...layers) : named;
+  if (name === AUTO.name) printNote(given, `note: ${autoText(policy.name)}`);
   // Default to the hosts on which the trace was recorded.
   const config = configFor(policy, recordedOn, ...layers);
   const repeated: RunSource = {
@@ -86,7 +90,7 @@ export async function simulateOne(given: Arguments): Promise<void> {
     const rate = trace.cells.count / Math.max(1e-9, result.timings.engineMs / 1000);
     const where = out === undefined ? 'no --out: nothing was written' : `reports in ${out}`;
     const took = `${seconds.toFixed(2)} s, engine ${shortNumber(Math.round(rate))} cells/s`;
-    printResult(given, `${first}${summaryText(result.summary)}${where} (${took})`, {
+    printResult(given, `${first}${summaryText(result.summary, config.fixed)}${where} (${took})`, {
       out: out === undefined ? null : resolve(out),
       summary: result.summary,
       warnings: result.warnings,
@@ -132,7 +136,7 @@ export function listPolicies(given: Arguments): Promise<void> {
     );
   printResult(
     given,
-    `${table('policy', policies)}\n${own.join('')}\n${table('placement', placements)}\n` +
+    `${table('policy', [AUTO, ...policies])}\n${own.join('')}\n${table('placement', placements)}\n` +
       'A .ts or .js file of your own can be used in place of a policy name: --policy ./mine.ts',
     { policies, placements },
   );

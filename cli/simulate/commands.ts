@@ -148,7 +148,7 @@ function addPlan(program: Program): void {
     {
       from: word('journal or run folder (default: the journal of the running system)'),
       target: word(
-        "service-level target, such as 'delay.p95<30s'; default with --trace: 'delay.p99<30s'",
+        "service-level target, such as 'daily_wait_minutes<2' or 'delay.p95<30s'; default with --trace: 5 minutes per user and day, and 'delay.p99<30s'",
       ),
       users: flag('answer how many users fit on --hosts'),
       wait: word('with --users: the most that a user may wait in a week (default 2h)'),

@@ -8,7 +8,7 @@ import type { Policy } from '../../core/policies/policy.ts';
 import { counted } from '../../core/text.ts';
 import { type SiteReport, sitePage, siteText } from '../../experiments/capacity/site-page.ts';
 import { configOf, planSite, type SiteQuestion } from '../../experiments/capacity/site-plan.ts';
-import { parseTarget } from '../../experiments/capacity/target.ts';
+import { LOCK_OUT_TEXT, parseTarget, type Target } from '../../experiments/capacity/target.ts';
 import { tooLittle } from '../../experiments/capacity/too-little.ts';
 import { fitToCluster } from '../../sim/fit.ts';
 import { resolvePolicy } from '../../sim/policy-file.ts';
@@ -37,7 +37,7 @@ import { loadSource, type SourcedTrace, sourceOf } from '../trace/source.ts';
 const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;
 const POLICIES = 'notebookos,culling,culling-saved,reservation';
-const TARGET = 'delay.p99<30s';
+const TARGET: Target = { ...parseTarget('delay.p99<30s'), dailyWaitMinutes: 5 };
 const LEAST_OTHER_SHARE = 0.05;
 /**
  * Codes of the trace importer's notes that are not shown as warnings, because the report's list of
@@ -50,10 +50,11 @@ const ROUTINE_NOTES = ['interval-inferred', 'sessions'];
  */
 export async function planFromExports(given: Arguments): Promise<void> {
   const out = outputFolder(given);
-  const target = parseTarget(textOf(given, 'target') ?? TARGET);
+  const wanted = textOf(given, 'target');
+  const target = wanted === undefined ? TARGET : parseTarget(wanted);
   const policies: Policy[] = [];
   for (const name of commaList('policies', textOf(given, 'policies') ?? POLICIES))
-    policies.push((await resolvePolicy(name)).policy);
+    policies.push((await resolvePolicy(name, { fixed: true })).policy);
   const layers = await configLayers(given);
   const loaded = await loadSource(given, sourceOf(given, demandedText(given, 'trace')));
   const { site } = loaded;
@@ -82,6 +83,7 @@ export async function planFromExports(given: Arguments): Promise<void> {
     hosts,
     otherWork,
     target,
+    isLowerBound: (site?.intervalMs ?? 0) > 0,
     spanMs,
     gpuHours: gpuHoursOf(loaded.trace, servers, spanMs),
     assumptions: assumptionsOf(question, usual, chosen, site),
@@ -159,7 +161,10 @@ function assumptionsOf(
   chosen: PartialConfig,
   site: Site | undefined,
 ): string[] {
-  const goal = target.text === TARGET ? '99 % of the cells start within 30 s' : target.text;
+  const goal =
+    target === TARGET
+      ? `users wait at most ${TARGET.dailyWaitMinutes} minutes a day on average, and 99 % of the cells start within 30 s`
+      : target.text;
   const servers = serversOf(config);
   const origin = String(servers) === String(site?.servers) ? 'as the metrics show' : 'as given';
   const mixed = new Set(servers).size > 1 ? ' Servers of the last kind are removed first.' : '';
@@ -171,12 +176,12 @@ function assumptionsOf(
   const sizes = Object.values(config.modelSizesMb).map((mb) => shortNumber(mb / 1000));
   const measured = site?.modelMb === undefined ? 'a guess' : 'the median of peak GPU memory';
   const sampling =
-    site &&
+    site?.intervalMs &&
     ` A cell is a run of busy samples, taken every ${formatDuration(site.intervalMs)}; shorter cells are missed or merged.`;
   return [
-    `The target: ${goal} (--target), in each of ${counted(seeds, 'simulation')}. The tables show the worst values.`,
+    `The target: ${goal} (--target), in each of ${counted(seeds, 'simulation')}. ${LOCK_OUT_TEXT} The tables show the worst values.`,
     `You have ${serversText(servers)}, ${origin}.${mixed}${cores} No server is set aside for failures.${floor}`,
-    `The record is taken to be typical: ${counted(trace.sessions.count, 'session')} with ${counted(trace.cells.count, 'cell')}.${sampling ?? ''}`,
+    `The record is taken to be typical: ${counted(trace.sessions.count, 'session')} with ${counted(trace.cells.count, 'cell')}.${sampling || ''}`,
     `Models take ${sizes.join(', ')} GB (${chosen.modelSizesMb ? 'as given' : measured}). Storage reads ${config.storeReadMbPerS} MB/s and writes ${config.storeWriteMbPerS} MB/s. The times to free a GPU are estimates.`,
     `Where idle notebooks are stopped, that happens after ${formatDuration(config.reclaimAfterMs)}. The time to compute lost variables again is not counted.`,
     'Further users work like the recorded ones, on the same days and up to two hours earlier or later. They may add two hours a week to the wait of the worst-off user.',

@@ -1,6 +1,6 @@
 import { formatDuration, parseDuration } from '../../core/config/duration.ts';
 import { NbosError } from '../../core/errors.ts';
-import { parseTarget } from '../../experiments/capacity/target.ts';
+import { LOCK_OUT_TEXT, parseTarget } from '../../experiments/capacity/target.ts';
 import { tooLittle } from '../../experiments/capacity/too-little.ts';
 import { planUsers, type UsersPlan } from '../../experiments/capacity/users.ts';
 import { resolvePolicy } from '../../sim/policy-file.ts';
@@ -56,6 +56,7 @@ export async function planCrowd(given: Arguments): Promise<void> {
     usersText(plans),
     `Users fit if they wait at most ${formatDuration(waitMs)} a week each${also}, for cells to start ` +
       `or to go on. Figures are means of ${seeds} workloads, with users drawn from the recorded ones.`,
+    LOCK_OUT_TEXT,
   ];
   const seen = { notebooks: trace.sessions.count, cells: trace.cells.count, ms: trace.endMs };
   const lacks = tooLittle(seen, target ?? parseTarget('delay.p99<1h'));

@@ -1,8 +1,14 @@
 import { formatDuration } from '../../core/config/duration.ts';
 import { type Plan, planHosts } from '../../experiments/capacity/plan.ts';
-import { parseTarget, shownValue, type Target } from '../../experiments/capacity/target.ts';
+import {
+  LOCK_OUT_TEXT,
+  parseTarget,
+  shownValue,
+  type Target,
+} from '../../experiments/capacity/target.ts';
 import { tooLittle } from '../../experiments/capacity/too-little.ts';
 import { resolvePolicy } from '../../sim/policy-file.ts';
+import { minutesText } from '../../sim/record/measures.ts';
 import { shortNumber, textTable } from '../../traces/files/text-table.ts';
 import {
   type Arguments,
@@ -45,6 +51,7 @@ export async function planCapacity(given: Arguments): Promise<void> {
   text.push(
     `Each line is the fewest hosts that meet the target in ${seeds} of ${seeds} workloads: the ` +
       'recorded one, and others with its notebooks resampled.',
+    LOCK_OUT_TEXT,
   );
   const lacks = tooLittle({ notebooks: count, cells: trace.cells.count, ms: trace.endMs }, target);
   const warnings = lacks === '' ? [] : [lacks];
@@ -53,14 +60,22 @@ export async function planCapacity(given: Arguments): Promise<void> {
 }
 
 function planText(plans: readonly Plan[], target: Target, seeds: number): string {
-  const rows = plans.map(({ policy, hosts, values, withOneLess, weeklyCost }) => [
+  const rows = plans.map(({ policy, hosts, values, withOneLess, weeklyCost, ...waits }) => [
     policy,
     hosts === undefined ? 'not met' : String(hosts),
     hosts === undefined ? '' : `$${shortNumber(Math.round(weeklyCost))}`,
     rangeOf(values, target),
     withOneLess === undefined ? '' : `met in ${withOneLess} of ${seeds}`,
+    `${minutesText(waits.dailyWaitMinutes)}; ${minutesText(waits.worstUserDailyWaitMinutes)}`,
   ]);
-  const header = ['policy', 'hosts', 'cost a week', target.measure, 'with one host less'];
+  const header = [
+    'policy',
+    'hosts',
+    'cost a week',
+    target.measure,
+    'with one host less',
+    'minutes a day: mean; worst user',
+  ];
   return textTable(header, rows, { right: [1, 2] });
 }
 

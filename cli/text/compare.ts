@@ -27,15 +27,6 @@ export function comparisonText(comparison: Comparison, differingOptions?: Table)
   return lines(notes.filter(isAboutWork)) + [...tables.map(tableText), below].join('\n');
 }
 
-/** Leaves out revenue and margin, which mean nothing to a lab that owns its servers. */
-export function withoutSales(comparison: Comparison): Comparison {
-  const policies = comparison.policies.map((each) => ({
-    ...each,
-    measures: each.measures.filter(({ measure }) => !['revenue', 'margin'].includes(measure.name)),
-  }));
-  return { ...comparison, policies };
-}
-
 /**
  * Suggests adding the culling policies when the baseline is `reservation`. Savings against that
  * baseline alone overstate the gain for a site that already stops idle kernels.

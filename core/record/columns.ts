@@ -27,6 +27,7 @@ export type Unit =
   | 'GPUs'
   | 'GPU-hours'
   | 'hours'
+  | 'minutes'
   | 'kWh'
   | 'share'
   | '$'
@@ -42,6 +43,7 @@ const UNITS: readonly (readonly [ending: RegExp, unit: Unit])[] = [
   [/_millis$/, 'thousandths'],
   [/(^|_)gpu_hours$/, 'GPU-hours'],
   [/(^|_)hours$/, 'hours'],
+  [/_minutes$/, 'minutes'],
   [/(^|_)gpus$/, 'GPUs'],
   [/(^|_)share$|^utilization$|^margin$/, 'share'],
   [/(^|_)(cost|revenue)$/, '$'],
@@ -312,6 +314,10 @@ export const SUMMARY_COLUMNS: readonly Column[] = [
       'energy_kwh',
       'energy of the hosts; empty unless hostTypes have idleWatts and busyWatts',
     ),
+    integer('user_days', 'days of the trace on which a user submits a cell, added up over users'),
+    number('daily_wait_minutes', 'minutes waited per user and day: waited_hours x 60 / user_days'),
+    number('worst_user_daily_wait_minutes', 'the same of the user for whom it is highest'),
+    integer('delay_max_ms', 'largest interactivity delay'),
   ].map((column) => ({ ...column, isNew: true as const })),
 ];
 

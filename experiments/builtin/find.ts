@@ -6,6 +6,7 @@ import { readExperiment } from '../matrix/matrix.ts';
 import { type Study, studyOf } from '../report/study.ts';
 import { faultStudy } from './faults.ts';
 import { frontierStudy } from './frontier.ts';
+import { mapStudy } from './map.ts';
 import { modelStudy } from './models.ts';
 import { paperStudy } from './paper.ts';
 import { scaleStudy } from './scale.ts';
@@ -22,6 +23,7 @@ export const STUDIES: Readonly<Record<string, (options: StudyOptions) => Study>>
   models: modelStudy,
   frontier: frontierStudy,
   scenarios: scenarioStudy,
+  map: mapStudy,
 };
 
 /**

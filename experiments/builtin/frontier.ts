@@ -119,7 +119,7 @@ async function conclude(rows: readonly ResultRow[]): Promise<Findings> {
     figures: [frontierFigure(panels, settings[0]!.boundHours)],
     remarks: [
       ...[5_000, 60_000].map((ms) => cheapestWithin(ms, settings)),
-      `${seeds.length} workloads drawn from ${trace}, each without ${warmup}.`,
+      `${seeds.length} workloads drawn from ${trace}, each without ${warmup}. Percentiles are pooled over all their cells.`,
       'Under culling, users lose their variables; running their cells again is not counted.',
       ...workRemarksOf(comparisonsOf(whole, [])),
     ],

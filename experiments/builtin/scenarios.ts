@@ -1,7 +1,8 @@
-import { shownValue } from '../../sim/record/measures.ts';
+import { minutesText, shownValue } from '../../sim/record/measures.ts';
 import { SCENARIOS, type ScenarioName } from '../../sim/scenarios.ts';
 import { textTable } from '../../traces/files/text-table.ts';
 import { quantileSorted } from '../../traces/native/quantiles.ts';
+import { barsFigure, type Figure } from '../figures/index.ts';
 import type { OptionSet } from '../matrix/matrix.ts';
 import { comparisonsOf } from '../report/comparison.ts';
 import type { Findings } from '../report/findings.ts';
@@ -9,7 +10,13 @@ import { workRemarksOf } from '../report/overview.ts';
 import type { Study } from '../report/study.ts';
 import { bootstrapInterval, type Interval } from '../statistics.ts';
 import type { ResultRow } from '../store/result.ts';
-import { delaysAfterWarmup, sumAfterWarmup, WARMUP, withWarmup } from './warm-up.ts';
+import {
+  delaysAfterWarmup,
+  sumAfterWarmup,
+  WARMUP,
+  waitsAfterWarmup,
+  withWarmup,
+} from './warm-up.ts';
 import {
   CLUSTER,
   commandOf,
@@ -31,11 +38,21 @@ const BASELINE = 'culling-saved';
 
 const HEADS = {
   gpu_hours_multiple: `GPU-hours / ${BASELINE}`,
-  delay_p99_ms: 'delay p99',
+  delay_p99_ms: 'mean of daily p99',
   waited_hours: 'hours waited',
+  daily_wait_minutes: 'minutes per user and day',
+  worst_user_daily_wait_minutes: 'worst-off user',
 } as const;
-type Measured = Record<keyof typeof HEADS, number>;
-const NAMES = Object.keys(HEADS) as (keyof Measured)[];
+type Name = keyof typeof HEADS;
+type Measured = Record<Name, number> & { readonly delays: Float64Array };
+/** In the order of scenarios.csv. */
+const NAMES = Object.keys(HEADS) as Name[];
+const SHOWN = [
+  'daily_wait_minutes',
+  'worst_user_daily_wait_minutes',
+  'gpu_hours_multiple',
+  'delay_p99_ms',
+] as const;
 
 function cluster(name: ScenarioName, hosts = HOSTS): OptionSet {
   const label = name === 'lab' ? `lab, ${hosts} servers` : name;
@@ -81,10 +98,15 @@ async function measure(rows: readonly ResultRow[], policy: string): Promise<Meas
   for (const [at, row] of runsOf(policy, false).entries()) {
     const delays = (await delaysAfterWarmup(row)).sort();
     if (delays.length === 0) continue;
+    // Each workload is one day.
+    const waits = await waitsAfterWarmup(row);
     measured.push({
       gpu_hours_multiple: paid[at]! / basePaid[at]!,
       delay_p99_ms: quantileSorted(delays, 0.99),
       waited_hours: waited[at]!,
+      daily_wait_minutes: waits.reduce((sum, each) => sum + each) / waits.length,
+      worst_user_daily_wait_minutes: Math.max(...waits),
+      delays,
     });
   }
   return measured;
@@ -92,45 +114,113 @@ async function measure(rows: readonly ResultRow[], policy: string): Promise<Meas
 
 function intervalText({ mean, low, high, count }: Interval, name: string): string {
   const text = (value: number): string =>
-    name.endsWith('_ms') || Number.isNaN(value) ? shownValue(value, name) : value.toFixed(2);
+    name !== 'gpu_hours_multiple' || Number.isNaN(value)
+      ? shownValue(value, name)
+      : value.toFixed(2);
   return count < 2 ? text(mean) : `${text(mean)} [${text(low)}, ${text(high)}]`;
 }
 
-async function conclude(rows: readonly ResultRow[]): Promise<Findings> {
-  const shown: string[][] = [];
-  const exact: (string | number)[][] = [];
+/** One policy's results in one scenario. */
+interface Result {
+  readonly scenario: string;
+  readonly policy: string;
+  readonly days: number;
+  readonly meanOf: (name: Name) => Interval;
+  readonly pooledP99Ms: number;
+}
+
+async function resultsOf(rows: readonly ResultRow[]): Promise<Result[]> {
+  const results: Result[] = [];
   for (const scenario of new Set(rows.map((row) => row.cluster.label))) {
     const own = rows.filter((row) => row.cluster.label === scenario);
     for (const policy of new Set(own.map((row) => row.policy.label))) {
       const days = await measure(own, policy);
-      const intervals = NAMES.map((name) => bootstrapInterval(days.map((day) => day[name])));
-      shown.push([
+      const means = new Map(
+        NAMES.map((name) => [name, bootstrapInterval(days.map((day) => day[name]))]),
+      );
+      const pooled = Float64Array.from(days.flatMap(({ delays }) => [...delays])).sort();
+      const pooledP99Ms = quantileSorted(pooled, 0.99);
+      results.push({
         scenario,
         policy,
-        ...intervals.map((each, at) => intervalText(each, NAMES[at]!)),
-      ]);
-      exact.push([
-        scenario,
-        policy,
-        days.length,
-        ...intervals.flatMap(({ mean, low, high }) => [mean, low, high]),
-      ]);
+        days: days.length,
+        meanOf: (name) => means.get(name)!,
+        pooledP99Ms,
+      });
     }
   }
+  return results;
+}
+
+function findingOf(results: readonly Result[]): string {
+  const wait = ({ meanOf }: Result): string => minutesText(meanOf('daily_wait_minutes').mean);
+  const ours = results.filter(({ policy, days }) => policy === 'notebookos' && days > 0);
+  if (ours.length === 0) return 'No cell runs after the first 3 hours.';
+  const waits = ours.map((own) => {
+    const base = results.find((each) => each.scenario === own.scenario && each.policy === BASELINE);
+    return `${wait(own)} against ${wait(base!)} (${own.scenario})`;
+  });
+  const costs = ours.map(({ meanOf }) => meanOf('gpu_hours_multiple').mean);
+  return `notebookos takes ${Math.min(...costs).toFixed(2)} to ${Math.max(...costs).toFixed(2)} times the GPU-hours of ${BASELINE}. The minutes waited per user and day are ${waits.join(', ')}.`;
+}
+
+function figureOf(results: readonly Result[]): Figure {
+  const panel = (name: Name, unit: string) => ({
+    title: HEADS[name],
+    unit,
+    values: results.map(({ scenario, policy, meanOf }) => ({
+      group: scenario,
+      policy,
+      value: meanOf(name),
+    })),
+  });
+  return barsFigure(
+    'scenarios',
+    'Waiting and GPU-hours by scenario',
+    'Bars are means over the workloads, lines their 95 % intervals.',
+    [panel('daily_wait_minutes', 'minutes waited'), panel('gpu_hours_multiple', 'multiple')],
+  );
+}
+
+async function conclude(rows: readonly ResultRow[]): Promise<Findings> {
+  const results = await resultsOf(rows);
+  const heads = ['scenario', 'policy', ...SHOWN.map((name) => HEADS[name]), 'pooled p99'];
+  const shown = results.map(({ scenario, policy, meanOf, pooledP99Ms }) => [
+    scenario,
+    policy,
+    ...SHOWN.map((name) => intervalText(meanOf(name), name)),
+    shownValue(pooledP99Ms, 'delay_p99_ms'),
+  ]);
   const columns = [
     'scenario',
     'policy',
     'workloads',
     ...NAMES.flatMap((name) => [name, `low_${name}`, `high_${name}`]),
+    'pooled_delay_p99_ms',
   ];
+  const exact = results.map(({ scenario, policy, days, meanOf, pooledP99Ms }) => [
+    scenario,
+    policy,
+    days,
+    ...NAMES.map(meanOf).flatMap(({ mean, low, high }) => [mean, low, high]),
+    pooledP99Ms,
+  ]);
   return {
-    tables: [{ name: 'scenarios', title: 'Means and their 95 % intervals', columns, rows: exact }],
-    figures: [],
-    lines: textTable(['scenario', 'policy', ...Object.values(HEADS)], shown)
-      .trimEnd()
-      .split('\n'),
+    finding: findingOf(results),
+    tables: [
+      {
+        name: 'by-scenario',
+        title: 'Waiting and GPU-hours',
+        isForPeople: true,
+        columns: heads,
+        rows: shown,
+      },
+      { name: 'scenarios', title: 'Means and their 95 % intervals', columns, rows: exact },
+    ],
+    figures: [figureOf(results)],
+    lines: textTable(heads, shown).trimEnd().split('\n'),
     remarks: [
-      'Means over the workloads, each without its first 3 hours, with 95 % bootstrap intervals. Hours waited include suspension.',
+      'Means over the workloads, each without its first 3 hours, with 95 % bootstrap intervals. Waiting includes suspension. The pooled p99 is that of the cells of all days together.',
       ...workRemarksOf(
         comparisonsOf(
           rows.filter(({ matrix }) => matrix !== WARMUP),

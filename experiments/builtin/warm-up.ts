@@ -45,3 +45,18 @@ export async function delaysAfterWarmup({
     .numbers('delay_ms')
     .filter((_, at) => status[at] === 'completed' && isWarmup[at] === 0);
 }
+
+/** For each user with cells after the warm-up: the minutes waited for them, with suspension. */
+export async function waitsAfterWarmup({ folder }: Pick<ResultRow, 'folder'>): Promise<number[]> {
+  const columns = ['session_id', 'user_id', 'warmup', 'delay_ms', 'suspended_ms'];
+  const cells = await readReport(folder, 'cells.csv', columns);
+  const [sessions, users] = [cells.texts('session_id'), cells.texts('user_id')];
+  const [delays, suspended] = [cells.numbers('delay_ms'), cells.numbers('suspended_ms')];
+  const minutes = new Map<string, number>();
+  for (const [at, isWarmup] of cells.numbers('warmup').entries()) {
+    if (isWarmup) continue;
+    const user = users[at] || `\0${sessions[at]}`;
+    minutes.set(user, (minutes.get(user) ?? 0) + (delays[at]! + suspended[at]!) / 60_000);
+  }
+  return [...minutes.values()];
+}

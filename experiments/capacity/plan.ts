@@ -45,6 +45,9 @@ export interface Plan {
    * undefined if that size was not tried.
    */
   readonly withOneLess: number | undefined;
+  /** minutes waited per user and day at that size, in the worst workload */
+  readonly dailyWaitMinutes: number;
+  readonly worstUserDailyWaitMinutes: number;
   /** cost in dollars of running the planned number of hosts for a week */
   readonly weeklyCost: number;
 }
@@ -69,7 +72,7 @@ export async function planHosts(options: PlanOptions): Promise<Plan[]> {
 }
 
 async function planOf(name: string, traces: readonly Trace[], options: PlanOptions): Promise<Plan> {
-  const { policy } = await resolvePolicy(name);
+  const { policy } = await resolvePolicy(name, { fixed: true });
   const { target, signal, onProgress } = options;
   const usual = configFor(policy, options.config);
   const least = policy.container === 'session' ? usual.replicas : 1;
@@ -101,11 +104,15 @@ async function planOf(name: string, traces: readonly Trace[], options: PlanOptio
   const isLeast = hosts === undefined || hosts === least;
   const less = isLeast ? undefined : await all(hosts - 1);
   const { cost, host_hours: hours } = found[0]!.summary;
+  const worst = (column: string): number =>
+    Math.max(...found.map(({ summary }) => Number(summary[column])));
   return {
     policy: policy.name,
     hosts,
     values,
     withOneLess: less?.filter((each) => each.isMet).length,
+    dailyWaitMinutes: worst('daily_wait_minutes'),
+    worstUserDailyWaitMinutes: worst('worst_user_daily_wait_minutes'),
     weeklyCost: (Number(cost) / Number(hours)) * HOURS_A_WEEK * (hosts ?? options.most),
   };
 }

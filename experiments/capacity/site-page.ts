@@ -1,5 +1,6 @@
 import { formatDuration } from '../../core/config/duration.ts';
 import { counted } from '../../core/text.ts';
+import { minutesText } from '../../sim/record/measures.ts';
 import { shortNumber, textTable } from '../../traces/files/text-table.ts';
 import { percentText } from '../../traces/native/notes.ts';
 import { escapeText } from '../figures/index.ts';
@@ -17,6 +18,8 @@ export interface SiteReport extends SitePlan {
     | { gpus: number; gpuHours: number; servers: number; isCovered: boolean }
     | undefined;
   readonly target: Target;
+  /** true if the cells come from periodic samples, which miss short cells and their waits */
+  readonly isLowerBound: boolean;
   readonly spanMs: number;
   readonly gpuHours: { readonly owned: number; readonly held: number; readonly used: number };
   readonly assumptions: readonly string[];
@@ -24,8 +27,11 @@ export interface SiteReport extends SitePlan {
 }
 
 const TITLE = 'How many GPU servers do we need?';
+const LOWER_BOUND =
+  'Servers and waits are lower bounds: GPU samples miss most short cells, and users may wait many times as long. For a firm answer, record every cell with nbos trace recorder.';
 const LABELS = new Map([
   ['notebookos', 'NotebookOS'],
+  ['fair', 'NotebookOS (policy fair)'],
   ['culling', 'Stopping idle notebooks'],
   ['culling-saved', 'Saving and stopping idle notebooks'],
   ['reservation', 'Reserving GPUs for each notebook'],
@@ -47,9 +53,9 @@ function within(ms: number): string {
   return formatDuration(1000 * Math.ceil(ms / 1000)).replace('.0 s', ' s');
 }
 
-function needText(sizing: Sizing, owned: number): string {
+function needText(sizing: Sizing, { hosts: owned, isLowerBound }: SiteReport): string {
   const [label, servers] = [labelOf(sizing), counted(sizing.hosts, 'server')];
-  const delay = `99 % of the cells start within ${within(sizing.delayP99Ms)}`;
+  const delay = `a user waits ${minutesText(sizing.dailyWaitMinutes)} minutes a day, the worst-off user ${minutesText(sizing.worstUserDailyWaitMinutes)}, and 99 % of the cells start within ${within(sizing.delayP99Ms)}`;
   const floor =
     sizing.usefulHosts === undefined
       ? ''
@@ -59,9 +65,7 @@ function needText(sizing: Sizing, owned: number): string {
     sizing.hosts === owned ? `the ${servers} that you have` : `${servers} instead of ${owned}`;
   const losses = counted(sizing.stateLosses, 'time');
   const cost = sizing.stateLosses > 0 ? ` Users lose their variables ${losses}.` : '';
-  const { worstUserHours: hours } = sizing;
-  const worst = hours >= 1 ? ` But one user waits ${hours.toFixed(1)} hours in all.` : '';
-  return `${label} needs ${need}, and ${delay}.${worst}${cost}`;
+  return `${label} needs ${isLowerBound ? 'at least ' : ''}${need}: ${delay}.${cost}`;
 }
 
 function otherWorkText({ otherWork, hosts }: SiteReport): string {
@@ -80,18 +84,19 @@ function otherWorkText({ otherWork, hosts }: SiteReport): string {
 function answerOf(report: SiteReport): string[] {
   const { policies, variations, hosts, users } = report;
   const main = policies[0]!;
-  const sentences = [otherWorkText(report) + needText(main, hosts)];
+  const sentences = [otherWorkText(report) + needText(main, report)];
+  if (report.isLowerBound) sentences.push(LOWER_BOUND);
   if (main.moreUsers !== null)
     sentences.push(
-      `If you keep ${counted(hosts, 'server')}, there is room for ${main.isAtLimit ? 'at least ' : ''}` +
+      `If you keep ${counted(hosts, 'server')}, there is room for ${main.isAtLimit ? 'at least ' : report.isLowerBound ? 'at most ' : ''}` +
         `${counted(main.moreUsers, 'more user')} beside today's ${users}.`,
     );
   const culling = policies.slice(1).find(({ name }) => name === 'culling');
-  if (culling !== undefined) sentences.push(needText(culling, hosts));
+  if (culling !== undefined) sentences.push(needText(culling, report));
   const single = variations.find(({ replicas, isMet }) => isMet && replicas < main.replicas);
   if (single !== undefined && single.hosts < main.hosts)
     sentences.push(
-      `Without standby replicas, ${labelOf(main)} needs only ${counted(single.hosts, 'server')}.`,
+      `Without standby replicas, ${labelOf(main)} needs ${report.isLowerBound ? 'at least' : 'only'} ${counted(single.hosts, 'server')}.`,
     );
   return sentences;
 }
@@ -117,15 +122,15 @@ function hoursTitle({ spanMs }: SiteReport): string {
 }
 
 function tablesOf({ policies, variations, hosts }: SiteReport): Table[] {
-  const columns = ['servers', '99 % start within', 'hours waited', 'by worst-off user'];
+  const columns = ['servers', 'minutes per user and day', 'worst-off user', '99 % start within'];
   const missed = ({ hosts: most, usefulHosts }: Sizing): string =>
     usefulHosts === undefined ? `not met on ${most}` : `not met; no gain beyond ${usefulHosts}`;
   const cells = (sizing: Sizing): string[] => [
     labelOf(sizing),
     sizing.isMet ? String(sizing.hosts) : missed(sizing),
+    minutesText(sizing.dailyWaitMinutes),
+    minutesText(sizing.worstUserDailyWaitMinutes),
     within(sizing.delayP99Ms),
-    sizing.waitedHours.toFixed(1),
-    sizing.worstUserHours.toFixed(1),
   ];
   const room = ({ moreUsers, isAtLimit }: PolicySizing): string =>
     `${moreUsers ?? '-'}${isAtLimit ? ' or more' : ''}`;

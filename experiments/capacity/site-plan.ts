@@ -49,6 +49,8 @@ export interface Sizing {
   readonly usefulHosts?: number;
   readonly replicas: number;
   readonly delayP99Ms: number;
+  readonly dailyWaitMinutes: number;
+  readonly worstUserDailyWaitMinutes: number;
   readonly worstUserHours: number;
   readonly waitedHours: number;
   readonly stateLosses: number;
@@ -197,7 +199,10 @@ async function size(name: string, trial: Trial): Promise<Sizing> {
   for await (const summary of runs(trial, hosts ?? most)) summaries.push(summary);
   const worst = (column: string): number =>
     summaries.reduce((max, summary) => Math.max(max, Number(summary[column])), 0);
-  const target = parseTarget(`delay.p99<${Math.ceil(1.1 * (worst('delay_p99_ms') || 0)) + 1}ms`);
+  const target = {
+    ...parseTarget(`delay.p99<${Math.ceil(1.1 * (worst('delay_p99_ms') || 0)) + 1}ms`),
+    dailyWaitMinutes: 1.1 * worst('daily_wait_minutes') + 1,
+  };
   const isAsGood = (count: number): Promise<boolean> => meetsTarget({ ...trial, target }, count);
   const useful =
     hosts === undefined ? await fewest(replicas, trial.hosts, { most }, isAsGood) : undefined;
@@ -210,6 +215,8 @@ async function size(name: string, trial: Trial): Promise<Sizing> {
     hosts: hosts ?? most,
     replicas,
     delayP99Ms: worst('delay_p99_ms'),
+    dailyWaitMinutes: worst('daily_wait_minutes'),
+    worstUserDailyWaitMinutes: worst('worst_user_daily_wait_minutes'),
     worstUserHours: worst('worst_user_waited_hours'),
     waitedHours: worst('waited_hours'),
     stateLosses: worst('state_losses'),

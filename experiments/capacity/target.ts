@@ -14,6 +14,8 @@ export interface Target {
   readonly isMost: boolean;
   /** the target's threshold, in ms for a time: 30000 for `delay.p95<30s` */
   readonly value: number;
+  /** a further limit on the mean minutes waited per user and day */
+  readonly dailyWaitMinutes?: number;
 }
 
 /** Maps measure names such as `delay.p95` to columns of summary.csv. */
@@ -62,10 +64,27 @@ function numberIn(text: string): number {
   return percent === null ? Number(text) : Number(percent[1]) / 100;
 }
 
-/** Whether a run meets the target. A run with unfinished cells never does. */
-export function isMet({ column, isMost, value }: Target, summary: Summary): boolean {
+const MINUTE_MS = 60_000;
+/** A user is locked out who waits this long for one cell to start, or twice as long a day. */
+const LOCKED_OUT_MS = 60 * MINUTE_MS;
+export const LOCK_OUT_TEXT =
+  'No user may be locked out: wait an hour for one cell to start, or two hours a day, unless your limit allows longer waits.';
+
+/** Whether some user is locked out. A wait of `acceptedMs`, which the operator allows, is not that. */
+export function locksOut(summary: Summary, acceptedMs: number): boolean {
+  const limitMs = Math.max(LOCKED_OUT_MS, acceptedMs);
+  const dailyMs = MINUTE_MS * Number(summary['worst_user_daily_wait_minutes']);
+  return Number(summary['delay_max_ms']) > limitMs || dailyMs > 2 * limitMs;
+}
+
+/** Whether a run meets the target. A run with unfinished cells or a locked-out user never does. */
+export function isMet(target: Target, summary: Summary): boolean {
+  const { column, isMost, value, dailyWaitMinutes = Number.POSITIVE_INFINITY } = target;
   const measured = summary[column];
   if (typeof measured !== 'number' || Number(summary['unfinished']) > 0) return false;
+  const msPerUnit = column.endsWith('_minutes') ? MINUTE_MS : Number(column.startsWith('delay_'));
+  if (locksOut(summary, msPerUnit * value)) return false;
+  if (Number(summary['daily_wait_minutes']) > dailyWaitMinutes) return false;
   return isMost ? measured < value : measured > value;
 }
 

@@ -4,7 +4,7 @@ import type { Summary } from '../../sim/record/summary.ts';
 import { simulate } from '../../sim/simulate.ts';
 import { population, sessionsByUser } from '../../traces/native/population.ts';
 import type { Trace } from '../../traces/native/trace.ts';
-import { isMet, type Target } from './target.ts';
+import { isMet, locksOut, type Target } from './target.ts';
 
 /** Options of `planUsers`, which finds how many users a fixed cluster can serve. */
 export interface UsersOptions {
@@ -67,7 +67,7 @@ export async function planUsers(options: UsersOptions): Promise<UsersPlan[]> {
       return tried.at(-1)!.fits;
     };
     const users = await mostThatFit(hosts, limit, fits);
-    const { policy } = await resolvePolicy(name);
+    const { policy } = await resolvePolicy(name, { fixed: true });
     tried.sort((a, b) => a.users - b.users);
     plans.push({ policy: policy.name, users, isAtLimit: users === limit, tried });
   }
@@ -95,7 +95,7 @@ export async function mostThatFit(
 }
 
 async function crowdOf(name: string, users: number, options: UsersOptions): Promise<Crowd> {
-  const { policy } = await resolvePolicy(name);
+  const { policy } = await resolvePolicy(name, { fixed: true });
   const { hosts, seeds, signal, target } = options;
   options.onProgress?.(`${policy.name} with ${users} users`);
   const usual = configFor(policy, options.config);
@@ -112,9 +112,10 @@ async function crowdOf(name: string, users: number, options: UsersOptions): Prom
   const waitHoursAWeek = mean((each) => each['waited_hours']) / userWeeks;
   const isDone = mean((each) => Number(each['unfinished']) + Number(each['rejected'])) === 0;
   const meetsTarget = target === undefined || summaries.every((each) => isMet(target, each));
+  const isLocked = summaries.some((each) => locksOut(each, options.mostWaitHours * 3_600_000));
   return {
     users,
-    fits: isDone && meetsTarget && waitHoursAWeek <= options.mostWaitHours,
+    fits: isDone && !isLocked && meetsTarget && waitHoursAWeek <= options.mostWaitHours,
     waitHoursAWeek,
     delayP99Ms: mean((each) => each['delay_p99_ms']),
     utilization: mean((each) => each['utilization']),

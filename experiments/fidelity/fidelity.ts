@@ -184,7 +184,7 @@ async function simulations(
  * Matches the summary.csv columns that are statistics over cells, such as delay percentiles. Only
  * these can be compared for a subset of the sessions.
  */
-const OF_CELLS = /^(delay|tct)_p\d+_ms$|^(immediate|reuse)_share$/;
+const OF_CELLS = /^(delay|tct)_(p\d+|mean)_ms$|^(immediate|reuse)_share$/;
 
 /**
  * Cross-validation: of every four sessions, the first two are used to fit latencies, and the cells

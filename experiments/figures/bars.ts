@@ -64,7 +64,10 @@ function barPanel(title: string, measure: BarMeasure, styles: SeriesStyles): str
   return drawPanel({
     title: `${title}: ${measure.title}`,
     words: groups.map((group) => wordsOf(measure, group)).join(' '),
-    legend: policies.map((label) => ({ label, style: { ...styles.get(label)!, dash: '' } })),
+    // Bars that are named by their own heading need no legend.
+    legend: policies
+      .filter((label) => !groups.includes(label))
+      .map((label) => ({ label, style: { ...styles.get(label)!, dash: '' } })),
     axes: [
       {
         title: measure.title,

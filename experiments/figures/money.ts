@@ -21,10 +21,21 @@ export function moneyFigure(runs: readonly RunColumns[]): Figure {
   };
 }
 
+/** The cost alone, for a site that owns its servers and sells nothing. */
+export function costFigure(runs: readonly RunColumns[]): Figure {
+  return {
+    name: 'cost',
+    title: 'Cost',
+    caption: 'Cost is host time at its price, until all work is done.',
+    policies: runs.map((run) => run.label),
+    draw: (styles) => overTime(runs, styles, 'Cost').slice(0, 1),
+  };
+}
+
 /** Lower limit, in percent, of the axis that shows the provider's profit margin. */
 const LEAST_MARGIN = -100;
 
-function overTime(runs: readonly RunColumns[], styles: SeriesStyles): string[] {
+function overTime(runs: readonly RunColumns[], styles: SeriesStyles, title = TITLE): string[] {
   const { label, perMs } = timeAxis(runs);
   const over = runs.map((run) => ({
     label: run.label,
@@ -33,7 +44,7 @@ function overTime(runs: readonly RunColumns[], styles: SeriesStyles): string[] {
   }));
   const lines = (name: 'cost' | 'margin', heading: string, y: Plot.ScaleOptions) =>
     linesPanel({
-      title: TITLE,
+      title,
       heading,
       x: { label, zero: true },
       y,

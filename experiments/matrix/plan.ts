@@ -1,6 +1,7 @@
 import { createHash } from 'node:crypto';
 import type { Config, PartialConfig } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
+import { AUTO } from '../../core/policies/auto.ts';
 import type { Policy } from '../../core/policies/policy.ts';
 import type { ReportName } from '../../core/record/columns.ts';
 import {
@@ -59,12 +60,17 @@ export async function planMatrices(matrices: readonly Matrix[]): Promise<Planned
   for (const matrix of matrices) {
     for (const point of pointsOf(matrix)) {
       const named = point.policy.policy;
-      let policy = policies.get(named);
+      let policy =
+        named === AUTO.name ? await resolvePolicy(named, ...layersOf(point)) : policies.get(named);
       if (policy === undefined) policies.set(named, (policy = await resolved(named)));
       planned.push({ ...point, run: await planRun(point, policy, matrix.check ?? false) });
     }
   }
   return planned;
+}
+
+function layersOf({ cluster, policy, options }: MatrixPoint): PartialConfig[] {
+  return [cluster.config, policy.config, options.config];
 }
 
 let atHand = 0;
@@ -86,10 +92,9 @@ async function planRun(
 ): Promise<PlannedRun> {
   const { trace, seed, resample, reports } = point;
   const title = titleOf(point);
-  const layers: PartialConfig[] = [point.cluster.config, point.policy.config, point.options.config];
   let config: Config;
   try {
-    config = configFor(resolved.policy, ...layers, { seed });
+    config = configFor(resolved.policy, ...layersOf(point), { seed });
   } catch (error) {
     if (!(error instanceof NbosError)) throw error;
     throw new NbosError(error.code, `${title}: ${error.message}`, error.hint);
@@ -132,7 +137,7 @@ async function planRun(
  */
 function policyToRun(named: string | Policy, { file, policy }: ResolvedPolicy): string | Policy {
   if (typeof named !== 'string') return policy;
-  return file === '' ? named : file;
+  return file === '' ? policy.name : file;
 }
 
 /** The run's name in progress and error messages. */

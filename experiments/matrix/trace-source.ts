@@ -13,7 +13,11 @@ import {
   splitSessions,
 } from '../../traces/native/sample.ts';
 import type { Trace } from '../../traces/native/trace.ts';
-import { type SynthesisRequest, synthesize, synthesizeDemo } from '../../traces/synthesize/index.ts';
+import {
+  type SynthesisRequest,
+  synthesize,
+  synthesizeDemo,
+} from '../../traces/synthesize/index.ts';
 
 /** Transformations that an experiment applies to a trace, in the order of these fields. */
 export interface TraceChanges {

@@ -1,12 +1,13 @@
 import { join } from 'node:path';
 import { columnsInFile } from '../../core/record/deprecated-columns.ts';
+import { isAboutSales } from '../../sim/record/measures.ts';
 import { presentFigure } from '../figures/deprecated.ts';
 import type { Names } from '../figures/drawing/series-styles.ts';
 import { PARAMETER_COLUMNS, parametersOf, type ResultRow } from '../store/result.ts';
 import { writeCsv } from './csv.ts';
 import { withDeprecatedCells } from './deprecated-tables.ts';
 import { writePage } from './files.ts';
-import type { StudyFindings } from './findings.ts';
+import type { StudyFindings, Table } from './findings.ts';
 import type { Page } from './page.ts';
 import { removeListed, writeReportIndex } from './report-index.ts';
 import type { Study } from './study.ts';
@@ -23,7 +24,7 @@ export function writeAssembled(
   out: string,
   names?: Names,
 ): string[] {
-  const { tables, figures, verdicts = [], remarks } = findings;
+  const { tables, figures, verdicts = [], remarks, finding } = findings;
   const files = [writeResults(join(out, 'results.csv'), rows)];
   for (const table of tables.filter(({ isForPeople }) => !isForPeople)) {
     const inFile = withDeprecatedCells(table, rows);
@@ -31,9 +32,10 @@ export function writeAssembled(
   }
   const page: Page = {
     title: study.title,
+    ...(finding !== undefined && { finding }),
     verdicts,
     remarks,
-    tables,
+    tables: rows.every(({ config }) => config.fixed) ? tables.map(withoutSalesRows) : tables,
     figures: figures.map(presentFigure),
     settings: [
       ['command', study.command],
@@ -44,6 +46,11 @@ export function writeAssembled(
   removeListed(out, files);
   writeReportIndex(out, page);
   return files;
+}
+
+function withoutSalesRows(table: Table): Table {
+  const at = table.columns.indexOf('measure');
+  return { ...table, rows: table.rows.filter((row) => !isAboutSales(row[at])) };
 }
 
 function writeResults(path: string, rows: readonly ResultRow[]): string {

@@ -1,3 +1,4 @@
+import { AUTO, autoText } from '../../core/policies/auto.ts';
 import { unitOf } from '../../core/record/columns.ts';
 import { type Measure, measureNamed } from '../../sim/record/measures.ts';
 import { type BarMeasure, barsFigure, type Figure } from '../figures/index.ts';
@@ -11,7 +12,14 @@ import {
   partnerFinder,
 } from './comparison.ts';
 import type { Findings, Table } from './findings.ts';
-import { differingOptions, notesOf, overviewOf, traceNotesOf, workRemarksOf } from './overview.ts';
+import {
+  differingOptions,
+  notesOf,
+  overviewOf,
+  traceNotesOf,
+  withoutSales,
+  workRemarksOf,
+} from './overview.ts';
 import { firstSetting, policyFigures } from './run-figures.ts';
 import { settingOf, verdictsOf } from './verdict.ts';
 
@@ -27,7 +35,10 @@ const MOST_OVERVIEWS = 8;
 export async function comparePolicies(rows: readonly ResultRow[]): Promise<Findings> {
   const comparisons = comparisonsOf(rows);
   const shown = comparisons.length <= MOST_OVERVIEWS ? comparisons : [];
-  const overviews = shown.map((each) => overviewOf(each, settingOf(each, comparisons)));
+  const isFixed = rows.every(({ config }) => config.fixed);
+  const overviews = shown.map((each) =>
+    overviewOf(isFixed ? withoutSales(each) : each, settingOf(each, comparisons)),
+  );
   const options = differingOptions(firstSetting(rows));
   const figures: Figure[] = [];
   if (comparisons.length > 1 && comparisons.length <= MOST_GROUPS_IN_BARS)
@@ -46,6 +57,14 @@ export async function comparePolicies(rows: readonly ResultRow[]): Promise<Findi
     remarks: [
       ...workRemarksOf(comparisons),
       ...traceNotesOf(comparisons),
+      ...new Set(
+        rows
+          .filter(({ policy }) => policy.policy === AUTO.name)
+          .map(
+            ({ cluster, summary }) =>
+              `On ${cluster.label}, ${autoText(String(summary['policy']))}.`,
+          ),
+      ),
       ...new Set(comparisons.flatMap(notesOf)),
     ],
   };

@@ -23,6 +23,8 @@ export interface StudyFindings extends Omit<Findings, 'figures'> {
 
 /** The analysis of an experiment's results: the tables, figures and sentences of its report. */
 export interface Findings {
+  /** the main result in words, which opens the report; by default it follows from `verdicts` */
+  readonly finding?: string;
   readonly tables: readonly Table[];
   readonly figures: readonly Figure[];
   /** the headline result of each policy; absent if the experiment does not compare policies */

@@ -1,5 +1,5 @@
 import { OPTIONS, type OptionName } from '../../core/config/options.ts';
-import { MEASURES, shownValue } from '../../sim/record/measures.ts';
+import { isAboutSales, MEASURES, measureNamed, shownValue } from '../../sim/record/measures.ts';
 import type { Interval } from '../statistics.ts';
 import type { ResultRow } from '../store/result.ts';
 import {
@@ -59,6 +59,8 @@ export function overviewOf(comparison: Comparison, setting = ''): Overview {
  * The main measures: the demo prints them, and report.html shows them while collapsing the others.
  */
 export const HEADLINE: ReadonlySet<string> = new Set([
+  'daily_wait_minutes',
+  'worst_user_daily_wait_minutes',
   'paid_gpu_hours',
   'saved_share',
   'lower_bound_multiple',
@@ -68,6 +70,15 @@ export const HEADLINE: ReadonlySet<string> = new Set([
   'over_5s_share',
   'waited_hours',
 ]);
+
+/** Leaves out revenue and margin, which mean nothing to a lab that owns its servers. */
+export function withoutSales(comparison: Comparison): Comparison {
+  const policies = comparison.policies.map((each) => ({
+    ...each,
+    measures: each.measures.filter(({ measure }) => !isAboutSales(measure.name)),
+  }));
+  return { ...comparison, policies };
+}
 
 const KEPT_UP = 'kept up with the trace';
 
@@ -86,7 +97,8 @@ export function splitRows({
   const labels = MEASURES.filter((each) => HEADLINE.has(each.name)).map(({ label }) => label);
   // Tables stored by release 0.1.0 lack the headline row for paid GPU-hours. Collapse none of their
   // rows, or they would show no GPU-hours.
-  if (!rows.some(([label]) => label === labels[0])) return { major: rows, minor: [] };
+  if (!rows.some(([label]) => label === measureNamed('paid_gpu_hours').label))
+    return { major: rows, minor: [] };
   const major = rows.filter(([label]) => [KEPT_UP, ...labels].includes(String(label)));
   return { major, minor: rows.filter((row) => !major.includes(row)) };
 }
@@ -108,13 +120,13 @@ function rowsOf(
 }
 
 /**
- * If any policy finished cells late or not at all, inserts the row "kept up with the trace" after
+ * If any policy finished cells late or not at all, inserts the row "kept up with the trace" as
  * the table's first row.
  */
 function withShortfalls(rows: string[][], policies: readonly ComparedPolicy[]): string[][] {
   if (policies.every(({ shortfall }) => shortfall === '')) return rows;
   const words = policies.map(({ shortfall }) => shortfall || 'yes');
-  return rows.toSpliced(1, 0, [KEPT_UP, ...words]);
+  return rows.toSpliced(0, 0, [KEPT_UP, ...words]);
 }
 
 const NONE = '-';
@@ -188,7 +200,8 @@ export function notesOf({ policies, baseline, seeds, varies }: Comparison): stri
       `Means over ${seeds} seeds with 95 % intervals. ` +
         (varies === 'workloads'
           ? 'Each seed draws its own sessions, so that intervals tell about workloads too.'
-          : 'Seeds vary latencies and random choices alone: intervals tell nothing about other workloads.'),
+          : 'Seeds vary latencies and random choices alone: intervals tell nothing about other workloads.') +
+        ' Percentiles are averaged over the seeds, not pooled.',
     );
   return notes;
 }

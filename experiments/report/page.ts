@@ -21,6 +21,8 @@ export interface Page {
    * Each policy's headline results, for the opening sentences; empty if no policies are compared.
    */
   readonly verdicts: readonly Verdict[];
+  /** a study's own main result, which precedes those sentences */
+  readonly finding?: string;
   readonly remarks: readonly string[];
   readonly tables: readonly Table[];
   readonly figures: readonly Figure[];
@@ -104,9 +106,11 @@ export function reportPage(page: Page, { figures, styles }: DrawnFigures): strin
  * Renders the top of report.html: the title, the main result, and all caveats and notes. Further
  * results go into a collapsed <details> element.
  */
-function headerHtml({ title, verdicts, remarks }: Page): string {
+function headerHtml({ title, verdicts, remarks, finding: own }: Page): string {
   const { findings, caveats } = inWords(verdicts);
-  const [finding, ...more] = findings.map((text) => text.replace(/(\d) /g, '$1\u00a0'));
+  const [finding, ...more] = (own === undefined ? findings : [own, ...findings]).map((text) =>
+    text.replace(/(\d) /g, '$1\u00a0'),
+  );
   const paragraphs = (texts: readonly string[]): string =>
     texts.map((text) => `<p>${escapeText(text)}</p>`).join('');
   return [

@@ -1,5 +1,6 @@
 import {
   completionFigure,
+  costFigure,
   delayFigure,
   type Figure,
   gpuHoursFigure,
@@ -36,7 +37,7 @@ export async function policyFigures(rows: readonly ResultRow[]): Promise<Figure[
   const summed = means.filter((run) => Object.keys(run.summary).length > 0);
   return [
     ...(summed.length > 0 ? [overviewFigure(summed)].map(withNote(ofAllSeeds)) : []),
-    ...courseFigures(runs).map(withNote(ofFirstSeed)),
+    ...courseFigures(runs, first.rows[0]!.config.fixed).map(withNote(ofFirstSeed)),
     ...(summed.length > 0 ? [stepsFigure(summed)].map(withNote(ofAllSeeds)) : []),
   ];
 }
@@ -46,14 +47,14 @@ function withNote(note: string): (figure: Figure) => Figure {
 }
 
 /** Builds the time series and CDF figures. Runs without the needed CSV report are left out. */
-function courseFigures(runs: readonly RunColumns[]): Figure[] {
+function courseFigures(runs: readonly RunColumns[], isFixed: boolean): Figure[] {
   const withTimeline = runs.filter((run) => run.timeline.timeMs.length > 1);
   const withCells = runs.filter((run) => run.delaysMs.length > 0);
   return [
     ...(withTimeline.length > 0 ? [gpusFigure(withTimeline), gpuHoursFigure(withTimeline)] : []),
     ...(withCells.length > 0 ? [delayFigure(withCells), completionFigure(withCells)] : []),
     ...(withTimeline.length > 0
-      ? [subscriptionFigure(withTimeline), moneyFigure(withTimeline)]
+      ? [subscriptionFigure(withTimeline), (isFixed ? costFigure : moneyFigure)(withTimeline)]
       : []),
   ];
 }

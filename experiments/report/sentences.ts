@@ -1,3 +1,4 @@
+import { minutesText } from '../../sim/record/measures.ts';
 import { distinctForm, durationLabel, shortNumber } from '../figures/index.ts';
 import type { Verdict } from './verdict.ts';
 
@@ -30,6 +31,7 @@ export function inWords(verdicts: readonly Verdict[]): Sentences {
   const delays = rangesOf(mine, ({ medianDelayMs }) => medianDelayMs);
   const seers = new Set(mine.filter(({ knowsFuture }) => knowsFuture).map(({ policy }) => policy));
   const findings = [
+    ...dailyWaits(mine),
     ...(againstCulling(mine) ?? largestDifference(mine)),
     ...(others.length === 0 && mine.length === 1 ? [hoursSentence(mine[0]!)] : []),
     ...(saved.length > 0 ? [savedSentence(saved, baseline!)] : []),
@@ -40,6 +42,22 @@ export function inWords(verdicts: readonly Verdict[]): Sentences {
     ...about(seers, 'knew how long each cell would run, which no live system does.'),
   ];
   return { findings, caveats };
+}
+
+/** A smaller difference in the minutes waited per user and day does not lead a report. */
+const NOTICED_MINUTES = 5;
+
+/** Returns a sentence if users of the baseline and of the next policy wait noticeably differently. */
+function dailyWaits([base, own]: readonly Verdict[]): string[] {
+  if (base === undefined || own?.setting !== base.setting) return [];
+  const [a, b] = [own.dailyWaitMinutes ?? Number.NaN, base.dailyWaitMinutes ?? Number.NaN];
+  if (!(Math.abs(a - b) >= NOTICED_MINUTES)) return [];
+  const [worst, baseWorst] = [own, base].map((each) =>
+    minutesText(each.worstUserDailyWaitMinutes!),
+  );
+  return [
+    `Under ${own.policy}, a user waited ${minutesText(a)} minutes a day and the worst-off user ${worst}, against ${minutesText(b)} and ${baseWorst} under ${base.policy}${own.setting && ` (${own.setting})`}.`,
+  ];
 }
 
 function about(policies: ReadonlySet<string>, predicate: string): string[] {

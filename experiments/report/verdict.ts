@@ -27,6 +27,9 @@ export interface Verdict {
   readonly p95DelayMs?: number;
   readonly p99DelayMs?: number;
   readonly meanTctMs?: number;
+  /** minutes waited per user and day, suspension included; absent in older reports */
+  readonly dailyWaitMinutes?: number;
+  readonly worstUserDailyWaitMinutes?: number;
   /** the policy was given each cell's run time in advance, which no live system knows */
   readonly knowsFuture?: boolean;
   /** how often a user returned to find that the idle kernel was stopped and its variables lost */
@@ -54,6 +57,8 @@ export function verdictsOf(comparisons: readonly Comparison[]): Verdict[] {
       p95DelayMs: measured(compared, 'delay_p95_ms').value.mean,
       p99DelayMs: measured(compared, 'delay_p99_ms').value.mean,
       meanTctMs: measured(compared, 'tct_mean_ms').value.mean,
+      dailyWaitMinutes: measured(compared, 'daily_wait_minutes').value.mean,
+      worstUserDailyWaitMinutes: measured(compared, 'worst_user_daily_wait_minutes').value.mean,
       knowsFuture: measured(compared, 'knows_future').max > 0,
       stateLosses: measured(compared, 'state_losses').value.mean,
       remarks: compared.remarks,

@@ -114,7 +114,7 @@ export async function runExperiment(
     }
     const files =
       out === undefined ? [] : writeAssembled(study, rows, findings, out, options.names);
-    const remarks = [...(findings.lines ?? []), ...findings.remarks];
+    const remarks = [findings.lines ?? [], findings.finding ?? [], findings.remarks].flat();
     return { ...counts, files, rows, remarks };
   } finally {
     store.dispose();

@@ -26,11 +26,12 @@ const KEYS =
 export async function simulate(request: SimulateRequest): Promise<RunResult> {
   warnOfUnknownKeys('simulate()', request, KEYS.split(' '));
   const { policy: given, config, ...rest } = request;
+  const chosen = scriptConfig('simulate()', config);
   const policy =
-    typeof given === 'string' ? (await resolvePolicy(given)).policy : adoptPolicy(given);
+    typeof given === 'string' ? (await resolvePolicy(given, chosen)).policy : adoptPolicy(given);
   return simulateRun({
     ...rest,
     policy,
-    config: configFor(policy, scriptConfig('simulate()', config)),
+    config: configFor(policy, chosen),
   });
 }

@@ -83,6 +83,8 @@ const IDLE_HOURS: readonly Measure[] = [
 
 /** The metrics that tables and reports show for a run, in display order. */
 export const MEASURES: readonly Measure[] = [
+  column('daily_wait_minutes', 'minutes waited per user and day'),
+  column('worst_user_daily_wait_minutes', 'minutes a day, worst-off user'),
   column('provisioned_gpu_hours', 'GPU-hours provisioned'),
   { name: 'paid_gpu_hours', label: 'GPU-hours paid, with booting', of: paidGpuHours },
   {
@@ -106,6 +108,7 @@ export const MEASURES: readonly Measure[] = [
   column('tct_mean_ms', 'task completion time, mean'),
   column('tct_p50_ms', 'task completion time, median'),
   column('makespan_ms', 'makespan'),
+  column('delay_mean_ms', 'interactivity delay, mean'),
   column('delay_p50_ms', 'interactivity delay, median'),
   column('delay_p95_ms', 'interactivity delay, p95'),
   column('delay_p99_ms', 'interactivity delay, p99'),
@@ -146,6 +149,16 @@ export const MEASURES: readonly Measure[] = [
   { ...column('energy_kwh', 'energy, kWh'), isRare: true },
 ];
 
+/** Whether the measure is revenue or margin, which mean nothing to a site that owns its servers. */
+export function isAboutSales(name: unknown): boolean {
+  return name === 'revenue' || name === 'margin';
+}
+
+/** Formats minutes of waiting, without the unit. */
+export function minutesText(minutes: number): string {
+  return minutes.toFixed(minutes < 1 ? 2 : minutes < 10 ? 1 : 0);
+}
+
 /** The measure with this name, which must exist. */
 export function measureNamed(name: string): Measure {
   return MEASURES.find((measure) => measure.name === name)!;
@@ -167,6 +180,7 @@ export function shownInUnit(value: string | number | undefined, unit: Unit): str
   }
   if (unit === 'share') return percent(Math.abs(value));
   if (unit === 'ms') return formatDuration(Math.abs(value));
+  if (unit === 'minutes') return minutesText(value);
   if (unit === '$') return `$${shortNumber(Math.round(Math.abs(value)))}`;
   return shortNumber(unit === 'GPU-hours' && Math.abs(value) < 0.0005 ? 0 : value);
 }

@@ -10,6 +10,7 @@ import { knowsFuture } from '../foresight.ts';
 import { deprecatedSummary } from './deprecated.ts';
 import { costOf, energyOf, hourColumns } from './hours.ts';
 import type { Recorder } from './recorder.ts';
+import { waitColumns } from './waits.ts';
 
 /** The row of summary.csv by column name; '' where there is nothing to measure. */
 export type Summary = Readonly<Record<string, string | number>>;
@@ -93,7 +94,7 @@ export function summarize(input: SummaryInput): Summary {
     ...money(state, done),
     energy_kwh: energyOf(state, done.at),
     knows_future: Number(knowsFuture(policy, config)),
-    ...waits(trace, recorder),
+    ...waitColumns(trace, recorder),
     state_losses: recorder.lostState?.losses ?? 0,
     rerun_gpu_hours: (recorder.lostState?.rerunGpuMs ?? 0) / GPU_MS_PER_HOUR,
   };
@@ -115,33 +116,6 @@ function lowerBoundGpuMs({ oracle, fastest, state, config, traceEndMs }: Summary
 
 function share(part: number, whole: number): number | null {
   return whole === 0 ? null : part / whole;
-}
-
-/**
- * Total and worst-user waiting hours, because percentiles hide a user who waits for hours once. A
- * session without a user counts as its own user.
- */
-function waits({ sessions, users }: Trace, recorder: Recorder): Record<string, number> {
-  const none = (): { startMs: number; suspendedMs: number } => ({ startMs: 0, suspendedMs: 0 });
-  const byUser = users.map(none);
-  const all = none();
-  let worst = none();
-  for (let s = 0; s < sessions.count; s++) {
-    const own = sessions.user[s] === 0 ? none() : byUser[sessions.user[s]!]!;
-    for (const sum of [all, own]) {
-      sum.startMs += recorder.delaySum[s]! + recorder.vainDelaySum[s]!;
-      sum.suspendedMs += recorder.suspendedSum[s]!;
-    }
-    if (own.startMs + own.suspendedMs > worst.startMs + worst.suspendedMs) worst = own;
-  }
-  return {
-    waited_hours: (all.startMs + all.suspendedMs) / MS_PER_HOUR,
-    start_wait_hours: all.startMs / MS_PER_HOUR,
-    suspended_hours: all.suspendedMs / MS_PER_HOUR,
-    worst_user_waited_hours: (worst.startMs + worst.suspendedMs) / MS_PER_HOUR,
-    worst_user_start_wait_hours: worst.startMs / MS_PER_HOUR,
-    worst_user_suspended_hours: worst.suspendedMs / MS_PER_HOUR,
-  };
 }
 
 /** Time in ms from the first cell's submission to the last reply; null if no cell was answered. */

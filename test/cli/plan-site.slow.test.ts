@@ -50,7 +50,8 @@ test('the plan takes servers and models from the metrics, and writes its page on
   assert.equal([policies[0]!.hosts, policies[3]!.hosts, policies[3]!.moreUsers], [3, 4, 0]);
   assert.ok(variations.at(-1)!.hosts < 3);
   const page = readFileSync(join(folder, 'plan', 'report.html'), 'utf8');
-  assert.match(page, 'NotebookOS needs 3 servers instead of 4');
+  assert.match(page, 'NotebookOS needs at least 3 servers instead of 4: a user waits');
+  assert.match(page, 'Servers and waits are lower bounds');
   assert.match(page, 'Models take 1 GB (the median');
   await refuses(['plan', ...words], /--replace/);
 });
@@ -92,7 +93,10 @@ test('servers that other work fills are not given away', async () => {
   const batch = ['a', 'b'].map((pod) => series({ Hostname: pod, gpu: '0', pod }, () => 90));
   const file = metrics('other.json', podOf, ...batch);
   const text = await works(['plan', ...log, '--gpu-metrics', file, '--policies', 'reservation']);
-  assert.match(text, /^Work outside.* 2 of your 6 servers.* needs the 4 servers that you have/);
+  assert.match(
+    text,
+    /^Work outside.* 2 of your 6 servers.* needs at least the 4 servers that you have/,
+  );
   assert.match(text, '10 used by work outside the log');
 });
 

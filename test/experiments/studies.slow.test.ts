@@ -142,7 +142,50 @@ test('scenarios compares each policy with culling-saved on the same cluster', as
   await runExperiment({ ...study, matrices }, { out });
   const table = finalFiles(out)['scenarios.csv']!;
   for (const name of ['cloud', 'paper']) assert.match(table, `\n${name},culling-saved,1,1,`);
+  assert.match(
+    finalFiles(out)['report.html']!,
+    /class="result">notebookos takes.*<figure.*pooled p99/s,
+  );
   assert.throws(() => findStudy('models', { scenario: 'cloud' }), /belongs to the experiment/);
+});
+
+test('the map shows wins and losses, and auto chooses for each cluster', async () => {
+  const study = findStudy('map', { seeds: 1 });
+  const spec = { synthesize: { profile: 'class', sessions: 6, hours: 2 } } as const;
+  const matrices = study.matrices.slice(2).map((each) => ({
+    ...each,
+    traces: [{ label: 'small class', spec }],
+    clusters: each.clusters.slice(0, 1),
+    // A GPU that takes an hour to free makes sharing lose.
+    options: [
+      { label: 'usual', config: {} },
+      ...(each.name === 'map'
+        ? [
+            {
+              label: 'slow',
+              config: {
+                parkMs: 3_600_000,
+                gpusPerHost: 1,
+                timeSliceMs: 0,
+                queueOrder: 'fifo' as const,
+              },
+            },
+          ]
+        : []),
+    ],
+  }));
+  const out = join(SCRATCH, 'map');
+  const { rows, remarks } = await runExperiment({ ...study, matrices }, { out });
+  for (const { config, summary } of rows.filter(({ policy }) => policy.label === 'auto'))
+    assert.is(summary['policy'], config.fixed ? 'fair' : 'ahead');
+  const text = remarks.join('\n');
+  assert.match(text, /GPU, small class, slow .* yes$/m);
+  assert.match(text, /GPU, small class, usual .*×\) *$/m);
+  assert.match(text, /above, MISSED/);
+  assert.match(
+    finalFiles(out)['report.html']!,
+    /GPU, usual: (auto|notebookos);.*GPU, slow: culling-saved;/,
+  );
 });
 
 test('every doubtful default is varied on both sides, and nothing else', () => {

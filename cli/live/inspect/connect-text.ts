@@ -1,3 +1,4 @@
+import { autoText } from '../../../core/policies/auto.ts';
 import { counted } from '../../../core/text.ts';
 import { findJupyterLab, pathSecret } from '../../../live/gateway/index.ts';
 import type { ClusterFile, HostOfCluster } from '../options/cluster-file.ts';
@@ -36,6 +37,7 @@ export function connectText(system: Connectable): string {
     `${joins === '' ? hostsText(hosts) : joining}; policy ${policy}, ` +
       `${counted(replicas, 'replica')} a kernel; data in ${data}`,
     ...(joins === '' && hosts.some(isSimulated) ? [SIMULATED] : []),
+    ...(cluster.isPolicyAuto ? [`--policy ${autoText(policy)}.`] : []),
     ...trusted(cluster),
     '',
     findJupyterLab(labPlaces(cluster))

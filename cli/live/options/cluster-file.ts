@@ -73,6 +73,8 @@ const CLUSTER = z.object({
   hosts: z.array(HOST),
   /** name of a built-in scheduling policy, or absolute path of a policy file */
   policy: z.string().min(1),
+  /** set if `auto` chooses `policy` at each start; 0.3.0 ignores it, and keeps the last choice */
+  isPolicyAuto: z.literal(true).exactOptional(),
   /** scheduler options that override the defaults of the policy and of live systems */
   config: z.record(z.string(), z.unknown()).transform((options) => options as PartialConfig),
   /** timeouts, sizes and quotas of the gateway and hosts that the operator set, by option name */

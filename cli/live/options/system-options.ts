@@ -2,6 +2,7 @@ import { readFileSync, statSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import type { Config, PartialConfig } from '../../../core/config/options.ts';
 import { NbosError } from '../../../core/errors.ts';
+import { AUTO, autoPolicy } from '../../../core/policies/auto.ts';
 import type { Policy } from '../../../core/policies/policy.ts';
 import { AGENT_LIMITS, type AgentLimits, GPU_LIMITS } from '../../../live/agent/index.ts';
 import { plainUrl } from '../../../live/client/running.ts';
@@ -79,6 +80,10 @@ export async function describedCluster(given: Settings, data: string): Promise<C
     http: mergedSection('http', checked, before?.http),
     ...link,
     hosts,
+    ...(wantsAuto(given, before, { ...link, hosts }) && {
+      policy: autoPolicy({ hosts: most, minHosts: elastic?.minHosts ?? most }).name,
+      isPolicyAuto: true,
+    }),
     config: { ...before?.config, ...options.config },
     limits: consistentLimits({ ...before?.limits, ...options.limits }),
     ...(joins && before?.hostStores ? { hostStores: before.hostStores } : {}),
@@ -87,6 +92,22 @@ export async function describedCluster(given: Settings, data: string): Promise<C
     ...(elastic === undefined ? {} : { elastic }),
     ...(second === undefined ? {} : { second }),
   };
+}
+
+/**
+ * Whether `auto` chooses the policy. That is the default of a new site with real GPUs. The GPUs of
+ * hosts that will join from other machines are taken to be real.
+ */
+function wantsAuto(
+  { policy, 'min-hosts': minHosts }: Settings,
+  before: ClusterFile | undefined,
+  { hosts, joins }: Pick<ClusterFile, 'hosts' | 'joins'>,
+): boolean {
+  if (policy !== undefined) return policy === AUTO.name;
+  if (before !== undefined) return before.isPolicyAuto === true;
+  // A site that scales to zero, as on Slurm, does not want the idle hosts that `ahead` keeps.
+  if (minHosts === 0) return false;
+  return (joins?.gpusPerHost ?? 0) > 0 || hosts.some(({ devices = [] }) => devices.length > 0);
 }
 
 /** Where the gateway listens for agents. --listen opens the system to other machines. */
@@ -233,7 +254,9 @@ export async function liveConfig(
   const bounds =
     elastic === undefined ? { fixed: true } : { fixed: false, minHosts: elastic.minHosts };
   const here: PartialConfig = { ...bounds, hosts: count, gpusPerHost };
-  const buffer = elastic === undefined ? {} : { bufferHosts: 0 };
+  // Spare hosts that an operator asks for are kept even if no open notebook could use them.
+  const loadBufferHosts = policy.defaults.loadBufferHosts ?? given.bufferHosts ?? -1;
+  const buffer = elastic === undefined ? {} : { bufferHosts: 0, loadBufferHosts };
   const scaleIntervalMs = policy.defaults.scaleIntervalMs ?? LIVE_ROUND_MS;
   const loaded = await load(name, [
     { replicas: standard, scaleIntervalMs, ...buffer },

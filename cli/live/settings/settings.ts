@@ -178,10 +178,14 @@ export const GATEWAY = {
     "Python environment whose JupyterLab is served at /lab, or none (default: the kernels', or that on the PATH)",
     { whenDeleted: '', stored: 'jupyterlab' },
   ),
-  policy: setting('nameOrPath', 'name of a policy, or path of a .ts or .js file', {
-    default: 'notebookos',
-    stored: 'policy',
-  }),
+  policy: setting(
+    'nameOrPath',
+    'name of a policy, or path of a .ts or .js file; a new site with real GPUs gets auto',
+    {
+      default: 'notebookos',
+      stored: 'policy',
+    },
+  ),
   replicas: setting(
     'positive',
     'replicas of a kernel: 1, 3 or 5 (default 3, on fewer hosts 1)',

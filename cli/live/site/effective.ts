@@ -2,6 +2,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { FAIR_SHARE_OPTIONS } from '../../../core/config/fair-share-options.ts';
 import type { Option } from '../../../core/config/option.ts';
 import type { Config } from '../../../core/config/options.ts';
+import { AUTO } from '../../../core/policies/auto.ts';
 import type { EffectiveSetting, EffectiveSettings } from '../../../live/api/admin-types.ts';
 import { QUOTAS } from '../../../live/api/quotas.ts';
 import { DEPRECATED_OPTIONS, type GivenLimits } from '../../../live/options.ts';
@@ -87,6 +88,7 @@ function settingRows({ start, data, cluster, site }: InForce, warn: Warn): Effec
   const values: Settings = {
     ...storedSettings(cluster),
     ...hostLayout(cluster),
+    ...(cluster.isPolicyAuto && { policy: AUTO.name }),
     ...(given.keys && { keys: given.keys }),
     data,
   };

@@ -1,0 +1,83 @@
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { test } from 'uvu';
+import * as assert from 'uvu/assert';
+import { connectText } from '../../cli/live/inspect/connect-text.ts';
+import { writeCluster } from '../../cli/live/options/cluster-file.ts';
+import { describedCluster } from '../../cli/live/options/system-options.ts';
+import type { Settings } from '../../cli/live/settings/settings.ts';
+import { nbosHere, works } from '../cli/here.ts';
+import { scratchFolder } from '../traces/scratch.ts';
+
+const folder = scratchFolder();
+const trace = join(folder, 'class');
+const REAL: Settings = { hosts: 1, 'gpu-device': ['/dev/null'] };
+
+test.before(async () => {
+  await works(['trace', 'synthesize', '--profile', 'class', '--users', '3', '--out', trace]);
+});
+
+test('a simulation says what auto chose, and a fixed site sells nothing', async () => {
+  for (const [flag, chosen] of [
+    ['--fixed', 'fair'],
+    ['--hosts=1', 'fair'],
+    ['--hosts=9', 'ahead'],
+  ] as const) {
+    const { stdout, stderr } = await nbosHere([
+      'simulate',
+      '--trace',
+      trace,
+      '--policy',
+      'auto',
+      flag,
+    ]);
+    assert.match(stderr, `auto chose ${chosen}`);
+    assert.match(stdout, new RegExp(`^policy +${chosen}$`, 'm'));
+    assert.is(/^revenue/m.test(stdout), flag !== '--fixed');
+  }
+});
+
+test("a fixed site's report leads with the minutes waited, and keeps revenue to its CSV files", async () => {
+  const out = join(folder, 'compared');
+  const flags = '--policies culling-saved,auto --fixed --hosts 1 --gpus-per-host 1'.split(' ');
+  await works(['compare', '--trace', trace, ...flags, '--out', out]);
+  const page = readFileSync(join(out, 'report.html'), 'utf8');
+  assert.match(page, /class="result">Under auto, a user waited [\d.]+\sminutes a day/);
+  assert.match(page, 'auto chose fair');
+  assert.not.match(page, /revenue|>margin/i);
+  assert.match(readFileSync(join(out, 'intervals.csv'), 'utf8'), ',revenue,');
+});
+
+/** The policy in cluster.json after each start. 0.3.0 must be able to load it. */
+async function policiesAfter(name: string, ...starts: Settings[]): Promise<string[]> {
+  const data = join(folder, name);
+  const policies: string[] = [];
+  for (const given of starts) {
+    const cluster = await describedCluster(given, data);
+    writeCluster(data, cluster);
+    policies.push(cluster.policy);
+  }
+  return policies;
+}
+
+test('a new site with real GPUs gets auto, and other sites keep their policy', async () => {
+  assert.equal(await policiesAfter('real', REAL, {}, { policy: 'lcp' }, {}), [
+    'fair',
+    'fair',
+    'lcp',
+    'lcp',
+  ]);
+  assert.equal(await policiesAfter('old', {}, REAL, { policy: 'auto' }), [
+    'notebookos',
+    'notebookos',
+    'fair',
+  ]);
+  const joined = { listen: '127.0.0.1:7400', 'gpus-per-host': 4 };
+  assert.equal(await policiesAfter('joined', joined, { 'min-hosts': 1 }), ['fair', 'ahead']);
+  assert.equal(await policiesAfter('zero', { ...joined, 'min-hosts': 0 }), ['notebookos']);
+  const cluster = await describedCluster(REAL, join(folder, 'told'));
+  const text = connectText({ url: 'http://127.0.0.1', token: 't', cluster, replicas: 1, data: '' });
+  assert.match(text, 'auto chose fair, as the cluster cannot grow');
+});
+
+test.run();
