@@ -4,6 +4,10 @@ import { dirname, join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { POLICIES } from '../core/policies/index.ts';
+import { findStudy } from '../experiments/builtin/index.ts';
+import { measured } from '../experiments/report/comparison.ts';
+import { compare } from '../experiments/run/compare.ts';
+import { minutesText } from '../sim/record/measures.ts';
 import { works as worksHere } from './cli/here.ts';
 import { inFolder, works } from './cli/nbos.ts';
 import { PROJECT_ROOT } from './skip.ts';
@@ -37,7 +41,22 @@ test('the manual names every policy', () => {
   for (const policy of Object.keys(POLICIES)) assert.match(POLICY_PAGE, `\n| \`${policy}\` | `);
 });
 
-test('its figure and savings are those of the demo; `npm run figure` writes the figure anew', () =>
+test("the README's result is that of the map", async () => {
+  const rivals = findStudy('map').matrices.find(({ name }) => name === 'rivals')!;
+  const { policies } = await compare({
+    trace: rivals.traces[0]!.spec,
+    policies: ['culling-saved', 'auto'],
+    config: { ...rivals.clusters[0]!.config, ...rivals.options[0]!.config },
+    seeds: rivals.seeds,
+    resample: true,
+  });
+  const [base, ours] = policies.map((each) =>
+    minutesText(measured(each, 'daily_wait_minutes').value.mean),
+  );
+  assert.match(README, `waits ${ours} minutes a day, against ${base} `);
+});
+
+test('the figure and savings are those of the demo; `npm run figure` writes the figure anew', () =>
   inFolder((dir) => {
     const printed = works(['demo', '--out', 'demo'], dir);
     const plain = savedPercent(printed);
@@ -54,12 +73,11 @@ test('its figure and savings are those of the demo; `npm run figure` writes the 
     );
     const [, culled, losses] = /(\d+)\s% fewer GPU-hours than culling\D+(\d+)/.exec(report)!;
     assert.is(/([\d.]+) %/.exec(printed)![1], culled, 'the terminal leads with the same finding');
-    assert.match(README, `saves ${Math.round(plain)} %`);
     assert.match(PAGES.get('docs/performance.md')!, `${losses} times`);
     for (const percent of [plain.toFixed(1), culled])
       assert.match(PAGES.get('docs/performance.md')!, `| ${percent} % |`);
     const drawn = readFileSync(join(dir, 'demo/figures/overview.svg'), 'utf8');
-    assert.match(README, `src="${FIGURE}"`);
+    assert.match(PAGES.get('docs/performance.md')!, `src="../${FIGURE}"`);
     assert.is(readFileSync(join(PROJECT_ROOT, FIGURE), 'utf8'), drawn);
   }));
 
