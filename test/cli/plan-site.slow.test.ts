@@ -119,7 +119,8 @@ test("Slurm's jobs get their cells from the metrics, and work without a match is
   assert.equal([...trace.cells.durationMs], Array(3).fill(3_600_000));
   const lost = notes.slice(0, 2).map(({ code, gpuHours }) => `${code} ${gpuHours}`);
   assert.equal(lost, ['jobs-unmeasured 5', 'work-of-others 1']);
-  await refuses(['plan', '--trace', jobs, '--gpu-metrics', gpuMetrics], /hpc_job/);
+  const { warnings } = await plan('--trace', jobs, '--gpu-metrics', gpuMetrics);
+  assert.match(warnings.join(), /is not used.*hpc_job/);
 });
 
 test('pods are matched by namespace and name', async () => {
