@@ -19,7 +19,9 @@ import { DEATH_LOGGED } from '../../../live/exit-diagnosis.ts';
 import { HOST_KEYS_FORMAT } from '../../../live/keys/host-keys.ts';
 import { AllowList, allow, type KeyPair, keyPair, newKeyPair } from '../../../live/keys/keys.ts';
 import { AgentLinks } from '../../../live/wire/agent-links.ts';
+import { testWithPart } from '../../skip.ts';
 import { FakeGateway, TOKEN } from '../commands/fake-gateway.ts';
+import { missingKernel } from '../e2e/parts.ts';
 import { findingsOf, subjectWith } from './subject-kit.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'nbd-'));
@@ -173,7 +175,7 @@ test('what a probe found in an image', () => {
   assert.match(lackIn({ ...PROBED, python: '3.6.9' }, 'i')!.found, /3\.9 is needed/);
 });
 
-test('the Python of this machine is found and tried in the workspace', async () => {
+testWithPart(test, missingKernel, 'a Python is found and tried in the workspace', async () => {
   const workspace = join(folder, 'work');
   mkdirSync(workspace);
   const findings = await findingsOf(subjectWith({ workspace }), 'python');
