@@ -99,8 +99,7 @@ def _nbos_record_cells() -> None:
         def begin(self, _info: object) -> None:
             # Magics such as %%capture run a cell inside a cell.
             self.depth += 1
-            # NotebookOS keeps a record of its own, and would take the writer for the user's thread.
-            if self.depth > 1 or self.is_over or "nbos_helper" in sys.modules:
+            if self.depth > 1 or self.is_over:
                 return
             self.latest = Cell(self.latest.number + 1)
             self.unwritten.append(self.latest)
@@ -169,6 +168,6 @@ def _nbos_record_cells() -> None:
 
 
 # IPython runs this file in the user's namespace. With globals of its own, the recorder outlives
-# %reset and variables that are called `sum` or `max`.
+# %reset and variables that are called `sum` or `max`. NotebookOS kernels unhook it by this name.
 exec(_nbos_record_cells.__code__, {"__name__": "nbos_record_cells"})
 del _nbos_record_cells

@@ -2,9 +2,10 @@
 
 import importlib.util
 import os
+import shutil
 import tempfile
 
-from kernel_pair import Kernel
+from kernel_pair import HELPER, Kernel
 
 # These run in order. Each must be free, succeed, and leave every GPU library unloaded.
 FREE = [
@@ -178,6 +179,9 @@ def main(kernel: Kernel) -> None:
 
 with tempfile.TemporaryDirectory() as home:
     os.mkdir(work := os.path.join(home, 'work'))
+    # A site may have left the recorder of cells in place. Its hooks and thread must not count.
+    os.makedirs(startup := os.path.join(home, 'ipython/profile_default/startup'))
+    shutil.copy(os.path.join(HELPER, '../../traces/recorder/record_cells.py'), startup)
     started = Kernel(home, home, work)
     try:
         main(started.ready())

@@ -286,6 +286,18 @@ def marks_prompts(original: Callable[[str], dict]) -> Callable[[str], dict]:
     return msg_header
 
 
+def remove_cell_recorder() -> None:
+    """Unhooks the start-up file from `nbos trace recorder`, before a cell starts its thread.
+
+    The thread would pin the kernel to its host, and the hooks would make every cell take a GPU.
+    """
+    events = HELPER.shell.events
+    for event, hooks in events.callbacks.items():
+        for hook in list(hooks):
+            if getattr(hook, '__module__', '') == 'nbos_record_cells':
+                events.unregister(event, hook)
+
+
 def install():
     kernel = HELPER.kernel
     shell, control = kernel.shell_handlers, kernel.control_handlers
@@ -319,5 +331,6 @@ def install():
     keep_all_output(kernel)
     leave_out_huge_output(kernel)
     take_shortcuts(kernel)
+    remove_cell_recorder()
     add_user_module()
     add_magics()
