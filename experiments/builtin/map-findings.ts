@@ -1,4 +1,5 @@
 import { AUTO } from '../../core/policies/auto.ts';
+import { counted } from '../../core/text.ts';
 import { minutesText, summaryValue } from '../../sim/record/measures.ts';
 import { textTable } from '../../traces/files/text-table.ts';
 import { barsFigure, type Figure, type MapField, mapFigure } from '../figures/index.ts';
@@ -103,7 +104,7 @@ export function concludeMap(rows: readonly ResultRow[], about: string): Findings
     remarks: [
       ...(unfinished > 0 ? [`Warning: ${unfinished} runs did not complete all their cells.`] : []),
       sized.text,
-      `Means over ${ours.rows.length} generated days, with 95 % bootstrap intervals. Waiting includes suspension. ${OURS} ${AUTO.summary}.`,
+      `Means over ${counted(ours.rows.length, 'generated day')}, with 95 % bootstrap intervals. Waiting includes suspension. ${OURS} ${AUTO.summary}.`,
       'Simulated users wait as long as it takes, and never free a GPU by hand. Plain sharing of GPUs without a scheduler is not modelled. The times to park and restore a model are guesses.',
     ],
   };
@@ -140,12 +141,14 @@ function fieldOf(point: Point): MapField {
   const { all, ours, base } = point;
   const least = Math.min(...all.map(({ wait }) => wait.mean));
   const best = all.filter(({ wait }) => wait.mean <= LOSS * least);
-  const isTie = best.length > 1 && best.includes(base);
+  const isTie = best.includes(ours) && best.includes(base);
   return {
     panel: `${ours.trace}: minutes a day, ${OURS} vs ${BASELINE}`,
     row: ours.cluster,
     column: ours.options,
-    winner: isTie ? undefined : (best.includes(ours) ? ours : best[0]!).policy,
+    winner: isTie
+      ? undefined
+      : ([ours, base].find((each) => best.includes(each)) ?? best[0]!).policy,
     lines: [
       `${minutesText(ours.wait.mean)} vs ${minutesText(base.wait.mean)}`,
       ...(ours.rows[0]!.config.fixed ? [] : [`cost ${costText(ours, base)}`]),
