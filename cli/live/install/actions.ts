@@ -213,8 +213,7 @@ async function untilServing(data: string): Promise<number> {
 }
 
 const RESTART_TEXT = `The service still runs with its old settings. To restart it once no cell runs:
-  sudo nbos hosts drain h1 --wait 12h
-  sudo systemctl restart ${NAME} && sudo nbos install
+  sudo nbos hosts drain h1 --wait 12h && sudo systemctl restart ${NAME} && sudo nbos install
   sudo nbos hosts enable h1`;
 
 function readyText(url: string | undefined, gpus: number): string {
