@@ -4,6 +4,8 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { REPORTS, type ReportName } from '../../core/record/columns.ts';
 import { columnsInFile } from '../../core/record/deprecated-columns.ts';
+import { missingPython } from '../live/e2e/parts.ts';
+import { testWithPart } from '../skip.ts';
 import { sources } from '../source-files.ts';
 import { libraryCases, TESTED_MODULE, testedLibraries, testedModule } from './libraries.ts';
 import { REFERENCE_FOLDER, referenceFiles } from './pages.ts';
@@ -12,7 +14,7 @@ import { formatsPage } from './stored-formats.ts';
 
 const committed = (name: string): string => readFileSync(join(REFERENCE_FOLDER, name), 'utf8');
 
-test('the generated files of docs/reference are up to date', () => {
+testWithPart(test, missingPython, 'the generated files of docs/reference are up to date', () => {
   const files = referenceFiles();
   const generated = readdirSync(REFERENCE_FOLDER).filter(
     (name) => !name.endsWith('.md') || committed(name).startsWith('<!-- Generated'),
@@ -22,7 +24,7 @@ test('the generated files of docs/reference are up to date', () => {
     assert.fixture(committed(name), text, `${name} is out of date: run npm run docs and commit`);
 });
 
-test('the helper lists the libraries that the matrix tests', () => {
+testWithPart(test, missingPython, 'the helper lists the libraries that the matrix tests', () => {
   const message = 'tested_libraries.py is out of date: run npm run docs and commit';
   assert.fixture(readFileSync(TESTED_MODULE, 'utf8'), testedModule(libraryCases()), message);
 });
