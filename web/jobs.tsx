@@ -9,7 +9,7 @@ import { usePolled } from './polled.ts';
 const LOG_BYTES = 100_000;
 
 interface JobsProps {
-  /** what goes before the gateway's paths */
+  /** URL prefix for requests to the gateway's API */
   base: string;
   user: string;
   /** id of the job whose log is shown, or '' */
@@ -87,7 +87,7 @@ function Log({ url, isShown }: { url: string; isShown: () => boolean }) {
   );
 }
 
-/** Drops colours, and what a progress bar has overwritten. */
+/** Removes ANSI colour codes from a log, and text that a carriage return has overwritten. */
 function asTerminalShows(text: string): string {
   const lines = text.replaceAll(/\p{Cc}(?<![\n\r\t])\[[\d;?]*[A-Za-z]/gu, '').split('\n');
   return lines.map((line) => line.split('\r').filter(Boolean).at(-1)).join('\n');

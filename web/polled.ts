@@ -3,7 +3,7 @@ import { ask } from './ask.ts';
 
 const EVERY_MS = 1_000;
 
-/** The gateway's latest answer for `path`, and why it is not up to date. Asks only while it shows. */
+/** Polls `path` while the component is visible. Returns the latest response and any error text. */
 export function usePolled<T>(path: string, isShown = () => true): [T | undefined, string] {
   const [answer, setAnswer] = useState<T>();
   const [trouble, setTrouble] = useState('');

@@ -1,5 +1,5 @@
 interface Quota {
-  /** the option that limits users without a quota of their own */
+  /** name of the gateway option that sets this quota's default for all users */
   option: string;
   /** the flag of `nbos quota`, and its help */
   flag: string;

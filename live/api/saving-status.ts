@@ -49,7 +49,7 @@ export function savingStatus(language: string, report: StateReport): SavingStatu
   return { state, reason: reason || '' };
 }
 
-/** Whether lists and the toolbar mention the state. The others show only among the details. */
+/** Whether a kernel's saving state appears in lists and the toolbar, and not only in its details. */
 export function needsAttention({ state }: SavingStatus): boolean {
   return !['saved', 'verifying', 'unverified', 'unsupported'].includes(state);
 }

@@ -1,8 +1,8 @@
 /** A deleted directory, as GET /nbos/trash lists it. */
 export interface TrashEntry {
-  /** the start of its former name */
+  /** the directory's name before deletion, shortened if it was long */
   name: string;
-  /** where it lies now, relative to the workspace */
+  /** the directory's path in the trash, relative to the workspace */
   path: string;
   /** in ISO 8601 format */
   deletedAt: string;

@@ -5,7 +5,7 @@ import type { ImportContext, Imported, Importer } from './importer.ts';
 import { addSampledSession, splitAtGaps } from './samples.ts';
 import { type Labels, SiteSurvey } from './site.ts';
 
-/** No pod's name has a space. */
+/** Prefix of the stand-in user for a GPU without labels. The space keeps it apart from pod names. */
 const NAMELESS = 'GPU ';
 /** More memory in use than this is taken for a notebook, and less for a desktop or the driver. */
 const HELD_MB = 500;
@@ -65,7 +65,7 @@ function assumption(hasMemory: boolean): string {
   return `samples name no pod or user, so each GPU counts as one user, whose notebook closes when ${end}`;
 }
 
-/** Reads --gpu-metrics without the log, because no label connects the two. */
+/** Imports only the --gpu-metrics file, when its samples name no job or user of the site's log. */
 export function readWithoutLog(context: ImportContext, labels: string): Promise<Imported> {
   const { path, notes, options } = context;
   notes.clear();

@@ -23,7 +23,7 @@ interface Kernel {
   readonly user: string;
   startMs: number;
   endMs: number;
-  /** by number */
+  /** the kernel's cells, by their sequence number in the log */
   readonly cells: Map<number, Cell>;
 }
 

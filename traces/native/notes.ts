@@ -99,7 +99,7 @@ export class NoteList {
     this.add(`${code} ${subject}`, `${subject} ${message}`, first);
   }
 
-  /** Drops the notes of a reading that is not used. */
+  /** Discards all notes, for an importer that starts over with another file. */
   clear(): void {
     this.#notes.clear();
     this.#changes.clear();

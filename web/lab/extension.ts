@@ -20,7 +20,7 @@ const PACKAGES = [
   '@jupyterlab/coreutils',
   '@jupyterlab/ui-components',
 ];
-/** Notebook 7 does not have all of these. */
+/** Packages used only where the gateway serves JupyterLab, because Notebook 7 lacks some. */
 const SERVED_PACKAGES = ['@jupyterlab/filebrowser', '@jupyterlab/launcher'];
 
 function pluginOf(lab: Lab) {

@@ -23,7 +23,7 @@ const WAITING = 'NotebookOS: waiting: ';
 const CUT_OFF = 'NotebookOS: this cell may still be running, but is out of reach.';
 const BACK = "NotebookOS: this cell's host was out of reach for a while.";
 
-/** What the notice under a cell says: the cell waits, its host is silent, or that is over. */
+/** The notice under a cell: the cell is waiting, its host is unreachable, or the delay has ended. */
 type NoticeKind = 'waiting' | 'cut-off' | 'over';
 
 /**

@@ -29,15 +29,15 @@ export interface PluginSchema {
   schema: object;
 }
 
-/** What the operator has installed of JupyterLab. */
+/** The installed JupyterLab, with its extensions and the operator's configuration. */
 export interface Installation {
   share: string;
   version: string;
-  /** the entry script in `lab/static` */
+  /** file name of the script that starts JupyterLab in the browser, in `lab/static` */
   main: string;
   /** prebuilt extensions, as the page's configuration lists them */
   extensions: { name: string }[];
-  /** the operator's page_config.json, with all that extensions disable */
+  /** the operator's page_config.json, plus the plugins that installed extensions disable */
   pageConfig: { disabledExtensions: string[] };
   schemas: PluginSchema[];
 }

@@ -2,7 +2,7 @@ import { NbosError } from '../../../core/errors.ts';
 import { findJupyterLab, type Installation, readInstallation } from './installation.ts';
 import { PreferenceFiles } from './preferences.ts';
 
-/** How soon a page shows what the operator has just installed. */
+/** How long the gateway caches its scan of JupyterLab's files and extensions. */
 const FRESH_MS = 10_000;
 
 /** The JupyterLab that the gateway serves. It may be installed or changed while the gateway runs. */

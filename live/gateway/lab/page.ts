@@ -9,7 +9,7 @@ import { FIRST_USER } from '../users/users.ts';
 import type { Lab } from './lab.ts';
 import { EXTENSION_NAME, ownExtension } from './own-extension.ts';
 
-/** Their commands need services of Jupyter Server or JupyterHub that the gateway does not have. */
+/** JupyterLab plugins to disable: they need services of Jupyter Server or JupyterHub. */
 const CANNOT_WORK = [
   '@jupyter-notebook/lab-extension',
   '@jupyterlab/apputils-extension:announcements',

@@ -94,7 +94,7 @@ async function showTrash(lab: Lab, base: string): Promise<void> {
   else if (await dialog(lab, 'Trash', text, 'Empty the trash')) await ask(url, 'DELETE');
 }
 
-/** JupyterLab starts another kernel of the same language without a word. */
+/** Warns if a notebook names a missing kernel, which JupyterLab would silently replace. */
 async function warnOfUnknownKernel(lab: Lab, app: Application, { context }: NotebookPanel) {
   const { kernelspecs } = app.serviceManager;
   await Promise.all([context.ready, kernelspecs.ready]);
