@@ -7,7 +7,7 @@ import { NbosError } from '../../core/errors.ts';
 import type { Policy } from '../../core/policies/policy.ts';
 import { counted } from '../../core/text.ts';
 import { type SiteReport, sitePage, siteText } from '../../experiments/capacity/site-page.ts';
-import { configOf, planSite, type SiteQuestion } from '../../experiments/capacity/site-plan.ts';
+import { configOf, planSite, type SitePlan, type SiteQuestion } from '../../experiments/capacity/site-plan.ts';
 import { LOCK_OUT_TEXT, parseTarget, type Target } from '../../experiments/capacity/target.ts';
 import { tooLittle } from '../../experiments/capacity/too-little.ts';
 import { fitToCluster } from '../../sim/fit.ts';
@@ -36,8 +36,12 @@ import { loadSource, type SourcedTrace, sourceOf } from '../trace/source.ts';
 
 const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;
-const POLICIES = 'notebookos,culling,culling-saved,reservation';
+const POLICIES = 'notebookos,culling,culling-saved,reservation,auto';
 const TARGET: Target = { ...parseTarget('delay.p99<30s'), dailyWaitMinutes: 5 };
+/** Replaces TARGET where even an idle server misses it, as when most kernels run few cells. */
+const WAIT_TARGET = parseTarget(`daily_wait_minutes<${TARGET.dailyWaitMinutes}`);
+const LOOSENED =
+  'on no number of servers do 99 % of the cells start within 30 s, because starting kernels and loading models take longer. The plan limits only the minutes waited a day.';
 const LEAST_OTHER_SHARE = 0.05;
 /**
  * Codes of the trace importer's notes that are not shown as warnings, because the report's list of
@@ -74,15 +78,23 @@ export async function planFromExports(given: Arguments): Promise<void> {
   const otherWork = otherWorkOf(loaded, servers);
   const [hosts, seeds] = [servers.length - (otherWork?.servers ?? 0), numberOf(given, 'seeds')!];
   const question = { trace, policies, hosts, config, target, seeds, signal: interruption.signal };
-  const bar = startProgress('planning', { unit: 'searches', quiet: isSet(given, 'quiet') });
-  const plan = await planSite({ ...question, onProgress: bar.update }).finally(bar.end);
+  const search = (): Promise<SitePlan> => {
+    const bar = startProgress('planning', { unit: 'searches', quiet: isSet(given, 'quiet') });
+    return planSite({ ...question, onProgress: bar.update }).finally(bar.end);
+  };
+  let plan = await search();
+  const { usefulHosts, dailyWaitMinutes } = plan.policies[0]!;
+  if (target === TARGET && usefulHosts !== undefined && dailyWaitMinutes < WAIT_TARGET.value) {
+    question.target = WAIT_TARGET;
+    plan = await search();
+  }
   const spanMs = site?.spanMs ?? trace.endMs;
   const notes = [...loaded.notes, ...fitting.list()];
   const report: SiteReport = {
     ...plan,
     hosts,
     otherWork,
-    target,
+    target: question.target,
     isLowerBound: (site?.intervalMs ?? 0) > 0,
     spanMs,
     gpuHours: gpuHoursOf(loaded.trace, servers, spanMs),
@@ -198,12 +210,13 @@ function doubtsOf(
   // not at midnight.
   const ms = spanMs > 6 * DAY_MS ? Math.max(spanMs, 7 * DAY_MS) : spanMs;
   const doubts = [
+    target === WAIT_TARGET ? LOOSENED : '',
     tooLittle({ notebooks: trace.sessions.count, cells: trace.cells.count, ms }, target),
     modelSizeWarning(chosen, site),
   ];
   if (site === undefined)
     doubts.push(
-      'without --gpu-metrics, the time for which GPUs were busy is assumed, not measured.',
+      'the time for which GPUs were busy is assumed, not measured. A real site can measure it with --gpu-metrics or nbos trace recorder.',
     );
   if (site?.modelMb === undefined && chosen.modelSizesMb === undefined)
     doubts.push(

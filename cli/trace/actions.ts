@@ -10,7 +10,7 @@ import { describe } from '../../traces/inspect/describe.ts';
 import { noteText } from '../../traces/native/notes.ts';
 import { peakReservedGpus, sample } from '../../traces/native/sample.ts';
 import type { ImportNote, Trace } from '../../traces/native/trace.ts';
-import { writeNativeTrace } from '../../traces/native/writer.ts';
+import { type WriteOptions, writeNativeTrace } from '../../traces/native/writer.ts';
 import { PROFILE_NAMES, synthesize } from '../../traces/synthesize/index.ts';
 import { isPeopleName } from '../../traces/synthesize/people.ts';
 import {
@@ -71,11 +71,10 @@ function requestOf(given: Arguments): Arguments {
 function save(
   given: Arguments,
   trace: Trace,
-  seed: number | undefined,
-  notes: readonly ImportNote[] = [],
+  about: WriteOptions,
 ): void {
   const out = demandedText(given, 'out');
-  writeNativeTrace(trace, out, { seed, notes, replace: isSet(given, 'replace') });
+  writeNativeTrace(trace, out, { ...about, replace: isSet(given, 'replace') });
   const { sessions, cells, endMs, hash } = trace;
   const peakGpus = peakReservedGpus(trace);
   const hours = endMs / 3_600_000;
@@ -89,9 +88,9 @@ function save(
 
 /** `nbos trace import`: converts a trace of any format into a native folder. */
 export async function importTrace(given: Arguments): Promise<void> {
-  const { trace, notes, seed } = await loadWithProgress(given, tracePath(given), requestOf(given));
+  const { trace, notes, seed, site } = await loadWithProgress(given, tracePath(given), requestOf(given));
   printImportNotes(given, notes);
-  save(given, trace, seed, notes);
+  save(given, trace, { seed, notes, site });
 }
 
 /** `nbos trace check`: prints a trace's errors and warnings, and fails if there is an error. */
@@ -169,18 +168,19 @@ export function synthesizeOne(given: Arguments): Promise<void> {
     runFactor: numberOf(given, 'run-factor'),
     peakGpus: numberOf(given, 'peak'),
   });
-  save(given, trace, seed);
+  save(given, trace, { seed });
   return Promise.resolve();
 }
 
 /** `nbos trace sample`: writes a time window or a subset of a trace's sessions to `--out`. */
 export async function sampleOne(given: Arguments): Promise<void> {
   const seed = numberOf(given, 'seed')!;
-  const { trace, notes } = await loadWithProgress(given, tracePath(given), requestOf(given));
+  const { trace, notes, site } = await loadWithProgress(given, tracePath(given), requestOf(given));
   printImportNotes(given, notes);
   if (textOf(given, 'window') === undefined && textOf(given, 'peak') === undefined)
     throw new NbosError('usage', 'sample: expected --window, --peak or both, found neither');
-  save(given, sample(trace, windowRequest(given, seed)), seed, notes);
+  const part = sample(trace, windowRequest(given, seed));
+  save(given, part, { seed, notes, site: site && { ...site, spanMs: part.endMs } });
 }
 
 /** `nbos trace recorder`: prints the recorder's source, of which the build has no copy. */

@@ -22,6 +22,7 @@ const REASON_WEIGHT: readonly Reason[] = [
   'waited-for-gpus',
   'waited-for-quota',
   'scaled-out',
+  'needed-gpus',
   'suspended',
   'restarted',
 ];

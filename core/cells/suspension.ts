@@ -11,6 +11,7 @@ import { fact, type State } from '../state/state.ts';
 import type { Served } from '../state/wait-queue.ts';
 import { noteReason } from './answer.ts';
 import { rateOf, updateRates } from './rates.ts';
+import type { Reason } from '../reasons.ts';
 
 /**
  * Suspension in place: a running cell gives its GPUs back, waits in the queue, and resumes in the
@@ -147,11 +148,11 @@ export function awaitGpusInRun(
   execution.turn.stoppedAt = state.now;
   giveBack(state, execution);
   execution.need = need;
-  awaitTurn(state, execution, devices);
+  awaitTurn(state, execution, devices, 'needed-gpus');
   const keeper = keeperOf(state.hosts[ranOn]!, container);
   if (keeper !== undefined) keeper.isBusy = true;
   markHost(state, ranOn);
-  fact(state, 'wait', -1, session, cell, need.gpuMillis, 'suspended');
+  fact(state, 'wait', -1, session, cell, need.gpuMillis, 'needed-gpus');
 }
 
 /** Releases the GPUs of a cell that is suspended, without ending its run. */
@@ -162,12 +163,12 @@ export function giveBack(state: State, execution: Execution): void {
 }
 
 /** Queues a suspended cell. `queueLimit` does not apply, and no host is provisioned for it. */
-export function awaitTurn(state: State, execution: Execution, devices: number): void {
+export function awaitTurn(state: State, execution: Execution, devices: number, reason: Reason = 'suspended'): void {
   execution.turn!.devices = devices;
   execution.state = 'suspended';
   execution.suspensions++;
   execution.waitingSince = state.now;
-  noteReason(execution, 'suspended');
+  noteReason(execution, reason);
   state.queue.add(execution);
 }
 

@@ -89,8 +89,10 @@ function answerOf(report: SiteReport): string[] {
   if (main.moreUsers !== null)
     sentences.push(
       `If you keep ${counted(hosts, 'server')}, there is room for ${main.isAtLimit ? 'at least ' : report.isLowerBound ? 'at most ' : ''}` +
-        `${counted(main.moreUsers, 'more user')} beside today's ${users}.`,
+        `${counted(main.moreUsers, 'more user')} beside the ${users} who worked in this period.`,
     );
+  const fair = policies.slice(1).find(({ name }) => name === 'fair');
+  if (fair !== undefined) sentences.push(`As new sites run it, ${needText(fair, report)}`);
   const culling = policies.slice(1).find(({ name }) => name === 'culling');
   if (culling !== undefined) sentences.push(needText(culling, report));
   const single = variations.find(({ replicas, isMet }) => isMet && replicas < main.replicas);
@@ -107,7 +109,7 @@ function hoursOf({
 }: SiteReport): [text: string, share: number][] {
   const parts = {
     owned,
-    'held by notebooks or jobs': held,
+    [held > owned ? 'needed to give each notebook its own GPUs' : 'held by notebooks or jobs']: held,
     'used for computing': used,
     ...(otherWork && { 'used by work outside the log': otherWork.gpuHours }),
   };

@@ -95,6 +95,8 @@ export interface NotebookStatus {
      * the same GPUs for its whole life
      */
     canChange: boolean;
+    /** only the cells that may use a GPU take `each` */
+    isOnDemand?: true;
   };
   /**
    * GPU memory in MB. While a cell holds whole GPUs, `mb` is in use out of a total of `ofMb`.

@@ -56,6 +56,23 @@ test('the plan takes servers and models from the metrics, and writes its page on
   await refuses(['plan', ...words], /--replace/);
 });
 
+test('an imported folder gives the same plan as its originals', async () => {
+  const out = join(folder, 'imported');
+  await works(['trace', 'import', log[1]!, '--gpu-metrics', gpuMetrics, '--out', out]);
+  const only = ['--policies', 'reservation'];
+  assert.equal(
+    await plan('--trace', out, ...only),
+    await plan(...log, '--gpu-metrics', gpuMetrics, ...only),
+  );
+});
+
+test('a default target that an idle server misses gives way to the daily wait', async () => {
+  const slow = ['--policies', 'culling-saved', '--model-gb', '30'];
+  const { policies, target, warnings } = await plan(...log, '--gpu-metrics', gpuMetrics, ...slow);
+  assert.equal([policies[0]!.isMet, target.text], [true, 'daily_wait_minutes<5']);
+  assert.match(warnings.join(), 'limits only the minutes waited');
+});
+
 test('the plan asks for what the files lack, and says when the target is missed', async () => {
   await refuses(['plan', ...log], /--hosts and --gpus-per-host/);
   await refuses(['plan', '--gpu-metrics', gpuMetrics], /without --trace/);

@@ -71,20 +71,22 @@ test('plain cells run while all GPUs are taken, and a missed one waits and conti
   await notebook.printed(`x = torch.arange(2.).cuda(); runs = []
 def hidden(): return x.copy_(torch.tensor([3., 4.])).tolist()`);
   const pid = await notebook.printed(PID);
-  const { printed } = await whileTaken(async () => {
+  const { outputs, done } = await whileTaken(async () => {
     await notebook.printed('class Net(torch.nn.Module):\n  def forward(self): return x');
     assert.is(await notebook.printed('time.sleep(1.5); print(np.arange(4).sum())'), '6');
     assert.match(await lastReason(), NONE);
     await useCpuTorch();
-    const missed = notebook.printed(`runs.append(1); ${MISSED}`);
-    await host.system.until(
-      'it waits',
-      async () => /called CUDA/.test(await lastReason()),
-      CELL_MS,
-    );
-    return { printed: missed };
+    const missed = notebook.client.execute(`runs.append(1); ${MISSED}`, { limitMs: CELL_MS });
+    const isTold = async () => JSON.stringify(missed.outputs).includes('this cell has called CUDA');
+    await host.system.until('it says that it waits', isTold, CELL_MS);
+    return missed;
   });
-  assert.match(await printed, '[3.0, 4.0]');
+  await done;
+  assert.match(textOf(outputs), '[3.0, 4.0]');
+  const explained = (await host.system.nbos(['explain', notebook.id])).stdout;
+  assert.match(explained, 'waits for 1 GPU: it began without GPUs');
+  assert.not.match(explained, /the policy|0 GPUs/);
+  assert.match(await notebook.printed('%gpus'), 'Each cell that needs GPUs takes 1 GPU');
   assert.is(await notebook.printed(`print(runs); ${PID}`), `[1]\n${pid}`);
 });
 

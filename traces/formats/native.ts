@@ -39,9 +39,8 @@ async function read(context: ImportContext): Promise<Imported> {
   const header = readNativeHeader(context.path);
   const seed = header.seed ?? undefined;
   for (const note of header.notes ?? []) context.notes.restore(note);
-  const quick = await readBinary(context, header);
-  if (quick !== undefined) return { trace: quick, seed };
-  return { trace: await readNativeTables(context, header), seed };
+  const trace = (await readBinary(context, header)) ?? (await readNativeTables(context, header));
+  return { trace, seed, ...(header.site && { site: header.site }) };
 }
 
 function labels(context: ImportContext, header: NativeHeader) {

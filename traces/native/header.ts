@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
 import { parseJson } from '../files/json.ts';
 import type { ImportNote } from './trace.ts';
+import { isSite, type Site } from './site.ts';
 
 export const NATIVE_FORMAT = 'nbos-trace';
 export const NATIVE_VERSION = 1;
@@ -69,6 +70,8 @@ export interface NativeHeader {
   readonly files?: Partial<Readonly<Record<typeof SESSIONS_FILE | typeof CELLS_FILE, FileSum>>>;
   /** notes on the GPU work that the original import left out, clipped or estimated */
   readonly notes?: readonly ImportNote[];
+  /** what the original files say about their servers, models and sampling */
+  readonly site?: Site;
 }
 
 /** The path of a table in the folder, or of its .gz variant if only that exists. */
@@ -123,6 +126,8 @@ export function readNativeHeader(folder: string): NativeHeader {
   const notes = header['notes'] ?? [];
   if (!Array.isArray(notes) || !notes.every(isNote))
     refuse(path, 'notes', notes, 'a list of notes');
+  const { site } = header;
+  if (site !== undefined && !isSite(site)) refuse(path, 'site', site, 'what trace import wrote');
   const origin = header['origin_ms'] ?? 0;
   if (typeof origin !== 'number') refuse(path, 'origin_ms', origin, 'a number');
   return header as unknown as NativeHeader;

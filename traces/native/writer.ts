@@ -28,6 +28,7 @@ import {
 } from './header.ts';
 import { sortByTime } from './order.ts';
 import type { ImportNote, Trace } from './trace.ts';
+import type { Site } from './site.ts';
 
 const MILLIS_PER_GPU = 1_000;
 const NO_UTILIZATION = 255;
@@ -40,6 +41,7 @@ export interface WriteOptions {
   readonly replace?: boolean;
   /** the import's notes; only those that state a share of the GPU-hours are saved in trace.json */
   readonly notes?: readonly ImportNote[];
+  readonly site?: Site | undefined;
 }
 
 /**
@@ -82,6 +84,7 @@ export function writeNativeTrace(trace: Trace, path: string, options: WriteOptio
       hash: trace.hash,
       files: { [SESSIONS_FILE]: sessions, [CELLS_FILE]: cells },
       ...(notes.length > 0 && { notes }),
+      ...(options.site && { site: options.site }),
     };
     writeWholeFile(join(folder, HEADER_FILE), `${JSON.stringify(header, null, 2)}\n`);
     moveIntoPlace(folder, target);

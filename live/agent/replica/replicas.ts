@@ -318,7 +318,8 @@ export class Replicas {
       const position = replica.position();
       const { member, role, applied, process, pid, store, startFailure } = position;
       const said = `${member} ${role} ${applied} ${process} ${pid} ${store?.since} ${startFailure}`;
-      if (!whole && this.#told.get(replica.kernel) === said) return;
+      const awaitsGpus = (position.lateGpus?.length ?? 0) > 0;
+      if (!whole && !awaitsGpus && this.#told.get(replica.kernel) === said) return;
       this.#told.set(replica.kernel, said);
       found.push(position);
     });

@@ -55,7 +55,7 @@ export class SuspensionNotices {
     const turn = execution?.turn;
     if (execution === undefined || turn === undefined || turn.stoppedAt === -1) return [];
     const ms = loop.now() - suspendedSince(cell, execution);
-    const since = `NotebookOS: suspended for ${secondsIn(ms)} so far.`;
+    const since = execution.reason === 'needed-gpus' ? `NotebookOS: this cell has called CUDA, and has waited ${secondsIn(ms)} for its GPUs.` : `NotebookOS: suspended for ${secondsIn(ms)} so far.`;
     if (execution.state === 'running') return [since, 'It is getting its GPUs back.'];
     if (turn.interrupt.startsWith('waits')) return [since, 'It stops once it has its GPUs back.'];
     if (turn.prompt === 'open')
@@ -140,6 +140,7 @@ function resumedText(cell: Cell, execution: Execution, now: number): string {
   const seen = execution.suspensions === 1 ? 'once' : `${execution.suspensions} times`;
   const times = suspendedMs > suspensionMs ? `more than ${seen}` : seen;
   const total = secondsIn(suspendedMs + stoodStillMs(execution, now));
+  if (execution.reason === 'needed-gpus') return `NotebookOS: got its GPUs after ${total}.`;
   return `NotebookOS: this cell was suspended ${times} for other notebooks, for ${total} in all.`;
 }
 

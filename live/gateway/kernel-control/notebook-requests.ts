@@ -203,7 +203,8 @@ export class NotebookRequests {
       stuck,
       reserved,
     );
-    return { each, asked, held, most: allowance.most(kernel), canChange };
+    const onDemand = first?.submit.onDemand ? { isOnDemand: true as const } : {};
+    return { each, asked, held, most: allowance.most(kernel), canChange, ...onDemand };
   }
 }
 

@@ -66,7 +66,7 @@ UNSAFE_NAMES = frozenset('''
 QUIET_MAGICS = frozenset('''
     matplotlib gpus pwd cd who history hist precision lsmagic writefile markdown html latex svg
 '''.split())
-PYTHON_MAGICS = frozenset('time timeit capture config'.split())
+PYTHON_MAGICS = frozenset('time timeit capture config pinfo pinfo2'.split())
 
 
 class MayUseGpu(Exception):

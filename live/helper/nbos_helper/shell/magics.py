@@ -55,14 +55,15 @@ def notebook_gpus(line: str) -> None:
         # It is away for a moment, or too old to know the magic. Neither should stop Run All.
         print('The gateway does not answer. Run %gpus later to see what cells take.')
         return
+    cell = 'cell that needs GPUs' if status['gpus'].get('isOnDemand') else 'cell'
     if word:
         count = 'as many GPUs as the kernel began with' if word == 'default' else gpus_text(word)
         if status['gpus']['canChange']:
-            print(f'From here on, each cell takes {count}.')
+            print(f'From here on, each {cell} takes {count}.')
         return
     gpus, hours = status['gpus'], status['hours']
     left = '' if hours['left'] is None else f', and {hours["left"]:.2f} are left'
-    print(f'Each cell takes {gpus_text(format(gpus["each"], "g"))}, and can have up to '
+    print(f'Each {cell} takes {gpus_text(format(gpus["each"], "g"))}, and can have up to '
           f'{gpus["most"]:g}. You have used {hours["used"]:.2f} GPU-hours in 7 days{left}.')
 
 
