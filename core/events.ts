@@ -195,6 +195,8 @@ export interface ContainerStarted {
   kind: 'container-started';
   at: number;
   container: number;
+  /** only the replica's log has started so far, which does not show that the host works */
+  isLogOnly?: true;
 }
 /** The container never started. */
 export interface ContainerFailed {
@@ -207,6 +209,8 @@ export interface ContainerLost {
   kind: 'container-lost';
   at: number;
   container: number;
+  /** the host could not start the container's process */
+  isFailedStart?: true;
 }
 /** A new replica has caught up with its kernel and the one it replaces has left. */
 export interface ReplicaJoined {
@@ -547,5 +551,6 @@ export const TIMER_KINDS = [
   'retry',
   'turns',
   'resume',
+  'host-retry',
 ] as const;
 export type TimerKind = (typeof TIMER_KINDS)[number];

@@ -43,6 +43,7 @@ export const REFUSALS = {
   'subscription-limit': 'too many notebooks count on this host already',
   reserved: 'it is kept for a cell that has waited too long',
   avoided: 'this kernel failed to start there a moment ago',
+  failing: 'several kernels in a row failed to start there',
   'replica-starting': 'its replica there has not started yet',
   'own-cards': "a neighbour has the GPUs that the kernel's process there is bound to",
   yielded: 'its replica there could not take this cell',

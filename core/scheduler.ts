@@ -13,7 +13,15 @@ import { armTurnTimer, setShare } from './fair-share/ranks.ts';
 import { noteKept } from './gpus/keeping.ts';
 import { couldEverFit } from './hosts/admission.ts';
 import { provision } from './hosts/demand.ts';
-import { hostFailed, hostReleased, hostUp, suspectHost } from './hosts/lifecycle.ts';
+import { countFailedStart } from './hosts/failing.ts';
+import {
+  hostFailed,
+  hostReleased,
+  hostUp,
+  hostWorks,
+  retryHost,
+  suspectHost,
+} from './hosts/lifecycle.ts';
 import { poolContainerStarted } from './hosts/pool.ts';
 import { checkInvariants } from './invariants.ts';
 import { setAway } from './kernels/away.ts';
@@ -73,14 +81,19 @@ const HANDLERS: Handlers = {
     if (session.active === -1) closeSession(state, session);
   },
   'cell-submitted': (state, event) => submit(state, event),
-  'container-started': (state, { container }) => containerStarted(state, container),
+  'container-started': (state, { container, isLogOnly }) =>
+    containerStarted(state, container, isLogOnly),
   'container-failed': (state, { container: id }) => {
     const container = state.containers.get(id);
-    if (container?.state === 'starting') containerLost(state, container, true);
+    if (container?.state !== 'starting') return;
+    if (container.role !== 'pool') countFailedStart(state, state.hosts[container.host]!);
+    containerLost(state, container, true);
   },
-  'container-lost': (state, { container: id }) => {
+  'container-lost': (state, { container: id, isFailedStart }) => {
     const container = state.containers.get(id);
-    if (container !== undefined) containerLost(state, container, container.state === 'starting');
+    if (container === undefined) return;
+    if (isFailedStart) countFailedStart(state, state.hosts[container.host]!);
+    containerLost(state, container, isFailedStart ?? container.state === 'starting');
   },
   'prewarmed-taken': (state, { container: id }) => {
     const container = state.containers.get(id);
@@ -141,6 +154,7 @@ const HANDLERS: Handlers = {
     else if (timer === 'retry') retryStart(state, key);
     else if (timer === 'turns') state.turnTimerArmed = false;
     else if (timer === 'resume') markHost(state, key);
+    else if (timer === 'host-retry') retryHost(state, state.hosts[key]!);
     else runPolicyTimer(state);
   },
 };
@@ -158,8 +172,11 @@ function openSession(state: State, event: SessionOpened): void {
   armReclamation(state, session);
 }
 
-function containerStarted(state: State, id: number): void {
+function containerStarted(state: State, id: number, isLogOnly = false): void {
   const container = state.containers.get(id);
+  // A prewarmed process has no log, so it starts on a full disk too.
+  if (container !== undefined && container.role !== 'pool' && !isLogOnly)
+    hostWorks(state, state.hosts[container.host]!);
   if (container?.state !== 'starting') return;
   container.state = 'ready';
   if (container.role === 'pool') {

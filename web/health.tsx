@@ -1,3 +1,4 @@
+import { type FullDisk, fullDiskText } from '../live/api/disks.ts';
 import type { ViewTotals } from './model/view.ts';
 import { type Fault, faultsOf, type HostRow, type NotebookRow } from './rows.ts';
 
@@ -8,6 +9,7 @@ interface HealthProps {
   notebooks: readonly NotebookRow[];
   /** cluster-wide counts of GPUs, hosts and notebooks, including those of other users */
   totals: ViewTotals | undefined;
+  fullDisks: readonly FullDisk[];
   /** number of hibernated notebooks */
   asleep: number;
   /** true if the page shows a past moment; faults and advice are then omitted */
@@ -15,8 +17,8 @@ interface HealthProps {
 }
 
 /** The health summary: faults with advice, and the cluster's load. */
-export function Health({ hosts, notebooks, totals, asleep, isPast }: HealthProps) {
-  const faults = isPast ? [] : faultsOf(hosts, notebooks);
+export function Health({ hosts, notebooks, totals, fullDisks, asleep, isPast }: HealthProps) {
+  const faults = isPast ? [] : [...faultsOf(hosts, notebooks), ...fullDisks.map(fullDiskText)];
   const inService = hosts.filter(({ state }) => IN_SERVICE.includes(state)).length;
   const { gpus = 0, boundGpus = 0, running = 0, waiting = 0 } = totals ?? {};
   const idle = (totals?.notebooks ?? 0) - running - waiting - asleep;

@@ -95,6 +95,7 @@ export function Page() {
             hosts={hosts}
             notebooks={notebooks}
             totals={now?.totals}
+            fullDisks={status.value?.fullDisks ?? []}
             asleep={asleep}
             isPast={isPast}
           />

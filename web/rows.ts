@@ -21,6 +21,7 @@ export type HostRowState =
   | 'up'
   | 'reserved'
   | 'suspect'
+  | 'failing'
   | 'draining'
   | 'lost'
   | 'unused'
@@ -84,6 +85,7 @@ function stateOf(host: HostStatus, seen: HostView | undefined, isLoading: boolea
   if (host.state === 'drained' || host.state === 'idle') return 'unused';
   if (host.state === 'draining') return 'draining';
   if (host.isSuspect === true) return 'suspect';
+  if (host.state === 'failing') return 'failing';
   if (host.isReserved === true) return 'reserved';
   // Until the scheduler's view has loaded, a host's absence from it does not mean that it boots.
   if (isLoading) return 'up';
@@ -221,7 +223,8 @@ export function faultsOf(hosts: readonly HostRow[], notebooks: readonly Notebook
         'An administrator can add a host with "nbos invite" and "nbos agent", or undo a drain with "nbos hosts enable".',
     });
   for (const { id, state, gpus, note } of hosts)
-    if (state !== 'lost' && note !== '' && gpus.some((gpu) => gpu.state === 'excluded'))
+    if (state === 'failing') faults.push({ what: `Kernels do not start on ${id}:`, advice: note });
+    else if (state !== 'lost' && note !== '' && gpus.some((gpu) => gpu.state === 'excluded'))
       faults.push({ what: `Not all GPUs of ${id} can be used:`, advice: `${note}.` });
   for (const { name, kernel } of notebooks)
     if (kernel?.waitsForHost)

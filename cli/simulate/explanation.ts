@@ -124,7 +124,10 @@ function textOf({ title, note, hops, cell, names, epochMs }: Account): string {
   if (cell !== undefined) lines.push(`submitted at ${moment}`);
   // Omit `allocate` and `release` events: GPUs are allocated and bound at the same moment, so the
   // lines for `bind` and `unbind` cover them.
-  const told = hops.filter(({ fact, gpuMillis }) => fact !== 'allocate' && fact !== 'release' && (fact !== 'unbind' || gpuMillis > 0));
+  const told = hops.filter(
+    ({ fact, gpuMillis }) =>
+      fact !== 'allocate' && fact !== 'release' && (fact !== 'unbind' || gpuMillis > 0),
+  );
   for (const hop of told) {
     const host = names?.get(hop.host) ?? (hop.host < 0 ? 'a host' : `host ${hop.host}`);
     lines.push(`  +${formatDuration(hop.at - start).padEnd(12)} ${sentence(hop, host)}`);

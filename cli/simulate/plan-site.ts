@@ -7,7 +7,12 @@ import { NbosError } from '../../core/errors.ts';
 import type { Policy } from '../../core/policies/policy.ts';
 import { counted } from '../../core/text.ts';
 import { type SiteReport, sitePage, siteText } from '../../experiments/capacity/site-page.ts';
-import { configOf, planSite, type SitePlan, type SiteQuestion } from '../../experiments/capacity/site-plan.ts';
+import {
+  configOf,
+  planSite,
+  type SitePlan,
+  type SiteQuestion,
+} from '../../experiments/capacity/site-plan.ts';
 import { LOCK_OUT_TEXT, parseTarget, type Target } from '../../experiments/capacity/target.ts';
 import { tooLittle } from '../../experiments/capacity/too-little.ts';
 import { fitToCluster } from '../../sim/fit.ts';

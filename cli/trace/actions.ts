@@ -68,11 +68,7 @@ function requestOf(given: Arguments): Arguments {
 }
 
 /** Writes a trace in our native format to the folder given by `--out`, and prints its size. */
-function save(
-  given: Arguments,
-  trace: Trace,
-  about: WriteOptions,
-): void {
+function save(given: Arguments, trace: Trace, about: WriteOptions): void {
   const out = demandedText(given, 'out');
   writeNativeTrace(trace, out, { ...about, replace: isSet(given, 'replace') });
   const { sessions, cells, endMs, hash } = trace;
@@ -88,7 +84,11 @@ function save(
 
 /** `nbos trace import`: converts a trace of any format into a native folder. */
 export async function importTrace(given: Arguments): Promise<void> {
-  const { trace, notes, seed, site } = await loadWithProgress(given, tracePath(given), requestOf(given));
+  const { trace, notes, seed, site } = await loadWithProgress(
+    given,
+    tracePath(given),
+    requestOf(given),
+  );
   printImportNotes(given, notes);
   save(given, trace, { seed, notes, site });
 }

@@ -79,11 +79,11 @@ export function reject(state: State, execution: Execution, reason: Reason): void
 }
 
 /** Schedules the cell again after a failed attempt, or rejects it after `maxAttempts` attempts. */
-export function retry(state: State, execution: Execution): void {
+export function retry(state: State, execution: Execution, mayReject = true): void {
   execution.attempt++;
   execution.immediate = false;
   execution.container = -1;
-  if (execution.attempt > state.config.maxAttempts) {
+  if (mayReject && execution.attempt > state.config.maxAttempts) {
     reject(state, execution, 'rejected-attempts');
     return;
   }

@@ -1,6 +1,7 @@
 import type { DeviceExcluded } from '../events.ts';
 import { endProcess } from '../gpus/keeping.ts';
 import { forgetContainer, stopOtherParts } from '../hosts/containers.ts';
+import { hasBetterHosts } from '../hosts/failing.ts';
 import { hostFailed, hostGone } from '../hosts/lifecycle.ts';
 import { poolContainerLost } from '../hosts/pool.ts';
 import { activeCell } from '../kernels/kernel.ts';
@@ -59,7 +60,8 @@ export function containerLost(state: State, container: Container, failed: boolea
   const execution = moveFailed(state, session, migration);
   if (execution === null) return;
   release(state, execution);
-  retry(state, execution);
+  // The cell has only probed a failing host, and can go on waiting for a healthy one.
+  retry(state, execution, !hasBetterHosts(state.hosts[container.host]!, session));
 }
 
 function loseReplica(state: State, session: Session, container: Container): void {

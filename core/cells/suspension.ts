@@ -1,5 +1,6 @@
 import type { ExecutionParked, ExecutionResumed, SuspensionRefused } from '../events.ts';
 import { parkSuspended, takeGpus } from '../gpus/keeping.ts';
+import type { Reason } from '../reasons.ts';
 import type { Execution } from '../state/execution.ts';
 import { devicesAreFree, devicesOf, type Host } from '../state/host.ts';
 import { keeperOf } from '../state/keeper.ts';
@@ -11,7 +12,6 @@ import { fact, type State } from '../state/state.ts';
 import type { Served } from '../state/wait-queue.ts';
 import { noteReason } from './answer.ts';
 import { rateOf, updateRates } from './rates.ts';
-import type { Reason } from '../reasons.ts';
 
 /**
  * Suspension in place: a running cell gives its GPUs back, waits in the queue, and resumes in the
@@ -163,7 +163,12 @@ export function giveBack(state: State, execution: Execution): void {
 }
 
 /** Queues a suspended cell. `queueLimit` does not apply, and no host is provisioned for it. */
-export function awaitTurn(state: State, execution: Execution, devices: number, reason: Reason = 'suspended'): void {
+export function awaitTurn(
+  state: State,
+  execution: Execution,
+  devices: number,
+  reason: Reason = 'suspended',
+): void {
   execution.turn!.devices = devices;
   execution.state = 'suspended';
   execution.suspensions++;

@@ -7,6 +7,7 @@ import type { PlacementRequest } from '../state/placement.ts';
 import { fitsIn, type ResourceVector } from '../state/resources.ts';
 import { isAvoided, type Session } from '../state/session.ts';
 import type { State } from '../state/state.ts';
+import { isBackedOff } from './failing.ts';
 import { exceedsLimit } from './subscription.ts';
 
 /** Whether the host has a replica of the session, or is the target of one that is migrating. */
@@ -32,10 +33,15 @@ export function couldHold(state: State, host: Host, session: Session): boolean {
 
 /**
  * Whether the host is ruled out for a new replica of this session, because the host already has one
- * or recently failed to start a container for the session.
+ * or recently failed to start a container.
  */
 export function isBarredFrom(state: State, host: Host, session: Session): boolean {
-  return isAvoided(session, host.id, state.now) || holdsReplica(session, host.id);
+  return awaitsRetry(state, host, session) || holdsReplica(session, host.id);
+}
+
+/** Whether a backoff after failed starts, of this session or of others, rules the host out. */
+export function awaitsRetry(state: State, host: Host, session: Session): boolean {
+  return isAvoided(session, host.id, state.now) || isBackedOff(state, host, session);
 }
 
 /** Whether a replica of the session may be placed on the host. */
@@ -70,7 +76,7 @@ export function admitsExecution(
   return (
     canAllocate(state, host, execution.need, execution.id) &&
     (execution.gpuType === '' || execution.gpuType === host.gpuType) &&
-    !isAvoided(session, host.id, state.now)
+    !awaitsRetry(state, host, session)
   );
 }
 
@@ -123,6 +129,7 @@ export function refusalOf(
   const isReserved = host.reservedFor !== -1 && host.reservedFor !== execution.id;
   if (isReserved && !passesReservation(state, host, need)) return 'reserved';
   if (isAvoided(session, host.id, state.now)) return 'avoided';
+  if (isBackedOff(state, host, session) && !holdsReplica(session, host.id)) return 'failing';
   if (asMigration) {
     if (holdsReplica(session, host.id)) return 'replica-present';
     if (exceedsLimit(state, host, session)) return 'subscription-limit';

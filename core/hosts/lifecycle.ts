@@ -5,6 +5,7 @@ import { equalVectors, ZERO } from '../state/resources.ts';
 import { fact, removeFrom, type State } from '../state/state.ts';
 import { noteEmpty } from './containers.ts';
 import { backOff, endNomination } from './demand.ts';
+import { failsToStart } from './failing.ts';
 import { emptyPool, forgetPool } from './pool.ts';
 import { endReservation } from './reservations.ts';
 
@@ -42,6 +43,17 @@ export function suspectHost(state: State, id: number, on: boolean): void {
   if (on || host.state !== 'up') return;
   markRoom(state, host);
   markPool(state, id);
+}
+
+/** A container has started on the host, which ends any backoff after failed starts. */
+export function hostWorks(state: State, host: Host): void {
+  if (host.failedStarts === undefined) return;
+  if (failsToStart(host)) retryHost(state, host);
+  host.failedStarts = undefined;
+}
+
+export function retryHost(state: State, host: Host): void {
+  if (host.state === 'up') markRoom(state, host);
 }
 
 /**

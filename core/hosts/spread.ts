@@ -3,8 +3,8 @@ import type { Config } from '../config/options.ts';
 import type { Execution } from '../state/execution.ts';
 import { excludedGpuMillis, type Host, wholeIdleGpus } from '../state/host.ts';
 import { copyVector, type ResourceVector, subtractFrom, vector } from '../state/resources.ts';
-import { isAvoided } from '../state/session.ts';
 import type { State } from '../state/state.ts';
+import { awaitsRetry } from './admission.ts';
 
 /**
  * Where the GPUs of a gang go. A gang is a job with more GPUs than any host has. Each of its parts
@@ -122,7 +122,7 @@ export function idleRoom(state: State, gang: Execution, host: Host): Room {
     isOfType(host.gpuType, gang.gpuType) &&
     !host.isSuspect &&
     (host.reservedFor === -1 || host.reservedFor === gang.id) &&
-    !isAvoided(state.sessions[gang.session]!, host.id, state.now);
+    !awaitsRetry(state, host, state.sessions[gang.session]!);
   if (!isOpen) return { host, gpus: 0 };
   const free = copyVector(host.idle);
   if (host.state === 'pending') subtractFrom(free, host.nominated);

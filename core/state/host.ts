@@ -14,6 +14,14 @@ export const MAX_DEVICES = 31;
  */
 export type HostState = 'pending' | 'up' | 'draining' | 'releasing' | 'gone';
 
+interface FailedStarts {
+  count: number;
+  backoffs: number;
+  retryAt: number;
+  /** the other hosts that could take work when the last backoff began */
+  healthyHosts: number;
+}
+
 /** One GPU server: its resources, GPU devices and containers. Plain data. */
 export interface Host {
   readonly id: number;
@@ -22,6 +30,8 @@ export interface Host {
   state: HostState;
   /** the host has missed heartbeats, and gets no new cells or replicas */
   isSuspect: boolean;
+  /** the container starts that have failed since the last one succeeded; see hosts/failing.ts */
+  failedStarts?: FailedStarts | undefined;
   /**
    * true if an operator ordered this host to be emptied; a failed migration then does not put the
    * host back in service

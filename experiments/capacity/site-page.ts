@@ -109,7 +109,8 @@ function hoursOf({
 }: SiteReport): [text: string, share: number][] {
   const parts = {
     owned,
-    [held > owned ? 'needed to give each notebook its own GPUs' : 'held by notebooks or jobs']: held,
+    [held > owned ? 'needed to give each notebook its own GPUs' : 'held by notebooks or jobs']:
+      held,
     'used for computing': used,
     ...(otherWork && { 'used by work outside the log': otherWork.gpuHours }),
   };

@@ -1,6 +1,7 @@
 import type { KeptGpus } from '../../core/gpus/kept.ts';
 import type { PinKind } from '../log/pins.ts';
 import type { ProcessState } from '../wire/messages.ts';
+import type { FullDisk } from './disks.ts';
 import type { QuotaKind } from './quotas.ts';
 import type { SavingStatus } from './saving-status.ts';
 
@@ -20,17 +21,19 @@ export interface SystemStatus {
   /** kernels that were shut down, and whose variables are kept for reopening; not in `totals` */
   keptKernels?: number;
   hosts: HostStatus[];
+  fullDisks?: FullDisk[];
   kernels: KernelStatus[];
 }
 
 /**
  * - up: in use, or available for work
+ * - failing: connected, but several kernels in a row have failed to start there
  * - draining: being emptied
  * - drained: taken out of service by an operator
  * - idle: connected, but not needed now
  * - down: no heartbeats
  */
-export type HostState = 'up' | 'draining' | 'drained' | 'idle' | 'down';
+export type HostState = 'up' | 'failing' | 'draining' | 'drained' | 'idle' | 'down';
 
 /** One host's state and GPU use, as listed by GET /nbos/status. */
 export interface HostStatus {

@@ -44,6 +44,7 @@ import { storeOf } from './kernels/store-standing.ts';
 import { totalsOf } from './kernels/totals.ts';
 import type { GatewayLimits } from './limits.ts';
 import type { Agents } from './links.ts';
+import type { Disks } from './record/disks.ts';
 import type { Parts } from './record/parts.ts';
 import type { User } from './users/people.ts';
 
@@ -58,6 +59,7 @@ export interface AdminOptions {
   revokeKey: (host: string) => Promise<void>;
   journal: () => AsyncIterable<JournalLine>;
   parts: Parts;
+  disks?: Disks;
 }
 
 const SIGHT_MS = 10_000;
@@ -102,7 +104,8 @@ export class Admin {
   }
 
   status(user: User): SystemStatus {
-    const { controlPlane, policyName, version, url } = this.#options;
+    const { controlPlane, policyName, version, url, disks } = this.#options;
+    const fullDisks = disks?.nearlyFull() ?? [];
     const kernels = [...controlPlane.table].filter(
       ({ meta, isKept }) => !isKept && (user.admin || meta.userId === user.id),
     );
@@ -117,7 +120,8 @@ export class Admin {
       user: { id: user.id, admin: user.admin },
       totals: totalsOf(controlPlane.table),
       keptKernels: [...controlPlane.table].filter(({ isKept }) => isKept).length,
-      hosts: controlPlane.hosts.all().map((host) => hostStatus(controlPlane, host)),
+      hosts: controlPlane.hosts.all().map((host) => hostStatus(controlPlane, host, user.admin)),
+      ...(fullDisks.length > 0 && { fullDisks }),
       kernels: kernels.map((kernel) => this.#kernel(kernel)),
     };
   }

@@ -162,7 +162,7 @@ export class Driver {
         effect.kind === 'start-container' && effect.session === session,
     );
     if (kernel === undefined || kernel.isOver) {
-      for (const { container } of own) loop.post({ kind: 'container-failed', container });
+      for (const { container } of own) loop.post({ kind: 'container-lost', container });
       return;
     }
     const starts = own.map((effect) => this.#give(kernel, effect, effect.start === 'prewarmed'));

@@ -36,6 +36,7 @@ import { Lab } from './lab/lab.ts';
 import type { Leadership } from './leadership/leadership.ts';
 import { GATEWAY_LIMITS, type GatewayLimits } from './limits.ts';
 import { cellLog } from './record/cell-log.ts';
+import { Disks } from './record/disks.ts';
 import { Journal } from './record/journal.ts';
 import { gatewayMetrics } from './record/metrics.ts';
 import { RunRecord } from './record/run-record.ts';
@@ -214,8 +215,13 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
       secretsNote: (kernel) => ofUsers.secrets.names.noteFor(kernel),
     },
   );
+  const disks = new Disks(
+    { gateway: data, workspace: options.workspace.reached },
+    recording.registry,
+  );
   let jobs: Jobs | undefined;
   const closeRest = async (): Promise<void> => {
+    disks.close();
     jobs?.close();
     controlPlane.close();
     links.close();
@@ -245,6 +251,7 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
     url: () => http?.url ?? '',
     journal: () => recording.journal.lines(),
     parts: recording.journal.parts,
+    disks,
   });
   const workloads = openWorkloads(options, controlPlane, () => [http?.url ?? '', adminToken]);
   http = await serveHttp({

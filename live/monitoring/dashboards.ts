@@ -331,14 +331,16 @@ const HEALTH: Board = {
       },
       ['nbos_host_agent_memory_bytes', '{{host}}'],
     ),
-    graph({ title: 'Free disk', description: 'A full disk stops replicas.', unit: 'bytes' }, [
-      'nbos_host_disk_free_bytes',
-      '{{host}}',
-    ]),
-    graph({ title: 'Stopped replicas', description: 'For example, because of a full disk' }, [
-      'nbos_host_replicas_stopped',
-      '{{host}}',
-    ]),
+    graph(
+      { title: 'Free disk', description: 'A full disk stops replicas.', unit: 'bytes' },
+      ['nbos_host_disk_free_bytes', '{{host}}'],
+      ['nbos_disk_free_bytes', '{{disk}}'],
+    ),
+    graph(
+      { title: 'Stopped replicas', description: 'For example, because of a full disk' },
+      ['nbos_host_replicas_stopped', '{{host}}'],
+      ['nbos_host_failing > 0', '{{host}} cannot start kernels'],
+    ),
     graph(
       {
         title: 'Store: lag',

@@ -54,6 +54,26 @@ groups:
             `nbos hosts` says why. Stop the other program, or empty the host with
             `nbos hosts drain {{ $labels.host }}` and reset the GPU (`nvidia-smi -r`) or the machine.
 
+      - alert: NbosHostFailing
+        expr: nbos_host_failing == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Kernels and jobs do not start on host {{ $labels.host }}.
+          runbook: >-
+            `nbos hosts` shows the last error. Check the host's disk and Docker engine with
+            `nbos doctor`. The alert ends when a kernel has started there.
+
+      - alert: NbosSiteDiskNearlyFull
+        expr: nbos_disk_free_bytes < 1e9
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The disk of the {{ $labels.disk }} has {{ $value | humanize1024 }}B free."
+          runbook: >-
+            Nobody can save a notebook in a full workspace, and jobs wait while the gateway's disk is
+            full. Find large directories with `du`, and remove leftovers with `nbos gc`.
+
       - alert: NbosDiskNearlyFull
         expr: nbos_host_disk_free_bytes >= 0 and nbos_host_disk_free_bytes < 5e9
         for: 1m

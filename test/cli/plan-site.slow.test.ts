@@ -67,7 +67,14 @@ test('an imported folder gives the same plan as its originals', async () => {
 });
 
 test('a default target that an idle server misses gives way to the daily wait', async () => {
-  const slow = ['--policies', 'culling-saved', '--model-gb', '30'];
+  const slow = [
+    '--policies',
+    'culling-saved',
+    '--set',
+    'coldStartMedianMs=60000',
+    '--set',
+    'prewarmPool=none',
+  ];
   const { policies, target, warnings } = await plan(...log, '--gpu-metrics', gpuMetrics, ...slow);
   assert.equal([policies[0]!.isMet, target.text], [true, 'daily_wait_minutes<5']);
   assert.match(warnings.join(), 'limits only the minutes waited');

@@ -2,8 +2,8 @@ import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
 import { parseJson } from '../files/json.ts';
-import type { ImportNote } from './trace.ts';
 import { isSite, type Site } from './site.ts';
+import type { ImportNote } from './trace.ts';
 
 export const NATIVE_FORMAT = 'nbos-trace';
 export const NATIVE_VERSION = 1;

@@ -27,8 +27,8 @@ import {
   SESSIONS_FILE,
 } from './header.ts';
 import { sortByTime } from './order.ts';
-import type { ImportNote, Trace } from './trace.ts';
 import type { Site } from './site.ts';
+import type { ImportNote, Trace } from './trace.ts';
 
 const MILLIS_PER_GPU = 1_000;
 const NO_UTILIZATION = 255;

@@ -5,6 +5,7 @@ import type {
   ReplicaStatus,
   SystemStatus,
 } from '../../../live/api/admin-types.ts';
+import { fullDiskText } from '../../../live/api/disks.ts';
 import { lagOf, pinsOf } from '../../../live/log/pins.ts';
 import { shortNumber, textTable } from '../../../traces/files/text-table.ts';
 
@@ -17,6 +18,8 @@ export function statusText(status: SystemStatus): string {
   const { gateway, hosts, kernels } = status;
   const head = `gateway ${gateway.url} (pid ${gateway.pid}, ${gateway.policy}, since ${gateway.startedAt})`;
   const parts = [`${head}\n`, hostsText(hosts)];
+  for (const { what, advice } of status.fullDisks?.map(fullDiskText) ?? [])
+    parts.push(`${what} ${advice}\n`);
   parts.push(kernels.length === 0 ? 'no kernels\n' : kernelsText(kernels));
   const replicas = kernels.flatMap(replicaRows);
   if (replicas.length > 0)

@@ -55,7 +55,10 @@ export class SuspensionNotices {
     const turn = execution?.turn;
     if (execution === undefined || turn === undefined || turn.stoppedAt === -1) return [];
     const ms = loop.now() - suspendedSince(cell, execution);
-    const since = execution.reason === 'needed-gpus' ? `NotebookOS: this cell has called CUDA, and has waited ${secondsIn(ms)} for its GPUs.` : `NotebookOS: suspended for ${secondsIn(ms)} so far.`;
+    const since =
+      execution.reason === 'needed-gpus'
+        ? `NotebookOS: this cell has called CUDA, and has waited ${secondsIn(ms)} for its GPUs.`
+        : `NotebookOS: suspended for ${secondsIn(ms)} so far.`;
     if (execution.state === 'running') return [since, 'It is getting its GPUs back.'];
     if (turn.interrupt.startsWith('waits')) return [since, 'It stops once it has its GPUs back.'];
     if (turn.prompt === 'open')

@@ -9,6 +9,8 @@ import type { Agents } from '../links.ts';
 import { DiskForecast } from './disk-forecast.ts';
 import { type HostNote, noteText } from './note.ts';
 
+const FAILURE_CHARS = 300;
+
 export interface HostsOptions
   extends Pick<GatewayLimits, 'unsteadyMs' | 'unsteadyWaitMs' | 'unsteadyMostMs'> {
   loop: CoreLoop;
@@ -61,6 +63,8 @@ export interface LiveHost {
    */
   stale: boolean;
   note: HostNote;
+  /** why a kernel last failed to start on the host, on one line */
+  startFailure?: string;
   /** health figures, such as free disk space, from the host's latest heartbeat */
   vitals: HostVitals | undefined;
   /** forecast of when the host's disk will be full */
@@ -110,6 +114,13 @@ export class Hosts {
     this.#options = options;
     this.#checkedAt = options.monotone();
     for (const id of options.expected) this.#add(id);
+  }
+
+  noteFailure(id: string, why: string): void {
+    const host = this.#hosts.get(id);
+    const line = why.replace(/[\s\p{Cc}]+/gu, ' ').trim();
+    if (host !== undefined)
+      host.startFailure = line.length > FAILURE_CHARS ? `${line.slice(0, FAILURE_CHARS)}…` : line;
   }
 
   #add(id: string): LiveHost {

@@ -1,3 +1,4 @@
+import { failsToStart } from '../../../core/hosts/failing.ts';
 import type { Host } from '../../../core/state/host.ts';
 import { devicesIn } from '../../../core/state/keeper.ts';
 import type { HostState, HostStatus } from '../../api/admin-types.ts';
@@ -6,8 +7,12 @@ import type { LiveHost } from './hosts.ts';
 import { noteText } from './note.ts';
 import { unfitNote } from './unfit-gpus.ts';
 
-/** A host's status, for the admin API. */
-export function hostStatus(controlPlane: ControlPlane, host: LiveHost): HostStatus {
+/** A host's status, for the admin API. Errors are for administrators: they can quote a user's kernel. */
+export function hostStatus(
+  controlPlane: ControlPlane,
+  host: LiveHost,
+  showsErrors = true,
+): HostStatus {
   const { id, number, hello } = host;
   const allocated = controlPlane.loop.core.state.hosts[number];
   const state = stateOf(controlPlane, host);
@@ -28,6 +33,7 @@ export function hostStatus(controlPlane: ControlPlane, host: LiveHost): HostStat
     replicas,
     note: [
       noteOf(controlPlane, host, state, replicas),
+      state === 'failing' && failureNote(controlPlane, host, showsErrors),
       unfitNote(host),
       diskNote(controlPlane, host),
     ]
@@ -56,9 +62,19 @@ function diskNote({ limits }: ControlPlane, { disk }: LiveHost): string {
 }
 
 function stateOf({ loop, hosts, drains }: ControlPlane, { id, number }: LiveHost): HostState {
-  if (number !== -1) return loop.core.state.hosts[number]?.state === 'up' ? 'up' : 'draining';
+  const used = loop.core.state.hosts[number];
+  if (used?.state === 'up') return failsToStart(used) ? 'failing' : 'up';
+  if (number !== -1) return 'draining';
   if (!hosts.isHeard(id)) return 'down';
   return drains.has(id) ? 'drained' : 'idle';
+}
+
+function failureNote({ loop }: ControlPlane, host: LiveHost, showsErrors: boolean): string {
+  const { count, retryAt, healthyHosts } = loop.core.state.hosts[host.number]!.failedStarts!;
+  const seconds = healthyHosts === 0 ? 0 : Math.ceil((retryAt - loop.now()) / 1000);
+  const retry = seconds > 0 ? `it is tried again in ${seconds} s` : 'a new kernel tries it again';
+  const why = showsErrors && host.startFailure ? `. Last error: ${host.startFailure}` : '';
+  return `${count} starts in a row have failed; ${retry}${why}`;
 }
 
 function noteOf(

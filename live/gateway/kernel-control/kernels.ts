@@ -230,12 +230,13 @@ export class Kernels implements KernelService {
     return this.#model(kernel);
   }
 
-  /** Waits for a usable process. Gives up after as many failed starts as there are replicas. */
+  /** Waits for a usable process. Gives up when the kernel has failed to start on every host. */
   async #started(kernel: LiveKernel, signal: AbortSignal | undefined): Promise<void> {
     const { loop, hosts, lifecycle, limits } = this.#options;
     const { hostsMs, startMs } = limits;
-    const isSettled = (): boolean =>
-      kernel.life.everReady || kernel.life.failedStarts >= kernel.meta.replicas;
+    const { up, config } = loop.core.state;
+    const tries = Math.max(kernel.meta.replicas, Math.min(up.length, config.maxAttempts));
+    const isSettled = (): boolean => kernel.life.everReady || kernel.life.failedStarts >= tries;
     // If there are too few hosts, fail after `hostsMs` instead of waiting for `startMs`.
     const isEarly = await lifecycle.until(kernel, isSettled, Math.min(hostsMs, startMs), signal);
     const shortage = hostShortage(loop.core.state, hosts, kernel);

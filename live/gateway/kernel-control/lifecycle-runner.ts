@@ -208,6 +208,9 @@ export class LifecycleRunner {
       case 'tell-core':
         loop.post(effect.event);
         break;
+      case 'note-failure':
+        this.#options.hosts.noteFailure(effect.host, effect.why);
+        break;
       case 'discard': {
         const { host, member } = effect;
         const isUnknown =

@@ -2,6 +2,7 @@ import { createHistogram, type Histogram as NodeHistogram } from 'node:perf_hook
 import { Counter, Histogram, type Registry } from 'prom-client';
 import type { Effect } from '../../../core/effects.ts';
 import type { Event } from '../../../core/events.ts';
+import { failsToStart } from '../../../core/hosts/failing.ts';
 import { tctOf } from '../../../core/record/cell-row.ts';
 import { delayOf } from '../../../core/state/execution.ts';
 import { existingGpuMillis } from '../../../core/state/totals.ts';
@@ -157,6 +158,9 @@ function hostGauges({ registry, loop, hosts }: MetricsOptions): void {
   gauge('lost', '1 for a host that was lost and has not reconnected', lost, () => hosts.all());
   for (const [name, help, value] of vitals)
     gauge(name, help, (host) => (host.vitals === undefined ? -1 : value(host.vitals)));
+  gauge('failing', '1 for a host on which several kernels in a row failed to start', ({ number }) =>
+    Number(failsToStart(loop.core.state.hosts[number]!)),
+  );
   gauge('gpus', 'GPUs', ({ hello }) => hello?.gpus ?? 0);
   gauge('gpus_unfit', 'GPUs that failed or that another program uses', ({ unfit }) => unfit.size);
   gauge('gpus_committed', 'GPUs bound to cells', ({ number }) => {

@@ -32,6 +32,10 @@ tests:
       - {series: 'nbos_host_lost{host="h2"}', values: '0x20'}
       - {series: 'nbos_host_gpus_unfit{host="h2"}', values: '1x20'}
       - {series: 'nbos_host_disk_free_bytes{host="h1"}', values: '4e9x20'}
+      - {series: 'nbos_host_failing{host="h1"}', values: '0x20'}
+      - {series: 'nbos_host_failing{host="h2"}', values: '1x20'}
+      - {series: 'nbos_disk_free_bytes{disk="gateway"}', values: '9e9x20'}
+      - {series: 'nbos_disk_free_bytes{disk="workspace"}', values: '0x20'}
       # Not known.
       - {series: 'nbos_host_disk_free_bytes{host="h2"}', values: '-1x20'}
       - {series: 'nbos_host_loop_late_seconds{host="h2"}', values: '3x20'}
@@ -54,6 +58,8 @@ tests:
           - {labels: '{alertname="NbosHostLost", host="h1", severity="warning"}', value: 1}
           - {labels: '{alertname="NbosGpuOutOfUse", host="h2", severity="warning"}', value: 1}
           - {labels: '{alertname="NbosDiskNearlyFull", host="h1", severity="critical"}', value: 1}
+          - {labels: '{alertname="NbosHostFailing", host="h2", severity="warning"}', value: 1}
+          - {labels: '{alertname="NbosSiteDiskNearlyFull", severity="critical"}', value: 1}
           - {labels: '{alertname="NbosKernelWithoutMajority", severity="critical"}', value: 1}
           - {labels: '{alertname="NbosStoreLostState", host="h1", severity="critical"}', value: 1}
           - {labels: '{alertname="NbosStoreBehind", severity="warning"}', value: 1}

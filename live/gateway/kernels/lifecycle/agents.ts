@@ -5,7 +5,7 @@ import { hasWantedState, isIrreplaceable } from './away.ts';
 import { dismiss, dismissSurplus, isMove } from './changes.ts';
 import { type Context, tellCore } from './context.ts';
 import type { Of, ReplicaNotice } from './events.ts';
-import { announce, died, failed, leave, loseContainer, rest } from './replica.ts';
+import { announce, died, failed, leave, loseContainer, rest, startFailed } from './replica.ts';
 import { restarted } from './restart.ts';
 import { found } from './starts.ts';
 import { isBoundToProcess, isOnItsWay } from './status.ts';
@@ -28,7 +28,7 @@ export function noticed(context: Context, notice: ReplicaNotice): void {
       ready(context, replica);
       break;
     case 'replica-failed':
-      failed(context, replica, notice.message);
+      startFailed(context, replica, notice.message);
       break;
     case 'process-died':
       died(context, replica);

@@ -112,6 +112,8 @@ export type LifeEffect = { outcome?: Outcome } & (
   | { kind: 'wait'; ms: number }
   | { kind: 'propose'; entry: LogEntry }
   | { kind: 'tell-core'; event: Occurrence }
+  /** Records why a host could not start a replica, for the host's status. */
+  | { kind: 'note-failure'; host: string; why: string }
   /** Saves the replica's log to the store, and reads it back. */
   | { kind: 'save'; replica: Member }
   /** Removes a replica from its host; for a deleted kernel, also the copy in the store. */

@@ -91,7 +91,7 @@ export function rest(context: Context, replica: Member, force = false): void {
 /**
  * Takes the container from the replica, and tells the scheduler unless the scheduler already knows.
  */
-export function loseContainer(context: Context, replica: Member): void {
+export function loseContainer(context: Context, replica: Member, isFailedStart = false): void {
   const { kernel, view, effects } = context;
   const { life } = kernel;
   const { container } = replica;
@@ -106,11 +106,25 @@ export function loseContainer(context: Context, replica: Member): void {
     return;
   }
   life.starts = life.starts.filter((start) => start.container !== container);
-  tellCore(context, { kind: 'container-lost', container });
+  tellCore(context, { kind: 'container-lost', container, ...(isFailedStart && { isFailedStart }) });
 }
 
-/** The replica's process failed to start. */
-export function failed(context: Context, replica: Member, why: NbosError | string): void {
+/** A host could not start the replica, which counts against the host unless its user is the cause. */
+export function startFailed(context: Context, replica: Member, why: NbosError | string): void {
+  const { life } = context.kernel;
+  const blamesHost = life.refusal === '';
+  failed(context, replica, why, blamesHost);
+  if (blamesHost)
+    context.effects.push({ kind: 'note-failure', host: replica.host, why: life.lastFailure });
+}
+
+/** The replica could not be started or restored. */
+export function failed(
+  context: Context,
+  replica: Member,
+  why: NbosError | string,
+  blamesHost = false,
+): void {
   const { kernel } = context;
   kernel.life.lastFailure = typeof why === 'string' ? why : `${why.code}: ${why.message}`;
   kernel.life.failedStarts++;
@@ -118,7 +132,7 @@ export function failed(context: Context, replica: Member, why: NbosError | strin
     kernel.meta.replicas === 1 && !kernel.isPerCell && replica.position === undefined;
   if (replica.position !== undefined) replica.position.process = 'dead';
   if (!replica.joined || neverWas) leave(context, replica);
-  loseContainer(context, replica);
+  loseContainer(context, replica, blamesHost);
 }
 
 /**

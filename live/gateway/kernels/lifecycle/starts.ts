@@ -3,7 +3,7 @@ import { addresses, startRequest } from '../wake-request.ts';
 import { admit, dismiss, isMove } from './changes.ts';
 import { ask, type Context, tellCore } from './context.ts';
 import type { Of } from './events.ts';
-import { announce, evict, failed, newReplica, rest, use } from './replica.ts';
+import { announce, evict, newReplica, rest, startFailed, use } from './replica.ts';
 import { beginRestore } from './restore.ts';
 import { hasLivingLog } from './status.ts';
 
@@ -72,7 +72,7 @@ export function founded(context: Context, { replica, error }: Of<'founded'>): vo
   if (error !== undefined) {
     // The start failed, so assume that no host has a log for this kernel.
     if (kernel.isPerCell) replica.joined = false;
-    failed(context, replica, error);
+    startFailed(context, replica, error);
     return;
   }
   replica.founders = undefined;
@@ -110,10 +110,11 @@ function startOne(context: Context, { container, host, pooled }: Start): boolean
 /** A host has started a new replica, which has not joined the group yet. */
 export function started(context: Context, { replica, error }: Of<'started'>): void {
   const { container } = replica;
-  if (error !== undefined) failed(context, replica, error);
+  if (error !== undefined) startFailed(context, replica, error);
   // If the new replica is a migration's target, tell the scheduler, which then orders it to join
   // the Raft group. The old replica serves until then.
-  else if (isMove(context, replica)) tellCore(context, { kind: 'container-started', container });
+  else if (isMove(context, replica))
+    tellCore(context, { kind: 'container-started', container, isLogOnly: true });
   else admit(context, replica);
 }
 
@@ -144,7 +145,7 @@ export function woken(context: Context, { replica, container, error }: Of<'woken
   context.kernel.life.isWaking = false;
   if (error === undefined) return;
   if (!context.kernel.isPerCell) replica.rest.isCold = true;
-  else if (replica.container === container) failed(context, replica, error);
+  else if (replica.container === container) startFailed(context, replica, error);
 }
 
 /** The scheduler has stopped the container. */

@@ -1,0 +1,40 @@
+import { backoffMs } from '../backoff.ts';
+import { isRevised } from '../config/config.ts';
+import type { Host } from '../state/host.ts';
+import type { Session } from '../state/session.ts';
+import type { State } from '../state/state.ts';
+
+/** Keeps new work away from a host that sends heartbeats but cannot start containers. */
+
+const FAILURES_IN_A_ROW = 3;
+const FIRST_BACKOFF_MS = 10_000;
+const MOST_BACKOFF_MS = 160_000;
+
+export function failsToStart({ failedStarts }: Host): boolean {
+  return failedStarts !== undefined && failedStarts.count >= FAILURES_IN_A_ROW;
+}
+
+/**
+ * Whether the host is failing, and enough other hosts could take the session instead. Without such
+ * hosts, keeping work away gains nothing, and one broken kernelspec would stop a whole site.
+ */
+export function hasBetterHosts(host: Host, { replicaCount }: Session): boolean {
+  return failsToStart(host) && host.failedStarts!.healthyHosts >= replicaCount;
+}
+
+export function isBackedOff({ now }: State, host: Host, session: Session): boolean {
+  return hasBetterHosts(host, session) && now < host.failedStarts!.retryAt;
+}
+
+/** Counts a failed start. Starts that fail during one backoff do not lengthen the next. */
+export function countFailedStart(state: State, host: Host): void {
+  if (!isRevised(state.config)) return;
+  host.failedStarts ??= { count: 0, backoffs: 0, retryAt: 0, healthyHosts: 0 };
+  const failed = host.failedStarts;
+  failed.count++;
+  if (!failsToStart(host) || state.now < failed.retryAt) return;
+  const hosts = state.up.map((id) => state.hosts[id]!);
+  failed.healthyHosts = hosts.filter((each) => !each.isSuspect && !failsToStart(each)).length;
+  failed.retryAt = state.now + backoffMs(FIRST_BACKOFF_MS, failed.backoffs++, MOST_BACKOFF_MS);
+  state.effects.push({ kind: 'set-timer', timer: 'host-retry', key: host.id, at: failed.retryAt });
+}

@@ -1,0 +1,51 @@
+import { statfs } from 'node:fs/promises';
+import type { Registry } from 'prom-client';
+import type { FullDisk } from '../../api/disks.ts';
+import { Periodic } from '../../async/periodic.ts';
+import { collectedBy } from './collected.ts';
+
+const POLL_MS = 10_000;
+const NEARLY_FULL_BYTES = 1e9;
+
+type Disk = FullDisk['disk'];
+
+/** Watches the free space of the gateway's data directory and of the workspace. */
+export class Disks {
+  readonly #freeBytes = new Map<Disk, number>();
+  /** A hung network file system must not occupy more than one thread. */
+  readonly #polling = new Set<Disk>();
+  readonly #timer: Periodic;
+
+  constructor(folders: Record<Disk, string>, registry: Registry, measure = freeBytesAt) {
+    const help = 'Free space of the workspace and of the data directory of the gateway';
+    collectedBy(registry, 'disk', ['nbos_disk_free_bytes', help], () => this.#freeBytes);
+    const poll = (): void => {
+      for (const disk of ['gateway', 'workspace'] as const) {
+        if (this.#polling.has(disk)) continue;
+        this.#polling.add(disk);
+        void measure(folders[disk])
+          .then((bytes) => this.#freeBytes.set(disk, bytes))
+          .catch(() => this.#freeBytes.delete(disk))
+          .finally(() => this.#polling.delete(disk));
+      }
+    };
+    this.#timer = new Periodic(POLL_MS, poll).unref();
+    poll();
+  }
+
+  nearlyFull(): FullDisk[] {
+    return Array.from(this.#freeBytes, ([disk, freeBytes]) => ({ disk, freeBytes })).filter(
+      ({ freeBytes }) => freeBytes < NEARLY_FULL_BYTES,
+    );
+  }
+
+  close(): void {
+    this.#timer.stop();
+  }
+}
+
+/** A disk without a free inode is full too. */
+async function freeBytesAt(folder: string): Promise<number> {
+  const { bavail, bsize, files, ffree } = await statfs(folder);
+  return files > 0 && ffree === 0 ? 0 : bavail * bsize;
+}
