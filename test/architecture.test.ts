@@ -4,9 +4,17 @@ import { join, posix } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { PROJECT_ROOT } from './skip.ts';
-import { bareCode, importsOf, type Source, sources } from './source-files.ts';
+import {
+  bareCode,
+  HELPER_PACKAGE,
+  helperSources,
+  importsOf,
+  type Source,
+  sources,
+} from './source-files.ts';
 
 const ALL = sources();
+const HELPER = helperSources();
 const PRODUCT = ALL.filter(({ path }) => folderOf(path) !== 'test');
 
 /** Which folders a folder may import from; dependencies run one way. */
@@ -56,7 +64,7 @@ test('traces take only data types from core', () => {
 
 test('no file imports itself by way of others, types included', () => {
   const graph = new Map(
-    PRODUCT.map((source) => [
+    [...PRODUCT, ...HELPER].map((source) => [
       source.path,
       importsOf(source).flatMap((each) => (each.ours ? [each.target] : [])),
     ]),
@@ -94,6 +102,38 @@ test('no two folders import each other, subfolders included, unless one lies in 
     .filter(({ folders: [from, to] }) => edges.has(`${to} ${from}`))
     .map(({ text }) => text);
   assert.equal(mutual, []);
+});
+
+/** The helper's folders, lowest first. '.' stands for the files at its top. */
+const HELPER_LAYERS =
+  '. buffers wire gpu pickling namespace process libraries verify need shell'.split(' ');
+
+test("imports run one way between the helper's folders", () => {
+  const layerOf = (path: string): number =>
+    HELPER_LAYERS.indexOf(posix.dirname(posix.relative(HELPER_PACKAGE, path)));
+  const imports = HELPER.filter(({ path }) => !path.endsWith('/install.py')).flatMap((source) =>
+    importsOf(source).map(({ target }) => [source.path, target] as const),
+  );
+  assert.ok(imports.length > 300);
+  assert.equal(
+    imports.filter(([from, to]) => layerOf(to) < 0 || layerOf(to) > layerOf(from)),
+    [],
+  );
+});
+
+test('one module of the helper touches raw memory', () => {
+  const raw =
+    /\b(from_address|string_at|memmove|memset|pythonapi|py_object|words_of|word_at)\b|(_bytes|_at|cast)\(id\(/;
+  const files = HELPER.filter(({ text }) => raw.test(text)).map(({ path }) => path);
+  assert.equal(files, [`${HELPER_PACKAGE}/internals.py`]);
+});
+
+test("every file in the helper's libraries/ is imported, and so registered", () => {
+  const [index, ...files] = HELPER.filter(({ path }) => path.includes('/libraries/'));
+  assert.equal(
+    importsOf(index!).map(({ target }) => target),
+    files.map(({ path }) => path),
+  );
 });
 
 /** The imports of files in `folder` by the rest of the product. */

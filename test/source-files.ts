@@ -28,10 +28,21 @@ export function sources(): Source[] {
         .filter((file) => /\.tsx?$/.test(file))
         .map((file) => posix.join(folder, file.replaceAll('\\', '/'))),
   );
-  return paths.sort().map((path) => {
-    const text = readFileSync(join(PROJECT_ROOT, path), 'utf8');
-    return { path, text, lines: text.replace(/\n$/, '').split('\n') };
-  });
+  return paths.sort().map(readSource);
+}
+
+export const HELPER_PACKAGE = 'live/helper/nbos_helper';
+
+/** The Python modules of the helper, in order of path. */
+export function helperSources(): Source[] {
+  const files = readdirSync(join(PROJECT_ROOT, HELPER_PACKAGE), { recursive: true }) as string[];
+  const paths = files.filter((file) => file.endsWith('.py'));
+  return paths.sort().map((file) => readSource(posix.join(HELPER_PACKAGE, file)));
+}
+
+function readSource(path: string): Source {
+  const text = readFileSync(join(PROJECT_ROOT, path), 'utf8');
+  return { path, text, lines: text.replace(/\n$/, '').split('\n') };
 }
 
 export interface Import {
@@ -46,11 +57,34 @@ const STATEMENT =
 
 /** What a file imports or re-exports, static and dynamic. */
 export function importsOf(source: Source): Import[] {
+  if (source.path.endsWith('.py')) return pythonImportsOf(source);
   return [...source.text.matchAll(STATEMENT)].map(([, type, fixed, lazy]) => {
     const written = fixed ?? lazy!;
     const ours = written.startsWith('.');
     const target = ours ? posix.join(dirname(source.path), written) : written;
     return { target, ours, typeOnly: type !== undefined };
+  });
+}
+
+/** The relative imports of a Python module. An imported name may itself be a module. */
+function pythonImportsOf({ path, text }: Source): Import[] {
+  const statements = text
+    .replaceAll(/#.*/g, '')
+    .matchAll(/^ *from (\.+)([\w.]*) import (\([^)]*\)|.*)/gm);
+  return [...statements].flatMap(([, dots, module, names]) => {
+    const base = posix.join(path, '../'.repeat(dots!.length), module!.replaceAll('.', '/'));
+    const targets = names!
+      .match(/(?<!as )\b(?!as\b)\w+/g)!
+      .map((name) =>
+        [posix.join(base, name), base]
+          .flatMap((each) => [`${each}.py`, `${each}/__init__.py`])
+          .find((file) => existsSync(join(PROJECT_ROOT, file))),
+      );
+    return [...new Set(targets)].map((target) => ({
+      target: target!,
+      ours: true,
+      typeOnly: false,
+    }));
   });
 }
 

@@ -1,10 +1,11 @@
 """Importing this makes the kernel one of ours."""
 
 from .kernel import HELPER
-from .process import (  # noqa: F401 They register.
-    figures, libraries, library_settings, native_settings, own_modules, sessions, settings,
-    streams, torch_operators,
-)
+from .process import ambient, figures, libraries, native_settings  # noqa: F401
+
+# Importing registers the adapters, and state is restored in that order.
+from . import libraries as supported_libraries  # noqa: F401
+from .process import own_modules, settings, streams, torch_operators  # noqa: F401
 from .shell.handlers import install
 
 # Sent in twice (an agent that found its kernel again), the first stays.

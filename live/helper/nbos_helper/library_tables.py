@@ -5,7 +5,6 @@ Comparing a table with its copy shows what has changed since, whoever changed it
 """
 
 import contextlib
-import ctypes
 import gc
 import importlib
 import itertools
@@ -19,6 +18,7 @@ from typing import Any
 
 from .class_making import HEAP_TYPE
 from .dict_versions import DictVersions, differing
+from .internals import addresses
 from .naming import is_installed
 
 SETTINGS_NAME = re.compile('setting|config|option|opts|defaults', re.IGNORECASE)
@@ -31,14 +31,6 @@ DICTS = (dict, OrderedDict, defaultdict)
 MOST_ENTRIES = 2_000
 # Tables that are checked together, in C.
 GROUP = 256
-# Of CPython's lists: the address of its items in the object.
-ITEMS_OFFSET = 24
-
-
-def addresses(items: list) -> int:
-    """A hash of which objects a list has."""
-    start = ctypes.c_void_p.from_address(id(items) + ITEMS_OFFSET).value
-    return hash(ctypes.string_at(start, 8 * len(items))) if items else 0
 
 
 def fingerprint(dicts: tuple) -> int:

@@ -154,3 +154,15 @@ def loaded(name):
         return None
     spec = module_names(module).get('__spec__')
     return None if getattr(spec, '_initializing', False) else module
+
+
+def the_shell():
+    """IPython's shell, or None outside IPython."""
+    return sys.modules['IPython'].get_ipython() if 'IPython' in sys.modules else None
+
+
+def class_name(cls: type) -> str:
+    """The name by which users know a class: `keras.Sequential`, without its inner modules."""
+    package = type_name(cls, '__module__').partition('.')[0]
+    name = type_name(cls, '__name__')
+    return name if package in ('builtins', '__main__', '') else f'{package}.{name}'

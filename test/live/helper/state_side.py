@@ -16,6 +16,7 @@ import traceback
 import types
 
 sys.path.insert(0, os.path.join(os.path.dirname(__file__), '..', '..', '..', 'live', 'helper'))
+import nbos_helper.libraries  # noqa: E402, F401 Registers the reducers.
 from nbos_helper.namespace.apply import apply_state  # noqa: E402
 from nbos_helper.namespace.capture import capture  # noqa: E402
 from nbos_helper.namespace.unit_index import UnitIndex  # noqa: E402

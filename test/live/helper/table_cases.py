@@ -5,9 +5,14 @@ import sys
 import types
 
 sys.path.insert(0, sys.argv[1])
+from nbos_helper import internals  # noqa: E402
 from nbos_helper.dict_versions import DictVersions  # noqa: E402
 from nbos_helper.library_tables import Group, LibraryTables, Table, namespace_of  # noqa: E402
 from nbos_helper.namespace.derived_keys import DerivedKeys  # noqa: E402
+
+assert internals.IS_LAYOUT_KNOWN
+if 'unknown-layout' in sys.argv:
+    internals.IS_LAYOUT_KNOWN, internals.ctypes = False, None
 
 SOURCE = """
 from collections import OrderedDict
@@ -53,7 +58,8 @@ libraries.modules.remove('types')
 libraries.count = 0
 if len(list(libraries.changed())) != len(dicts) or len(libraries.groups[0].tables) == len(dicts):
     print('changes before an import')
-if os.uname().machine == 'x86_64' and sys.version_info < (3, 14) and not DictVersions(({},)).words:
+has_versions = internals.IS_LAYOUT_KNOWN and sys.version_info < (3, 14) and 't' not in sys.abiflags
+if has_versions and not DictVersions(({'a': 1},)).words:
     print('dicts have no versions')
 for code in ("del d['a']", "d.pop('a')", 'd.popitem()', 'd.clear()', "d.setdefault('b')",
              "d |= {'a': 2}", "d.__init__(b=2)", "empty.update(d)", "exec('a = 2', {}, d)",

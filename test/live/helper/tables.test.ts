@@ -13,7 +13,9 @@ testWithPart(
     const argv = ['test/live/helper/table_cases.py', 'live/helper'].map((each) =>
       join(PROJECT_ROOT, each),
     );
-    assert.is(await runPython(process.env['NBOS_PYTHON'] ?? 'python3', argv), '6 tried\n');
+    const python = process.env['NBOS_PYTHON'] ?? 'python3';
+    for (const mode of ['', 'unknown-layout'])
+      assert.is(await runPython(python, [...argv, mode]), '6 tried\n');
   },
 );
 

@@ -7,11 +7,11 @@ C++ storage that say so. Growing then copies the content to new memory and relea
 
 from __future__ import annotations
 
-import ctypes
 import functools
 import sys
 from typing import Any, NamedTuple
 
+from ..internals import read_bytes, write_bytes
 from .memory import untyped_storage
 
 # Of a c10::StorageImpl: its vtable and reference counts, and a size that every version has.
@@ -28,8 +28,8 @@ def let_grow(tensor: Any) -> None:
     fields = find_fields()
     if fields is not None:
         address = untyped_storage(tensor)._cdata
-        ctypes.c_size_t.from_address(address + fields.allocator_at).value = fields.allocator
-        ctypes.c_bool.from_address(address + fields.resizable_at).value = True
+        write_bytes(address + fields.allocator_at, fields.allocator.to_bytes(8, sys.byteorder))
+        write_bytes(address + fields.resizable_at, b'\1')
 
 
 @functools.cache
@@ -56,4 +56,4 @@ def find_fields() -> Fields | None:
 
 
 def bytes_of(tensor: Any) -> bytes:
-    return ctypes.string_at(untyped_storage(tensor)._cdata, LEAST_BYTES)
+    return read_bytes(untyped_storage(tensor)._cdata, LEAST_BYTES)

@@ -1,6 +1,6 @@
 """Where arrays, tensors and buffers keep their content."""
 
-import ctypes
+from ..internals import buffer_at
 
 PICKLE_PROTOCOL = 5
 # Buffers of at least this many bytes lie outside a unit's skeleton, each a blob of its own.
@@ -63,20 +63,6 @@ def untyped_storage(tensor):
 def storage_bytes(tensor):
     """A writable buffer over the whole storage of a CPU tensor; valid while the tensor lives."""
     storage = untyped_storage(tensor)
-    buffer = (ctypes.c_ubyte * storage.nbytes()).from_address(storage.data_ptr())
+    buffer = buffer_at(storage.data_ptr(), storage.nbytes())
     buffer._nbos_owner = storage
     return buffer
-
-
-class AddressView(ctypes.Structure):
-    """The head of a Py_buffer, with room for the rest."""
-
-    _fields_ = [('buf', ctypes.c_void_p), ('rest', ctypes.c_char * 128)]
-
-
-def address_of_buffer(view):
-    """The address of the memory that an object with a buffer shows."""
-    head = AddressView()
-    ctypes.pythonapi.PyObject_GetBuffer(ctypes.py_object(view), ctypes.byref(head), 0)
-    ctypes.pythonapi.PyBuffer_Release(ctypes.byref(head))
-    return head.buf

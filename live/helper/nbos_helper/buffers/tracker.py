@@ -5,10 +5,10 @@ from __future__ import annotations
 import bisect
 import mmap
 
+from ..internals import address_of_buffer
 from .blobs import read_blob, write_blob
 from .hashing import Digest, Hashers, hex_of
 from .maps import FileStamp, is_in_blob, stamp_behind
-from .memory import address_of_buffer
 from .pages import PAGE, NoPages, Pages
 
 # Below this size hashing is cheaper than asking the kernel.

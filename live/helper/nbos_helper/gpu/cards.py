@@ -9,9 +9,9 @@ from collections.abc import Sequence
 from typing import Any
 
 from ..naming import loaded
-from ..need.guard import GUARD
 from .driver import FATAL_ERRORS, Driver, loaded_driver
 from .forked import ask_fork
+from .guard import GUARD
 from .imports import GPU_IMPORTS
 from .numbering import LEASED, MAPPED, VISIBLE, LeasedEnvironment, put
 

@@ -8,7 +8,7 @@ import sys
 
 from ..cgroups import host_room
 from ..naming import loaded
-from ..shell.jobs import descendants
+from ..process_tree import descendants
 from .cards import CARDS, OTHER_LIBRARIES, torch_cuda
 from .checkpointer import OLD_DRIVER, has_thread, is_stopped, read, uses_cuda
 from .torch_settings import TorchCuda

@@ -11,7 +11,7 @@ import inspect
 from typing import Any
 
 from ..naming import loaded
-from ..process.ambient import ABSENT, adapter
+from ..support import ABSENT, adapter
 from .cards import CARDS, torch_cuda
 
 

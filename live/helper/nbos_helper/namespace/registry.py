@@ -31,9 +31,9 @@ unreplicated_names(registry) -> [{name, reason, isGone?}]
 """
 
 import os
-import sys
 import weakref
 
+from ..naming import the_shell
 from .derived_keys import DerivedKeys
 from .unit_index import UnitIndex
 
@@ -49,11 +49,6 @@ NEVER_CARRIED = frozenset(
 def is_numbered(name: str) -> bool:
     """`_3` is `Out[3]` and `_i3` the text of a cell. Both are rebuilt from what is carried."""
     return name[:1] == '_' and name[1:].lstrip('i').isdigit()
-
-
-def the_shell():
-    """IPython's, None where there is none."""
-    return sys.modules['IPython'].get_ipython() if 'IPython' in sys.modules else None
 
 
 def shell_namespace():

@@ -19,9 +19,9 @@ import pickle
 import types
 from typing import Any
 
+from ..internals import address_of_buffer
 from ..pickling.classes import declared_class
 from ..buffers.hashing import hex_of
-from ..buffers.memory import address_of_buffer
 from ..buffers.packs import Pack, pack
 from ..naming import is_importable, is_made_by_hand, type_name
 from ..pickling.pickler import dump_roots

@@ -13,7 +13,6 @@ unit travels as it was before, with a patch; see patches.py.
 import array
 import collections
 import copyreg
-import ctypes
 import enum
 import gc
 import itertools
@@ -23,12 +22,10 @@ import types
 import weakref
 from operator import attrgetter
 
+from ..internals import addresses, member_addresses
 from ..pickling.made_again import Plain
-from ..library_tables import ITEMS_OFFSET, addresses
 from ..naming import MADE_BY_HAND, share_freely
 from .patches import PATCHED_KINDS, is_data, patch_of
-from ..pickling.set_order import IS_LAYOUT_KNOWN as IS_SET_KNOWN
-from ..pickling.set_order import TABLE_OFFSET
 
 # Smaller units are pickled faster than they are looked through.
 WORTH_BYTES = 32 * 1024
@@ -62,24 +59,6 @@ PIECE = 1000
 
 class Unsuitable(Exception):
     """The unit has objects that may change in ways that nobody sees from outside."""
-
-
-def memory_of(whole):
-    """A hash of which objects a list or set has, and where."""
-    if type(whole) is list:
-        return addresses(whole)
-    # The mask of a set's table lies before its address.
-    mask, table = (ctypes.c_ssize_t * 2).from_address(id(whole) + TABLE_OFFSET - 8)
-    return hash(ctypes.string_at(table, 16 * (mask + 1)))
-
-
-def is_layout_known():
-    """Whether the object of a list has its length, then the address of its items."""
-    items = [object(), object()]
-    return sys.maxsize > 2**32 and ctypes.c_ssize_t.from_address(
-        id(items) + ITEMS_OFFSET - 8).value == 2 and ctypes.string_at(
-        ctypes.c_void_p.from_address(id(items) + ITEMS_OFFSET).value, 16) == b''.join(
-        id(each).to_bytes(8, sys.byteorder) for each in items)
 
 
 class Kinds(dict):
@@ -146,7 +125,7 @@ class Piece:
         if kind == 'names':
             held = group
         elif kind == 'flat':
-            return [], hash(tuple(map(memory_of, group)))
+            return [], hash(tuple(map(member_addresses, group)))
         elif kind in PARTS:
             held = list(itertools.chain.from_iterable(map(PARTS[kind], group)))
         else:
@@ -338,12 +317,9 @@ class Witness:
         return Look([group for _, group in all_pieces], patch)
 
 
-IS_LAYOUT_KNOWN = IS_SET_KNOWN and is_layout_known()
-
-
 def find_witness(run, values, nbytes, memo):
     """A Witness of a unit that was pickled just now; None where it would not help."""
-    if not IS_LAYOUT_KNOWN or nbytes < WORTH_BYTES:
+    if nbytes < WORTH_BYTES:
         return None
     if any(is_made for _, is_made in MADE_BY_HAND.values()):
         # A module is a leaf here, and one that a cell made may change.

@@ -10,15 +10,15 @@ import sys
 import types
 from collections.abc import Callable, Iterator
 
-from ..gpu.reach import cards_reached
+from ..cell_names import READ_CHARACTERS, starts_magic
 from ..kernel import HELPER
 from ..naming import loaded, module_names, type_name
 from ..process.attached import ModuleValues, attached_values
 from ..process.libraries import Changes, is_users
-from ..shell.reach import READ_CHARACTERS, starts_magic
-from ..shell.records import REGISTRY
+from ..process.recorded import REGISTRY
 from ..wire import Absent
 from .known import ACCELERATORS, MayUseGpu, is_known
+from .reach import cards_reached
 from .source import Cell, is_kernels, mentions_in, syntax_tree
 from .walk import ABSENT, Walk, ancestors, class_names, imported
 

@@ -9,8 +9,8 @@ import re
 import types
 from typing import NamedTuple
 
+from ..cell_names import no_syntax_warnings
 from ..kernel import HELPER
-from ..shell.reach import no_syntax_warnings
 from .cpu_torch import DEVICE_KEYWORDS, names_device
 from .known import PYTHON_MAGICS, QUIET_MAGICS, UNSAFE_NAMES, MayUseGpu
 

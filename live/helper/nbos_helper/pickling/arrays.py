@@ -1,4 +1,4 @@
-"""NumPy arrays and what pandas builds of them: memory is carried once, views stay views.
+"""NumPy arrays: memory is carried once, views stay views.
 
 A view refers to the array at the end of its `base` chain, and that one to its memory. So views of
 one array share it after loading too, and count as shared for the units.
@@ -9,9 +9,9 @@ import pickle
 import sys
 
 from ..buffers.memory import (
-    OUT_OF_BAND_BYTES, PICKLE_PROTOCOL, address_of, address_of_buffer, memory_source, owner_of,
-    untyped_storage,
+    OUT_OF_BAND_BYTES, PICKLE_PROTOCOL, address_of, memory_source, owner_of, untyped_storage,
 )
+from ..internals import address_of_buffer
 from .pickler import SharedLate
 from ..wire import make_array_owner, make_array_view, make_memmap, set_array_state
 
@@ -136,46 +136,3 @@ def reduce_memmap(array):
         str(array.filename), mode, array.offset, array.shape, array.dtype,
         'C' if array.flags.c_contiguous else 'F',
     )
-
-
-def copies_on_write():
-    """Whether this pandas keeps frames that share memory apart when one is written to."""
-    pandas = sys.modules['pandas']
-    if int(pandas.__version__.partition('.')[0]) >= 3:
-        return True
-    try:
-        return pandas.options.mode.copy_on_write is True
-    except Exception:
-        return False
-
-
-def reduce_blocks(pickler, holder):
-    """Under copy-on-write sharing is bookkeeping of pandas, lost by pickling: each its own copy.
-
-    Sharing the memory without the books would let a write to one frame show in the other.
-    """
-    if copies_on_write():
-        for block in getattr(holder, 'blocks', (holder,)):
-            values = block.values
-            pickler.run.cut.update((id(values), id(getattr(values, '_ndarray', None))))
-    return NotImplemented
-
-
-def reduce_index(pickler, index):
-    """An index never changes, so frames may share it without being one unit."""
-    frozen = pickler.run.frozen
-    numpy = sys.modules['numpy']
-    frozen.add(id(index))
-    data = getattr(index, '_data', None)
-    for each in (data, getattr(data, '_ndarray', None)):
-        if each is not None:
-            frozen.add(id(each))
-            if isinstance(each, numpy.ndarray):
-                frozen.add(id(owner_of(numpy, each)))
-    return NotImplemented
-
-
-def reduce_frame(pickler, frame):
-    # One list for all frames, part of the state of each.
-    pickler.run.frozen.add(id(type(frame)._metadata))
-    return NotImplemented

@@ -1,7 +1,9 @@
-"""A value that is computed when the pickle is loaded."""
+"""Building blocks of reducers. Their pickles need nothing new in wire/."""
 
 from collections.abc import Callable
 from typing import Any
+
+from ..wire import make_bare, set_plain
 
 
 class Call:
@@ -13,3 +15,7 @@ class Call:
 
 def reduce_call(pickler: Any, call: Call) -> tuple:
     return call.reduced
+
+
+def with_attributes(obj: object, **replaced: object) -> tuple:
+    return make_bare, (type(obj),), {**vars(obj), **replaced}, None, None, set_plain

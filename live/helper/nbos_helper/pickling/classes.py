@@ -15,8 +15,8 @@ from ..class_making import ENUM_INTERNALS, HEAP_TYPE, NOT_ATTRIBUTES, slot_names
 from .functions import NAMED_TYPES
 from ..naming import is_importable, type_name
 from .pickler import StatePickler, pickle_with
-from .training import pytree_registration
 from ..wire import class_by_id, class_methods, class_registered, class_rest, named_type
+from .pytrees import pytree_registration
 
 METHODS = (types.FunctionType, classmethod, staticmethod, property)
 

@@ -9,11 +9,11 @@ from typing import Any
 from .idle_parts import made_again
 from ..buffers.memory import PICKLE_PROTOCOL
 from ..library_tables import LIBRARIES
-from ..naming import is_importable, is_installed, is_of_library, type_name
+from ..naming import is_importable, is_installed, is_of_library
 from .refused import refusal_of
 from ..wire import (
-    CarriedHash, LinesLeft, csv_reader, csv_writer, element_at, library_object, make_bare,
-    make_prepared, match_again, parse_element, set_plain, tree_of,
+    CarriedHash, LinesLeft, csv_reader, csv_writer, library_object, make_bare, make_prepared,
+    match_again, set_plain,
 )
 
 CSV_OPTIONS = (
@@ -67,17 +67,6 @@ def reduce_hash(pickler, value):
         return NotImplemented
     pickler.leave_behind(f'hash {value.name}: it cannot be updated elsewhere')
     return CarriedHash, made
-
-
-def reduce_element(pickler, element):
-    """An element of lxml: a tree travels once, as text, and its elements by their place in it."""
-    parent = element.getparent()
-    if parent is not None:
-        return element_at, (parent, parent.index(element))
-    from lxml import etree
-
-    is_html = type_name(type(element), '__module__') == 'lxml.html'
-    return parse_element, (etree.tostring(element, with_tail=False), is_html)
 
 
 def attributes_of(value):
@@ -159,10 +148,6 @@ def reduce_library_object(pickler, obj):
         return library_object, place
     attributes = dict(getattr(obj, '__dict__', {}))
     return library_object, place, attributes, None, None, set_plain
-
-
-def reduce_element_tree(pickler, tree):
-    return tree_of, (tree.getroot(),)
 
 
 class Plain:

@@ -265,7 +265,8 @@ def pickle_with(kind, run, items, careful):
         written = file.getvalue()
         if SET_IN_PICKLE in written or FROZENSET_IN_PICKLE in written:
             memo = pickler.memo
-            orders = orders_of_sets(memo if isinstance(memo, dict) else memo.copy())
+            memo = memo if isinstance(memo, dict) else memo.copy()
+            orders = orders_of_sets(memo, pickler.findings.remarks)
             if orders:
                 # A second pickle, which knows the objects of the first.
                 pickler.dump(orders)

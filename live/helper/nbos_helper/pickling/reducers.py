@@ -7,7 +7,8 @@ import re
 import types
 import weakref
 
-from .arrays import reduce_array, reduce_blocks, reduce_frame, reduce_index
+from ..support import REDUCERS, entry_for
+from .arrays import reduce_array
 from .caches import reduce_lru_cache
 from .calls import Call, reduce_call
 from .classes import reduce_class, reduce_class_content
@@ -16,16 +17,9 @@ from .functions import (
     reduce_builtin, reduce_cell, reduce_code, reduce_function, reduce_method, reduce_module,
     reduce_module_space, reduce_shell,
 )
-from .keras_objects import reduce_keras_object, reduce_keras_tracker
-from .lossy import (
-    reduce_booster, reduce_default_strategy, reduce_dispatcher, reduce_generator,
-    reduce_gym_environment, reduce_mapped_table, reduce_plotly_object, reduce_plotly_validator,
-    reduce_vector_wrapper,
-)
 from .made_again import (
     delegates, is_made_bare, is_prepared_on_call, reduce_bare, reduce_csv_reader, reduce_csv_writer,
-    reduce_delegating, reduce_element, reduce_element_tree, reduce_hash, reduce_match,
-    reduce_prepared, reduce_struct,
+    reduce_delegating, reduce_hash, reduce_match, reduce_prepared, reduce_struct,
 )
 from ..naming import full_name, share_freely
 from .operators import reduce_named_operator, reduce_operator
@@ -37,18 +31,16 @@ from .refused import (
     StaysBehind, reduce_placeholder, reduce_refused, reduce_stays_behind, refusal_of,
 )
 from .tensors import StorageMemory, reduce_storage_memory, reduce_tensor
-from .training import (
-    reduce_data_loader, reduce_hook_handle, reduce_jax_array, reduce_optimizer,
-    reduce_progress_bar, reduce_summary_writer, reduce_torch_generator, reduce_torch_module,
-)
 from .whole import pickles_itself, reduce_whole, reduce_whole_bare
 from .values import (
-    reduce_array_module, reduce_bare_object, reduce_cached_property, reduce_callbacks,
-    reduce_environment, reduce_log_handler, reduce_memoryview, reduce_new_type, reduce_property,
+    reduce_array_module, reduce_bare_object, reduce_cached_property, reduce_environment,
+    reduce_generator, reduce_log_handler, reduce_memoryview, reduce_new_type, reduce_property,
     reduce_proxy, reduce_sentinel, reduce_type_alias, reduce_type_variable, reduce_view,
     reduce_weak_container, reduce_weak_proxy, reduce_weakref, reduce_wrapped,
 )
 from ..wire import ClassContent, ModuleSpace, Placeholder
+
+KERAS_BASE = 'keras.src.saving.keras_saveable.KerasSaveable'
 
 
 def classify(cls):
@@ -61,11 +53,9 @@ def classify(cls):
         return reduce_refused
     names = list(map(full_name, cls.__mro__))
     # A layer of Keras also inherits from its backend's class, which comes first.
-    if 'keras.src.saving.keras_saveable.KerasSaveable' in names:
-        return reduce_keras_object
-    for name in names:
-        if name in HANDLERS_OF_BASES:
-            return HANDLERS_OF_BASES[name]
+    reducer = REDUCERS[KERAS_BASE] if KERAS_BASE in names else entry_for(REDUCERS, cls)
+    if reducer is not None:
+        return reducer
     if class_state_of(cls) is not None:
         return reduce_class_state
     if pickles_itself(cls):
@@ -82,7 +72,7 @@ def classify(cls):
     return reduce_attribute_dict if is_dict else None
 
 
-# Those that know nothing of a particular type.
+# The reducers that are not written for a particular class.
 GENERAL_HANDLERS = (
     None, reduce_bare, reduce_intercepting, reduce_prepared, reduce_whole, reduce_whole_bare,
 )
@@ -119,8 +109,8 @@ HANDLERS = {
     weakref.WeakKeyDictionary: reduce_weak_container,
     weakref.WeakValueDictionary: reduce_weak_container,
 }
-# By name of a class in the MRO, so that nothing is imported for it.
-HANDLERS_OF_BASES = {
+# The standard library, arrays and tensors. The files of libraries/ add the rest.
+REDUCERS.update({
     'builtins.BaseException': reduce_error,
     'builtins.module': reduce_module,
     'functools.cached_property': reduce_cached_property,
@@ -157,8 +147,6 @@ HANDLERS_OF_BASES = {
     '_hashlib.HMAC': reduce_hash,
     '_blake2.blake2b': reduce_hash,
     '_blake2.blake2s': reduce_hash,
-    'lxml.etree._Element': reduce_element,
-    'lxml.etree._ElementTree': reduce_element_tree,
     'random.Random': reduce_generator,
     'numpy.random.mtrand.RandomState': reduce_generator,
     'numpy.dtype': share_freely,
@@ -168,39 +156,11 @@ HANDLERS_OF_BASES = {
     'torch.device': share_freely,
     'torch.Size': share_freely,
     'numpy.ndarray': reduce_array,
-    'pandas.core.generic.NDFrame': reduce_frame,
-    'pandas.core.internals.blocks.Block': reduce_blocks,
-    'pandas.core.internals.managers.BaseBlockManager': reduce_blocks,
-    'pandas.core.indexes.base.Index': reduce_index,
-    'pandas.Index': reduce_index,
     'pandas.core.dtypes.base.ExtensionDtype': share_freely,
     'pandas.api.extensions.ExtensionDtype': share_freely,
     'torch._tensor.Tensor': reduce_tensor,
     'torch.Tensor': reduce_tensor,
-    'torch._C.Generator': reduce_torch_generator,
     'torch._library.custom_ops.CustomOpDef': reduce_operator,
     'torch._ops.OpOverloadPacket': reduce_named_operator,
     'torch._ops.OpOverload': reduce_named_operator,
-    'torch.optim.optimizer.Optimizer': reduce_optimizer,
-    'torch.nn.modules.module.Module': reduce_torch_module,
-    'torch.utils.hooks.RemovableHandle': reduce_hook_handle,
-    'torch.utils.data.dataloader.DataLoader': reduce_data_loader,
-    'torch.utils.tensorboard.writer.SummaryWriter': reduce_summary_writer,
-    'tensorboardX.writer.SummaryWriter': reduce_summary_writer,
-    'tqdm.std.tqdm': reduce_progress_bar,
-    'jaxlib._jax.ArrayImpl': reduce_jax_array,
-    'jaxlib.xla_extension.ArrayImpl': reduce_jax_array,
-    'keras.src.utils.tracking.Tracker': reduce_keras_tracker,
-    'gymnasium.utils.ezpickle.EzPickle': reduce_gym_environment,
-    'gym.utils.ezpickle.EzPickle': reduce_gym_environment,
-    'stable_baselines3.common.vec_env.base_vec_env.VecEnvWrapper': reduce_vector_wrapper,
-    'tensorflow.python.distribute.distribute_lib._DefaultDistributionStrategy':
-        reduce_default_strategy,
-    'plotly.basedatatypes.BaseFigure': reduce_plotly_object,
-    'plotly.basedatatypes.BasePlotlyType': reduce_plotly_object,
-    '_plotly_utils.basevalidators.BaseValidator': reduce_plotly_validator,
-    'lightgbm.basic.Booster': reduce_booster,
-    'datasets.table.MemoryMappedTable': reduce_mapped_table,
-    'numba.core.registry.CPUDispatcher': reduce_dispatcher,
-    'matplotlib.cbook.CallbackRegistry': reduce_callbacks,
-}
+})

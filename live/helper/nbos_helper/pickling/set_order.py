@@ -5,10 +5,10 @@ table, the first to come gets it. So what a pickle would bring into another orde
 an order of filling that gives the right one.
 """
 
-import ctypes
 import itertools
 import operator
-import sys
+
+from ..internals import reorder_frozenset, set_table
 
 # An empty set as pickles have it: opcodes EMPTY_SET, MEMOIZE, MARK.
 SET_IN_PICKLE = b'\x8f\x94('
@@ -18,34 +18,20 @@ FROZENSET_IN_PICKLE = b'\x91\x94'
 BATCH = 1000
 # Larger sets take too long to look at.
 MOST_ELEMENTS = 200_000
-# Of CPython's sets: the table's address in the object, its entries (element, hash), their search.
-TABLE_OFFSET = 40
-HASH_OFFSET = 48
-SMALL_TABLE_OFFSET = 64
-END_OFFSET = SMALL_TABLE_OFFSET + 8 * 16
+UNKNOWN_ORDER = 'a set whose order may change after a move, in this build of Python'
+# The slots of a new set in CPython.
 SMALL_TABLE = 8
 # So many elements at once get a larger table.
 LEAST_TO_GROW = 5
-EMPTY_BYTES = sys.getsizeof(set())
 LINEAR_PROBES = 9
 PERTURB_SHIFT = 5
 REMOVED_HASH = 2**64 - 1
 
 
-def is_layout_known():
-    """A small set's table lies in the set itself, three words on."""
-    probe = set()
-    return ctypes.c_uint64.from_address(id(probe) + TABLE_OFFSET).value == (
-        id(probe) + TABLE_OFFSET + 24)
-
-
-IS_LAYOUT_KNOWN = is_layout_known()
-
-
-def orders_of_sets(memo):
+def orders_of_sets(memo, remarks):
     """(set, order of filling, size of its table) for the sets of a pickler's memo that need it."""
     found = []
-    for index, obj in memo.values() if IS_LAYOUT_KNOWN else ():
+    for index, obj in memo.values():
         if type(obj) in (set, frozenset) and 1 < len(obj) <= MOST_ELEMENTS:
             elements = list(obj)
             if type(elements[0]).__hash__ is object.__hash__ and elements[0] is not None:
@@ -53,8 +39,13 @@ def orders_of_sets(memo):
                 continue
             if is_in_order(refilled(elements), elements):
                 continue
-            size = (sys.getsizeof(obj) - EMPTY_BYTES) // 16 or SMALL_TABLE
-            order, *rest = order_of_filling(obj, elements, size)
+            table = set_table(obj)
+            if table is None:
+                remarks.append(UNKNOWN_ORDER)
+                continue
+            entries = memoryview(table).cast('Q')
+            size = len(entries) // 2
+            order, *rest = order_of_filling(obj, elements, entries)
             if is_in_order(fill_in_order(set(), order, size, *rest), elements):
                 found.append((index, (obj, order, size, *rest)))
     # A memo has them in the order of their addresses, which temporary objects change.
@@ -73,14 +64,13 @@ def refilled(elements):
     return filled
 
 
-def order_of_filling(obj, elements, size):
+def order_of_filling(obj, elements, entries):
     """(order, removed, late): in this order each element finds the slots before its own taken.
 
     The order begins with numbers in the place of elements that were removed: their slots stay
     taken. An element that came later to such a slot is in `late` with the number that keeps it.
     """
-    table = ctypes.c_uint64.from_address(id(obj) + TABLE_OFFSET).value
-    entries = (ctypes.c_uint64 * (2 * size)).from_address(table)
+    size = len(entries) // 2
     slots = {key: slot for slot, key in enumerate(entries[::2])}
     waiting = [(element, slots.get(id(element))) for element in elements]
     taken, removed, late = bytearray(size), [], []
@@ -130,8 +120,7 @@ def finds(key_hash, slot, taken):
 def fill_in_order(filled, order, size, removed=(), late=()):
     """Fills a set whose table has this size from the start; growing would mix its elements."""
     if type(filled) is frozenset:
-        if IS_LAYOUT_KNOWN:
-            swap_tables(filled, fill_in_order(set(), order, size, removed, late))
+        reorder_frozenset(filled, fill_in_order(set(), order, size, removed, late))
         return filled
     filled.clear()
     at_once = min(len(order), size // 2 - 1)
@@ -148,15 +137,3 @@ def fill_in_order(filled, order, size, removed=(), late=()):
     for each in (*padding, *removed):
         filled.discard(each)
     return filled
-
-
-def swap_tables(one, other):
-    """Exchanges the content of two sets, one of which cannot change otherwise."""
-    for start, end in ((16, HASH_OFFSET), (HASH_OFFSET + 8, END_OFFSET)):
-        first, second = ctypes.string_at(id(one) + start, end - start), id(other) + start
-        ctypes.memmove(id(one) + start, second, end - start)
-        ctypes.memmove(second, first, end - start)
-    for each, former in ((one, other), (other, one)):
-        table = ctypes.c_uint64.from_address(id(each) + TABLE_OFFSET)
-        if table.value == id(former) + SMALL_TABLE_OFFSET:
-            table.value = id(each) + SMALL_TABLE_OFFSET

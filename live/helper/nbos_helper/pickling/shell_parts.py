@@ -3,7 +3,7 @@
 On a standby they hold that part of its own IPython, and no copy, which nothing would heed.
 """
 
-from ..namespace.registry import the_shell
+from ..naming import the_shell
 from ..wire import part_of_shell
 
 PARTS = (

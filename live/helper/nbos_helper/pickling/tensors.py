@@ -4,13 +4,13 @@ Carried beside the data: requires_grad, grad, hooks, Parameters with their ident
 behind a result never travels: its values do, and `backward()` raises where the graph is not.
 """
 
-import ctypes
 import pickle
 import sys
 from typing import Any
 
 from ..buffers.memory import OUT_OF_BAND_BYTES, PICKLE_PROTOCOL, untyped_storage
 from ..gpu.copies import SKIPPED
+from ..internals import buffer_at, read_bytes
 from ..wire import (
     GRAPH_LEFT_BEHIND, as_subclass, call, in_inference_mode, make_computed, make_storage,
     make_tensor, set_tensor, storage_on_array,
@@ -141,8 +141,8 @@ def reduce_storage_memory(pickler, memory):
         return storage_on_array, (memory.array,)
     pickler.findings.storages.add(id(memory))
     if memory.nbytes < OUT_OF_BAND_BYTES:
-        return make_storage, (ctypes.string_at(memory.address, memory.nbytes),)
-    content = (ctypes.c_ubyte * memory.nbytes).from_address(memory.address)
+        return make_storage, (read_bytes(memory.address, memory.nbytes),)
+    content = buffer_at(memory.address, memory.nbytes)
     # Never wrap a memoryview in a PickleBuffer: CPython up to 3.12 crashes when the garbage
     # collector clears a memoryview whose buffer is still exported.
     return make_storage, (pickle.PickleBuffer(content),)

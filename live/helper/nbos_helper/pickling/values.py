@@ -1,25 +1,37 @@
-"""How other objects of the standard library, and figures, are taken apart."""
+"""How other objects of the standard library are taken apart."""
 
 import array
 import functools
 import gc
-import itertools
 import os
 import pickle
 import sys
 import types
 import typing
 import weakref
+from typing import Any
 
 from ..class_making import BY_NAME_ONLY
-from ..buffers.memory import OUT_OF_BAND_BYTES, PICKLE_PROTOCOL
+from ..buffers.memory import OUT_OF_BAND_BYTES
 from ..library_tables import LIBRARIES
-from ..naming import is_of_library, share_freely
+from ..naming import share_freely
 from ..wire import (
     Placeholder, dataclass_sentinel, fill_weak_container, library_object, made_once, make_alias,
     make_array, make_cached_property, make_log_handler, make_weak_container, make_weakref,
     set_alias, set_log_handler, the_environment, view_of,
 )
+from .whole import pickles_itself, reduce_whole
+
+GLOBAL_GENERATORS = (('random', '_inst'), ('numpy.random.mtrand', '_rand'))
+
+
+def reduce_generator(pickler: Any, generator: Any) -> Any:
+    """A global random generator, which SciPy's distributions hold, must not become a copy."""
+    for module, name in GLOBAL_GENERATORS:
+        if getattr(sys.modules.get(module), name, None) is generator:
+            pickler.run.frozen.add(id(generator))
+            return library_object, (module, name)
+    return reduce_whole(pickler, generator) if pickles_itself(type(generator)) else NotImplemented
 
 
 def reduce_property(pickler, value):
@@ -173,17 +185,3 @@ def reduce_environment(pickler, obj):
         return NotImplemented
     pickler.run.frozen.add(id(obj))
     return the_environment, ()
-
-
-def reduce_callbacks(pickler, registry):
-    """Its registry counts on each time it is pickled: no figure would be the same twice."""
-    reduced = registry.__reduce_ex__(PICKLE_PROTOCOL)
-    state = reduced[2] if len(reduced) > 2 else None
-    if isinstance(state, dict) and isinstance(state.get('_cid_gen'), int):
-        registry._cid_gen = itertools.count(state['_cid_gen'])
-        # matplotlib drops the callbacks by which color bars and images follow their norm.
-        for cid, reference in registry.callbacks.get('changed', {}).items():
-            callback = reference()
-            if isinstance(callback, types.MethodType) and is_of_library(type(callback.__self__)):
-                state['callbacks']['changed'][cid] = callback
-    return reduced

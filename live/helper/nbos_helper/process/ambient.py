@@ -12,7 +12,6 @@ import sys
 from collections.abc import Iterator
 from os import chdir, getcwd  # A cell may replace those of the module.
 
-from ..shell.activity import BENIGN_PACKAGES
 from ..buffers.blobs import read_blob, write_blob
 from ..buffers.maps import LIBC
 from ..gpu.cards import CARDS
@@ -21,35 +20,19 @@ from ..kernel import HELPER
 from ..library_tables import LIBRARIES
 from ..naming import is_lazy, module_names
 from ..packages import packages_at_rest
+from ..support import ABSENT, ADAPTERS, SETTINGS, adapter
 from .secrets import with_secrets, without_secrets
 
 # Keys of the environment that belong to a process or its host.
 OWN_ENVIRONMENT = ('CUDA_', 'LD_', 'JPY_', 'NBOS_', 'DYLD_')
 OWN_VARIABLES = frozenset('HOSTNAME PWD OLDPWD SHLVL _'.split())
 # Loaded by the kernel when it needs them, not by the user.
-KERNEL_PACKAGES = BENIGN_PACKAGES - {'tqdm', 'joblib', 'loky', 'matplotlib'} | frozenset(
-    'jedi parso traitlets encodings comm pexpect ptyprocess nbos'.split()
+KERNEL_PACKAGES = frozenset(
+    'ipykernel IPython zmq tornado jupyter_client debugpy _pydevd_bundle pydevd anyio'
+    ' prompt_toolkit nbos_helper tensorboard tensorboardX ipyparallel jedi parso traitlets'
+    ' encodings comm pexpect ptyprocess nbos'.split()
 )
 AMBIENT_KIND = 'ambient'
-# (name, take, give, whether it is given before the names are loaded), in the order given.
-ADAPTERS = []
-SETTINGS = {}
-ABSENT = None
-
-
-def adapter(name, early=False, is_setting=False):
-    """Registers a class with static take() → value or ABSENT, and give(value).
-
-    A setting is given again after calls were repeated, because it tells how those ended.
-    """
-
-    def register(cls):
-        ADAPTERS.append((name, cls.take, cls.give, early))
-        if is_setting:
-            SETTINGS[name] = cls.give
-        return cls
-
-    return register
 
 
 class AmbientRecord:

@@ -16,22 +16,11 @@ from collections.abc import Mapping
 from ..class_making import BY_NAME_ONLY
 from ..kernel import HELPER
 from ..naming import is_importable, is_made_by_hand, is_plain, type_name
+from ..support import PLACES, place
 from .portable import library_of, package_of_library, portable
 from ..wire import ORIGINALS, Absent, Placeholder
 
-# name → place
-PLACES = {}
 MOST_TARGETS = 200
-
-
-def place(name):
-    """Registers a class with static take() → dict, and give(dict)."""
-
-    def register(cls):
-        PLACES[name] = cls
-        return cls
-
-    return register
 
 
 def remember_before():

@@ -16,8 +16,8 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from typing import Any
 
+from ..cell_names import no_syntax_warnings
 from ..naming import is_users_module
-from ..shell.reach import no_syntax_warnings
 
 UNKNOWN = object()
 SCALARS = (type(None), bool, int, float, str, bytes)

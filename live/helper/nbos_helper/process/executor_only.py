@@ -11,7 +11,7 @@ import sys
 import types
 
 from ..pickling.pickler import SlowCodeWatch
-from .attached import place
+from ..support import place
 from .libraries import is_users
 
 HANDLERS_AND_LIMITS = 'signal handlers and resource limits'

@@ -2,8 +2,8 @@
 
 import sys
 
-from .attached import place
 from ..naming import loaded
+from ..support import place
 
 
 @place('open figures')

@@ -14,9 +14,10 @@ from ..library_tables import (
     CACHE_NAME, LIBRARIES, MOST_ENTRIES, SETTINGS_NAME, SHARED_STATE, Table, namespace_of,
 )
 from ..naming import is_importable, is_of_library, is_users_module
+from ..support import adapter, place
 from ..wire import ORIGINALS, Absent, Placeholder, library_table
-from .ambient import START, adapter
-from .attached import FUNCTIONS, place
+from .ambient import START
+from .attached import FUNCTIONS
 
 SCALARS = (type(None), bool, int, float, str, bytes)
 # Flags by which a library remembers what it has done in this process.

@@ -4,8 +4,8 @@ import contextlib
 import sys
 import types
 
+from ..support import place
 from .ambient import START
-from .attached import place
 from ..gpu.imports import GPU_IMPORTS
 from ..pickling.caches import is_data
 from ..naming import is_installed, module_names

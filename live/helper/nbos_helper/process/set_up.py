@@ -11,13 +11,14 @@ import re
 import sys
 import traceback
 
-from .ambient import ABSENT, AMBIENT, adapter, ambient_unit, give_settings_again
+from ..cell_names import READ_CHARACTERS, no_syntax_warnings
+from ..support import ABSENT, adapter
+from .ambient import AMBIENT, ambient_unit, give_settings_again
 from .attached import is_call_of, watch_changes, watch_target
 from ..buffers.blobs import read_blob
 from ..kernel import HELPER
 from ..naming import is_users_module
 from .portable import MOST_CHARACTERS, library_of, portable
-from ..shell.reach import READ_CHARACTERS, no_syntax_warnings
 from .set_up_search import Found, is_worth_reading, search_cell, watch_targets
 
 # Adapters that are sent again with new calls. A standby applies them after the calls, so a setting

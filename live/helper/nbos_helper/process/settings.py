@@ -7,8 +7,8 @@ import os
 import sys
 import warnings
 
-from .ambient import ABSENT, adapter
 from ..kernel import HELPER
+from ..support import ABSENT, adapter
 
 
 @adapter('random')

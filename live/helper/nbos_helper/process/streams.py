@@ -2,7 +2,7 @@
 
 import sys
 
-from .attached import place
+from ..support import place
 from ..wire import STREAMS
 
 

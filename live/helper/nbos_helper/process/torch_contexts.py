@@ -10,8 +10,8 @@ from typing import Any
 
 from ..naming import loaded
 from ..pickling.refused import StaysBehind
+from ..support import place
 from ..wire import Placeholder
-from .attached import place
 
 PROFILER = StaysBehind('running profiler', 'stop it before the notebook moves')
 DUAL_LEVEL = StaysBehind('level of forward-mode autograd', 'leave it before the notebook moves')

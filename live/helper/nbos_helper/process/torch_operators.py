@@ -4,7 +4,7 @@ from ..library_tables import LIBRARIES
 from ..naming import loaded
 from ..pickling.operators import users_operators
 from ..pickling.refused import StaysBehind
-from .attached import place
+from ..support import place
 
 DEFINED = StaysBehind('operator of torch.library.define', 'use torch.library.custom_op instead')
 

@@ -14,14 +14,14 @@ import types
 from collections.abc import Iterable, Iterator
 from typing import Any
 
+from ..cell_names import READ_CHARACTERS, no_syntax_warnings
 from ..kernel import HELPER
 from ..library_tables import namespace_of
 from ..namespace.units import is_output
 from ..naming import is_users_module, type_name
 from ..packages import PACKAGE_FOLDERS
-from ..shell.reach import READ_CHARACTERS, no_syntax_warnings
+from ..support import ABSENT, adapter
 from ..tested_libraries import TESTED
-from .ambient import ABSENT, adapter
 from .own_modules import OwnModules
 
 NOTE = (

@@ -15,8 +15,8 @@ import types
 from ..kernel import HELPER
 from ..namespace.units import is_output
 from ..pickling.tensors import LIVE_GRAPH
+from ..process_tree import background_jobs, child_has_ended, child_ids, read_command_line
 from ..wire import Placeholder
-from .jobs import background_jobs, child_has_ended, child_ids, read_command_line
 
 # Packages whose threads and tasks are the kernel's own or do no work on the user's objects.
 BENIGN_PACKAGES = frozenset(

@@ -7,11 +7,11 @@ import sys
 import time
 from importlib.machinery import PathFinder
 
+from ..cell_names import READ_CHARACTERS, no_syntax_warnings
 from ..process.ambient import AMBIENT, Imports, ambient_unit
 from ..kernel import HELPER, RECORD_FORMAT
 from ..naming import loaded, module_names
 from ..packages import PACKAGE_FOLDERS
-from .reach import READ_CHARACTERS, no_syntax_warnings
 from .records import pin_fields, put_record
 from .user_module import tell_agent
 

@@ -9,6 +9,9 @@ import platform
 import sys
 from collections.abc import Callable
 
+from ..cell_names import ALL_NAMES, names_reached
+from ..process.recorded import REGISTRY
+from ..process_tree import mark_descendants
 from .ahead import Loaded, loaded_record, tell_imports
 from ..buffers.blobs import room_fields
 from ..process.ambient import START, remember_start
@@ -20,16 +23,12 @@ from ..kernel import HELPER, on_main_thread
 from ..gpu.cards import CARDS, guard_environment
 from .container_limits import ContainerLimits
 from .interrupts import defer_interrupts, run_interruptibly
-from .jobs import mark_descendants
 from .lifetime import end_with_agent, volunteer_for_oom_killer
 from .magics import add_magics, code_without_hints
 from ..packages import search_user_site
 from .progress import load_progress
 from .publishing import keep_all_output, leave_out_huge_output
-from .reach import ALL_NAMES, names_reached
-from .records import (
-    REGISTRY, TRACKER, add_record, apply_update, collect_record, cuda_facts, forget_captured,
-)
+from .records import TRACKER, add_record, apply_update, collect_record, cuda_facts, forget_captured
 from ..process.libraries import Changes
 from ..process.set_up import Unrepeated, look_before, note_set_up
 from ..process.untested import expect_imports, take_untested_notes

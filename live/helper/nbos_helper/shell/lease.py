@@ -7,21 +7,22 @@ import functools
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from ..gpu.backlog import BACKLOG
 from ..gpu.blocked import is_blocked
 from ..gpu.cards import CARDS
 from ..gpu.children import number_gpus_in_children
+from ..gpu.guard import GUARD, HAD_NONE
 from ..gpu.imports import GPU_IMPORTS
 from ..gpu.parking import Parking, measure, prepare, unparked
-from ..gpu.reach import cards_needed, cards_reached, names_in
 from ..gpu.torch_settings import DefaultDevice
 from ..kernel import HELPER, no_interrupts, no_output
 from ..need.check import why_gpu
-from ..need.guard import GUARD, HAD_NONE
+from ..need.reach import cards_needed, cards_reached, names_in
 from ..process.ambient import import_waiting
+from ..process.recorded import REGISTRY
 from .activity import activity
+from .backlog import BACKLOG
 from .magics import code_without_hints
-from .records import REGISTRY, cuda_facts, save_beside_cell
+from .records import cuda_facts, save_beside_cell
 
 BROKEN = (
     'a CUDA error (%s) has made this process unusable. The next cell runs in a new process, with '

@@ -7,15 +7,17 @@ import os
 import time
 from collections.abc import Iterator
 
+from ..cell_names import ALL_NAMES
+from ..need.reach import LastOutputs, names_in, units_reached
+from ..process.recorded import REGISTRY
 from .activity import activity, mark_gone, open_controls, pins
 from ..process.ambient import (
     AMBIENT, AMBIENT_KIND, apply_ambient, capture_ambient, import_waiting, reset_ambient,
 )
-from ..process.attached import PLACES, attach, attached_values
+from ..process.attached import attach
 from ..namespace.apply import apply_state
 from ..buffers.blobs import room_fields, write_whole
 from ..namespace.capture import capture
-from ..process.executor_only import HANDLERS_AND_LIMITS
 from ..process.history import HistoryRecord, apply_history, capture_history
 from ..kernel import (
     HELPER, RECORD_FORMAT, RECORD_INLINE_BYTES, REPLY_RECORD_BYTES, no_interrupts, no_output,
@@ -24,25 +26,19 @@ from ..kernel import (
 from ..process.libraries import Changes
 from ..process.own_modules import reload_changed
 from ..packages import LOADED_PACKAGES
+from .backlog import BACKLOG
 from .progress import refusing_imports
-from .reach import ALL_NAMES
-from ..namespace.registry import Registry
 from ..process.set_up import apply_set_up, capture_set_up, forget_set_up, make_calls
 from ..process.streams import put_streams
 from ..process.torch_contexts import contexts_aside
 from ..process.untested import find_untested, untested_libraries
-from ..gpu.backlog import BACKLOG
 from ..gpu.cards import CARDS
 from ..gpu.copies import Copies, PutOff
 from ..gpu.parking import Parking, why_not_park
-from ..gpu.reach import LastOutputs, names_in, units_reached
 from .told import NAMES_SHOWN, Told, note_jobs, note_unreplicated
 from ..buffers.tracker import BufferTracker
 from ..verify.failures import failed_units, remaining_failures, take_notes
 
-# A view, so that it includes the places of modules that are imported later.
-REGISTRY = Registry(places=PLACES.keys(), attached=attached_values)
-REGISTRY.callbacks = frozenset([HANDLERS_AND_LIMITS])
 TRACKER = BufferTracker()
 
 

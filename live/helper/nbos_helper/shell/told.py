@@ -1,8 +1,8 @@
 """Says once, under the cell that made it, what cannot go to another host with the notebook."""
 
+from ..process_tree import Jobs
+from ..support import ABSENT, adapter
 from .activity import command_of, has_ended, is_benign_child
-from .jobs import Jobs
-from ..process.ambient import ABSENT, adapter
 from ..gpu.cards import CARDS
 from ..kernel import HELPER
 from ..wire import Placeholder

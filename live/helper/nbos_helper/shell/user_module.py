@@ -7,11 +7,11 @@ import sys
 import time
 import types
 
-from ..gpu.backlog import BACKLOG
-from ..process.ambient import adapter
+from ..cell_names import ALL_NAMES
 from ..kernel import HELPER, on_main_thread
 from ..process.libraries import Changes
-from .reach import ALL_NAMES
+from ..support import adapter
+from .backlog import BACKLOG
 from .records import write_record
 
 GATEWAY_SECONDS = 2

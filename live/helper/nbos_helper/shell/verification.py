@@ -9,21 +9,21 @@ import pickle
 from collections.abc import Iterator
 from typing import Any
 
-from ..gpu.backlog import BACKLOG
 from ..gpu.cards import CARDS
 from ..kernel import HELPER, no_interrupts, no_output, no_warnings
 from ..namespace.apply import Missing, apply_state
 from ..namespace.registry import Registry
 from ..namespace.units import is_output
+from ..naming import class_name
+from ..process.recorded import REGISTRY
 from ..process.streams import put_streams
 from ..process.torch_contexts import contexts_aside
 from ..verify.failures import Failure, Failures
-from ..verify.fingerprint import (
-    MOST_REFERENCES, class_name, differences, fingerprint, variables_by_id,
-)
+from ..verify.fingerprint import MOST_REFERENCES, differences, fingerprint, variables_by_id
 from ..verify.shapes import reader_of
 from .activity import activity
-from .records import REGISTRY, TRACKER, cuda_facts, marked_as_recording
+from .backlog import BACKLOG
+from .records import TRACKER, cuda_facts, marked_as_recording
 
 REASON_CHARS = 200
 

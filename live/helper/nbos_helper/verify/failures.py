@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any, NamedTuple
 
-from ..process.ambient import adapter
+from ..support import adapter
 from ..wire import Placeholder
 
 PINNED = (

@@ -12,7 +12,9 @@ import collections
 import types
 from typing import Any, NamedTuple
 
-from ..naming import full_name, is_of_library, is_users_module, place_in_library, type_name
+from ..naming import (
+    class_name, full_name, is_of_library, is_users_module, place_in_library, type_name,
+)
 from ..pickling.pickler import OWN_PACKAGE
 from ..pickling.whole import SCALARS
 from ..wire import MODULE_NAME
@@ -166,10 +168,3 @@ def may_be_dropped(cls: type, shape: Shape, key: str) -> bool:
         is_override = any(key[1:] in vars(base) for base in cls.__mro__)
         return not is_override and not is_users_module(value.__module__)
     return type(value) in (dict, list, tuple, set) and not value
-
-
-def class_name(cls: type) -> str:
-    """The name by which users know a class: `keras.Sequential`, without its inner modules."""
-    package = type_name(cls, '__module__').partition('.')[0]
-    name = type_name(cls, '__name__')
-    return name if package in ('builtins', '__main__', '') else f'{package}.{name}'

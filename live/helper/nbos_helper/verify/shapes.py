@@ -10,7 +10,6 @@ import array
 import collections
 import contextlib
 import copyreg
-import ctypes
 import enum
 import functools
 import io
@@ -22,12 +21,13 @@ import zlib
 from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple
 
+from ..internals import read_bytes
+from ..libraries.keras import COMPILED
 from ..naming import full_name, is_importable, is_of_library, type_name
-from ..pickling.reducers import HANDLERS_OF_BASES
-from ..pickling.keras_objects import COMPILED
 from ..pickling.refused import refusal_of
 from ..pickling.tensors import is_plain_tensor
 from ..pickling.whole import KEEP_ALL, PICKLING_METHODS, SCALARS
+from ..support import REDUCERS, entry_for
 
 SAMPLED_ITEMS = 100
 WHOLE_ARRAY_ITEMS = 65_536
@@ -171,7 +171,7 @@ def tensor_shape(tensor: Any) -> Shape:
 
 def checksum_of_memory(address: int, nbytes: int) -> str:
     starts = [at * BLOCK_BYTES for at in sampled(-(-nbytes // BLOCK_BYTES), SAMPLED_BLOCKS)]
-    blocks = [ctypes.string_at(address + at, min(BLOCK_BYTES, nbytes - at)) for at in starts]
+    blocks = [read_bytes(address + at, min(BLOCK_BYTES, nbytes - at)) for at in starts]
     return checksum(b''.join(blocks))
 
 
@@ -229,8 +229,7 @@ def instance_reader(cls: type, read_base: Callable[[Any], Shape] | None) -> Call
         name in vars(base) for base in cls.__mro__[:-1] for name in PICKLING_METHODS
         if base not in KEEP_ALL and is_of_library(base) and full_name(base) not in READERS)
     # The helper itself pickles some classes of libraries, and creates their private parts anew.
-    is_rebuilt |= is_of_library(cls) and any(
-        full_name(base) in HANDLERS_OF_BASES for base in cls.__mro__)
+    is_rebuilt |= is_of_library(cls) and entry_for(REDUCERS, cls) is not None
 
     def is_compared(key: str) -> bool:
         is_cached = key in members and key not in slots and hasattr(type(members[key]), '__get__')

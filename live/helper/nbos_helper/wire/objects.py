@@ -1,13 +1,14 @@
 """The part of wire/ that completes what a class's own pickling leaves out."""
 
 import contextlib
-import ctypes
 import functools
 import importlib
 import sys
 import typing
 from collections.abc import Callable
 from typing import Any
+
+from ..internals import set_alias_value, set_cursor_counts
 
 SCALARS = (bool, int, float, complex, str, bytes)
 # Python 3.12 and later
@@ -84,13 +85,7 @@ def ended_cursor(connection: Any, names: tuple, facts: dict) -> Any:
     if names:
         columns = ', '.join('null as "%s"' % name.replace('"', '""') for name in names)
         cursor.execute(f'select {columns} where 0')
-    words = words_of(cursor)
-    # CPython has these one after the other: arraysize, lastrowid, rowcount.
-    cursor.arraysize = 0x5A5A5A
-    at = next(at for at, word in enumerate(words) if word & 0xFFFFFFFF == 0x5A5A5A)
-    if words[at + 1] == id(cursor.lastrowid) and words[at + 2] == cursor.rowcount:
-        put_reference(words, at + 1, facts['lastrowid'])
-        words[at + 2] = facts['rowcount']
+    set_cursor_counts(cursor, facts['lastrowid'], facts['rowcount'])
     cursor.arraysize, cursor.row_factory = facts['arraysize'], facts['row_factory']
     return cursor
 
@@ -103,26 +98,7 @@ def make_alias(name: str, parameters: tuple, module: 'str | None') -> Any:
 
 
 def set_alias(alias: Any, state: tuple) -> None:
-    """CPython has the function that computes the value, then the value or NULL."""
-    compute, *value = state
-    words = words_of(alias)
-    at = list(words).index(id(Ellipsis))
-    if compute is not None:
-        put_reference(words, at - 1, compute)
-    if value:
-        put_reference(words, at, value[0])
-    else:
-        words[at] = 0
-
-
-def words_of(obj: object) -> Any:
-    return (ctypes.c_ssize_t * (type(obj).__basicsize__ // 8)).from_address(id(obj))
-
-
-def put_reference(words: Any, at: int, value: object) -> None:
-    """The reference that was there leaks: it is None, a small number or Ellipsis."""
-    ctypes.pythonapi.Py_IncRef(ctypes.py_object(value))
-    words[at] = id(value)
+    set_alias_value(alias, *state)
 
 
 def with_64_bits(make: Callable, arguments: tuple) -> Any:

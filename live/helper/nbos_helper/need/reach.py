@@ -5,14 +5,14 @@ from __future__ import annotations
 import re
 from typing import Any
 
+from ..cell_names import ALL_NAMES, READ_CHARACTERS, names_of_text
+from ..gpu.cards import CARDS
+from ..gpu.copies import CALLS_CUDA
+from ..gpu.imports import GPU_IMPORTS
 from ..kernel import HELPER
 from ..namespace.apply import bind
 from ..namespace.units import LAST_OUTPUTS
-from ..process.ambient import adapter
-from ..shell.reach import ALL_NAMES, READ_CHARACTERS, names_of_text
-from .cards import CARDS
-from .copies import CALLS_CUDA
-from .imports import GPU_IMPORTS
+from ..support import adapter
 
 # Functions and magics that reach variables which the cell does not name.
 REACH_ALL = frozenset('exec eval globals locals vars user_ns whos run store reset xdel'.split())

@@ -4,10 +4,15 @@ Their own pickle is a `.keras` file, which duplicates shared layers and cannot f
 a notebook. Keras indexes objects by `id()`, so those indexes are computed again on loading.
 """
 
+import sys
 from typing import Any
 
+from ..gpu.imports import GPU_IMPORTS
+from ..naming import loaded
+from ..pickling.calls import Call
+from ..pickling.reducers import KERAS_BASE
+from ..support import place, reduces
 from ..wire import make_bare, set_each_plain, set_plain
-from .calls import Call
 
 # Keras compiles these again when they are None.
 COMPILED = ('train_function', 'test_function', 'predict_function')
@@ -21,6 +26,7 @@ INDEXES = (
 )
 
 
+@reduces(KERAS_BASE)
 def reduce_keras_object(pickler: Any, obj: Any) -> tuple:
     """The first layer of a graph carries the attributes of all its layers.
 
@@ -79,7 +85,37 @@ def with_new_ids(index: Any, objects: list) -> Any:
     return Call(set, list(new_ids.values()))
 
 
+@reduces('keras.src.utils.tracking.Tracker')
 def reduce_keras_tracker(pickler: Any, tracker: Any) -> tuple:
     ids = {name: Call(set, [Call(id, each) for each in store])
            for name, (_, store) in tracker.config.items()}
     return make_bare, (type(tracker),), {**vars(tracker), 'stored_ids': ids}, None, None, set_plain
+
+
+@place('global state of Keras')
+class KerasState:
+    """The counters behind layer names, the seed and the settings, which are thread-local."""
+
+    MODULE = 'keras.src.backend.common.global_state'
+    NAMES = ('object_name_uids', 'global_seed_generator', 'global_random_seed', 'dtype_policy',
+             'interactive_logging', 'traceback_filtering', 'safe_mode_saving', 'flash_attention')
+
+    @staticmethod
+    def take() -> dict:
+        module = loaded(KerasState.MODULE)
+        if module is None:
+            return {}
+        state = {name: module.get_global_attribute(name) for name in KerasState.NAMES}
+        # By name: layers share the policy object, and would be recorded with it after every cell.
+        return {**state, 'dtype_policy': state['dtype_policy'] and state['dtype_policy'].name}
+
+    @staticmethod
+    def give(value: dict) -> None:
+        GPU_IMPORTS.import_now([KerasState.MODULE])
+        module = loaded(KerasState.MODULE)
+        if module is None:
+            return
+        for name, each in value.items():
+            if name == 'dtype_policy' and each is not None:
+                each = sys.modules['keras'].dtype_policies.get(each)
+            module.set_global_attribute(name, each)

@@ -11,10 +11,10 @@ import sys
 import time
 from typing import Any
 
+from ..gpu.cards import CARDS
+from ..gpu.copies import Copies, PutOff
 from ..kernel import HELPER
-from .cards import CARDS
-from .copies import Copies, PutOff
-from .reach import names_in, units_reached
+from ..need.reach import names_in, units_reached
 
 # Keep this wording: agents and gateways of 0.2 recognize the pin by it.
 LAG = 'the saved state lags: '

@@ -11,7 +11,7 @@ import functools
 import types
 import warnings
 
-from ..kernel import HELPER
+from .kernel import HELPER
 
 # As a plain name.
 REACHES_ALL_NAMES = frozenset(

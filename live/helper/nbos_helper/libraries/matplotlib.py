@@ -1,0 +1,121 @@
+"""Matplotlib: callbacks, settings and colormaps."""
+
+import contextlib
+import itertools
+import pickle
+import types
+import warnings
+
+from ..buffers.memory import PICKLE_PROTOCOL
+from ..kernel import HELPER
+from ..library_tables import LIBRARIES, Table
+from ..naming import is_of_library, is_plain, loaded
+from ..support import ABSENT, adapter, place, reduces
+
+
+@reduces('matplotlib.cbook.CallbackRegistry')
+def reduce_callbacks(pickler, registry):
+    """Its registry counts on each time it is pickled: no figure would be the same twice."""
+    reduced = registry.__reduce_ex__(PICKLE_PROTOCOL)
+    state = reduced[2] if len(reduced) > 2 else None
+    if isinstance(state, dict) and isinstance(state.get('_cid_gen'), int):
+        registry._cid_gen = itertools.count(state['_cid_gen'])
+        # matplotlib drops the callbacks by which color bars and images follow their norm.
+        for cid, reference in registry.callbacks.get('changed', {}).items():
+            callback = reference()
+            if isinstance(callback, types.MethodType) and is_of_library(type(callback.__self__)):
+                state['callbacks']['changed'][cid] = callback
+    return reduced
+
+
+@adapter('matplotlib')
+class MatplotlibSettings:
+    """rcParams that can be pickled; with the inline backend also IPython's side of it."""
+
+    # The values at the last look, and what it gave.
+    seen = [None, {}]
+
+    @staticmethod
+    def take():
+        matplotlib = loaded('matplotlib')
+        if matplotlib is None or not hasattr(matplotlib, 'rcParams'):
+            return ABSENT
+        # dict's own access: asking for the backend would choose one. Lists are copied, a cell may
+        # change them in place.
+        values = [tuple(value) if type(value) is list else value
+                  for value in dict.values(matplotlib.rcParams)]
+        values.append(MatplotlibSettings.is_inline())
+        if values != MatplotlibSettings.seen[0]:
+            settings = zip(dict.keys(matplotlib.rcParams), values)
+            carried = {key: value for key, value in settings if MatplotlibSettings.carries(value)}
+            if not values[-1]:
+                # The first figure turns it on.
+                carried.pop('interactive', None)
+            MatplotlibSettings.seen = [values, carried]
+        return MatplotlibSettings.seen[1]
+
+    @staticmethod
+    def is_inline():
+        """Whether IPython shows figures below cells already."""
+        callbacks = HELPER.shell.events.callbacks['post_execute']
+        return any(getattr(each, '__name__', '') == 'flush_figures' for each in callbacks)
+
+    @staticmethod
+    def carries(value):
+        """Data, and objects as the cycle of colours; not the mark for a backend still to choose."""
+        if is_plain(value):
+            return True
+        if type(value) is object:
+            return False
+        with contextlib.suppress(Exception):
+            pickle.dumps(value)
+            return True
+        return False
+
+    @staticmethod
+    def give(value):
+        import matplotlib
+
+        settings = dict(value)
+        backend = settings.pop('backend', None)
+        with warnings.catch_warnings():
+            warnings.simplefilter('ignore')
+            for key, each in settings.items():
+                if key in matplotlib.rcParams:
+                    matplotlib.rcParams[key] = each
+        if isinstance(backend, str) and 'inline' in backend:
+            HELPER.shell.run_line_magic('matplotlib', 'inline')
+            # The backend has two names, and turns `plt.ion` on.
+            dict.__setitem__(matplotlib.rcParams, 'backend', backend)
+            matplotlib.interactive(settings.get('interactive', True))
+        elif isinstance(backend, str):
+            matplotlib.use(backend)
+
+
+@place('colormaps of matplotlib')
+class Colormaps:
+    """name → colormap, of those that no import has registered."""
+
+    table: 'Table | None' = None
+
+    @staticmethod
+    def learn() -> None:
+        entries = getattr(getattr(loaded('matplotlib.cm'), '_colormaps', None), '_cmaps', None)
+        if Colormaps.table is None and entries is not None:
+            Colormaps.table = Table(('matplotlib.cm', '_colormaps', '_cmaps'), entries, False)
+            LIBRARIES.registries[Colormaps.table] = len(entries)
+
+    @staticmethod
+    def take() -> dict:
+        table = Colormaps.table
+        if table is None:
+            return {}
+        return {name: each for name, each in table.entries.items() if name not in table.at_import}
+
+    @staticmethod
+    def give(value: dict) -> None:
+        if Colormaps.table is not None:
+            Colormaps.table.entries.update(value)
+
+
+LIBRARIES.after_import.append(Colormaps.learn)

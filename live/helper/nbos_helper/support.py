@@ -1,0 +1,65 @@
+"""The tables in which the files of libraries/ and process/ say how state is saved.
+
+Classes and modules are given by name, so that the helper imports no library. The entry of a class
+also applies to its subclasses.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from typing import Any
+
+from .naming import full_name
+
+# class → reducer(pickler, obj), which returns what `__reduce__` would, or NotImplemented
+REDUCERS: dict[str, Callable] = {}
+# module → function of that module, which yields (name, getter, setter) for each native setting
+ACCESSORS: dict[str, Callable] = {}
+Accessors = Iterator[tuple]
+# (name, take, give, whether it is restored before the variables), in the order of registration
+ADAPTERS: list[tuple] = []
+SETTINGS: dict[str, Callable] = {}
+ABSENT = None
+# name → an object with `take` and `give`; see process/attached.py
+PLACES: dict[str, Any] = {}
+
+
+def entry_for(table: dict[str, Any], cls: type) -> Any:
+    """The entry of the nearest base class that has one, or None."""
+    return next((table[name] for name in map(full_name, cls.__mro__) if name in table), None)
+
+
+def registers(table: dict[str, Any], *names: str) -> Callable:
+    def register(entry: Any) -> Any:
+        table.update(dict.fromkeys(names, entry))
+        return entry
+
+    return register
+
+
+def reduces(*classes: str) -> Callable:
+    return registers(REDUCERS, *classes)
+
+
+def settings_of(*modules: str) -> Callable:
+    return registers(ACCESSORS, *modules)
+
+
+def place(name: str) -> Callable:
+    """Registers a class with static take() → dict and give(dict), for the user's objects."""
+    return registers(PLACES, name)
+
+
+def adapter(name: str, early: bool = False, is_setting: bool = False) -> Callable:
+    """Registers a class with static take() → plain value or ABSENT, and give(value).
+
+    A setting is restored again after set-up calls were repeated, since those may overwrite it.
+    """
+
+    def register(cls: Any) -> Any:
+        ADAPTERS.append((name, cls.take, cls.give, early))
+        if is_setting:
+            SETTINGS[name] = cls.give
+        return cls
+
+    return register
