@@ -10,6 +10,14 @@ take the place of what it would have made:
 * Any other statement leaves an unknown object in each variable that it assigns or fills, even if
   the real value is a number or a data frame. So does a name of unknown origin, as from `%run`.
 
+The manual's figures: each GitHub repository gave four of its notebooks that mention `cuda`, evenly
+spaced in the order of their paths; the next replaced one without code. The first set is from
+abhimishra91/transformers-tutorials (3d5a9b1), bentrevett/pytorch-image-classification (33c9cfd),
+curiousily/Getting-Things-Done-with-Pytorch (2be69a0), rasbt/deeplearning-models (18e0469) and
+udacity/deep-learning-v2-pytorch (c9404fc). The second is from Atcold/NYU-DLSP20 (3049c83),
+deep-learning-with-pytorch/dlwpt-code (d6c0210), dvgodoy/PyTorchStepByStep (d837dec),
+nlp-with-transformers/notebooks (0cb2110) and phlippe/uvadlc_notebooks (0da8037).
+
 With `--show`, each cell is printed with its answer instead.
 """
 

@@ -10,7 +10,12 @@ const NOTEBOOKS = 200;
 const LIMIT_MS = 3_600_000;
 const IN_MEMORY = '/dev/shm';
 
-/** Whether a system grows over a simulated day. */
+/**
+ * Whether a system grows over a simulated day.
+ *
+ * Resident memory grows mostly through fragmentation of V8's heap. The heap itself grows for some
+ * days, until each log remembers its limit of 4,096 requests.
+ */
 export async function run(): Promise<BenchResult[] | string> {
   const child = fileURLToPath(new URL('live-day-child.js', import.meta.url));
   const data = mkdtempSync(join(existsSync(IN_MEMORY) ? IN_MEMORY : tmpdir(), 'nbos-day-'));

@@ -32,7 +32,13 @@ interface Cost {
   readonly waits: number[];
 }
 
-/** Run All, and cells beside torch and transformers, against a bare ipykernel. */
+/**
+ * Run All, and cells beside torch and transformers, against a bare ipykernel.
+ *
+ * After a cell with a call, the helper compares the library dictionaries whose version has changed;
+ * from Python 3.14 on they have none, and it compares all. Late cells cost more because the helper
+ * checks up to 1,000 results in `Out`.
+ */
 export async function run(): Promise<BenchResult[] | string> {
   if (!existsSync(PYTHON)) return 'torch and transformers are missing: run .ci/install libraries';
   let pid = 0;

@@ -21,7 +21,12 @@ const BUCKET = 'bench';
 
 type Sdk = typeof import('@aws-sdk/client-s3');
 
-/** An object of 1 GB to an S3 server and back, with our checks, against the plain SDK, in turns. */
+/**
+ * An object of 1 GB to an S3 server and back, with our checks, against the plain SDK, in turns.
+ *
+ * Large objects are hashed in another thread while they arrive, so one core's SHA-256 rate limits
+ * reading, most of all on a processor without SHA instructions.
+ */
 export async function run(): Promise<BenchResult[] | string> {
   if (missingMoto !== '') return missingMoto;
   const folder = await mkdtemp(join(tmpdir(), 'nbos-bench-store-'));

@@ -78,7 +78,13 @@ interface Costs {
   memoryMb: number;
 }
 
-/** What saving a model's weights adds to the cells of a plain kernel. */
+/**
+ * What saving a model's weights adds to the cells of a plain kernel.
+ *
+ * Changed weights cost a page fault, a hash and a write in the kernel, and another hash on each
+ * other machine before the reply. The write costs most in a virtual machine that returns free
+ * memory to its hypervisor. One standby holds the imported libraries.
+ */
 export async function run(): Promise<BenchResult[] | string> {
   if (!existsSync(PYTHON)) return `${PYTHON} is missing: run .ci/install training`;
   const folder = mkdtempSync(join(tmpdir(), 'nbos-training-'));

@@ -35,7 +35,13 @@ const NOTEBOOKS = {
   },
 };
 
-/** What the history costs a cell, and how fast undo and fork are. */
+/**
+ * What the history costs a cell, and how fast undo and fork are.
+ *
+ * Each undo is timed once, on a kernel without a GPU, which keeps its process. Arrays are mapped
+ * from files that were hashed less than a minute earlier; older files are hashed again. Disk use is
+ * that of one host. A fork must create the three replicas that a hibernated kernel already has.
+ */
 export async function run(): Promise<BenchResult[] | string> {
   if (!hasModule('pandas')) return `${PYTHON} has no pandas`;
   const system = await System.up(['--python', PYTHON]);

@@ -38,7 +38,13 @@ function ratio(name: string, own: number, peer: number, target: number): BenchRe
   return { name, value: own / peer, unit: 'times', target, less: true, note };
 }
 
-/** What a cell costs under each built-in policy, at ten times the notebooks and hosts. */
+/**
+ * What a cell costs under each built-in policy, at ten times the notebooks and hosts.
+ *
+ * A warm process simulates 12 hours, with 3 hosts for 10 notebooks, or half as many for `fair`, so
+ * that users take turns. The cost of a cell grows with the cluster under `ahead`, which reads every
+ * host for each forecast, and under `fair`, which ranks the waiting cells after each event.
+ */
 export async function run(): Promise<BenchResult[]> {
   const [small, large] = inScratch(measure);
   return [

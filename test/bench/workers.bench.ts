@@ -5,7 +5,12 @@ import { commandCost } from './processes.ts';
 const WORDS = ['experiment', 'run', 'frontier'];
 const ROUNDS = 3;
 
-/** The wall time of an experiment with default flags, against one core and against one worker. */
+/**
+ * The wall time of an experiment with default flags, against one core and against one worker.
+ *
+ * Workers gain little because the experiment is short: each draws the five workloads, and V8
+ * compiles the simulator in each.
+ */
 export async function run(): Promise<BenchResult[] | string> {
   if (defaultJobs() < 2) return 'this machine has the cores or memory for one worker only';
   // The three take turns, and the fastest run of each counts, because shared cores vary in speed.
