@@ -129,7 +129,7 @@ test('a tensor leaves its card with its host, and is on a card of the next host'
   const before = await executorOf(id);
   await system.fault({ fault: 'yield-next', kernel: id, times: 1 });
   assert.is(
-    await printed(client, 'print(large[0].item()); del large'),
+    await printed(client, '# nbos: gpus=1\nprint(large[0].item()); del large'),
     '5.0',
     'saved for the move',
   );
