@@ -195,7 +195,7 @@ class WithHelper(Plain):
         Python 3.14 does not count those of immortal objects.
         """
         with self.capture_pass({}, self.records.REGISTRY):
-            self.records.attached_values()
+            self.records.REGISTRY.attached()
         self.records.LOADED_PACKAGES.look()
         self.imports.take()
         for table in self.libraries.tables.values():
