@@ -2,7 +2,7 @@ const GROUPS = [
   {
     title: 'For users of notebooks and GPUs',
     commands:
-      'login logout cp kernelspec extension status kernels explain logs output sleep fork forward shell run jobs cancel secret',
+      'login logout cp kernelspec extension status kernels explain logs output sleep fork forward shell run jobs cancel release secret',
     example: 'nbos logs train.ipynb --follow',
   },
   {

@@ -156,6 +156,8 @@ export interface SessionOpened {
    * needed
    */
   isStored?: boolean;
+  /** the only host that may get the session's containers, because room was booked there */
+  onlyHost?: number | undefined;
 }
 /** Asks to close a session. Its kernel stops once all its submitted cells are answered. */
 export interface SessionClosed {

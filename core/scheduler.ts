@@ -166,6 +166,7 @@ function openSession(state: State, event: SessionOpened): void {
   }
   const session = newSession(id, need, gpuType, at, replicas ?? state.config.replicas);
   session.user = event.user ?? -1;
+  if (event.onlyHost !== undefined) session.onlyHost = event.onlyHost;
   addSession(state, session);
   if (isStored || !state.keepsKernels || !couldEverFit(state, need, gpuType)) return;
   openKernel(state, session);

@@ -25,9 +25,11 @@ const own = (id: string): string => `nbos/kernels/${encodeURIComponent(id)}`;
 const ACTIONS = {
   interrupt: {
     title: 'Interrupt',
-    warning: () =>
-      'The current cell stops with an error, and queued cells are cancelled. Variables ' +
-      'keep their current values.',
+    warning: (row) =>
+      row.kernel?.job
+        ? 'A running job gets SIGINT, and a waiting job is cancelled.'
+        : 'The current cell stops with an error, and queued cells are cancelled. Variables ' +
+          'keep their current values.',
     losesHeld: false,
     whyNot: ({ state }) =>
       ['running', 'waiting', 'suspended'].includes(state) ? '' : 'No cell is running or waiting.',

@@ -43,8 +43,8 @@ export function Cluster({
     <section aria-labelledby="cluster">
       <h2 id="cluster">Hosts and GPUs</h2>
       <p class="help">
-        Each square is a GPU, coloured by the notebook that is using it. Select one to see that
-        notebook’s replicas.
+        Each square is a GPU, coloured by the notebook or job that is using it. Select one to see
+        its replicas.
       </p>
       {hosts.length === 0 && <p class="empty">No host has joined yet.</p>}
       <ul class={hosts.length > MANY ? 'hosts many' : 'hosts'}>

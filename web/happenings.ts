@@ -1,7 +1,7 @@
 import { reasonText } from '../core/reasons.ts';
 import { gpusText } from '../core/text.ts';
 import type { Happening, HappeningKind } from './model/view.ts';
-import { nameOf } from './words.ts';
+import { isJob, nameOf } from './words.ts';
 
 /** Filters of the activity log. */
 export const KINDS = {
@@ -56,12 +56,24 @@ export function linesOf(happenings: readonly Happening[]): Line[] {
 function lineOf(happening: Happening): Line[] {
   const { number, at, kind: what, host, notebook, path, detail } = happening;
   if (notebook !== '' && path === undefined) return [];
-  const text = textOf(happening);
+  const text = (isJob(path ?? '') && jobTextOf(happening)) || textOf(happening);
   const isLost = what === 'replica-lost' || (what === 'host-down' && detail === 'lost');
   const isBad = isLost || detail === 'aborted';
   const name =
     path === undefined ? `Host ${host.replace(/^host /, '')}` : nameOf({ path, id: notebook });
   return [{ notebook, name, key: String(number), at, kind: KIND_OF[what], text, isBad }];
+}
+
+function jobTextOf({ kind, host, gpus, detail }: Happening): string | undefined {
+  const texts: Partial<Record<Happening['kind'], string>> = {
+    opened: 'entered the queue',
+    closed: 'left its host',
+    start: `started on ${host}${gpus === 0 ? '' : ` with ${gpusText(gpus)}`}`,
+    suspend: 'was suspended for other work',
+    resume: `resumed on ${host}`,
+    reply: detail === 'completed' ? 'ended' : 'was stopped',
+  };
+  return texts[kind];
 }
 
 function textOf({ kind: what, host, gpus, detail }: Happening): string {

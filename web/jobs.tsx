@@ -41,14 +41,18 @@ function Job({ job, base, opened, isShown }: JobsProps & { job: JobStatus }) {
   const { id, kind, command, state, gpus, reason, exitCode, submittedAt, endedAt } = job;
   const [outcome, setOutcome] = useState('');
   const [url, isOpen] = [`${base}nbos/jobs/${id}`, opened.value === id];
-  const cancel = () =>
-    ask(`${url}/cancel`, 'POST').then(
-      () => setOutcome('Cancelling…'),
+  const act = (what: string, told: string) =>
+    ask(`${url}/${what}`, 'POST').then(
+      () => setOutcome(told),
       ({ message }: Error) => setOutcome(message),
     );
   return (
     <article>
-      <b>{command.join(kind === 'notebook' ? ' → ' : ' ')}</b>
+      <b>
+        {job.name && `${job.name}: `}
+        {command.join(kind === 'notebook' ? ' → ' : ' ')}
+        {Object.entries(job.parameters).map(([name, value]) => ` ${name}=${value}`)}
+      </b>
       <small>
         {state}
         {exitCode ? ` with exit code ${exitCode}` : ''} · {gpusText(gpus)} ·{' '}
@@ -62,8 +66,13 @@ function Job({ job, base, opened, isShown }: JobsProps & { job: JobStatus }) {
       >
         Log
       </button>{' '}
+      {job.cause === 'held' && (
+        <button type="button" onClick={() => act('release', '')}>
+          Release
+        </button>
+      )}{' '}
       {endedAt === null && (
-        <button type="button" onClick={cancel}>
+        <button type="button" onClick={() => act('cancel', 'Cancelling…')}>
           Cancel
         </button>
       )}

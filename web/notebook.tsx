@@ -11,7 +11,7 @@ import { view } from './model/model.ts';
 import type { CellView } from './model/view.ts';
 import type { NotebookRow } from './rows.ts';
 import { choose, State } from './state.tsx';
-import { savedSizeText, timeText } from './words.ts';
+import { isJob, savedSizeText, timeText } from './words.ts';
 
 const SHOWN_CELLS = 20;
 /** source code, message id and state of the selected notebook's cells, fetched from the gateway */
@@ -73,8 +73,10 @@ export function Notebook({ row, cells }: { row: NotebookRow; cells: readonly Cel
           </ul>
         </details>
       )}
-      <h3>Cells</h3>
-      {cells.length === 0 && <p class="empty">No cell has run yet.</p>}
+      <h3>{isJob(name) ? 'Command' : 'Cells'}</h3>
+      {cells.length === 0 && (
+        <p class="empty">{isJob(name) ? 'The job has not started.' : 'No cell has run yet.'}</p>
+      )}
       {cells.slice(0, SHOWN_CELLS).map((cell, at) => {
         const record = known.get(cell.cell);
         const path =

@@ -6,7 +6,7 @@ import { chosen } from './model/model.ts';
 import { COLUMNS, type Column, inOrder, sortBy, sorted } from './order.ts';
 import type { NotebookRow } from './rows.ts';
 import { choose, State } from './state.tsx';
-import { savedSizeText, timeText } from './words.ts';
+import { isJob, savedSizeText, timeText } from './words.ts';
 
 /** Rows shown before "Show all". More would push other sections down and slow the page. */
 const MANY = 25;
@@ -16,11 +16,12 @@ const wanted = signal('');
 /** All notebooks that this user may see. */
 export function Notebooks({ rows, isPast }: { rows: readonly NotebookRow[]; isPast: boolean }) {
   const found = inOrder(rows, wanted.value.trim());
+  const hasJobs = rows.some(({ name }) => isJob(name));
   const shown = isWhole.value ? found : found.slice(0, MANY);
   return (
     <section aria-labelledby="notebooks">
       <div class="title">
-        <h2 id="notebooks">Notebooks</h2>
+        <h2 id="notebooks">{hasJobs ? 'Notebooks and jobs' : 'Notebooks'}</h2>
         <input
           type="search"
           aria-label="Search notebooks"
@@ -76,7 +77,7 @@ function Heading({ by, rows }: { by: Column; rows: readonly NotebookRow[] }) {
   return (
     <th class={`in-${by}`} aria-sort={order}>
       <button type="button" class="plain" onClick={() => sortBy(by, rows)}>
-        {COLUMNS[by].title}
+        {by === 'name' && rows.some(({ name }) => isJob(name)) ? 'Name' : COLUMNS[by].title}
         <span aria-hidden="true">{{ none: '', ascending: ' ↑', descending: ' ↓' }[order]}</span>
       </button>
     </th>

@@ -6,6 +6,7 @@ import { SECRET_NAMES, usersIn } from '../../live/gateway/index.ts';
 import {
   type Backup,
   backupOf,
+  heldJobsIn,
   readBackup,
   readOutside,
   restoreBackup,
@@ -68,6 +69,11 @@ export async function restore(given: Arguments): Promise<void> {
   const before = await restoreBackup(data, backup).finally(unlock);
   const lines = [`${data} is as it was on ${backup.createdAt}.`];
   if (before !== undefined) lines.push(`What was there is in ${before}.`);
+  const held = heldJobsIn(backup);
+  if (held > 0)
+    lines.push(
+      `Unfinished jobs (${held}) are held, as they may have run since. Their owners decide: nbos release, or nbos cancel.`,
+    );
   lines.push(
     ...(await restoreOutside(data, backup)),
     `These users can get in again: ${users.join(', ') || 'none'}.`,

@@ -186,6 +186,7 @@ function addInspecting(program: Program): void {
     {
       cells: count('cells', 1, 'number of cells to show', { default: '1' }),
       follow: flag('keep printing until the cell or job ends'),
+      tail: count('tail', 0, "begin with this many last lines of a job's log"),
     },
     async (given) => (await import('./jobs/actions.ts')).showLogs(given),
     KERNEL,

@@ -10,7 +10,7 @@ import { type Execution, enterStep, STEP } from '../state/execution.ts';
 import type { Host } from '../state/host.ts';
 import { allocate, bind } from '../state/ledger.ts';
 import { fitsIn } from '../state/resources.ts';
-import { isUsable, type Session } from '../state/session.ts';
+import { avoidsHosts, isUsable, type Session } from '../state/session.ts';
 import { fact, type State } from '../state/state.ts';
 import type { Served, WaitClass } from '../state/wait-queue.ts';
 import { noteReason } from './answer.ts';
@@ -167,7 +167,7 @@ function serveInContainer(
       replica: execution.cell,
       attempt,
     });
-  if (host === undefined) return session.avoided.length > 0 ? 'blocked-self' : 'blocked-class';
+  if (host === undefined) return avoidsHosts(session) ? 'blocked-self' : 'blocked-class';
   allocate(state, execution, host, chosen?.devices);
   const { container, start } = obtainContainer(state, host, session.id, 'execution');
   container.execution = execution.slot;

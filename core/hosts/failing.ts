@@ -18,11 +18,18 @@ export function failsToStart({ failedStarts }: Host): boolean {
  * Whether the host is failing, and enough other hosts could take the session instead. Without such
  * hosts, keeping work away gains nothing, and one broken kernelspec would stop a whole site.
  */
-export function hasBetterHosts(host: Host, { replicaCount }: Session): boolean {
+export function hasBetterHosts(
+  host: Host,
+  { replicaCount }: Pick<Session, 'replicaCount'>,
+): boolean {
   return failsToStart(host) && host.failedStarts!.healthyHosts >= replicaCount;
 }
 
-export function isBackedOff({ now }: State, host: Host, session: Session): boolean {
+export function isBackedOff(
+  { now }: State,
+  host: Host,
+  session: Pick<Session, 'replicaCount'>,
+): boolean {
   return hasBetterHosts(host, session) && now < host.failedStarts!.retryAt;
 }
 

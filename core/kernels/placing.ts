@@ -10,7 +10,13 @@ import type { Reason } from '../reasons.ts';
 import type { Host } from '../state/host.ts';
 import { takeMarks } from '../state/marks.ts';
 import { fitsIn } from '../state/resources.ts';
-import { isBeingMoved, isUsable, type Session, votingReplicas } from '../state/session.ts';
+import {
+  avoidsHosts,
+  isBeingMoved,
+  isUsable,
+  type Session,
+  votingReplicas,
+} from '../state/session.ts';
 import type { State } from '../state/state.ts';
 import {
   awaitHosts,
@@ -98,7 +104,7 @@ function placeWaiting(state: State): void {
     // Other kernels' failures say nothing about a kernel that has reserved hosts, avoids hosts or
     // may exceed the subscription limit, so always try such a kernel.
     const isAlone =
-      session.reserved.length > 0 || session.avoided.length > 0 || isOverLimit(state, session);
+      session.reserved.length > 0 || avoidsHosts(session) || isOverLimit(state, session);
     const isRefused = isAllRefused || refused.has(session.waitingAs);
     if (!isAlone && (isRefused || smallest.some(isWithin(session)))) {
       if (!isRefused) refused.add(session.waitingAs);

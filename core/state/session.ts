@@ -81,6 +81,8 @@ export interface Session {
   stays?: 'preferred' | 'required' | undefined;
   /** the kernel must not be placed (see `KernelAway`); only the live system sets this */
   isAway?: boolean;
+  /** see `SessionOpened`; only the live system sets this */
+  onlyHost?: number;
   /**
    * the user's limit on GPUs held at once (see `SessionLimited`); only the live system sets this
    */
@@ -168,7 +170,13 @@ export function readyReplicas(session: Session): number {
   return ready;
 }
 
+/** Whether some hosts may be closed to this session that are open to others. */
+export function avoidsHosts({ avoided, onlyHost }: Session): boolean {
+  return avoided.length > 0 || onlyHost !== undefined;
+}
+
 export function isAvoided(session: Session, host: number, now: number): boolean {
+  if (session.onlyHost !== undefined && session.onlyHost !== host) return true;
   for (const each of session.avoided) if (each.host === host && now < each.until) return true;
   return false;
 }

@@ -14,6 +14,7 @@ import { PeerBlobs } from './blobs/blobs.ts';
 import { Dispatcher } from './dispatcher.ts';
 import { DeviceGuard } from './gpu/device-guard.ts';
 import { GpuHealth } from './gpu/gpu-health.ts';
+import { machineSize } from './gpu/memory-limit.ts';
 import { AskedGrants } from './grants/asked-grants.ts';
 import { handedOver } from './hand-over.ts';
 import { recallHost, rememberHost } from './host-files.ts';
@@ -320,6 +321,7 @@ class RunningAgent implements Agent {
       suspends: true,
       checksNeed: true,
       ...capacity,
+      machine: machineSize(this.#options.runtimes.hasContainers === true),
       ...this.#unguarded(),
       ...(storeUrl === undefined ? {} : { store: storeUrl }),
       kernels: withinSize(replicas.reports(), this.#limits.reportBytes),

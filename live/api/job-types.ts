@@ -9,17 +9,56 @@ export interface TerminalSize {
   columns: number;
 }
 
+/** Why an unfinished job makes no progress. */
+export type WaitCause =
+  | 'held'
+  | 'switched-off'
+  | 'earlier-jobs'
+  | 'quota'
+  /** no host has the cores or memory free */
+  | 'room'
+  /** no host takes the job's kernel */
+  | 'host'
+  /** the job's kernel is starting, or others have the GPUs */
+  | 'scheduler'
+  | 'start-failed'
+  | 'not-stored'
+  | 'host-silent';
+
+export const END_CAUSES = [
+  'exit',
+  'cancelled',
+  'time-limit',
+  'memory',
+  'host-lost',
+  'error',
+] as const;
+export type EndCause = (typeof END_CAUSES)[number];
+
 /** The status of a job: a command, notebook or shell that a user runs on the cluster. */
 export interface JobStatus {
   id: string;
+  /** '' if the job has no name */
+  name: string;
   user: string;
   kind: 'command' | 'notebook' | 'shell';
   /** the program and its arguments; for a notebook, the files to read and to write */
   command: string[];
+  /** a notebook's parameters, each as a Python literal */
+  parameters: Record<string, string>;
+  /** the names of the environment variables that the job was given */
+  env: string[];
   cwd: string;
   gpus: number;
+  /** the requested cores and memory; null for a default, until the job has a host */
+  cpus: number | null;
+  memoryMb: number | null;
+  /** the time limit, if the job has one */
+  timeMs: number | null;
   background: boolean;
   state: 'waiting' | 'running' | 'suspended' | 'succeeded' | 'failed' | 'cancelled';
+  /** `reason` for programs; null while the job runs, or if it ended before version 0.4.0 */
+  cause: WaitCause | EndCause | null;
   /** why the job waits, is suspended or has ended without an exit code of its own; else '' */
   reason: string;
   /** the command's exit code, or 128 + N if signal N killed it; null if the command did not exit */

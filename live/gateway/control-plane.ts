@@ -137,6 +137,7 @@ export class ControlPlane {
   readonly #forgotten: Forgotten;
   readonly suspensionNotices: SuspensionNotices;
   readonly quotas: Quotas;
+  readonly allowance: Allowance;
   readonly lifecycle: LifecycleRunner;
   readonly waiters = new Waiters();
   readonly #witness: Partial<Witness>;
@@ -212,6 +213,7 @@ export class ControlPlane {
       quotas,
       takeGpus: options.takeGpus ?? 'always',
     });
+    this.allowance = allowance;
     const forecast = new Forecast(base);
     const suspensionNotices = new SuspensionNotices({ loop, delivery, forecast });
     this.suspensionNotices = suspensionNotices;

@@ -28,6 +28,7 @@ import { HostPool } from './hosts/host-pool.ts';
 import type { KnownHosts, Provisioner } from './hosts/provisioner.ts';
 import { HTTP_LIMITS, type HttpLimits } from './http/limits.ts';
 import { Jobs } from './jobs/jobs.ts';
+import { jobsFile } from './jobs/store.ts';
 import { forgottenFile } from './kernel-control/forgotten.ts';
 import { homesFile } from './kernel-control/homes.ts';
 import { rememberRemoved } from './kernels/removed.ts';
@@ -222,9 +223,10 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
   let jobs: Jobs | undefined;
   const closeRest = async (): Promise<void> => {
     disks.close();
-    jobs?.close();
+    const jobsClosed = jobs?.close();
     controlPlane.close();
     links.close();
+    await jobsClosed;
     await recording.close();
   };
   const giveUp = async (error: unknown): Promise<never> => {
@@ -235,6 +237,11 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
     jobs = new Jobs({
       controlPlane,
       folder: join(data, 'gateway'),
+      file: jobsFile(join(data, 'gateway'), log, async () => {
+        options.leadership?.check();
+        await options.leadership?.keep();
+      }),
+      secretKey: keys.secretKey,
       users,
       locate: ofUsers.files.locate,
       log,

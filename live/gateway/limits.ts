@@ -126,7 +126,11 @@ const CELLS = {
 } as const;
 
 const JOBS = {
-  jobsPerUser: [200, 'most unfinished jobs per user, and most finished ones that are kept'],
+  jobsPerUser: [
+    200,
+    'most unfinished jobs per user, and most finished ones that are kept; 0: jobs are switched off',
+    OR_ZERO,
+  ],
   jobsInLine: [4, "a user's like jobs that wait in the scheduler's queue; more wait behind them"],
   jobLogMb: [64, 'largest log of a job; the oldest output is dropped'],
   userJobLogsMb: [

@@ -28,6 +28,8 @@ export const USAGE_FOLDER = 'gateway/usage';
  * The file is still replicated to a standby gateway.
  */
 export const SECRETS_FILE = 'gateway/secrets.json';
+const JOBS_FILE = 'gateway/jobs.json';
+const JOBS = z.looseObject({ jobs: z.array(z.record(z.string(), z.unknown())) });
 /** The top-level entries of a data directory that a restore replaces. */
 const TOP = ['cluster.json', 'keys', 'gateway'];
 const FILE_NAME = /^(cluster\.json|(keys|gateway)(\/[A-Za-z0-9_-][A-Za-z0-9._-]*)+)$/;
@@ -61,7 +63,23 @@ type Outside = NonNullable<Backup['outside']>;
 /** Creates a backup of a data directory. Its gateway may keep running. */
 export async function backupOf(data: string, state: Backup['state']): Promise<Backup> {
   const files = await backedUpFiles(data, (name) => name !== SECRETS_FILE);
+  if (files[JOBS_FILE]) files[JOBS_FILE] = jobsForRestore(files[JOBS_FILE]).text;
   return { state, createdAt: new Date().toISOString(), files };
+}
+
+/**
+ * Holds the unfinished jobs of a list, since they may run or be cancelled after the backup. The
+ * values of their variables are left out, for the same reason as secrets.
+ */
+export function jobsForRestore(text: string): { text: string; held: number } {
+  const list = JOBS.safeParse(parsed(text)).data;
+  const open = list?.jobs.filter((job) => !job['end'] || job['isUnfinished']) ?? [];
+  for (const job of open) Object.assign(job, { isHeld: true, sealedEnv: undefined });
+  return { text: open.length === 0 ? text : `${JSON.stringify(list)}\n`, held: open.length };
+}
+
+export function heldJobsIn({ files }: Backup): number {
+  return jobsForRestore(files[JOBS_FILE] ?? '').held;
 }
 
 /** Reads the gateway's files that cannot be rebuilt from the hosts, filtered by `isWanted`. */
@@ -144,7 +162,8 @@ export async function restoreBackup(data: string, { files }: Backup): Promise<st
   try {
     for (const [name, text] of Object.entries(files)) {
       await mkdir(dirname(join(coming, name)), { recursive: true, mode: 0o700 });
-      await writeWhole(join(coming, name), text);
+      // Backups of 0.3.0 do not hold their jobs yet.
+      await writeWhole(join(coming, name), name === JOBS_FILE ? jobsForRestore(text).text : text);
     }
     let isReplaced = false;
     for (const name of TOP) {

@@ -468,6 +468,8 @@ export interface AgentHello {
   cpuMillis: number;
   memoryMb: number;
   vramMb: number;
+  /** The measured size, whereas the figures above are nominal. Absent before version 0.4.0. */
+  machine?: { cpus: number; memoryMb: number };
   /** Why this host cannot keep kernels from using GPUs not assigned to them. Absent if it can. */
   unguardedGpus?: string;
   kernels: readonly KernelReport[];

@@ -1,7 +1,7 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { reasonLines } from '../../cli/live/jobs/actions.ts';
 import { RemoteJob } from '../../cli/live/jobs/remote-job.ts';
+import { reasonLines } from '../../cli/live/jobs/table.ts';
 import { CellWatch, explanationOf } from '../../cli/simulate/explanation.ts';
 import { shellWord } from '../../core/config/shell-word.ts';
 import { batchFcfs } from '../../core/policies/batch-fcfs.ts';

@@ -232,6 +232,7 @@ const USERS: Descriptions = {
   },
   'POST /nbos/jobs/{id}/interrupt': { summary: 'Send SIGINT to a job', returns: 'JobStatus' },
   'POST /nbos/jobs/{id}/cancel': { summary: 'Cancel a job', returns: 'JobStatus' },
+  'POST /nbos/jobs/{id}/release': { summary: 'Let a job from a backup run', returns: 'JobStatus' },
   'POST /nbos/jobs/{id}/input': {
     summary: 'Send input to your job; repeat it until the answer has `taken: true`',
     body: JOB_INPUT,

@@ -1,13 +1,11 @@
 import { existsSync, fstatSync, readFileSync } from 'node:fs';
 import { resolve } from 'node:path';
-import { formatDuration } from '../../../core/config/duration.ts';
-import { shellWord } from '../../../core/config/shell-word.ts';
 import { NbosError } from '../../../core/errors.ts';
 import { JOB_ID, type JobStatus } from '../../../live/api/job-types.ts';
 import { AdminClient } from '../../../live/client/admin-client.ts';
+import { HttpFailure } from '../../../live/client/failures.ts';
 import { findSystem } from '../../../live/client/running.ts';
 import { type JobRequest, readHints } from '../../../live/gateway/index.ts';
-import { textTable } from '../../../traces/files/text-table.ts';
 import {
   type Arguments,
   demandedText,
@@ -20,10 +18,9 @@ import {
   wordsOf,
 } from '../../arguments.ts';
 import { attach, isInBackground, reportEnd, terminalSize } from './attach.ts';
+import { memoryMbOf, parametersOf, variablesOf } from './flags.ts';
 import { RemoteJob } from './remote-job.ts';
-
-const COMMAND_COLUMNS = 60;
-const FAILURES_EXPLAINED = 3;
+import { jobsText, jobText } from './table.ts';
 
 /** `nbos run`: submits a command or a notebook as a job. */
 export async function runJob(given: Arguments): Promise<void> {
@@ -42,6 +39,7 @@ function workOf(given: Arguments): Partial<JobRequest> {
   const command = dashes < 0 ? [] : process.argv.slice(dashes + 1);
   const [notebook, ...more] = wordsOf(given, 'notebook');
   const output = textOf(given, 'output');
+  const parameters = parametersOf(given);
   if (notebook?.endsWith('.ipynb') && more.length + command.length === 0) {
     if (textOf(given, 'cwd') === undefined && !existsSync(notebook))
       throw new NbosError(
@@ -50,7 +48,9 @@ function workOf(given: Arguments): Partial<JobRequest> {
         'If only the hosts have it, name its directory with --cwd.',
       );
     const gpus = gpusOfNotebook(resolve(textOf(given, 'cwd') ?? '', notebook));
-    return { kind: 'notebook', command: [notebook, output ?? notebook], gpus };
+    // The jobs of a sweep must not write over each other's outputs.
+    const usual = parameters ? notebook.replace(/ipynb$/, '{id}.ipynb') : notebook;
+    return { kind: 'notebook', command: [notebook, output ?? usual], gpus, parameters };
   }
   if (notebook !== undefined || command.length === 0)
     throw new NbosError(
@@ -63,6 +63,12 @@ function workOf(given: Arguments): Partial<JobRequest> {
       'usage',
       '--output is for notebooks',
       "Redirect a command's output with >.",
+    );
+  if (parameters !== undefined)
+    throw new NbosError(
+      'usage',
+      'parameters are for notebooks',
+      'Give a command arguments, or --env.',
     );
   return { kind: 'command', command };
 }
@@ -98,7 +104,8 @@ function gpusOfNotebook(path: string): number | undefined {
  */
 export async function openShell(given: Arguments): Promise<void> {
   if (given['kernel'] !== undefined) {
-    const extra = ['gpus', 'environment', 'cwd'].find((name) => given[name] !== undefined);
+    const ofJobs = ['gpus', 'cpus', 'memory', 'time', 'name', 'env', 'environment', 'cwd'];
+    const extra = ofJobs.find((name) => given[name] !== undefined);
     if (extra !== undefined)
       throw new NbosError('usage', `shell: --${extra} is for a new shell`, 'Leave the kernel out.');
     return (await import('../inspect/change-actions.ts')).openShell(given);
@@ -114,6 +121,11 @@ async function submit(given: Arguments, request: Partial<JobRequest>): Promise<v
   const body = {
     ...request,
     gpus: numberOf(given, 'gpus') ?? request.gpus,
+    cpus: numberOf(given, 'cpus'),
+    memoryMb: memoryMbOf(given),
+    timeMs: numberOf(given, 'time'),
+    name: textOf(given, 'name'),
+    env: variablesOf(given),
     environment: textOf(given, 'environment'),
     cwd: textOf(given, 'cwd') ?? process.cwd(),
   };
@@ -131,98 +143,100 @@ export async function showLogs(given: Arguments): Promise<void> {
   const id = demandedText(given, 'kernel');
   const client = new AdminClient(findSystem());
   const isJob = JOB_ID.test(id) && (await client.json(pathOf(id)).catch(() => false));
+  const tail = numberOf(given, 'tail');
+  if (!isJob && tail !== undefined)
+    throw new NbosError(
+      'job-unknown',
+      `no job has the id "${id}"`,
+      '--tail is for jobs; for a kernel, use --cells.',
+    );
   if (!isJob) return (await import('../inspect/inspect-actions.ts')).showLogs(given);
   // Ctrl-C ends this command at once, and leaves the job running.
   process.removeAllListeners('SIGINT').removeAllListeners('SIGTERM');
   const follows = isSet(given, 'follow');
-  const job = await new RemoteJob(client, id, given).print(follows);
+  const remote = new RemoteJob(client, id, given);
+  if (tail !== undefined) await remote.printTail(tail);
+  const job = await remote.print(follows);
   const code = job.endedAt === null ? 0 : await reportEnd(job);
   if (follows) process.exitCode = code;
 }
 
-/** `nbos jobs`: prints a table of the batch jobs, or of the one job whose id is given. */
+/** `nbos jobs`: prints a table of all jobs or of those with a name, or all about one job. */
 export async function listJobs(given: Arguments): Promise<void> {
-  const id = textOf(given, 'job');
-  const path = id === undefined ? '/nbos/jobs' : pathOf(id);
-  const answer = await new AdminClient(findSystem()).json<JobStatus | JobStatus[]>(path);
-  printResult(given, jobsText([answer].flat()), answer);
+  const word = textOf(given, 'job');
+  const all = await new AdminClient(findSystem()).json<JobStatus[]>('/nbos/jobs');
+  const jobs = word === undefined ? all : jobsCalled(word, all, all);
+  if (word !== undefined && jobs[0]!.id === word) printResult(given, jobText(jobs[0]!), jobs[0]);
+  else printResult(given, jobsText(jobs), jobs);
+}
+
+/** The job with this id among `all`, or else those with this name among `own`. */
+function jobsCalled(word: string, all: JobStatus[], own: JobStatus[]): JobStatus[] {
+  const byId = all.filter(({ id }) => id === word);
+  const found = byId.length > 0 ? byId : own.filter(({ name }) => name === word);
+  if (found.length > 0) return found;
+  const other = all.find(({ name }) => name === word);
+  const hint = other
+    ? `For those of ${other.user}, add --user ${other.user}.`
+    : 'nbos jobs lists them.';
+  throw new NbosError('job-unknown', `no job has the id or name "${word}"`, hint);
+}
+
+/**
+ * The jobs that a command is about. Names and --all never reach other users' jobs
+ * without --user. A mistyped word fails before any job is changed.
+ */
+async function selectedJobs(client: AdminClient, given: Arguments): Promise<JobStatus[]> {
+  const words = wordsOf(given, 'jobs');
+  if (isSet(given, 'all') === words.length > 0)
+    throw new NbosError('usage', 'expected either ids or names of jobs, or --all');
+  const { identity } = await client.json<{ identity: { username: string } }>('/api/me');
+  const all = await client.json<JobStatus[]>('/nbos/jobs');
+  const own = all.filter(({ user }) => user === (textOf(given, 'user') ?? identity.username));
+  if (words.length === 0) return own.filter(({ kind, endedAt }) => kind !== 'shell' && !endedAt);
+  const called = new Set(words.flatMap((word) => jobsCalled(word, all, own)));
+  return [...called].filter(({ id, endedAt }) => !endedAt || words.includes(id));
 }
 
 /** `nbos cancel`: asks the gateway to cancel the given jobs, and prints the state of each. */
 export async function cancelJobs(given: Arguments): Promise<void> {
   const client = new AdminClient(findSystem());
-  const paths = wordsOf(given, 'jobs').map(pathOf);
-  // Look up every job first, so that a mistyped id fails before any job is cancelled.
-  for (const path of paths) await client.json(path);
   const jobs: JobStatus[] = [];
-  for (const path of paths) jobs.push(await client.json(`${path}/cancel`, { method: 'POST' }));
+  let refusal: unknown;
+  // The last job goes first, so that no waiting job starts in the place of a cancelled one.
+  for (const { id } of (await selectedJobs(client, given)).reverse())
+    try {
+      jobs.unshift(await client.json(`${pathOf(id)}/cancel`, { method: 'POST' }));
+    } catch (error) {
+      // A gateway with a full disk reports an error, but does stop each job.
+      if (!(error instanceof HttpFailure)) throw error;
+      refusal = error;
+    }
+  if (refusal !== undefined) throw refusal;
   const lines = jobs.map(({ id, state, endedAt }) => {
     if (endedAt === null) return `${id} is being cancelled`;
     return state === 'cancelled' ? `${id} is cancelled` : `${id} had already ${state}`;
   });
-  printResult(given, lines.join('\n'), jobs);
+  printResult(given, lines.join('\n') || 'no unfinished jobs', jobs);
+}
+
+/** `nbos release`: lets held jobs run. A job that cannot be released does not stop the others. */
+export async function releaseJobs(given: Arguments): Promise<void> {
+  const client = new AdminClient(findSystem());
+  const held = (await selectedJobs(client, given)).filter(({ cause }) => cause === 'held');
+  const jobs: JobStatus[] = [];
+  for (const { id } of held)
+    try {
+      jobs.push(await client.json(`${pathOf(id)}/release`, { method: 'POST' }));
+    } catch (error) {
+      if (!(error instanceof HttpFailure)) throw error;
+      printNote(given, `${error.message}. ${error.hint}`);
+      process.exitCode = 1;
+    }
+  const none = held.length === 0 ? 'no held jobs' : 'no job was released';
+  printResult(given, jobs.map(({ id }) => `${id} is released`).join('\n') || none, jobs);
 }
 
 function pathOf(id: string): string {
   return `/nbos/jobs/${encodeURIComponent(id)}`;
-}
-
-function jobsText(jobs: readonly JobStatus[]): string {
-  if (jobs.length === 0) return 'no jobs';
-  const rows = jobs.map((job) => {
-    const words =
-      job.kind === 'command' ? job.command.map(shellWord).join(' ') : (job.command[0] ?? '(shell)');
-    return [
-      job.id,
-      job.user,
-      job.state,
-      `${job.exitCode ?? '-'}`,
-      `${job.gpus}`,
-      job.host || '-',
-      `${elapsed(job.submittedAt, null)} ago`,
-      job.startedAt === null ? '-' : elapsed(job.startedAt, job.endedAt),
-      printable(words.length > COMMAND_COLUMNS ? `${words.slice(0, COMMAND_COLUMNS)}…` : words),
-    ];
-  });
-  const header = ['job', 'user', 'state', 'exit', 'GPUs', 'host', 'submitted', 'time', 'command'];
-  return (
-    textTable(header, rows) +
-    reasonLines(jobs)
-      .map((line) => `${printable(line)}\n`)
-      .join('')
-  );
-}
-
-/**
- * Lines to print below the job table: why the latest failed jobs ended, then why unfinished jobs
- * are waiting. The waiting jobs come last, so that they do not scroll off the screen.
- */
-export function reasonLines(jobs: readonly JobStatus[]): string[] {
-  const explained = jobs.filter(({ reason }) => reason !== '');
-  const ended = explained.filter(({ endedAt }) => endedAt !== null);
-  const lines = ended
-    .filter(({ state }) => state !== 'cancelled' || jobs.length === 1)
-    .sort((a, b) => a.endedAt!.localeCompare(b.endedAt!))
-    .slice(-FAILURES_EXPLAINED)
-    .map(({ id, reason }) => `${id}: ${reason}`);
-  if (ended.length > lines.length) lines.push('"nbos jobs ID" says why any other job ended.');
-  const idsByReason = new Map<string, string[]>();
-  for (const { id, reason, endedAt } of explained)
-    if (endedAt === null) idsByReason.set(reason, [...(idsByReason.get(reason) ?? []), id]);
-  for (const [reason, [first, ...more]] of idsByReason)
-    lines.push(`${first}${more.length > 0 ? ` and ${more.length} more` : ''}: ${reason}`);
-  return lines;
-}
-
-/**
- * Replaces control characters with spaces. An administrator's job list shows other users' text,
- * which could otherwise send escape sequences to the terminal.
- */
-function printable(text: string): string {
-  return text.replaceAll(/\p{Cc}/gu, ' ');
-}
-
-function elapsed(from: string, to: string | null): string {
-  const ms = (to === null ? Date.now() : Date.parse(to)) - Date.parse(from);
-  return formatDuration(1000 * Math.max(1, Math.round(ms / 1000)));
 }

@@ -6,6 +6,8 @@ import { type RemoteJob, write } from './remote-job.ts';
 
 /** This command's exit code when a job fails without an exit code. `docker run` also uses 125. */
 const FAILED = 125;
+/** The exit code after a time limit, as with `timeout`. */
+const TIMED_OUT = 124;
 const CANCELLED = 130;
 const HEARTBEAT_MS = 15_000;
 const FOREGROUND_CHECK_MS = 250;
@@ -102,8 +104,15 @@ export async function attach(
 }
 
 /** Says why a job has ended, unless it simply exited. Returns the exit code for this command. */
-export async function reportEnd({ id, state, reason, exitCode }: JobStatus): Promise<number> {
+export async function reportEnd({
+  id,
+  state,
+  cause,
+  reason,
+  exitCode,
+}: JobStatus): Promise<number> {
   if (reason !== '' || state === 'cancelled')
     await write(process.stderr, `NotebookOS: job ${id} ${state}${reason && `: ${reason}`}\n`);
+  if (cause === 'time-limit') return TIMED_OUT;
   return state === 'cancelled' ? exitCode || CANCELLED : (exitCode ?? FAILED);
 }

@@ -13,6 +13,8 @@ import { type Arguments, isSet } from '../../arguments.ts';
 
 /** How long a command waits for a gateway that restarts. */
 const RECONNECT_MS = 600_000;
+/** How much of the end of a log is searched first for its last lines. */
+const TAIL_BYTES = 999_999;
 const RETRY_MS = 500;
 const INPUT_RETRY_MS = 50;
 
@@ -23,6 +25,8 @@ export class RemoteJob {
   hasMissedOutput = false;
   readonly #client: AdminClient;
   readonly #given: Arguments;
+  /** the position in the log at which `print` begins */
+  #from = 0;
 
   constructor(client: AdminClient, id: string, given: Arguments) {
     this.id = id;
@@ -34,9 +38,27 @@ export class RemoteJob {
     if (!isSet(this.#given, 'quiet')) process.stderr.write(`NotebookOS: ${text}\n`);
   }
 
+  /** Prints the last lines of the job's output, and makes `print` go on after them. */
+  async printTail(lines: number): Promise<void> {
+    let page = await this.#ask<JobLogPage>(`log?last=${TAIL_BYTES}`);
+    let tail = lastLines(page.outputs, lines);
+    if (tail === undefined && page.isCut) {
+      tail = [];
+      const { end } = page;
+      for (let from = 0; from < end; from = page.next) {
+        page = await this.#ask<JobLogPage>(`log?from=${from}`);
+        tail = tail.concat(page.outputs);
+        if (page.next === from) break;
+      }
+      tail = lastLines(tail, lines) ?? tail;
+    }
+    for (const output of tail ?? page.outputs) if (output.data !== '') await this.#write(output);
+    this.#from = page.next;
+  }
+
   /** Prints the job's output so far. With `follows`, keeps printing until the job has ended. */
   async print(follows: boolean, onStatus?: (job: JobStatus) => void): Promise<JobStatus> {
-    let [from, until, told] = [0, Number.POSITIVE_INFINITY, ''];
+    let [from, until, told] = [this.#from, Number.POSITIVE_INFINITY, ''];
     for (;;) {
       const page = await this.#ask<JobLogPage>(`log?from=${from}${follows ? '&wait' : ''}`);
       const { job } = page;
@@ -111,6 +133,22 @@ export class RemoteJob {
         throw new NbosError('gateway-unreachable', (error as Error).message, hint);
       }
   }
+}
+
+/** The outputs that make up the last `count` lines; undefined unless there are more lines. */
+export function lastLines(outputs: readonly JobOutput[], count: number): JobOutput[] | undefined {
+  if (count === 0) return [];
+  let [left, isLastByte] = [count, true];
+  for (let index = outputs.length - 1; index >= 0; index--) {
+    const text = atob(outputs[index]!.data);
+    for (let at = text.length - 1; at >= 0; at--, isLastByte = false)
+      if (text[at] === '\n' && !isLastByte && --left === 0)
+        return [
+          { ...outputs[index]!, data: btoa(text.slice(at + 1)) },
+          ...outputs.slice(index + 1),
+        ];
+  }
+  return undefined;
 }
 
 /**

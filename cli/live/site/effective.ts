@@ -47,6 +47,7 @@ const RELOADED = [
   'kernelQueue',
   'kernelQueueBytes',
   'userQueueBytes',
+  'jobsPerUser',
   'maxCellMs',
   'idleGpuMs',
   'maxOutputMb',

@@ -1,5 +1,5 @@
 import { readFileSync } from 'node:fs';
-import { totalmem } from 'node:os';
+import { availableParallelism, totalmem } from 'node:os';
 import { join } from 'node:path';
 import { KERNEL_FILES } from './devices-cgroup.ts';
 
@@ -16,6 +16,12 @@ export function memoryLimitMb({ proc, cgroups } = KERNEL_FILES): number {
       limits.push(Number(textOf(join(cgroups, controller, ...parts, file))));
   }
   return Math.min(...limits.filter((bytes) => bytes > 0)) / 2 ** 20;
+}
+
+/** The cores and memory that this host's kernels share. Containers are outside the agent's cgroup. */
+export function machineSize(hasContainers: boolean): { cpus: number; memoryMb: number } {
+  const memoryMb = Math.floor(hasContainers ? totalmem() / 2 ** 20 : memoryLimitMb());
+  return { cpus: availableParallelism(), memoryMb };
 }
 
 function textOf(path: string): string {

@@ -85,15 +85,22 @@ export class Allowance {
     return `${why}If this cell needs no GPU, interrupt it and begin it with %%gpus 0.`;
   }
 
+  #ofHosts({ meta, members }: LiveKernel): number {
+    return this.mostOnOneHost(
+      meta.gpuType,
+      Array.from(members.values(), ({ host }) => host),
+    );
+  }
+
   /**
-   * The largest number of GPUs that a single host can offer this kernel. Hosts that are down or
+   * The largest number of GPUs that a single host can offer a kernel. Hosts that are down or
    * drained count too, because they may come back.
    */
-  #ofHosts({ meta: { gpuType }, members }: LiveKernel): number {
+  mostOnOneHost(gpuType = '', ownHosts: readonly string[] = []): number {
     const { loop, hosts, provisioning, expected } = this.#options;
     const types = loop.core.state.hostTypes.filter((type) => [type.gpuType, ''].includes(gpuType));
     const counted = Math.max(0, ...types.map(({ gpus }) => gpus));
-    const awaited = [...expected, ...Array.from(members.values(), ({ host }) => host)];
+    const awaited = [...expected, ...ownHosts];
     const isUnknown = awaited.some((id) => hosts.get(id)?.hello === undefined);
     const reported = hosts.all().flatMap(({ hello }) => hello?.gpus ?? []);
     if (isUnknown || provisioning.startsHosts || reported.length === 0) return counted;

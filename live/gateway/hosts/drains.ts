@@ -70,6 +70,11 @@ export class Drains {
     this.#ask(host, true);
   }
 
+  /** Whether the host's agent is shutting down, or its time limit is near. */
+  isLeaving(id: string): boolean {
+    return this.#leaving.has(id);
+  }
+
   /** Whether the host's agent is shutting down and replicas are migrating away from it. */
   isMovedFrom({ id, number }: LiveHost): boolean {
     if (!this.#leaving.has(id)) return false;

@@ -22,7 +22,18 @@ export function cellOf(record: JobRecord): JupyterMessage {
   const { id, kind, command, cwd, stdin, terminal, gpus, background, restarts } = record;
   const env = { NOTEBOOKOS_JOB: id, NOTEBOOKOS_RESTARTS: `${restarts}`, TERM: terminal?.name };
   const notebookProgram = kind === 'notebook' ? program('notebook.py') : '';
-  const job = JSON.stringify({ kind, command, cwd, stdin, terminal, env, notebookProgram });
+  const { parameters = {} } = record;
+  const job = JSON.stringify({
+    kind,
+    parameters,
+    command,
+    cwd,
+    stdin,
+    terminal,
+    env,
+    notebookProgram,
+    memoryProgram: program('memory.py'),
+  });
   const call = `import IPython, json\nrun(IPython.get_ipython(), json.loads(${JSON.stringify(job)}))`;
   return messageOf({
     header: { ...newHeader('execute_request', JOB_SESSION), msg_id: JOB_SESSION },
@@ -47,5 +58,13 @@ export function cellOf(record: JobRecord): JupyterMessage {
 
 /** The content of the cell's reply if the command has ended, or could not be started. */
 export const EXITED = z.object({
-  payload: z.tuple([z.object({ code: z.int(), reason: z.string(), outputs: z.int() })]),
+  payload: z.tuple([
+    z.object({
+      code: z.int(),
+      reason: z.string(),
+      outputs: z.int(),
+      hasBegun: z.boolean().default(true),
+      isOutOfMemory: z.boolean().default(false),
+    }),
+  ]),
 });

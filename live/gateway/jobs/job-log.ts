@@ -88,8 +88,16 @@ export class JobLog {
     this.#mayBeTorn = false;
     if (start !== starts.at(-1)) starts.push(start);
     this.#end += line.length;
-    while (starts.length > 1 && this.bytes > this.#mostBytes())
-      rmSync(this.#file(starts.shift()!), { force: true });
+    while (starts.length > 1 && this.bytes > this.#mostBytes()) this.dropOldest();
+  }
+
+  /** Deletes the log's oldest file. An empty file takes the last one's place, to keep the position. */
+  dropOldest(): void {
+    const oldest = this.#file(this.#starts.shift()!);
+    rmSync(oldest, { force: true });
+    if (this.#starts.length > 0) return;
+    this.#starts.push(this.#end);
+    appendFileSync(this.#file(this.#end), '', { mode: 0o600 });
   }
 
   /** The first position at or after `wanted` at which an output begins. */
@@ -120,7 +128,7 @@ export class JobLog {
   async read(from: number): Promise<Omit<JobLogPage, 'job'>> {
     const end = this.#end;
     const at = Math.max(from, this.#starts[0] ?? 0);
-    if (at >= end) return { outputs: [], next: at, end, isCut: false };
+    if (at >= end) return { outputs: [], next: at, end, isCut: at > from };
     const start = this.#starts.findLast((each) => each <= at)!;
     const stop = this.#starts.find((each) => each > at) ?? end;
     const page = Buffer.alloc(Math.min(PAGE_BYTES, stop - at));

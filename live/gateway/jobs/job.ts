@@ -1,48 +1,66 @@
-import { randomUUID } from 'node:crypto';
 import { basename } from 'node:path';
 import type { Logger } from 'pino';
-import type { NbosError } from '../../../core/errors.ts';
+import { NbosError } from '../../../core/errors.ts';
 import { JOB_SESSION, type JobInput, type JobOutput, type JobStatus } from '../../api/job-types.ts';
 import { inBackground } from '../../async/background.ts';
 import { parseObject, readField } from '../../jupyter/fields.ts';
 import { messageOf, newHeader } from '../../jupyter/headers.ts';
 import { isLossNote } from '../../jupyter/loss-note.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
-import { gracePeriodMs } from '../../log/grace-period.ts';
 import { isSuspended } from '../cells/core-terms.ts';
 import type { ControlPlane } from '../control-plane.ts';
-import type { LiveHost } from '../hosts/hosts.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { Attachment } from '../kernels/service.ts';
-import { gracePeriodOf } from '../limits.ts';
 import { Waiters } from '../waiters.ts';
+import { factsOf, hostOf, kernelOf, outcomeOf } from './facts.ts';
 import { cellOf, EXITED } from './job-cell.ts';
 import type { JobLog } from './job-log.ts';
-import type { JobRecord } from './record.ts';
+import { type JobRecord, newKernelId } from './record.ts';
+import { machineOf, requestOn } from './room.ts';
+import {
+  isHeld,
+  type JobEffect,
+  type JobEvent,
+  type JobState,
+  stateOf,
+  type Wait,
+} from './state.ts';
+import { REASON_CHARS, step } from './step.ts';
+import type { JobStore } from './store.ts';
+import type { Variables } from './variables.ts';
+import { errorText, forJob, waitText } from './wording.ts';
 
 /** The services and callbacks that `Jobs` gives to each job. */
 export interface JobParts {
   controlPlane: ControlPlane;
   log: Logger;
-  /** Stores the records of all jobs. Returns false if that failed. */
-  save: () => boolean;
+  store: JobStore;
+  variables: Variables;
   /** Schedules a pass in which every unfinished job takes its next step. */
   changed: () => void;
 }
 
-const REASON_CHARS = 1_000;
 /** How long a terminal of JupyterLab that holds no GPU waits for its page to come back. */
 const LAB_TERMINAL_MS = 86_400_000;
 const INPUT_REPLY_MS = 5_000;
+/** A job that starts within this time needs no explanation. */
+const USUAL_START_MS = 10_000;
 
-/** A new kernel id that begins with the job's id, so that kernel commands accept the job's id. */
-export function newKernelId(job: string): string {
-  return job + randomUUID().slice(job.length);
+/**
+ * The GPUs that a job's kernel is started with. If the policy lets cells request GPUs, that is
+ * none, so that waiting jobs do not use up their user's quota.
+ */
+export function kernelGpusOf({ loop }: ControlPlane, { gpus }: JobRecord): number {
+  return loop.core.state.policy.dynamicRequests ? 0 : gpus;
 }
 
-/** One job. It is the client of a kernel with one replica, and runs one cell there. */
+/**
+ * The I/O around one job's state machine. A job is the client of a kernel with one replica, and
+ * runs one cell there.
+ */
 export class Job {
-  readonly record: JobRecord;
+  readonly machine: Readonly<JobState>;
+  readonly record: Readonly<JobRecord>;
   readonly output: JobLog;
   /** callers that wait for new output of the job, or for a change of its status */
   readonly waiters = new Waiters();
@@ -52,155 +70,220 @@ export class Job {
   /** whether the command accepted each input request, by msg_id; undefined until the reply */
   readonly #taken = new Map<string, boolean | undefined>();
   #attachment: Attachment | undefined;
-  #isCreating = false;
-  #isTerminated = false;
-  #missingSince: number | undefined;
   #reply: Record<string, unknown> | undefined;
+  /** the latest notice about the wait or suspension of the job's cell */
   #notice = '';
-  /** tells the user that the job waits for its silent host; otherwise '' */
-  #absence = '';
   /** how many outputs of the job's current attempt are in its log */
   #outputs: number;
+  /** the store's number for the latest change of the record */
+  #change = 0;
 
   constructor(record: JobRecord, output: JobLog, parts: JobParts) {
+    this.machine = stateOf(record);
     this.record = record;
     this.output = output;
     this.#parts = parts;
-    const progress = record.end === undefined ? output.progress() : undefined;
+    const progress = record.isSent && record.end === undefined ? output.progress() : undefined;
     this.#outputs = progress?.attempt === record.restarts ? progress.outputs : 0;
   }
 
   get #kernel(): LiveKernel | undefined {
-    const kernel = this.#parts.controlPlane.table.get(this.record.kernel);
-    // Clients may choose kernel ids, so a kernel with this id could be another user's.
-    return kernel?.meta.userId === this.record.user.id ? kernel : undefined;
+    return kernelOf(this.#parts.controlPlane, this.record);
+  }
+
+  /** True once the job's result is stored, and may be shown. */
+  get isOver(): boolean {
+    return this.machine.phase.is === 'ended';
+  }
+
+  get isStored(): boolean {
+    return this.#parts.store.progressOf(this.#change) === 'stored';
   }
 
   get state(): JobStatus['state'] {
-    const { end, cancelledAt, startedAt } = this.record;
-    if (end !== undefined && cancelledAt !== undefined) return 'cancelled';
-    if (end !== undefined) return end.exitCode === 0 ? 'succeeded' : 'failed';
-    if (startedAt === undefined) return 'waiting';
-    const cell = this.#kernel?.running;
-    return cell && isSuspended(this.#parts.controlPlane.loop, cell) ? 'suspended' : 'running';
+    const { end, cancelledAt, timedOutAt, startedAt } = this.record;
+    if (this.isOver && cancelledAt !== undefined) return 'cancelled';
+    if (this.isOver) return end!.exitCode === 0 && !timedOutAt ? 'succeeded' : 'failed';
+    if (startedAt === undefined || this.machine.phase.is === 'beginning') return 'waiting';
+    return isSuspended(this.#parts.controlPlane.loop, this.#kernel?.running)
+      ? 'suspended'
+      : 'running';
   }
 
-  /** True while the job's kernel is starting and the scheduler does not have its cell yet. */
+  /** True while the job's kernel is starting on a host, and the scheduler lacks its cell. */
   get isEnteringQueue(): boolean {
-    const kernel = this.#kernel;
-    if (this.#isCreating) return true;
-    if (kernel === undefined || kernel.members.size === 0) return false;
-    return this.#parts.controlPlane.loop.core.state.sessions[kernel.session]?.active === -1;
+    const { is } = this.machine.phase;
+    return is === 'creating' || (is === 'starting' && this.#kernel?.members.size !== 0);
+  }
+
+  /** Whether the scheduler has given the job its GPUs. */
+  get hasAllocation(): boolean {
+    const { sessions, executions, reserves } = this.#parts.controlPlane.loop.core.state;
+    const session = sessions[this.#kernel?.session ?? -1];
+    const holder = reserves ? session?.replicas[0] : executions.slots[session?.active ?? -1];
+    return holder !== undefined && holder.host !== -1;
   }
 
   status(): JobStatus {
     const { record, state } = this;
     const { id, kind, command, cwd, gpus, background, retries, restarts, kernel, host } = record;
     const time = (ms?: number): string | null => (ms ? new Date(ms).toISOString() : null);
+    const end = this.isOver ? record.end : undefined;
+    const wait = this.isOver ? undefined : this.#wait;
+    const machine = machineOf(this.#parts.controlPlane.hosts.get(host));
+    const { cpus = null, memoryMb = null } = machine ? requestOn(machine, record) : record;
     return {
       id,
+      name: record.name ?? '',
       user: record.user.id,
       kind,
       command,
+      parameters: record.parameters ?? {},
+      env: record.envNames ?? [],
       cwd,
       gpus,
+      cpus,
+      memoryMb,
+      timeMs: record.timeMs ?? null,
       background,
       state,
-      reason:
-        record.end?.reason ?? (this.#absence || (state === 'running' ? '' : this.#waitReason())),
-      exitCode: record.end?.exitCode ?? null,
+      cause: (end ?? wait)?.cause ?? null,
+      reason: end?.reason ?? (wait ? waitText(wait).slice(0, REASON_CHARS) : ''),
+      exitCode: end?.exitCode ?? null,
       retries,
       restarts,
       kernel,
-      host,
+      host: state === 'waiting' ? '' : host,
       submittedAt: time(record.submittedAt)!,
-      startedAt: time(record.startedAt),
-      endedAt: time(record.end?.at),
+      startedAt: state === 'waiting' ? null : time(record.startedAt),
+      endedAt: time(end?.at),
     };
   }
 
-  /**
-   * Why the job is not running. The detailed notice of a suspension arrives only after the host has
-   * suspended the job, so a generic text is used until then.
-   */
-  #waitReason(): string {
-    const { suspensionNotices } = this.#parts.controlPlane;
-    const isUntold =
-      this.state === 'suspended' && !suspensionNotices.isShown(this.#kernel!.running!);
-    return isUntold ? 'giving way to other work.' : this.#notice;
+  /** Why an unfinished job makes no progress. */
+  get #wait(): Wait | undefined {
+    const { machine, state } = this;
+    const { suspensionNotices, recovery } = this.#parts.controlPlane;
+    if (isHeld(machine)) return { cause: 'held' };
+    if (machine.wait !== undefined && machine.wait.cause !== 'scheduler') return machine.wait;
+    if (state === 'running') return undefined;
+    if (!recovery.isDone) return { cause: 'host' };
+    // The detailed notice of a suspension arrives only after the host has suspended the job.
+    if (state === 'suspended' && !suspensionNotices.isShown(this.#kernel!.running!))
+      return { cause: 'scheduler', detail: 'giving way to other work.' };
+    const isLate = Date.now() - this.record.submittedAt > USUAL_START_MS;
+    return { cause: 'scheduler', detail: this.#notice || (isLate ? 'waiting to start.' : '') };
   }
 
-  /**
-   * Takes the job's next step, such as creating its kernel or sending its cell. The step follows
-   * from the job's stored state and its kernel, so this also works after a gateway restart.
-   */
-  advance(mayCreate: boolean, maySend: boolean): void {
-    const { record } = this;
-    const { table, draining } = this.#parts.controlPlane;
+  step(event: JobEvent): void {
+    const { controlPlane, changed } = this.#parts;
+    // A gateway that is shutting down leaves its jobs to the next gateway.
+    if (this.#kernel?.life.isHandedOver) return;
+    const { phase, wait } = this.machine;
+    const given = { now: Date.now(), killMs: controlPlane.limits.jobKillMs, newKernelId };
+    for (const effect of step(this.machine, event, given)) this.#perform(effect);
+    if (this.machine.wait?.cause === 'host-silent' && wait?.cause !== 'host-silent')
+      this.note(waitText(this.machine.wait));
+    if (this.machine.phase !== phase) changed();
+    this.waiters.changed();
+  }
+
+  #perform(effect: JobEffect): void {
+    switch (effect.kind) {
+      case 'store':
+        this.#change = this.#parts.store.changed();
+        break;
+      case 'create-kernel':
+        void this.#create();
+        break;
+      case 'submit-cell':
+        this.#submitCell();
+        break;
+      case 'order-start':
+        this.#orderStart();
+        break;
+      case 'terminate':
+        this.#control({ terminate: true });
+        break;
+      case 'leave-kernel':
+        this.#leaveKernel(effect.kernel, effect.isAtOnce);
+        break;
+      case 'note':
+        this.note(effect.text);
+    }
+  }
+
+  /** Tells the state machine about the reply to the job's cell, and about its stored record. */
+  catchUp(): void {
     if (this.#reply !== undefined) this.#conclude(this.#reply);
-    if (record.end === undefined) this.#checkClient();
-    if (record.end === undefined) this.#checkCancelled();
-    if (record.end !== undefined || this.#isCreating || draining) return;
-    const kernel = this.#kernel;
-    if (kernel?.isKept || table.wasRemoved(record.kernel))
-      this.#endCancelled('its kernel was shut down');
-    else if (kernel?.life.everReady === false && !record.isSent) this.#awaitProcess(kernel);
-    else if (kernel !== undefined && !record.isSent && !maySend) this.#checkHost(kernel);
-    else if (kernel !== undefined && this.#attachment === undefined) this.#attach();
-    else if (kernel !== undefined) this.#checkHost(kernel);
-    else if (record.isSent) this.#awaitReport();
-    else if (mayCreate) void this.#create();
-    else this.#setNotice('waiting behind your earlier jobs.');
+    if (this.record.end === undefined) this.#checkClient();
+    const { is } = this.machine.phase;
+    if (is !== 'beginning' && is !== 'ending') return;
+    const progress = this.#parts.store.progressOf(this.#change);
+    if (progress === 'stored') this.step({ kind: 'stored' });
+    else if (progress !== 'pending')
+      this.step({ kind: 'not-stored', isWritten: progress === 'only-written' });
+  }
+
+  /** Tells the state machine about the job's kernel and host. */
+  observe(maySubmit: boolean): void {
+    if (this.machine.phase.is === 'creating' || this.#reply !== undefined) return;
+    this.step({
+      kind: 'observed',
+      kernel: factsOf(this.#parts.controlPlane, this.record),
+      maySubmit,
+    });
   }
 
   async #create(): Promise<void> {
     const { controlPlane, changed } = this.#parts;
-    const { id, kernel, user, environment: spec, command, cwd, gpus } = this.record;
-    // If the policy lets cells request GPUs, start the kernel with none. A job beyond its user's
-    // GPU quota then waits, instead of failing when its kernel is created.
-    const reserved = controlPlane.loop.core.state.policy.dynamicRequests ? 0 : gpus;
-    const env = { KERNEL_WORKING_DIR: cwd, KERNEL_GPUS: `${reserved}` };
-    const path = `job ${id} (${basename(command[0] ?? 'shell').slice(0, 60)})`;
-    this.#isCreating = true;
+    const { id, name, kernel, user, environment: spec, command, cwd } = this.record;
+    const env = {
+      KERNEL_WORKING_DIR: cwd,
+      KERNEL_GPUS: `${kernelGpusOf(controlPlane, this.record)}`,
+    };
+    const path = `job ${id} (${basename(name ?? command[0] ?? 'shell').slice(0, 60)})`;
+    const session = { path, name: id, type: JOB_SESSION, id: '' };
+    const onlyHost = this.machine.place?.number;
     try {
-      const session = { path, name: id, type: JOB_SESSION, id: '' };
-      await controlPlane.kernels.create({ ...session, spec, user, env, kernel, isJob: true });
-      const made = this.#kernel;
-      if (made)
-        void controlPlane.lifecycle
-          .until(made, () => made.life.everReady, controlPlane.limits.startMs)
-          .then(changed);
+      this.#refuseWithoutVariables();
+      await controlPlane.kernels.create({
+        ...session,
+        spec,
+        user,
+        env,
+        kernel,
+        isJob: true,
+        onlyHost,
+      });
     } catch (error) {
-      const { message, hint = '' } = error as NbosError;
-      if (!controlPlane.draining) this.end(`${message}. ${hint}`.trim());
+      const cause = (error as NbosError).code === 'quota' ? 'quota' : 'start-failed';
+      this.step({ kind: 'not-created', wait: { cause, detail: errorText(error) } });
+      return;
     }
-    this.#isCreating = false;
+    this.step({ kind: 'created' });
+    const made = this.#kernel;
+    if (made === undefined) return;
+    await controlPlane.lifecycle.until(
+      made,
+      () => made.life.everReady,
+      controlPlane.limits.startMs,
+    );
     changed();
   }
 
-  /**
-   * Handles a job whose kernel has no process yet. Unlike a notebook's client, a job keeps waiting
-   * for as long as no host has room.
-   */
-  #awaitProcess(kernel: LiveKernel): void {
-    if (kernel.life.failedStarts > 0)
-      this.end(`its kernel did not start: ${kernel.life.refusal || kernel.life.lastFailure}`);
-    else if (kernel.members.size === 0)
-      this.#setNotice('waiting for a host that is up and has room.');
-    else this.#checkHost(kernel);
+  #refuseWithoutVariables(): void {
+    if (this.#parts.variables.open(this.record) !== undefined) return;
+    throw new NbosError(
+      'change-refused',
+      `job ${this.record.id} has lost its values of --env, which outlast neither a restore nor a new gateway key`,
+      'Cancel it, and submit it again.',
+    );
   }
 
-  #attach(): void {
+  #submitCell(): void {
     const { record } = this;
-    const { controlPlane, save } = this.#parts;
-    if (!record.isSent) {
-      record.isSent = true;
-      // Persist `isSent` before sending, or the next gateway could run the command a second time.
-      if (!save()) {
-        this.end('the gateway cannot write its list of jobs. Tell the operator');
-        return;
-      }
-    }
+    const { controlPlane } = this.#parts;
     this.#attachment = controlPlane.kernels.attach(record.kernel, {
       user: record.user,
       session: JOB_SESSION,
@@ -217,61 +300,26 @@ export class Job {
     this.#attachment.receive('shell', cellOf(record));
   }
 
-  /**
-   * After a gateway restart, waits for a host to report the job's kernel. The host counts as
-   * away after `majorityMs` plus the grace period for a silent host.
-   */
-  #awaitReport(): void {
-    const { limits } = this.#parts.controlPlane;
-    const now = Date.now();
-    this.#missingSince ??= now;
-    const ranMs = this.#missingSince - (this.record.startedAt ?? now);
-    if (now - this.#missingSince > limits.majorityMs + gracePeriodMs(gracePeriodOf(limits), ranMs))
-      this.#hostAway(this.record.host, "its host did not come back after the gateway's restart");
+  /** Variables travel with the order, because the cell itself is written to the host's disk. */
+  #orderStart(): void {
+    const { controlPlane, variables } = this.#parts;
+    const env = variables.open(this.record);
+    const machine = machineOf(controlPlane.hosts.get(this.record.host));
+    if (env === undefined || machine === undefined) return;
+    const { cpus, memoryMb } = requestOn(machine, this.record);
+    const threads = this.record.cpus && Math.ceil(cpus);
+    this.#control({ start: { env, threads, memoryMb, hostMb: machine.memoryMb } });
   }
 
-  /**
-   * Gives up an attempt on a silent host only if the job can start again elsewhere, or the host is
-   * known not to have it any more. Otherwise the command may well be running, and the job waits.
-   */
-  #hostAway(id: string, why: string): void {
-    const { hosts, provisioning } = this.#parts.controlPlane;
-    const { restarts, retries } = this.record;
-    const own = hosts.all().filter((host) => id === '' || host.id === id);
-    const hasReported = (host: LiveHost): boolean =>
-      this.#kernel === undefined && hosts.isUp(host.id);
-    const isGone = own.length > 0 && own.every((host) => host.isRevoked || hasReported(host));
-    const hasOther =
-      provisioning.startsHosts ||
-      hosts.all().some((host) => host.id !== id && hosts.isHeard(host.id));
-    if (isGone || (restarts < retries && hasOther)) this.#lost(why);
-    else if (this.#absence === '') {
-      this.#absence = `${id || 'its host'} does not answer. The job may still be running there, so it waits until the host is back. To give it up, cancel it.`;
-      this.note(this.#absence);
-    }
-  }
-
-  /**
-   * Checks whether the job's host is lost, with the kernel's only replica and its Raft log.
-   */
-  #checkHost(kernel: LiveKernel): void {
-    const { controlPlane, save } = this.#parts;
-    const lost = [...kernel.members.values()].find(
-      ({ joined, givenUp, host }) => joined && (givenUp || isDown(controlPlane.hosts.get(host))),
-    );
-    const hasLog = !kernel.lacksMajority((host) => host !== lost?.host);
-    if (lost === undefined || hasLog) {
-      this.#absence = '';
-      return;
-    }
-    const [cell] = kernel.cells.values();
-    if (this.record.isSent && (cell?.attempt !== 0 || cell.mayHaveBegun)) {
-      this.#hostAway(lost.host, `its host ${lost.host} was lost`);
-      return;
-    }
-    // The command has not started, so replacing the kernel does not count as a retry.
-    this.#replaceKernel();
-    save();
+  #leaveKernel(id: string, isAtOnce: boolean): void {
+    const { controlPlane, log } = this.#parts;
+    this.#attachment?.detach();
+    this.#attachment = undefined;
+    this.#reply = undefined;
+    this.#notice = '';
+    this.#outputs = 0;
+    if (isAtOnce && kernelOf(controlPlane, { ...this.record, kernel: id }))
+      inBackground(log, "a job's kernel was not removed", controlPlane.kernels.remove(id, true));
   }
 
   #checkClient(): void {
@@ -286,27 +334,22 @@ export class Job {
     } else if (record.stdin && this.#isReachable) {
       this.note('the client is gone, so standard input is closed. The job continues.');
       this.#control({ end: true });
-      record.stdin = false;
-    }
-  }
-
-  #checkCancelled(): void {
-    const { cancelledAt, startedAt } = this.record;
-    if (cancelledAt === undefined) return;
-    if (startedAt === undefined) this.end('it had not started');
-    else if (Date.now() - cancelledAt >= this.#parts.controlPlane.limits.jobKillMs)
-      this.end('it was killed, because it did not exit in time');
-    else if (!this.#isTerminated && this.#isReachable) {
-      this.#isTerminated = true;
-      this.#control({ terminate: true });
+      this.step({ kind: 'input-closed' });
     }
   }
 
   cancel(): void {
-    if (this.record.end !== undefined) return;
-    this.record.cancelledAt ??= Date.now();
-    this.#parts.save();
-    this.#checkCancelled();
+    this.step({ kind: 'cancelled' });
+  }
+
+  /**
+   * Lets a job from a backup run.
+   * @throws NbosError change-refused
+   */
+  release(): void {
+    if (!isHeld(this.machine)) return;
+    this.#refuseWithoutVariables();
+    this.step({ kind: 'released' });
   }
 
   /** Sends SIGINT to the command, or cancels a job that has not started. */
@@ -339,7 +382,7 @@ export class Job {
     await this.waiters.until(() => this.#taken.get(id) !== undefined, INPUT_REPLY_MS);
     const isTaken = this.#taken.get(id) === true;
     this.#taken.delete(id);
-    if (isTaken && input.end) this.record.stdin = false;
+    if (isTaken && input.end) this.step({ kind: 'input-closed' });
     return isTaken;
   }
 
@@ -347,7 +390,9 @@ export class Job {
     return this.state === 'running' && this.#attachment !== undefined;
   }
 
-  #control(content: JobInput | { terminate: true } | { interrupt: true }): string {
+  #control(
+    content: JobInput | { terminate: true } | { interrupt: true } | { start: object },
+  ): string {
     const header = newHeader('nbos_job_request', JOB_SESSION);
     this.#attachment?.receive('control', messageOf({ header, content }));
     return header.msg_id;
@@ -364,6 +409,8 @@ export class Job {
     this.waiters.changed();
     if (type === 'nbos_job_reply' && this.#taken.has(parent))
       this.#taken.set(parent, content['taken'] === true);
+    if (type === 'nbos_job_reply' && content['awaitsOrder'] !== true)
+      this.step({ kind: 'confirmed' });
     if (parent !== JOB_SESSION) return;
     if (type === 'stream') this.#stream(message, content);
     else if (type === 'execute_reply') {
@@ -374,19 +421,15 @@ export class Job {
   }
 
   #stream({ metadata, buffers }: JupyterMessage, { name, text }: Record<string, unknown>): void {
-    const number = parseObject(metadata)?.['nbos_job'];
+    const { nbos_job: number, nbos_job_ready: isReady } = parseObject(metadata) ?? {};
+    if (isReady && this.#kernel) {
+      this.step({ kind: 'ready', host: hostOf(this.#kernel) });
+      return;
+    }
     if (typeof number !== 'number') {
       // The log may already have the lost messages: a job finds gaps by its own output numbers.
       if (!isLossNote(metadata, String(text))) this.note(forJob(String(text)));
       return;
-    }
-    if (this.record.startedAt === undefined) {
-      const kernel = this.#kernel;
-      this.record.startedAt = Date.now();
-      this.record.host = kernel?.members.get(kernel.executor)?.host ?? '';
-      this.#notice = '';
-      this.#parts.save();
-      this.#parts.changed();
     }
     if (number < this.#outputs || !this.#noteGap(number)) return;
     const bytes = buffers[0] ?? Buffer.from(String(text));
@@ -418,92 +461,14 @@ export class Job {
   }
 
   #setNotice(text: string): void {
-    this.#notice = text.slice(0, REASON_CHARS);
+    this.#notice = text;
     this.waiters.changed();
-  }
-
-  /** Whether the replica that ran the job is gone, as opposed to one of its GPUs. */
-  get #isExecutorGone(): boolean {
-    const [cell] = this.#kernel?.line.decided.values() ?? [];
-    return !this.#kernel?.members.has(cell?.executor ?? 0);
   }
 
   #conclude(reply: Record<string, unknown>): void {
-    const { ename, evalue } = reply;
-    const exit = EXITED.safeParse(reply).data?.payload[0];
-    if (exit !== undefined) {
-      const loss = this.#noteGap(exit.outputs) ? '' : 'the gateway could not write all output';
-      this.end(exit.reason || loss, exit.code);
-    } else if (ename === 'ExecutorLost' && this.#isExecutorGone)
-      this.#lost(`${this.record.host || 'its host'} was lost while the job ran`);
-    else if (ename === 'ExecutorLost' || ename === 'ExecutorDied')
-      this.#lost(forJob(String(evalue)));
-    else if (evalue || ename) this.end(forJob(String(evalue || ename)));
-    else this.#endCancelled('its kernel was shut down or restarted');
+    const outcome = outcomeOf(this.#parts.controlPlane, this.record, reply);
+    if (outcome.is === 'exited' && !this.#noteGap(EXITED.parse(reply).payload[0].outputs))
+      outcome.detail ||= 'the gateway could not write all output';
+    this.step({ kind: 'concluded', outcome });
   }
-
-  #endCancelled(reason: string): void {
-    if (this.record.end !== undefined || this.#kernel?.life.isHandedOver) return;
-    this.record.cancelledAt ??= Date.now();
-    this.end(reason);
-  }
-
-  #lost(why: string): void {
-    const { record } = this;
-    if (record.restarts >= record.retries || record.cancelledAt !== undefined) {
-      this.end(why);
-      return;
-    }
-    this.#replaceKernel();
-    record.restarts++;
-    this.note(`the job starts again (retry ${record.restarts} of ${record.retries}): ${why}`, 0);
-    this.#parts.save();
-  }
-
-  #replaceKernel(): void {
-    const { record } = this;
-    this.#removeKernel();
-    record.kernel = newKernelId(record.id);
-    record.isSent = false;
-    record.startedAt = undefined;
-    record.host = '';
-    this.#missingSince = undefined;
-    this.#absence = '';
-    this.#outputs = 0;
-  }
-
-  /** Ends the job at once, and kills what is left of it. */
-  end(reason: string, exitCode: number | null = null): void {
-    if (this.record.end !== undefined || this.#kernel?.life.isHandedOver) return;
-    this.record.end = { at: Date.now(), exitCode, reason: reason.slice(0, REASON_CHARS) };
-    this.#parts.save();
-    this.#removeKernel();
-    this.waiters.changed();
-  }
-
-  #removeKernel(): void {
-    const { controlPlane, log } = this.#parts;
-    this.#attachment?.detach();
-    this.#attachment = undefined;
-    this.#reply = undefined;
-    const id = this.#kernel?.id;
-    if (id)
-      inBackground(log, "a job's kernel was not removed", controlPlane.kernels.remove(id, true));
-  }
-}
-
-function isDown(host: LiveHost | undefined): boolean {
-  return host !== undefined && (host.isLost || host.isRevoked);
-}
-
-/** Rewords a notice for a cell: sentences about magics and variables do not apply to a job. */
-function forJob(notice: string): string {
-  const sentences = notice
-    .replace(/^NotebookOS: /, '')
-    .trim()
-    .split(/(?<=\.)\s+/);
-  return sentences
-    .filter((each, at) => at === 0 || !/%gpus|# nbos:|KERNEL_GPUS|variables/i.test(each))
-    .join(' ')
-    .replaceAll(/\b(this|the) cell\b/gi, '$1 job');
 }

@@ -1,13 +1,29 @@
-import { join } from 'node:path';
-import type { Logger } from 'pino';
+import { randomUUID } from 'node:crypto';
 import { z } from 'zod';
-import { JOB_ID } from '../../api/job-types.ts';
-import { type StateFile, stateFile } from '../state-file.ts';
+import { END_CAUSES, JOB_ID } from '../../api/job-types.ts';
+import { RESERVED_VARIABLES, VARIABLE_NAME } from '../../grants/grant.ts';
 
 const COMMAND_CHARS = 16_384;
 const TEXT = z.string().refine((text) => !text.includes('\0'), 'has a NUL');
 const CELLS = z.int().min(0).max(65_535);
 export const SIZE = z.object({ rows: CELLS, columns: CELLS });
+
+/** Values by name. Names are checked apart from the record, so that the error can say what is wrong. */
+const NAMED = z
+  .record(z.string(), TEXT)
+  .refine(
+    (all) => Object.keys(all).every((name) => VARIABLE_NAME.test(name)),
+    'expected names of letters, digits and _ that do not begin with a digit',
+  )
+  .refine(
+    (all) => JSON.stringify(all).length <= COMMAND_CHARS,
+    `has more than ${COMMAND_CHARS} characters: use a file`,
+  );
+const ENV = NAMED.superRefine((all, context) => {
+  for (const name of Object.keys(all))
+    if (RESERVED_VARIABLES.test(name) || name.startsWith('NOTEBOOKOS_'))
+      context.addIssue(`${name} is set by NotebookOS`);
+});
 
 const FIELDS = z.strictObject({
   kind: z.enum(['command', 'notebook', 'shell']).default('command'),
@@ -23,6 +39,21 @@ const FIELDS = z.strictObject({
   /** name of a kernelspec; '' for the default */
   environment: z.string().max(256).default(''),
   gpus: z.number().min(0).max(1024).optional(),
+  /** the cores and memory that the job requests; the defaults depend on its host */
+  cpus: z.number().min(0.1).max(100_000).optional(),
+  memoryMb: z.int().min(1).optional(),
+  /** a label, which the jobs of a sweep can share */
+  name: z
+    .string()
+    .regex(
+      /^[\p{L}\p{N}_][\p{L}\p{N}_.,=+:/-]{0,63}$/u,
+      'expected up to 64 letters, digits and _.,=+:/-',
+    )
+    .optional(),
+  /** the longest run time of an attempt, without suspensions */
+  timeMs: z.int().min(1_000).optional(),
+  /** a notebook's parameters, each as a Python literal */
+  parameters: NAMED.optional(),
   background: z.boolean().default(false),
   retries: z.int().min(0).max(100).default(0),
   /** whether a client will send standard input */
@@ -30,11 +61,17 @@ const FIELDS = z.strictObject({
   terminal: SIZE.extend({ name: TEXT.max(64) }).optional(),
 });
 
-export const JOB_REQUEST = FIELDS.refine(
-  ({ kind, command: { length } }) =>
-    ({ command: length > 0, notebook: length === 2, shell: length === 0 })[kind],
-  'expected a command, the two files of a notebook, or a shell without a command',
-).refine(({ stdin, retries }) => !stdin || retries === 0, 'input cannot be repeated for a retry');
+export const JOB_REQUEST = FIELDS.extend({ env: ENV.optional() })
+  .refine(
+    ({ kind, parameters }) => !parameters || kind === 'notebook',
+    'only a notebook has parameters',
+  )
+  .refine(
+    ({ kind, command: { length } }) =>
+      ({ command: length > 0, notebook: length === 2, shell: length === 0 })[kind],
+    'expected a command, the two files of a notebook, or a shell without a command',
+  )
+  .refine(({ stdin, retries }) => !stdin || retries === 0, 'input cannot be repeated for a retry');
 /** A user's validated request to run a command, a notebook or a shell as a job. */
 export type JobRequest = z.infer<typeof JOB_REQUEST>;
 
@@ -45,27 +82,58 @@ const RECORD = z.object({
   user: z.object({ id: z.string(), admin: z.boolean() }),
   /** id of the current attempt's kernel, chosen before the kernel is created */
   kernel: z.string(),
-  /** whether the job's execute_request may have been sent to the current attempt's kernel */
+  /** whether the command may have begun in the current attempt's kernel */
   isSent: z.boolean(),
   /** the name of a terminal in JupyterLab */
   labName: z.string().optional(),
+  envNames: z.array(z.string()).optional(),
+  /** the encrypted values of `envNames`, until the job ends */
+  sealedEnv: z.string().optional(),
+  /** the job comes from a backup, and no attempt begins until its owner releases it */
+  isHeld: z.literal(true).optional(),
   restarts: z.int(),
   host: z.string(),
   /** when the job was submitted, in ms since the epoch like the job's other times */
   submittedAt: z.number(),
   startedAt: z.number().optional(),
   cancelledAt: z.number().optional(),
-  end: z.object({ at: z.number(), exitCode: z.int().nullable(), reason: z.string() }).optional(),
+  timedOutAt: z.number().optional(),
+  end: z
+    .object({
+      at: z.number(),
+      exitCode: z.int().nullable(),
+      reason: z.string(),
+      cause: z.enum(END_CAUSES).optional(),
+    })
+    .optional(),
 });
 /** A job's request and progress, which are stored so that the job survives a gateway restart. */
 export type JobRecord = z.infer<typeof RECORD>;
 
-const STORED = z.object({ v: z.literal(1), jobs: z.array(RECORD) });
-export type JobsFile = StateFile<z.infer<typeof STORED>>;
+const STORED_JOB = RECORD.extend({ isUnfinished: z.literal(true).optional() });
+type StoredJob = z.infer<typeof STORED_JOB>;
+export const STORED = z.object({ v: z.literal(1), jobs: z.array(STORED_JOB) });
+export type StoredJobs = z.infer<typeof STORED>;
 
-/** Gives access to jobs.json in `folder`, the file that stores all users' jobs. */
-export function jobsFile(folder: string, log: Logger): JobsFile {
-  return stateFile(join(folder, 'jobs.json'), STORED, (fields) =>
-    log.error(fields, 'the list of jobs is damaged; running jobs continue as plain kernels'),
-  );
+/** A new kernel id that begins with the job's id, so that kernel commands accept the job's id. */
+export function newKernelId(job: string): string {
+  return job + randomUUID().slice(job.length);
+}
+
+/**
+ * A waiting job is stored so that a gateway of 0.3.0 can take over. That version never orders a
+ * start, so it must not find the job's kernel. If it would run the job wrongly, it finds an end.
+ */
+export function toStored(record: JobRecord): StoredJob {
+  if (record.isSent || record.end !== undefined) return record;
+  if (!record.envNames && !record.parameters && !record.isHeld)
+    return { ...record, kernel: newKernelId(record.id) };
+  const end = { at: record.submittedAt, exitCode: null, reason: 'it needs NotebookOS 0.4.0' };
+  return { ...record, end, isUnfinished: true };
+}
+
+/** An attempt that has not begun ends with its gateway, so the job gets a new kernel. */
+export function fromStored({ isUnfinished, ...record }: StoredJob): JobRecord {
+  if (isUnfinished) record.end = undefined;
+  return record.isSent || record.end ? record : { ...record, kernel: newKernelId(record.id) };
 }

@@ -51,8 +51,15 @@ export function jobRoutes(jobs: Jobs | undefined, limits: HttpLimits): Route[] {
     },
     ofJob('GET', '', (job) => job.status()),
     ofJob('GET', '/log', readLog),
-    ofJob('POST', '/interrupt', (job) => job.interrupt()),
-    ofJob('POST', '/cancel', (job) => job.cancel()),
+    ofJob('POST', '/interrupt', (job) => job.interrupt().then(() => jobs.stored())),
+    ofJob('POST', '/cancel', (job) => {
+      job.cancel();
+      return jobs.stored();
+    }),
+    ofJob('POST', '/release', (job) => {
+      job.release();
+      return jobs.stored();
+    }),
     ofJob('POST', '/input', async (job, context) => {
       if (job.record.user.id !== context.get('user').id)
         throw new Refusal(403, "Only a job's owner may send input to it");
@@ -71,10 +78,7 @@ async function readLog(job: Job, context: ApiContext): Promise<JobLogPage> {
   const from = Number(position);
   const { state, reason } = job.status();
   const hasNews = (): boolean =>
-    job.output.end > from ||
-    !!job.record.end ||
-    job.state !== state ||
-    job.status().reason !== reason;
+    job.output.end > from || job.isOver || job.state !== state || job.status().reason !== reason;
   if (wait !== undefined) await job.waiters.until(hasNews, WAIT_MS);
   // Read the status before the log, so that the log is complete if the status says "ended".
   const page = { job: job.status(), ...(await job.output.read(from)) };

@@ -172,7 +172,7 @@ export class Kernels implements KernelService {
   async #start(
     meta: KernelMeta,
     notice: string,
-    request: Pick<CreateKernel, 'isJob' | 'signal'> & { isFork?: true },
+    request: Pick<CreateKernel, 'isJob' | 'onlyHost' | 'signal'> & { isFork?: true },
   ): Promise<LiveKernel> {
     const { table, loop, log, quotas } = this.#options;
     quotas.admit(meta);
@@ -192,15 +192,16 @@ export class Kernels implements KernelService {
     this.#options.onNamed(kernel);
     const { session } = kernel;
     const { need, gpuType, replicas } = meta;
+    const opened = { session, need, gpuType, replicas, onlyHost: request.onlyHost };
     if (isDeferred) {
       // A host may take hours, and clients wait for a new kernel only for seconds. The kernel
       // therefore begins as an empty archived one, and its first cell asks for a host.
       kernel.own.activity.claimedUntil = performance.now() + CLAIM_MS;
-      loop.post({ kind: 'session-opened', session, need, gpuType, replicas, isStored: true });
+      loop.post({ kind: 'session-opened', ...opened, isStored: true });
       this.#options.forgotten.add(kernel);
       return kernel;
     }
-    loop.post({ kind: 'session-opened', session, need, gpuType, replicas });
+    loop.post({ kind: 'session-opened', ...opened });
     try {
       const isPlaced = state.sessions[session]?.kernel === 'placed';
       if (!(kernel.isPerCell ? couldEverFit(state, need, gpuType) : isPlaced))

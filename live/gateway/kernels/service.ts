@@ -77,6 +77,8 @@ export interface CreateKernel extends SessionFields {
   successor?: string | undefined;
   /** the kernel of a job: it has one replica and no notebook, and `create` does not await it */
   isJob?: boolean;
+  /** the scheduler's number of the only host on which the kernel may be placed */
+  onlyHost?: number | undefined;
   /** aborting this signal removes the kernel that is being created */
   signal?: AbortSignal;
 }

@@ -260,7 +260,7 @@ export class Quotas {
    * Drops unnamed undo states if only they put the user over the quota.
    * @throws NbosError quota if this kernel would put its user over a quota
    */
-  admit({ userId, need }: KernelMeta): void {
+  admit({ userId, need }: Pick<KernelMeta, 'userId' | 'need'>): void {
     const usage = this.usageOf(userId);
     const gpus = need.gpuMillis / 1000;
     refuse(usage, 'kernels', 1);

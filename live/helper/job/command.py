@@ -8,6 +8,7 @@ from __future__ import annotations
 import base64
 import contextlib
 import fcntl
+import json
 import os
 import pwd
 import select
@@ -28,20 +29,26 @@ PAUSE_S = 0.004
 PENDING_BYTES = 1 << 20
 # Most reads after the command has exited: a daemon that it started may write for ever.
 LAST_READS = 64
+# Without the gateway's order to start, the cell frees its GPUs after this many seconds.
+ORDER_S = 60
+THREAD_VARIABLES = ('OMP_NUM_THREADS', 'MKL_NUM_THREADS', 'OPENBLAS_NUM_THREADS')
 # ipykernel sets these for the output area of a notebook.
 NOTEBOOK_VARIABLES = ('TERM', 'CLICOLOR', 'CLICOLOR_FORCE', 'FORCE_COLOR', 'PAGER', 'GIT_PAGER')
 
 
-def environment_of(job: dict) -> dict:
+def environment_of(job: dict, order: dict) -> dict:
     env = {name: value for name, value in os.environ.items() if name not in NOTEBOOK_VARIABLES}
     if 'inline' in env.get('MPLBACKEND', ''):
         del env['MPLBACKEND']
-    return {'PYTHONUNBUFFERED': '1', **env, **job['env'], 'PWD': job['cwd']}
+    if order.get('threads'):
+        env.update(dict.fromkeys(THREAD_VARIABLES, str(order['threads'])))
+    return {'PYTHONUNBUFFERED': '1', **env, **job['env'], **order['env'], 'PWD': job['cwd']}
 
 
 def words_of(job: dict) -> list:
     if job['kind'] == 'notebook':
-        return [sys.executable, '-c', job['notebookProgram'], *job['command']]
+        parameters = json.dumps(job['parameters'])
+        return [sys.executable, '-c', job['notebookProgram'], *job['command'], parameters]
     if job['kind'] == 'command':
         return job['command']
     shells = [os.environ.get('SHELL', ''), 'bash']
@@ -61,6 +68,8 @@ class Command:
         self.last_output = b''
         self.child: Any = None
         self.early_signal = 0
+        self.order: dict = {}
+        self.is_ordered = threading.Event()
         self.streams: dict[int, str] = {}
         self.stdin = -1
         # The lock guards `pending`, which the kernel's control thread fills.
@@ -83,6 +92,16 @@ class Command:
         self.sent += 1
         self.last_output = (self.last_output + data)[-CHUNK_BYTES:]
 
+    def await_order(self) -> bool:
+        """The gateway stores a start before it orders it, so that no command runs twice."""
+        for _ in range(ORDER_S):
+            self.kernel.session.send(
+                self.kernel.iopub_socket, 'stream', {'name': 'stdout', 'text': ''}, self.request,
+                metadata={'nbos_job_ready': True})
+            if self.is_ordered.wait(1) or self.early_signal:
+                break
+        return self.is_ordered.is_set()
+
     def start(self) -> None:
         if self.terminal:
             self.stdin, stdin = os.openpty()
@@ -95,7 +114,7 @@ class Command:
         os.set_blocking(self.stdin, False)
         self.child = subprocess.Popen(
             words_of(self.job), stdin=stdin, stdout=stdout, stderr=stderr, cwd=self.job['cwd'],
-            env=environment_of(self.job), start_new_session=True,
+            env=environment_of(self.job, self.order), start_new_session=True,
             preexec_fn=(lambda: fcntl.ioctl(0, termios.TIOCSCTTY, 0)) if self.terminal else None)
         for each in {stdin, stdout, stderr}:
             os.close(each)
@@ -109,7 +128,9 @@ class Command:
 
     def resize(self, size: dict) -> None:
         packed = struct.pack('HHHH', size['rows'], size['columns'], 0, 0)
-        fcntl.ioctl(self.stdin, termios.TIOCSWINSZ, packed)
+        self.terminal = size
+        if self.stdin >= 0:
+            fcntl.ioctl(self.stdin, termios.TIOCSWINSZ, packed)
 
     def send_signal(self, number: int) -> None:
         if self.child is None:
@@ -121,6 +142,9 @@ class Command:
 
     async def handle_control(self, stream: Any, ident: Any, request: dict) -> None:
         content = request['content']
+        if 'start' in content:
+            self.order = content['start']
+            self.is_ordered.set()
         if content.get('terminate'):
             self.send_signal(signal.SIGTERM)
         if self.terminal and content.get('interrupt'):
@@ -128,7 +152,7 @@ class Command:
                 os.killpg(os.tcgetpgrp(self.stdin), signal.SIGINT)
         if self.terminal and 'size' in content:
             self.resize(content['size'])
-        reply = {'status': 'ok', 'taken': self.take_input(content)}
+        reply = {'status': 'ok', 'taken': self.take_input(content), 'awaitsOrder': not self.order}
         os.write(self.waker, b'.')
         self.kernel.session.send(stream, 'nbos_job_reply', reply, request, ident=ident)
 
@@ -191,25 +215,35 @@ class Command:
         return self.child.returncode
 
 
-def run(shell: Any, job: dict) -> None:
-    command = Command(shell.kernel, job)
-    signal.signal(signal.SIGINT, lambda number, _: command.send_signal(number))
+def result_of(command: Command) -> dict:
+    if not command.await_order():
+        return {'code': 125, 'reason': 'the order to start did not arrive', 'hasBegun': False}
+    module: dict = {}
+    exec(command.job['memoryProgram'], module)
+    memory = module['MemoryWatch'](command.order['memoryMb'], command.order['hostMb'])
     try:
         command.start()
     except OSError as error:
         code = 127 if isinstance(error, FileNotFoundError) else 126
-        reason = f'{error.filename or "the command"}: {error.strerror}'
-    else:
-        shell.kernel.control_handlers['nbos_job_request'] = command.handle_control
-        # An empty first output tells the gateway that the command runs.
-        command.publish('stdout', b'')
+        return {'code': code, 'reason': f'{error.filename or "the command"}: {error.strerror}'}
+    # An empty first output shows that the log is that of a command which has run.
+    command.publish('stdout', b'')
+    with memory.watching():
         code, reason = command.relay(), ''
-        limits = getattr(shell.kernel, 'nbos_limits', None)
-        error = command.last_output.decode(errors='replace') if code else None
-        for note in limits.notes(error) if limits else ():
-            command.publish('stderr', f'NotebookOS: {note}\n'.encode())
-        if code < 0:
-            code, reason = 128 - code, f'ended by signal {-code} ({signal.strsignal(-code)})'
+    limits = getattr(command.kernel, 'nbos_limits', None)
+    error = command.last_output.decode(errors='replace') if code else None
+    for note in limits.notes(error) if limits else ():
+        command.publish('stderr', f'NotebookOS: {note}\n'.encode())
+    if code < 0:
+        code, reason = 128 - code, f'ended by signal {-code} ({signal.strsignal(-code)})'
+    shortage = memory.explain(code)
+    return {'code': code, 'reason': shortage or reason, 'isOutOfMemory': bool(shortage)}
+
+
+def run(shell: Any, job: dict) -> None:
+    command = Command(shell.kernel, job)
+    signal.signal(signal.SIGINT, lambda number, _: command.send_signal(number))
+    shell.kernel.control_handlers['nbos_job_request'] = command.handle_control
+    result = result_of(command)
     # The reply is stored in the kernel's log, so the result outlasts the gateway.
-    result = {'source': 'nbos_job', 'code': code, 'reason': reason, 'outputs': command.sent}
-    shell.payload_manager.write_payload(result)
+    shell.payload_manager.write_payload({'source': 'nbos_job', **result, 'outputs': command.sent})

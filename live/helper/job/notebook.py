@@ -1,10 +1,11 @@
-"""notebook.py SOURCE TARGET: the command of a job that runs a notebook.
+"""notebook.py SOURCE TARGET PARAMETERS: the command of a job that runs a notebook.
 
 It needs only ipykernel and its dependencies, since an environment may lack nbclient and nbformat.
 """
 
 from __future__ import annotations
 
+import ast
 import contextlib
 import json
 import os
@@ -46,6 +47,34 @@ def read_notebook(path: str) -> dict:
     if language.lower() != 'python':
         sys.exit(f'{path} is in {language}, not Python. Try: nbos run -- jupyter execute {path}')
     return notebook
+
+
+def inject(notebook: dict, parameters: dict[str, str]) -> None:
+    """Adds a cell that sets the parameters, where and as papermill does."""
+    def tagged(tag: str) -> list[int]:
+        tags = (cell.get('metadata', {}).get('tags', ()) for cell in notebook['cells'])
+        return [at for at, each in enumerate(tags) if tag in each]
+
+    lines = ['# Parameters\n', *(f'{name} = {value}\n' for name, value in parameters.items())]
+    cell = {'cell_type': 'code', 'metadata': {'tags': ['injected-parameters']}, 'source': lines}
+    if notebook.get('nbformat_minor', 0) >= 5:
+        cell['id'] = os.environ['NOTEBOOKOS_JOB']
+    earlier, defaults = tagged('injected-parameters'), tagged('parameters')
+    if earlier:
+        notebook['cells'][earlier[0]] = cell
+    else:
+        notebook['cells'].insert(defaults[0] + 1 if defaults else 0, cell)
+    if defaults:
+        known = re.findall(r'\w+', ''.join(notebook['cells'][defaults[0]]['source']))
+        for name in sorted(parameters.keys() - known):
+            print(f'The cell tagged "parameters" does not mention {name}.', file=sys.stderr)
+    else:
+        print('No cell is tagged "parameters", so they are set first, and any cell that assigns '
+              'them overrides them.', file=sys.stderr)
+    with contextlib.suppress(ValueError, SyntaxError, TypeError):
+        values = {name: ast.literal_eval(value) for name, value in parameters.items()}
+        stored = json.loads(json.dumps(values, allow_nan=False))
+        notebook.setdefault('metadata', {}).setdefault('papermill', {})['parameters'] = stored
 
 
 def version_of(path: str) -> int | None:
@@ -127,7 +156,9 @@ class Run:
                 if kernel.poll() is not None:
                     if self.stop_signal:
                         sys.exit(128 + self.stop_signal)
-                    sys.exit(f"The notebook's kernel ended with status {kernel.returncode}.")
+                    status = kernel.returncode
+                    print(f"The notebook's kernel ended with status {status}.", file=sys.stderr)
+                    sys.exit(128 + signal.SIGKILL if status == -signal.SIGKILL else 1)
 
     def run_cell(self, cell: dict, client: Any, kernel: subprocess.Popen) -> bool:
         code = GPUS_MAGIC.sub('', ''.join(cell['source']))
@@ -169,11 +200,13 @@ class Run:
             print(f'Wrote {self.target}', file=sys.stderr)
 
 
-def main(source: str, target: str) -> None:
+def main(source: str, target: str, parameters: str) -> None:
     from jupyter_client.blocking.client import BlockingKernelClient
 
     source = os.path.abspath(source)
     run = Run(source, target)
+    if json.loads(parameters):
+        inject(run.notebook, json.loads(parameters))
     for path in (os.path.dirname(run.target), *filter(os.path.exists, [run.target])):
         if not os.access(path, os.W_OK):
             sys.exit(f'{path} cannot be written. Name another file with --output.')

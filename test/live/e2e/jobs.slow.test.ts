@@ -14,7 +14,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
+import { machineSize } from '../../../live/agent/gpu/memory-limit.ts';
 import type { JobStatus } from '../../../live/api/job-types.ts';
+import { testWithPart } from '../../skip.ts';
 import { LONG_HOST_TIMEOUT, System } from './system.ts';
 
 const folder = realpathSync(mkdtempSync(join(tmpdir(), 'nbos-jobs-')));
@@ -108,6 +110,50 @@ test('a notebook gets the GPUs that it asks for, and its outputs up to an error'
   assert.equal([second.outputs.at(-1).ename, second.execution_count], ['ZeroDivisionError', 2]);
   assert.equal([third.outputs, third.execution_count], [[], null]);
 });
+
+test('parameters follow the tagged cell, in a copy of the notebook', async () => {
+  const cells = [
+    { cell_type: 'code', source: 'lr = tag = None', metadata: { tags: ['parameters'] } },
+    { cell_type: 'code', source: 'print([lr, tag])', metadata: {} },
+  ];
+  const text = JSON.stringify({ nbformat: 4, nbformat_minor: 4, metadata: {}, cells });
+  writeFileSync(join(folder, 'sweep.ipynb'), text);
+  const { stdout, stderr } = await nbos('run sweep.ipynb -p lr -1.0 -r tag 007'.split(' ')).ended;
+  assert.is(stdout, "[-1.0, '007']\n", stderr);
+  const copy = JSON.parse(readFileSync(/Wrote (.*)/.exec(stderr)![1]!, 'utf8'));
+  assert.equal(copy.metadata.papermill.parameters, { lr: -1, tag: '007' });
+  assert.is(readFileSync(join(folder, 'sweep.ipynb'), 'utf8'), text);
+});
+
+test('a job gets variables and threads, and is cancelled by name or by its time limit', async () => {
+  const script = 'echo first; echo $A $OMP_NUM_THREADS; sleep 600';
+  const run = nbos([...'run --name lr --cpus 1 --env A=b=c -- sh -c'.split(' '), script]);
+  await run.prints('b=c 1');
+  const [id] = (await nbos(['cancel', 'lr']).ended).stdout.split(' ');
+  assert.is((await run.ended).code, 143);
+  assert.is((await nbos(['logs', id!, '--tail', '1']).ended).stdout, 'b=c 1\n');
+  assert.is((await nbos('run --time 1s -- sleep 600'.split(' ')).ended).code, 124);
+});
+
+testWithPart(
+  test,
+  process.platform === 'linux' ? '' : 'needs Linux',
+  'Linux ranks a job by the memory above its request',
+  async () => {
+    const scoreOf = async (usedMb: number, requestMb: number): Promise<number> => {
+      const code = `kept = b'x' * (${usedMb} << 20); print(open('/proc/self/oom_score').read())`;
+      return Number(
+        (await nbos(['run', '--memory', `${requestMb}M`, '--', 'python3', '-c', code]).ended)
+          .stdout,
+      );
+    };
+    const [within, above] = [
+      await scoreOf(100, Math.round(machineSize(false).memoryMb / 4)),
+      await scoreOf(20, 1),
+    ];
+    assert.ok(within > 0 && above > within, `${above} and ${within}`);
+  },
+);
 
 const IN_TERMINAL = `
 import fcntl, os, pty, struct, sys, termios

@@ -1,6 +1,7 @@
 import { NbosError } from '../../../core/errors.ts';
 import type { KeptGpus } from '../../../core/gpus/kept.ts';
 import { forkedState } from '../../../live/agent/undo/fork.ts';
+import { JOB_SESSION } from '../../../live/api/job-types.ts';
 import type { ControlPlane } from '../../../live/gateway/control-plane.ts';
 import type { Agents } from '../../../live/gateway/links.ts';
 import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
@@ -16,6 +17,7 @@ import type {
   GatewayRequest,
   RestoreAnswer,
 } from '../../../live/wire/messages.ts';
+import { FakeCommand, type Say } from './fake-command.ts';
 import {
   changeMembers,
   type FakeGroup,
@@ -43,6 +45,8 @@ export class FakeAgents {
   readonly runs = new Map<string, number>();
   /** msg_ids of the cells whose code has begun */
   readonly begun = new Set<string>();
+  /** the cells of jobs that have run */
+  readonly commands: { kernel: string; command: FakeCommand }[] = [];
   readonly requests: GatewayRequest[] = [];
   /** names of pooled processes by host */
   readonly pooled = new Map<string, Set<string>>();
@@ -466,7 +470,8 @@ export class FakeAgents {
       this.#abort(kernel, start, 'executor-died');
       return;
     }
-    const { header, content, msgId } = group.log.open.get(start.cell)!.submit;
+    const { submit } = group.log.open.get(start.cell)!;
+    const { header, content, msgId } = submit;
     const gpus = Number(/reaches (\d+) cards/.exec(content)?.[1] ?? 0);
     if (gpus > start.devices.length) {
       const { cell, attempt, epoch, executor: member } = start;
@@ -480,14 +485,23 @@ export class FakeAgents {
       return;
     }
     const parent = Buffer.from(header);
-    const say = (type: string, content: object): void => {
-      const message = messageOf({ header: newHeader(type, `${start.executor}`), parent, content });
+    const say: Say = (type, content, metadata = {}) => {
+      const message = messageOf({
+        header: newHeader(type, `${start.executor}`),
+        parent,
+        content,
+        metadata,
+      });
       this.output(kernel, start, message, group);
     };
     this.begun.add(msgId);
     const key = `${kernel} ${start.cell}`;
     this.runs.set(key, (this.runs.get(key) ?? 0) + 1);
     runCell(group, start, say, (entry) => this.apply(kernel, entry, group));
+    if (submit.session !== JOB_SESSION) return;
+    const command = new FakeCommand(group, submit, say);
+    group.run!.command = command;
+    this.commands.push({ kernel, command });
   }
 
   output(
@@ -526,6 +540,9 @@ export class FakeAgents {
     frames: readonly Uint8Array[],
   ): void {
     if (channel === 'stdin') return;
+    const command = this.groups.get(kernel)?.run?.command;
+    const order = command && JSON.parse(Buffer.from(frames[3]!).toString()).start;
+    if (order) command?.begin(order);
     const reply = answerTo(frames[0]!, member);
     this.#tellGateway(host, { t: 'from-kernel', kernel, member, channel }, framesOf(reply));
   }

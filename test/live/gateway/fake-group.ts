@@ -49,6 +49,8 @@ export interface FakeRun {
   suspendedMs?: number;
   /** how it ends once it is resumed */
   fails?: boolean;
+  /** set for the cell of a job */
+  command?: { begin(order: unknown): void; reply(): object };
 }
 
 export function newGroup(log: KernelLog, index: number): FakeGroup {

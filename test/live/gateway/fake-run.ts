@@ -16,7 +16,7 @@ function deltaOf(name: string, version: number): Delta {
 
 /**
  * Runs a cell as kernels in memory do: `print N` says N lines, `fail` raises, `hang` waits for an
- * interrupt, `slow MS` takes that long, `set NAME` leaves a variable. A job's cell hangs.
+ * interrupt, `slow MS` takes that long, `set NAME` leaves a variable. Jobs: `FakeCommand`.
  * `undo NAME` takes back the last cell if that was `spoil NAME`, which is like `set`, or else fails.
  * `say` takes its outputs, `ended` its END.
  */
@@ -36,9 +36,10 @@ export function runCell(
       group.run.fails ||= failed;
       return;
     }
+    const ofJob = group.run.command?.reply();
     group.run = undefined;
     const status = failed ? 'error' : 'ok';
-    const content = JSON.stringify({ status, execution_count: start.count, ename: word });
+    const content = JSON.stringify({ status, execution_count: start.count, ename: word, ...ofJob });
     const { cell, attempt, epoch } = start;
     const delta =
       (word === 'set' || word === 'spoil') && !failed ? deltaOf(argument!, cell) : NO_CHANGE;

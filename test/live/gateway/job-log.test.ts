@@ -43,4 +43,13 @@ test('a log goes on after half a line, and refuses a newer format', async () => 
   );
 });
 
+test('a log that was dropped whole says so, and keeps its position', async () => {
+  const log = new JobLog(folder, () => 1e6);
+  add(log, 1);
+  log.dropOldest();
+  assert.is(await textOf(new JobLog(folder, () => 1e6)), 'cut ');
+  add(log, 2);
+  assert.is(await textOf(log), 'cut 2 ');
+});
+
 test.run();

@@ -1,18 +1,19 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { pino } from 'pino';
 import * as assert from 'uvu/assert';
 import { batchFcfs } from '../../../core/policies/batch-fcfs.ts';
 import { fair } from '../../../core/policies/fair.ts';
 import { notebookos } from '../../../core/policies/notebookos.ts';
 import { reservation } from '../../../core/policies/reservation.ts';
+import { HostPool } from '../../../live/gateway/hosts/host-pool.ts';
 import type { Job } from '../../../live/gateway/jobs/job.ts';
-import { Jobs } from '../../../live/gateway/jobs/jobs.ts';
+import type { Jobs } from '../../../live/gateway/jobs/jobs.ts';
 import { JOB_REQUEST, type JobRequest } from '../../../live/gateway/jobs/record.ts';
 import { headerOf } from '../../../live/gateway/kernels/cell.ts';
 import { streamNote } from '../../../live/jupyter/headers.ts';
 import { lossNote } from '../../../live/jupyter/loss-note.ts';
+import { jobsForRestore } from '../../../live/maintenance/backup.ts';
 import { virtualSuite } from '../../virtual-time.ts';
 import {
   Client,
@@ -20,62 +21,55 @@ import {
   create,
   type Kit,
   type KitOptions,
-  locateNowhere,
   pause,
   startKit,
   stopKit,
   USER,
   until,
 } from './control-plane-kit.ts';
+import { JobsDisk, jobsOver } from './jobs-kit.ts';
 
 const test = virtualSuite('jobs');
 let kit: Kit;
 let jobs: Jobs;
 let folder: string;
+let disk: JobsDisk;
 
 test.after.each(() => {
-  jobs.close();
+  void jobs.close();
   stopKit(kit);
   rmSync(folder, { recursive: true });
 });
 
 function openJobs(): void {
-  const users = { nameFor: (name: string) => name, hasLeft: () => false };
-  const log = pino({ level: 'error' });
-  jobs = new Jobs({ controlPlane: kit.controlPlane, folder, users, locate: locateNowhere, log });
+  jobs = jobsOver(kit.controlPlane, folder, disk);
 }
 
 function start(options: KitOptions = {}): void {
   folder = mkdtempSync(join(tmpdir(), 'nbos-jobs-'));
+  disk = new JobsDisk();
   kit = startKit({ hosts: 2, config: { replicas: 1, prewarmPool: 'none' }, ...options });
   openJobs();
 }
 
 function restart(hosts?: string[]): void {
-  jobs.close();
+  void jobs.close();
   kit.controlPlane.close();
   kit.controlPlane = controlPlaneOver(kit.agents, { config: { replicas: 1 } });
   openJobs();
   kit.agents.connect(kit.controlPlane, hosts);
 }
 
-function submit(request: Partial<JobRequest> = {}): Promise<Job> {
-  return jobs.submit(JOB_REQUEST.parse({ command: ['train'], gpus: 2, ...request }), USER);
+function submit(request: Partial<JobRequest> = {}, user = USER): Promise<Job> {
+  return jobs.submit(JOB_REQUEST.parse({ command: ['train'], gpus: 2, ...request }), user);
 }
 
 const kernelOf = ({ record }: Job) => kit.controlPlane.table.get(record.kernel);
 const hasCell = (job: Job): boolean => kernelOf(job)?.running !== undefined;
-const ended = (job: Job): Promise<void> => until(() => !!job.record.end, 'the job ends', 90_000);
+const ended = (job: Job): Promise<void> => until(() => job.isOver, 'the job ends', 90_000);
 
-/** Waits for the job's cell, and sends the first output as the real runner does. */
 async function started(job: Job): Promise<Job> {
-  await until(() => hasCell(job), 'the job runs');
-  const kernel = kernelOf(job)!;
-  const output = streamNote('', headerOf(kernel.running!), '', 'stdout');
-  kit.controlPlane.delivery.broadcast(kernel, {
-    ...output,
-    metadata: Buffer.from('{"nbos_job":0}'),
-  });
+  await until(() => job.state === 'running', 'the job runs');
   return job;
 }
 
@@ -252,6 +246,172 @@ test("fair: a cell goes before its user's starved jobs, and the suspended job is
   kit.agents.end(id);
   await until(() => first.state === 'running', 'the job resumes');
   assert.not.ok(later.some(hasCell));
+});
+
+const BOB = { id: 'bob', admin: false };
+const QUICK = { command: ['exit', '0', '100'] };
+const waits = (job: Job, cause: string) => until(() => job.status().cause === cause, cause);
+const refusal = (request: Partial<JobRequest>) =>
+  submit(request).then(
+    () => '',
+    ({ message }) => message,
+  );
+const runs = (): number => kit.agents.commands.filter(({ command }) => command.hasBegun).length;
+
+for (const gpus of [0, 1])
+  test(`jobs with ${gpus} GPUs wait for broken hosts, and use the one that works again`, async () => {
+    start();
+    kit.agents.broken.add('h1').add('h2');
+    const sweep = [];
+    for (let at = 0; at < 8; at++) sweep.push(await submit({ ...QUICK, gpus }));
+    await waits(sweep[0]!, 'start-failed');
+    assert.match(sweep[0]!.status().reason, 'no module named ipykernel');
+    kit.agents.broken.delete('h2');
+    for (const job of sweep) await ended(job);
+    assert.ok(sweep.every(({ state, record }) => state === 'succeeded' && record.restarts === 0));
+  });
+
+test('with a full gateway disk, no result is shown and no job begins or holds GPUs', async () => {
+  start({ hosts: 1 });
+  const [first, second] = [await started(await submit(QUICK)), await submit(QUICK)];
+  disk.isFull = true;
+  for (const job of [first, second]) await waits(job, 'not-stored');
+  assert.equal([first.status().exitCode, runs(), kernelOf(second)], [null, 1, undefined]);
+  assert.match(await refusal({}), 'cannot store');
+  disk.isFull = false;
+  await ended(second);
+  assert.equal([first.state, second.state, runs()], ['succeeded', 'succeeded', 2]);
+});
+
+test('a restore holds waiting jobs, and finds one that has begun since the backup', async () => {
+  start({ hosts: 1 });
+  const all = [
+    await submit(QUICK),
+    await submit(),
+    await submit(QUICK),
+    await submit({ env: { A: 'b' } }),
+  ];
+  const backup = jobsForRestore(disk.text).text;
+  await started(all[1]!);
+  await pause(100);
+  disk.startFrom(backup);
+  restart();
+  const [done, running, waiting, withEnv] = jobs.list(USER) as [Job, Job, Job, Job];
+  await started(running);
+  kit.agents.end(running.record.kernel);
+  for (const job of [done, waiting, withEnv]) await waits(job, 'held');
+  assert.throws(() => withEnv.release(), /values of --env/);
+  assert.is(runs(), 2);
+  waiting.release();
+  await ended(waiting);
+  assert.equal([runs(), running.status().cause], [3, 'exit']);
+});
+
+test('a job that 0.3.0 had sent to its kernel runs once, whether it had begun or not', async () => {
+  start({ hosts: 1 });
+  const before = [await started(await submit()), await submit(QUICK)];
+  await pause(100);
+  const records = before.map(({ record }) => ({ ...record, isSent: true, startedAt: undefined }));
+  disk.startFrom(JSON.stringify({ v: 1, jobs: records }));
+  restart();
+  const [first, second] = jobs.list(USER) as [Job, Job];
+  kit.agents.end((await started(first)).record.kernel);
+  await ended(second);
+  assert.equal([first.status().cause, second.state, runs()], ['exit', 'succeeded', 2]);
+});
+
+test("a host's time limit, and a signal on a leaving host, cost a retry", async () => {
+  start({ hosts: 3 });
+  const job = await started(await submit({ retries: 2 }));
+  const beat = { t: 'agent-beat', at: 9_999, timeLimitMs: 10_000, positions: [] } as const;
+  kit.controlPlane.notice(job.record.host, beat, []);
+  await until(() => job.record.restarts === 1, 'the first retry');
+  await started(job);
+  kit.controlPlane.drains.leaves(kit.controlPlane.hosts.get(job.record.host)!);
+  kit.agents.end(job.record.kernel);
+  await until(() => job.record.restarts === 2, 'the second retry');
+  await started(job);
+});
+
+test('variables reach the command, also after a restart, and no file or log', async () => {
+  start({ hosts: 1 });
+  const first = await started(await submit());
+  await submit({ env: { TOKEN: 'sesame' } });
+  restart();
+  kit.agents.end(first.record.kernel);
+  const job = await started(jobs.list(USER)[1]!);
+  assert.match(JSON.stringify(kit.agents.commands.at(-1)!.command.order), '"TOKEN":"sesame"');
+  assert.not.match(JSON.stringify([disk.text, kit.agents.requests, job.status()]), 'sesame');
+});
+
+test('a time limit does not count a suspension', async () => {
+  start(FAIR);
+  const job = await started(await submit({ background: true, timeMs: 3_000 }));
+  await ended(await submit({ command: ['exit', '0', '6000'] }));
+  await pause(1_500);
+  assert.is(job.state, 'running');
+  await ended(job);
+  assert.equal([job.state, job.status().cause], ['failed', 'time-limit']);
+});
+
+for (const size of [{ cpus: 8 }, { memoryMb: 60_000 }])
+  test(`jobs of ${JSON.stringify(size)} are spread, queue, and take turns by user`, async () => {
+    start({ limits: { jobKillMs: 100 } });
+    const sweep: Job[] = [];
+    for (let at = 0; at < 4; at++) sweep.push(await started(await submit({ gpus: 0, ...size })));
+    assert.is(sweep.map(({ record }) => record.host).join(), 'h1,h2,h1,h2');
+    const [own, other] = [
+      await submit({ gpus: 0, ...size }),
+      await submit({ gpus: 1, ...size }, BOB),
+    ];
+    await waits(other, 'room');
+    await started(await submit({ gpus: 1 }));
+    await started(await submit({ gpus: 0, kind: 'shell', command: [] }));
+    sweep[1]!.cancel();
+    assert.is((await started(other)).record.host, 'h2');
+    assert.is(own.status().cause, 'room');
+  });
+
+test('small jobs overtake a large one only for a while', async () => {
+  start({ hosts: 1, limits: { jobKillMs: 100 } });
+  const first = await started(await submit({ gpus: 0 }));
+  const large = await submit({ gpus: 0, cpus: 16 });
+  await ended(await submit({ gpus: 0, ...QUICK }, BOB));
+  Object.assign(large.machine.wait!, { since: Date.now() - 3_600_000 });
+  await waits(await submit({ gpus: 0 }, BOB), 'room');
+  first.cancel();
+  await started(large);
+});
+
+test('a cluster grows from nothing for jobs without GPUs', async () => {
+  const config = { replicas: 1, minHosts: 0, bufferHosts: 0, scaling: 'on-demand' } as const;
+  start({ config, provisioner: (hosts) => new HostPool(hosts) });
+  for (const _ of kit.agents.hosts) await started(await submit({ gpus: 0, cpus: 16 }));
+});
+
+test('jobs that could never run are refused, and so are all if they are switched off', async () => {
+  start({ limits: { gpusPerUser: 3 } });
+  const earlier = await submit(QUICK);
+  await ended(earlier);
+  assert.match(await refusal({ gpus: 4 }), 'may have 3 GPUs');
+  assert.match(await refusal({ gpus: 3 }), 'no host has more than 2');
+  assert.match(await refusal({ cpus: 17 }), 'no host has 17 cores');
+  Object.assign(kit.controlPlane.limits, { jobsPerUser: 0 });
+  assert.match(await refusal({}), 'switched off');
+  const terminal = { ...JOB_REQUEST.parse({ kind: 'shell', gpus: 0 }), labName: '1' };
+  await started(await jobs.submit(terminal, USER));
+  await pause(1_000);
+  assert.ok(jobs.list(USER).includes(earlier));
+});
+
+test("the site's logs are bounded at the cost of the user with the most", async () => {
+  start({ limits: { userJobLogsMb: 0.01 } });
+  const small = await submit(QUICK, BOB);
+  await ended(small);
+  const floods = [await started(await submit()), await started(await submit())];
+  for (const job of floods) job.note('x'.repeat(100_000));
+  await until(() => floods[0]!.output.bytes === 0, 'the older flood is dropped');
+  assert.ok(small.output.bytes > 0 && floods[1]!.output.bytes > 0);
 });
 
 test.run();

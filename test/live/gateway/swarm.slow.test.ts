@@ -13,12 +13,17 @@ const REGRESSIONS = Object.values({
   'Run All goes on after a failure': [36, 44, 86],
   'a replaced log runs its queue again after a reboot': [100_259],
 }).flat();
+const JOB_REGRESSIONS = Object.values({
+  'a result changes, or a job runs again, under the next gateway': [1, 17],
+  'a full disk, a quota or a broken host fails a waiting job': [2, 9, 11],
+  'a move to a broken host leaves a kernel without a majority': [102],
+}).flat();
 const FAILURES_SHOWN = 20;
 
 /** What was done, and what the gateway asked of its agents. */
-function live(seed: number): Promise<string[]> {
+function live(seed: number, hasJobs = false): Promise<string[]> {
   return inVirtualTime(async () => {
-    const swarm = new Swarm(seed);
+    const swarm = new Swarm(seed, hasJobs);
     try {
       await swarm.live();
       return swarm.history;
@@ -31,16 +36,22 @@ function live(seed: number): Promise<string[]> {
   });
 }
 
-test('kernels keep their cells and variables through random lives and failures', async () => {
+async function liveAll(seeds: Iterable<number>, hasJobs: boolean): Promise<void> {
   const failures: string[] = [];
-  for (const seed of seedsWith(SEEDS, REGRESSIONS))
-    await live(seed).catch((error) => {
+  for (const seed of seeds)
+    await live(seed, hasJobs).catch((error) => {
       if (SEEDS === 1) throw error;
       const found = error.actual === undefined ? '' : JSON.stringify(error.actual);
       failures.push(`NBOS_SEED=${seed} ${error.message} ${found}`.slice(0, 250));
     });
   assert.is(failures.length, 0, failures.slice(0, FAILURES_SHOWN).join('\n'));
-});
+}
+
+test('kernels keep their cells and variables through random lives and failures', () =>
+  liveAll(seedsWith(SEEDS, REGRESSIONS), false));
+
+test('jobs beside them end as their commands did, and run no more often than allowed', () =>
+  liveAll(seedsWith(Math.ceil(SEEDS / 10), JOB_REGRESSIONS), true));
 
 test('cells are suspended and resumed, and kernels are forked, in those lives', async () => {
   let history = '';

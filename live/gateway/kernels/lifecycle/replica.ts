@@ -131,7 +131,17 @@ export function failed(
   const neverWas =
     kernel.meta.replicas === 1 && !kernel.isPerCell && replica.position === undefined;
   if (replica.position !== undefined) replica.position.process = 'dead';
-  if (!replica.joined || neverWas) leave(context, replica);
+  const { changes } = kernel.life;
+  const mayVote =
+    replica.joined || changes.some(({ add, attempts }) => add === replica && attempts > 0);
+  // A migration's target may be one of two voters. Without its log, the other would never have a
+  // majority again, so the target first leaves the Raft group.
+  const hasSource = othersOf(context, replica).some(
+    ({ joined, container }) => joined && container !== -1,
+  );
+  if (kernel.hasOneLog && mayVote && hasSource && replica.catchUp !== undefined)
+    changes.push({ remove: replica, attempts: 0, isBusy: false });
+  else if (!replica.joined || neverWas) leave(context, replica);
   loseContainer(context, replica, blamesHost);
 }
 

@@ -62,8 +62,7 @@ def answering(handle):
 def handle_setup(content):
     if content.get('lifeline'):
         end_with_agent(content['lifeline'])
-    if content.get('isTemporary'):
-        volunteer_for_oom_killer()
+    volunteer_for_oom_killer(is_first=bool(content.get('isTemporary')))
     HELPER.key = bytes.fromhex(content['key'])
     HELPER.directory = content['directory']
     HELPER.blobs = content['blobs']

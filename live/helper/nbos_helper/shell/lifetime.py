@@ -20,7 +20,10 @@ def end_with_agent(path: str) -> None:
         lifeline.detach()
 
 
-def volunteer_for_oom_killer() -> None:
-    """Makes this process the first victim when memory runs out. Needs no privilege."""
+def volunteer_for_oom_killer(is_first: bool) -> None:
+    """Puts this process before the host's services when memory runs out. Needs no privilege.
+
+    Ordinary kernels take the middle of the scale, so that a job can subtract its memory request.
+    """
     with contextlib.suppress(OSError), open('/proc/self/oom_score_adj', 'w') as file:
-        file.write('1000')
+        file.write('1000' if is_first else '500')

@@ -18,6 +18,7 @@ import {
 import { FakeAgents } from '../fake-agents.ts';
 import { disagreements, isMisbooked } from './agreement.ts';
 import { Notebook } from './notebook.ts';
+import { Sweep } from './sweep.ts';
 
 const STEPS = 40;
 const PATHS = ['/a.ipynb', '/b.ipynb', '/c.ipynb'];
@@ -95,8 +96,9 @@ export class Swarm {
   #kernels = 0;
   #gateways = 1;
   readonly #happened = new Set<string>();
+  readonly #sweep: Sweep | undefined;
 
-  constructor(seed: number) {
+  constructor(seed: number, hasJobs = false) {
     const draw = drawsOf(seed);
     const kind = KINDS[seed % KINDS.length]!;
     this.#draw = draw;
@@ -128,11 +130,13 @@ export class Swarm {
     this.agents.savesAlone = !this.#isPerCell && draw(4) > 0;
     this.agents.startMs = [1, 1, 40, 300][draw(4)]!;
     this.agents.saveMs = [1, 40, 300][draw(3)]!;
+    this.#sweep = hasJobs ? new Sweep(this.agents, draw) : undefined;
     this.#actions = this.#chooseActions();
     this.history.push(
       `${kind.name} ${JSON.stringify({ hosts, store: this.agents.hasStore, limits })}`,
     );
     this.#controlPlane = controlPlaneOver(this.agents, this.#options);
+    this.#sweep?.open(this.#controlPlane);
     this.agents.connect(this.#controlPlane);
     this.#delayProposals();
   }
@@ -181,6 +185,8 @@ export class Swarm {
       'store forgets': () => this.#storeForgets(),
     };
     if (this.#options.provisioner !== undefined) some['drain'] = () => this.#drain();
+    if (this.#sweep) some['break a host'] = () => this.#breakHost();
+    always.push(...(this.#sweep?.actions() ?? []));
     return [...always, ...cells, ...Object.entries(some).filter(() => draw(5) < 3)];
   }
 
@@ -222,7 +228,7 @@ export class Swarm {
 
   /** The kernels as the gateway has them now. */
   describe(): string[] {
-    return [...this.#controlPlane.table].map((kernel) => {
+    const kernels = [...this.#controlPlane.table].map((kernel) => {
       const { id, state, life, cells, members } = kernel;
       const { lastFailure } = kernel.life;
       const open = [...cells.values()].map((cell) => cell.state);
@@ -230,9 +236,11 @@ export class Swarm {
       const booked = this.#controlPlane.loop.core.state.sessions[kernel.session]?.replicas;
       return JSON.stringify({ id, state, life, lastFailure, open, replicas, booked });
     });
+    return [...kernels, ...(this.#sweep?.describe() ?? [])];
   }
 
   close(): void {
+    this.#sweep?.close();
     this.#controlPlane.close();
     this.agents.close();
   }
@@ -415,7 +423,14 @@ export class Swarm {
     }
   }
 
+  /** The host answers, but starts no process until it is healed. */
+  #breakHost(): void {
+    const { broken, hosts } = this.agents;
+    broken.add(hosts[this.#draw(hosts.length)]!);
+  }
+
   #heal(): void {
+    if (this.agents.broken.size > 0) this.agents.mend();
     for (const host of this.#down) {
       this.agents.cut(host, false);
       this.agents.hello(host);
@@ -444,6 +459,7 @@ export class Swarm {
     const isNowhere = ({ kernel }: Notebook): boolean =>
       this.agents.logsOf(kernel).length === 0 && before.table.get(kernel)?.isForgotten !== true;
     if (this.#inState('open').some(isNowhere)) return;
+    this.#sweep?.stop();
     before.close();
     const { agents } = this;
     const late = isReboot ? agents.hosts.filter(() => this.#draw(2) === 0) : [];
@@ -457,6 +473,7 @@ export class Swarm {
     const controlPlane = controlPlaneOver(this.agents, this.#options);
     this.#controlPlane = controlPlane;
     this.#gateways++;
+    if (this.#sweep) this.history.push(`  ${this.#sweep.open(controlPlane)}`);
     agents.connect(controlPlane, early);
     const attached = new Set<Notebook>();
     while (late.length > 0) {
@@ -506,6 +523,7 @@ export class Swarm {
 
   /** What must hold after every step. */
   #check(): void {
+    this.#sweep?.check();
     assert.equal(disagreements(this.#controlPlane), []);
     const { used, most } = this.#controlPlane.quotas.usageOf(USER.id).gpus;
     const isExact = most > 0 && this.#gateways === 1;
@@ -528,6 +546,7 @@ export class Swarm {
     this.#heal();
     this.agents.storeSays = undefined;
     if (this.#drained !== '') this.#drain();
+    this.#sweep?.mend();
     const hasRestarted = this.#gateways > 1;
     // With the only host that had accepted a request, its gateway may have gone too.
     if (this.#isSingle && hasRestarted) for (const each of this.#inState('open')) each.sendAgain();
@@ -537,7 +556,9 @@ export class Swarm {
     for (const notebook of this.#inState('open')) await this.#checkVariables(notebook);
     this.#check();
     if (this.#options.provisioner === undefined) await this.#deleteAll();
-    else await this.#hostsSettle();
+    await this.#until(() => this.#sweep?.finish() ?? true, 'all jobs end');
+    if (!this.#hasLostHosts) this.#sweep?.checkUnharmed();
+    if (this.#options.provisioner !== undefined) await this.#hostsSettle();
     for (const [cell, runs] of this.agents.runs) assert.is(runs, 1, `${cell} ran ${runs} times`);
     this.#checkGivenUp();
     const mayLose = this.#hasLostHosts || (hasRestarted && this.#isSingle);
@@ -547,6 +568,8 @@ export class Swarm {
 
   /** A cell is given up only if it may have begun, and its kernel can go on elsewhere. */
   #checkGivenUp(): void {
+    // A cell also ends if its process has died and the host cannot start another.
+    if (this.#happened.has('break a host')) return;
     const { hosts, hasStore, begun } = this.agents;
     const givenUp = this.#notebooks.flatMap((each) => each.givenUp());
     if (!this.#isSingle) {
@@ -564,7 +587,7 @@ export class Swarm {
       await this.#until(() => {
         // Cells that cannot be suspended may be in the way.
         for (const each of this.#isFairShare ? this.#controlPlane.table : [kernel])
-          if (each.running !== undefined && !each.isKept)
+          if (each.running !== undefined && !each.isKept && each.meta.userId === USER.id)
             void this.#controlPlane.kernels.interrupt(each.id);
         return notebook.unanswered().length + kernel.cells.size !== open;
       }, `the cells of kernel ${kernel.id} are answered`);

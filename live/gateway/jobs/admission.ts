@@ -1,0 +1,90 @@
+import { NbosError } from '../../../core/errors.ts';
+import { gpusText } from '../../../core/text.ts';
+import type { ControlPlane } from '../control-plane.ts';
+import { needOfGpus } from '../kernels/request.ts';
+import { GATEWAY_LIMITS, type GatewayLimits } from '../limits.ts';
+import type { JobRecord, JobRequest } from './record.ts';
+import { fitsOn, machineOf, sizeText } from './room.ts';
+
+/** Refuses at submission the jobs that could never run, since an accepted job waits for ever. */
+
+/** Terminals without GPUs belong to working with notebooks, so they stay when jobs are off. */
+export function isSwitchedOff(limits: GatewayLimits, job: Pick<JobRecord, 'gpus' | 'labName'>) {
+  return limits.jobsPerUser === 0 && (job.labName === undefined || job.gpus > 0);
+}
+
+/** The most unfinished jobs of a user, and the most finished ones that are kept. */
+export function mostJobs({ jobsPerUser }: GatewayLimits): number {
+  return jobsPerUser || GATEWAY_LIMITS.jobsPerUser;
+}
+
+/**
+ * Fills in the site's default environment, and that environment's GPUs.
+ * @throws NbosError request-invalid
+ */
+export async function environmentOf({ kernels }: ControlPlane, request: JobRequest) {
+  const { specs, default: usual } = await kernels.specs();
+  const environment = request.environment || usual;
+  const names = Object.keys(specs).filter((name) => specs[name]!.spec['language'] === 'python');
+  if (!names.includes(environment))
+    throw new NbosError(
+      'request-invalid',
+      `no Python environment is called "${environment}"`,
+      `Give --environment one of: ${names.join(', ')}.`,
+    );
+  const gpus = request.gpus ?? kernels.usualGpus(specs[environment]!);
+  return { environment, gpus: needOfGpus(gpus).gpuMillis / 1000 };
+}
+
+/**
+ * `open` is the number of the user's unfinished jobs.
+ * @throws NbosError request-invalid, quota
+ */
+export function refuseUnfit(controlPlane: ControlPlane, job: JobRecord, open: number): void {
+  const { limits, loop, quotas } = controlPlane;
+  const { id: user } = job.user;
+  if (isSwitchedOff(limits, job))
+    throw new NbosError(
+      'quota',
+      'jobs are switched off on this site (jobsPerUser is 0)',
+      'Use a notebook, or ask the operator.',
+    );
+  if (open >= mostJobs(limits))
+    throw new NbosError(
+      'quota',
+      `${user} has ${open} unfinished jobs, and may have no more (jobsPerUser)`,
+      'Wait for one to end, or use nbos cancel.',
+    );
+  if (job.background && !loop.core.state.isFairShare)
+    throw new NbosError(
+      'request-invalid',
+      'background jobs need the policy fair, which can suspend them',
+      'Leave --background out, or ask the operator for --policy fair.',
+    );
+  const { most } = quotas.usageOf(user).gpus;
+  if (most > 0 && job.gpus > most)
+    throw new NbosError(
+      'quota',
+      `${user} may have ${gpusText(most)}, and this job takes ${job.gpus}`,
+      `Ask for fewer with --gpus, or ask an administrator for: nbos quota ${user} --gpus N.`,
+    );
+  refuseTooLarge(controlPlane, job);
+}
+
+function refuseTooLarge({ allowance, hosts }: ControlPlane, job: JobRecord): void {
+  const most = allowance.mostOnOneHost();
+  if (job.gpus > most)
+    throw new NbosError(
+      'request-invalid',
+      `${gpusText(job.gpus)} cannot be provided: no host has more than ${most}`,
+      'Ask for fewer with --gpus.',
+    );
+  const machines = hosts.all().flatMap((host) => machineOf(host) ?? []);
+  const able = machines.filter(({ gpus }) => gpus >= job.gpus);
+  if (able.length === 0 || able.some((machine) => fitsOn(machine, job))) return;
+  throw new NbosError(
+    'request-invalid',
+    `no host has ${sizeText(job)}`,
+    `Lower --cpus or --memory. Hosts have ${[...new Set(able.map(sizeText))].join(', or ')}.`,
+  );
+}

@@ -1,0 +1,133 @@
+import { mayProvision } from '../../../core/hosts/demand.ts';
+import type { ControlPlane } from '../control-plane.ts';
+import { needOfGpus } from '../kernels/request.ts';
+import { isSwitchedOff } from './admission.ts';
+import { type Job, kernelGpusOf } from './job.ts';
+import { fitsOn, machineOf, needsRoom, Room, sizeText } from './room.ts';
+import { isHeld, mayBeRunning, type Wait } from './state.ts';
+import { errorText, forJob } from './wording.ts';
+
+/** How long smaller jobs may overtake one that waits for cores or memory. */
+const OVERTAKEN_MS = 1_800_000;
+
+/** One pass over the unfinished jobs, which decides the jobs that get a kernel now. */
+export class QueuePass {
+  readonly #controlPlane: ControlPlane;
+  readonly #canStore: boolean;
+  readonly #room: Room;
+  readonly #byUser = new Map<string, Job[]>();
+
+  /** `jobs` are in the order of submission. */
+  constructor(controlPlane: ControlPlane, jobs: readonly Job[], canStore: boolean) {
+    this.#controlPlane = controlPlane;
+    this.#canStore = canStore;
+    const states = jobs.map(({ machine }) => machine);
+    this.#room = new Room(controlPlane, states);
+    const [longest] = states
+      .filter(({ wait }) => wait?.cause === 'room' && Date.now() - wait.since > OVERTAKEN_MS)
+      .sort((a, b) => a.wait!.since - b.wait!.since);
+    if (longest !== undefined) this.#room.reserve(longest);
+    for (const job of jobs) {
+      const own = this.#byUser.get(job.record.user.id) ?? [];
+      this.#byUser.set(job.record.user.id, own);
+      own.push(job);
+    }
+  }
+
+  /** Free room goes first to the user who has the least, and then to the one who waited longest. */
+  run(): void {
+    const users = Array.from(this.#byUser, ([user, jobs]) => {
+      const waiting = jobs.find(({ machine }) => machine.wait?.cause === 'room');
+      const since = waiting?.machine.wait!.since ?? Date.now();
+      return { jobs, since, load: this.#room.loadOf(user) };
+    });
+    for (const { jobs } of users.sort((a, b) => a.load - b.load || a.since - b.since))
+      this.#advanceUser(jobs);
+  }
+
+  #advanceUser(jobs: readonly Job[]): void {
+    const { limits, loop, draining } = this.#controlPlane;
+    // An environment that does not start must not hold up the user's other jobs.
+    const failing = jobs.flatMap(({ machine, record }) =>
+      machine.failures ? [record.environment] : [],
+    );
+    /** the waiting jobs so far, for each group of jobs that must start in order */
+    const lines = new Map<string, Job[]>();
+    for (const job of jobs.filter(({ machine }) => !isHeld(machine))) {
+      const { gpus, cpus, memoryMb, background, kind, environment } = job.record;
+      const isOrdered = loop.core.state.isFairShare && gpus > 0 && kind !== 'shell';
+      const likeness = isOrdered
+        ? [failing.includes(environment) && environment]
+        : [gpus, cpus, memoryMb, kind, environment];
+      const key = [background, ...likeness].join('\0');
+      const ahead = lines.get(key) ?? [];
+      lines.set(key, ahead);
+      const { phase, place } = job.machine;
+      if (phase.is !== 'queued') {
+        // Kernels that start together become ready in any order.
+        job.observe(!draining && !(isOrdered && ahead.some((each) => each.isEnteringQueue)));
+        if (place && !job.hasAllocation && this.#room.hasBetterPlace(job.machine))
+          job.step({ kind: 'displaced' });
+      } else if (Date.now() >= phase.notBefore && !draining) this.#admit(job, ahead, jobs);
+      const waits = !mayBeRunning(job.machine) && !job.record.end;
+      if (waits && ahead.length < limits.jobsInLine) ahead.push(job);
+    }
+  }
+
+  #admit(job: Job, ahead: readonly Job[], own: readonly Job[]): void {
+    const wait = this.#obstacleOf(job, ahead, own);
+    if (wait !== undefined) job.step({ kind: 'deferred', wait });
+    else if (!needsRoom(job.record)) job.step({ kind: 'admitted', place: undefined });
+    // One booking for each user in a pass lets users take turns. A new kernel causes another pass.
+    else if (!own.some(({ machine }) => machine.phase.is === 'creating')) this.#place(job);
+  }
+
+  #place(job: Job): void {
+    const { loop, hosts } = this.#controlPlane;
+    const place = this.#room.placeFor(job.machine);
+    if (place !== undefined) {
+      job.step({ kind: 'admitted', place });
+      this.#room.book(job.machine);
+      return;
+    }
+    const cause = this.#room.hasHosts ? 'room' : 'host';
+    job.step({ kind: 'deferred', wait: { cause, detail: sizeText(job.record) } });
+    const { state } = loop.core;
+    if (state.config.fixed || state.pending.length > 0 || job.record.background) return;
+    const known = hosts.all().flatMap((host) => machineOf(host) ?? []);
+    const mayFit = known.length === 0 || known.some((machine) => fitsOn(machine, job.record));
+    if (mayFit && mayProvision(state)) loop.post({ kind: 'host-offered' });
+  }
+
+  #obstacleOf({ record }: Job, ahead: readonly Job[], own: readonly Job[]): Wait | undefined {
+    const { limits, quotas } = this.#controlPlane;
+    const { user, gpus } = record;
+    if (isSwitchedOff(limits, record)) return { cause: 'switched-off' };
+    if (!this.#canStore) return { cause: 'not-stored' };
+    // A job in the scheduler's queue has a process, and perhaps booked room, so only a few get
+    // there. That queue keeps order only among requests for the same number of GPUs.
+    const booksWhileWaiting = gpus > 0 && needsRoom(record);
+    const isInTheWay = ({ record: earlier, machine }: Job): boolean =>
+      earlier.gpus !== gpus || (machine.phase.is === 'queued' && !machine.failures);
+    if (ahead.length >= (booksWhileWaiting ? 1 : limits.jobsInLine) || ahead.some(isInTheWay))
+      return { cause: 'earlier-jobs' };
+    const usage = quotas.usageOf(user.id);
+    // The last kernel of a quota is better spent on a notebook than on a second waiting job.
+    if (ahead.length > 0 && usage.kernels.most > 0) {
+      const coming = own.filter(({ machine }) => machine.phase.is === 'creating').length;
+      if (usage.kernels.used + coming + 1 >= usage.kernels.most) return { cause: 'earlier-jobs' };
+    }
+    const refusal = quotas.whyNot(user.id, needOfGpus(gpus).gpuMillis);
+    if (refusal !== '') return { cause: 'quota', detail: forJob(refusal) };
+    const running = own.filter((job) => mayBeRunning(job.machine) && !job.record.background);
+    const taken = running.reduce((sum, job) => sum + job.record.gpus, 0);
+    if (booksWhileWaiting && usage.gpus.most > 0 && taken + gpus > usage.gpus.most)
+      return { cause: 'quota', detail: `your jobs hold ${taken} of ${usage.gpus.most} GPUs.` };
+    try {
+      quotas.admit({ userId: user.id, need: needOfGpus(kernelGpusOf(this.#controlPlane, record)) });
+      return undefined;
+    } catch (error) {
+      return { cause: 'quota', detail: errorText(error) };
+    }
+  }
+}

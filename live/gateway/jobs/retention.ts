@@ -1,0 +1,50 @@
+import { statfsSync } from 'node:fs';
+import type { GatewayLimits } from '../limits.ts';
+import { mostJobs } from './admission.ts';
+import type { Job } from './job.ts';
+
+const DAY_MS = 86_400_000;
+/** The logs of a whole site may be as large as those of this many users, and this much of a disk. */
+const SITE_USERS = 20;
+const DISK_SHARE = 0.1;
+
+function oldestFirst(jobs: readonly Job[]): Job[] {
+  const endOf = ({ record }: Job): number => record.end?.at ?? Number.MAX_SAFE_INTEGER;
+  return jobs.toSorted((a, b) => endOf(a) - endOf(b));
+}
+
+/** The finished jobs that are too old, or beyond the limits for their user. */
+export function expired(all: readonly Job[], limits: GatewayLimits): Job[] {
+  const kept = new Map<string, { jobs: number; bytes: number }>();
+  const newestFirst = oldestFirst(all.filter(({ isOver }) => isOver)).reverse();
+  return newestFirst.filter(({ record: { user, end }, output }) => {
+    const { jobs, bytes } = kept.get(user.id) ?? { jobs: 0, bytes: 0 };
+    kept.set(user.id, { jobs: jobs + 1, bytes: bytes + output.bytes });
+    const isOld = Date.now() - end!.at > limits.jobDays * DAY_MS;
+    return isOld || jobs >= mostJobs(limits) || bytes >= limits.userJobLogsMb * 1e6;
+  });
+}
+
+/** The size of the disk that holds `folder`. Some network file systems report none. */
+export function diskBytesOf(folder: string): number {
+  const { blocks, bsize } = statfsSync(folder);
+  return blocks * bsize || Number.POSITIVE_INFINITY;
+}
+
+/**
+ * Keeps the logs of the whole site within their limit. The user with the most output loses the
+ * oldest of it, so that nobody's flood removes the small logs of others. Results stay.
+ */
+export function trimLogs(all: readonly Job[], limits: GatewayLimits, diskBytes: number): void {
+  const bytesOf = (jobs: readonly Job[]): number =>
+    jobs.reduce((sum, { output }) => sum + output.bytes, 0);
+  const most = Math.min(SITE_USERS * limits.userJobLogsMb * 1e6, DISK_SHARE * diskBytes);
+  if (bytesOf(all) <= most) return;
+  const users = Array.from(new Set(all.map(({ record }) => record.user.id)), (user) =>
+    oldestFirst(all.filter(({ record }) => record.user.id === user)),
+  );
+  while (bytesOf(all) > most) {
+    const [largest] = users.sort((a, b) => bytesOf(b) - bytesOf(a));
+    largest!.find(({ output }) => output.bytes > 0)!.output.dropOldest();
+  }
+}

@@ -1,0 +1,134 @@
+import type { WaitCause } from '../../api/job-types.ts';
+import type { JobRecord } from './record.ts';
+
+/**
+ * How far a job is. Only `step` changes that.
+ *
+ *     queued ─► creating ─► starting ─► submitted ─► beginning ─► running ─► ending ─► ended
+ *        ▲──────────┴───────────┴───────────┴────────────┴─ ─ ─ ─ ─ ┘ costs a retry
+ *
+ * The job's cell starts the command only on the gateway's order. Until that order, an attempt can
+ * be dropped at no cost, so a failure of the site only sends the job back to the queue.
+ */
+export type Phase =
+  | { is: 'queued'; notBefore: number }
+  /** the attempt's kernel has been requested */
+  | { is: 'creating' }
+  /** the kernel waits for its process */
+  | { is: 'starting' }
+  /** the job's cell waits for GPUs */
+  | { is: 'submitted' }
+  /** the cell has its GPUs, and the start is being stored before it is ordered */
+  | { is: 'beginning' }
+  /** an earlier gateway has ordered the start, and no host has reported the kernel yet */
+  | { is: 'unreported'; since: number | undefined }
+  /** `command`: how far the command is known, or was told, to be */
+  | { is: 'running'; command: 'ordered' | 'confirmed' | 'terminated' }
+  /** the result is being stored, and is not shown yet */
+  | { is: 'ending' }
+  | { is: 'ended' };
+
+/** Why a job waits. `detail` is only for people. */
+export interface Wait {
+  readonly cause: WaitCause;
+  readonly detail?: string;
+}
+
+/** A host that was chosen for its free cores and memory, with the scheduler's number for it. */
+export interface Place {
+  readonly id: string;
+  readonly number: number;
+}
+
+export interface JobState {
+  readonly record: JobRecord;
+  phase: Phase;
+  wait: (Wait & { readonly since: number }) | undefined;
+  place: Place | undefined;
+  /** the attempts in a row that could not start, and the host of the latest */
+  failures: { readonly count: number; readonly host: string } | undefined;
+}
+
+/** How the job's cell has ended. */
+export type Outcome =
+  /** `isEvicted`: the command was stopped because its host is being taken away */
+  | { is: 'exited'; code: number; detail: string; isEvicted: boolean; isOutOfMemory: boolean }
+  | { is: 'not-begun' | 'lost' | 'failed'; detail: string }
+  | { is: 'shut-down' };
+
+/** What the rest of the gateway knows about the kernel of the job's attempt. */
+export type KernelFacts =
+  | { is: 'removed' }
+  /** `graceMs`: how long a host may take to report the kernel */
+  | { is: 'unknown'; graceMs: number; away: Absence }
+  | {
+      is: 'known';
+      isReady: boolean;
+      /** '' while no host has room for the kernel */
+      host: string;
+      cell: 'waiting' | 'started' | 'suspended';
+      /** how long the cell has been suspended in all; undefined while its host is silent */
+      suspendedMs: number | undefined;
+      /** why the kernel cannot run the cell, if the scheduler will not mend that */
+      failure: string | undefined;
+      away: Absence | undefined;
+    };
+
+/** A silent host of a job. */
+export interface Absence {
+  readonly host: string;
+  /** the host is revoked, or is back without the job */
+  readonly isFinal: boolean;
+  readonly hasOtherHost: boolean;
+}
+
+export type JobEvent =
+  /** The queue lets a queued job go on, or says why not. */
+  | { kind: 'admitted'; place: Place | undefined }
+  | { kind: 'deferred'; wait: Wait }
+  /** The host that was chosen for a waiting job no longer suits it. */
+  | { kind: 'displaced' }
+  | { kind: 'created' }
+  | { kind: 'not-created'; wait: Wait }
+  /** `maySubmit`: the user's earlier jobs are in the scheduler's queue. */
+  | { kind: 'observed'; kernel: KernelFacts; maySubmit: boolean }
+  /** A host has a kernel in which a held job has been started since the backup. */
+  | { kind: 'found'; kernel: string }
+  /** The job's cell waits for the order to start. */
+  | { kind: 'ready'; host: string }
+  | { kind: 'confirmed' }
+  | { kind: 'concluded'; outcome: Outcome }
+  /** The record is on the gateway's disk, and with a majority of the voters. */
+  | { kind: 'stored' }
+  /** `isWritten`: the disk has the record, and only the voters lack it. */
+  | { kind: 'not-stored'; isWritten: boolean }
+  | { kind: 'cancelled' }
+  | { kind: 'released' }
+  | { kind: 'input-closed' }
+  | { kind: 'deleted' };
+
+export type JobEffect =
+  | { kind: 'store' | 'create-kernel' | 'submit-cell' | 'order-start' | 'terminate' }
+  /**
+   * Without `isAtOnce`, the kernel is removed only when the record is stored, because the next
+   * gateway would need its log to learn what became of the command.
+   */
+  | { kind: 'leave-kernel'; kernel: string; isAtOnce: boolean }
+  | { kind: 'note'; text: string };
+
+/** The state of a job that was just submitted, or read from the list of jobs. */
+export function stateOf(record: JobRecord): JobState {
+  let phase: Phase = { is: 'queued', notBefore: 0 };
+  if (record.isSent) phase = { is: 'unreported', since: undefined };
+  if (record.end !== undefined) phase = { is: 'ended' };
+  return { record, phase, wait: undefined, place: undefined, failures: undefined };
+}
+
+export function mayBeRunning({ phase }: JobState): boolean {
+  return phase.is === 'running' || phase.is === 'unreported';
+}
+
+/** Whether the job waits for its owner to release it. */
+export function isHeld({ phase, record }: JobState): boolean {
+  return phase.is === 'queued' && record.isHeld === true;
+}

@@ -1,0 +1,39 @@
+import type { WaitCause } from '../../api/job-types.ts';
+import type { Wait } from './state.ts';
+
+const WAITS: Record<WaitCause, (detail: string) => string> = {
+  held: () =>
+    'held, because it comes from a backup and may have run since. Use nbos release or nbos cancel.',
+  'switched-off': () => 'waiting, because the operator has switched jobs off.',
+  'earlier-jobs': () => 'waiting behind your earlier jobs.',
+  quota: (detail) => `waiting for your quota: ${detail}`,
+  room: (detail) => `waiting for a host with ${detail} free.`,
+  host: () => 'waiting for a host that is up and has room.',
+  scheduler: (detail) => detail,
+  'start-failed': (detail) => `waiting to try again, because it could not start: ${detail}`,
+  'not-stored': () =>
+    'waiting, because the gateway cannot store its list of jobs. Tell the operator.',
+  'host-silent': (host) =>
+    `${host} does not answer. The job may still be running there, so it waits until the host is back. To give it up, cancel it.`,
+};
+
+export function waitText({ cause, detail = '' }: Wait): string {
+  return WAITS[cause](detail);
+}
+
+export function errorText(error: unknown): string {
+  const { message, hint = '' } = error as { message: string; hint?: string };
+  return `${message}. ${hint}`.trim();
+}
+
+/** Rewords a notice for a cell: sentences about magics and variables do not apply to a job. */
+export function forJob(notice: string): string {
+  const sentences = notice
+    .replace(/^NotebookOS: /, '')
+    .trim()
+    .split(/(?<=\.)\s+/);
+  return sentences
+    .filter((each, at) => at === 0 || !/%gpus|# nbos:|KERNEL_GPUS|variables/i.test(each))
+    .join(' ')
+    .replaceAll(/\b(this|the) cell\b/gi, '$1 job');
+}

@@ -1,0 +1,49 @@
+import type { SubmitEntry } from '../../../live/log/entries.ts';
+import type { FakeGroup } from './fake-group.ts';
+
+export type Say = (type: string, content: object, metadata?: object) => void;
+
+const ORDER_MS = 60_000;
+
+/**
+ * The program of a job's cell. The command `exit CODE MS` ends after that time, and any other runs
+ * until it is interrupted. The program of 0.3.0 does not wait for the order to start.
+ */
+export class FakeCommand {
+  hasBegun = false;
+  /** what the gateway sent with its order to start */
+  order: unknown;
+  #code = 130;
+  readonly #words: string[];
+  readonly #say: Say;
+  readonly #end: () => void;
+
+  constructor(group: FakeGroup, { content, metadata }: SubmitEntry, say: Say) {
+    const run = group.run!;
+    this.#words = JSON.parse(JSON.parse(content).code.split('\n')[0]).split(' ');
+    this.#say = say;
+    this.#end = () => run.end(false);
+    if (!metadata.includes('nbos_job_ready')) this.begin({});
+    else say('stream', { name: 'stdout', text: '' }, { nbos_job_ready: true });
+    setTimeout(() => this.hasBegun || this.#end(), ORDER_MS).unref();
+  }
+
+  begin(order: unknown): void {
+    if (this.hasBegun) return;
+    this.hasBegun = true;
+    this.order = order;
+    this.#say('stream', { name: 'stdout', text: '' }, { nbos_job: 0 });
+    const [word, code, ms] = this.#words;
+    if (word !== 'exit') return;
+    setTimeout(() => {
+      this.#code = Number(code);
+      this.#end();
+    }, Number(ms));
+  }
+
+  reply(): object {
+    const { hasBegun } = this;
+    const result = { code: this.#code, reason: '', outputs: Number(hasBegun), hasBegun };
+    return { status: 'ok', payload: [result] };
+  }
+}

@@ -1,0 +1,177 @@
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import * as assert from 'uvu/assert';
+import type { JobStatus } from '../../../../live/api/job-types.ts';
+import type { ControlPlane } from '../../../../live/gateway/control-plane.ts';
+import type { Job } from '../../../../live/gateway/jobs/job.ts';
+import type { Jobs } from '../../../../live/gateway/jobs/jobs.ts';
+import { JOB_REQUEST } from '../../../../live/gateway/jobs/record.ts';
+import { jobsForRestore } from '../../../../live/maintenance/backup.ts';
+import type { FakeAgents } from '../fake-agents.ts';
+import { JobsDisk, jobsOver } from '../jobs-kit.ts';
+
+const USERS = ['bob', 'cem'].map((id) => ({ id, admin: false }));
+const ADMIN = { id: 'admin', admin: true };
+const EXPLAINED_AFTER_MS = 15_000;
+
+interface Expected {
+  readonly code: number;
+  /** how often the command may begin */
+  mostRuns: number;
+  isCancelled?: true;
+  /** the result that a user has seen */
+  shown?: string | undefined;
+}
+
+/** The jobs in a swarm's life, and what must hold for them. */
+export class Sweep {
+  readonly #agents: FakeAgents;
+  readonly #draw: (n: number) => number;
+  readonly #folder = mkdtempSync(join(tmpdir(), 'nbos-sweep-'));
+  readonly #disk = new JobsDisk();
+  readonly #expected = new Map<string, Expected>();
+  #backup: string | undefined;
+  #controlPlane!: ControlPlane;
+  #jobs!: Jobs;
+
+  constructor(agents: FakeAgents, draw: (n: number) => number) {
+    this.#agents = agents;
+    this.#draw = draw;
+    this.#disk.delayMs = [1, 20, 200][draw(3)]!;
+  }
+
+  actions(): [string, () => unknown][] {
+    const draw = this.#draw;
+    const some = Object.entries({
+      'cancel a job': () => this.#cancel(),
+      "fill or free the gateway's disk": () => (this.#disk.isFull = !this.#disk.isFull),
+      'back up': () => (this.#backup = this.#disk.text),
+      'change a quota': () =>
+        this.#controlPlane.quotas.set(USERS[draw(2)]!.id, { kernels: draw(3) }),
+    });
+    const submit: [string, () => unknown] = ['submit jobs', () => this.#submit()];
+    return [submit, submit, submit, ...some.filter(() => draw(5) < 3)];
+  }
+
+  /** A gateway starts: on the same disk, with the voters' state, or from a backup. */
+  open(controlPlane: ControlPlane): string {
+    const how = ['restart', 'takeover', 'restore'][this.#draw(this.#backup ? 3 : 2)]!;
+    const disk = this.#disk;
+    disk.startFrom(how === 'restart' ? disk.text : disk.shared);
+    if (how === 'restore') disk.startFrom(jobsForRestore(this.#backup!).text);
+    this.#controlPlane = controlPlane;
+    this.#jobs = jobsOver(controlPlane, this.#folder, disk);
+    if (how !== 'restore') return how;
+    const known = new Map(this.#all().map((job) => [job.record.id, job]));
+    for (const [id, expected] of this.#expected) {
+      if (!known.has(id)) this.#expected.delete(id);
+      expected.mostRuns = this.#runs(id);
+      if (!known.get(id)?.record.end) expected.shown = undefined;
+    }
+    return how;
+  }
+
+  stop(): void {
+    this.check();
+    void this.#jobs.close();
+  }
+
+  close(): void {
+    void this.#jobs.close();
+    rmSync(this.#folder, { recursive: true });
+  }
+
+  #all(): Job[] {
+    return this.#jobs.list(ADMIN).filter(({ record }) => this.#expected.has(record.id));
+  }
+
+  async #submit(): Promise<void> {
+    const draw = this.#draw;
+    for (let left = 1 + draw(3); left > 0; left--) {
+      const [code, retries] = [draw(2) * 3, draw(3)];
+      const command = ['exit', `${code}`, `${draw(draw(3) === 0 ? 3_000 : 200)}`];
+      const size = draw(2) === 0 && { cpus: 4 + draw(12) };
+      const request = JOB_REQUEST.parse({ command, retries, gpus: draw(3), ...size });
+      await this.#jobs.submit(request, USERS[draw(2)]!).then(
+        ({ record }) => this.#expected.set(record.id, { code, mostRuns: 1 + retries }),
+        (error) => assert.ok(this.#disk.isFull, error.stack),
+      );
+    }
+  }
+
+  async #cancel(): Promise<void> {
+    const open = this.#all().filter(({ record }) => !record.end);
+    const job = open[this.#draw(open.length || 1)];
+    if (job === undefined) return;
+    const expected = this.#expected.get(job.record.id)!;
+    expected.isCancelled = true;
+    job.cancel();
+    await this.#jobs.stored().then(
+      () => (expected.mostRuns = this.#runs(job.record.id)),
+      (error) => assert.ok(this.#disk.isFull, error.stack),
+    );
+  }
+
+  #commands(id: string) {
+    return this.#agents.commands.filter(({ kernel }) => kernel.startsWith(id));
+  }
+
+  #runs(id: string): number {
+    return this.#commands(id).filter(({ command }) => command.hasBegun).length;
+  }
+
+  check(): void {
+    const cpus = new Map<string, number>();
+    for (const [id, expected] of this.#expected) {
+      const job = this.#jobs.get(id, ADMIN);
+      const status = job.status();
+      const { state, exitCode, reason, endedAt, host } = status;
+      assert.ok(this.#runs(id) <= expected.mostRuns, 'a job ran more often than allowed');
+      const result = endedAt === null ? undefined : `${state} ${exitCode} ${endedAt}`;
+      expected.shown ??= result;
+      assert.is(result, expected.shown, 'a result that was shown has changed');
+      if (endedAt !== null) this.#checkEnd(status, expected);
+      else if (state !== 'waiting' && !job.record.end && !job.record.isHeld)
+        cpus.set(host, (cpus.get(host) ?? 0) + (job.record.cpus ?? 0));
+      else if (state === 'waiting' && Date.now() - job.record.submittedAt > EXPLAINED_AFTER_MS)
+        assert.ok(reason, 'a job waits without saying why');
+    }
+    if (this.#backup === undefined)
+      assert.ok(Math.max(...cpus.values()) <= 16, 'jobs have more cores than their host');
+  }
+
+  #checkEnd({ id, state, exitCode, retries, reason }: JobStatus, expected: Expected): void {
+    if (state === 'cancelled') assert.ok(expected.isCancelled, `nobody cancelled: ${reason}`);
+    else if (exitCode !== null) assert.is(exitCode, expected.code);
+    else assert.ok(this.#commands(id).length > retries, `a job failed too early: ${reason}`);
+  }
+
+  /** Ends the faults that concern only jobs. */
+  mend(): void {
+    this.#disk.isFull = false;
+    for (const { id } of USERS) this.#controlPlane.quotas.set(id, { kernels: 0 });
+  }
+
+  /** Releases the held jobs, as their owners would. Returns whether all jobs have ended. */
+  finish(): boolean {
+    this.check();
+    for (const job of this.#all().filter((each) => each.status().cause === 'held')) {
+      const { id, retries } = job.record;
+      this.#expected.get(id)!.mostRuns = this.#runs(id) + 1 + retries;
+      job.release();
+    }
+    const hasKernels = [...this.#controlPlane.table].some(({ meta }) => meta.userId !== 'ann');
+    return !hasKernels && this.#all().every((job) => job.status().endedAt !== null);
+  }
+
+  /** Without a lost host or process, every job that was not cancelled has its command's code. */
+  checkUnharmed(): void {
+    for (const { state, exitCode, reason } of this.#all().map((job) => job.status()))
+      assert.ok(state === 'cancelled' || exitCode !== null, `a job has no result: ${reason}`);
+  }
+
+  describe(): string[] {
+    return this.#all().map((job) => JSON.stringify(job.status()));
+  }
+}
