@@ -178,10 +178,9 @@ function assumptionsOf(
   chosen: PartialConfig,
   site: Site | undefined,
 ): string[] {
-  const goal =
-    target === TARGET
-      ? `users wait at most ${TARGET.dailyWaitMinutes} minutes a day on average, and 99 % of the cells start within 30 s`
-      : target.text;
+  const wait = `users wait at most ${TARGET.dailyWaitMinutes} minutes a day on average`;
+  const start = target === TARGET ? ', and 99 % of the cells start within 30 s' : '';
+  const goal = [TARGET, WAIT_TARGET].includes(target) ? wait + start : target.text;
   const servers = serversOf(config);
   const origin = String(servers) === String(site?.servers) ? 'as the metrics show' : 'as given';
   const mixed = new Set(servers).size > 1 ? ' Servers of the last kind are removed first.' : '';

@@ -1,7 +1,7 @@
 import type { ExecutionParked, ExecutionResumed, SuspensionRefused } from '../events.ts';
 import { parkSuspended, takeGpus } from '../gpus/keeping.ts';
 import type { Reason } from '../reasons.ts';
-import type { Execution } from '../state/execution.ts';
+import { type Execution, isLeasedLate } from '../state/execution.ts';
 import { devicesAreFree, devicesOf, type Host } from '../state/host.ts';
 import { keeperOf } from '../state/keeper.ts';
 import { allocate, holdDevices, release } from '../state/ledger.ts';
@@ -51,7 +51,7 @@ export function beginTurn(state: State, execution: Execution): void {
   const isAnswered = turn.prompt === 'answered';
   if (isAnswered) delete turn.prompt;
   if (config.timeSliceMs === 0 || turn.isBackground) return;
-  if (execution.suspensions > 0 && !isRescued && !isAnswered) return;
+  if (execution.suspensions > 0 && !isRescued && !isAnswered && !isLeasedLate(execution)) return;
   // A job that did not jump the queue does not use up its user's allowance for jumping the queue
   // (`share.early`), which thus remains for the user's notebook cells.
   if (turn.isJob && turn.urgency === URGENCY.none) return;

@@ -286,3 +286,8 @@ export function delayOf(execution: { readonly steps: readonly number[] }): numbe
   for (let step = 0; step < DELAY_STEPS.length; step++) sum += execution.steps[step]!;
   return sum;
 }
+
+/** Whether the cell began without GPUs, called CUDA, and has not been suspended for others. */
+export function isLeasedLate({ reason }: Execution): boolean {
+  return reason === 'needed-gpus';
+}

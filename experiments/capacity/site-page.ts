@@ -88,7 +88,7 @@ function answerOf(report: SiteReport): string[] {
   if (report.isLowerBound) sentences.push(LOWER_BOUND);
   if (main.moreUsers !== null)
     sentences.push(
-      `If you keep ${counted(hosts, 'server')}, there is room for ${main.isAtLimit ? 'at least ' : report.isLowerBound ? 'at most ' : ''}` +
+      `If you keep ${counted(hosts, 'server')}, there is room for ${main.isAtLimit ? 'at least ' : report.isLowerBound && main.moreUsers > 0 ? 'at most ' : ''}` +
         `${counted(main.moreUsers, 'more user')} beside the ${users} who worked in this period.`,
     );
   const fair = policies.slice(1).find(({ name }) => name === 'fair');
@@ -116,7 +116,7 @@ function hoursOf({
   };
   return Object.entries(parts).map(([name, hours]) => [
     `${shortNumber(Math.round(hours))} ${name} (${percentText(hours / owned)})`,
-    hours / owned,
+    hours / Math.max(...Object.values(parts)),
   ]);
 }
 
@@ -177,8 +177,7 @@ export function siteText(report: SiteReport): string {
 export function sitePage(report: SiteReport, command: string): string {
   const [answer, ...more] = answerOf(report).map(escapeText);
   const bars = hoursOf(report).map(
-    ([text, share]) =>
-      `${text}<div class="bar" style="width:${Math.min(100, 100 * share).toFixed(1)}%"></div>`,
+    ([text, share]) => `${text}<div class="bar" style="width:${(100 * share).toFixed(1)}%"></div>`,
   );
   const assumptions = report.assumptions.map((text) => `<li>${escapeText(text)}</li>`);
   const body = [

@@ -12,11 +12,13 @@ import { mostThatFit } from './users.ts';
 
 /** The capacity searches try at most this multiple of the site's current servers and users. */
 const MOST_GROWTH = 5;
+const DAY_MS = 86_400_000;
 /**
  * When searching for how many more users fit on a cluster, the longest total wait of any user may
- * grow by two hours per week. This constant is that limit, in hours per ms of trace.
+ * grow by two hours per week. This constant is that limit, in hours per ms of trace. A trace counts
+ * as at least a day, or a short one would not allow for one slower kernel start.
  */
-const EXTRA_HOURS_PER_MS = 2 / (7 * 86_400_000);
+const EXTRA_HOURS_PER_MS = 2 / (7 * DAY_MS);
 
 /** The input of `planSite`: a site's workload, its current servers and the service-level target. */
 export interface SiteQuestion {
@@ -116,7 +118,7 @@ export async function planSite(question: SiteQuestion): Promise<SitePlan> {
       worstHours = Math.max(worstHours, Number(summary['worst_user_waited_hours']));
     // Also limit the longest total wait of any user. A user who never gets GPUs is stuck on one
     // cell, and one slow cell hardly changes a delay percentile over all cells.
-    const mostHours = worstHours + EXTRA_HOURS_PER_MS * question.trace.endMs;
+    const mostHours = worstHours + EXTRA_HOURS_PER_MS * Math.max(DAY_MS, question.trace.endMs);
     const fits = (moreUsers: number): Promise<boolean> =>
       meetsTarget({ ...trial, moreUsers }, question.hosts, mostHours);
     const moreUsers = (await fits(0)) ? await mostThatFit(users, limit, fits) : null;

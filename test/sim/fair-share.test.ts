@@ -3,6 +3,7 @@ import * as assert from 'uvu/assert';
 import { resolveConfig } from '../../core/config/config.ts';
 import type { PartialConfig } from '../../core/config/options.ts';
 import { Core } from '../../core/scheduler.ts';
+import { vectorForGpus } from '../../core/state/resources.ts';
 import { checkConfig } from '../../traces/files/config.ts';
 import {
   DAY_MS,
@@ -189,6 +190,25 @@ test('a snapshot taken while a cell is suspended goes on with the same effects',
     },
   });
   assert.ok(compared > 10);
+});
+
+test('a cell that calls CUDA late gets its first turn like a new cell', () => {
+  const kinds: string[] = [];
+  play(traceOf([TRAINING, { ...quickAt(HOUR_MS), gpus: 0 }]), ONE_HOST, {
+    onEvent: ({ at }, effects, { core }) => {
+      const run = effects.find((each) => each.kind === 'execute' && each.session === 1);
+      if (run?.kind !== 'execute') return;
+      const twin = Core.restore(core.snapshot(), core.state.config, core.state.policy);
+      const { execution, ticket, session, cell } = run;
+      // Make bob the heavier user, so that only the right to a first turn can suspend ann.
+      const { user } = twin.state.sessions[session]!;
+      twin.step({ kind: 'user-shared', at, user, weight: 1, priority: 0, latelyGpuMillis: 2000 });
+      const needs = { session, cell, need: vectorForGpus(1000), devices: 1 };
+      const after = twin.step({ kind: 'execution-yielded', at, execution, ticket, needs });
+      kinds.push(...after.map(({ kind }) => kind));
+    },
+  });
+  assert.ok(kinds.includes('park-execution'), kinds.join());
 });
 
 test.run();

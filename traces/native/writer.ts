@@ -39,7 +39,7 @@ export interface WriteOptions {
   readonly seed?: number | undefined;
   /** overwrite an existing trace in the folder */
   readonly replace?: boolean;
-  /** the import's notes; only those that state a share of the GPU-hours are saved in trace.json */
+  /** the import's notes; without `site`, only those that state a share of the GPU-hours are saved */
   readonly notes?: readonly ImportNote[];
   readonly site?: Site | undefined;
 }
@@ -64,7 +64,7 @@ export function writeNativeTrace(trace: Trace, path: string, options: WriteOptio
     const { jobs, priority, dueInMs } = trace.cells;
     const rare = [jobs && JOB_COLUMN, priority && PRIORITY_COLUMN, dueInMs && DUE_COLUMN];
     const cellColumns = [...NATIVE_CELL_COLUMNS, ...rare.filter((name) => name !== undefined)];
-    const notes = options.notes?.filter(({ share }) => share !== undefined) ?? [];
+    const notes = options.notes?.filter(({ share }) => options.site || share !== undefined) ?? [];
     const [cells, inCells] = writeTable(folder, CELLS_FILE, cellColumns, (csv) =>
       writeCells(trace, csv),
     );

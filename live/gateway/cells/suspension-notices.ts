@@ -1,6 +1,6 @@
 import { stoodStillMs } from '../../../core/cells/suspension.ts';
 import { formatDuration } from '../../../core/config/duration.ts';
-import type { Execution } from '../../../core/state/execution.ts';
+import { type Execution, isLeasedLate } from '../../../core/state/execution.ts';
 import { readField } from '../../jupyter/fields.ts';
 import { notice } from '../delivery/answers.ts';
 import type { Delivery } from '../delivery/delivery.ts';
@@ -55,10 +55,9 @@ export class SuspensionNotices {
     const turn = execution?.turn;
     if (execution === undefined || turn === undefined || turn.stoppedAt === -1) return [];
     const ms = loop.now() - suspendedSince(cell, execution);
-    const since =
-      execution.reason === 'needed-gpus'
-        ? `NotebookOS: this cell has called CUDA, and has waited ${secondsIn(ms)} for its GPUs.`
-        : `NotebookOS: suspended for ${secondsIn(ms)} so far.`;
+    const since = isLeasedLate(execution)
+      ? `NotebookOS: this cell has called CUDA, and has waited ${secondsIn(ms)} for its GPUs.`
+      : `NotebookOS: suspended for ${secondsIn(ms)} so far.`;
     if (execution.state === 'running') return [since, 'It is getting its GPUs back.'];
     if (turn.interrupt.startsWith('waits')) return [since, 'It stops once it has its GPUs back.'];
     if (turn.prompt === 'open')
@@ -143,7 +142,7 @@ function resumedText(cell: Cell, execution: Execution, now: number): string {
   const seen = execution.suspensions === 1 ? 'once' : `${execution.suspensions} times`;
   const times = suspendedMs > suspensionMs ? `more than ${seen}` : seen;
   const total = secondsIn(suspendedMs + stoodStillMs(execution, now));
-  if (execution.reason === 'needed-gpus') return `NotebookOS: got its GPUs after ${total}.`;
+  if (isLeasedLate(execution)) return `NotebookOS: got its GPUs after ${total}.`;
   return `NotebookOS: this cell was suspended ${times} for other notebooks, for ${total} in all.`;
 }
 

@@ -203,7 +203,7 @@ export class NotebookRequests {
       stuck,
       reserved,
     );
-    const onDemand = first?.submit.onDemand ? { isOnDemand: true as const } : {};
+    const onDemand = each > 0 && allowance.isOnDemand(kernel) ? { isOnDemand: true as const } : {};
     return { each, asked, held, most: allowance.most(kernel), canChange, ...onDemand };
   }
 }
