@@ -123,17 +123,21 @@ test('a tensor leaves its card with its host, and is on a card of the next host'
     `import torch\nx = torch.ones(1_000).cuda()\npart = x[:3]\npart[1].copy_(torch.tensor(7))\n${probeCode}`,
   );
   assert.is(made, 'cuda:0 1006.0 cuda:0 [1.0, 7.0, 1.0]');
+  const areReady = async () =>
+    (await system.kernel(id)).replicas.every(({ process }) => process === 'ready');
+  await system.until('the standbys are ready', areReady, CELL_MS);
   await printed(client, 'large = torch.zeros(2 ** 20).cuda()');
   await printed(client, 'large[0].copy_(torch.tensor(5));');
   await system.until('the saved state lags', async () => (await system.kernel(id)).pinned[0]);
   const before = await executorOf(id);
-  await system.fault({ fault: 'yield-next', kernel: id, times: 1 });
+  await system.fault({ fault: 'move-every-cell', on: true });
   assert.is(
     await printed(client, '# nbos: gpus=1\nprint(large[0].item()); del large'),
     '5.0',
     'saved for the move',
   );
   assert.is.not((await executorOf(id)).host, before.host);
+  await system.fault({ fault: 'move-every-cell', on: false });
   const first = await executorOf(id);
   const host = async () => (await system.status()).hosts.find(({ id }) => id === first.host)!;
   system.kill((await host()).pid);

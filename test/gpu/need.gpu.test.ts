@@ -76,7 +76,10 @@ def hidden(): return x.copy_(torch.tensor([3., 4.])).tolist()`);
     assert.is(await notebook.printed('time.sleep(1.5); print(np.arange(4).sum())'), '6');
     assert.match(await lastReason(), NONE);
     await useCpuTorch();
-    const missed = notebook.client.execute(`runs.append(1); ${MISSED}`, { limitMs: CELL_MS });
+    const missed = notebook.client.execute(`runs.append(1); ${MISSED}`, {
+      limitMs: CELL_MS,
+      metadata: { cellId: 'missed' },
+    });
     const isTold = async () => JSON.stringify(missed.outputs).includes('this cell has called CUDA');
     await host.system.until('it says that it waits', isTold, CELL_MS);
     return missed;

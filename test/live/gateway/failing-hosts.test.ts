@@ -65,11 +65,12 @@ scenario("a failing host's free GPU does not use up a waiting cell's attempts", 
   kit.agents.broken.add('h1');
   const first = new Client('a').attach(kit.controlPlane, await create(kit));
   const second = new Client('b').attach(kit.controlPlane, await create(kit));
-  first.run('sleep 400000');
+  first.run('slow 400000');
   await pause(500);
   const waiting = second.run('print 1');
   await pause(400_000);
   assert.is((await second.reply(waiting))['status'], 'ok');
+  assert.ok(kit.controlPlane.loop.core.state.hosts[0]!.failedStarts!.count > 7, h1().note);
 });
 
 test('a full workspace shows in the status and in a metric, and a hung disk is asked once', () =>
