@@ -23,6 +23,8 @@ const GATEWAY_FILES = [
   'jobs.json',
 ];
 export const USAGE_FOLDER = 'gateway/usage';
+/** Users' settings in JupyterLab. */
+const LAB_FOLDER = 'gateway/lab';
 /**
  * Users' encrypted secrets. Backups omit this file, because they contain the key that decrypts it.
  * The file is still replicated to a standby gateway.
@@ -62,7 +64,7 @@ type Outside = NonNullable<Backup['outside']>;
 
 /** Creates a backup of a data directory. Its gateway may keep running. */
 export async function backupOf(data: string, state: Backup['state']): Promise<Backup> {
-  const files = await backedUpFiles(data, (name) => name !== SECRETS_FILE);
+  const files = await backedUpFiles(data, (name) => name !== SECRETS_FILE, [LAB_FOLDER]);
   if (files[JOBS_FILE]) files[JOBS_FILE] = jobsForRestore(files[JOBS_FILE]).text;
   return { state, createdAt: new Date().toISOString(), files };
 }
@@ -86,9 +88,11 @@ export function heldJobsIn({ files }: Backup): number {
 export async function backedUpFiles(
   data: string,
   isWanted: (name: string) => boolean,
+  moreFolders: readonly string[] = [],
 ): Promise<Backup['files']> {
   const names = ['cluster.json', SECRETS_FILE, ...GATEWAY_FILES.map((name) => `gateway/${name}`)];
-  names.push(...(await filesIn(data, 'keys')), ...(await filesIn(data, USAGE_FOLDER)));
+  for (const folder of ['keys', USAGE_FOLDER, ...moreFolders])
+    names.push(...(await filesIn(data, folder)));
   const files: Record<string, string> = {};
   for (const name of names.filter(isWanted)) {
     const text = await readFile(join(data, name), 'utf8').catch((error) => {

@@ -11,7 +11,7 @@ import type { KeptState, StateVersion } from '../../wire/leadership.ts';
 
 /**
  * Matches the files that both gateways share: those of a backup, except each gateway's own
- * addresses, options and key pairs.
+ * addresses, options and key pairs. JupyterLab's settings change too often to be shared.
  */
 const SHARED =
   /^(gateway\/.+|keys\/(tokens\.json|admin\.token|(allowed|revoked|invitations)\/.+))$/;

@@ -11,6 +11,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
+import { PreferenceFiles } from '../../../live/gateway/lab/preferences.ts';
 import { backupOf, writeBackup } from '../../../live/maintenance/backup.ts';
 import { refuses, works } from '../commands/run-here.ts';
 
@@ -21,6 +22,8 @@ test.before.each((context) => {
 });
 test.after.each(({ folder }) => rmSync(folder, { recursive: true, force: true }));
 
+const preferencesIn = (data: string) => new PreferenceFiles(join(data, 'gateway', 'lab'));
+
 /** A backup of a data directory that holds a little of everything. */
 async function backupIn(folder: string): Promise<{ file: string; data: string }> {
   const data = join(folder, 'data');
@@ -30,6 +33,7 @@ async function backupIn(folder: string): Promise<{ file: string; data: string }>
   writeFileSync(join(data, 'keys', 'allowed', 'h1'), 'a key');
   writeFileSync(join(data, 'gateway', 'removed-kernels'), 'an id\n');
   writeFileSync(join(data, 'gateway', 'journal', '1.ndjson'), 'lines');
+  await preferencesIn(data).change('ann', ({ settings }) => settings.set('theme', 'dark'));
   const file = join(folder, 'backup');
   await writeBackup(file, await backupOf(data, { hosts: ['h1'], store: 'none' }));
   return { file, data };
@@ -48,7 +52,8 @@ test('a backup is private and comes back as it was, without what can be made aga
   assert.is(readFileSync(join(next, 'keys', 'allowed', 'h1'), 'utf8'), 'a key');
   assert.is(statSync(join(next, 'keys', 'allowed', 'h1')).mode & 0o777, 0o600);
   assert.is(readFileSync(join(next, 'gateway', 'removed-kernels'), 'utf8'), 'an id\n');
-  assert.equal(readdirSync(join(next, 'gateway')), ['removed-kernels']);
+  assert.equal(readdirSync(join(next, 'gateway')), ['lab', 'removed-kernels']);
+  assert.is((await preferencesIn(next).read('ann')).settings.get('theme'), 'dark');
 });
 
 test('a truncated, altered or newer backup is refused, and nothing is made', async ({ folder }) => {
