@@ -1,6 +1,7 @@
 import { randomUUID } from 'node:crypto';
 import { WebSocket } from 'ws';
 import { NbosError } from '../../core/errors.ts';
+import type { Notebook } from '../files/notebook-identity.ts';
 import { parseHeader, parseObject } from '../jupyter/fields.ts';
 import type { Channel, JupyterMessage, MessageHeader } from '../jupyter/message.ts';
 import { decodeV1, encodeV1, V1_SUBPROTOCOL } from '../jupyter/websocket-v1.ts';
@@ -52,6 +53,8 @@ export interface CreateRemote extends Partial<KernelListener> {
    * same key inherits the GPU count that the user set with `%gpus`.
    */
   successor?: string;
+  /** identifies the notebook's file, for a gateway that cannot see it */
+  notebook?: Notebook | undefined;
 }
 
 /**
@@ -307,10 +310,10 @@ function endWhenSilent(socket: WebSocket): void {
 /** Creates the kernel first, because only that request takes `env`, and then its session. */
 async function made(
   client: AdminClient,
-  { spec, env, path, successor }: CreateRemote,
+  { spec, env, path, successor, notebook }: CreateRemote,
 ): Promise<{ id: string; jupyterSession: string }> {
   const post = { method: 'POST', timeoutMs: CREATE_MS };
-  const body = { ...(spec === '' ? {} : { name: spec }), env, successor };
+  const body = { ...(spec === '' ? {} : { name: spec }), env, successor, notebook };
   const { id } = await client.json<{ id: string }>('/api/kernels', { ...post, body });
   if (path === '') return { id, jupyterSession: '' };
   const named = { path, name: path.split('/').at(-1)!, type: 'notebook', kernel: { id } };

@@ -33,7 +33,7 @@ import { TimeLimits } from './hosts/time-limits.ts';
 import { Forgotten, type ForgottenFile } from './kernel-control/forgotten.ts';
 import { forkKernel } from './kernel-control/forks.ts';
 import { Homes, type HomesFile } from './kernel-control/homes.ts';
-import { Kernels } from './kernel-control/kernels.ts';
+import { Kernels, type KernelsOptions } from './kernel-control/kernels.ts';
 import { LifecycleRunner } from './kernel-control/lifecycle-runner.ts';
 import {
   NotebookRequests,
@@ -68,6 +68,7 @@ export interface ControlPlaneOptions {
   hosts: readonly string[];
   specs: () => Promise<KernelSpecs>;
   locate: Locate;
+  ownSpecs?: KernelsOptions['ownSpecs'];
   /** Maps a user name in an older kernel's log to the user's current name. */
   ownerOf?: (user: string) => string;
   /** A notice about the kernel's secrets to show with its next cell, or ''. */
@@ -290,6 +291,7 @@ export class ControlPlane {
       ...parts,
       recovered: recovery.done,
       locate: options.locate,
+      ownSpecs: options.ownSpecs,
       defaultGpus: options.defaultGpus,
       replicas: config.replicas,
       isPooled: config.prewarmPool !== 'none',

@@ -213,6 +213,7 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
     {
       users,
       locate: ofUsers.files.locate,
+      ownSpecs: ofUsers.files.ownSpecs,
       secretsNote: (kernel) => ofUsers.secrets.names.noteFor(kernel),
     },
   );
@@ -360,7 +361,7 @@ function createControlPlane(
   {
     users,
     ...ofUsers
-  }: { users: Users } & Required<Pick<ControlPlaneOptions, 'locate' | 'secretsNote'>>,
+  }: { users: Users } & Required<Pick<ControlPlaneOptions, 'locate' | 'ownSpecs' | 'secretsNote'>>,
 ): { controlPlane: ControlPlane; recording: Recording } {
   const { policy, hosts, specs, elastic, log } = options;
   const folder = join(options.data, 'gateway');

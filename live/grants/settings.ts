@@ -62,6 +62,12 @@ export const ACCOUNTS = z.strictObject({
     .boolean()
     .optional()
     .describe('admit accounts whose shell is `nologin` or `false`'),
+  localLogin: z
+    .boolean()
+    .optional()
+    .describe(
+      "admit every account that runs `nbos login` on the gateway's machine; switching it on needs a restart",
+    ),
   gatewayUser: ACCOUNT.optional().describe(
     'whom the gateway runs as (default `nbos`, else `nobody`)',
   ),

@@ -37,6 +37,8 @@ export interface KernelMeta {
    * kernel cannot start new processes after that environment is removed.
    */
   isEnvironment?: true;
+  /** True if the user has made the kernelspec, so that a failed start says nothing about the host. */
+  isOwnSpec?: true;
   language: string;
   /** command line that starts the kernel process, with Jupyter's {connection_file} placeholder */
   argv: readonly string[];

@@ -69,6 +69,7 @@ const DETACHMENT: Shape = {
 const META: Shape = {
   kernel: isText,
   spec: isText,
+  isOwnSpec: optional((is) => is === true),
   isEnvironment: optional((is) => is === true),
   language: isText,
   argv: (argv) => areAll(argv, isText),

@@ -61,6 +61,7 @@ test('only the health check, the login and invited hosts need no token', () => {
       'GET /nbos/sign-in/callback',
       'POST /',
       'POST /nbos/join',
+      'POST /nbos/login',
     ],
   );
 });

@@ -15,6 +15,7 @@ import { WORKSPACE } from '../../live/gateway/lab/preferences.ts';
 import { SETTING } from '../../live/gateway/lab/routes.ts';
 import { NEW_TERMINAL } from '../../live/gateway/lab/terminals.ts';
 import * as workloads from '../../live/gateway/workloads/routes.ts';
+import { LOGIN_REQUEST } from '../../live/grants/login-proof.ts';
 import { JOIN_REQUEST } from '../../live/keys/invitation.ts';
 
 export interface RouteDescription {
@@ -38,7 +39,10 @@ const JUPYTER: Descriptions = {
   'GET /api/status': { summary: 'Activity of your kernels' },
   'GET /api/me': { summary: 'Your identity', query: ['permissions'] },
   'POST /api/security/csp-report': { summary: "Take a browser's report, and drop it", status: 204 },
-  'GET /api/kernelspecs': { summary: 'List kernelspecs' },
+  'GET /api/kernelspecs': {
+    summary: 'List kernelspecs, with your own in and above the directory `near`',
+    query: ['near'],
+  },
   'GET /api/kernelspecs/{name}': { summary: 'One kernelspec' },
   'GET /kernelspecs/{name}/{file}': { summary: "A kernelspec's resource, such as its logo" },
   'GET /api/kernels': { summary: 'List kernels' },
@@ -241,6 +245,7 @@ const USERS: Descriptions = {
   'PUT /nbos/secrets/{name}': { summary: 'Set a secret', returns: 'SecretRecord', body: SECRET },
   'DELETE /nbos/secrets/{name}': { summary: 'Remove a secret', status: 204 },
   'GET /nbos/sign-in': { summary: 'Start an OpenID login', status: 303 },
+  'POST /nbos/login': { summary: 'A sign-in link for a proved Unix account', body: LOGIN_REQUEST },
   'GET /nbos/sign-in/callback': { summary: 'Finish an OpenID login', status: 303 },
   'GET /nbos/account': { summary: 'Token form for OpenID users' },
   'POST /nbos/account': { summary: 'Submit that form', body: 'application/x-www-form-urlencoded' },

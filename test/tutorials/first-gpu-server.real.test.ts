@@ -39,18 +39,16 @@ for (const shape of [
 ])
   testWithPart(test, missingServer, `as printed, with ${JSON.stringify(shape)}`, () =>
     Server.use(shape, async (server) => {
-      let [all, exports] = ['', ''];
+      let all = '';
       for (const step of readSteps('first-gpu-server.md')) {
         if (step.kind !== 'command') throw new Error('expected only commands');
         const { line, shown } = step;
-        if (line.startsWith('export '))
-          exports = line.replace('HER_TOKEN', all.trim().split('\n').at(-1)!);
-        else if (line.startsWith('sudo nbos doctor '))
+        if (line.startsWith('sudo nbos doctor '))
           assertPrinted(await runDoctor(server, line, shape.cards), shown);
         else if (!MAKES_PYTHON.test(line)) {
           const printed = line.startsWith('sudo ')
             ? await server.run(line.slice('sudo '.length))
-            : await server.run(`${exports}\n${line}`, 'ann');
+            : await server.run(line, 'ann');
           assertPrinted(printed, shown.replace('8 GPUs', counted(shape.cards, 'GPU')));
           all += printed;
         }

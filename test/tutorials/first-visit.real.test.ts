@@ -18,11 +18,10 @@ async function picture(page: Page, name: string, height: number): Promise<void> 
   if (folder) await page.screenshot({ path: join(folder, name), clip });
 }
 
-async function visit(browser: Browser, token: string): Promise<Page> {
+async function visit(browser: Browser): Promise<Page> {
   const viewport = { width: 1200, height: 760 };
   const page = await browser.newPage({ ignoreHTTPSErrors: true, viewport });
   page.setDefaultTimeout(WAIT_MS);
-  await logIn(page, URL, token);
   return page;
 }
 
@@ -31,11 +30,13 @@ async function run(page: Page, code: string): Promise<void> {
   await page.keyboard.press('Shift+Enter');
 }
 
-async function follow(server: Server, browser: Browser, token: string): Promise<void> {
+async function follow(server: Server, browser: Browser): Promise<void> {
   const [clone, training, ...rest] = readSteps('first-visit.md');
   if (clone?.kind !== 'command' || training?.kind !== 'cell') throw new Error('other steps');
-  let page = await visit(browser, token);
-  await page.getByRole('link', { name: 'Open JupyterLab' }).click();
+  const lastLine = (text: string) => text.trim().split('\n').at(-1)!;
+  const link = lastLine(await server.run('nbos login && nbos kernels && nbos login', 'ann'));
+  let page = await visit(browser);
+  await page.goto(link);
   await choose(page, 'File', 'New', 'Terminal');
   await typeInTerminal(page, clone.line.replace('YOUR_REPOSITORY', '/tmp/course.git'));
   await server.until('test "$(stat -c %U /home/ann/course/.git)" = ann');
@@ -54,7 +55,10 @@ async function follow(server: Server, browser: Browser, token: string): Promise<
   await server.until('grep linspace /home/ann/train.ipynb && nbos kernels | grep train.ipynb');
   await page.close();
 
-  page = await visit(browser, token);
+  page = await visit(browser);
+  await page.goto(link);
+  await page.getByText('works only once').waitFor();
+  await logIn(page, URL, lastLine(await server.run('nbos token add ann')));
   for (const text of ['Running', '1 of 2 free', 'Pretend A100, 8 GB', 'GPU-hours'])
     await page.getByText(text).waitFor();
   await picture(page, 'first-visit-home.png', 380);
@@ -77,9 +81,8 @@ testWithPart(test, missingServer || missingChromium, 'as printed, on an installe
     await server.run(`nbos install --python /opt/lab/bin/python --url ${URL}
       useradd --create-home --shell /bin/bash ann`);
     await server.run('git init --bare /tmp/course.git', 'ann');
-    const token = (await server.run('nbos token add ann')).trim().split('\n').at(-1)!;
     const browser = await launchChromium((path) => server.inNetwork(path));
-    await follow(server, browser, token).finally(() => browser.close());
+    await follow(server, browser).finally(() => browser.close());
   }),
 );
 

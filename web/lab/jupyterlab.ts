@@ -84,6 +84,9 @@ export interface NotebookPanel extends Widget {
   };
   readonly sessionContext: {
     readonly session: { readonly kernel: Kernel | null } | null;
+    readonly ready: Promise<void>;
+    kernelPreference: { shouldStart?: boolean };
+    changeKernel(wanted: { name: string }): Promise<void>;
     readonly kernelChanged: Signal;
     readonly statusChanged: Signal;
   };
@@ -103,10 +106,11 @@ export interface Application {
   };
   readonly serviceManager: {
     readonly kernelspecs: {
-      readonly ready: Promise<void>;
-      readonly specs: { kernelspecs: object };
+      readonly specs: { kernelspecs: Record<string, object> } | null;
+      refreshSpecs(): Promise<void>;
     };
     readonly contents: {
+      get(path: string): Promise<{ content: { metadata: { kernelspec?: { name: string } } } }>;
       copy(path: string, directory: string): Promise<{ name: string; path: string }>;
       delete(path: string): Promise<void>;
     };
@@ -167,9 +171,10 @@ export interface Lab {
   InputDialog: { getNumber(options: object): Promise<{ value: number | null }> };
   Notification: {
     emit(text: string, type: 'in-progress', options: object): string;
-    warning(text: string, options: object): void;
+    warning(text: string, options: object): string;
     dismiss(id: string): void;
   };
+  SessionContextDialogs: new () => { selectKernel(sessionContext: object): Promise<void> };
   PageConfig: { getOption(name: string): string };
   IDefaultFileBrowser: object;
   ILauncher: object;

@@ -218,7 +218,8 @@ const RESTART_TEXT = `The service still runs with its old settings. To restart i
 
 function readyText(url: string | undefined, gpus: number): string {
   return `NotebookOS serves ${counted(gpus, 'GPU')}${url === undefined ? '' : ` at ${url}`}
-Next, make a token for each person who has a Unix account here, and sign in with yours:
+Everybody with a Unix account here gets a sign-in link from: nbos login
+Make a token for yourself as administrator, and for each person who only has a browser:
   sudo nbos token add ${process.env['SUDO_USER'] ?? 'NAME'} --admin
   sudo nbos token add NAME`;
 }

@@ -32,7 +32,7 @@ export function newSite(): SiteContent {
   const gateway = { url, host: '0.0.0.0', port: PORT, ...SELF_SIGNED, data: DATA };
   return {
     workspace: '/home',
-    accounts: {},
+    accounts: { localLogin: true },
     gateway: { ...gateway, hosts: 1, gpuDevice: ['nvidia'] },
   };
 }

@@ -18,6 +18,7 @@ import {
   wordsOf,
 } from '../../arguments.ts';
 import { attach, isInBackground, reportEnd, terminalSize } from './attach.ts';
+import { chooseEnvironment } from './environment.ts';
 import { memoryMbOf, parametersOf, variablesOf } from './flags.ts';
 import { RemoteJob } from './remote-job.ts';
 import { jobsText, jobText } from './table.ts';
@@ -118,6 +119,9 @@ export async function openShell(given: Arguments): Promise<void> {
 
 async function submit(given: Arguments, request: Partial<JobRequest>): Promise<void> {
   const client = new AdminClient(findSystem());
+  const [name, cwd] = [textOf(given, 'environment'), textOf(given, 'cwd') ?? process.cwd()];
+  const environment = name ? { name } : await chooseEnvironment(client, { ...request, cwd });
+  if (environment.note) printNote(given, `NotebookOS: ${environment.note}`);
   const body = {
     ...request,
     gpus: numberOf(given, 'gpus') ?? request.gpus,
@@ -126,8 +130,8 @@ async function submit(given: Arguments, request: Partial<JobRequest>): Promise<v
     timeMs: numberOf(given, 'time'),
     name: textOf(given, 'name'),
     env: variablesOf(given),
-    environment: textOf(given, 'environment'),
-    cwd: textOf(given, 'cwd') ?? process.cwd(),
+    environment: environment.name,
+    cwd,
   };
   const status = await client.json<JobStatus>('/nbos/jobs', { method: 'POST', body });
   const job = new RemoteJob(client, status.id, given);

@@ -6,6 +6,7 @@ import { HOST_SHORTAGE_HINT } from '../../../live/api/admin-types.ts';
 import { AdminClient } from '../../../live/client/admin-client.ts';
 import { RemoteKernel } from '../../../live/client/remote-kernel.ts';
 import { findSystem } from '../../../live/client/running.ts';
+import { notebookAt } from '../../../live/files/notebook-identity.ts';
 import { unwritable } from '../../../traces/files/output.ts';
 import { type Arguments, demandedText, printNote, printResult, textOf } from '../../arguments.ts';
 import { jupyterFolder } from './jupyter-folder.ts';
@@ -155,6 +156,7 @@ export async function runRelay(given: Arguments): Promise<void> {
       path: '',
       awayMs: AWAY_MS,
       successor: basename(file),
+      notebook: notebook ? await notebookAt(await notebook.locate()) : undefined,
       onMessage: (channel, message, header) => relay.answer(channel, message, header),
       onLost: (error) => {
         onNote(error.message);

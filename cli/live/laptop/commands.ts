@@ -6,11 +6,15 @@ const needed = (describe: string) => ({ type: 'string', describe, demandOption: 
 export function addLaptopCommands(program: Program): void {
   addCommand(
     program,
-    'login <url>',
+    'login [url]',
     'store a server for all commands and the kernelspec; the token is asked for, or read from a pipe',
     { certificate: word("PEM file of the server's self-signed certificate, or of its authority") },
     async (given) => (await import('./login.ts')).logIn(given),
-    { url: needed("the server's URL") },
+    {
+      url: word(
+        "the server's URL; on the server itself, leave it out to get a sign-in link for your Unix account",
+      ),
+    },
   );
   addCommand(program, 'logout', 'forget what nbos login has stored', {}, async (given) =>
     (await import('./login.ts')).logOut(given),

@@ -1,15 +1,28 @@
+import { randomBytes } from 'node:crypto';
 import { existsSync } from 'node:fs';
-import { rm } from 'node:fs/promises';
+import { mkdir, readFile, rm, rmdir } from 'node:fs/promises';
+import { userInfo } from 'node:os';
 import { resolve } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
+import { succeeds } from '../../../live/async/succeeds.ts';
 import { AdminClient } from '../../../live/client/admin-client.ts';
-import { loginFile, storeLogin } from '../../../live/client/login.ts';
+import { type Login, loginFile, storedLogin, storeLogin } from '../../../live/client/login.ts';
 import { findSystem, plainUrl } from '../../../live/client/running.ts';
+import {
+  LINK_MINUTES,
+  LOGIN_PATH,
+  type LocalServer,
+  type LoginAnswer,
+  proofPath,
+  SERVER_FILE,
+} from '../../../live/grants/login-proof.ts';
+import { unwritable } from '../../../traces/files/output.ts';
 import { type Arguments, demandedText, printNote, printResult, textOf } from '../../arguments.ts';
 import { readSecret } from '../read-secret.ts';
 
 /** `nbos login URL`: checks a token, and stores it. */
 export async function logIn(given: Arguments): Promise<void> {
+  if (given['url'] === undefined) return logInLocally(given);
   const url = plainUrl(demandedText(given, 'url').replace(/[?#].*/, ''), 'login');
   const file = textOf(given, 'certificate');
   if (file !== undefined && !existsSync(file))
@@ -17,11 +30,45 @@ export async function logIn(given: Arguments): Promise<void> {
   const token = (await readSecret(`Your token for ${url}`)).trim();
   const login = { url, token, certificate: file && resolve(file) };
   const { identity } = await new AdminClient(login).json<{ identity: { name: string } }>('/api/me');
+  await keep(given, login);
+  printResult(given, `logged in to ${url} as ${identity.name}`, { url, user: identity.name });
+}
+
+async function keep(given: Arguments, login: Login): Promise<void> {
   await storeLogin(login);
   const used = findSystem();
-  if (used.url !== url || used.token !== token)
+  if (used.url !== login.url || used.token !== login.token)
     printNote(given, 'warning: NBOS_URL, NBOS_TOKEN or a system that you run here comes first');
-  printResult(given, `logged in to ${url} as ${identity.name}`, { url, user: identity.name });
+}
+
+/** `nbos login` on the server: proves the Unix account, and prints a link for a browser. */
+async function logInLocally(given: Arguments): Promise<void> {
+  const text = await readFile(SERVER_FILE, 'utf8').catch(() => '');
+  if (text === '')
+    throw new NbosError(
+      'system-not-found',
+      'no server on this machine signs in Unix accounts (accounts.localLogin)',
+      'With a token, run nbos login URL.',
+    );
+  const { publicUrl, ...server } = JSON.parse(text) as LocalServer;
+  const before = storedLogin();
+  // A stored token that works is kept, because running programs may be using it.
+  const needsToken =
+    before?.url !== server.url || !(await succeeds(new AdminClient(before).json('/api/me')));
+  const secret = randomBytes(32).toString('hex');
+  const body = { account: userInfo().username, secret, needsToken };
+  const proof = proofPath(secret);
+  await mkdir(proof, 0o700).catch((error) => Promise.reject(unwritable(proof, error)));
+  const { user, link, token } = await new AdminClient({ ...server, token: '' })
+    .json<LoginAnswer>(LOGIN_PATH, { method: 'POST', body })
+    .finally(() => succeeds(rmdir(proof)));
+  if (token !== undefined) await keep(given, { ...server, token });
+  const page = `${publicUrl}/lab?token=${link}`;
+  printResult(
+    given,
+    `logged in to ${server.url} as ${user}\nThis link signs in one browser, within ${LINK_MINUTES} minutes:\n${page}`,
+    { url: server.url, user, link: page },
+  );
 }
 
 export async function logOut(given: Arguments): Promise<void> {

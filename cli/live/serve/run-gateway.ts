@@ -25,6 +25,7 @@ import {
   type WorkloadParts,
   type WorkspaceSettings,
 } from '../../../live/gateway/index.ts';
+import { offerLogin } from '../../../live/grants/login-proof.ts';
 import { installGatewayKeys } from '../../../live/keys/gateway-keys.ts';
 import type { GivenLimits } from '../../../live/options.ts';
 import { endpointOf } from '../../../live/wire/addresses.ts';
@@ -133,6 +134,7 @@ export async function runGateway(
     };
     warnOfSettings();
     const unix = await unixOf(data, described);
+    const announceLogin = unix && grants.accounts?.localLogin ? offerLogin(unix.own) : undefined;
     const { write, reached } = await staying(data, described, log, unix?.own);
     const gateway = await KeptGateway.start({
       data: reached.data,
@@ -171,6 +173,7 @@ export async function runGateway(
     isWritten = true;
     const system = { url, token: gateway.token, data };
     const certificate = cluster.access?.['tls-cert'];
+    announceLogin?.({ url, publicUrl: http.publicUrl ?? url, certificate });
     const withdraw = announce({
       v: 1,
       ...system,

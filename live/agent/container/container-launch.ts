@@ -1,7 +1,8 @@
-import { delimiter, join, sep } from 'node:path';
+import { delimiter, dirname, join, sep } from 'node:path';
 import {
   containerVariables,
   datasetVariables,
+  jupyterData,
   kernelEnvironment,
   userBase,
 } from '../kernel/environment/environment.ts';
@@ -33,7 +34,8 @@ export interface InsideOptions {
 
 /**
  * Builds the command, environment and working directory of a kernel in a container. Packages that
- * the kernel installs go to its user's directory in the workspace.
+ * the kernel installs go to its user's directory in the workspace, because pip finds the image
+ * read-only.
  */
 export async function launchInside(
   { workspace, isHere, searched, outer: all, named }: InsideOptions,
@@ -44,13 +46,16 @@ export async function launchInside(
   const { reached, packages } = placeOf(workspace, user, account);
   const kernel = { ...datasetVariables(datasets, placeOfDataset), ...own };
   const programs = packages === '' ? [searched] : [searched, join(userBase(packages), 'bin')];
+  const ownBin = reached[0] && argv[0]!.startsWith(reached[0] + sep) ? dirname(argv[0]!) : '';
+  if (ownBin !== '') programs.unshift(ownBin);
   const outer = containerVariables(all, named, reached);
   const env = {
     HOME: account?.folder && workspace ? join(workspace, account.folder) : HOME,
     USER: account?.name ?? USER,
     LOGNAME: account?.name ?? USER,
     PATH: programs.join(delimiter),
-    PIP_USER: '1',
+    ...(ownBin && { VIRTUAL_ENV: dirname(ownBin) }),
+    ...(!account && reached[0] && { JUPYTER_DATA_DIR: jupyterData(reached[0]) }),
     PIP_BREAK_SYSTEM_PACKAGES: '1',
     PIP_NO_CACHE_DIR: '1',
     ...kernelEnvironment({ outer, named, kernel, packages, hashSeed, userSite: '' }),

@@ -5,6 +5,7 @@ import type { EffectiveSettings } from '../../api/admin-types.ts';
 import type { AdminService } from '../admin.ts';
 import { type ContentsParts, contentsRoutes } from '../contents/routes.ts';
 import type { Accounts } from '../grants/accounts.ts';
+import type { LocalLogin } from '../grants/local-login.ts';
 import type { Secrets } from '../grants/secrets.ts';
 import type { Enrolment } from '../hosts/enrolment.ts';
 import { type Admission, type Admitted, cleanAddress, isPageOpened } from '../http/admission.ts';
@@ -41,6 +42,7 @@ import { frontPage, isFrontDoor, openLoginRoute } from './front-page.ts';
 import { openJoinRoute } from './join-route.ts';
 import { kernelRoutes } from './kernel-routes.ts';
 import { kernelspecRoutes } from './kernelspec-routes.ts';
+import { openLocalLoginRoute } from './local-login-route.ts';
 import { pageRoutes } from './page.ts';
 import { secretRoutes } from './secret-routes.ts';
 import { healthOf, serverRoutes } from './server-info.ts';
@@ -57,6 +59,7 @@ function apiPolicy(basePath: string): string {
 /** The services and settings from which `httpApp` builds the gateway's HTTP routes. */
 export interface AppParts extends ContentsParts {
   accounts?: Accounts | undefined;
+  localLogin?: LocalLogin | undefined;
   secrets?: Secrets | undefined;
   jobs?: Jobs | undefined;
   lab?: Lab | undefined;
@@ -181,6 +184,7 @@ function guard(app: App, parts: AppParts): void {
   });
   signIn?.open(app);
   openLoginRoute(app, admission);
+  openLocalLoginRoute(app, parts);
   openJoinRoute(app, parts.enrolment);
   app.use(async (context, next) => {
     const { incoming } = context.env;

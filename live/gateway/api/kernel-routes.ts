@@ -50,6 +50,7 @@ export const CREATE = z.object({
   env: ENV.nullish(),
   kernel_id: z.string().regex(KERNEL_ID, 'expected a UUID in lower case').nullish(),
   successor: z.string().max(SUCCESSOR_CHARS).optional(),
+  notebook: z.object({ file: z.string().max(64), isBlank: z.boolean() }).optional(),
 });
 export const RENAME = z.object({ path: z.string().min(1).max(4096) });
 
@@ -85,6 +86,7 @@ export function kernelRoutes({ service, workspace, limits, takesWork }: KernelPa
           env,
           kernel: wanted.kernel_id ?? undefined,
           successor: wanted.successor,
+          notebook: wanted.notebook,
         };
         const path = wanted.path || pathInside(notebook, workspace.folder);
         const session = { path, name: '', type: '', id: '' };

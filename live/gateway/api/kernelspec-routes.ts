@@ -1,5 +1,6 @@
 import { readdir } from 'node:fs/promises';
 import { extname } from 'node:path';
+import { within } from '../../async/within.ts';
 import { Workspace } from '../contents/workspace.ts';
 import type { HttpLimits } from '../http/limits.ts';
 import { type ApiContext, Refusal, type Route } from '../http/responses.ts';
@@ -8,6 +9,7 @@ import type { KernelService, KernelSpecs } from '../kernels/service.ts';
 
 type Spec = KernelSpecs['specs'][string];
 
+const OWN_SPECS_MS = 10_000;
 const FILE_TYPES: Readonly<Record<string, string>> = {
   '.png': 'image/png',
   '.svg': 'image/svg+xml',
@@ -23,7 +25,7 @@ export function kernelspecRoutes(service: KernelService, limits: HttpLimits): Ro
       method: 'GET',
       path: '/api/kernelspecs',
       handle: async (context) => {
-        const { default: standard, specs } = await service.specs();
+        const { default: standard, specs } = await offered(service, context);
         const models = await Promise.all(
           Object.entries(specs).map(async ([name, spec]) => [name, await model(context, spec)]),
         );
@@ -57,15 +59,23 @@ export function kernelspecRoutes(service: KernelService, limits: HttpLimits): Ro
   ];
 }
 
+/** A user whose files are out of reach still gets the site's kernelspecs. */
+async function offered(service: KernelService, context: ApiContext): Promise<KernelSpecs> {
+  const asker = { user: context.get('user'), near: context.req.query('near') };
+  const all = service.specs(asker).catch(() => undefined);
+  return (await within(all, OWN_SPECS_MS, () => undefined)) ?? service.specs();
+}
+
 async function specOf(service: KernelService, context: ApiContext): Promise<Spec> {
   const name = (context.req.param('name') ?? '').toLowerCase();
-  const { specs } = await service.specs();
+  const site = await service.specs();
+  const { specs } = Object.hasOwn(site.specs, name) ? site : await offered(service, context);
   const spec = Object.hasOwn(specs, name) ? specs[name] : undefined;
   if (spec === undefined) throw new Refusal(404, `Kernel spec not found: ${name}`);
   return spec;
 }
 
-async function model(context: ApiContext, { name, spec, folder }: Spec): Promise<object> {
+async function model(context: ApiContext, { name, spec, folder, isOwn }: Spec): Promise<object> {
   const { secret } = withoutSecret(new URL(context.req.url).pathname);
   const top = `${context.get('basePath')}${secret === '' ? '' : `/t/${secret}`}`;
   const base = `${top}/kernelspecs/${encodeURIComponent(name)}`;
@@ -76,5 +86,5 @@ async function model(context: ApiContext, { name, spec, folder }: Spec): Promise
     else if (file.startsWith('logo-'))
       resources[file.slice(0, -extname(file).length || undefined)] =
         `${base}/${encodeURIComponent(file)}`;
-  return { name, spec, resources };
+  return { name, spec, resources, ...(isOwn && { own: true }) };
 }

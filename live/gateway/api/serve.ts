@@ -32,7 +32,9 @@ import { Streams } from './stream.ts';
 
 /** The address, authentication settings and services with which `serveHttp` starts the server. */
 export interface HttpOptions
-  extends Partial<Pick<AppParts, 'files' | 'accounts' | 'secrets' | 'jobs' | 'lab' | 'trustFile'>> {
+  extends Partial<
+    Pick<AppParts, 'files' | 'accounts' | 'localLogin' | 'secrets' | 'jobs' | 'lab' | 'trustFile'>
+  > {
   service: KernelService;
   admin: AdminService;
   users: Users;
@@ -96,6 +98,7 @@ export async function serveHttp(options: HttpOptions): Promise<HttpServer> {
     publicUrl,
     metrics,
     hub,
+    links: options.localLogin,
     accounts,
     // Elsewhere a kernel can read the administrator's token from the disk.
     hasNotebookScripts: () =>

@@ -12,7 +12,7 @@ import { type Cell, headerOf } from '../kernels/cell.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import { awayNotice } from '../kernels/lifecycle/away.ts';
 import { scalesToZero } from '../kernels/lifecycle/scale-to-zero.ts';
-import { noticeText } from '../kernels/pending-notices.ts';
+import { isWarning, noticeText } from '../kernels/pending-notices.ts';
 import { isCounted, isInteractive } from '../kernels/request.ts';
 import type { Allowance } from './allowance.ts';
 import type { Forecast } from './forecast.ts';
@@ -42,6 +42,8 @@ export class WaitNotices {
   /** the notice that a cell has woken its kernel, which stays if the cell then waits for GPUs */
   readonly #woke = new WeakMap<Cell, string>();
   readonly #said = new WeakMap<Cell, { kind: NoticeKind; text: string }>();
+  /** when the kernel last answered a cell: the time behind one's own cell is no wait */
+  readonly #answeredAt = new WeakMap<LiveKernel, number>();
   #timer: NodeJS.Timeout | undefined;
 
   constructor(
@@ -80,7 +82,7 @@ export class WaitNotices {
       if (first === undefined || kernel.isOver) this.#kernels.delete(kernel);
       else if (running !== undefined && this.#isCutOff(kernel, running))
         this.#sayCutOff(kernel, running);
-      else if (this.#said.get(first)?.kind === 'cut-off') this.ended(kernel, first);
+      else if (this.#said.get(first)?.kind === 'cut-off') this.#send(kernel, first, BACK);
       else if (running === undefined || loadingOf(kernel) !== '') this.#say(kernel, first);
       else if (this.#said.get(running)?.kind === 'waiting') this.#sayStarted(kernel, running);
     }
@@ -90,7 +92,11 @@ export class WaitNotices {
   }
 
   #say(kernel: LiveKernel, cell: Cell): void {
-    if (performance.now() - cell.arrivedAt < this.#afterMs || !isInteractive(cell.submit)) return;
+    const waitedMs = Math.min(performance.now() - cell.arrivedAt, this.#firstForMs(kernel));
+    if (waitedMs < this.#afterMs || !isInteractive(cell.submit)) return;
+    // The cell before has ended, but its outputs are still on their way.
+    const isBehind = kernel.cells.values().next().value !== cell;
+    if (isBehind && !cell.noticed && !kernel.lostQuorum && !kernel.life.awaited) return;
     const { sessions, executions } = this.#core.state;
     const state = executions.slots[sessions[kernel.session]?.active ?? -1]?.state;
     const lacksGpus = state === 'gpu-wait' || state === 'quota-wait';
@@ -114,8 +120,21 @@ export class WaitNotices {
     this.#send(kernel, cell, text, 'cut-off');
   }
 
-  /** Takes back the notice about a silent host, if the cell has one. */
+  /** For how long the kernel's first cell has had no other before it, at most. */
+  #firstForMs(kernel: LiveKernel): number {
+    return performance.now() - (this.#answeredAt.get(kernel) ?? Number.NEGATIVE_INFINITY);
+  }
+
+  /** How long a cell has waited. It may have been submitted to an earlier gateway. */
+  #secondsOf(kernel: LiveKernel, { submit }: Cell): number {
+    const ms = Math.min(Date.now() - submit.submittedAt, this.#firstForMs(kernel));
+    return Math.max(0, Math.round(ms / 1000));
+  }
+
+  /** Call before a cell's reply. Takes back the notice about a silent host, if the cell has one. */
   ended(kernel: LiveKernel, cell: Cell): void {
+    if (kernel.cells.values().next().value === cell)
+      this.#answeredAt.set(kernel, performance.now());
     if (this.#said.get(cell)?.kind === 'cut-off') this.#send(kernel, cell, BACK);
   }
 
@@ -136,7 +155,13 @@ export class WaitNotices {
       // The notice for a reopened notebook already says what state the kernel has, so skip the
       // separate notice about waking from hibernation.
       if (notices.has('reopened') && !kernel.holds && !kernel.report.unloaded) notices.slept(false);
-      const text = notices.take().map(noticeText).join('');
+      const all = notices.take();
+      for (const each of all.filter((each) => !isWarning(each))) {
+        const id = `nbos-${each.kind}-${cell.cell}`;
+        const message = notice(kernel.id, headerOf(cell), id, noticeText(each).trimEnd(), false);
+        this.#delivery.broadcast(kernel, message, cell.cell);
+      }
+      const text = all.filter(isWarning).map(noticeText).join('');
       if (text !== '')
         this.#delivery.broadcast(kernel, streamNote(text, headerOf(cell), kernel.id), cell.cell);
     }
@@ -144,7 +169,7 @@ export class WaitNotices {
       const lost = kernel.holds === '' ? '' : ` Lost in hibernation: ${allHeldBy(kernel.report)}.`;
       const except =
         kernel.report.unloaded === undefined ? '' : ` except for ${kernel.report.unloaded}`;
-      const text = `NotebookOS: the kernel woke from hibernation in ${secondsOf(cell)} s, with its variables${except}.${lost}`;
+      const text = `NotebookOS: the kernel woke from hibernation in ${this.#secondsOf(kernel, cell)} s, with its variables${except}.${lost}`;
       this.#send(kernel, cell, text);
       this.#woke.set(cell, text);
     } else if (cell.noticed) this.#sayStarted(kernel, cell);
@@ -152,7 +177,7 @@ export class WaitNotices {
   }
 
   #sayStarted(kernel: LiveKernel, cell: Cell): void {
-    this.#send(kernel, cell, `NotebookOS: started after ${secondsOf(cell)} s.`);
+    this.#send(kernel, cell, `NotebookOS: started after ${this.#secondsOf(kernel, cell)} s.`);
   }
 
   /** Why the kernel's first waiting cell waits, as text for the user. */
@@ -225,9 +250,4 @@ export function loadingOf({ running, members }: LiveKernel): string {
   const awaited = running === undefined ? [...members.values()] : [members.get(running.executor)];
   const loading = awaited.map((member) => member?.position?.loading);
   return loading.find((each) => typeof each === 'string') ?? '';
-}
-
-/** Seconds since the cell was submitted, which may have been to an earlier gateway. */
-function secondsOf({ submit }: Cell): number {
-  return Math.max(0, Math.round((Date.now() - submit.submittedAt) / 1000));
 }

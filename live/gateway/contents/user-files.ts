@@ -1,12 +1,14 @@
-import { basename } from 'node:path';
+import { basename, join, resolve } from 'node:path';
 import { KeyedQueue } from '../../async/keyed-queue.ts';
 import { holdsFolders } from '../../files/open-folder.ts';
 import type { Account } from '../../grants/grant.ts';
 import { Refusal } from '../http/responses.ts';
 import { type Locate, locateIn } from '../kernels/notebook.ts';
+import type { KernelSpec, SpecAsker } from '../kernels/service.ts';
 import { foldersOf, makeFolders, SHARED_FOLDER, type WorkspaceSettings } from '../users/folders.ts';
 import type { User } from '../users/people.ts';
 import type { AccountProcesses } from './accounts/processes.ts';
+import { findOwnSpecs } from './own-specs.ts';
 import { partsOf } from './walk.ts';
 import { Workspace } from './workspace.ts';
 
@@ -40,6 +42,9 @@ const ON_CONTENT: ReadonlySet<string> = new Set<keyof Workspace>([
  */
 export const TRASH_ROUNDS = 1_000;
 
+/** How many of a user's latest notebook directories are searched for a `.venv`. */
+const RECENT_FOLDERS = 20;
+
 /** What file access needs if users have Unix accounts. */
 export interface FileAccounts {
   /** @throws NbosError account-refused */
@@ -53,6 +58,8 @@ export class UserFiles {
   readonly #isUser: (name: string) => boolean;
   readonly #accounts: FileAccounts | undefined;
   readonly #queue = new KeyedQueue<string>();
+  /** By user. Clients list kernelspecs without saying for which notebook. */
+  readonly #recentFolders = new Map<string, string[]>();
 
   constructor(
     settings: WorkspaceSettings,
@@ -74,8 +81,7 @@ export class UserFiles {
     const folders = foldersOf(user, isShared);
     if (this.#accounts === undefined) {
       if (folders !== undefined) await makeFolders(this.#settings, folders);
-      const isOfOthers = (top: string): boolean =>
-        !isShared && top !== user.id && (top === SHARED_FOLDER || this.#isUser(top));
+      const isOfOthers = this.#othersOf(user);
       const workspace = new Workspace(reached, { folders, hidden, isOfOthers });
       return this.#filesOver(folders?.[0] ?? '', (name, args) =>
         Reflect.apply(workspace[name as keyof Workspace], workspace, args),
@@ -87,6 +93,12 @@ export class UserFiles {
     return this.#filesOver(seesAll ? '' : basename(account.folder), (name, args) =>
       processes.call(account, { name, args, seesAll }),
     );
+  }
+
+  /** Tells whether other users can write in a top-level folder. */
+  #othersOf({ id }: User): (top: string) => boolean {
+    return (top) =>
+      !this.#settings.isShared && top !== id && (top === SHARED_FOLDER || this.#isUser(top));
   }
 
   #filesOver(home: string, call: (name: string, args: unknown[]) => Promise<unknown>): Files {
@@ -119,6 +131,26 @@ export class UserFiles {
     const seesAll = foldersOf(user, this.#settings.isShared) === undefined;
     const call = { name: 'locate', args: [{ user, env, path, type }], seesAll };
     return this.#accounts.processes.call(account, call) as ReturnType<Locate>;
+  };
+
+  /** The user's own virtual environments and kernelspecs. */
+  readonly ownSpecs = async ({ user, near: latest }: SpecAsker): Promise<KernelSpec[]> => {
+    const workspace = this.#settings;
+    const recent = new Set([latest ?? [], this.#recentFolders.get(user.id) ?? []].flat());
+    const paths = [...recent].slice(0, RECENT_FOLDERS);
+    this.#recentFolders.set(user.id, paths);
+    const own = foldersOf(user, workspace.isShared)?.[0];
+    if (this.#accounts !== undefined) {
+      const account = await this.#accounts.accountOf(user.id);
+      if (account.folder === '') return [];
+      const call = { name: 'ownSpecs', args: paths, seesAll: own === undefined };
+      return this.#accounts.processes.call(account, call) as Promise<KernelSpec[]>;
+    }
+    if (!holdsFolders && workspace.isContained) return [];
+    const top = join(workspace.folder, own ?? '');
+    const near = paths.map((path) => resolve(workspace.folder, path));
+    const others = own === undefined && { isOfOthers: this.#othersOf(user) };
+    return findOwnSpecs({ workspace, top, homes: [top], near, ...others });
   };
 
   /**

@@ -8,6 +8,7 @@ import { type Account, HIGHEST_ID } from '../../grants/grant.ts';
 import { ACCOUNT_NAME, type AccountSettings } from '../../grants/settings.ts';
 import type { StateFile } from '../state-file.ts';
 import { isIn, SHARED_FOLDER } from '../users/folders.ts';
+import { foldedName } from '../users/names.ts';
 import { FIRST_USER } from '../users/users.ts';
 
 /** The uid of `nobody`, and -1 as a 16-bit uid. */
@@ -78,6 +79,26 @@ export class Accounts {
       throw refused(`"${folder}" cannot be the folder of ${user}`, IN_TABLE);
     const kept = [...new Set([gid, ...groups.filter(isAllowed)])].sort((a, b) => a - b);
     return { name, uid, gid, groups: kept, folder, home };
+  }
+
+  /**
+   * The user of the Unix account `name`, for somebody who has proved to have `uid`.
+   * @throws NbosError account-refused
+   */
+  async localUser(name: string, uid: number): Promise<string> {
+    const { users, localLogin } = this.#parts.settings();
+    const hint = 'Ask an administrator for a token, and run nbos login URL.';
+    if (!localLogin) throw refused('this site has not set accounts.localLogin', hint);
+    // The name is only a claim, so it is checked before it chooses among users.
+    const found = ACCOUNT_NAME.test(name) ? await this.#parts.directory.user(name) : undefined;
+    if (found?.uid !== uid) throw refused(`the uid ${uid} is not that of ${name}`, hint);
+    const listed = Object.entries(users).flatMap(([user, account]) =>
+      (typeof account === 'string' ? account === found.name : account.uid === uid) ? [user] : [],
+    );
+    const [user = foldedName(found.name), ...others] = listed;
+    if (others.length > 0 || (await this.of(user)).uid !== uid)
+      throw refused(`the account ${name} does not belong to exactly one user`, hint);
+    return user;
   }
 
   async #folderOf(user: SystemUser): Promise<string> {

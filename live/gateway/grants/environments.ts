@@ -1,7 +1,7 @@
 import { NbosError } from '../../../core/errors.ts';
 import type { ContainerChoice, HostEnvironment } from '../../grants/grant.ts';
 import type { EnvironmentSettings, GrantSettings } from '../../grants/settings.ts';
-import type { KernelSpecs } from '../kernels/service.ts';
+import type { KernelSpec, KernelSpecs } from '../kernels/service.ts';
 
 type Environments = NonNullable<GrantSettings['environments']>;
 
@@ -61,4 +61,23 @@ export function specForImage({ specs, default: usual }: KernelSpecs, name: strin
     `KERNEL_IMAGE: ${image.slice(0, 200)} is not the image of ${found ? name : 'any kernelspec'}`,
     found ? `Ask for the kernelspec ${found.name}.` : offered,
   );
+}
+
+/**
+ * Adds a user's kernelspecs to the site's. A name of the site decides a kernel's image, so a user's
+ * kernelspec of that name gets a suffix. Python kernels get the site's logos, not a user's files.
+ */
+export function withOwnSpecs(site: KernelSpecs, own: readonly KernelSpec[]): KernelSpecs {
+  const specs = new Map(Object.entries(site.specs));
+  const commandOf = (each?: KernelSpec): string => JSON.stringify(each?.spec['argv']);
+  for (const each of own) {
+    const namesake = specs.get(each.name);
+    const same = [namesake, ...(each.name === 'venv' ? [specs.get('python3')] : [])];
+    const name = namesake ? `${each.name}-own` : each.name;
+    if (specs.has(name) || same.map(commandOf).includes(commandOf(each))) continue;
+    const display_name = `${each.spec['display_name']}${namesake ? ' (yours)' : ''}`;
+    const folder = each.spec['language'] === 'python' ? (specs.get('python3')?.folder ?? '') : '';
+    specs.set(name, { ...each, name, folder, spec: { ...each.spec, display_name } });
+  }
+  return { default: site.default, specs: Object.fromEntries(specs) };
 }

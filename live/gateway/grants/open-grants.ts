@@ -13,6 +13,7 @@ import { isIn, type WorkspaceSettings } from '../users/folders.ts';
 import type { Users } from '../users/users.ts';
 import { Accounts, CLAIMED } from './accounts.ts';
 import { Grants } from './grants.ts';
+import { LocalLogin } from './local-login.ts';
 import { Secrets } from './secrets.ts';
 
 /** The site's configuration of the Unix accounts, environments and data sets that kernels get. */
@@ -93,5 +94,6 @@ export async function openGrants(gateway: Gateway, users: Users, keys: KeyPair) 
     ownerOf: (user) => users.nameFor(user),
   });
   const trustFile = join(folder, 'trusted-notebooks');
-  return { grants, accounts, secrets, files, trustFile };
+  const localLogin = accounts && new LocalLogin(users, accounts);
+  return { grants, accounts, localLogin, secrets, files, trustFile };
 }

@@ -23,6 +23,8 @@ export interface AdmissionOptions {
   metrics: HttpMetrics;
   /** the JupyterHub that checks tokens which the gateway does not know */
   hub?: JupyterHub | undefined;
+  /** the sign-in links of `nbos login`, each of which is exchanged for one cookie */
+  links?: { passOf(secret: string): Pass | undefined; spend(pass: Pass): void } | undefined;
   /** whether notebooks' scripts run in this origin, on a site that keeps users apart */
   hasNotebookScripts?: () => boolean;
   /** refuses users whose Unix account is disabled; set only if users have Unix accounts */
@@ -127,7 +129,8 @@ export class Admission {
 
   /** The Set-Cookie value that replaces a token from the URL. */
   cookie(request: IncomingMessage, pass: Pass): string {
-    const { users, behindProxy, limits, publicUrl } = this.#options;
+    const { users, behindProxy, limits, publicUrl, links } = this.#options;
+    links?.spend(pass);
     const isTls =
       'encrypted' in request.socket ||
       (behindProxy && publicUrl?.startsWith('https:')) ||
@@ -144,8 +147,9 @@ export class Admission {
   }
 
   *#shownBy(request: IncomingMessage, url: URL, mayAsk: boolean) {
-    const { users, hub, publicUrl } = this.#options;
-    const withToken = (token: string) => users.withToken(token) ?? hub?.passOf(token, mayAsk);
+    const { users, hub, links, publicUrl } = this.#options;
+    const withToken = (token: string) =>
+      users.withToken(token) ?? links?.passOf(token) ?? hub?.passOf(token, mayAsk);
     const header = SCHEME.exec(request.headers.authorization ?? '')?.[1];
     if (header !== undefined) yield { secret: header, find: withToken, isInAddress: false };
     for (const [name, secret] of url.searchParams)

@@ -3,6 +3,7 @@ import { gpusText } from '../../../core/text.ts';
 import type { ControlPlane } from '../control-plane.ts';
 import { needOfGpus } from '../kernels/request.ts';
 import { GATEWAY_LIMITS, type GatewayLimits } from '../limits.ts';
+import type { User } from '../users/people.ts';
 import type { JobRecord, JobRequest } from './record.ts';
 import { fitsOn, machineOf, sizeText } from './room.ts';
 
@@ -22,8 +23,9 @@ export function mostJobs({ jobsPerUser }: GatewayLimits): number {
  * Fills in the site's default environment, and that environment's GPUs.
  * @throws NbosError request-invalid
  */
-export async function environmentOf({ kernels }: ControlPlane, request: JobRequest) {
-  const { specs, default: usual } = await kernels.specs();
+export async function environmentOf({ kernels }: ControlPlane, request: JobRequest, user: User) {
+  const asker = request.environment ? { user, near: request.cwd } : undefined;
+  const { specs, default: usual } = await kernels.specs(asker);
   const environment = request.environment || usual;
   const names = Object.keys(specs).filter((name) => specs[name]!.spec['language'] === 'python');
   if (!names.includes(environment))

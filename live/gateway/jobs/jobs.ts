@@ -104,7 +104,7 @@ export class Jobs {
    */
   async submit(request: JobRequest & Pick<JobRecord, 'labName'>, user: User): Promise<Job> {
     const { controlPlane, locate } = this.#options;
-    const { environment, gpus } = await environmentOf(controlPlane, request);
+    const { environment, gpus } = await environmentOf(controlPlane, request, user);
     const env = { KERNEL_WORKING_DIR: request.cwd };
     const { folder } = await locate({ spec: '', user, env, path: '', name: '', type: '', id: '' });
     const missing = `the directory ${request.cwd} is not on the hosts, or is not yours`;

@@ -8,7 +8,7 @@ import type { Cells } from '../cells/cells.ts';
 import { statusMessage } from '../delivery/answers.ts';
 import type { Delivery } from '../delivery/delivery.ts';
 import { outputsOfCell } from '../delivery/shown-again.ts';
-import { specForImage } from '../grants/environments.ts';
+import { specForImage, withOwnSpecs } from '../grants/environments.ts';
 import type { Hosts } from '../hosts/hosts.ts';
 import { hostShortage } from '../hosts/shortage.ts';
 import { lossAtShutdown, outlives } from '../kernels/detached.ts';
@@ -18,6 +18,7 @@ import { Life } from '../kernels/life.ts';
 import type { LifeEvent } from '../kernels/lifecycle/events.ts';
 import { scalesToZero } from '../kernels/lifecycle/scale-to-zero.ts';
 import type { Locate } from '../kernels/notebook.ts';
+import type { KernelNotice } from '../kernels/pending-notices.ts';
 import { needOfGpus } from '../kernels/request.ts';
 import type {
   Attachment,
@@ -29,6 +30,7 @@ import type {
   KernelSpec,
   KernelSpecs,
   SessionFields,
+  SpecAsker,
 } from '../kernels/service.ts';
 import { KERNEL_ID } from '../kernels/service.ts';
 import type { Uses } from '../shared.ts';
@@ -58,6 +60,7 @@ export interface KernelsOptions
   /** resolves once the kernels of the previous gateway are known */
   recovered: Promise<void>;
   locate: Locate;
+  ownSpecs?: ((asker: SpecAsker) => Promise<KernelSpec[]>) | undefined;
   /** number of GPUs for a kernel if neither the client nor the kernelspec specifies one */
   defaultGpus: number;
   replicas: number;
@@ -92,8 +95,9 @@ export class Kernels implements KernelService {
     this.#options = options;
   }
 
-  specs(): Promise<KernelSpecs> {
-    return this.#options.specs();
+  async specs(asker?: SpecAsker): Promise<KernelSpecs> {
+    const { specs, ownSpecs } = this.#options;
+    return asker && ownSpecs ? withOwnSpecs(await specs(), await ownSpecs(asker)) : specs();
   }
 
   async create(request: CreateKernel): Promise<KernelModel> {
@@ -101,8 +105,12 @@ export class Kernels implements KernelService {
     const { table } = this.#options;
     this.#refuseIfDraining();
     const { locate } = this.#options;
-    const { folder, notebook } = await locate(request.isJob ? { ...request, path: '' } : request);
+    const { folder, notebook: seen } = await locate(
+      request.isJob ? { ...request, path: '' } : request,
+    );
     const { notice, guess = '', ...place } = folder;
+    // A file in a folder that was chosen by its name is only a copy of the client's notebook.
+    const notebook = seen && (seen.file === '' || guess !== '') ? (request.notebook ?? seen) : seen;
     const file = notebook === undefined ? {} : { file: notebook.file };
     const heir = `${request.user.id}\0${request.successor}`;
     const meta = {
@@ -115,7 +123,8 @@ export class Kernels implements KernelService {
       throw new NbosError('kernel-exists', `Kernel already exists: ${meta.kernel}`);
     const known = notebook && !request.kernel ? kernelToReopen(table, meta, notebook) : undefined;
     if (known !== undefined) return this.#reopen(known, meta);
-    return this.#model(await this.#start(meta, notice + guess, request));
+    const told = { kind: guess ? 'guessed-folder' : 'folder', text: guess || notice } as const;
+    return this.#model(await this.#start(meta, told, request));
   }
 
   #refuseIfDraining(): void {
@@ -142,7 +151,7 @@ export class Kernels implements KernelService {
       createdAt: Date.now(),
       session: this.#options.table.newSession(),
     };
-    return this.#start(meta, '', { isFork: true });
+    return this.#start(meta, undefined, { isFork: true });
   }
 
   /**
@@ -171,7 +180,7 @@ export class Kernels implements KernelService {
 
   async #start(
     meta: KernelMeta,
-    notice: string,
+    notice: KernelNotice | undefined,
     request: Pick<CreateKernel, 'isJob' | 'onlyHost' | 'signal'> & { isFork?: true },
   ): Promise<LiveKernel> {
     const { table, loop, log, quotas } = this.#options;
@@ -186,7 +195,7 @@ export class Kernels implements KernelService {
     const life = isDeferred ? new Life(meta, 'archived', true) : new Life(meta);
     const kernel = new LiveKernel(life, meta.session);
     kernel.own.activity.claimedUntil = Number.POSITIVE_INFINITY;
-    kernel.notices.add({ kind: 'folder', text: notice });
+    kernel.notices.replace(notice);
     if (kernel.isPerCell && meta.language !== 'python') kernel.notices.add({ kind: 'forgets' });
     table.add(kernel);
     this.#options.onNamed(kernel);
@@ -256,7 +265,9 @@ export class Kernels implements KernelService {
   ): Promise<KernelMeta> {
     const { table, replicas, defaultGpus, isPerCell } = this.#options;
     const { user, env } = request;
-    const offered = await this.#options.specs();
+    const site = await this.specs();
+    const isOfSite = Object.hasOwn(site.specs, request.spec || site.default);
+    const offered = isOfSite ? site : await this.specs({ user, near: place.cwd });
     const { specs, default: usual } = offered;
     const name = specForImage(offered, request.spec || usual, env['KERNEL_IMAGE']);
     const found = Object.hasOwn(specs, name) ? specs[name] : undefined;
@@ -267,6 +278,8 @@ export class Kernels implements KernelService {
         `Installed are: ${Object.keys(specs).join(', ')}.`,
       );
     }
+    if (found.problem !== undefined)
+      throw new NbosError('request-invalid', found.problem, 'Repair or delete that file.');
     const { argv, env: ownEnv, language, metadata } = found.spec;
     const nbos = (metadata as { nbos?: { gpus?: unknown; gpuType?: unknown } } | undefined)?.nbos;
     const gpus = gpusOf(env['KERNEL_GPUS'] ?? nbos?.gpus, defaultGpus);
@@ -278,6 +291,7 @@ export class Kernels implements KernelService {
       kernel: request.kernel ?? (isFree ? wished : randomUUID()),
       spec: name,
       ...(found.environment && { isEnvironment: true as const }),
+      ...(found.isOwn && { isOwnSpec: true as const }),
       language: typeof language === 'string' ? language : '',
       argv: Array.isArray(argv) ? (argv as string[]) : [],
       userId: user.id,

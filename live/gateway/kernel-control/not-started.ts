@@ -31,7 +31,18 @@ export function shutDown({ id }: LiveKernel): NbosError {
   return new NbosError('kernel-failed', `kernel ${id} was shut down`);
 }
 
-export function failed({ life: { lastFailure } }: LiveKernel): NbosError {
+export function failed({ life: { lastFailure }, meta }: LiveKernel): NbosError {
+  // JupyterLab shows only the message, so the advice is a part of it.
+  if (meta.isOwnSpec) {
+    const advice =
+      meta.language === 'python'
+        ? ` It needs ipykernel: ${meta.argv[0]} -m pip install ipykernel`
+        : '';
+    return new NbosError(
+      'request-invalid',
+      `Your kernel ${meta.spec} did not start.${advice} (${lastFailure})`,
+    );
+  }
   return new NbosError(
     'kernel-failed',
     lastFailure,

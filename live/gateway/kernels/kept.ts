@@ -1,6 +1,7 @@
+import type { Notebook } from '../../files/notebook-identity.ts';
 import type { KernelMeta } from '../../log/entries.ts';
 import type { LiveKernel } from './kernel.ts';
-import { isSameNotebook, type Notebook } from './notebook.ts';
+import { isSameNotebook } from './notebook.ts';
 import type { KernelTable } from './table.ts';
 
 /**

@@ -1,20 +1,9 @@
-import { readFile, stat } from 'node:fs/promises';
 import { basename, extname, isAbsolute, join } from 'node:path';
+import { type Notebook, notebookAt } from '../../files/notebook-identity.ts';
 import type { KernelMeta } from '../../log/entries.ts';
 import type { WorkspaceSettings } from '../users/folders.ts';
 import { type KernelFolder, kernelFolder, reachedPath } from './folders.ts';
 import type { CreateKernel } from './service.ts';
-
-/** Larger notebooks are not checked for being blank. */
-const BLANK_BYTES = 16_384;
-
-/** The notebook that a kernel is requested for. */
-export interface Notebook {
-  /** identifies the notebook's file by inode and birth time; '' if those are unknown */
-  file: string;
-  /** none of the notebook's cells has any code yet */
-  isBlank: boolean;
-}
 
 /** Finds the folder and the notebook of a new kernel. */
 export type Locate = (
@@ -41,31 +30,8 @@ export async function notebookOf(
 ): Promise<Notebook | undefined> {
   if (type === 'console' || extname(path) === '') return undefined;
   const place = reachedPath(join(cwd, basename(path)), settings);
-  const found = notice === '' ? await stat(place).catch(() => undefined) : undefined;
-  if (found?.isFile() !== true) return isAbsolute(path) ? { file: '', isBlank: false } : undefined;
-  const isBlank = found.size <= BLANK_BYTES && hasNoCode(await readFile(place, 'utf8').catch(none));
-  return { file: fileIdOf(found), isBlank };
-}
-
-/**
- * An id for a file: its inode number, plus its birth time because inode numbers are reused. Returns
- * '' without birth times, as on many NFS clients. Notebooks are then matched by path.
- */
-export function fileIdOf({ ino, birthtimeMs }: { ino: number; birthtimeMs: number }): string {
-  return birthtimeMs > 0 ? `${ino}-${Math.trunc(birthtimeMs)}` : '';
-}
-
-function none(): string {
-  return '';
-}
-
-function hasNoCode(text: string): boolean {
-  try {
-    const { cells } = JSON.parse(text) as { cells?: { source?: string | string[] }[] };
-    return cells?.every(({ source = '' }) => [source].flat().join('').trim() === '') === true;
-  } catch {
-    return false;
-  }
+  const found = notice === '' ? await notebookAt(place) : undefined;
+  return found ?? (isAbsolute(path) ? { file: '', isBlank: false } : undefined);
 }
 
 /** Whether the existing kernel `known` belongs to the notebook that `wanted` is requested for. */

@@ -3,7 +3,7 @@ import { LAST_WORDS } from '../../exit-diagnosis.ts';
 /** Something that happened to a kernel between cells, and that its user must learn. */
 export type KernelNotice =
   /** Worded by the part that has checked the kernel's directory or secrets. */
-  | { kind: 'folder' | 'secrets'; text: string }
+  | { kind: 'folder' | 'guessed-folder' | 'secrets'; text: string }
   /** A kernel of another language than Python gets a new process for each cell. */
   | { kind: 'forgets' }
   | { kind: 'forked'; notebook: string; when: string }
@@ -60,6 +60,12 @@ export class PendingNotices {
 const ONLY_PYTHON = 'are lost, because only Python variables are saved: run its cells again.';
 const MAY_LACK = 'changes of the last cells may be missing.';
 const CELLS_NAMED = 8;
+
+/** Whether something is lost or wrong. Only such notices go to stderr, which clients show in red. */
+export function isWarning(notice: KernelNotice): boolean {
+  if (notice.kind === 'reopened') return Boolean(notice.loss);
+  return notice.kind !== 'forked' && notice.kind !== 'guessed-folder';
+}
 
 export function noticeText(notice: KernelNotice): string {
   return 'text' in notice ? notice.text : `NotebookOS: ${sentencesOf(notice)}\n`;

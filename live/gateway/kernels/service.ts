@@ -1,10 +1,11 @@
+import type { Notebook } from '../../files/notebook-identity.ts';
 import type { Channel, JupyterMessage } from '../../jupyter/message.ts';
 import type { User } from '../users/people.ts';
 
 /** What the Jupyter API asks of the rest of the gateway. Users see their own kernels only. */
 export interface KernelService {
-  /** Answer of GET /api/kernelspecs, and the folder of each spec's resource files. */
-  specs(): Promise<KernelSpecs>;
+  /** The site's kernelspecs. With `asker`, that user's own are included. */
+  specs(asker?: SpecAsker): Promise<KernelSpecs>;
   /**
    * Creates a kernel, and resolves once it can take requests. Rejects with NbosError
    * `spec-unknown`, `quota` or `kernel-failed`.
@@ -63,6 +64,16 @@ export interface KernelSpec {
   image?: string | undefined;
   /** set if the operator defined this kernelspec as an environment in the site file */
   environment?: { prewarm: number };
+  /** set if a user has made this kernelspec, or its virtual environment */
+  isOwn?: true;
+  /** why a user's kernel.json cannot be used */
+  problem?: string;
+}
+
+/** A user who asks for kernelspecs, and the directory of the notebook or job that needs one. */
+export interface SpecAsker {
+  user: User;
+  near?: string | undefined;
 }
 
 /** A request to create a kernel. */
@@ -75,6 +86,8 @@ export interface CreateKernel extends SessionFields {
   kernel?: string | undefined;
   /** the new kernel inherits the settings of the kernel that was removed with this `successor` */
   successor?: string | undefined;
+  /** the notebook as the client sees it, which counts if the gateway cannot see the file */
+  notebook?: Notebook | undefined;
   /** the kernel of a job: it has one replica and no notebook, and `create` does not await it */
   isJob?: boolean;
   /** the scheduler's number of the only host on which the kernel may be placed */

@@ -61,7 +61,8 @@ export function loginPage(
     </form>
     <p>
       Use the token that <code>nbos up</code> printed or that an administrator gave you. If your
-      JupyterLab has the variable <code>NBOS_TOKEN</code>, that is your token.
+      JupyterLab has the variable <code>NBOS_TOKEN</code>, that is your token. With a Unix account
+      on the server, try <code>nbos login</code> there.
     </p>`;
   return page(context, 403, content);
 }

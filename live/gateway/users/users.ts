@@ -30,8 +30,10 @@ export const FIRST_USER = 'admin';
 /** Tokens of at least this length are safe from brute force. */
 const SAFE_CHARS = 24;
 const DAY_MS = 86_400_000;
+/** The label of a login that the server's operating system has vouched for. */
+export const UNIX_LOGIN = 'Unix account';
 /** Labels of logins authenticated by an external service; see `vouched`. */
-const VOUCHERS: readonly string[] = ['jupyterhub', 'openid'];
+const VOUCHERS: readonly string[] = ['jupyterhub', 'openid', UNIX_LOGIN];
 const COOKIE = /^([^~]+)~(\d{1,16})~([0-9a-f]{64})$/;
 
 interface StoredToken {
@@ -434,7 +436,7 @@ function refuseFirstUser(name: string): void {
   );
 }
 
-/** Whether the user was authenticated by JupyterHub or OpenID; see `Users.vouched`. */
+/** Whether the user was authenticated by JupyterHub, OpenID or Unix; see `Users.vouched`. */
 export function isVouched({ label }: Pick<Pass, 'label'>): boolean {
   return VOUCHERS.includes(label);
 }

@@ -49,6 +49,23 @@ test("a cell's reported wait includes the time before the restart", async () => 
   assert.match(JSON.stringify(client.of(cell, 'update_display_data')), /started after 1\d\d s/);
 });
 
+test("a cell's reported wait leaves out the time behind its notebook's earlier cell", async () => {
+  const all = await Promise.all(Array.from({ length: 5 }, () => create(kit, { KERNEL_GPUS: '2' })));
+  const clients = all.map((id, at) => new Client(`s${at}`).attach(kit.controlPlane, id));
+  const client = clients.pop()!;
+  for (const other of clients) other.run('hang');
+  await until(() => kit.agents.runs.size === 4, 'four cells run');
+  const earlier = client.run('slow 100000', { nbos: { gpus: 0 } });
+  const cell = client.run('print 1', { cellId: 'x' });
+  await new Promise((resolve) => setTimeout(resolve, 100_700));
+  await client.reply(earlier);
+  assert.equal(client.of(cell, 'display_data'), []);
+  await until(() => client.of(cell, 'display_data').length > 0, 'the notice');
+  await kit.controlPlane.kernels.interrupt(all[0]!);
+  await client.reply(cell);
+  assert.match(JSON.stringify(client.of(cell, 'update_display_data')), /started after \d s/);
+});
+
 test('kernels are known again, idle, with their names', async () => {
   const kernel = await create(kit);
   const client = new Client('s').attach(kit.controlPlane, kernel);

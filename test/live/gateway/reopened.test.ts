@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { NbosError } from '../../../core/errors.ts';
-import { fileIdOf } from '../../../live/gateway/kernels/notebook.ts';
+import { fileIdOf } from '../../../live/files/notebook-identity.ts';
 import type { GatewayLimits } from '../../../live/gateway/limits.ts';
 import {
   archive,
@@ -77,7 +77,8 @@ test('a notebook whose kernel was shut down gets it back, without a process unti
   assert.is(await open(), id);
   const again = await use(id, 't');
   assert.is(again.count, 2);
-  assert.match(again.client.text(again.cell), /this notebook has the kernel back/);
+  assert.match(JSON.stringify(again.client.of(again.cell, 'display_data')), /has the kernel back/);
+  assert.not.match(again.client.text(again.cell), 'NotebookOS', 'good news is not on stderr');
 });
 
 test('a restart, and nothing run since, leaves nothing to give back', async () => {
@@ -397,6 +398,22 @@ test('an inode number without a birth time does not identify a notebook', () => 
   start();
   assert.is(fileIdOf({ ino: 12, birthtimeMs: 1_000.5 }), '12-1000');
   assert.is(fileIdOf({ ino: 12, birthtimeMs: 0 }), '');
+});
+
+test("a laptop's new notebook does not get the kernel of a deleted one of its name", async () => {
+  start();
+  const visit = async (file: string): Promise<string> => {
+    const session = { path: '/Users/ann/Untitled.ipynb', name: '', type: '', id: '' };
+    const notebook = { file, isBlank: true };
+    const { kernels } = kit.controlPlane;
+    const { id } = await kernels.create({ spec: '', user: OWNER, env: {}, notebook, ...session });
+    await use(id);
+    await kernels.remove(id);
+    return id;
+  };
+  const first = await visit('7-1000');
+  assert.is(await visit('7-1000'), first, 'a notebook that was never saved keeps its kernel');
+  assert.is.not(await visit('7-2000'), first);
 });
 
 test.run();

@@ -6,7 +6,7 @@ import { DEFAULT_IMAGE } from '../../../live/agent/container/names.ts';
 import type { Finding } from '../../../live/doctor/finding.ts';
 import { testWithPart } from '../../skip.ts';
 import { missingEngines, startEngines, type TestEngines } from '../container/engines.ts';
-import { ANN, BOB, LAB, missingRoot, Site } from './site-kit.ts';
+import { ANN, BOB, checkOwnEnvironments, LAB, missingRoot, Site } from './site-kit.ts';
 
 /** A site with accounts, two images and data sets, whose kernels are containers. */
 const test = suite('accounts of containers');
@@ -140,6 +140,10 @@ testWithPart(test, missing, 'the doctor checks the three sections', async () => 
     ['odd', 'gone'],
     stdout,
   );
+});
+
+testWithPart(test, missing, 'users bring their own environments', async () => {
+  await checkOwnEnvironments(site, 'ann');
 });
 
 test.run();

@@ -1,4 +1,12 @@
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  chmodSync,
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { pino } from 'pino';
@@ -12,9 +20,12 @@ import { AskedGrants } from '../../../live/agent/grants/asked-grants.ts';
 import { Accounts } from '../../../live/gateway/grants/accounts.ts';
 import { specForImage, specsOf } from '../../../live/gateway/grants/environments.ts';
 import { Grants } from '../../../live/gateway/grants/grants.ts';
+import { LocalLogin } from '../../../live/gateway/grants/local-login.ts';
 import { Secrets } from '../../../live/gateway/grants/secrets.ts';
 import { sharedFiles } from '../../../live/gateway/leadership/shared-state.ts';
+import { openUsers } from '../../../live/gateway/users/users.ts';
 import { refuseRoot } from '../../../live/grants/grant.ts';
+import { LINK_MINUTES, proofPath } from '../../../live/grants/login-proof.ts';
 import { ACCOUNTS, type GrantSettings } from '../../../live/grants/settings.ts';
 import type { AgentHello, AgentNotice } from '../../../live/wire/messages.ts';
 import { PROJECT_ROOT } from '../../skip.ts';
@@ -266,6 +277,53 @@ test("a pull gets the login of its own registry from Docker's configuration", as
     await failureOf(() => login('a')),
     /^file-corrupt: \S+ is not a configuration of Docker$/,
   );
+});
+
+test('a proved uid signs in only as its own user, and only where the site allows it', async () => {
+  const as = (name: string, uid: number, more = {}) =>
+    accountsOf({ localLogin: true, ...more }).localUser(name, uid);
+  assert.is(await as('ann', 2001), 'ann');
+  assert.is(await as('ann', 2001, { users: { smith: 'ann' } }), 'smith');
+  for (const refused of [
+    () => as('ann', 2001, { localLogin: undefined }),
+    () => as('ann', 2004),
+    () => as('admin', 1000),
+    () => as('toor', 0),
+    () => as('left', 2004),
+    () => as('ann', 2001, { from: 'table' }),
+    () => as('ann', 2001, { users: { ann: 'eve' } }),
+    () => as('ann', 2001, { users: { a: 'ann', b: 'ann' } }),
+  ])
+    assert.match(await failureOf(refused), /^account-refused/, String(refused));
+});
+
+test('a proof is a private directory that counts once, and its link is short-lived', async () => {
+  const { users } = await openUsers(join(folder, 'login-keys'));
+  const login = new LocalLogin(users, { localUser: async (_, uid) => `u${uid}` }, folder);
+  const ask = (
+    secret: string,
+    make: (path: string) => unknown = (path) => mkdirSync(path, 0o700),
+  ) => {
+    make(proofPath(secret, folder));
+    return login.answer({ account: '', secret, needsToken: false });
+  };
+  const { link, user } = await ask('used');
+  assert.equal(login.passOf(link)?.user, { id: `u${process.getuid!()}`, admin: false });
+  for (const refused of [
+    () => ask('used', () => {}),
+    () => ask('file', (path) => writeFileSync(path, '', { mode: 0o600 })),
+    () => ask('link', (path) => symlinkSync(folder, path)),
+    () => ask('movable', (path) => [mkdirSync(path), chmodSync(path, 0o777)]),
+  ])
+    assert.match(await failureOf(refused), 'no proof');
+  const { now } = Date;
+  Date.now = () => now() + LINK_MINUTES * 60_000;
+  const late = login.passOf(link);
+  Date.now = now;
+  assert.is(late, undefined);
+  await users.remove(user);
+  assert.is(login.passOf(link), undefined);
+  assert.match(await failureOf(() => ask('again')), 'was removed');
 });
 
 test.run();

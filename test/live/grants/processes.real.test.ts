@@ -6,8 +6,8 @@ import * as assert from 'uvu/assert';
 import type { JobLogPage } from '../../../live/api/job-types.ts';
 import { PROGRAM } from '../../program.ts';
 import { testWithPart } from '../../skip.ts';
-import { DEBIAN_PYTHON, missingDebianJupyter } from '../stacks/python.ts';
-import { ANN, BOB, EVE, FINN, LAB, missingRoot, Site } from './site-kit.ts';
+import { DEBIAN_PYTHON, missingDebianJupyter, runProgram } from '../stacks/python.ts';
+import { ANN, BOB, checkOwnEnvironments, EVE, FINN, LAB, missingRoot, Site } from './site-kit.ts';
 
 /** A site whose kernels are plain processes of their users' accounts. */
 const test = suite('accounts of processes');
@@ -107,6 +107,34 @@ testWithPart(test, missing, 'a kernel is its user, before and after it sleeps', 
   assert.is(await kernel.value('os.environ["DATASET_LAB_DATA"]'), join(site.folder, 'sets'));
   await kernel.sleep();
   assert.equal(await kernel.value(`[${who}, len(large)]`), [expected, 5_120_000]);
+});
+
+testWithPart(test, missing, 'users bring their own environments, also for jobs', async () => {
+  const venv = await checkOwnEnvironments(site, ann);
+  const run = (VIRTUAL_ENV: string) =>
+    runProgram(
+      process.execPath,
+      [
+        PROGRAM,
+        'run',
+        '--gpus',
+        '0',
+        '--cwd',
+        'ann/own',
+        '--',
+        'python',
+        '-c',
+        'import sys; print("in", sys.prefix)',
+      ],
+      {
+        env: { NBOS_URL: site.system.url, NBOS_TOKEN: site.tokenOf(ann), VIRTUAL_ENV },
+      },
+    );
+  assert.match((await run(venv)).output, `in ${venv}\n`);
+  assert.match(
+    (await run('/Users/ann/env')).output,
+    'not in the active environment /Users/ann/env',
+  );
 });
 
 testWithPart(

@@ -136,3 +136,28 @@ export class Site {
     assert.equal(left, [], 'processes left behind');
   }
 }
+
+/** Ann makes a `.venv` and installs its kernelspec. Both are hers alone, and run as her. */
+export async function checkOwnEnvironments(site: Site, ann: string): Promise<string> {
+  const venv = join(site.homes, 'ann/own/.venv');
+  const first = await site.kernel(ann);
+  await first.run(`import ipykernel, venv
+venv.create("own/.venv", symlinks=True); venv.create("bare/.venv", symlinks=True)
+packages = os.path.dirname(ipykernel.__path__[0])
+!cd own/.venv/lib/*/site-packages && echo {packages} > base.pth
+!${venv}/bin/python -m ipykernel install --user --name mine --env FLAVOUR mine`);
+  const facts =
+    '[os.getuid(), os.sys.prefix, os.popen("command -v python").read(), os.getenv("FLAVOUR")]';
+  for (const [name, flavour] of [
+    ['venv-own', null],
+    ['mine', 'mine'],
+  ] as const) {
+    assert.ok((await site.ask(ann, 'GET', '/api/kernelspecs')).body.kernelspecs[name], name);
+    assert.is((await site.ask('bob', 'POST', '/api/kernels', { name })).body.code, 'spec-unknown');
+    const kernel = await site.kernel(ann, { name });
+    assert.equal(await kernel.value(facts), [ANN, venv, `${venv}/bin/python\n`, flavour]);
+  }
+  const bare = await site.ask(ann, 'POST', '/api/kernels', { name: 'venv-bare' });
+  assert.match(bare.body.message, 'bare/.venv/bin/python -m pip install ipykernel');
+  return venv;
+}

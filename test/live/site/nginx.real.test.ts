@@ -1,6 +1,5 @@
-import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import type { IncomingMessage } from 'node:http';
 import { request } from 'node:https';
 import { tmpdir } from 'node:os';
@@ -12,30 +11,8 @@ import { testWithPart } from '../../skip.ts';
 import { missingKernel } from '../e2e/parts.ts';
 import { LONG_HOST_TIMEOUT, NO_POOL, System } from '../e2e/system.ts';
 import { runProgram } from '../stacks/python.ts';
-import { blocksOfManual, NO_OPENSSL, RUN_CELL, writeCertificate } from './kit.ts';
-
-const NGINX = '/usr/sbin/nginx';
-const missingNginx = existsSync(NGINX) ? '' : 'nginx is not installed (Debian: nginx-light)';
-const LOCATION = blocksOfManual('Behind a proxy')[1]!;
-
-/** One process with all its files in `folder`. */
-function startNginx(folder: string, port: number, gateway: string) {
-  const temporary = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'];
-  writeFileSync(
-    join(folder, 'nginx.conf'),
-    `daemon off; master_process off; pid nginx.pid; user root; events {}
-    http {
-      access_log off;
-      ${temporary.map((name) => `${name}_temp_path ${name};`).join(' ')}
-      server {
-        listen 127.0.0.1:${port} ssl; ssl_certificate cert.pem; ssl_certificate_key key.pem;
-        ${LOCATION.replace('http://127.0.0.1:8888', gateway)}
-      }
-    }`,
-  );
-  const words = ['-p', folder, '-c', 'nginx.conf', '-e', 'stderr'];
-  return spawn(NGINX, words, { stdio: ['ignore', 'ignore', 'inherit'] });
-}
+import { NO_OPENSSL, RUN_CELL, writeCertificate } from './kit.ts';
+import { missingNginx, startNginx } from './nginx.ts';
 
 testWithPart(
   test,

@@ -1,3 +1,4 @@
+import { execFileSync } from 'node:child_process';
 import { existsSync, mkdirSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Page } from 'playwright-core';
@@ -5,7 +6,9 @@ import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { PROJECT_ROOT, testWithPart } from '../../skip.ts';
 import { missingChromium } from '../../support/chromium.ts';
+import { missingNginx } from '../site/nginx.ts';
 import { choose, kernelIsIdle, typeInTerminal } from './lab-page.ts';
+import { DEBIAN_PYTHON, missingDebianJupyter } from './python.ts';
 import { notebookOf, ServedSite, WAIT_MS } from './served-site.ts';
 
 /** Each test goes on from the one before. NBOS_PICTURES names a folder for screenshots. */
@@ -32,6 +35,15 @@ check('a link leads through the login to a notebook with images and widgets', as
   put('ann/my ü.ipynb', notebookOf([...cells, code], 'conda-env-ml'));
   ann = await site.signIn('ann', 'lab/tree/ann/my%20%C3%BC.ipynb');
   await ann.getByText('This server has no kernel "conda-env-ml"').waitFor();
+  assert.equal((await site.system.status()).kernels, []);
+  await ann
+    .getByRole('dialog')
+    .getByRole('combobox')
+    .selectOption({ label: 'Python 3 (ipykernel)' });
+  await ann
+    .getByRole('dialog')
+    .getByRole('button', { name: /^Select/ })
+    .click();
   await kernelIsIdle(ann, WAIT_MS);
   await choose(ann, 'Run', 'Run All Cells');
   await ann.locator('.widget-readout').getByText('42').waitFor();
@@ -221,13 +233,31 @@ check("a notebook's script does not get its reader's rights as administrator", a
   assert.not.match(read, 't/page-');
 });
 
-/** The checks, with the JupyterLab of this part of `.ci/install`. */
+check(
+  'a notebook deep in a project starts in the .venv above it',
+  async () => {
+    const venv = join(site.work, 'bob/code/thesis/.venv');
+    execFileSync(DEBIAN_PYTHON, ['-m', 'venv', '--system-site-packages', '--without-pip', venv]);
+    mkdirSync(join(venv, '../runs'));
+    put('bob/code/thesis/runs/a.ipynb', notebookOf(['import sys; sys.prefix'], 'venv-code.thesis'));
+    const bob = await site.signIn('bob', 'lab/workspaces/new/tree/bob/code/thesis/runs/a.ipynb');
+    await kernelIsIdle(bob, WAIT_MS);
+    await choose(bob, 'Run', 'Run All Cells');
+    await bob.getByText(venv).waitFor();
+  },
+  'lab-latest',
+);
+
+/** The checks, with the JupyterLab of this part of `.ci/install`. The latest is behind nginx. */
 export function servedLabSuite(part: string) {
   const test = suite(`the JupyterLab of ${part} at the gateway`);
   const folder = join(PROJECT_ROOT, '.cache', part);
-  const missing = existsSync(folder) ? missingChromium : `run .ci/install ${part}`;
+  const hasNginx = part === 'lab-latest';
+  const missing = existsSync(folder)
+    ? missingChromium || (hasNginx ? missingNginx || missingDebianJupyter : '')
+    : `run .ci/install ${part}`;
   test.before(async () => {
-    if (missing === '') site = await ServedSite.start(folder);
+    if (missing === '') site = await ServedSite.start(folder, hasNginx);
   });
   test.after(() => site?.stop());
   for (const [name, body, onlyIn = part] of CHECKS)

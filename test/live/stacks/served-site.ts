@@ -8,6 +8,8 @@ import type { Browser, Page } from 'playwright-core';
 import { freePort } from '../../../live/wire/free-port.ts';
 import { launchChromium } from '../../support/chromium.ts';
 import { LONG_HOST_TIMEOUT, NO_POOL, System } from '../e2e/system.ts';
+import { writeCertificate } from '../site/kit.ts';
+import { startNginx } from '../site/nginx.ts';
 import { logIn } from './lab-page.ts';
 
 export const WAIT_MS = 90_000;
@@ -36,18 +38,19 @@ export class ServedSite {
   readonly #neighbour = createServer((_, response) => response.end('another service'));
   url = '';
   #gateway!: ChildProcess;
+  #nginx: ChildProcess | undefined;
   #browser!: Browser;
 
-  static async start(environment: string): Promise<ServedSite> {
+  static async start(environment: string, hasNginx: boolean): Promise<ServedSite> {
     const site = new ServedSite();
-    await site.#start(realpathSync(environment)).catch(async (error) => {
+    await site.#start(realpathSync(environment), hasNginx).catch(async (error) => {
       await site.stop();
       throw error;
     });
     return site;
   }
 
-  async #start(lab: string): Promise<void> {
+  async #start(lab: string, hasNginx: boolean): Promise<void> {
     const { system, work } = this;
     const folder = this.#folder;
     // A gateway that root starts becomes another user.
@@ -56,10 +59,17 @@ export class ServedSite {
     mkdirSync(work);
     const [port, link] = [await freePort(), `127.0.0.1:${await freePort()}`];
     this.url = `http://127.0.0.1:${port}/gpu`;
+    if (hasNginx) {
+      const outer = await freePort();
+      writeCertificate(folder, '127.0.0.1');
+      this.#nginx = startNginx(folder, outer, `http://127.0.0.1:${port}`);
+      this.url = `https://127.0.0.1:${outer}/notebooks`;
+    }
     const both = ['--workspace', work, '--gpus-per-host', '2'];
     await system.nbos(['keys', '--data', system.data, '--out', folder]);
     this.#gateway = await system.start([
       ...['gateway', '--port', `${port}`, '--url', this.url, '--listen', link, '--hosts', '1'],
+      ...(hasNginx ? ['--behind-proxy'] : []),
       ...['--jupyterlab', lab, '--trust-users', ...both, ...NO_POOL, ...LONG_HOST_TIMEOUT],
     ]);
     system.spawn([
@@ -87,7 +97,10 @@ export class ServedSite {
 
   /** Opens `path` in a browser of its own, and fills in the login form. */
   async signIn(user: string, path: string): Promise<Page> {
-    const context = await this.#browser.newContext({ viewport: { width: 1200, height: 700 } });
+    const context = await this.#browser.newContext({
+      ignoreHTTPSErrors: true,
+      viewport: { width: 1200, height: 700 },
+    });
     context.setDefaultTimeout(WAIT_MS);
     const page = await context.newPage();
     page.on('dialog', (dialog) => dialog.accept());
@@ -114,6 +127,7 @@ export class ServedSite {
 
   async stop(): Promise<void> {
     await this.#browser?.close();
+    this.#nginx?.kill('SIGKILL');
     this.#neighbour.close();
     await this.system.stop();
     rmSync(this.#folder, { recursive: true, force: true });

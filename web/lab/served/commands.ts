@@ -54,7 +54,7 @@ export function addServedCommands(
     rank: 0.5,
   });
   app.docRegistry.addWidgetExtension('Notebook', {
-    createNew: (panel) => void warnOfUnknownKernel(lab, app, panel),
+    createNew: (panel) => void findKernel(lab, app, base, panel),
   });
 }
 
@@ -75,8 +75,14 @@ async function submit(lab: Lab, app: Application, base: string, path: string) {
     if (context?.path === path && context.model.dirty) await context.save();
   const work = program
     ? { command: [program, `./${name}`] }
-    : { kind: 'notebook', command: [name, output] };
+    : { kind: 'notebook', command: [name, output], environment: await kernelOf(app, path) };
   return ask<JobStatus>(`${base}nbos/jobs`, 'POST', { ...work, cwd, gpus });
+}
+
+/** The kernelspec that a notebook names. "nbos" is a laptop's name for the site's default. */
+async function kernelOf({ serviceManager }: Application, path: string) {
+  const name = (await serviceManager.contents.get(path)).content.metadata.kernelspec?.name;
+  return name === 'nbos' ? undefined : name;
 }
 
 async function showTrash(lab: Lab, base: string): Promise<void> {
@@ -94,14 +100,29 @@ async function showTrash(lab: Lab, base: string): Promise<void> {
   else if (await dialog(lab, 'Trash', text, 'Empty the trash')) await ask(url, 'DELETE');
 }
 
-/** Warns if a notebook names a missing kernel, which JupyterLab would silently replace. */
-async function warnOfUnknownKernel(lab: Lab, app: Application, { context }: NotebookPanel) {
+/**
+ * Has the gateway look for a `.venv` near a notebook. If the notebook names a missing kernel, which
+ * JupyterLab would silently replace, its user chooses another.
+ */
+async function findKernel(lab: Lab, app: Application, base: string, panel: NotebookPanel) {
+  const { context, sessionContext } = panel;
   const { kernelspecs } = app.serviceManager;
-  await Promise.all([context.ready, kernelspecs.ready]);
+  await context.ready;
   const name = context.model.defaultKernelName;
-  if (name === '' || Object.hasOwn(kernelspecs.specs.kernelspecs, name)) return;
-  lab.Notification.warning(
-    `This server has no kernel "${name}", so ${context.path.split('/').at(-1)} gets another, with other packages.`,
-    { autoClose: false },
-  );
+  const isMissing = (): boolean =>
+    name !== '' && kernelspecs.specs?.kernelspecs[name] === undefined;
+  const isHeld = isMissing() && sessionContext.kernelPreference.shouldStart !== false;
+  if (isHeld)
+    sessionContext.kernelPreference = { ...sessionContext.kernelPreference, shouldStart: false };
+  const near = encodeURIComponent(context.path.replace(/[^/]*$/, ''));
+  await ask(`${base}api/kernelspecs?near=${near}`);
+  await kernelspecs.refreshSpecs();
+  if (!isHeld) return;
+  await sessionContext.ready;
+  if (sessionContext.session !== null) return;
+  if (!isMissing()) return sessionContext.changeKernel({ name });
+  const text = `This server has no kernel "${name}". Choose another for ${context.path.split('/').at(-1)}.`;
+  const warning = lab.Notification.warning(text, { autoClose: false });
+  await new lab.SessionContextDialogs().selectKernel(sessionContext);
+  lab.Notification.dismiss(warning);
 }

@@ -184,6 +184,11 @@ export function userBase(packages: string): string {
   return join(packages, 'python');
 }
 
+/** Where `ipykernel install --user` writes, and the gateway finds a user's own kernelspecs. */
+export function jupyterData(home: string): string {
+  return join(home, '.local/share/jupyter');
+}
+
 /** Whether only NotebookOS may set this environment variable of a kernel. */
 export function isReserved(name: string): boolean {
   return RESERVED_VARIABLES.test(name);

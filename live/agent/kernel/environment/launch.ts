@@ -1,8 +1,14 @@
 import { stat } from 'node:fs/promises';
+import { delimiter } from 'node:path';
 import { NbosError } from '../../../../core/errors.ts';
 import type { Launch, LaunchOptions, Log } from '../place.ts';
 import { OPERATOR, placeOf, type UserPlace } from '../user-place.ts';
-import { datasetVariables, kernelEnvironment, type PackagePlace } from './environment.ts';
+import {
+  datasetVariables,
+  jupyterData,
+  kernelEnvironment,
+  type PackagePlace,
+} from './environment.ts';
 import { packagePlace } from './packages.ts';
 
 /** Launch settings shared by all kernel processes of a host. */
@@ -55,6 +61,12 @@ export async function launchOf(
     userSite: place === undefined ? userSite : '',
     ...(place === undefined ? {} : { place }),
   });
+  // Users without accounts have the operator's home, whose kernelspecs are offered to everybody.
+  if (rights.account === undefined && options.folders !== undefined && workspace !== '') {
+    const ofOperator = env['JUPYTER_DATA_DIR'] ?? jupyterData(env['HOME'] ?? '/');
+    env['JUPYTER_PATH'] = [env['JUPYTER_PATH'] ?? [], ofOperator].flat().join(delimiter);
+    env['JUPYTER_DATA_DIR'] = jupyterData(user.reached[0]!);
+  }
   // Makes ipykernel exit when the agent dies, even before the helper is injected.
   if (argv.includes('ipykernel_launcher')) env['JPY_PARENT_PID'] = String(process.pid);
   return {

@@ -1,6 +1,6 @@
 import { chmod, chown, lstat, mkdir, readdir, stat } from 'node:fs/promises';
 import { Socket } from 'node:net';
-import { basename, join } from 'node:path';
+import { basename, join, resolve } from 'node:path';
 import { succeeds } from '../../../async/succeeds.ts';
 import { OpenFolder } from '../../../files/open-folder.ts';
 import { become } from '../../../grants/as-account.ts';
@@ -10,6 +10,7 @@ import { locateIn } from '../../kernels/notebook.ts';
 import type { CreateKernel } from '../../kernels/service.ts';
 import { SHARED_FOLDER, type WorkspaceSettings } from '../../users/folders.ts';
 import { inFolder } from '../held-files.ts';
+import { findOwnSpecs } from '../own-specs.ts';
 import { Workspace } from '../workspace.ts';
 import { type BrokerSettings, type Call, type Outcome, receive, send } from './channel.ts';
 
@@ -70,11 +71,22 @@ async function perform(call: Call, settings: WorkspaceSettings, account: Account
   const found = await lstat(join(reached, SHARED_FOLDER)).catch(() => undefined);
   const shared = found?.isDirectory() ? [SHARED_FOLDER] : [];
   const own = basename(account.folder);
+  const inWorkspace = (path: string): string =>
+    path.startsWith(`${own}/`) ? account.folder + path.slice(own.length) : path;
+  if (call.name === 'ownSpecs') {
+    const home = join(settings.folder, account.folder);
+    return findOwnSpecs({
+      workspace: settings,
+      top: isShared ? settings.folder : home,
+      homes: [home, account.home || home],
+      near: call.args.map((path) => resolve(settings.folder, inWorkspace(String(path)))),
+      followsLinks: true,
+    });
+  }
   if (call.name === 'locate') {
     const request = call.args[0] as CreateKernel;
     if (call.seesAll) return locateIn(settings)(request);
-    const isInHome = request.path.startsWith(`${own}/`);
-    const path = isInHome ? account.folder + request.path.slice(own.length) : request.path;
+    const path = inWorkspace(request.path);
     return locateIn(settings, [account.folder, ...shared])({ ...request, path });
   }
   const workspace = new Workspace(reached, {

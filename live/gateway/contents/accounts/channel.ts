@@ -19,7 +19,7 @@ export interface BrokerSettings {
   own: Account;
 }
 
-/** A request to an account's process to call a method of Workspace, or `locate`. */
+/** A request to an account's process to call a method of Workspace, `locate` or `ownSpecs`. */
 export interface Call {
   name: string;
   args: unknown[];

@@ -1,0 +1,81 @@
+import { randomBytes } from 'node:crypto';
+import { lstat, rmdir } from 'node:fs/promises';
+import { NbosError } from '../../../core/errors.ts';
+import { succeeds } from '../../async/succeeds.ts';
+import {
+  LINK_MINUTES,
+  LOGIN_FOLDER,
+  type LoginAnswer,
+  type LoginRequest,
+  proofPath,
+} from '../../grants/login-proof.ts';
+import { TOKEN_LIMITS } from '../users/limits.ts';
+import { type Pass, UNIX_LOGIN, type Users } from '../users/users.ts';
+import type { Accounts } from './accounts.ts';
+
+const TOKEN_LABEL = 'nbos login';
+/** A browser's login lasts at least half of this time. */
+const LOGIN_DAYS = 14;
+
+/** Signs in people who have proved their Unix account on this machine; see login-proof.ts. */
+export class LocalLogin {
+  readonly #users: Users;
+  readonly #accounts: Pick<Accounts, 'localUser'>;
+  readonly #folder: string;
+  /** Unused links by their secret, at most one for each user. */
+  readonly #links = new Map<string, { user: string; cookie: string; endsAt: number }>();
+
+  constructor(users: Users, accounts: Pick<Accounts, 'localUser'>, folder = LOGIN_FOLDER) {
+    this.#users = users;
+    this.#accounts = accounts;
+    this.#folder = folder;
+  }
+
+  /**
+   * Gives no administrator's rights, because any cell of the account could ask.
+   * @throws NbosError account-refused, request-invalid for a removed user
+   */
+  async answer(
+    { account, secret, needsToken }: LoginRequest,
+    tokenDays = TOKEN_LIMITS.tokenDays,
+  ): Promise<LoginAnswer> {
+    const users = this.#users;
+    const name = await this.#accounts.localUser(account, await this.#provedUid(secret));
+    const pass = await users.vouched(name, false, UNIX_LOGIN, LOGIN_DAYS);
+    const user = pass.user.id;
+    const link = randomBytes(24).toString('hex');
+    this.spend(pass);
+    // The cookie ties the link to the login, so removing the user ends the link too.
+    const endsAt = Date.now() + LINK_MINUTES * 60_000;
+    this.#links.set(link, { user, cookie: users.cookieFor(pass), endsAt });
+    if (!needsToken) return { user, link };
+    if (users.list().some((each) => each.name === user && each.label === TOKEN_LABEL))
+      await users.remove(user, TOKEN_LABEL);
+    const { token } = await users.add(user, false, tokenDays, TOKEN_LABEL, true);
+    return { user, link, token };
+  }
+
+  /** Authenticates the secret of a link. */
+  passOf(secret: string): Pass | undefined {
+    const link = this.#links.get(secret);
+    return link && link.endsAt > Date.now() ? this.#users.withCookie(link.cookie) : undefined;
+  }
+
+  /** Ends the link that gives this pass. */
+  spend({ user, label }: Pass): void {
+    if (label !== UNIX_LOGIN) return;
+    for (const [secret, link] of this.#links) if (link.user === user.id) this.#links.delete(secret);
+  }
+
+  async #provedUid(secret: string): Promise<number> {
+    const path = proofPath(secret, this.#folder);
+    const found = await lstat(path).catch(() => undefined);
+    const isPrivate = found?.isDirectory() === true && (found.mode & 0o077) === 0;
+    if (isPrivate && (await succeeds(rmdir(path)))) return found.uid;
+    throw new NbosError(
+      'account-refused',
+      'the gateway has found no proof of your Unix account',
+      "Run nbos login on the gateway's own machine, outside any container.",
+    );
+  }
+}
