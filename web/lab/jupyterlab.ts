@@ -84,8 +84,10 @@ export interface NotebookPanel extends Widget {
   };
   readonly sessionContext: {
     readonly session: { readonly kernel: Kernel | null } | null;
-    readonly ready: Promise<void>;
-    kernelPreference: { shouldStart?: boolean };
+    kernelPreference: { name?: string; language?: string; autoStartDefault?: boolean };
+    readonly kernelPreferenceChanged: Signal;
+    /** Resolves with whether the user must choose a kernel. Later calls get the first's answer. */
+    initialize(): Promise<boolean>;
     changeKernel(wanted: { name: string }): Promise<void>;
     readonly kernelChanged: Signal;
     readonly statusChanged: Signal;
@@ -159,6 +161,7 @@ export interface Lab {
   MenuSvg: new (options: { commands: Commands }) => Menu;
   CommandRegistry: new () => Commands;
   Dialog: {
+    flush(): void;
     cancelButton(): object;
     okButton(options: { label: string }): object;
     warnButton(options: { label: string }): object;
@@ -174,7 +177,6 @@ export interface Lab {
     warning(text: string, options: object): string;
     dismiss(id: string): void;
   };
-  SessionContextDialogs: new () => { selectKernel(sessionContext: object): Promise<void> };
   PageConfig: { getOption(name: string): string };
   IDefaultFileBrowser: object;
   ILauncher: object;

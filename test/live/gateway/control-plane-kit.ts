@@ -91,6 +91,7 @@ export function controlPlaneOver(agents: FakeAgents, options: KitOptions): Contr
     limits: { ...GATEWAY_LIMITS, ...FAST, ...limits },
     hosts: agents.hosts,
     specs: () => Promise.resolve(SPECS),
+    ownSpecs: async () => [{ ...SPECS.specs['python3']!, name: 'mine', isOwn: true }],
     locate: options.locate ?? (isTimeVirtual() ? locateNowhere : locateIn(WORKSPACE)),
     defaultGpus: 1,
     takeGpus: options.takeGpus,

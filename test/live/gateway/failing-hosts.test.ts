@@ -73,6 +73,15 @@ scenario("a failing host's free GPU does not use up a waiting cell's attempts", 
   assert.ok(kit.controlPlane.loop.core.state.hosts[0]!.failedStarts!.count > 7, h1().note);
 });
 
+scenario("a user's broken environment does not count against the host", 1, 1, async () => {
+  kit.agents.broken.add('h1');
+  const session = { path: '', name: '', type: '', id: '' };
+  const request = { spec: 'mine', user: { id: 'ann', admin: false }, env: {}, ...session };
+  for (let count = 0; count < 3; count++)
+    assert.match(String(await kit.controlPlane.kernels.create(request).catch(String)), 'Your');
+  assert.is(h1().state, 'up');
+});
+
 test('a full workspace shows in the status and in a metric, and a hung disk is asked once', () =>
   inVirtualTime(async () => {
     const [registry, asked] = [new Registry(), [] as string[]];

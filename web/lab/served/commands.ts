@@ -107,22 +107,30 @@ async function showTrash(lab: Lab, base: string): Promise<void> {
 async function findKernel(lab: Lab, app: Application, base: string, panel: NotebookPanel) {
   const { context, sessionContext } = panel;
   const { kernelspecs } = app.serviceManager;
+  const near = encodeURIComponent(context.path.replace(/[^/]*$/, ''));
+  const listed = ask(`${base}api/kernelspecs?near=${near}`).then(() => kernelspecs.refreshSpecs());
   await context.ready;
   const name = context.model.defaultKernelName;
-  const isMissing = (): boolean =>
-    name !== '' && kernelspecs.specs?.kernelspecs[name] === undefined;
-  const isHeld = isMissing() && sessionContext.kernelPreference.shouldStart !== false;
-  if (isHeld)
-    sessionContext.kernelPreference = { ...sessionContext.kernelPreference, shouldStart: false };
-  const near = encodeURIComponent(context.path.replace(/[^/]*$/, ''));
-  await ask(`${base}api/kernelspecs?near=${near}`);
-  await kernelspecs.refreshSpecs();
-  if (!isHeld) return;
-  await sessionContext.ready;
-  if (sessionContext.session !== null) return;
-  if (!isMissing()) return sessionContext.changeKernel({ name });
+  const isMissing = (): boolean => kernelspecs.specs?.kernelspecs[name] === undefined;
+  if (name === '' || !isMissing()) return;
+  // Without a language to go by, JupyterLab opens its dialog. `shouldStart: false` would not do:
+  // ipywidgets never works in a notebook that has become ready without a kernel.
+  await new Promise<void>((resolve) =>
+    sessionContext.kernelPreferenceChanged.connect(() => {
+      const now = sessionContext.kernelPreference;
+      if (now.name !== name) return;
+      if (now.language || now.autoStartDefault)
+        sessionContext.kernelPreference = { ...now, language: '', autoStartDefault: false };
+      resolve();
+    }),
+  );
+  const [isAsking] = await Promise.all([sessionContext.initialize(), listed]);
+  if (!isAsking) return;
+  if (!isMissing()) {
+    lab.Dialog.flush();
+    return sessionContext.changeKernel({ name });
+  }
   const text = `This server has no kernel "${name}". Choose another for ${context.path.split('/').at(-1)}.`;
   const warning = lab.Notification.warning(text, { autoClose: false });
-  await new lab.SessionContextDialogs().selectKernel(sessionContext);
-  lab.Notification.dismiss(warning);
+  sessionContext.kernelChanged.connect(() => lab.Notification.dismiss(warning));
 }

@@ -112,7 +112,7 @@ export function loseContainer(context: Context, replica: Member, isFailedStart =
 /** A host could not start the replica, which counts against the host unless its user is the cause. */
 export function startFailed(context: Context, replica: Member, why: NbosError | string): void {
   const { life } = context.kernel;
-  const blamesHost = life.refusal === '';
+  const blamesHost = life.refusal === '' && !context.kernel.meta.isOwnSpec;
   failed(context, replica, why, blamesHost);
   if (blamesHost)
     context.effects.push({ kind: 'note-failure', host: replica.host, why: life.lastFailure });
