@@ -66,6 +66,7 @@ export class Refusal extends Error {
 const STATUS: { readonly [Code in ErrorCode]?: ContentfulStatusCode } = {
   'message-invalid': 400,
   'request-invalid': 400,
+  'spec-unknown': 400,
   'config-bad-value': 400,
   'config-unknown-key': 400,
   quota: 403,
@@ -82,6 +83,7 @@ const STATUS: { readonly [Code in ErrorCode]?: ContentfulStatusCode } = {
   'kernel-exists': 409,
   'migrate-refused': 409,
   'change-refused': 409,
+  'request-refused': 409,
 };
 
 /** Converts any error to a Refusal. Unexpected errors are logged and hidden from the client. */

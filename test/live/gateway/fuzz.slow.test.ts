@@ -55,7 +55,7 @@ test('no body breaks a route', async () => {
   const check = fc.asyncProperty(routes, body, async ([method, path], text) => {
     const answer = await http.ask(path, { method, body: text });
     await answer.arrayBuffer();
-    const unknownSpec = answer.status === 500 || answer.status === 501;
+    const unknownSpec = answer.status === 501;
     assert.ok(answer.status < 500 || unknownSpec, `${method} ${path} ${text}: ${answer.status}`);
   });
   await fc.assert(check, runs(400));

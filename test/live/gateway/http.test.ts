@@ -138,7 +138,7 @@ test('a wrong body is told where it is wrong', async () => {
   assert.is((await post('[1]')).status, 400);
   assert.is((await post('{"env":{"KERNEL_A":7}}')).status, 400);
   assert.is((await post('{"env":{"KERNEL_A":"a\\u0000b"}}')).status, 400);
-  assert.is((await post('{"name":"fortran"}')).status, 500);
+  assert.is((await post('{"name":"fortran"}')).status, 400);
   assert.equal(await post('{"type":"notebook"}', '/api/sessions'), {
     status: 400,
     message: 'Missing field in JSON data: path',
