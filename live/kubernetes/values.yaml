@@ -21,8 +21,8 @@ image:
 # other's files, so that one installation is for one team: a second user needs site.gateway.trustUsers.
 kernels: containers
 
-# The site file (docs/reference/site-file.md): environments, data sets and options. Other values of this
-# chart win over it. The gateway follows changes; agents read it when they start.
+# The site file (docs/reference/site-file.md): environments, data sets and options. Helm refuses a
+# setting that the chart decides. The gateway follows changes; agents read it when they start.
 site: {}
 
 # Secrets of yours take the place of those that the installation makes.

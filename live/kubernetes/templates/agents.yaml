@@ -93,7 +93,9 @@ spec:
           image: {{ $.Values.image.engine }}
           imagePullPolicy: {{ $.Values.image.pullPolicy }}
           restartPolicy: Always
-          args: [--host=unix:///var/lib/notebookos/docker.sock, --data-root=/var/lib/notebookos/engine]
+          # Without --icc=false, users' kernels reach each other on the network `bridge`. The flag
+          # needs br_netfilter on the node, so only sites with a network get it.
+          args: [{{ if contains "network" (toJson (list (get ($.Values.site | default dict) "docker") $.Values.agents.args)) }}--icc=false, {{ end }}--host=unix:///var/lib/notebookos/docker.sock, --data-root=/var/lib/notebookos/engine]
           env:
             - {name: NVIDIA_VISIBLE_DEVICES, value: {{ if and $hasGpus (not $claims) }}all{{ else }}void{{ end }}}
             - {name: NVIDIA_DRIVER_CAPABILITIES, value: "compute,utility"}
@@ -145,7 +147,7 @@ spec:
             - --data=/var/lib/notebookos/agent
             {{ include "nbos.config" (dict "args" $.Values.agents.args "site" $.Values.site) }}
             - --workspace=/srv/notebooks
-            - --store={{ $.Values.store }}
+            - --store={{ include "nbos.store" $ }}
             {{- if $contained }}
             - --docker=unix:///var/lib/notebookos/docker.sock
             - --image={{ $.Values.image.kernel }}

@@ -63,9 +63,9 @@ spec:
             - --behind-proxy
             # A proxy that reuses a connection which the gateway is closing answers 502. Load balancers
             # keep idle connections for up to ten minutes.
-            - --set=keepAliveMs=620000
+            - --set=keepAliveMs={{ dig "keepAliveMs" 620000 (.Values.site | default dict) | toJson | trimAll "\"" }}
             - --workspace=/srv/notebooks
-            - --store={{ .Values.store }}
+            - --store={{ include "nbos.store" . }}
             - --hosts={{ .Values.gateway.hosts }}
             - --gpus-per-host={{ $gpus }}
             {{- if $voters }}
@@ -78,7 +78,7 @@ spec:
             {{- $named := printf "%s %s" (join " " .Values.gateway.args) (ternary "--openid" "" (not (empty .Values.secrets.openid))) }}
             {{- range list "--openid" "--jupyterhub" "--url" }}
             {{- if not (contains . $named) }}
-            - {{ . }}=none
+            - {{ . }}={{ dig "gateway" (trimPrefix "--" .) "none" ($.Values.site | default dict) }}
             {{- end }}
             {{- end }}
             {{- range .Values.gateway.args }}

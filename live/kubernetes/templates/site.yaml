@@ -1,3 +1,4 @@
+{{- include "nbos.checkSite" . -}}
 {{- /* Also when it is empty: a gateway remembers environments and data sets until a file omits them. */ -}}
 apiVersion: v1
 kind: ConfigMap

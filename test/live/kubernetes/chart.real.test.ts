@@ -3,6 +3,15 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
+import {
+  AGENT,
+  CLUSTER,
+  DOCKER,
+  GATEWAY,
+  memberOf,
+  SHARED,
+  type Table,
+} from '../../../cli/live/settings/settings.ts';
 import { idOfNode } from '../../../cli/live/site/host-id.ts';
 import { PROJECT_ROOT, testWithPart } from '../../skip.ts';
 import { works } from '../commands/run-nbos.ts';
@@ -235,6 +244,51 @@ testWithPart(
 testWithPart(test, missingTools, 'the job of experiments is valid, and runs the same image', () => {
   const file = join(PROJECT_ROOT, 'experiments/run/kubernetes-indexed-job.yaml');
   assert.is(refusedBySchemas(file), '');
+});
+
+testWithPart(test, missingTools, 'no flag of a pod overrules a setting of `site`', () => {
+  const sections = [
+    ['', SHARED],
+    ['docker.', DOCKER],
+    ['gateway.', { ...GATEWAY, ...CLUSTER }],
+    ['agents.', AGENT],
+  ] as const;
+  const taken = new Set<string>();
+  for (const values of [
+    [],
+    ['kernels=processes', 'gateway.voters={a,b,c}', 'secrets.openid=o', 'store=redis://r'],
+  ])
+    for (const { name, args } of containersOf(podsOf(objectsIn(rendered(values)))))
+      for (const word of name === 'engine' ? [] : args) {
+        const [flag = '', option] = word.slice(2).split('=');
+        const members = sections.flatMap(([section, table]: readonly [string, Table]) => {
+          const member = table[flag] && memberOf(flag, table[flag]);
+          return member && section !== (name === 'agent' ? 'gateway.' : 'agents.')
+            ? [section + member]
+            : [];
+        });
+        for (const path of flag === 'set' ? [option!] : members) {
+          const { stdout, stderr } = helm(
+            'template',
+            'n',
+            CHART,
+            '--set',
+            [...values, `site.${path}=1234567`].join(),
+          );
+          if (stderr.includes(`site.${path} cannot take effect`)) continue;
+          assert.match(stdout, word.replace(/[^=]*$/, '1234567'), path + stderr);
+          assert.not.match(stdout, word);
+          taken.add(path);
+        }
+      }
+  assert.equal([...taken].sort(), [
+    'gateway.jupyterhub',
+    'gateway.openid',
+    'gateway.url',
+    'keepAliveMs',
+    'store',
+  ]);
+  assert.match(rendered(['site.docker.network=bridge']), '[--icc=false');
 });
 
 test.run();
