@@ -318,6 +318,7 @@ class RunningAgent implements Agent {
       ...(workspace === undefined ? {} : { workspace }),
       ...(this.#grants && { grants: process.getuid?.() === 0 ? 'any-account' : 'own-account' }),
       hasContainers: this.#options.runtimes.hasContainers,
+      openNetwork: this.#options.runtimes.openNetwork,
       suspends: true,
       checksNeed: true,
       ...capacity,

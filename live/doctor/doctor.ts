@@ -1,7 +1,7 @@
 import { within } from '../async/within.ts';
 import { CERTIFICATE } from './checks/certificate.ts';
 import { DISK, SHARED_MEMORY } from './checks/disk.ts';
-import { CGROUPS, ENGINE, ENGINE_LIMITS, SECCOMP, STORAGE } from './checks/engine.ts';
+import { CGROUPS, ENGINE, ENGINE_LIMITS, NETWORK, SECCOMP, STORAGE } from './checks/engine.ts';
 import { PORTS } from './checks/free-ports.ts';
 import { GATEWAY, SAME_WORKSPACE } from './checks/gateway.ts';
 import { GPU_TRIALS } from './checks/gpu-trials.ts';
@@ -32,6 +32,7 @@ export const CHECKS: readonly Check[] = [
   ENGINE_LIMITS,
   STORAGE,
   SECCOMP,
+  NETWORK,
   VOLUME,
   GPUS,
   IMAGE,

@@ -1,4 +1,5 @@
 import { NbosError } from '../../core/errors.ts';
+import { openNetworkText, SAFE_NETWORK_HINT } from '../grants/network.ts';
 
 /** The error for having several users on hosts that cannot isolate them from each other. */
 export function exposed(users: readonly string[], hosts: readonly string[] = []): NbosError {
@@ -10,5 +11,14 @@ export function exposed(users: readonly string[], hosts: readonly string[] = [])
       "this system and the memory of others' kernels",
     'Use --docker or "accounts", which keep users apart, or start the gateway with --trust-users ' +
       'when all trust each other; nbos token remove takes one out.',
+  );
+}
+
+/** The error for having several users on a host whose containers can reach each other. */
+export function exposedByNetwork(host: string, network: string): NbosError {
+  return new NbosError(
+    'users-exposed',
+    `on ${host}, ${openNetworkText(network)}`,
+    `${SAFE_NETWORK_HINT} If all users trust each other, start the gateway with --trust-users.`,
   );
 }

@@ -18,7 +18,7 @@ import { Admin, type AdminService } from './admin.ts';
 import { type HttpOptions, type HttpServer, serveHttp } from './api/serve.ts';
 import type { TakeGpus } from './cells/on-demand.ts';
 import { ControlPlane, type ControlPlaneOptions, type Witness } from './control-plane.ts';
-import { exposed } from './exposed.ts';
+import { exposed, exposedByNetwork } from './exposed.ts';
 import { twinOf } from './grants/accounts.ts';
 import { type GrantOptions, openGrants } from './grants/open-grants.ts';
 import { rememberDrains } from './hosts/drains.ts';
@@ -46,7 +46,7 @@ import { usageCounter } from './record/use-metrics.ts';
 import { firstFolders, type WorkspaceSettings } from './users/folders.ts';
 import { mergeTwins } from './users/merge-twins.ts';
 import { quotasFile } from './users/quotas.ts';
-import { FIRST_USER, openUsers, type Users } from './users/users.ts';
+import { FIRST_USER, openUsers, type Users, type UsersSite } from './users/users.ts';
 import { openWorkloads, type WorkloadParts } from './workloads/open-workloads.ts';
 
 /** Everything that `startGateway` needs: addresses, hosts, scheduling policy and limits. */
@@ -89,6 +89,8 @@ export interface GatewayOptions {
   labPlaces?: readonly string[];
   /** allow several users although all kernels run under one Unix account */
   trustUsers: boolean;
+  /** whether a Docker network that does not keep users apart is refused, or only logged */
+  refusesOpenNetworks?: boolean | undefined;
   specs: () => Promise<KernelSpecs>;
   /** the Unix accounts, environments and data sets that kernels get; none if omitted */
   grants?: GrantOptions;
@@ -171,8 +173,12 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
   const config = liveConfig(options.config, most, options.elastic !== undefined);
   const limits = limitsOf(options);
   const keysFolder = join(data, 'keys');
-  const { users, adminToken } = await usersOf(options, keysFolder, () =>
-    links.hosts().filter((host) => exposesUsers(controlPlane.hosts.get(host)?.hello, options)),
+  const { users, adminToken } = await usersOf(options, keysFolder, (user) =>
+    exposureOn(
+      links.hosts().flatMap((host) => controlPlane.hosts.get(host)?.hello ?? []),
+      [user],
+      options,
+    ),
   );
   const keys = await keyPair(keysFolder, 'gateway');
   const { grants, ...ofUsers } = await openGrants(options, users, keys);
@@ -189,6 +195,10 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
       unfitForUsers(hello, options, users),
     onHello: (host, hello) => {
       options.onJoined?.(host, hello.store);
+      if (hello.openNetwork && !options.trustUsers && !options.refusesOpenNetworks) {
+        const { message, hint } = exposedByNetwork(host, hello.openNetwork);
+        log.error(`${message}. ${hint}`);
+      }
       controlPlane.hello(hello);
       if (hello.grants !== undefined) links.tell(host, grants.environments());
     },
@@ -316,7 +326,11 @@ function limitsOf({ limits, hasStore }: GatewayOptions): GatewayLimits {
  * Loads the users and creates their folders.
  * @throws NbosError as openUsers
  */
-async function usersOf(options: GatewayOptions, keysFolder: string, plainHosts: () => string[]) {
+async function usersOf(
+  options: GatewayOptions,
+  keysFolder: string,
+  exposureOf: UsersSite['exposureOf'],
+) {
   const { workspace, trustUsers, token, log, http } = options;
   const hasAccounts = options.grants?.unix !== undefined;
   const maySeveral = workspace.isContained || trustUsers || hasAccounts;
@@ -325,7 +339,7 @@ async function usersOf(options: GatewayOptions, keysFolder: string, plainHosts: 
   const { mostTokens, mostUsers } = { ...HTTP_LIMITS, ...options.httpLimits };
   const opened = await openUsers(keysFolder, token, maySeveral, mostTokens, {
     twinOf: (name) => twinOf(name, options.grants?.settings().accounts),
-    plainHosts,
+    exposureOf,
     mostUsers,
   });
   if (hasAccounts) return opened;
@@ -337,20 +351,28 @@ async function usersOf(options: GatewayOptions, keysFolder: string, plainHosts: 
   return opened;
 }
 
-/** Whether kernels of different users could read each other's data and the keys on this host. */
-function exposesUsers(hello: AgentHello | undefined, options: GatewayOptions): boolean {
-  return hello?.hasContainers === false && !options.trustUsers && !options.grants?.unix;
+/** Why these hosts cannot keep `users` apart from each other and from the keys, if they cannot. */
+function exposureOn(
+  hosts: readonly AgentHello[],
+  users: readonly string[],
+  options: GatewayOptions,
+): NbosError | undefined {
+  if (options.trustUsers || users.length === 0) return undefined;
+  const plain = hosts.filter((each) => each.hasContainers === false).map(({ host }) => host);
+  if (plain.length > 0 && !options.grants?.unix) return exposed(users, plain);
+  const open = options.refusesOpenNetworks ? hosts.find((each) => each.openNetwork) : undefined;
+  return open && exposedByNetwork(open.host, open.openNetwork!);
 }
 
 /** Why a host cannot serve the users that this system has; '' when it can. */
 function unfitForUsers(hello: AgentHello, options: GatewayOptions, users: Users): string {
-  if (!exposesUsers(hello, options)) return '';
+  const { http, grants } = options;
   const others = new Set(users.list().map(({ name }) => name));
   others.delete(FIRST_USER);
-  if (options.http.jupyterhub ?? options.http.openid) others.add('those who sign in');
-  if (others.size === 0) return '';
-  const { message, hint } = exposed([...others], [hello.host]);
-  return `${message}. ${hint}`;
+  if (http.jupyterhub ?? http.openid ?? grants?.settings().accounts?.localLogin)
+    others.add('those who sign in');
+  const error = exposureOn([hello], [...others], options);
+  return error === undefined ? '' : `${error.message}. ${error.hint}`;
 }
 
 function createControlPlane(

@@ -452,6 +452,8 @@ export interface AgentHello {
   grants?: 'any-account' | 'own-account';
   /** False if the host runs kernels as plain processes. Absent before version 0.3.0. */
   hasContainers?: boolean | undefined;
+  /** The Docker network of kernels, if containers can reach each other on it. */
+  openNetwork?: string | undefined;
   /** The agent can suspend a running cell. */
   suspends?: boolean;
   /** The agent checks whether a cell that is `onDemand` needs GPUs. Absent before 0.4.0. */

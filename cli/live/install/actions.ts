@@ -169,7 +169,12 @@ function wantedSite(machine: Machine, given: Arguments): SiteContent {
 
 /** Runs the doctor, after building the default image if that is needed. Stops at a problem. */
 async function check(given: Arguments, isInstalled: boolean): Promise<void> {
-  const { docker, image = DEFAULT_IMAGE, port } = readSite(CANDIDATE).gateway;
+  const {
+    docker,
+    image = DEFAULT_IMAGE,
+    port,
+    'trust-users': isTrusting,
+  } = readSite(CANDIDATE).gateway;
   if (docker !== undefined && docker !== 'none' && image === DEFAULT_IMAGE) {
     const inspected = engineAt(docker, process.env).docker.getImage(image).inspect();
     if (!(await succeeds(inspected)))
@@ -180,7 +185,11 @@ async function check(given: Arguments, isInstalled: boolean): Promise<void> {
     { config: CANDIDATE, ...(!isInstalled && { port }) },
     (finding) => printNote(given, findingText(finding).trimEnd()),
   );
-  const problems = findings.filter(({ level }) => level === 'problem');
+  // The gateway would refuse its only host for a network that is open between users.
+  const problems = findings.filter(
+    ({ level, check }) =>
+      level === 'problem' || (check === 'network' && level !== 'ok' && !isTrusting),
+  );
   if (problems.length === 0) return;
   throw new NbosError(
     'change-refused',

@@ -100,6 +100,8 @@ const CLUSTER = z.object({
   sharedWorkspace: z.boolean().default(true),
   traces: WORDS.default([]),
   trustUsers: z.boolean().default(false),
+  /** absent on sites from before 0.4, which may keep a Docker network that is open between users */
+  refusesOpenNetworks: z.literal(true).exactOptional(),
   /** container settings; absent if kernels run as plain processes */
   docker: DOCKER_SHAPE.exactOptional(),
   grants: GRANTS_SHAPE.exactOptional(),

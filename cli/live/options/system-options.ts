@@ -84,6 +84,7 @@ export async function describedCluster(given: Settings, data: string): Promise<C
       policy: autoPolicy({ hosts: most, minHosts: elastic?.minHosts ?? most }).name,
       isPolicyAuto: true,
     }),
+    ...((before === undefined || before.refusesOpenNetworks) && { refusesOpenNetworks: true }),
     config: { ...before?.config, ...options.config },
     limits: consistentLimits({ ...before?.limits, ...options.limits }),
     ...(joins && before?.hostStores ? { hostStores: before.hostStores } : {}),

@@ -160,6 +160,7 @@ export async function runGateway(
       specs: freshSpecs(specs, find, log),
       grants: { settings: () => grants, unix },
       ...{ trustUsers: described.trustUsers, workloads: workloadsOf(described) },
+      refusesOpenNetworks: described.refusesOpenNetworks,
       enableFaults: described.enableFaults,
       moveEveryCell: described.moveEveryCell,
       takeGpus: described.takeGpus,

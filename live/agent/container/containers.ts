@@ -27,6 +27,7 @@ import { imageOf } from './image.ts';
 import { type Lifeline, openLifeline } from './lifeline.ts';
 import type { EngineLimits } from './limits.ts';
 import { LABELS } from './names.ts';
+import { isOpenNetwork } from './network.ts';
 import { removed, removeLater } from './removal.ts';
 import { limitsOn } from './standard-limits.ts';
 import { type Owner, own, StateShare } from './state-share.ts';
@@ -95,7 +96,8 @@ export async function containerFactory(host: ContainerHost): Promise<KernelFacto
   };
   const searched = searchedIn(image);
   const cdi = await cdiDevices(info);
-  const place = new ContainerPlace({ engine, host, settings, cdi, owner, searched });
+  const openNetwork = (await isOpenNetwork(engine, host.network)) ? host.network : undefined;
+  const place = new ContainerPlace({ openNetwork, engine, host, settings, cdi, owner, searched });
   const { quotaBytes, log } = host;
   return new KernelFactory({ place, quotaBytes, limits: host.waits ?? {}, log });
 }
@@ -122,6 +124,7 @@ async function passwdMountOf(
 }
 
 interface PlaceParts {
+  openNetwork: string | undefined;
   engine: Engine;
   host: ContainerHost;
   settings: Omit<ContainerSettings, 'gpus'>;
@@ -146,6 +149,10 @@ class ContainerPlace implements KernelPlace {
 
   constructor(parts: PlaceParts) {
     this.#parts = parts;
+  }
+
+  get openNetwork(): string | undefined {
+    return this.#parts.openNetwork;
   }
 
   isolates(): boolean {

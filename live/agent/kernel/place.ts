@@ -36,6 +36,8 @@ export interface KernelPlace {
   readonly pausesPooled: boolean;
   /** Whether a kernel with these rights is isolated, so that its sockets must not be trusted. */
   isolates?(rights: Rights): boolean;
+  /** The Docker network of kernels, if containers can reach each other on it. */
+  readonly openNetwork?: string | undefined;
   /** The socket directory's path for a kernel with these rights, if it differs from the agent's. */
   socketsOf?(rights: Rights): string | undefined;
   /** Fetches what kernels of this environment need in order to start, such as a container image. */

@@ -19,6 +19,10 @@ export class KernelFactory implements RuntimeFactory {
     this.#startQueue = new StartQueue({ ...KERNEL_LIMITS, ...host.limits });
   }
 
+  get openNetwork(): string | undefined {
+    return this.#host.place.openNetwork;
+  }
+
   get hasContainers(): boolean {
     return this.#host.place.isolates?.({}) === true;
   }

@@ -230,6 +230,8 @@ export interface ApplyResult {
 export interface RuntimeFactory {
   /** Whether kernels are isolated from each other even without Unix accounts. */
   readonly hasContainers?: boolean;
+  /** The Docker network of kernels, if containers can reach each other on it. */
+  readonly openNetwork?: string | undefined;
   /**
    * Creates a runtime without starting it. Uses the prewarmed process `pooled` if that matches the
    * kernel's argv and hash seed, and otherwise ends it and uses a new process.

@@ -1,7 +1,8 @@
 import { stat } from 'node:fs/promises';
 import { z } from 'zod';
 import { NbosError } from '../../../core/errors.ts';
-import { missingBpftool, refuseUnfit } from '../../agent/index.ts';
+import { isOpenNetwork, missingBpftool, refuseUnfit } from '../../agent/index.ts';
+import { openNetworkText, SAFE_NETWORK_HINT } from '../../grants/network.ts';
 import { hasSeccomp, infoOf } from '../engine-info.ts';
 import { type Check, ok, problem, type Told, warning } from '../finding.ts';
 import type { Subject } from '../subject.ts';
@@ -148,5 +149,18 @@ export const SECCOMP: Check = {
         'Use an engine and a Linux with seccomp: without it, users are less well isolated.',
       ),
     ];
+  },
+};
+
+/** Checks that the containers of different users cannot reach each other. */
+export const NETWORK: Check = {
+  name: 'network',
+  after: 'engine',
+  applies: ({ docker }) => docker !== undefined && docker.network !== 'none',
+  async run({ engine, docker }) {
+    const { network } = docker!;
+    if (await isOpenNetwork(engine!, network))
+      return [warning(openNetworkText(network), SAFE_NETWORK_HINT)];
+    return [ok(`the network ${network} is set to keep containers apart`)];
   },
 };

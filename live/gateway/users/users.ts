@@ -210,9 +210,9 @@ export class Users {
           `${name} has a token already${label === '' ? '' : ` that is called ${label}`}`,
           'Remove it first, or give the new one a --label of its own.',
         );
-      const plainHosts = this.#settings.plainHosts();
-      if ((!this.#settings.maySeveral || plainHosts.length > 0) && name !== FIRST_USER)
-        throw exposed([name], plainHosts);
+      const { exposureOf, maySeveral } = this.#settings;
+      const exposure = exposureOf(name) ?? (maySeveral ? undefined : exposed([name]));
+      if (exposure !== undefined && name !== FIRST_USER) throw exposure;
       const own = storedToken(this.#salt, name, admin, token, endAfter(days));
       stored = label === '' ? own : { ...own, label };
       return {
@@ -352,8 +352,8 @@ export class Users {
 export interface UsersSite {
   /** The other name of the same person, if there is one: NAME for NAME@domain, and the reverse. */
   twinOf: (name: string) => string | undefined;
-  /** Connected hosts that run all kernels under one Unix account. Empty if users are trusted. */
-  plainHosts: () => readonly string[];
+  /** Why the connected hosts cannot keep this user apart from others, unless users are trusted. */
+  exposureOf: (user: string) => NbosError | undefined;
   mostUsers: number;
 }
 
@@ -409,10 +409,10 @@ export async function openUsers(
   const isGuessable = adminToken.length < SAFE_CHARS;
   const {
     twinOf = () => undefined,
-    plainHosts = () => [],
+    exposureOf = () => undefined,
     mostUsers = TOKEN_LIMITS.mostUsers,
   } = site;
-  const settings = { maySeveral, isGuessable, mostTokens, twinOf, plainHosts, mostUsers };
+  const settings = { maySeveral, isGuessable, mostTokens, twinOf, exposureOf, mostUsers };
   return { users: new Users(file, stored, settings), adminToken };
 }
 

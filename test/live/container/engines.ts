@@ -88,7 +88,7 @@ export class TestEngine {
   }
 
   /** Starts the engine, for the first time or after `kill`. */
-  async start(): Promise<void> {
+  async start({ hasFirewall = false } = {}): Promise<void> {
     mkdirSync(this.#home, { recursive: true });
     const at = (file: string): string => join(this.#home, file);
     const log = openSync(at('log'), 'a');
@@ -102,7 +102,7 @@ export class TestEngine {
       `--host=${this.engine}`,
       `--cgroup-parent=/${this.#namespace}`,
       '--bridge=none',
-      '--iptables=false',
+      `--iptables=${hasFirewall}`,
       '--ip-forward=false',
     ];
     const child = spawn(program!, words, { stdio: ['ignore', log, log] });

@@ -1,0 +1,77 @@
+import { readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { test } from 'uvu';
+import * as assert from 'uvu/assert';
+import { ICC_OPTION } from '../../../live/grants/network.ts';
+import { testWithPart } from '../../skip.ts';
+import { NO_POOL } from '../e2e/system.ts';
+import { missingRoot, Site } from '../grants/site-kit.ts';
+import { missingEngines, startEngines, type TestEngines } from './engines.ts';
+
+const missing = missingRoot || missingEngines;
+let engines: TestEngines;
+let site: Site;
+
+test.before(async () => {
+  if (missing !== '') return;
+  engines = await startEngines(1, true, false);
+  const machine = engines.all[0]!;
+  await machine.start({ hasFirewall: true });
+  await machine.docker.createNetwork({ Name: 'open' });
+  await machine.docker.createNetwork({ Name: 'apart', Options: { [ICC_OPTION]: 'false' } });
+});
+test.after.each(() => site?.stop());
+test.after(() => assert.equal(engines?.stop() ?? [], []));
+
+function start(network: string): Promise<void> {
+  const docker = ['--docker', engines.all[0]!.engine, '--network', network];
+  return site.start([
+    ...docker,
+    '--config',
+    site.describe({ accounts: {} }),
+    '--hosts',
+    '1',
+    ...NO_POOL,
+  ]);
+}
+
+/** What Bob's cell says when it connects to a server of Ann's kernel. */
+async function visitAnn(): Promise<string> {
+  for (const name of ['ann', 'bob']) await site.admit(name);
+  const [ann, bob] = [await site.kernel('ann'), await site.kernel('bob')];
+  await ann.run('import socket; server = socket.create_server(("", 6006))');
+  const address = await ann.value('socket.gethostbyname(socket.gethostname())');
+  return bob.run(
+    `import socket; socket.create_connection(("${address}", 6006), 2).close(); print("reached")`,
+  );
+}
+
+testWithPart(test, missing, 'the advised network keeps users apart', async () => {
+  site = new Site();
+  await start('apart');
+  assert.match(await visitAnn(), /^TimeoutError/);
+});
+
+testWithPart(
+  test,
+  missing,
+  'an open network gets no second user, except on an older site',
+  async () => {
+    site = new Site();
+    await start('open');
+    const { status, body } = await site.ask('admin', 'POST', '/nbos/tokens', { name: 'ann' });
+    assert.is(status, 403);
+    assert.match(body.hint, `docker network create -o ${ICC_OPTION}=false`);
+
+    const cluster = JSON.parse(readFileSync(join(site.system.data, 'cluster.json'), 'utf8'));
+    await site.stop();
+    site = new Site();
+    const older = JSON.stringify({ ...cluster, site: undefined, refusesOpenNetworks: undefined });
+    writeFileSync(join(site.make('data', 0, 0, 0o700), 'cluster.json'), older);
+    await start('open');
+    assert.match(await visitAnn(), 'reached');
+    assert.match(site.system.output, 'does not keep containers apart');
+  },
+);
+
+test.run();
