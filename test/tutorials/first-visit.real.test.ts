@@ -37,6 +37,8 @@ async function follow(server: Server, browser: Browser): Promise<void> {
   const link = lastLine(await server.run('nbos login && nbos kernels && nbos login', 'ann'));
   let page = await visit(browser);
   await page.goto(link);
+  // JupyterLab opens the Launcher at its start only if nothing else is open yet.
+  await page.getByRole('tab', { name: 'Launcher' }).waitFor();
   await choose(page, 'File', 'New', 'Terminal');
   await typeInTerminal(page, clone.line.replace('YOUR_REPOSITORY', '/tmp/course.git'));
   await server.until('test "$(stat -c %U /home/ann/course/.git)" = ann');

@@ -184,8 +184,8 @@ function guard(app: App, parts: AppParts): void {
   });
   signIn?.open(app);
   openLoginRoute(app, admission);
-  openLocalLoginRoute(app, parts);
   openJoinRoute(app, parts.enrolment);
+  openLocalLoginRoute(app, parts);
   app.use(async (context, next) => {
     const { incoming } = context.env;
     const url = new URL(context.req.url);
