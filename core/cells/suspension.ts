@@ -1,6 +1,5 @@
 import type { ExecutionParked, ExecutionResumed, SuspensionRefused } from '../events.ts';
 import { parkSuspended, takeGpus } from '../gpus/keeping.ts';
-import type { Reason } from '../reasons.ts';
 import { type Execution, isLeasedLate } from '../state/execution.ts';
 import { devicesAreFree, devicesOf, type Host } from '../state/host.ts';
 import { keeperOf } from '../state/keeper.ts';
@@ -148,7 +147,7 @@ export function awaitGpusInRun(
   execution.turn.stoppedAt = state.now;
   giveBack(state, execution);
   execution.need = need;
-  awaitTurn(state, execution, devices, 'needed-gpus');
+  awaitTurn(state, execution, devices, { isLate: true });
   const keeper = keeperOf(state.hosts[ranOn]!, container);
   if (keeper !== undefined) keeper.isBusy = true;
   markHost(state, ranOn);
@@ -167,13 +166,13 @@ export function awaitTurn(
   state: State,
   execution: Execution,
   devices: number,
-  reason: Reason = 'suspended',
+  { isLate } = { isLate: false },
 ): void {
   execution.turn!.devices = devices;
   execution.state = 'suspended';
   execution.suspensions++;
   execution.waitingSince = state.now;
-  noteReason(execution, reason);
+  noteReason(execution, isLate ? 'needed-gpus' : 'suspended');
   state.queue.add(execution);
 }
 
