@@ -18,7 +18,7 @@ export interface Held {
  * which is written when the first one is archived, and the soak's own files.
  */
 const RECORDS =
-  /(^|\/)(hosts\/\w+\/log|gateway\/(journal|run[^/]*|(stored-kernels|kernel-hosts)\.json)|lock|logs|witness-\w+)(\/|$)/;
+  /(^|\/)(hosts\/\w+\/log|gateway\/(journal|run[^/]*|job-logs|(stored-kernels|kernel-hosts|jobs|quotas)\.json)|lock|logs|witness-\w+)(\/|$)/;
 
 /** A probe collects all garbage, which takes long on a busy machine. */
 const PROBE_MS = 600_000;

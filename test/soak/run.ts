@@ -1,8 +1,8 @@
 /**
- * Notebooks of several users on a system that is damaged all the time:
- * `npm run soak -- MINUTES [NOTEBOOKS] [HOSTS]`. Exits with 1 when a cell was lost, ran twice, ran
- * after a failed one or failed without need, or when the system holds more processes, sockets,
- * timers or files at the end than at the start.
+ * Notebooks and jobs of several users on a system that is damaged all the time:
+ * `npm run soak -- MINUTES [NOTEBOOKS] [HOSTS]`. Exits with 1 when a cell or job was lost, ran too
+ * often or failed without need, when a cell ran after a failed one, or when the system holds more
+ * processes, sockets, timers or files at the end than at the start.
  */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -21,8 +21,10 @@ import {
   recovered,
   SITES,
   type Site,
+  useVoters,
 } from './damage.ts';
 import { growth, type Held, held, probeInto } from './held.ts';
+import { JOB_USERS, SoakJobs } from './jobs.ts';
 import { ARCHIVED_AFTER_MS, ASLEEP_AFTER_MS, Notebook, pick, WORK } from './notebook.ts';
 import { UNDO_STATES } from './time-travel.ts';
 
@@ -80,7 +82,7 @@ interface Episode {
   to: number;
 }
 
-async function damage(system: System, site: Site, until: number, wrong: string[]) {
+async function damage(system: System, site: Site, jobs: SoakJobs, until: number, wrong: string[]) {
   const done: Episode[] = [];
   let due: Damage[] = [];
   // The last gateway and agents live for a quarter of the time, so that their leaks can show.
@@ -88,13 +90,14 @@ async function damage(system: System, site: Site, until: number, wrong: string[]
   while (Date.now() < until) {
     await sleep(5_000 + Math.random() * 15_000);
     // Every kind has its turn before any is repeated.
-    if (due.length === 0) due = Object.keys(DAMAGES) as Damage[];
+    if (due.length === 0)
+      due = (process.env['NBOS_DAMAGES']?.split(',') ?? Object.keys(DAMAGES)) as Damage[];
     const kind = pick(due);
     due = due.filter((each) => each !== kind);
     const from = Date.now();
     if (RESTARTS.includes(kind) && from > lastRestartAt) continue;
     try {
-      if (!(await DAMAGES[kind](system, site))) continue;
+      if (!(await DAMAGES[kind](system, site, jobs))) continue;
       await recovered(system, site);
       done.push({ kind, from, to: Date.now() });
     } catch (error) {
@@ -107,11 +110,22 @@ async function damage(system: System, site: Site, until: number, wrong: string[]
   return done;
 }
 
-/** Cells that failed although no damage during their life could have ended them. */
-function needless(notebooks: readonly Notebook[], episodes: readonly Episode[], site: Site) {
+/** Cells and jobs that failed although no damage during their life could have ended them. */
+function needless(
+  notebooks: readonly Notebook[],
+  jobs: SoakJobs,
+  episodes: readonly Episode[],
+  site: Site,
+) {
   const harmful = episodes.filter(({ kind }) => mayEndCells(kind, site));
-  return notebooks
-    .flatMap(({ failures }) => failures)
+  const lost = jobs.results
+    .filter(({ cause }) => cause === 'host-lost')
+    .map(({ id, reason, startedAt, endedAt }) => ({
+      from: Date.parse(startedAt!),
+      to: Date.parse(endedAt!),
+      text: `job ${id}: ${reason}`,
+    }));
+  return [...notebooks.flatMap(({ failures }) => failures), ...lost]
     .filter((cell) => !harmful.some(({ from, to }) => from <= cell.to && cell.from <= to))
     .map(({ to, text }) => `${new Date(to).toISOString()} failed without need: ${text}`);
 }
@@ -156,7 +170,7 @@ const [minutes = 60, count = 30, hosts = 4] = process.argv.slice(2).map(Number);
 const site = SITES[hosts];
 if (!(minutes > 0 && count >= 1) || site === undefined) {
   console.error(
-    'Expected numbers above 0, and 1, 2 or 4 hosts: npm run soak -- MINUTES [NOTEBOOKS] [HOSTS]',
+    'Expected numbers above 0, and 1 to 4 hosts: npm run soak -- MINUTES [NOTEBOOKS] [HOSTS]',
   );
   process.exit(2);
 }
@@ -164,7 +178,10 @@ const workspace = mkdtempSync(join(tmpdir(), 'nbos-soak-'));
 const system = await start(workspace, site);
 const wrong: string[] = [];
 try {
+  if (site.hasVoters) await useVoters(system, workspace);
   const tokens = await Promise.all(USERS.map((name) => tokenOf(system, name)));
+  const jobTokens = await Promise.all(JOB_USERS.map((name) => tokenOf(system, name)));
+  const jobs = new SoakJobs(system, jobTokens, workspace);
   // Threads, links and folders that are made on first use shall be there at the start.
   const first = await open(system, tokens, USERS.length);
   for (const work of WORK) await Promise.all(first.map((notebook) => notebook.cell(work)));
@@ -173,18 +190,25 @@ try {
   const notebooks = await open(system, tokens, count);
   const until = Date.now() + minutes * 60_000;
   const work = notebooks.map((notebook) => notebook.work(until));
-  const damages = await damage(system, site, until, wrong);
+  work.push(jobs.work(minutes));
+  const damages = await damage(system, site, jobs, until, wrong);
   await Promise.all(work);
-  wrong.push(...(await close(system, notebooks)), ...needless(notebooks, damages, site));
+  wrong.push(...(await close(system, notebooks)), ...needless(notebooks, jobs, damages, site));
   console.log(
     `${minutes} minutes, ${counted(hosts, 'host')}, ${count} notebooks, ${Math.min(count, USERS.length)} users`,
   );
   console.log(`${damages.length} damages: ${tally(damages.map(({ kind }) => kind))}`);
   reportCells(notebooks);
+  const { results } = jobs;
+  const retries = results.reduce((sum, { restarts }) => sum + restarts, 0);
+  console.log(
+    `${results.length} jobs, ended by: ${tally(results.map(({ cause }) => cause!))}; ${retries} retries`,
+  );
   console.log(`looking for leaks, for up to ${(MOST_POLLS * POLL_MS) / 1000} s`);
   const after = await settled(system, (now) => growth(before, now).length === 0);
   reportHeld(before, after);
-  wrong.push(...growth(before, after));
+  await jobs.check();
+  wrong.push(...growth(before, after), ...jobs.wrong);
 } finally {
   const left = await system.stop();
   rmSync(workspace, { recursive: true });
