@@ -202,6 +202,9 @@ export class Job {
       case 'order-start':
         this.#orderStart();
         break;
+      case 'ask':
+        this.#control({});
+        break;
       case 'terminate':
         this.#control({ terminate: true });
         break;
@@ -409,8 +412,9 @@ export class Job {
     this.waiters.changed();
     if (type === 'nbos_job_reply' && this.#taken.has(parent))
       this.#taken.set(parent, content['taken'] === true);
-    if (type === 'nbos_job_reply' && content['awaitsOrder'] !== true)
-      this.step({ kind: 'confirmed' });
+    // The program of 0.3.0 has no `awaitsOrder`, and has always begun.
+    if (type === 'nbos_job_reply' && content['status'] === 'ok')
+      this.step({ kind: 'answered', hasBegun: content['awaitsOrder'] !== true });
     if (parent !== JOB_SESSION) return;
     if (type === 'stream') this.#stream(message, content);
     else if (type === 'execute_reply') {

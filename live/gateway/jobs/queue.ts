@@ -38,7 +38,7 @@ export class QueuePass {
   run(): void {
     const users = Array.from(this.#byUser, ([user, jobs]) => {
       const waiting = jobs.find(({ machine }) => machine.wait?.cause === 'room');
-      const since = waiting?.machine.wait!.since ?? Date.now();
+      const since = waiting?.machine.wait?.since ?? Date.now();
       return { jobs, since, load: this.#room.loadOf(user) };
     });
     for (const { jobs } of users.sort((a, b) => a.load - b.load || a.since - b.since))

@@ -51,7 +51,7 @@ const FIELDS = z.strictObject({
     )
     .optional(),
   /** the longest run time of an attempt, without suspensions */
-  timeMs: z.int().min(1_000).optional(),
+  timeMs: z.int().min(1_000, 'expected at least one second').optional(),
   /** a notebook's parameters, each as a Python literal */
   parameters: NAMED.optional(),
   background: z.boolean().default(false),

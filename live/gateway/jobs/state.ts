@@ -23,7 +23,7 @@ export type Phase =
   /** an earlier gateway has ordered the start, and no host has reported the kernel yet */
   | { is: 'unreported'; since: number | undefined }
   /** `command`: how far the command is known, or was told, to be */
-  | { is: 'running'; command: 'ordered' | 'confirmed' | 'terminated' }
+  | { is: 'running'; command: 'unknown' | 'not-begun' | 'begun' | 'terminated' }
   /** the result is being stored, and is not shown yet */
   | { is: 'ending' }
   | { is: 'ended' };
@@ -96,7 +96,8 @@ export type JobEvent =
   | { kind: 'found'; kernel: string }
   /** The job's cell waits for the order to start. */
   | { kind: 'ready'; host: string }
-  | { kind: 'confirmed' }
+  /** The job's cell has answered a control message. */
+  | { kind: 'answered'; hasBegun: boolean }
   | { kind: 'concluded'; outcome: Outcome }
   /** The record is on the gateway's disk, and with a majority of the voters. */
   | { kind: 'stored' }
@@ -108,7 +109,7 @@ export type JobEvent =
   | { kind: 'deleted' };
 
 export type JobEffect =
-  | { kind: 'store' | 'create-kernel' | 'submit-cell' | 'order-start' | 'terminate' }
+  | { kind: 'store' | 'create-kernel' | 'submit-cell' | 'order-start' | 'ask' | 'terminate' }
   /**
    * Without `isAtOnce`, the kernel is removed only when the record is stored, because the next
    * gateway would need its log to learn what became of the command.

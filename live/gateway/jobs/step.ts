@@ -86,8 +86,9 @@ function handle(context: Context, event: JobEvent): void {
       if (event.isWritten) waitFor(context, { cause: 'not-stored' });
       else requeue(context, { cause: 'not-stored' }, true);
       break;
-    case 'confirmed':
-      if (phase.is === 'running' && phase.command === 'ordered') phase.command = 'confirmed';
+    case 'answered':
+      if (phase.is === 'running' && phase.command !== 'terminated')
+        phase.command = event.hasBegun ? 'begun' : 'not-begun';
       break;
     case 'concluded':
       concluded(context, event.outcome);
@@ -153,7 +154,7 @@ function begin({ job, now, effects }: Context, host: string): void {
 }
 
 function run({ job }: Context): void {
-  job.phase = { is: 'running', command: 'ordered' };
+  job.phase = { is: 'running', command: 'unknown' };
   job.wait = undefined;
   job.failures = undefined;
 }
@@ -186,7 +187,9 @@ function supervise(context: Context, { away, cell, suspendedMs }: Known): void {
   if (isStopped(job)) {
     phase.command = 'terminated';
     effects.push({ kind: 'terminate' });
-  } else if (phase.command === 'ordered' && !record.isHeld) effects.push({ kind: 'order-start' });
+  } else if (record.isHeld && phase.command === 'not-begun')
+    requeue(context, { cause: 'scheduler' });
+  else if (phase.command !== 'begun') effects.push({ kind: record.isHeld ? 'ask' : 'order-start' });
 }
 
 function isStopped({ record }: JobState): boolean {

@@ -79,6 +79,13 @@ async function containersOf(kernel: string) {
   });
 }
 
+live('a job that the OOM killer ends is told so, with its request', async () => {
+  const hog = ['python3', '-c', `b"x" * (${2 * MEMORY_MB} << 20)`];
+  const run = await system.nbos(['run', '--cwd', files, '--memory', '50M', '--', ...hog]);
+  assert.is(run.status, 137, run.stderr);
+  assert.match(run.stderr, 'ran out of memory. It had requested 50 MB');
+});
+
 live('a cell that takes more memory than there is ends with the limit in its reply', async () => {
   const { client, allReady } = await ready('kept = 1');
   const { reply } = await client.run('hog = []\nwhile True: hog.append(b"x" * 10_000_000)', CELL);

@@ -541,9 +541,11 @@ export class FakeAgents {
   ): void {
     if (channel === 'stdin') return;
     const command = this.groups.get(kernel)?.run?.command;
+    // A real kernel ignores these requests until the job's cell has installed their handler.
+    if (!command && Buffer.from(frames[0]!).includes('nbos_job_request')) return;
     const order = command && JSON.parse(Buffer.from(frames[3]!).toString()).start;
     if (order) command?.begin(order);
-    const reply = answerTo(frames[0]!, member);
+    const reply = answerTo(frames[0]!, member, command && { awaitsOrder: !command.hasBegun });
     this.#tellGateway(host, { t: 'from-kernel', kernel, member, channel }, framesOf(reply));
   }
 }

@@ -73,9 +73,9 @@ export function runCell(
 }
 
 /** What its process answers to a request on shell or control. */
-export function answerTo(request: Uint8Array, member: number): JupyterMessage {
+export function answerTo(request: Uint8Array, member: number, more: object = {}): JupyterMessage {
   const header = JSON.parse(Buffer.from(request).toString()) as { msg_type: string };
   const type = header.msg_type.replace('_request', '_reply');
-  const content = { status: 'ok', member };
+  const content = { status: 'ok', member, ...more };
   return messageOf({ header: newHeader(type, `${member}`), parent: request, content });
 }

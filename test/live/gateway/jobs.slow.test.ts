@@ -307,6 +307,31 @@ test('a restore holds waiting jobs, and finds one that has begun since the backu
   assert.equal([runs(), running.status().cause], [3, 'exit']);
 });
 
+test('a held job gives back the GPUs that its old cell gets after a restore', async () => {
+  start({ hosts: 1 });
+  const first = await started(await submit());
+  await submit();
+  await pause(100);
+  disk.startFrom(jobsForRestore(disk.text).text);
+  kit.agents.end(first.record.kernel);
+  restart();
+  await until(() => kit.agents.commands.length === 2, 'the old cell runs');
+  await until(() => [...kit.controlPlane.table].length === 0, 'its kernel is removed');
+  assert.equal([jobs.list(USER)[1]!.status().cause, runs()], ['held', 1]);
+});
+
+test("a job starts again elsewhere when its host's disk fills up", async () => {
+  start();
+  const job = await started(await submit({ retries: 1 }));
+  await pause(100);
+  const { host, kernel } = job.record;
+  kit.agents.startFailure = 'no space left';
+  kit.agents.groups.get(kernel)!.members.get(1)!.process = 'starting';
+  const failure = { kernel, member: 1, code: 'disk-full', message: 'no space left' };
+  kit.controlPlane.notice(host, { t: 'replica-failed', ...failure }, []);
+  await until(() => job.record.restarts === 1, 'the retry');
+});
+
 test('a job that 0.3.0 had sent to its kernel runs once, whether it had begun or not', async () => {
   start({ hosts: 1 });
   const before = [await started(await submit()), await submit(QUICK)];

@@ -3,6 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
+import { newSite } from '../../../cli/live/install/layout.ts';
 import { writeCluster } from '../../../cli/live/options/cluster-file.ts';
 import { addressOf, describedCluster } from '../../../cli/live/options/system-options.ts';
 import { commandLineOf } from '../../../cli/live/settings/flags.ts';
@@ -12,7 +13,7 @@ import { storedSettings } from '../../../cli/live/settings/stored.ts';
 import { effectiveSettings } from '../../../cli/live/site/effective.ts';
 import { gatewayStart } from '../../../cli/live/site/remembered.ts';
 import { resolveConfig } from '../../../core/config/config.ts';
-import { testWithPart } from '../../skip.ts';
+import { PROJECT_ROOT, testWithPart } from '../../skip.ts';
 import { refuses, works } from '../commands/run-here.ts';
 import { findingsOf, subjectWith } from '../doctor/subject-kit.ts';
 import { NO_OPENSSL, writeCertificate } from './kit.ts';
@@ -301,6 +302,14 @@ testWithPart(test, NO_OPENSSL, 'the doctor finds what clients would refuse', asy
   assert.match(await found('[::1]'), /^warning .* is valid until/);
   assert.match(await found('gpu.example.org'), /^problem .* not for gpu.example.org/);
   assert.match(await found('', at('other/key.pem')), /^problem .* is not the key of/);
+});
+
+test("the manual's site file for a class is valid, and has all that an installation sets", () => {
+  const page = readFileSync(join(PROJECT_ROOT, 'docs/operating-jobs.md'), 'utf8');
+  const site = JSON.parse(/```json\n(.*?)```/s.exec(page)![1]!);
+  write(site);
+  assert.is(readSite(config).gateway.policy, 'fair');
+  assert.equal(site.gateway, { ...newSite().gateway, url: site.gateway.url, policy: 'fair' });
 });
 
 test.run();
