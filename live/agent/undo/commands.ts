@@ -110,10 +110,10 @@ async function undo(parts: CommandDependencies, all: readonly string[]): Promise
   const plan = { ...planned, losses: [...unsaved, ...planned.losses] };
   const named = log.history.named.map((state) => log.history.tableOf(state));
   const isFinal = !new Room(table.historyLimits, [target.units, ...named]).admits(log.units);
+  const [losses, gaps] = [[...unsaved, ...plan.obstacles.losses], plan.obstacles.gaps];
   const reasons = [
-    plan.losses.length > 0 && `This would be lost: ${listText(plan.losses, '; ')}.`,
-    plan.gaps.length > 0 &&
-      `The state ${target.when} was not saved whole: ${listText(plan.gaps, '; ')}.`,
+    losses.length > 0 && `This would be lost: ${listText(losses, '; ')}.`,
+    gaps.length > 0 && `The state ${target.when} was not saved whole: ${listText(gaps, '; ')}.`,
     isFinal &&
       `You could not return, because the current state does not fit into the history (undoMb: ${sizeText(table.historyLimits.bytes)}).`,
   ].filter((reason) => reason !== false);

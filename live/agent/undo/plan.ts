@@ -21,6 +21,8 @@ export interface UndoPlan {
   readonly losses: readonly string[];
   /** Descriptions of what is missing from the state being restored, because it was not saved. */
   readonly gaps: readonly string[];
+  /** The losses and gaps that need `--force`. The others are only reported. */
+  readonly obstacles: Pick<UndoPlan, 'losses' | 'gaps'>;
 }
 
 /**
@@ -65,6 +67,12 @@ export function planUndo(log: KernelLog, target: Target, isReusable: boolean): U
   const running = pinsOf(log).flatMap(({ kind, reason }) =>
     kind === 'activity' || kind === 'widget' ? [reason] : [],
   );
+  const ended = replacesProcesses ? running : [];
+  const inTarget = unsavedValues(target.condition).map(({ name }) => name);
+  // Removing what later cells have made is the purpose of an undo, unless it is still running.
+  const later = unsaved
+    .map(({ name }) => name)
+    .filter((name) => !inTarget.includes(name) && !isSession(name));
   return {
     delta: {
       units: changed.map((unit) => ({ ...unit, version })),
@@ -80,8 +88,12 @@ export function planUndo(log: KernelLog, target: Target, isReusable: boolean): U
     removed: gone,
     untouched,
     running: replacesProcesses ? [] : running,
-    losses: [...(replacesProcesses ? running : []), ...gapsOf(log, untouched)],
+    losses: [...ended, ...gapsOf(log, untouched)],
     gaps: gapsOf(target.condition, untouched),
+    obstacles: {
+      losses: [...ended, ...gapsOf(log, [...untouched, ...later])],
+      gaps: gapsOf(target.condition, inTarget),
+    },
   };
 }
 
@@ -91,7 +103,13 @@ export function planUndo(log: KernelLog, target: Target, isReusable: boolean): U
  */
 function loadsInPlace({ id, kind, names }: Unit): boolean {
   if (kind === 'ambient') return OVERWRITTEN.test(id);
+  if (names.some(isSession)) return false;
   return names.every((name) => isVariable(name) || isUnnamed(name) || name === 'last error');
+}
+
+/** A library's session, such as an active run, is named after the call that starts it. */
+function isSession(name: string): boolean {
+  return name.endsWith('()');
 }
 
 function isSetting(unit: Unit): boolean {

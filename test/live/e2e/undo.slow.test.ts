@@ -104,7 +104,7 @@ check('an undo takes back variables, seeds and settings, and can be undone', asy
 
   await run('import decimal; decimal.getcontext().prec = 3; sys.setrecursionlimit(4321)');
   assert.match(await run('%undo'), /Nothing was undone.\nThis would be lost: stream: .*--force/s);
-  assert.match(await run('%undo 2'), /\[2\] was not saved whole: rows/);
+  assert.match(await run('%states'), /Not saved whole: rows/);
   assert.match(await run('%undo --force'), /after \[11\].*Lost: stream/s);
   assert.is(
     await run(
@@ -122,6 +122,12 @@ check('an undo takes back variables, seeds and settings, and can be undone', asy
   await run('x = 2');
   assert.match(await run('%undo'), /Not stopped.*sleep 900/);
   assert.is(await run('print(x, cache, board.poll()); board.kill()'), '1 [1] None');
+
+  // A value that the target did not have, or that is gone already, needs no --force.
+  await run('board.wait(); del cache');
+  await run('later = (n for n in "ab")');
+  assert.match(await run('%undo'), /Removed: later.*Lost: later: generator/s);
+  assert.match(await run('%undo 2'), /after \[2\].*Missing from that state: rows/s);
 });
 
 check('the history is bounded, and survives archiving; named states outlast restarts', async () => {
