@@ -39,6 +39,8 @@ const DEFAULT_HOSTS = 4;
 const REPLICAS = 3;
 /** Default limit on the number of hosts that join; --hosts overrides it. */
 const MOST_HOSTS = 16;
+/** Stored in a new data directory only. Autograd graphs then do not delay hibernation. */
+export const NEW_SITE_LIMITS: Record<string, number> = { hibernateGraphAfterMin: 0.001 };
 /** Value of --store that keeps kernel state on the hosts only. */
 export const NO_STORE = 'none';
 
@@ -86,7 +88,7 @@ export async function describedCluster(given: Settings, data: string): Promise<C
     }),
     ...((before === undefined || before.refusesOpenNetworks) && { refusesOpenNetworks: true }),
     config: { ...before?.config, ...options.config },
-    limits: consistentLimits({ ...before?.limits, ...options.limits }),
+    limits: consistentLimits({ ...(before?.limits ?? NEW_SITE_LIMITS), ...options.limits }),
     ...(joins && before?.hostStores ? { hostStores: before.hostStores } : {}),
     ...(docker === undefined ? {} : { docker }),
     ...(Object.values(grants).some(Boolean) ? { grants } : {}),

@@ -10,6 +10,7 @@ import { bracketed } from '../../../live/wire/addresses.ts';
 import { parseSettings } from '../../../traces/files/config.ts';
 import type { ClusterFile } from '../options/cluster-file.ts';
 import { SIMULATOR_OPTIONS } from '../options/simulator-options.ts';
+import { NEW_SITE_LIMITS } from '../options/system-options.ts';
 import {
   AGENT,
   memberOf,
@@ -190,6 +191,8 @@ function optionRows(inForce: InForce, warn: Warn): EffectiveSetting[] {
       return [{ name, value, from: 'default' }];
     }
     const from = name in flags ? 'flag' : isInFile ? 'site file' : 'remembered';
+    if (from === 'remembered' && value === NEW_SITE_LIMITS[name])
+      return [{ name, value, from: 'default' }];
     if (!isDefault && from === 'remembered' && site !== undefined) warn(name, REMEMBERED);
     if (!isPending) warnIfUnused(name, value, inForce, warn);
     return [{ name, value, from }];

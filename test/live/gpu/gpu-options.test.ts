@@ -51,4 +51,12 @@ test('only a new data directory has cells take GPUs when they need them', () =>
     assert.match(await refusal(wrong), 'expected one of auto, when-needed, always');
   }));
 
+test('only in a new data directory do autograd graphs not delay hibernation', () =>
+  inFolder(async (data) => {
+    const fresh = await describedCluster({}, data);
+    assert.is(fresh.limits['hibernateGraphAfterMin'], 0.001);
+    writeFileSync(join(data, 'cluster.json'), JSON.stringify({ ...fresh, limits: {} }));
+    assert.equal((await describedCluster({}, data)).limits, {});
+  }));
+
 test.run();
