@@ -128,6 +128,32 @@ test('one module of the helper touches raw memory', () => {
   assert.equal(files, [`${HELPER_PACKAGE}/internals.py`]);
 });
 
+/** The functions that may discard any exception, by the reason why that hides no lost state. */
+const MAY_DISCARD = {
+  'the value is then saved in a slower way, or reported':
+    'card_of copies_on_write data_of_member find_witness joins load_or_break look made_again ' +
+    'part_of_package shape_of handle_park',
+  'the object has no such part':
+    'ask_psutil attributes_of checked_source module_names namespace_of sets_up take',
+  'a value that needs the module reports it': 'give import_named import_now',
+  'no value depends on it':
+    'do_execute empty_caches find_fields flush_output make_array_view no_output trace_of versions_of',
+};
+
+test('the helper reports exceptions through problems.py, unless they can hide no lost state', () => {
+  const discards =
+    /^( +)(except( (Base)?Exception)?:\n(?!(.*\n){0,2} *raise\n)|.*suppress\((Base)?Exception\))/gm;
+  const found = HELPER.flatMap(({ text }) =>
+    [...text.matchAll(discards)].map(({ index, 1: indent }) => {
+      const outer = new RegExp(String.raw`(?<=^ {0,${indent!.length - 1}}(async )?def )\w+`, 'gm');
+      return text.slice(0, index).match(outer)!.at(-1);
+    }),
+  );
+  // The wrapper of `do_execute` has two such handlers.
+  const allowed = `do_execute ${Object.values(MAY_DISCARD).join(' ')}`.split(' ');
+  assert.equal(found.sort(), allowed.sort());
+});
+
 test("every file in the helper's libraries/ is imported, and so registered", () => {
   const [index, ...files] = HELPER.filter(({ path }) => path.includes('/libraries/'));
   assert.equal(

@@ -25,7 +25,9 @@ ENVIRONMENT = {
     'HF_DATASETS_DISABLE_PROGRESS_BARS': '1', 'MLFLOW_DISABLE_TELEMETRY': 'true',
     'NO_ALBUMENTATIONS_UPDATE': '1', 'MPLBACKEND': 'agg', 'MUJOCO_GL': 'disable',
     'SDL_VIDEODRIVER': 'dummy', 'JAX_PLATFORMS': 'cpu', 'TF_CPP_MIN_LOG_LEVEL': '3',
-    'OPENBLAS_NUM_THREADS': '1',
+    'OPENBLAS_NUM_THREADS': '1', 'ANONYMIZED_TELEMETRY': 'False', 'WANDB_MODE': 'offline',
+    'WANDB_ERROR_REPORTING': 'false', 'WANDB_SILENT': 'true', 'WANDB_X_DISABLE_STATS': 'true',
+    'WANDB_X_DISABLE_META': 'true', 'WANDB_X_DISABLE_MACHINE_INFO': 'true',
 }
 UNTESTED_NOTE = re.compile(r'is not tested and may have been reset: (.*)\.$', re.M)
 # An extra last cell of the plain kernel. It prints the listed classes that no variable has.

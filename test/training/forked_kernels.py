@@ -163,8 +163,7 @@ class WithHelper(Plain):
         self.folder, self.notes = folder, []
         shell.kernel = types.SimpleNamespace(
             session=types.SimpleNamespace(send=self.hear), iopub_socket=None, _parent_header={},
-            _topic=str, log=types.SimpleNamespace(debug=self.fail),
-            shell_handlers={'nbos_ping_request': None})
+            _topic=str, shell_handlers={'nbos_ping_request': None})
         sys.path.insert(0, HELPER)
         import nbos_helper.install  # noqa: F401 Registers the adapters.
         from nbos_helper.library_tables import LIBRARIES, fingerprint
@@ -184,9 +183,6 @@ class WithHelper(Plain):
     def hear(self, socket, kind, content, parent, ident):
         if kind == 'stream':
             self.notes.append(content['text'])
-
-    def fail(self, text, *values):
-        self.notes.append('the helper failed: ' + text % values)
 
     def warm_up(self):
         """The first look at the libraries takes longest, and finds nothing.

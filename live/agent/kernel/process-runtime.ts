@@ -79,6 +79,7 @@ interface Running {
 
 /** KernelRuntime over an operating system process; see runtime.ts for the contract. */
 export class ProcessRuntime implements KernelRuntime {
+  lastCollect = { cpuMs: 0, isQuiet: false };
   readonly #options: RuntimeOptions;
   readonly #host: RuntimeHost;
   readonly #limits: KernelLimits;
@@ -490,6 +491,10 @@ export class ProcessRuntime implements KernelRuntime {
   async #collected(flush: boolean): Promise<PickedRecord | undefined> {
     return this.#exchange?.collected(async (again) => {
       const answer = await this.#askAboutState(this.#kernel!, 'collect', { ...again, flush });
+      this.lastCollect = {
+        cpuMs: Number(answer['cpuMs']) || 0,
+        isQuiet: answer['isQuiet'] === true,
+      };
       this.#cuda.learn(answer['gpu']);
       return answer;
     });

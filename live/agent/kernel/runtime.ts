@@ -26,6 +26,11 @@ export interface KernelRuntime {
    * changed their objects without changing their pickled bytes.
    */
   readonly rechecks?: readonly string[];
+  /**
+   * About the latest `collect`: its CPU time, and whether the user's threads and children had slept
+   * since the recording before it.
+   */
+  readonly lastCollect?: { readonly cpuMs: number; readonly isQuiet: boolean };
   readonly state: 'starting' | 'ready' | 'busy' | 'dead';
   /** The process's GPU operations. Undefined if the Python helper is not loaded in the process. */
   readonly cards?: KernelCuda | undefined;

@@ -3,6 +3,7 @@ import { backoffMs } from '../../../core/backoff.ts';
 import { inBackground } from '../../async/background.ts';
 import { filesOf, mergeDeltas } from '../../log/delta.ts';
 import type { Delta, StateEntry } from '../../log/entries.ts';
+import type { KernelRuntime } from '../kernel/runtime.ts';
 import type { Group } from '../raft/group.ts';
 import type { Logger } from '../raft/options.ts';
 import type { KernelProcess } from '../supervisor/kernel-process.ts';
@@ -32,6 +33,9 @@ interface Change {
 
 /** Most doublings of the backoff after failures. */
 const MOST_DOUBLINGS = 6;
+/** The share of one core that repeated recording may use while no cell runs. */
+const IDLE_CPU_SHARE = 0.02;
+const MOST_PAUSE_MS = 3_600_000;
 /**
  * After a blob copy that took longer than this, the blobs' protection from garbage collection is
  * renewed. The value is half of the smallest allowed `blobKeepMs`.
@@ -49,6 +53,7 @@ export class Changes {
   #unconfirmed: readonly Change[] = [];
   #n = 0;
   #failures = 0;
+  #lastCollect: KernelRuntime['lastCollect'];
   #at: number | undefined;
   #asking = false;
   /** Sends one STATE entry at a time, even if a cell saves faster than hosts can copy the blobs. */
@@ -68,6 +73,11 @@ export class Changes {
   /** Whether the process has reported changes that are not in the log. */
   get isAhead(): boolean {
     return this.#pending().length > 0;
+  }
+
+  /** Whether the latest check found that no thread or child of the user had run. */
+  get isQuiet(): boolean {
+    return this.#lastCollect?.isQuiet ?? false;
   }
 
   /** Hashes of the blob files of the changed variables that are not yet committed to the log. */
@@ -112,8 +122,9 @@ export class Changes {
       })
       .finally(() => {
         this.#asking = false;
+        const pauseMs = Math.min((this.#lastCollect?.cpuMs ?? 0) / IDLE_CPU_SHARE, MOST_PAUSE_MS);
         if (table.log.pinned.length > 0 || this.#failures > 0 || this.isAhead)
-          this.#at ??= now() + backoffMs(limits.collectEveryMs, this.#failures);
+          this.#at ??= now() + Math.max(pauseMs, backoffMs(limits.collectEveryMs, this.#failures));
       });
   }
 
@@ -129,7 +140,11 @@ export class Changes {
     const { process } = this.#deps;
     const { generation, isCurrent } = process;
     if (!isCurrent) return;
-    const delta = await process.use((runtime) => runtime.collect(flush));
+    const delta = await process.use(async (runtime) => {
+      const found = await runtime.collect(flush);
+      this.#lastCollect = runtime.lastCollect;
+      return found;
+    });
     if (generation === process.generation)
       await (delta ? this.#propose(delta, false) : this.#send());
   }

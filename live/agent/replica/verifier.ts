@@ -73,6 +73,9 @@ interface Run {
  * an urgent verification counts them as skipped.
  */
 const MOST_ROUNDS = 3;
+/** Ids of the helper's own bookkeeping, which changes too often to start a verification. */
+const UNVERIFIED =
+  /^ambient:(history-\d+|imports|last-outputs|told|un(tested|repeated)|verification)$/;
 const UNITS_PER_REQUEST = 200;
 const MOST_DOUBLINGS = 4;
 /** How long a standby waits for its log to reach the changes that it is asked about. */
@@ -160,7 +163,8 @@ export class Verifier {
     }
     if (this.status === undefined) return;
     for (const { id, kind, names } of units)
-      if (kind !== 'ambient' && !names.every(isUnnamed)) originals.pending.add(id);
+      if (kind === 'ambient' ? !UNVERIFIED.test(id) : !names.every(isUnnamed))
+        originals.pending.add(id);
     originals.changedAt = now();
     originals.dueAt = now() + limits.collectAfterMs;
   }
@@ -186,7 +190,8 @@ export class Verifier {
     } else if (state.is === 'idle' && work && now() >= work.dueAt && cellPhase() === 'none') {
       // Do not verify while background work runs or GPU state is unsaved: the live variables would
       // differ from the saved ones.
-      if (process.state !== 'ready' || this.#isPinnedBy('activity', 'lag')) return;
+      if (process.state !== 'ready' || this.#isPinnedBy('lag')) return;
+      if (this.#isPinnedBy('activity') && !this.#deps.changes.isQuiet) return;
       inBackground(log, 'verification failed', this.#start(work, false), { kernel });
     }
   }

@@ -48,6 +48,8 @@ class HelperState:
         self.verified = False
         # Whether something else than a cell's own code may have run since: comms, threads.
         self.foreign = False
+        # Whether this process has loaded state since it last ran a cell.
+        self.has_loaded = False
         # The messages of comms that are being handled, and the event loops that have handled any.
         self.comm_messages = []
         self.comm_loops = weakref.WeakSet()

@@ -4,7 +4,6 @@ A table is the namespace of a module or public class, a module's dict, or an obj
 Comparing a table with its copy shows what has changed since, whoever changed it and however.
 """
 
-import contextlib
 import gc
 import importlib
 import itertools
@@ -20,6 +19,8 @@ from .class_making import HEAP_TYPE
 from .dict_versions import DictVersions, differing
 from .internals import addresses
 from .naming import is_installed
+from .problems import MAY_LOSE_SETTINGS, noting
+from .support import UNWATCHED_MODULES
 
 SETTINGS_NAME = re.compile('setting|config|option|opts|defaults', re.IGNORECASE)
 REGISTRY_NAME = re.compile('regist', re.IGNORECASE)
@@ -102,7 +103,7 @@ class LibraryTables:
     def begin_import(self) -> None:
         self.registries = {table: dict.__len__(table.entries) for table in self.registries}
         for callback in self.before_import:
-            with contextlib.suppress(Exception):
+            with noting(MAY_LOSE_SETTINGS):
                 callback()
 
     def end_import(self) -> None:
@@ -141,7 +142,7 @@ class LibraryTables:
         if names.get('__spec__') is None or name.partition('.')[0] in self.ignored:
             return False
         file = names.get('__file__')
-        return not isinstance(file, str) or is_installed(file)
+        return name not in UNWATCHED_MODULES and (not isinstance(file, str) or is_installed(file))
 
     def tables_of(self, module: str, names: dict, is_deep: bool) -> Iterator[Table]:
         yield from self.new_table((module,), names, True)
@@ -209,7 +210,8 @@ class LibraryTables:
 def namespace_of(owner: Any) -> dict:
     """The dict of a class, module or object itself, without a call of its code."""
     if issubclass(type(owner), type):
-        return gc.get_referents(type.__dict__['__dict__'].__get__(owner))[0]
+        # Python 3.9 has native classes that get their dict only at their first use.
+        return (gc.get_referents(type.__dict__['__dict__'].__get__(owner)) or [{}])[0]
     try:
         attributes = object.__getattribute__(owner, '__dict__')
     except Exception:
@@ -240,10 +242,8 @@ def watch_imports(on_begin: Callable[[], None], on_end: Callable[[], None]) -> N
                 return
             try:
                 if depth[0] == 1:
-                    on_end()
-            except Exception:
-                # The user's import must not fail for this. The next look tries again.
-                pass
+                    with noting(MAY_LOSE_SETTINGS):
+                        on_end()
             finally:
                 depth[0] -= 1
 

@@ -109,8 +109,14 @@ def is_of_library(cls: type) -> bool:
 
 
 def is_users_module(name: object) -> bool:
-    file = getattr(sys.modules.get(name), '__dict__', {}).get('__file__')
-    return name in ('__main__', '__mp_main__') or isinstance(file, str) and not is_installed(file)
+    """A module that a library generates inside its package, as PyG does, is the library's."""
+    if name in ('__main__', '__mp_main__'):
+        return True
+    file = module_names(sys.modules.get(name)).get('__file__')
+    if not isinstance(file, str) or is_installed(file):
+        return False
+    package = module_names(sys.modules.get(str(name).partition('.')[0])).get('__file__')
+    return not (isinstance(package, str) and is_installed(package))
 
 
 def place_in_library(name, value):

@@ -13,6 +13,20 @@ from .naming import full_name
 
 # class → reducer(pickler, obj), which returns what `__reduce__` would, or NotImplemented
 REDUCERS: dict[str, Callable] = {}
+# class → has_ended(obj). An object that has ended is saved without its dead native parts.
+ENDED: dict[str, Callable] = {}
+# class → the only attributes that verification compares, where a reducer rebuilds the others
+COMPARED: dict[str, tuple] = {}
+# class → attributes that are not saved because its library makes them again, such as displays
+TRANSIENT: dict[str, tuple] = {}
+# Modules and packages whose threads, and marks in the command lines of children, that hold nothing
+# of the user's and so do not pin the kernel.
+SERVICE_THREADS: set[str] = set()
+SERVICE_PROCESSES: set[bytes] = set()
+# Modules whose global variables belong to this process, whoever assigns to them.
+UNWATCHED_MODULES: set[str] = set()
+# Called before the first cell after a load. Other processes may have changed files meanwhile.
+ON_TAKEOVER: list[Callable[[], None]] = []
 # module → function of that module, which yields (name, getter, setter) for each native setting
 ACCESSORS: dict[str, Callable] = {}
 Accessors = Iterator[tuple]

@@ -60,3 +60,15 @@ reader = pd.read_csv('rows.csv', chunksize=2)
 print(next(reader))
 # %%
 print(next(reader))
+
+# case: large columns of strings, and slices of them
+# libraries: pandas pyarrow
+frame = pd.DataFrame({'text': [None if n % 7 == 0 else f'row {n} ' * 9 for n in range(9000)]})
+frame['number'] = pd.array(range(9000), 'int64[pyarrow]')
+first, rest = frame.head(), frame[4003:]
+joined = pd.concat([frame, rest])
+# %%
+frame.loc[4004, 'text'] = 'changed'
+# %%
+for each in (frame, first, rest, joined):
+    print(each.dtypes.tolist(), pd.util.hash_pandas_object(each).sum(), each.text.isna().sum())

@@ -59,7 +59,6 @@ rich.console.Console(width=30, force_jupyter=False).print(table)
 # case: console
 # runs: nightly
 # classes: rich.console.Console
-# pins: `console`
 import io, rich.console
 console = rich.console.Console(file=io.StringIO(), width=30, force_jupyter=False)
 # %%

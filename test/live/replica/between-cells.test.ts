@@ -97,4 +97,16 @@ test('the gateway hears of a pin that a replica has had before', async () => {
   assert.equal(notices(world, 'kernel-state').at(-1)![1].pinned, ['a thread']);
 });
 
+test('recording beside a busy thread takes at most 2 % of a core', async () => {
+  await runCell(world, 1, 'thread', 1);
+  let spentMs = 0;
+  const lastCollect = { cpuMs: 400, isQuiet: false };
+  Object.assign(executor().python!, { lastCollect }).collect = async () => {
+    spentMs += lastCollect.cpuMs;
+    return null;
+  };
+  await world.run(100_000);
+  assert.is(spentMs, 2_000);
+});
+
 test.run();

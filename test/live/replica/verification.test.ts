@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert';
 import type { KernelRuntime } from '../../../live/agent/kernel/runtime.ts';
 import type { StateReport } from '../../../live/wire/messages.ts';
 import { notices, runCell } from './driver.ts';
-import type { FakePython } from './fake-python.ts';
+import { type FakePython, unitOf } from './fake-python.ts';
 import { World, type WorldOptions } from './world.ts';
 
 /** Every other process loads this value as 0. */
@@ -89,6 +89,37 @@ test('a standby verifies after the reply, and no further process starts', async 
   await world.run(3_000);
   assert.is(told().verification, 'passed');
   assert.equal(states('h1'), ['ready']);
+});
+
+test('verification waits for a thread that works, but not for one that sleeps', async () => {
+  await start();
+  const lastCollect = { cpuMs: 0, isQuiet: false };
+  const python = Object.assign(made.get('h1')![0]!, { lastCollect });
+  const { delta } = python;
+  python.delta = () => ({ ...delta(), pinned: ['a thread'], pinKinds: ['activity'] });
+  await runCell(world, 0, 'x=1', 1);
+  await world.run(10_000);
+  assert.is(told().verification, 'pending');
+  lastCollect.isQuiet = true;
+  await world.run(10_000);
+  assert.is(told().verification, 'passed');
+});
+
+test('a setting is verified although it has no variable, and the input history is not', async () => {
+  await start();
+  const python = made.get('h1')![0]!;
+  const [{ delta }, asked] = [python, [] as string[]];
+  const units = ['ambient:history-0', 'ambient:library-values'].map((id) => {
+    return { ...unitOf(id, 1, '1'), kind: 'ambient' as const, names: [] };
+  });
+  python.delta = () => ({ ...delta(), units: units.splice(0) });
+  describes = async (_, ids) => {
+    asked.push(...ids);
+    return JSON.stringify(Object.fromEntries(ids.map((id) => [id, 1])));
+  };
+  await runCell(world, 0, 'print', 1);
+  await world.run(3_000);
+  assert.equal(asked, ['ambient:library-values']);
 });
 
 test('a standby that is stopped while it catches up still answers', async () => {

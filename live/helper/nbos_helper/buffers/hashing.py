@@ -9,6 +9,7 @@ import contextlib
 import hashlib
 import os
 import threading
+import time
 
 # Beside the main thread, which hashes a buffer itself when no other thread has begun it.
 MOST_THREADS = min(4, os.cpu_count() or 1) - 1
@@ -41,6 +42,8 @@ class Hashers:
     """The memory behind the views must stay valid until `finish` has returned."""
 
     def __init__(self) -> None:
+        # Used by the threads that have ended.
+        self.cpu_seconds = 0.0
         self.begun: list[Digest] = []
         self.waiting: list[Digest] = []
         self.threads: list[threading.Thread] = []
@@ -55,10 +58,14 @@ class Hashers:
         # A kernel that may start no more threads hashes alone.
         with contextlib.suppress(RuntimeError):
             for _ in range(len(self.threads), min(worth, MOST_THREADS)):
-                thread = threading.Thread(target=self.work, name='nbos-hash', daemon=True)
+                thread = threading.Thread(target=self.assist, name='nbos-hash', daemon=True)
                 thread.start()
                 self.threads.append(thread)
         return digests
+
+    def assist(self) -> None:
+        self.work()
+        self.cpu_seconds += time.thread_time()
 
     def work(self) -> None:
         with contextlib.suppress(IndexError):

@@ -5,12 +5,12 @@ A process that loads these has no card yet, so they wait until PyTorch starts CU
 
 from __future__ import annotations
 
-import contextlib
 import importlib
 import inspect
 from typing import Any
 
 from ..naming import loaded
+from ..problems import noting
 from ..support import ABSENT, adapter
 from .cards import CARDS, torch_cuda
 
@@ -110,5 +110,5 @@ class DefaultDevice:
     def begin_cell() -> None:
         device, DefaultDevice.waiting = DefaultDevice.waiting, ''
         if device:
-            with contextlib.suppress(Exception):
+            with noting('the default device of torch could not be restored'):
                 importlib.import_module('torch').set_default_device(device)

@@ -11,7 +11,7 @@ from ..gpu.imports import GPU_IMPORTS
 from ..naming import loaded
 from ..pickling.calls import Call
 from ..pickling.reducers import KERAS_BASE
-from ..support import place, reduces
+from ..support import COMPARED, place, reduces
 from ..wire import make_bare, set_each_plain, set_plain
 
 # Keras compiles these again when they are None.
@@ -24,6 +24,7 @@ INDEXES = (
     '_trainable_variables_indices', '_weight_decay_by_var_key', '_exclude_from_weight_decay',
     '_exclude_from_weight_decay_cache', '_var_to_optimizer_idx', '_loss_ids',
 )
+COMPARED['keras.src.utils.tracking.Tracker'] = ('locked',)
 
 
 @reduces(KERAS_BASE)

@@ -1,6 +1,5 @@
 """Matplotlib: callbacks, settings and colormaps."""
 
-import contextlib
 import itertools
 import pickle
 import types
@@ -10,7 +9,10 @@ from ..buffers.memory import PICKLE_PROTOCOL
 from ..kernel import HELPER
 from ..library_tables import LIBRARIES, Table
 from ..naming import is_of_library, is_plain, loaded
-from ..support import ABSENT, adapter, place, reduces
+from ..problems import noting
+from ..support import ABSENT, SERVICE_THREADS, adapter, place, reduces
+
+SERVICE_THREADS.add('matplotlib')
 
 
 @reduces('matplotlib.cbook.CallbackRegistry')
@@ -67,7 +69,7 @@ class MatplotlibSettings:
             return True
         if type(value) is object:
             return False
-        with contextlib.suppress(Exception):
+        with noting('a setting of matplotlib cannot be saved'):
             pickle.dumps(value)
             return True
         return False

@@ -5,8 +5,10 @@ from typing import Any
 
 from ..internals import read_bytes, write_bytes
 from ..naming import loaded
-from ..support import ABSENT, adapter, reduces
+from ..support import ABSENT, COMPARED, adapter, reduces
 from ..wire import make_dispatcher, set_dispatcher
+
+COMPARED['numba.core.dispatcher.Dispatcher'] = ('py_func',)
 
 
 @reduces('numba.core.registry.CPUDispatcher')

@@ -3,7 +3,11 @@
 import sys
 
 from ..naming import is_plain, loaded
+from ..pickling.ended import ends_when, raises, reduce_unusable
 from ..support import ABSENT, adapter
+
+# An iterator that is closed, or past its end, has no current value.
+ends_when(raises(lambda walk: walk.value, 'ValueError'), 'numpy.nditer')(reduce_unusable)
 
 
 @adapter('numpy-random')

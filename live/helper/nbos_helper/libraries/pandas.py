@@ -1,10 +1,21 @@
 """pandas: frames, indexes and options."""
 
+import io
 import sys
+from typing import Any
 
 from ..buffers.memory import owner_of
+from ..kernel import INLINE_BYTES
 from ..naming import is_plain, loaded
+from ..pickling.calls import Call, with_attributes
+from ..pickling.ended import ends_when, reduce_ended
+from ..pickling.whole import reduce_whole
 from ..support import ABSENT, adapter, reduces
+
+# Arrow buffers are saved as they are if they exceed the column's data by at most this factor.
+MOST_OVERSIZE = 1.1
+ends_when(lambda reader: reader.handles.handle.closed,
+          'pandas.io.json._json.JsonReader', 'pandas.api.typing.JsonReader')
 
 
 def copies_on_write():
@@ -86,3 +97,35 @@ class PandasOptions:
                 pandas.reset_option(key)
         for key, each in value.items():
             pandas.set_option(key, each)
+
+
+@reduces('pandas.core.arrays.arrow.array.ArrowExtensionArray', 'pandas.arrays.ArrowExtensionArray')
+def reduce_arrow_column(pickler: Any, column: Any) -> Any:
+    """pandas pickles a copy of the column, which every capture would have to make and hash."""
+    chunked = vars(column).get('_pa_array')
+    if chunked is None or chunked.nbytes <= chunked.num_chunks * INLINE_BYTES:
+        return reduce_whole(pickler, column)
+    arrow = sys.modules['pyarrow']
+    # Arrow's types are singletons, and must not join the frames that use them.
+    pickler.run.frozen.add(id(chunked.type))
+    chunks = [without_unused(arrow, chunk) for chunk in chunked.chunks]
+    return with_attributes(column, _pa_array=Call(arrow.chunked_array, chunks), _cache={})
+
+
+def without_unused(arrow: Any, chunk: Any) -> Any:
+    """A slice has the buffers of the whole column. Of strings, only the offsets are copied."""
+    if chunk.get_total_buffer_size() <= chunk.nbytes * MOST_OVERSIZE:
+        return chunk
+    if chunk.type != arrow.large_string() or len(chunk) == 0:
+        return arrow.concat_arrays([chunk])
+    _, offsets, text = chunk.buffers()
+    offsets = sys.modules['numpy'].frombuffer(offsets, 'int64', len(chunk) + 1, 8 * chunk.offset)
+    return arrow.Array.from_buffers(chunk.type, len(chunk), [
+        arrow.concat_arrays([chunk.is_valid()]).buffers()[1] if chunk.null_count else None,
+        arrow.py_buffer(offsets - offsets[0]), text[int(offsets[0]):int(offsets[-1])]])
+
+
+@ends_when(lambda reader: reader.handles.handle.closed, 'pandas.io.parsers.readers.TextFileReader')
+def reduce_closed_reader(pickler: Any, reader: Any) -> tuple:
+    """With `nrows=0` the reader only ever closes its parser, so any closable object will do."""
+    return reduce_ended(pickler, reader, _engine=Call(io.StringIO), nrows=0)

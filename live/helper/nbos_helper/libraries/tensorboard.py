@@ -3,7 +3,10 @@
 from typing import Any
 
 from ..pickling.calls import with_attributes
-from ..support import reduces
+from ..support import COMPARED, SERVICE_THREADS, reduces
+
+COMPARED['torch.utils.tensorboard.writer.SummaryWriter'] = ('log_dir',)
+SERVICE_THREADS.update(('tensorboard', 'tensorboardX'))
 
 
 @reduces('torch.utils.tensorboard.writer.SummaryWriter', 'tensorboardX.writer.SummaryWriter')

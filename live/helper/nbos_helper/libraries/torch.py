@@ -13,9 +13,12 @@ from ..gpu.torch_settings import DefaultDevice, give_old_states
 from ..library_tables import LIBRARIES
 from ..naming import is_plain, loaded, type_name
 from ..pickling.calls import Call, with_attributes
+from ..pickling.ended import ends_when
 from ..pickling.whole import reduce_whole, with_left_out
 from ..process.sessions import session
-from ..support import ABSENT, Accessors, adapter, reduces, settings_of
+from ..support import (
+    ABSENT, ENDED, SERVICE_THREADS, Accessors, adapter, reduces, registers, settings_of,
+)
 from ..wire import IdleWorkers, library_object, library_table, make_torch_generator, set_scheduled
 
 NEW_WORKERS = (
@@ -28,6 +31,8 @@ PRECISIONS = [('generic', 'all')] + [
     (backend, operation) for backend in ('cuda', 'mkldnn')
     for operation in ('all', 'matmul', 'conv', 'rnn')
 ]
+SERVICE_THREADS.add('torch.utils.data._utils.pin_memory')
+ends_when(lambda label: True, 'torch.autograd.profiler.record_function')
 
 
 @reduces('torch._C.Generator')
@@ -85,6 +90,12 @@ def reduce_data_loader(pickler: Any, loader: Any) -> Any:
     pickler.run.registry.idle_workers.update(each.pid for each in workers._workers)
     pickler.findings.remarks.append(NEW_WORKERS)
     return with_attributes(loader, _iterator=IdleWorkers(workers._base_seed))
+
+
+@registers(ENDED, 'torch.utils.data.dataloader._BaseDataLoaderIter')
+def is_used_up(batches: Any) -> bool:
+    """Workers are shut down, and the sampler's generator ends, when an epoch is over."""
+    return vars(batches).get('_shutdown', batches._sampler_iter.gi_frame is None)
 
 
 @adapter('torch-random')

@@ -7,6 +7,7 @@ import sys
 from typing import Any
 
 from .. import wire
+from ..problems import Problems, error_text, restoring
 from .capture import remove_unit, replace_unit
 from ..class_making import BY_NAME_ONLY, make_class, set_attribute
 from ..gpu.cards import CARDS
@@ -17,7 +18,8 @@ from ..buffers.packs import unpack
 from .patches import apply_patch
 from .registry import UnitRecord, cell_numbers
 from ..pickling.set_order import fill_in_order
-from .units import LAST_OUTPUTS, PACKED_FORMAT, PATCHED_FORMAT, SKELETON_FORMAT
+from .salvage import Salvager
+from .units import LAST_ERROR, LAST_OUTPUTS, PACKED_FORMAT, PATCHED_FORMAT, SKELETON_FORMAT
 from ..wire import Placeholder
 from ..wire.cards import WAITS_FOR_GPU, NeedsCards, Uploads
 from .witness import Look
@@ -156,6 +158,8 @@ def apply_state(user_ns, update, registry, read_blob):
     units = [unit for unit in update['units'] if unit['kind'] != 'ambient']
     for unit_id in [unit['id'] for unit in units] + list(update['dropped']):
         registry.waiting.pop(unit_id, None)
+    for name in (name for unit in units for name in unit['names']):
+        Problems.unrestored.pop(name, None)
     uploads = Uploads(len(update.get('devices') or ()), update.get('onHost', False))
     before, wire.LOADING = wire.LOADING, Load(user_ns, registry, uploads)
     load = wire.LOADING
@@ -176,6 +180,8 @@ def apply_state(user_ns, update, registry, read_blob):
             if each.items is not None:
                 if registry.waiting.pop(unit_id, None):
                     recovered.append(unit_id)
+                    for name in each.unit['names']:
+                        Problems.unrestored.pop(name, None)
                 take_unit(user_ns, registry, each)
                 continue
             if isinstance(each.error, NeedsCards):
@@ -187,6 +193,9 @@ def apply_state(user_ns, update, registry, read_blob):
             if each.outer.get('cards') and 'out of memory' in str(each.error).lower():
                 put_off(each.unit, each.outer['cards'], each.outer)
                 CARDS.notes.append(NO_ROOM % ', '.join(each.unit['names']))
+                continue
+            if update.get('salvages') and salvage(registry, each):
+                take_unit(user_ns, registry, each)
                 continue
             failed.append(failure_of(each.unit, each.error))
             if isinstance(each.error, ClassMissing):
@@ -211,10 +220,35 @@ def apply_state(user_ns, update, registry, read_blob):
     for unit in update.get('lost') or ():
         mark_missing(user_ns, registry, unit, unit['message'])
     registry.hold_classes()
+    if any(type(record.witness) is Missing for record in registry.index.notable.values()):
+        # The next version of a failed unit may load, and comes without its unchanged classes.
+        registry.held_classes += map(registry.class_of, registry.class_refs)
     registry.forget_old_blobs()
     bound = {key for record in registry.units.values() for kind, key in record.roots if kind == 'n'}
+    bound.update(registry.to_attach)
     remove_names(user_ns, registry, [name for name in registry.bound if name not in bound])
     return {'failed': failed, 'recovered': recovered, 'waiting': list(load.put_off)}
+
+
+def salvage(registry: Any, loaded: LoadedUnit) -> bool:
+    """Restores the intact entries of a failed unit's places. True if all else in it is intact."""
+    places = [name for name in loaded.unit['names'] if name in registry.places]
+    if not places or loaded.patch:
+        return False
+    find_class = StateUnpickler(io.BytesIO()).find_class
+    salvager = Salvager(loaded.outer['body'], loaded.buffers, find_class)
+    with restoring(places[0]):
+        items = salvager.load()
+        for _, name, value in items:
+            if name in places:
+                dropped = salvager.drop_broken(name, value)
+                registry.to_attach[name] = value
+                if dropped and name != LAST_ERROR:
+                    Problems.unrestored[name] = f'{", ".join(dropped)}: {error_text(loaded.error)}'
+        # A missing class may still arrive, and its unit is then loaded again.
+        if salvager.is_intact(items) and not isinstance(loaded.error, ClassMissing):
+            loaded.items = items
+    return loaded.items is not None
 
 
 def bring(unit, read_blob, loaded, failed):
@@ -346,6 +380,8 @@ def shell_of(user_ns):
 def remove_names(user_ns, registry, names):
     for name in names:
         registry.bound.pop(name, None)
+        registry.loaded_places.pop(name, None)
+        Problems.unrestored.pop(name, None)
         if name.startswith('Out['):
             user_ns.get('Out', {}).pop(int(name[4:-1]), None)
             user_ns.pop(f'_{name[4:-1]}', None)

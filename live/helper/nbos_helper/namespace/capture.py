@@ -72,6 +72,8 @@ class Pass:
         self.probed_owner = None
         self.probed = {}
         self.rebuilt = {}
+        # class -> how many more of its objects are watched for side effects
+        self.watches_left = {}
         self.random_states = RandomStates()
         # ids of tensors that their modules compute again before each use
         self.recomputed = set()

@@ -118,6 +118,8 @@ class Registry:
         self.attached = attached
         # name -> value of those that came with an update
         self.to_attach = {}
+        # name -> value of the places as they were loaded, for verification; a capture clears it
+        self.loaded_places = {}
         # unit id -> (unit, id of the class that it waits for)
         self.waiting = {}
         self.units = {}

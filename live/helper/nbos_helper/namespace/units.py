@@ -44,6 +44,8 @@ UNCHANGING = (
     types.GetSetDescriptorType, types.MemberDescriptorType, types.GenericAlias,
 )
 DELETED = object()
+# The place of `sys.last_value`. Like an output, it is not worth a pin.
+LAST_ERROR = 'last error'
 LAST_OUTPUTS = ('_', '__', '___')
 
 
@@ -369,7 +371,7 @@ def joins(obj):
         if isinstance(obj, types.ModuleType):
             return is_made_by_hand(obj)
         return not isinstance(obj, UNCHANGING) and not (
-            hasattr(obj, '__qualname__') and is_importable(obj)
+            callable(obj) and hasattr(obj, '__qualname__') and is_importable(obj)
         )
     except Exception:
         # a proxy that fails when asked for its class

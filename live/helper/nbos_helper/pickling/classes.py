@@ -25,7 +25,8 @@ def reduce_class(pickler, cls):
     name = NAMED_TYPES.get(cls)
     if name is not None and not hasattr(sys.modules['builtins'], cls.__qualname__):
         return named_type, (name,)
-    if is_importable(cls):
+    # Pickle knows the classes of the singletons, which `types` lacks in Python 3.9.
+    if is_importable(cls) or any(cls is type(each) for each in (None, ..., NotImplemented)):
         return NotImplemented
     if not cls.__flags__ & HEAP_TYPE:
         return pickler.placeholder(f'class {type_name(cls)}', 'it is made by an extension')

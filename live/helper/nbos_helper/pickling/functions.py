@@ -6,12 +6,13 @@ import marshal
 import sys
 import types
 
+from .ended import has_ended
 from .idle_parts import made_again
 from ..library_tables import namespace_of
 from ..naming import (
     is_importable, is_listed_module, is_made_by_hand, is_of_notebook, is_replaced, share_freely,
 )
-from .refused import OWN, refusal_of, stream_name
+from .refused import OWN, is_closed_file, refusal_of, stream_name
 from ..wire import (
     ORIGINALS, ModuleSpace, import_named, list_module, load_code, make_cell, make_function,
     original_function, set_cell, set_class_cell, set_function, the_shell, user_module,
@@ -173,6 +174,8 @@ def reduce_builtin(pickler, function):
         return original_function, place
     what = refusal_of(type(owner))
     if what is None or stream_name(owner) or made_again(owner) is not None:
+        return NotImplemented
+    if is_closed_file(owner) or has_ended(owner):
         return NotImplemented
     what = what(owner) if callable(what) else what
     return pickler.placeholder(what, 'it cannot be saved')

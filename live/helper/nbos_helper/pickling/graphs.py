@@ -1,9 +1,10 @@
 """Whether the autograd graph behind a tensor can still be used. Nothing here runs the graph."""
 
 import functools
-import sys
 import types
 from typing import Any, NamedTuple
+
+from .side_effects import call_profiled
 
 # A larger graph is not searched to its end, and counts as live.
 MOST_NODES = 100_000
@@ -69,21 +70,14 @@ def error_of_reading(node: Any, name: str) -> 'str | None':
     Unpacking a saved tensor calls its hook, and checkpointing would run a whole forward pass. So a
     profiler stops any Python function before its first instruction.
     """
-    profiler = sys.getprofile()
-    sys.setprofile(stop_python_code)
     try:
-        getattr(node, name)
+        call_profiled(stop_python_code, getattr, node, name)
     except HookInTheWay:
         pass
     except RuntimeError as error:
         # Never return the exception: its traceback refers to the caller's frame, and that cycle
         # would keep the whole capture alive until the next garbage collection.
         return str(error)
-    finally:
-        enable = getattr(profiler, 'enable', None)
-        sys.setprofile(None if enable else profiler)
-        if enable:
-            enable()
     return None
 
 

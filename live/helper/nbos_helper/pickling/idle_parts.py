@@ -11,6 +11,7 @@ import os
 import re
 import stat
 import sys
+from typing import Any
 
 from ..buffers.memory import PICKLE_PROTOCOL
 from ..naming import full_name
@@ -51,6 +52,11 @@ def as_it_is(obj):
 
 def future_again(future):
     return as_it_is(future) if future.done() else None
+
+
+def archive_again(archive: Any) -> 'tuple | None':
+    """An archive that is only read, as by `numpy.load`, is its index and an open file."""
+    return as_it_is(archive) if archive.mode == 'r' else None
 
 
 def thread_again(thread):
@@ -137,10 +143,14 @@ def cursor_again(cursor):
         return None
     if database_again(cursor.connection) is None:
         return None
+    return ended_cursor, (cursor.connection, *cursor_facts(cursor))
+
+
+def cursor_facts(cursor: Any) -> tuple:
     names = tuple(column[0] for column in cursor.description or ())
     facts = {name: getattr(cursor, name)
              for name in ('arraysize', 'lastrowid', 'rowcount', 'row_factory')}
-    return ended_cursor, (cursor.connection, names, facts)
+    return names, facts
 
 
 def generator_again(generator):
@@ -150,7 +160,7 @@ def generator_again(generator):
 
 def file_again(file):
     """A regular file: opened again by the same name, at the same place."""
-    with contextlib.suppress(Exception):
+    with contextlib.suppress(OSError, ValueError):
         name, is_text = file.name, full_name(type(file)) == '_io.TextIOWrapper'
         raw = file.buffer if is_text else file
         raw = getattr(raw, 'raw', raw)
@@ -204,6 +214,7 @@ AGAIN = {
     'threading.Semaphore': as_it_is,
     'threading.Barrier': as_it_is,
     'threading.Thread': thread_again,
+    'zipfile.ZipFile': archive_again,
     'queue.Queue': as_it_is,
     'concurrent.futures._base.Future': future_again,
     'concurrent.futures._base.Executor': pool_again,

@@ -10,7 +10,7 @@ from .idle_parts import made_again
 from ..buffers.memory import PICKLE_PROTOCOL
 from ..library_tables import LIBRARIES
 from ..naming import is_importable, is_installed, is_of_library
-from .refused import refusal_of
+from .refused import is_closed_file, refusal_of
 from ..wire import (
     CarriedHash, LinesLeft, csv_reader, csv_writer, library_object, make_bare, make_prepared,
     match_again, set_plain,
@@ -51,7 +51,7 @@ def reduce_csv_writer(pickler, writer):
 
 def csv_again(pickler, obj, make, file, *rest):
     what = refusal_of(type(file))
-    if what is not None and made_again(file) is None:
+    if what is not None and not is_closed_file(file) and made_again(file) is None:
         what = what(file) if callable(what) else what
         return pickler.placeholder(f'{what} behind a csv {make.__name__[4:]}',
                                    'it cannot be saved')

@@ -6,7 +6,7 @@ the attributes of an object, so after a move a change of one would not show in t
 
 import copyreg
 import types
-from collections import OrderedDict
+from collections import OrderedDict, defaultdict
 from typing import Any
 
 from ..buffers.memory import PICKLE_PROTOCOL
@@ -97,3 +97,14 @@ def reduce_intercepting(pickler: Any, obj: Any) -> Any:
     make, arguments, state = (without_new(reduced) if is_made_bare(type(obj)) else reduced)[:3]
     items = dict(dict.items(obj)) if isinstance(obj, dict) else list.copy(obj)
     return make, arguments, (items, state), None, None, set_items
+
+
+def has_own_constructor(cls: type) -> bool:
+    """Whether pickle would pass a defaultdict's factory to a constructor with other parameters."""
+    return cls.__reduce__ is defaultdict.__reduce__ and isinstance(
+        cls.__init__, types.FunctionType)
+
+
+def reduce_default_dict(pickler: Any, obj: Any) -> tuple:
+    state = (attributes_of(obj), {'default_factory': obj.default_factory})
+    return make_bare, (type(obj),), (dict(dict.items(obj)), state), None, None, set_items

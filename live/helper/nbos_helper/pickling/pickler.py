@@ -21,6 +21,7 @@ from ..buffers.memory import PICKLE_PROTOCOL
 from ..naming import place_in_library, type_name
 from .set_order import FROZENSET_IN_PICKLE, SET_IN_PICKLE, orders_of_sets
 from ..wire import Placeholder, user_namespace
+from .side_effects import SideEffect
 
 # Depth of nesting that the Python pickler follows, and the stack of the thread that it runs in.
 DEEP_RECURSION = 120_000
@@ -29,6 +30,8 @@ DEEP_STACK_BYTES = 512 * 1024 * 1024
 CHANGED_TRIES = 3
 # For one call of user code, `__getstate__` for one.
 UNIT_SECONDS = 2.0
+# The start of the stored reason for an object that has no description of its own.
+UNPICKLABLE = 'object of type '
 OWN_PACKAGE = __name__.partition('.')[0]
 PLAIN_TYPES = frozenset(pickle._Pickler.dispatch) - {types.FunctionType, type}
 
@@ -110,6 +113,8 @@ class ReducerOverride:
                     and isinstance(value[1], tuple)):
                 raise TypeError(f'__reduce__ of {type_name(cls)} gave {type(value).__name__}')
             return value
+        except SideEffect:
+            raise
         except BaseException as error:
             # A deep structure is no fault of its objects: the deep thread tries again.
             if isinstance(error, RecursionError) and not self.run.deep:
@@ -121,7 +126,7 @@ class ReducerOverride:
 
     def refused(self, obj, error):
         reason = error if isinstance(error, str) else f'{type(error).__name__}: {error}'
-        return self.placeholder(f'object of type {type_name(type(obj))}', reason[:300])
+        return self.placeholder(UNPICKLABLE + type_name(type(obj)), reason[:300])
 
     def leave_behind(self, note):
         self.findings.has_refused = True

@@ -1,17 +1,20 @@
 """Which function takes objects of a type apart."""
 
 import array
+import copyreg
 import enum
 import functools
 import re
 import types
 import weakref
+from collections.abc import Callable
 
-from ..support import REDUCERS, entry_for
+from ..support import ENDED, REDUCERS, entry_for
 from .arrays import reduce_array
 from .caches import reduce_lru_cache
 from .calls import Call, reduce_call
 from .classes import reduce_class, reduce_class_content
+from .ended import unless_ended
 from .errors import reduce_error
 from .functions import (
     reduce_builtin, reduce_cell, reduce_code, reduce_function, reduce_method, reduce_module,
@@ -24,12 +27,13 @@ from .made_again import (
 from ..naming import full_name, share_freely
 from .operators import reduce_named_operator, reduce_operator
 from .own_dicts import (
-    class_state_of, intercepts_items, may_take_dict, reduce_attribute_dict, reduce_class_state,
-    reduce_intercepting,
+    class_state_of, has_own_constructor, intercepts_items, may_take_dict, reduce_attribute_dict,
+    reduce_class_state, reduce_default_dict, reduce_intercepting,
 )
 from .refused import (
     StaysBehind, reduce_placeholder, reduce_refused, reduce_stays_behind, refusal_of,
 )
+from .side_effects import reduce_registered
 from .tensors import StorageMemory, reduce_storage_memory, reduce_tensor
 from .whole import pickles_itself, reduce_whole, reduce_whole_bare
 from .values import (
@@ -45,11 +49,17 @@ KERAS_BASE = 'keras.src.saving.keras_saveable.KerasSaveable'
 
 def classify(cls):
     """The handler of a type that HANDLERS does not name; None for pickle's own way."""
+    reducer = reducer_of(cls)
+    return reducer if entry_for(ENDED, cls) is None else unless_ended(cls, reducer)
+
+
+def reducer_of(cls: type) -> 'Callable | None':
     if issubclass(cls, type):
         return reduce_class
     if issubclass(cls, enum.Enum):
         return share_freely
-    if refusal_of(cls) is not None:
+    # A library's file may know how to save one subclass of a refused class.
+    if refusal_of(cls) is not None and (full_name(cls) not in REDUCERS or full_name(cls) in ENDED):
         return reduce_refused
     names = list(map(full_name, cls.__mro__))
     # A layer of Keras also inherits from its backend's class, which comes first.
@@ -58,6 +68,10 @@ def classify(cls):
         return reducer
     if class_state_of(cls) is not None:
         return reduce_class_state
+    if type(copyreg.dispatch_table.get(cls)) is types.FunctionType:
+        return reduce_registered
+    if has_own_constructor(cls):
+        return reduce_default_dict
     if pickles_itself(cls):
         return reduce_whole_bare if is_made_bare(cls) else reduce_whole
     if intercepts_items(cls):
@@ -75,6 +89,7 @@ def classify(cls):
 # The reducers that are not written for a particular class.
 GENERAL_HANDLERS = (
     None, reduce_bare, reduce_intercepting, reduce_prepared, reduce_whole, reduce_whole_bare,
+    reduce_registered, reduce_default_dict,
 )
 
 HANDLERS = {
@@ -113,6 +128,7 @@ HANDLERS = {
 REDUCERS.update({
     'builtins.BaseException': reduce_error,
     'builtins.module': reduce_module,
+    'builtins.PyCapsule': reduce_bare_object,
     'functools.cached_property': reduce_cached_property,
     'weakref.ReferenceType': reduce_weakref,
     'builtins.weakref': reduce_weakref,

@@ -104,13 +104,24 @@ def stream_name(obj: object) -> str:
     return next((name for name in names if obj is STREAMS.get(name, getattr(sys, name, None))), '')
 
 
+def is_closed_file(obj: Any) -> bool:
+    return full_name(type(obj)).startswith('_io.') and obj.closed
+
+
+def name_of_closed(file: Any) -> str:
+    try:
+        return str(file.name)
+    except (AttributeError, ValueError):
+        return ''
+
+
 def reduce_refused(pickler, obj):
     """The handler of all classes with a refusal."""
     if stream_name(obj):
         pickler.run.frozen.add(id(obj))
         return standard_stream, (stream_name(obj),)
-    if full_name(type(obj)).startswith('_io.') and obj.closed:
-        return closed_file, (type(obj).__name__, str(getattr(obj, 'name', '')))
+    if is_closed_file(obj):
+        return closed_file, (type(obj).__name__, name_of_closed(obj))
     reduced = made_again(obj)
     if reduced is not None:
         pickler.findings.writes.update(written_paths(reduced))

@@ -1,6 +1,7 @@
 """How other objects of the standard library are taken apart."""
 
 import array
+import datetime
 import functools
 import gc
 import os
@@ -20,8 +21,10 @@ from ..wire import (
     make_array, make_cached_property, make_log_handler, make_weak_container, make_weakref,
     set_alias, set_log_handler, the_environment, view_of,
 )
+from .ended import made_and_closed
 from .whole import pickles_itself, reduce_whole
 
+CAPSULE = type(datetime.datetime_CAPI)
 GLOBAL_GENERATORS = (('random', '_inst'), ('numpy.random.mtrand', '_rand'))
 
 
@@ -60,6 +63,8 @@ def reduce_view(pickler, view):
 
 
 def reduce_memoryview(pickler, view):
+    if repr(view).startswith('<released'):
+        return made_and_closed(memoryview, b'', method='release')
     if view.obj is None or view.nbytes != memoryview(view.obj).nbytes:
         return pickler.placeholder('memoryview', 'it shows a part of its object')
     return memoryview, (view.obj,)
@@ -165,10 +170,11 @@ def reduce_sentinel(pickler, obj):
 
 @functools.lru_cache(maxsize=1)
 def library_sentinels(module_count: int) -> dict:
-    """id → (module, name) of each bare `object()` that a library has as a global variable."""
+    """id → (module, name) of each bare `object()` or capsule in a library's global variables."""
     return {id(value): (table.address[0], name) for table in list(LIBRARIES.tables.values())
             if len(table.address) == 1
-            for name, value in table.at_import.items() if type(value) is object}
+            for name, value in table.at_import.items()
+            if type(value) is object or type(value) is CAPSULE}
 
 
 def reduce_bare_object(pickler: typing.Any, obj: object) -> typing.Any:

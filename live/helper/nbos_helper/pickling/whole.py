@@ -7,6 +7,7 @@ that state. If it cannot travel and the class does not rebuild it, the user is t
 import collections
 import copyreg
 import functools
+import operator
 import sys
 import types
 from collections.abc import Iterable
@@ -14,15 +15,17 @@ from typing import Any
 
 from ..buffers.memory import PICKLE_PROTOCOL
 from ..naming import is_of_library, type_name
+from ..support import TRANSIENT, entry_for
 from ..wire import Placeholder, is_blank, set_whole
 from .made_again import attributes_of, without_new
 from .pickler import SharedLate, StatePickler, pickle_with
 from .refused import refusal_of
+from .side_effects import PICKLING_METHODS, reduce_watched
 
-PICKLING_METHODS = ('__getstate__', '__reduce__', '__reduce_ex__')
 # Known to pickle all attributes, and common enough to spare them the comparison.
 KEEP_ALL = (collections.OrderedDict, functools.partial, types.SimpleNamespace, set, frozenset)
 SCALARS = frozenset((type(None), bool, int, float, complex, str, bytes))
+REDUCE = operator.methodcaller('__reduce_ex__', PICKLE_PROTOCOL)
 # A library rebuilds its larger tables faster than they travel.
 SMALL_ITEMS = 100
 
@@ -45,8 +48,8 @@ def reduce_whole(pickler: Any, obj: object) -> Any:
     before = dict(attributes) if type(attributes) is dict else {}
     reduced = None
     try:
-        reduced = (pickler.reduce_carefully(obj) if pickler.careful
-                   else obj.__reduce_ex__(PICKLE_PROTOCOL))
+        reduced = reduce_watched(
+            pickler, obj, pickler.reduce_carefully if pickler.careful else REDUCE)
     finally:
         if before and has_loaded_lazily(obj, reduced, before):
             before = dict(attributes)
@@ -120,6 +123,8 @@ def goes_along(pickler: Any, obj: object, key: str, value: object, make: Any) ->
     if type(value) in SCALARS:
         return True
     cls = type(obj)
+    if key in (entry_for(TRANSIENT, cls) or ()):
+        return False
     is_bare = getattr(make, '__name__', '') in ('__newobj__', '_reconstructor', 'make_bare')
     is_rebuilt = not is_bare or key in names_in_setstate(pickler.run, cls)
     if is_rebuilt and is_of_library(cls) and not is_small_table(value):

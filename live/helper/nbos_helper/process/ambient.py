@@ -20,6 +20,7 @@ from ..kernel import HELPER
 from ..library_tables import LIBRARIES
 from ..naming import is_lazy, module_names
 from ..packages import packages_at_rest
+from ..problems import Problems, error_text, restoring, saving
 from ..support import ABSENT, ADAPTERS, SETTINGS, adapter
 from .secrets import with_secrets, without_secrets
 
@@ -32,6 +33,8 @@ KERNEL_PACKAGES = frozenset(
     ' prompt_toolkit nbos_helper tensorboard tensorboardX ipyparallel jedi parso traitlets'
     ' encodings comm pexpect ptyprocess nbos'.split()
 )
+# These adapters are captured last, because a failure of another adapter leads to a note.
+ABOUT_NOTES = ('told', 'verification')
 AMBIENT_KIND = 'ambient'
 
 
@@ -57,23 +60,28 @@ def remember_start():
     START['modules'] = frozenset(sys.modules)
     LIBRARIES.start(KERNEL_PACKAGES | {'sys', 'builtins', '__main__'})
     for name, take, give, early in ADAPTERS:
-        with contextlib.suppress(Exception):
+        with saving(state_name(name)):
             AMBIENT.values[name] = take()
 
 
-def capture_ambient():
-    """The ambient units that changed since the last capture or apply."""
+def state_name(adapter_name: str) -> str:
+    """The name that users see. The space keeps it apart from the names of variables."""
+    return f'{adapter_name} state'
+
+
+def capture_ambient(notes: bool) -> list[dict]:
+    """The ambient units that changed: either those that record the notes, or all others."""
     units = []
     for name, take, give, early in ADAPTERS:
-        try:
+        if (name in ABOUT_NOTES) != notes:
+            continue
+        with saving(state_name(name)):
             value = take()
             known = AMBIENT.values.get(name)
             if value is ABSENT or value is known or value == known:
                 continue
             units.append(ambient_unit(name, value))
             AMBIENT.values[name] = value
-        except Exception as error:
-            HELPER.kernel.log.debug('nbos: ambient %s: %s', name, error)
     return units
 
 
@@ -98,11 +106,13 @@ def apply_ambient(units, early):
         unit = by_name.get(name)
         if unit is None or is_early != early:
             continue
+        Problems.unrestored.pop(state_name(name), None)
         try:
             value = pickle.loads(bytes(read_blob(unit['skeleton'])))
             give(value)
             AMBIENT.values[name] = value
         except Exception as error:
+            Problems.unrestored[state_name(name)] = error_text(error)
             message = '%s: %s: %s' % (name, type(error).__name__, error)
             failed.append({'unit': unit['id'], 'names': [], 'message': message})
         AMBIENT.versions[name] = unit['version']
@@ -111,7 +121,7 @@ def apply_ambient(units, early):
 
 def give_settings_again() -> None:
     for name, give in SETTINGS.items():
-        with contextlib.suppress(Exception):
+        with restoring(state_name(name)):
             give(AMBIENT.values.get(name) or {})
 
 
@@ -119,7 +129,7 @@ def reset_ambient():
     """As at the start, for what was set since. The rest is set when its unit is applied."""
     for name, take, give, early in ADAPTERS:
         if name in ('environment', 'path', 'cwd', *SETTINGS):
-            with contextlib.suppress(Exception):
+            with restoring(state_name(name)):
                 give(START[name] if name in ('path', 'cwd') else {})
                 AMBIENT.values[name] = take()
 
@@ -142,7 +152,11 @@ class SearchPath:
 class WorkingDirectory:
     @staticmethod
     def take():
-        return getcwd()
+        try:
+            return getcwd()
+        except FileNotFoundError:
+            # The directory was deleted, so there is nothing to return to.
+            return ABSENT
 
     @staticmethod
     def give(value):
@@ -222,11 +236,11 @@ def import_waiting() -> None:
         return
     before = []
     for name, take, give, _ in ADAPTERS:
-        with contextlib.suppress(Exception):
-            before += [] if name == 'imports' else [(take(), take, give)]
+        with restoring(state_name(name)):
+            before += [] if name == 'imports' else [(name, take(), take, give)]
     Imports.give(list(GPU_IMPORTS.waiting))
-    for value, take, give in before:
-        with contextlib.suppress(Exception):
+    for name, value, take, give in before:
+        with restoring(state_name(name)):
             if value is not ABSENT and take() != value:
                 give(value)
 
@@ -266,7 +280,7 @@ class Imports:
             return
         with packages_at_rest(), few_collections(), GPU_IMPORTS.refused():
             for name in missing:
-                # What is not found here is told by the unit that needs it.
+                # A unit that needs a missing module reports it when the unit is loaded.
                 with contextlib.suppress(BaseException):
                     importlib.import_module(name)
         # Imports free much that the allocator would keep, and a standby may never use again.

@@ -12,11 +12,15 @@ import types
 import warnings
 from collections import OrderedDict
 from collections.abc import Mapping
+from typing import Any
 
 from ..class_making import BY_NAME_ONLY
 from ..kernel import HELPER
+from ..library_tables import namespace_of
+from ..namespace.units import LAST_ERROR
 from ..naming import is_importable, is_made_by_hand, is_plain, type_name
-from ..support import PLACES, place
+from ..problems import MAY_LOSE_SETTINGS, noting, restoring, saving
+from ..support import PLACES, UNWATCHED_MODULES, place
 from .portable import library_of, package_of_library, portable
 from ..wire import ORIGINALS, Absent, Placeholder
 
@@ -33,7 +37,7 @@ def attached_values():
     """name → what the user has put there, of places that have something."""
     found = {}
     for name, each in PLACES.items():
-        with contextlib.suppress(Exception):
+        with saving(name):
             value = each.take()
             if value:
                 found[name] = value
@@ -41,9 +45,10 @@ def attached_values():
 
 
 def attach(name, value):
-    """Puts values back; what could not be carried leaves what the library has of its own."""
+    """Puts values back. Where a value could not be saved, the library keeps its own."""
     if isinstance(value, dict):
-        PLACES[name].give({k: v for k, v in value.items() if type(v) is not Placeholder})
+        with restoring(name):
+            PLACES[name].give({k: v for k, v in value.items() if type(v) is not Placeholder})
 
 
 @place('display formatters')
@@ -145,7 +150,7 @@ class LogHandlers:
                     logger.addHandler(handler)
 
 
-@place('last error')
+@place(LAST_ERROR)
 class LastError:
     """`sys.last_value` of the last cell that failed; its frames have no variables."""
 
@@ -171,6 +176,10 @@ class LastError:
         sys.last_type, sys.last_value, sys.last_traceback = kind, error, trace
 
 
+def is_own_warning(cls: type) -> bool:
+    return cls.__module__ in BY_NAME_ONLY or '<locals>' in cls.__qualname__
+
+
 @place('warning filters')
 class OwnWarningFilters:
     """place → filter for a class of warnings that the notebook has made."""
@@ -180,7 +189,7 @@ class OwnWarningFilters:
     @staticmethod
     def take():
         found = {at: each for at, each in enumerate(warnings.filters)
-                 if each[2].__module__ in BY_NAME_ONLY}
+                 if is_own_warning(each[2])}
         OwnWarningFilters.had |= bool(found)
         return {'': None, **found} if OwnWarningFilters.had else {}
 
@@ -257,7 +266,7 @@ class ModuleValues:
                     # Taken away, or a function of the user will set it later.
                     found[target] = Absent
             except Exception:
-                # Nobody holds it any more.
+                # The owner no longer exists, so neither does the value.
                 del ModuleValues.targets[target]
         return found
 
@@ -274,18 +283,24 @@ class ModuleValues:
     def give(value):
         for target, each in value.items():
             text, kind, key = target
-            with contextlib.suppress(Exception):
+            with restoring('values set in modules', str(key)):
                 ModuleValues.targets[target] = compile(text, '<nbos>', 'eval')
                 owner = eval(text, HELPER.shell.user_ns)
-                if each is Absent:
-                    owner.pop(key, None) if kind == '[]' else delattr(owner, key)
-                elif kind == '[]':
-                    owner[key] = each
-                else:
-                    before = vars(owner).get(key)
-                    if isinstance(before, FUNCTIONS) and is_importable(before):
-                        ORIGINALS.setdefault((before.__module__, before.__qualname__), before)
-                    setattr(owner, key, each)
+                # If the owner refuses the change, it has refused the cell's statement too.
+                with contextlib.suppress(AttributeError, TypeError, LookupError):
+                    ModuleValues.write(owner, kind, key, each)
+
+    @staticmethod
+    def write(owner: Any, kind: str, key: Any, value: object) -> None:
+        if value is Absent:
+            owner.pop(key, None) if kind == '[]' else delattr(owner, key)
+        elif kind == '[]':
+            owner[key] = value
+        else:
+            before = namespace_of(owner).get(key)
+            if isinstance(before, FUNCTIONS) and is_importable(before):
+                ORIGINALS.setdefault((before.__module__, before.__qualname__), before)
+            setattr(owner, key, value)
 
 
 def is_of_kernel(value):
@@ -305,12 +320,13 @@ def watch_target(target, names: 'Mapping | None' = None):
     """From now on the value of `module.name = …` or `module.name['key'] = …` is carried."""
     if not isinstance(target, (ast.Attribute, ast.Subscript)):
         return
-    with contextlib.suppress(Exception):
+    # These two errors come from a key that is no literal.
+    with noting(MAY_LOSE_SETTINGS), contextlib.suppress(SyntaxError, ValueError):
         if isinstance(target, ast.Subscript) and is_call_of('vars', target.value):
             name = ast.literal_eval(portable(target.slice, names))
             target = ast.Attribute(target.value.args[0], name)
         library = library_of(target, names)
-        if library is None or package_of_library(library) in OWN_PACKAGES:
+        if library is None or package_of_library(library) in OWN_PACKAGES | UNWATCHED_MODULES:
             return
         kind, key = '.', getattr(target, 'attr', None)
         if isinstance(target, ast.Subscript):

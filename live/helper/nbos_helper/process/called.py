@@ -107,7 +107,11 @@ def arguments(function: types.FunctionType, call: ast.Call, names: Mapping) -> d
     keywords: dict = {each.arg: value_of(each.value, names) for each in call.keywords}
     if None in keywords or any(isinstance(each, ast.Starred) for each in call.args):
         return dict.fromkeys(signature.parameters, UNKNOWN)
-    bound = signature.bind(*[value_of(each, names) for each in call.args], **keywords)
+    try:
+        bound = signature.bind(*[value_of(each, names) for each in call.args], **keywords)
+    except TypeError:
+        # The call has failed, or the cell has redefined the function since.
+        return dict.fromkeys(signature.parameters, UNKNOWN)
     bound.apply_defaults()
     return {name: constant(value) for name, value in bound.arguments.items()}
 

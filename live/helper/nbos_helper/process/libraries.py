@@ -13,12 +13,16 @@ from typing import Any
 from ..library_tables import (
     CACHE_NAME, LIBRARIES, MOST_ENTRIES, SETTINGS_NAME, SHARED_STATE, Table, namespace_of,
 )
+from ..namespace.salvage import NESTED_PLACES
 from ..naming import is_importable, is_of_library, is_users_module
+from ..problems import Problems, error_text, restoring, saving
 from ..support import adapter, place
 from ..wire import ORIGINALS, Absent, Placeholder, library_table
-from .ambient import START
+from .ambient import START, state_name
 from .attached import FUNCTIONS
 
+HOOKS = 'hooks and patches of libraries'
+NESTED_PLACES.add(HOOKS)
 SCALARS = (type(None), bool, int, float, str, bytes)
 # Flags by which a library remembers what it has done in this process.
 PROCESS_NAME = re.compile(
@@ -43,7 +47,9 @@ class Changes:
             return
         Changes.is_due = Changes.is_put_off = False
         for table in LIBRARIES.changed():
-            settings, code = changes_of(table)
+            settings, code = {}, {}
+            with saving('settings of ' + '.'.join(table.address)):
+                settings, code = changes_of(table)
             for found, entries in ((Changes.settings, settings), (Changes.code, code)):
                 if entries:
                     found[table.address] = entries
@@ -140,20 +146,23 @@ def is_accessor(value: Any) -> bool:
         callable(each) and is_users(each) for each in namespace_of(value).values())
 
 
-def put_changes(wanted: dict, present: dict) -> None:
+def put_changes(wanted: dict, present: dict, name: str) -> None:
     """Makes the tables hold `wanted`. What is only `present` goes back to as it was imported."""
     for address in {**present, **wanted}:
         try:
             owner = library_table(*address)
-        except (ImportError, AttributeError):
-            # The unit that needs the library says that it is missing.
+        except (ImportError, AttributeError) as error:
+            # Without the library its settings have no effect, but the user's code is a loss.
+            if any(map(is_users, wanted.get(address, {}).values())):
+                Problems.unrestored[name] = error_text(error)
             continue
         table, entries = LIBRARIES.table_of(owner), wanted.get(address, {})
         for key in present.get(address, {}).keys() - entries.keys() if table else ():
             put(owner, key, table.at_import.get(key, Absent))
         for key, value in entries.items():
             if type(value) is not Placeholder and type(key) is not Placeholder:
-                put(owner, key, value)
+                with restoring(name, '.'.join((*address, str(key)))):
+                    put(owner, key, value)
     Changes.is_due = True
 
 
@@ -182,10 +191,10 @@ class LibraryValues:
     @staticmethod
     def give(value: dict) -> None:
         Changes.is_due = True
-        put_changes(value, LibraryValues.take())
+        put_changes(value, LibraryValues.take(), state_name('library-values'))
 
 
-@place('hooks and patches of libraries')
+@place(HOOKS)
 class LibraryCode:
     # Once there were some, their absence is told too.
     had = False
@@ -200,4 +209,4 @@ class LibraryCode:
     def give(value: dict) -> None:
         LibraryCode.had = Changes.is_due = True
         Changes.look()
-        put_changes({key: each for key, each in value.items() if key != ''}, Changes.code)
+        put_changes({key: each for key, each in value.items() if key != ''}, Changes.code, HOOKS)

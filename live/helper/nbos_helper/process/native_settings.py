@@ -4,15 +4,16 @@ Each getter is read when its library is imported and after each cell; those that
 Only getters that start no device and no thread belong here.
 """
 
-import contextlib
 from collections.abc import Callable
 from typing import Any
 
 from ..gpu.imports import GPU_IMPORTS
 from ..kernel import no_warnings
 from ..library_tables import LIBRARIES
-from ..naming import is_plain, loaded
+from ..naming import is_plain, is_users_module, loaded
+from ..problems import noting, restoring
 from ..support import ACCESSORS, adapter
+from .ambient import state_name
 
 
 @adapter('native-settings', early=True, is_setting=True)
@@ -30,8 +31,9 @@ class NativeSettings:
             if module is None:
                 continue
             NativeSettings.packages.add(package)
-            # A module of that name may be the user's own, or of another version.
-            with contextlib.suppress(Exception), no_warnings():
+            if is_users_module(package):
+                continue
+            with noting(f'some settings of {package} cannot be saved'), no_warnings():
                 for name, get, put in ACCESSORS[package](module):
                     value = read(get)
                     if is_plain(value):
@@ -51,7 +53,8 @@ class NativeSettings:
         for key, (get, put, first) in NativeSettings.known.items():
             wanted, now = value.get(key, first), read(get)
             if wanted != now and (key in value or is_plain(now)):
-                put(wanted)
+                with restoring(state_name('native-settings'), ' '.join(key)):
+                    put(wanted)
 
 
 def read(get: Callable) -> Any:

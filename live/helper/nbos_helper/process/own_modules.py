@@ -4,13 +4,13 @@ import contextlib
 import sys
 import types
 
+from ..problems import noting
 from ..support import place
 from .ambient import START
 from ..gpu.imports import GPU_IMPORTS
 from ..pickling.caches import is_data
-from ..naming import is_installed, module_names
+from ..naming import is_users_module, module_names
 from .settings import Autoreload
-from ..wire import Placeholder
 
 CODE = (types.ModuleType, types.FunctionType, types.BuiltinFunctionType, type)
 
@@ -38,7 +38,7 @@ def is_own(name, module):
     return (
         name not in START['modules'] and name != '__main__' and isinstance(file, str)
         and getattr(module_names(module).get('__spec__'), 'name', None) == name
-        and not is_installed(file)
+        and is_users_module(name)
     )
 
 
@@ -62,9 +62,11 @@ class OwnValues:
     def give(value):
         GPU_IMPORTS.import_now(name for name, _, _ in value)
         for (name, cls, key), each in value.items():
-            with contextlib.suppress(Exception):
+            # The file may have been deleted or broken since its import, which must not pin.
+            with noting(f'the variables of the module {name} could not be restored'):
                 owner = sys.modules[name]
-                if type(each) is not Placeholder:
+                # No cell can have set an attribute that is read-only, such as an enum's member.
+                with contextlib.suppress(AttributeError, TypeError):
                     setattr(getattr(owner, cls) if cls else owner, key, each)
 
 
@@ -76,5 +78,5 @@ def reload_changed():
     """As %autoreload does before a cell: done later, it would undo the values given."""
     reloader = Autoreload.reloader()
     if reloader is not None and reloader.enabled:
-        with contextlib.suppress(Exception):
+        with noting('%autoreload failed in this process'):
             reloader.check()

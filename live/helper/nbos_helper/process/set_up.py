@@ -10,8 +10,11 @@ import pickle
 import re
 import sys
 import traceback
+from collections.abc import Iterable
 
 from ..cell_names import READ_CHARACTERS, no_syntax_warnings
+from ..library_tables import namespace_of
+from ..problems import Problems, error_text
 from ..support import ABSENT, adapter
 from .ambient import AMBIENT, ambient_unit, give_settings_again
 from .attached import is_call_of, watch_changes, watch_target
@@ -19,7 +22,7 @@ from ..buffers.blobs import read_blob
 from ..kernel import HELPER
 from ..naming import is_users_module
 from .portable import MOST_CHARACTERS, library_of, portable
-from .set_up_search import Found, is_worth_reading, search_cell, watch_targets
+from .set_up_search import Found, callee, is_worth_reading, search_cell, watch_targets
 
 # Adapters that are sent again with new calls. A standby applies them after the calls, so a setting
 # ends as it did here even if a call that was not found has changed it back.
@@ -95,7 +98,8 @@ def note_set_up(code, failed):
     for node in ast.walk(tree):
         watch_targets(node, names)
         if is_call_of('setattr', node):
-            with contextlib.suppress(Exception):
+            # The call may stand in code that has not run, so its owner need not exist.
+            with contextlib.suppress(AttributeError, LookupError, NameError):
                 watch_patched(node)
 
 
@@ -116,8 +120,10 @@ def look_before(code):
             if isinstance(node, ast.Import):
                 owners += [sys.modules.get(each.name) for each in node.names]
             elif is_call_of('setattr', node) and library_of(node.args[0]) is not None:
-                owners.append(eval(portable(node.args[0]), HELPER.shell.user_ns))
-    Patched.before = {id(each): dict(vars(each)) for each in owners if each is not None}
+                # The cell itself may be about to create the owner.
+                with contextlib.suppress(AttributeError, LookupError, NameError):
+                    owners.append(eval(portable(node.args[0]), HELPER.shell.user_ns))
+    Patched.before = {id(each): dict(namespace_of(each)) for each in owners if each is not None}
 
 
 def watch_patched(call):
@@ -125,7 +131,8 @@ def watch_patched(call):
     if library_of(call.args[0]) is not None:
         text = portable(call.args[0])
         owner = eval(text, HELPER.shell.user_ns)
-        watch_changes(text, vars(owner), Patched.before.get(id(owner), vars(owner)))
+        now = namespace_of(owner)
+        watch_changes(text, now, Patched.before.get(id(owner), now))
     if isinstance(call.args[1], ast.Constant):
         watch_target(ast.Attribute(call.args[0], call.args[1].value))
 
@@ -176,13 +183,20 @@ def apply_set_up(units):
     return make_calls(left)
 
 
-def make_calls(texts):
-    failed = []
+def note_failed_calls(failed: dict[str, str]) -> None:
+    for text, error in failed.items():
+        name = ast.unparse(callee(ast.parse(text, mode='eval').body)).rpartition('.')[2]
+        Problems.others.setdefault(f'the call of {name}() failed in this new process', error)
+
+
+def make_calls(texts: Iterable[str]) -> dict[str, str]:
+    """Returns the calls that failed, with their errors."""
+    failed = {}
     for text in texts:
         try:
             eval(text, HELPER.shell.user_ns)
-        except Exception:
-            failed.append(text)
+        except Exception as error:
+            failed[text] = error_text(error)
     if texts:
         give_settings_again()
     return failed

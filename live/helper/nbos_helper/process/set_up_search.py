@@ -1,7 +1,6 @@
 """Finds the set-up calls of a cell that has run, by their names, in the cell's source."""
 
 import ast
-import contextlib
 import functools
 import re
 import sys
@@ -11,6 +10,7 @@ from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
 from ..kernel import HELPER
+from ..problems import MAY_LOSE_SETTINGS, noting
 from .attached import is_call_of, watch_target
 from .called import (
     CODE, UNKNOWN, bindings, calls_made, enter, nodes_in_scope, sources_called, statements,
@@ -75,7 +75,7 @@ def search_cell(tree: ast.Module, failure: list) -> list[Found]:
         earlier = {name: assigned.get(name, UNKNOWN) for name, last in last_bound.items()
                    if last >= at and not isinstance(user_ns.get(name), types.ModuleType)
                    and not isinstance(bound[last][name], CODE)}
-        with contextlib.suppress(Exception):
+        with noting(MAY_LOSE_SETTINGS):
             failed = failure[1:] if statement.end_lineno >= until else None
             found += search_top_level(statement, earlier, failed)
         is_simple = isinstance(statement, ast.Assign)

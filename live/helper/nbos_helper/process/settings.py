@@ -9,6 +9,7 @@ import warnings
 
 from ..kernel import HELPER
 from ..support import ABSENT, adapter
+from .attached import is_own_warning
 
 
 @adapter('random')
@@ -26,16 +27,16 @@ class PythonRandom:
 
 @adapter('warnings')
 class WarningFilters:
-    """Those for warnings of the notebook's own are in attached.py."""
+    """Filters for classes that no import finds are in attached.py."""
 
     @staticmethod
     def take():
-        return [each for each in warnings.filters if each[2].__module__ != '__main__']
+        return [each for each in warnings.filters if not is_own_warning(each[2])]
 
     @staticmethod
     def give(value):
         own = [(at, each) for at, each in enumerate(warnings.filters)
-               if each[2].__module__ == '__main__']
+               if is_own_warning(each[2])]
         warnings.filters[:] = value
         for at, each in own:
             warnings.filters.insert(at, each)

@@ -10,6 +10,7 @@ from typing import Any
 
 from ..naming import loaded
 from ..pickling.refused import StaysBehind
+from ..problems import saving
 from ..support import place
 from ..wire import Placeholder
 
@@ -52,7 +53,7 @@ def close_contexts() -> dict:
     if torch is None:
         return found
     # A module of that name may be the user's own, or of another version.
-    with contextlib.suppress(Exception):
+    with saving('modes of torch'), contextlib.suppress(AttributeError):
         core = torch._C
         # The mode behind `set_default_device` lies at the bottom, and is a setting.
         default = getattr(getattr(torch, '_GLOBAL_DEVICE_CONTEXT', None), 'device_context', None)

@@ -1,70 +1,91 @@
-"""What lives in the process besides objects: threads, children, tasks, timers. It pins the kernel.
+"""Threads, children, tasks and timers. They pin the kernel, and may change any variable.
 
-Ordinary libraries leave threads and children behind that hold nothing of the user's: the lists
-below name them, and each is tested.
+The services of libraries, which hold nothing of the user's, are listed in support.py.
 """
 
 import asyncio
+import itertools
 import os
-import socket
 import sys
 import threading
 import time
-import types
 
 from ..kernel import HELPER
-from ..namespace.units import is_output
-from ..pickling.tensors import LIVE_GRAPH
+from ..problems import saving
 from ..process_tree import background_jobs, child_has_ended, child_ids, read_command_line
-from ..wire import Placeholder
+from ..support import SERVICE_PROCESSES, SERVICE_THREADS
 
-# Packages whose threads and tasks are the kernel's own or do no work on the user's objects.
-BENIGN_PACKAGES = frozenset(
-    'ipykernel IPython zmq tornado jupyter_client debugpy _pydevd_bundle pydevd anyio'
-    ' prompt_toolkit nbos_helper tqdm joblib loky matplotlib tensorboard tensorboardX'
-    ' ipyparallel'.split()
+# The packages behind the kernel's own threads and tasks.
+SERVICE_THREADS.update(
+    'ipykernel IPython zmq tornado jupyter_client debugpy _pydevd_bundle pydevd prompt_toolkit'
+    ' nbos_helper ipyparallel'.split()
 )
 # Threads of the standard library that libraries start, by what they run or are named.
 BENIGN_THREADS = frozenset(
     'MainThread IOPub Heartbeat Control IPythonHistorySavingThread QueueFeederThread'
     ' QueueManagerThread ExecutorManagerThread pymp-resource-tracker'.split()
 )
-# In a child's command line: helpers of multiprocessing and loky, which hold no state of their own.
-BENIGN_CHILDREN = (
-    b'multiprocessing.resource_tracker', b'joblib.externals.loky', b'loky.backend',
-    b'semaphore_tracker', b'debugpy', b'pydevd', b'multiprocessing.forkserver',
-)
-# How the reasons begin of what stays behind without keeping a kernel where it is: who needs it
-# makes it again, or the user was told that it is too large.
-NOT_PINNING = (
-    'lock', 'condition variable', 'threading event', 'semaphore', 'barrier', 'thread-local',
-    'context', 'TLS context', 'stack frame', 'traceback', 'output stream', 'part of the event loop',
-    'poll object', 'selector', 'comm', 'memoryview', 'class ',
-    'the state of this kernel', 'object of type PyCapsule', 'part of NotebookOS',
-)
+SERVICE_PROCESSES.update((b'debugpy', b'pydevd'))
+# Linux derives the id of a CPU clock from the id of its thread or process, and one of these.
+THREAD_CLOCK, PROCESS_CLOCK = 6, 2
 
 
 def activity(idle_workers):
     """One sentence for each thing that would be lost when the kernel moves."""
     found = ['a callback of a widget is running'] if HELPER.comm_messages else []
-    for look in (live_threads, lambda: live_processes(idle_workers), pending_tasks):
-        try:
-            found += look()
-        except Exception as error:
-            HELPER.kernel.log.debug('nbos: %s: %s', look.__name__, error)
+    with saving('threads and processes'):
+        found += live_threads()
+        found += live_processes(idle_workers)
+        found += pending_tasks()
     return found
+
+
+class Background:
+    """Tells whether the kernel's activity has run, so that a sleeping thread costs no capture."""
+
+    # The result of `progress` at the last look.
+    seen: object = None
+
+    @staticmethod
+    def look(idle_workers: set) -> list[str]:
+        """Returns `activity`, and marks all variables as unchecked if any of it has run."""
+        found = activity(idle_workers)
+        before, Background.seen = Background.seen, object()
+        with saving('CPU times of threads'):
+            Background.seen = progress(idle_workers) if found else None
+        if Background.seen != before:
+            HELPER.verified, HELPER.foreign = False, True
+        return found
+
+
+def progress(idle_workers: set) -> object:
+    """A value that stays equal only while no thread or child of the user uses the CPU."""
+    # Tasks and callbacks run on the kernel's own threads, and so have no clock.
+    if sys.platform != 'linux' or HELPER.comm_messages or pending_tasks():
+        return object()
+    pids = user_processes(idle_workers)
+    for pid in pids:
+        pids += child_ids(pid)
+    clocks = [~pid << 3 | PROCESS_CLOCK for pid in pids]
+    try:
+        clocks += [~thread.native_id << 3 | THREAD_CLOCK
+                   for thread in threading.enumerate() if not is_service_thread(thread)]
+        return {clock: time.clock_gettime_ns(clock) for clock in clocks}
+    except (OSError, TypeError):
+        # A thread or a child has just ended, or has no id yet.
+        return object()
 
 
 def live_threads():
     return [
         'thread %s is running' % thread.name
         for thread in threading.enumerate()
-        if not is_benign_thread(thread)
+        if not is_service_thread(thread) and not is_idle_pool_thread(thread)
     ]
 
 
-def is_benign_thread(thread):
-    if thread.name in BENIGN_THREADS or package_of(type(thread)) in BENIGN_PACKAGES:
+def is_service_thread(thread):
+    if thread.name in BENIGN_THREADS or is_service(type(thread).__module__):
         return True
     if loop_of(thread) is not None and loop_of(thread) is script_loop():
         return True
@@ -75,11 +96,17 @@ def is_benign_thread(thread):
         return False
     target = getattr(target, 'func', target)
     owner = type(getattr(target, '__self__', None))
-    if package_of(target) in BENIGN_PACKAGES or package_of(owner) in BENIGN_PACKAGES:
-        return True
-    # A data loader's thread for pinned memory waits for its workers.
-    is_of_loader = getattr(target, '__name__', '') == '_pin_memory_loop'
-    return is_of_loader or is_idle_pool_thread(thread, target)
+    return is_service(getattr(target, '__module__', None)) or is_service(owner.__module__)
+
+
+def is_service(module: object) -> bool:
+    """Whether the module, or a package above it, is in `SERVICE_THREADS`."""
+    names = itertools.accumulate(str(module).split('.'), '{}.{}'.format)
+    return not SERVICE_THREADS.isdisjoint(names)
+
+
+def is_loop_service(module: object) -> bool:
+    return is_service(module) or str(module).partition('.')[0] in ('asyncio', 'anyio')
 
 
 def loop_of(thread):
@@ -98,8 +125,11 @@ def package_of(thing):
     return (getattr(thing, '__module__', None) or '').split('.')[0]
 
 
-def is_idle_pool_thread(thread, target):
-    """A thread of concurrent.futures or multiprocessing.pool that waits for work."""
+def is_idle_pool_thread(thread):
+    """A worker of AnyIO, or a thread of a pool of the standard library that waits for work."""
+    target = getattr(thread, '_target', None)
+    if 'anyio' in (package_of(type(thread)), package_of(target)):
+        return True
     module = getattr(target, '__module__', '')
     if module not in ('concurrent.futures.thread', 'multiprocessing.pool'):
         return False
@@ -120,8 +150,11 @@ def is_waiting(thread, function):
 
 
 def live_processes(idle_workers):
-    pids = user_processes(idle_workers)
-    return ['process %d (%s) is running' % (pid, command_of(pid)) for pid in pids]
+    return list(map(process_text, user_processes(idle_workers)))
+
+
+def process_text(pid: int) -> str:
+    return f'process {pid} ({command_of(pid)}) is running'
 
 
 def user_processes(idle_workers):
@@ -142,7 +175,7 @@ def user_processes(idle_workers):
 
 
 def command_line(pid):
-    """Waits, 50 ms at most, for one that is just being started: until then it has none."""
+    """A process that is just starting has no command line yet, so this waits up to 50 ms."""
     deadline = time.monotonic() + 0.05
     while True:
         try:
@@ -160,9 +193,9 @@ def command_of(pid):
 
 
 def is_benign_child(pid):
-    """Helpers of libraries, and what has ended."""
+    """Whether the child has ended, or is a service of a library."""
     command = command_line(pid)
-    return child_has_ended(pid) or any(mark in command for mark in BENIGN_CHILDREN)
+    return child_has_ended(pid) or any(mark in command for mark in SERVICE_PROCESSES)
 
 
 def pending_tasks():
@@ -200,81 +233,13 @@ def running_loop():
 def is_own_frame(frame):
     if frame is None:
         return True
-    return (frame.f_globals.get('__name__') or '').split('.')[0] in BENIGN_PACKAGES | {'asyncio'}
+    return is_loop_service(frame.f_globals.get('__name__'))
 
 
 def is_own_callback(callback):
     callback = getattr(callback, 'func', callback)
     owner = getattr(callback, '__self__', None)
     if owner is not None and package_of(type(owner)) in ('_asyncio', 'asyncio'):
-        # The wake-up of a sleeping task, which is told on its own.
+        # The wake-up of a sleeping task, which `pending_tasks` lists already.
         return True
-    return package_of(callback) in BENIGN_PACKAGES | {'asyncio'}
-
-
-def pins(unreplicated):
-    """The pins, as (kind, reason), of variables that a move would lose and that have not ended.
-
-    What an earlier move has left behind already keeps nothing here.
-    """
-    user_ns = HELPER.shell.user_ns
-    return [
-        ('graph' if entry['reason'] == LIVE_GRAPH else 'value',
-         '%s: %s' % (entry['name'], entry['reason']))
-        for entry in unreplicated
-        if entry['name'] not in HELPER.excluded
-        and any(not part.startswith(NOT_PINNING) for part in entry['reason'].split('; '))
-        and not entry.get('isGone')
-        and not has_ended(user_ns.get(entry['name']))
-    ]
-
-
-def open_controls():
-    """A slider or button works only in this process, also when no variable holds it.
-
-    Controls are the widgets that can be disabled: a progress bar is none.
-    """
-    module = sys.modules.get('ipywidgets.widgets.widget')
-    for widget in list(getattr(module, '_instances', {}).values()):
-        if getattr(widget, 'disabled', None) is False:
-            return ['a widget (%s) is open' % type(widget).__name__]
-    return []
-
-
-def mark_gone(unreplicated):
-    """Marks the names that need not keep a kernel awake. A finished task still has its result."""
-    user_ns = HELPER.shell.user_ns
-    for entry in unreplicated:
-        value = user_ns.get(entry['name'])
-        is_absent = entry['name'] in HELPER.excluded and entry['name'] not in user_ns
-        can_end = type(value) in (threading.Thread, socket.socket)
-        if (is_absent or is_output(entry['name']) or type(value) is Placeholder
-                or (can_end and has_ended(value))):
-            entry['isGone'] = True
-
-
-def has_ended(thing):
-    """Whether a thread, process, file, socket or task has nothing left to lose."""
-    try:
-        if isinstance(thing, threading.Thread):
-            return not thing.is_alive()
-        if isinstance(thing, types.CoroutineType):
-            return thing.cr_frame is None
-        if getattr(thing, '_state', '') in ('CLOSE', 'TERMINATE'):
-            # a pool of processes
-            return True
-        for attribute, ended in (('returncode', is_number), ('closed', is_true),
-                                 ('_closed', is_true), ('_shutdown', is_true)):
-            if attribute in dir(type(thing)) or attribute in getattr(thing, '__dict__', ()):
-                return ended(getattr(thing, attribute))
-        return isinstance(thing, asyncio.Future) and thing.done()
-    except Exception:
-        return False
-
-
-def is_number(value):
-    return isinstance(value, int)
-
-
-def is_true(value):
-    return value is True
+    return is_loop_service(getattr(callback, '__module__', None))

@@ -47,7 +47,8 @@ class Backlog:
         if CARDS.lease:
             self.reached |= units_reached(registry, names)
         values = map(HELPER.shell.user_ns.get, names or ())
-        if HELPER.foreign or 'import' in code or any(type(each) not in SCALARS for each in values):
+        has_threads = HELPER.foreign or any(kind == 'activity' for kind, _ in HELPER.pins)
+        if has_threads or 'import' in code or any(type(each) not in SCALARS for each in values):
             self.unchecked |= {key for key in on_cards if not registry.units[key].is_waiting}
 
     def for_cell(self, cell: dict) -> Copies:

@@ -7,11 +7,15 @@ import inspect
 import os
 import platform
 import sys
+import time
 from collections.abc import Callable
 
 from ..cell_names import ALL_NAMES, names_reached
+from ..problems import MAY_LOSE_SETTINGS, noting
 from ..process.recorded import REGISTRY
 from ..process_tree import mark_descendants
+from ..support import ON_TAKEOVER
+from .activity import Background
 from .ahead import Loaded, loaded_record, tell_imports
 from ..buffers.blobs import room_fields
 from ..process.ambient import START, remember_start
@@ -110,10 +114,18 @@ def versions_of(*packages):
     return found
 
 
+def recording_seconds() -> float:
+    """CPU time of this thread and the hashing threads. The user's threads do not count."""
+    return time.thread_time() + TRACKER.hashers.cpu_seconds
+
+
 def handle_collect(content):
     if content.get('all'):
         forget_captured()
-    return {'record': collect_record(bool(content.get('flush'))), 'gpu': cuda_facts()}
+    started, progress = recording_seconds(), Background.seen
+    record = collect_record(bool(content.get('flush')))
+    return {'record': record, 'gpu': cuda_facts(), 'isQuiet': Background.seen == progress,
+            'cpuMs': (recording_seconds() - started) * 1000}
 
 
 def handle_apply(update: dict) -> dict:
@@ -159,7 +171,7 @@ def wrap_execute_request(original):
         HELPER.cell = cell
         # Programs that run a notebook name no cell, and compare what they get.
         HELPER.is_watched = 'cellId' in metadata or 'deletedCells' in metadata
-        with contextlib.suppress(Exception):
+        with noting('the process could not be prepared for this cell'):
             prepare_cell(cell)
         try:
             await finished(original(stream, ident, parent))
@@ -184,6 +196,9 @@ def prepare_cell(cell):
         HELPER.shell.execution_count = count
     ExecutorOnly.install()
     prepare_cards(cell)
+    has_loaded, HELPER.has_loaded = HELPER.has_loaded, False
+    for callback in ON_TAKEOVER if has_loaded else ():
+        callback()
 
 
 def begin_cell(record):
@@ -207,12 +222,13 @@ def wrap_do_execute(original):
         code, reached = '', ALL_NAMES
         if is_recorded:
             code = code_without_hints(kwargs['code'] if 'code' in kwargs else args[0])
-            with contextlib.suppress(Exception):
+            with noting('changes on the GPU may be saved late'):
                 reached = names_reached(code)
                 begin_on_cards(code)
-                look_before(code)
+            with noting(MAY_LOSE_SETTINGS):
                 expect_imports(code)
-                Told.waiting += take_untested_notes() + Unrepeated.take_notes()
+                look_before(code)
+            Told.waiting += take_untested_notes() + Unrepeated.take_notes()
             begin_cell(cell['record'])
             with contextlib.suppress(Exception):
                 Loaded.count, Loaded.coming = len(sys.modules), []
@@ -224,15 +240,16 @@ def wrap_do_execute(original):
         Changes.is_put_off = True
         if is_recorded:
             Changes.is_due |= any(mark in code for mark in '(.@')
-            with contextlib.suppress(Exception):
+            with noting(MAY_LOSE_SETTINGS):
                 note_set_up(code, reply['status'] == 'error')
-            with contextlib.suppress(Exception):
+            with noting('the GPU could not be checked after this cell'):
                 end_on_cards(reply)
             with contextlib.suppress(OSError):
                 add_record(reply, cell['record'], reached)
             with contextlib.suppress(Exception):
                 if HELPER.kernel.nbos_limits is not None:
                     CARDS.notes += HELPER.kernel.nbos_limits.notes(reply.get('evalue'))
+            with noting('a note could not be shown'):
                 note = waiting_note()
                 say(CARDS.take_notes() + (note if HELPER.is_watched else ''))
         return reply

@@ -9,8 +9,9 @@ from collections.abc import Iterator
 
 from ..cell_names import ALL_NAMES
 from ..need.reach import LastOutputs, names_in, units_reached
+from ..problems import Problems, noting
 from ..process.recorded import REGISTRY
-from .activity import activity, mark_gone, open_controls, pins
+from .activity import Background, activity
 from ..process.ambient import (
     AMBIENT, AMBIENT_KIND, apply_ambient, capture_ambient, import_waiting, reset_ambient,
 )
@@ -27,15 +28,18 @@ from ..process.libraries import Changes
 from ..process.own_modules import reload_changed
 from ..packages import LOADED_PACKAGES
 from .backlog import BACKLOG
+from .pins import Pin, find_pins
 from .progress import refusing_imports
-from ..process.set_up import apply_set_up, capture_set_up, forget_set_up, make_calls
+from ..process.set_up import (
+    apply_set_up, capture_set_up, forget_set_up, make_calls, note_failed_calls,
+)
 from ..process.streams import put_streams
 from ..process.torch_contexts import contexts_aside
 from ..process.untested import find_untested, untested_libraries
 from ..gpu.cards import CARDS
 from ..gpu.copies import Copies, PutOff
 from ..gpu.parking import Parking, why_not_park
-from .told import NAMES_SHOWN, Told, note_jobs, note_unreplicated
+from .told import NAMES_SHOWN, Told, note_pins
 from ..buffers.tracker import BufferTracker
 from ..verify.failures import failed_units, remaining_failures, take_notes
 
@@ -60,14 +64,14 @@ def capture_delta(reached, copies, goes_on=False):
     """The Delta of log/entries.ts since the last one; `reached`: names to look at, None for all."""
     HELPER.inline_left = RECORD_INLINE_BYTES
     reached = ALL_NAMES if BACKLOG.cells else reached
-    before = activity(REGISTRY.idle_workers)
-    Changes.is_due |= bool(before) or HELPER.foreign or reached is ALL_NAMES and Changes.is_put_off
-    if before or not HELPER.verified:
+    running = Background.look(REGISTRY.idle_workers)
+    Changes.is_due |= HELPER.foreign or reached is ALL_NAMES and Changes.is_put_off
+    if HELPER.foreign:
         # Threads and callbacks reach anything, whatever the cell names.
-        reached = ALL_NAMES if before or HELPER.foreign else reached
+        reached = ALL_NAMES
     # Before the capture, so that the mark of a callback that ends meanwhile stays.
-    HELPER.verified = reached is ALL_NAMES and not before
-    HELPER.foreign = bool(before)
+    HELPER.verified, HELPER.foreign = reached is ALL_NAMES, False
+    REGISTRY.loaded_places.clear()
     limits = {'quotaBytes': HELPER.quota_bytes, 'excluded': HELPER.excluded,
               'copies': copies, 'aliases': LastOutputs.take()}
     idle_workers = len(REGISTRY.idle_workers)
@@ -77,20 +81,24 @@ def capture_delta(reached, copies, goes_on=False):
         delta = capture(HELPER.shell.user_ns, reached, REGISTRY, TRACKER, limits)
     BACKLOG.saved(REGISTRY, copies, goes_on)
     if len(REGISTRY.idle_workers) > idle_workers:
-        before = activity(REGISTRY.idle_workers)
-    with contextlib.suppress(Exception):
+        running = activity(REGISTRY.idle_workers)
+    with noting('the libraries in use could not be listed'):
         find_untested(delta['units'])
-    mark_gone(delta['unreplicated'])
-    note_unreplicated(delta['unreplicated'], REGISTRY.remarks)
-    note_jobs()
+    ambient = capture_ambient(notes=False)
+    delta['unreplicated'] += [
+        {'name': name, 'reason': reason} for name, reason in sorted(Problems.unsaved.items())]
+    # The cause may pass, so the next idle check must try again.
+    HELPER.verified &= not Problems.unsaved
+    pins = find_pins(delta['unreplicated'], running)
+    note_pins(pins, REGISTRY.remarks)
     failures = remaining_failures(HELPER.shell.user_ns, REGISTRY)
     if HELPER.cell is not None:
-        Told.waiting += take_notes(HELPER.shell.user_ns)[:NAMES_SHOWN]
-    delta['units'] = capture_history() + capture_ambient() + capture_set_up() + delta['units']
+        Told.waiting += take_notes(HELPER.shell.user_ns)[:NAMES_SHOWN] + Problems.take_notes()
+    ambient += capture_ambient(notes=True)
+    delta['units'] = capture_history() + ambient + capture_set_up() + delta['units']
     HELPER.pins = [
         *(('unverified', '%s: %s' % each) for each in failures.items()),
-        *(('activity', reason) for reason in before),
-        *(pins(delta['unreplicated']) or [('widget', reason) for reason in open_controls()]),
+        *map(Pin.fields, pins),
     ]
     delta.update(pin_fields(HELPER.pins))
     delta['unreplicated'] = [
@@ -216,7 +224,7 @@ def put_record(name, record, text):
 
 
 def with_unsent(delta):
-    """A delta and what an earlier record could not tell before it."""
+    """Merges an earlier delta, whose record could not be written, into this one."""
     unsent, HELPER.unsent = HELPER.unsent, None
     if unsent is not None:
         newer = {unit['id'] for unit in delta['units']} | set(delta['dropped'])
@@ -244,10 +252,11 @@ def collect_record(is_flush=False):
     Free when the last record looked at everything and nothing has run since. Only with
     `is_flush` does it look at units on cards that no cell has named, and at cells that lag.
     """
+    Background.look(REGISTRY.idle_workers)
     CARDS.look(may_have_tried=HELPER.foreign)
     is_known = HELPER.verified and not HELPER.foreign and HELPER.unsent is None
     is_behind = bool(BACKLOG.cells or (is_flush and BACKLOG.unchecked))
-    if is_known and not is_behind and not activity(REGISTRY.idle_workers):
+    if is_known and not is_behind:
         return None
     if is_behind or HELPER.foreign:
         CARDS.synchronize()
@@ -277,7 +286,7 @@ def collect_record(is_flush=False):
 
 
 def forget_users_names():
-    """Names that no record has told of would stay otherwise."""
+    """Deletes all variables. A reset alone would leave those that were never recorded."""
     user_ns = HELPER.shell.user_ns
     for name, value in list(user_ns.items()):
         if name.strip('_') and REGISTRY.carries(name, value):
@@ -298,6 +307,7 @@ def apply_update(update):
     with HELPER.lock, no_interrupts(), no_output(), HELPER.shell.builtin_trap, \
             contexts_aside(), refusing_imports(update.get('hungImports', ())):
         if update['reset']:
+            Problems.unrestored.clear()
             reset_ambient()
             forget_set_up()
             forget_users_names()
@@ -306,9 +316,9 @@ def apply_update(update):
         reload_changed()
         result = apply_state(HELPER.shell.user_ns, update, REGISTRY, TRACKER.read_blob)
         calls = apply_set_up(units)
-        while REGISTRY.to_attach:
-            attach(*REGISTRY.to_attach.popitem())
+        attach_loaded()
         result = apply_failed(update, result)
+        attach_loaded()
         LastOutputs.give(AMBIENT.values.get('last-outputs') or {})
         failed += result['failed']
         for name in () if update.get('keepsExcluded') else HELPER.excluded:
@@ -318,13 +328,21 @@ def apply_update(update):
             # A class is part of a reference cycle, and stays in `__subclasses__()` until collected.
             gc.collect()
         failed += apply_ambient(units, early=False)
-        # Some need what adapters have just done.
-        make_calls(calls)
+        # The set-up calls that failed may have needed a setting that is restored by now.
+        note_failed_calls(make_calls(calls))
+        HELPER.has_loaded = True
         failed += apply_history(units, update['count'], update['reset'])
     put_streams()
     LOADED_PACKAGES.look()
     return {'failed': failed, 'recovered': result['recovered'], 'waiting': result['waiting'],
             'outdated': sorted(LOADED_PACKAGES.outdated)}
+
+
+def attach_loaded() -> None:
+    while REGISTRY.to_attach:
+        name, value = REGISTRY.to_attach.popitem()
+        REGISTRY.loaded_places[name] = value
+        attach(name, value)
 
 
 def is_only_for_cards(update: dict) -> bool:
@@ -340,20 +358,20 @@ def apply_waiting(update: dict) -> dict:
         import_waiting()
         aliases = LastOutputs.take()
         result = apply_state(HELPER.shell.user_ns, update, REGISTRY, TRACKER.read_blob)
-        while REGISTRY.to_attach:
-            attach(*REGISTRY.to_attach.popitem())
+        attach_loaded()
         LastOutputs.give(aliases)
     put_streams()
     return result
 
 
 def apply_failed(update, result):
-    """Once more: what a library was told may be what was missing, an import hook for one."""
+    """Loads failed units again, since they may have needed a set-up call or an import hook."""
     failed = {each['unit'] for each in result['failed']}
     if not failed:
         return result
     units = [unit for unit in update['units'] if unit['id'] in failed]
-    again = {'reset': False, 'units': units, 'dropped': [], 'devices': update.get('devices')}
+    again = {'reset': False, 'units': units, 'dropped': [], 'devices': update.get('devices'),
+             'salvages': True}
     later = apply_state(HELPER.shell.user_ns, again, REGISTRY, TRACKER.read_blob)
     return {'failed': later['failed'], 'recovered': result['recovered'] + later['recovered'],
             'waiting': result['waiting'] + later['waiting']}

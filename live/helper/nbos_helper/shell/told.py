@@ -1,15 +1,20 @@
 """Says once, under the cell that made it, what cannot go to another host with the notebook."""
 
+from ..namespace.units import is_output
+from ..naming import class_name, type_name
+from ..pickling.pickler import UNPICKLABLE
+from ..pickling.refused import refusal_of
+from ..pickling.tensors import LIVE_GRAPH
+from ..problems import Problems
+from ..process.recorded import REGISTRY
 from ..process_tree import Jobs
-from ..support import ABSENT, adapter
-from .activity import command_of, has_ended, is_benign_child
+from ..support import ABSENT, PLACES, adapter
+from .activity import command_of, is_benign_child, process_text
 from ..gpu.cards import CARDS
 from ..kernel import HELPER
-from ..wire import Placeholder
+from .pins import Pin
 
-# What libraries keep for their code in C, and no cell uses.
-UNUSED = 'object of type PyCapsule'
-# More names of one cell than this are counted.
+# A note names so many variables, and counts the rest.
 NAMES_SHOWN = 5
 STAYS = (
     '%s cannot be saved. Such variables prevent hibernation and are lost if the kernel moves. '
@@ -20,9 +25,17 @@ OVER_LIMIT = (
     'Delete large variables, or write them to files.'
 )
 GRAPH = (
-    '%s keeps this notebook on its host until backward() has run, or for two idle hours by '
-    'default. After a move the values remain, and backward() raises an error. '
+    '%s is saved without its autograd graph. After hibernation or a move the values remain, and '
+    'backward() raises an error. Until then, graphs keep this notebook on its host. '
     'If you need no gradient, use torch.no_grad() or .detach().'
+)
+RUNNING = '%s, which prevents hibernation. It ends if the kernel moves.'
+IN_LIBRARY = (
+    '%s cannot be saved. This prevents hibernation until you end it, and is lost if the kernel '
+    'moves.'
+)
+UNREADABLE = (
+    '%s cannot be read. This state prevents hibernation, and is lost if the kernel moves.'
 )
 JOB = (
     'the background job `%s` (process %d) ends with this kernel, and keeps the notebook from '
@@ -36,7 +49,7 @@ JOB_ON_GPU = (
 
 @adapter('told')
 class Told:
-    """Names that were told of, with what they were: no other host shall repeat it."""
+    """The keys of the notes so far. They are saved, so that no other process repeats a note."""
 
     names = frozenset()
     # What the next cell that ends has to say.
@@ -53,18 +66,70 @@ class Told:
         Told.names = frozenset(value)
 
 
-def note_unreplicated(entries, remarks):
-    """Called with what a record says of names that stay behind, before ambient units are taken."""
-    fresh = [each for each in entries if is_news(each['name'], each['reason'])]
-    Told.names |= {key_of(each['name'], each['reason']) for each in fresh}
-    by_advice = {}
-    for each in fresh:
-        by_advice.setdefault(advice_for(each['reason']), []).append(each)
+def note_pins(pins: list[Pin], remarks: dict[str, str]) -> None:
+    """Call before the ambient units are captured, because they include what was told."""
+    jobs = set(map(process_text, Jobs.found))
+    by_advice: dict[str, list[Pin]] = {}
+    for pin in pins:
+        if pin.reason not in jobs and is_news(key_of(pin)) and pin.name not in Told.names:
+            by_advice.setdefault(advice_for(pin), []).append(pin)
+    if STAYS in by_advice:
+        # The variable usually is that thread or process, and one note is enough.
+        by_advice.pop(RUNNING, None)
     Told.waiting += [advice % listed(group) for advice, group in by_advice.items()]
     for name, remark in remarks.items():
-        if is_news(name, remark):
-            Told.names |= {key_of(name, remark)}
+        if not is_output(name) and is_news(f'{name}: {kind_of(remark)}'):
             Told.waiting.append('`%s` has %s.' % (name, remark))
+    note_jobs()
+
+
+def is_news(key: str) -> bool:
+    """True only the first time for each key."""
+    if key in Told.names:
+        return False
+    Told.names |= {key}
+    return True
+
+
+def key_of(pin: Pin) -> str:
+    """All graphs share one note, and so do all threads, all children and all tasks."""
+    if pin.kind == 'graph':
+        return LIVE_GRAPH
+    return f'{pin.name}: {kind_of(pin.reason) if pin.name else pin.reason.split()[0]}'
+
+
+def advice_for(pin: Pin) -> str:
+    if pin.kind != 'value':
+        return GRAPH if pin.kind == 'graph' else RUNNING
+    if pin.name in PLACES and pin.name not in Problems.unsaved:
+        return IN_LIBRARY
+    record = REGISTRY.units.get(REGISTRY.unit_of.get(('n', pin.name)))
+    if record is None and pin.name in Problems.unsaved:
+        return UNREADABLE
+    return STAYS if record is None or record.travels else OVER_LIMIT
+
+
+def listed(pins: list[Pin]) -> str:
+    more = len(pins) - NAMES_SHOWN
+    return ', '.join(map(label_of, pins[:NAMES_SHOWN])) + (f' and {more} more' if more > 0 else '')
+
+
+def label_of(pin: Pin) -> str:
+    """The variable with its class, and with the kind of its unsaved part if users know that."""
+    if not pin.name or pin.name in Problems.unsaved:
+        return f'`{pin.name}` ({pin.reason})' if pin.name else pin.reason
+    what, value = kind_of(pin.reason), HELPER.shell.user_ns.get(pin.name)
+    outer = class_name(type(value))
+    if value is not None and pin.kind == 'graph':
+        what = outer
+    elif value is not None and refusal_of(type(value)) is None and (
+            type_name(type(value), '__name__') not in what):
+        what = f'{outer}: {what}'
+    return f'`{pin.name}` ({what})'
+
+
+def kind_of(reason: str) -> str:
+    return reason.partition(': ')[0].removeprefix(UNPICKLABLE).partition(' of type ')[0]
 
 
 def note_jobs() -> None:
@@ -75,39 +140,7 @@ def note_jobs() -> None:
     Told.jobs = set(Jobs.found)
 
 
-def advice_for(reason: str) -> str:
-    if reason.startswith('graph of a tensor'):
-        return GRAPH
-    return OVER_LIMIT if reason.startswith(('the state of this', 'this kernel has')) else STAYS
-
-
-def listed(entries: list) -> str:
-    shown = ['`%s` (%s)' % (each['name'], kind_of(each['reason'])) for each in entries]
-    more = len(shown) - NAMES_SHOWN
-    return ', '.join(shown[:NAMES_SHOWN]) + (' and %d more' % more if more > 0 else '')
-
-
-def key_of(name, reason):
-    return '%s: %s' % (name, kind_of(reason))
-
-
-def is_news(name, reason):
-    if all(part.startswith(UNUSED) for part in reason.split('; ')):
-        return False
-    if name in HELPER.excluded or name[0] == '_' or name.startswith('Out['):
-        return False
-    if not Told.names.isdisjoint((name, key_of(name, reason))):
-        return False
-    value = HELPER.shell.user_ns.get(name)
-    return type(value) is not Placeholder and not has_ended(value)
-
-
 def waiting_note():
     """The lines for the cell that ends now, '' for none."""
     notes, Told.waiting = Told.waiting, []
     return ''.join('NotebookOS: %s\n' % note for note in notes)
-
-
-def kind_of(reason):
-    kind, _, name = reason.partition(': ')[0].partition(' of type ')
-    return '%s object' % name if kind == 'object' else kind

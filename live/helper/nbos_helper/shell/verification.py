@@ -13,19 +13,27 @@ from ..gpu.cards import CARDS
 from ..kernel import HELPER, no_interrupts, no_output, no_warnings
 from ..namespace.apply import Missing, apply_state
 from ..namespace.registry import Registry
-from ..namespace.units import is_output
+from ..namespace.units import LAST_ERROR, is_output
 from ..naming import class_name
+from ..problems import Problems
+from ..process.ambient import AMBIENT_KIND, state_name
+from ..process.attached import attached_values
 from ..process.recorded import REGISTRY
 from ..process.streams import put_streams
 from ..process.torch_contexts import contexts_aside
+from ..support import PLACES
 from ..verify.failures import Failure, Failures
 from ..verify.fingerprint import MOST_REFERENCES, differences, fingerprint, variables_by_id
 from ..verify.shapes import reader_of
-from .activity import activity
+from .activity import Background
 from .backlog import BACKLOG
 from .records import TRACKER, cuda_facts, marked_as_recording
 
 REASON_CHARS = 200
+# Beside the units in `copies`: the places and adapters that the other process could not restore.
+UNRESTORED_KEY = 'unrestored'
+# A note in the new process is enough for these. Hosts need not share their directories.
+MAY_FAIL = (state_name('cwd'), state_name('warnings'), LAST_ERROR)
 
 
 @contextlib.contextmanager
@@ -40,7 +48,7 @@ def reading_variables() -> Iterator[None]:
 def values_of(record: Any, namespace: dict) -> dict[str, Any]:
     """A value that a cell only displayed is left out, because it must not pin the kernel."""
     return {name: namespace[name] for kind, name in record.roots
-            if kind == 'n' and name in namespace and not is_output(name)}
+            if kind == 'n' and name in namespace and not is_output(name) and name != LAST_ERROR}
 
 
 def handle_describe(request: dict) -> dict:
@@ -50,6 +58,7 @@ def handle_describe(request: dict) -> dict:
         if any(record.is_waiting for record in map(REGISTRY.units.get, request['ids']) if record):
             namespace, registry, unloadable = load_on_host(request['units'])
         variables, copies, size = variables_by_id(namespace), {}, 0
+        namespace = {**namespace, **registry.loaded_places}
         for unit_id in request['ids']:
             record = registry.units.get(unit_id)
             if record is None or record.is_waiting or unit_id in unloadable:
@@ -61,6 +70,8 @@ def handle_describe(request: dict) -> dict:
                 size += copies[unit_id]['size']
             if size >= MOST_REFERENCES:
                 break
+        if Problems.unrestored:
+            copies[UNRESTORED_KEY] = Problems.unrestored
     return {'copies': json.dumps(copies, separators=(',', ':')), 'gpu': cuda_facts()}
 
 
@@ -92,36 +103,43 @@ def load_on_host(units: list[dict]) -> tuple[dict, Registry, set[str]]:
 
 def handle_compare(request: dict) -> dict:
     """Gives each described unit an outcome: `checked`, `skipped` or `outdated`."""
-    before, outcomes = dict(Failures.found), {}
+    before, outcomes = Failures.own(), {}
     with reading_variables():
         variables = variables_by_id(HELPER.shell.user_ns)
-        for unit_id, described in json.loads(request['copies']).items():
+        copies = json.loads(request['copies'])
+        unrestored = copies.pop(UNRESTORED_KEY, {})
+        namespace = {**HELPER.shell.user_ns, **attached_values()}
+        for unit_id, described in copies.items():
             record = REGISTRY.units.get(unit_id)
-            if record is None or record.version != request['versions'].get(unit_id):
+            if unit_id.startswith(AMBIENT_KIND + ':'):
+                outcomes[unit_id] = 'checked'
+            elif record is None or record.version != request['versions'].get(unit_id):
                 outcomes[unit_id] = 'outdated'
             else:
-                outcomes[unit_id] = check_unit(record, described, variables)
-    if Failures.found != before:
+                outcomes[unit_id] = check_unit(record, described, namespace, variables)
+        Failures.elsewhere = {name: f'another process cannot restore it: {error}'
+                              for name, error in unrestored.items() if name not in MAY_FAIL}
+    if Failures.own() != before:
         # The next `collect` must make a record, although no code has run.
         HELPER.verified = False
     return {'outcomes': outcomes}
 
 
-def check_unit(record: Any, described: dict, variables: dict[int, str]) -> str:
-    values = values_of(record, HELPER.shell.user_ns)
+def check_unit(record: Any, described: dict, namespace: dict, variables: dict[int, str]) -> str:
+    values = values_of(record, namespace)
     if not described:
         return 'skipped' if values else 'checked'
     if 'error' in described:
         error = described['error'][:REASON_CHARS].strip().partition('\n')[0]
         reasons = {name: f'another process cannot load this {class_name(type(value))}: {error}'
-                   for name, value in values.items()}
+                   for name, value in values.items() if name not in PLACES}
     else:
         found = differences(values, variables, described)
         reasons = {name: f'{owner}: {path} {problem} in another process'
                    for name, (path, owner, problem) in found.items()}
         # A difference proves nothing if the original may have changed since it was recorded.
-        if reasons and activity(REGISTRY.idle_workers):
-            return 'skipped'
+        if reasons:
+            Background.look(REGISTRY.idle_workers)
         if reasons and (HELPER.foreign or BACKLOG.cells or record.id in BACKLOG.unchecked):
             return 'outdated'
     for name, value in values.items():

@@ -4,12 +4,17 @@ from __future__ import annotations
 
 from typing import Any, NamedTuple
 
+from ..problems import Problems
 from ..support import adapter
 from ..wire import Placeholder
 
 PINNED = (
     '`%s` is not saved correctly (%s). The kernel stays on this host and does not hibernate while '
     'the variable exists. Write what you need of it to a file, and delete it when you are done.'
+)
+PINNED_BY_STATE = (
+    '`%s` is not saved correctly (%s). The kernel stays on this host and does not hibernate until '
+    'you take that change back, or give it up with `nbos sleep --force`.'
 )
 DAMAGED = (
     '`%s` was not saved correctly (%s), and the process that had the original has ended. '
@@ -33,19 +38,25 @@ class Failures:
     """The reasons are saved too, so that a process which takes over can warn the user."""
 
     found: dict[str, Failure] = {}
+    # Places and adapters that the last process to verify could not restore, with the reasons.
+    elsewhere: dict[str, str] = {}
     inherited: dict[str, str] = {}
     told: set[str] = set()
     # The first variable of each unit that this process could not load, with the error.
     unloaded: dict[str, str] = {}
 
     @staticmethod
+    def own() -> dict[str, str]:
+        found = {name: each.reason for name, each in Failures.found.items()}
+        return {**found, **Failures.elsewhere}
+
+    @staticmethod
     def take() -> dict[str, str]:
-        own = {name: each.reason for name, each in Failures.found.items()}
-        return {**Failures.inherited, **own}
+        return {**Failures.inherited, **Failures.own()}
 
     @staticmethod
     def give(reasons: dict[str, str]) -> None:
-        Failures.found, Failures.inherited = {}, dict(reasons)
+        Failures.found, Failures.elsewhere, Failures.inherited = {}, {}, dict(reasons)
 
 
 def remaining_failures(user_ns: dict, registry: Any) -> dict[str, str]:
@@ -57,11 +68,13 @@ def remaining_failures(user_ns: dict, registry: Any) -> dict[str, str]:
             or (record.id, record.version) == failure.unit)
         if not is_same:
             del Failures.found[name]
-    return {name: failure.reason for name, failure in Failures.found.items()}
+    for name in Failures.elsewhere.keys() & registry.places - registry.bound.keys():
+        del Failures.elsewhere[name]
+    return Failures.own()
 
 
 def failed_units(registry: Any) -> set[str]:
-    return {registry.unit_of[root] for name in Failures.found
+    return {registry.unit_of[root] for name in Failures.own()
             if (root := ('n', name)) in registry.unit_of}
 
 
@@ -75,10 +88,11 @@ def remember_unloaded(failed: list[dict]) -> None:
 def take_notes(user_ns: dict) -> list[str]:
     """One note for each failure that the user has not been told of."""
     inherited, Failures.inherited = Failures.inherited, {}
-    fresh = [name for name in Failures.found if name not in Failures.told]
-    Failures.told = set(Failures.found)
+    fresh = {name: reason for name, reason in Failures.own().items() if name not in Failures.told}
+    Failures.told = set(Failures.own())
     unloaded, Failures.unloaded = Failures.unloaded, {}
-    return [*(DAMAGED % each for each in inherited.items()),
+    return [*(DAMAGED % each for each in inherited.items() if each[0] not in Problems.unrestored),
             *(UNLOADED % (name, error) for name, error in unloaded.items()
               if name not in inherited and type(user_ns.get(name)) is Placeholder),
-            *(PINNED % (name, Failures.found[name].reason) for name in fresh)]
+            *((PINNED if name.isidentifier() else PINNED_BY_STATE) % (name, reason)
+              for name, reason in fresh.items())]

@@ -18,7 +18,7 @@ from ..naming import (
 from ..pickling.pickler import OWN_PACKAGE
 from ..pickling.whole import SCALARS
 from ..wire import MODULE_NAME
-from .shapes import Shape, scalar_text, shape_of
+from .shapes import UNREADABLE, Shape, scalar_text, shape_of
 
 # References in one unit's fingerprint. Comparing so many delays a cell by tens of milliseconds.
 MOST_REFERENCES = 20_000
@@ -127,7 +127,7 @@ class Comparison:
         if cls != full_name(type(obj)):
             return f'has another class ({cls.rpartition(".")[2]})'
         shape = shape_of(obj)
-        if shape is None:
+        if shape is None or shape is UNREADABLE:
             return ''
         is_loose = visit.is_rebuilt and shape.identity == 'container'
         # A library may add defaults to its dicts when it loads them. Each original key is compared.

@@ -23,11 +23,14 @@ from typing import Any, NamedTuple
 
 from ..internals import read_bytes
 from ..libraries.keras import COMPILED
+from ..library_tables import LIBRARIES
 from ..naming import full_name, is_importable, is_of_library, type_name
+from ..pickling.ended import has_ended
 from ..pickling.refused import refusal_of
+from ..pickling.side_effects import PICKLING_METHODS
 from ..pickling.tensors import is_plain_tensor
-from ..pickling.whole import KEEP_ALL, PICKLING_METHODS, SCALARS
-from ..support import REDUCERS, entry_for
+from ..pickling.whole import KEEP_ALL, SCALARS
+from ..support import COMPARED, ENDED, REDUCERS, TRANSIENT, entry_for
 
 SAMPLED_ITEMS = 100
 WHOLE_ARRAY_ITEMS = 65_536
@@ -61,12 +64,19 @@ class Shape(NamedTuple):
     has_all_keys: bool = False
 
 
+# A copy of this shape differs from any original that can be read.
+UNREADABLE = Shape('unreadable')
+
+
 def shape_of(obj: Any) -> Shape | None:
-    """None if the object cannot be read."""
+    """None for an object that is not compared."""
+    if type(obj) is dict and len(LIBRARIES.address_of(obj) or ()) == 1:
+        # Each process has its own global variables of a library.
+        return None
     try:
         return reader_of(type(obj))(obj)
     except Exception:
-        return None
+        return UNREADABLE
 
 
 def scalar_text(value: Any) -> str:
@@ -230,6 +240,7 @@ def instance_reader(cls: type, read_base: Callable[[Any], Shape] | None) -> Call
         if base not in KEEP_ALL and is_of_library(base) and full_name(base) not in READERS)
     # The helper itself pickles some classes of libraries, and creates their private parts anew.
     is_rebuilt |= is_of_library(cls) and entry_for(REDUCERS, cls) is not None
+    transient = entry_for(TRANSIENT, cls) or ()
 
     def is_compared(key: str) -> bool:
         is_cached = key in members and key not in slots and hasattr(type(members[key]), '__get__')
@@ -239,7 +250,7 @@ def instance_reader(cls: type, read_base: Callable[[Any], Shape] | None) -> Call
     def read(obj: Any) -> Shape:
         shape = read_base(obj) if read_base else Shape()
         own = {f'.{key}': value for key, value in attributes_of(obj, slots).items()
-               if is_compared(key)}
+               if is_compared(key) and key not in transient}
         identity = shape.identity or ('instance' if own else '')
         return shape._replace(parts={**shape.parts, **own}, identity=identity,
                               is_rebuilt=is_rebuilt)
@@ -281,18 +292,17 @@ WHOLE_READERS: dict[str, Callable[[Any], Shape | None]] = {
     'builtins.type': class_shape,
     'builtins.function': function_shape,
     'builtins.method': fields_reader('__self__'),
+    # A finished task is loaded as a future.
+    '_asyncio.Future': lambda future: None,
     'builtins.module': lambda module: Shape(),
     'random.Random': state_reader(random.Random.getstate),
     'numpy.ndarray': array_shape,
     'numpy.random._generator.Generator': state_reader(lambda obj: obj.bit_generator.state),
     'numpy.random.mtrand.RandomState': state_reader(lambda obj: obj.get_state(legacy=False)),
-    'numba.core.dispatcher.Dispatcher': fields_reader('py_func'),
-    'keras.src.utils.tracking.Tracker': fields_reader('locked'),
     # A variable that a traced function created is loaded as an ordinary variable.
     'tensorflow.python.ops.variables.Variable': lambda variable: None,
     'torch.Tensor': tensor_shape,
     'torch._C.Generator': state_reader(lambda obj: obj.get_state()),
-    'torch.utils.tensorboard.writer.SummaryWriter': fields_reader('log_dir'),
     # Holds the stack frame of its caller, which is a frame of the loader in a copy.
     'patsy.eval.EvalEnvironment': fields_reader(),
     'jaxlib._jax.ArrayImpl': lambda obj: array_shape(sys.modules['numpy'].asarray(obj)),
@@ -326,7 +336,13 @@ def reader_of(cls: type) -> Callable[[Any], Shape | None]:
     for name in names:
         if name in WHOLE_READERS:
             return WHOLE_READERS[name]
+    compared = entry_for(COMPARED, cls)
+    if compared is not None:
+        return fields_reader(*compared)
     packages = {name.partition('.')[0] for name in names if name != 'typing.Generic'}
     if refusal_of(cls) is not None or not PROCESS_PACKAGES.isdisjoint(packages):
         return lambda obj: Shape()
-    return instance_reader(cls, next((READERS[name] for name in names if name in READERS), None))
+    read = instance_reader(cls, next((READERS[name] for name in names if name in READERS), None))
+    if entry_for(ENDED, cls) is None:
+        return read
+    return lambda obj: Shape('ended') if has_ended(obj) else read(obj)

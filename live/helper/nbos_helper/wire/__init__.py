@@ -141,7 +141,8 @@ def closed_file(kind, name):
     raw.name = name
     file = raw
     if kind != 'FileIO':
-        file = io.BufferedWriter(raw) if kind == 'BufferedWriter' else io.BufferedReader(raw)
+        file = getattr(io, kind if kind in ('BufferedWriter', 'BufferedRandom')
+                       else 'BufferedReader')(raw)
     if kind == 'TextIOWrapper':
         file = io.TextIOWrapper(file)
     file.close()

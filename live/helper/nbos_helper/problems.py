@@ -1,0 +1,62 @@
+"""Failures of the helper that may lose state. None may fail the user's cell, or go unreported.
+
+Use these in place of a handler that catches every exception.
+"""
+
+from __future__ import annotations
+
+ERROR_CHARS = 200
+MAY_LOSE_SETTINGS = 'a change to a library could not be followed, and may be lost in a move'
+UNRESTORED = (
+    '`%s` could not be restored whole in this process (%s). Run the cells that set it up again.'
+)
+
+
+class Problems:
+    # The name of a place or an adapter → its error. An entry in `unsaved` pins the kernel.
+    unsaved: dict[str, str] = {}
+    # An entry here fails the verification, or becomes a note if this process runs a cell.
+    unrestored: dict[str, str] = {}
+    # A consequence → its error, or '' once the user has been told.
+    others: dict[str, str] = {}
+
+    @staticmethod
+    def take_notes() -> list[str]:
+        notes = [UNRESTORED % each for each in Problems.unrestored.items()]
+        notes += [f'{what} ({error}).' for what, error in Problems.others.items() if error]
+        Problems.unrestored, Problems.others = {}, dict.fromkeys(Problems.others, '')
+        return notes
+
+
+def error_text(error: BaseException) -> str:
+    return f'{type(error).__name__}: {error}'.partition('\n')[0][:ERROR_CHARS]
+
+
+class Reporting:
+    """A context that enters an exception in a table. A class, because each cell enters dozens."""
+
+    def __init__(self, table: dict[str, str], name: str, entry: str = '') -> None:
+        self.table, self.name, self.entry = table, name, entry
+
+    def __enter__(self) -> None:
+        pass
+
+    def __exit__(self, kind: object, error: BaseException | None, trace: object) -> bool:
+        if isinstance(error, Exception):
+            self.table.setdefault(self.name, (self.entry and self.entry + ': ') + error_text(error))
+        return isinstance(error, Exception)
+
+
+def saving(name: str) -> Reporting:
+    """A failure pins the kernel, until the next attempt under this name succeeds."""
+    Problems.unsaved.pop(name, None)
+    return Reporting(Problems.unsaved, name)
+
+
+def restoring(name: str, entry: str = '') -> Reporting:
+    return Reporting(Problems.unrestored, name, entry)
+
+
+def noting(consequence: str) -> Reporting:
+    """For a step that cannot be tried again. The user gets one note."""
+    return Reporting(Problems.others, consequence)

@@ -1,0 +1,82 @@
+# runs: nightly
+
+# case: a logger starts no run, and a finished run moves
+# classes: lightning.pytorch.loggers.WandbLogger wandb.Run
+# pins: active run
+# loaded: wandb lightning
+import lightning, torch, wandb
+logger = lightning.pytorch.loggers.WandbLogger(project='trial', offline=True)
+class Model(lightning.LightningModule):
+    def __init__(self): super().__init__(); self.layer = torch.nn.Linear(1, 1)
+    def training_step(self, batch): loss = self.layer(batch).sum(); self.log('loss', loss); return loss
+    def configure_optimizers(self): return torch.optim.SGD(self.parameters(), 0.1)
+# %%
+print(wandb.run)
+trainer, model = lightning.Trainer(logger=logger, max_epochs=1, enable_progress_bar=False, enable_model_summary=False), Model()
+trainer.fit(model, torch.utils.data.DataLoader(torch.ones(4, 1)))
+run, config = wandb.run, wandb.config
+config.rate = 3
+# %%
+wandb.finish()
+# %%
+print(run.config is config, config.rate, trainer.global_step, logger.version == run.id)
+
+# case: the service of W&B pins nothing after a run
+# classes: wandb.Run
+# loaded: wandb lightning
+import wandb
+with wandb.init(project='first') as run: run.log({'loss': 1})
+# %%
+with wandb.init(project='second') as other: other.log({'loss': 2})
+# %%
+run.finish(); print(run.project, other.project, wandb.run)
+
+# case: persistent client of Chroma
+# classes: chromadb.ClientAPI chromadb.Collection
+# loaded: chromadb
+import chromadb
+client = chromadb.PersistentClient('db')
+texts = client.create_collection('texts')
+texts.add(ids=['a'], embeddings=[[1., 0]])
+# %%
+texts.add(ids=['b'], embeddings=[[0, 1.]])
+# %%
+print(texts.query(query_embeddings=[[0, 1.]])['ids'], client.list_collections())
+
+# case: callback of Stable-Baselines3
+# classes: stable_baselines3.common.callbacks.CheckpointCallback
+# loaded: stable_baselines3 torch_geometric
+from stable_baselines3 import A2C
+from stable_baselines3.common.callbacks import CheckpointCallback
+saver = CheckpointCallback(1000, 'saved')
+agent = A2C('MlpPolicy', 'CartPole-v1', seed=0).learn(10, callback=saver)
+# %%
+agent = agent.learn(10, callback=saver)
+# %%
+print(saver.n_calls, saver.model is agent, saver.globals['__name__'])
+
+# case: a patch beside a PyG layer that no variable keeps
+# libraries: torch_geometric
+# loaded: stable_baselines3 torch_geometric
+import string, torch
+from torch_geometric.nn import GATv2Conv
+print(GATv2Conv(2, 2).in_channels)
+string.Template.shout = lambda self: self.template.upper()
+# %%
+layer = GATv2Conv(2, 2)
+# %%
+print(string.Template('a').shout(), layer(torch.ones(2, 2), torch.tensor([[0], [1]])).shape)
+
+# case: learner of fastai after lr_find
+# classes: fastai.learner.Learner
+# loaded: fastai.tabular.all
+import numpy as np, pandas as pd
+from fastai.tabular import all as fa
+fa.set_seed(0)
+frame = pd.DataFrame({'a': np.arange(200.), 'y': np.arange(200) % 2})
+learner = fa.tabular_learner(fa.TabularDataLoaders.from_df(frame, cont_names=['a'], y_names='y', bs=16))
+# %%
+with learner.no_bar(): learner.lr_find(num_it=15, show_plot=False, suggest_funcs=None)
+# %%
+with learner.no_bar(), learner.no_logging(): learner.fit(1)
+print(learner.recorder.values)
