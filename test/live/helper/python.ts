@@ -21,10 +21,11 @@ names = 'numpy pandas torch matplotlib joblib tqdm pytest hypothesis ipywidgets'
 print(json.dumps([sys.executable, version('ipykernel'), [n for n in names if version(n)]]))
 `;
 
-/** The interpreters of this machine that have ipykernel: the user's, and Debian's beside it. */
+/** The interpreters that have ipykernel: NBOS_PYTHON, or else the user's and Debian's. */
 export async function pythons(): Promise<Python[]> {
   const found = new Map<string, Python>();
-  for (const command of ['python3', '/usr/bin/python3']) {
+  const chosen = process.env['NBOS_PYTHON'];
+  for (const command of chosen ? [chosen] : ['python3', '/usr/bin/python3']) {
     const probed = await run(command, ['-c', PROBE]).catch(() => undefined);
     if (probed === undefined) continue;
     const [path, ipykernel, packages] = JSON.parse(probed.stdout) as [string, string, string[]];
