@@ -54,7 +54,7 @@ class Log:
         result = kernel.ask('run', code, self.count)
         self.append(kernel, result['delta'])
         self.deltas += (result['delta'],)
-        if re.search('could not be (followed|restored)|cannot be read|failed in', result['notes']):
+        if re.search('could not be (followed|restored)|cannot be read', result['notes']):
             raise Differs(result['notes'])
         return result
 

@@ -345,4 +345,4 @@ def reader_of(cls: type) -> Callable[[Any], Shape | None]:
     read = instance_reader(cls, next((READERS[name] for name in names if name in READERS), None))
     if entry_for(ENDED, cls) is None:
         return read
-    return lambda obj: Shape('ended') if has_ended(obj) else read(obj)
+    return lambda obj: None if has_ended(obj) else read(obj)
