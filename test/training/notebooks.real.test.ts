@@ -20,7 +20,7 @@ testWithPart(
       'lightning-fit: 5 cells, 0 raise, 4 moves, notes on none',
       'python-and-libraries: 13 cells, 0 raise, 12 moves, notes on none',
       'torch-everyday: 6 cells, 0 raise, 5 moves, notes on loader',
-      'torch-hooks-and-graphs: 15 cells, 0 raise, 11 moves, notes on loss hidden y',
+      'torch-hooks-and-graphs: 15 cells, 0 raise, 11 moves, notes on loss',
       'torch-operators-and-contexts: 7 cells, 0 raise, 4 moves, notes on open contexts of torch operators of torch.library',
       'torch-rare-state: 2 cells, 0 raise, 1 moves, notes on hogwild',
       'torch-settings: 3 cells, 0 raise, 2 moves, notes on none',
