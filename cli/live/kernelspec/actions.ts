@@ -170,9 +170,14 @@ export async function runRelay(given: Arguments): Promise<void> {
     onNote(reasonOf(error));
     const language =
       error.code === 'token-invalid' ? 'python' : (await describedSpec(spec)).language;
-    const pending = new PendingKernel(relay, language, reasonOf(error));
+    // A new login cannot replace the token in this process's environment.
+    const waits = error.code !== 'token-invalid' || !process.env['NBOS_TOKEN'];
+    const reason = waits
+      ? reasonOf(error)
+      : `${error.message}. Restart Jupyter with a valid NBOS_TOKEN, or without it after nbos login URL.`;
+    const pending = new PendingKernel(relay, language, reason, waits);
     relay.attach(pending);
-    const started = await Promise.race([end, retryCreate(create, pending)]);
+    const started = await (waits ? Promise.race([end, retryCreate(create, pending)]) : end);
     if (typeof started !== 'string') return started;
     await relay.close();
     return process.exit(0);
@@ -195,7 +200,8 @@ export async function runRelay(given: Arguments): Promise<void> {
 /** Whether the cause of an error can go away: hosts come up, or the user runs `nbos login`. */
 function mayPass(error: unknown): error is NbosError {
   if (!(error instanceof NbosError)) return false;
-  return error.code === 'token-invalid' || reasonOf(error).includes(HOST_SHORTAGE_HINT);
+  const needsLogin = error.code === 'token-invalid' || error.code === 'system-not-found';
+  return needsLogin || reasonOf(error).includes(HOST_SHORTAGE_HINT);
 }
 
 function reasonOf({ message, hint }: NbosError): string {

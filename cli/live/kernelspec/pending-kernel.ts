@@ -20,10 +20,13 @@ export class PendingKernel implements Relayed {
   readonly session = randomUUID();
   readonly #relay: Pick<Relay, 'answer'>;
   readonly #language: string;
+  /** false if waiting cannot help, so that cells end at once with the reason */
+  readonly #waits: boolean;
   #reason: string;
   #queue: Request[] = [];
 
-  constructor(relay: Pick<Relay, 'answer'>, language: string, reason: string) {
+  constructor(relay: Pick<Relay, 'answer'>, language: string, reason: string, waits = true) {
+    this.#waits = waits;
     this.#relay = relay;
     this.#language = language;
     this.#reason = reason;
@@ -42,10 +45,13 @@ export class PendingKernel implements Relayed {
         banner: this.#reason,
         help_links: [],
       });
-    } else if (this.#queue.length < MOST_QUEUED) {
+    } else if (this.#waits && this.#queue.length < MOST_QUEUED) {
       this.#queue.push(request);
       this.#show(request, 'display_data', `waiting: ${this.#reason}`);
-    } else if (request.isCell) this.#abort(request);
+    } else if (request.isCell) {
+      this.#show(request, 'display_data', `this cell did not run: ${this.#reason}`);
+      this.#abort(request);
+    }
   }
 
   /** Updates the notices under the waiting cells. */

@@ -34,4 +34,12 @@ test('cells of a kernel without hosts show why, and run later unless interrupted
   assert.equal(forwarded, [other, cell]);
 });
 
+test('a cell that cannot gain by waiting ends at once, with the reason', () => {
+  const seen: string[] = [];
+  const answer = (_: unknown, { content }: JupyterMessage) => seen.push(textOf(content));
+  const pending = new PendingKernel({ answer }, 'python', 'wrong token', false);
+  pending.send('shell', messageOf({ header: newHeader('execute_request', 'client') }));
+  assert.match(seen.join(), /did not run: wrong token.*aborted.*idle/);
+});
+
 test.run();
