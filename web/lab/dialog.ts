@@ -17,5 +17,6 @@ export async function dialog(
   const buttons = action
     ? [Dialog.cancelButton(), Dialog.warnButton({ label: action })]
     : [Dialog.okButton({ label: 'OK' })];
-  return (await lab.showDialog({ title, body, buttons })).button.accept;
+  // Enter must not confirm an action that cannot be taken back.
+  return (await lab.showDialog({ title, body, buttons, defaultButton: 0 })).button.accept;
 }

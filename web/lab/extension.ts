@@ -1,5 +1,5 @@
 import { addIndicator, kernelOf } from './indicator.ts';
-import type { Application, FileBrowser, Lab, Launcher } from './jupyterlab.ts';
+import type { Application, FileBrowser, Lab, Launcher, MainMenu } from './jupyterlab.ts';
 import { addServedCommands } from './served/commands.ts';
 import { STYLE } from './style.ts';
 import { addRestoreCommand } from './variables.ts';
@@ -21,7 +21,7 @@ const PACKAGES = [
   '@jupyterlab/ui-components',
 ];
 /** Packages used only where the gateway serves JupyterLab, because Notebook 7 lacks some. */
-const SERVED_PACKAGES = ['@jupyterlab/filebrowser', '@jupyterlab/launcher'];
+const SERVED_PACKAGES = ['@jupyterlab/filebrowser', '@jupyterlab/launcher', '@jupyterlab/mainmenu'];
 
 function pluginOf(lab: Lab) {
   return {
@@ -43,9 +43,9 @@ function servedPluginOf(lab: Lab) {
     id: 'notebookos:served',
     description: 'Adds jobs, terminals with a GPU and the trash.',
     autoStart: true,
-    requires: [lab.IDefaultFileBrowser, lab.ILauncher],
-    activate: (app: Application, browser: FileBrowser, launcher: Launcher): void =>
-      addServedCommands(lab, app, browser, launcher),
+    requires: [lab.IDefaultFileBrowser, lab.ILauncher, lab.IMainMenu],
+    activate: (app: Application, browser: FileBrowser, launcher: Launcher, menu: MainMenu): void =>
+      addServedCommands(lab, app, browser, launcher, menu),
   };
 }
 

@@ -171,7 +171,10 @@ export interface Lab {
     body: string | Widget;
     buttons: object[];
   }): Promise<{ button: { accept: boolean } }>;
-  InputDialog: { getNumber(options: object): Promise<{ value: number | null }> };
+  InputDialog: {
+    getNumber(options: object): Promise<{ value: number | null }>;
+    getItem(options: object): Promise<{ value: string | null }>;
+  };
   Notification: {
     emit(text: string, type: 'in-progress', options: object): string;
     warning(text: string, options: object): string;
@@ -180,6 +183,11 @@ export interface Lab {
   PageConfig: { getOption(name: string): string };
   IDefaultFileBrowser: object;
   ILauncher: object;
+  IMainMenu: object;
   terminalIcon: object;
   showErrorMessage(title: string, message: string): Promise<void>;
+}
+
+export interface MainMenu {
+  readonly fileMenu: { addGroup(items: { command: string }[], rank: number): void };
 }

@@ -20,6 +20,7 @@ const REMOTE = 'server:';
 const CHUNK_BYTES = 4 * 2 ** 20;
 const CHUNK_MS = 120_000;
 const LAST_CHUNK = -1;
+const FOLDERS_NAMED = 2;
 
 interface Entry {
   path: string;
@@ -55,6 +56,8 @@ export async function copy(given: Arguments): Promise<void> {
 
 class Copier {
   files = 0;
+  /** the first executable file that was uploaded */
+  #program = '';
   readonly #client: AdminClient;
   readonly #note: (text: string) => void;
 
@@ -69,7 +72,18 @@ class Copier {
       if (!(error instanceof HttpFailure && error.httpStatus === 404)) throw error;
     });
     const path = there?.type === 'directory' ? posix.join(to, basename(resolve(from))) : to;
-    await this.#upload(from, path);
+    await this.#upload(from, path).catch(async (error: unknown) => {
+      if (!(error instanceof HttpFailure && error.httpStatus === 404)) throw error;
+      const { content } = await this.#client.json<{ content: Entry[] }>(contents(''));
+      const tops = content.filter(({ type }) => type === 'directory').slice(0, FOLDERS_NAMED);
+      const names = tops.map((each) => REMOTE + each.path).join(' or ');
+      const hint = `Name a folder as JupyterLab shows it, such as ${names || REMOTE}`;
+      throw new NbosError('file-not-found', `cp: ${REMOTE}${path} is in no folder of yours`, hint);
+    });
+    if (this.#program !== '')
+      this.#note(
+        `note: permissions are not copied, so programs such as ${this.#program} need chmod +x`,
+      );
     return REMOTE + path;
   }
 
@@ -97,6 +111,7 @@ class Copier {
         else await this.#upload(join(from, each.name), `${to}/${each.name}`);
       return;
     }
+    if ((statSync(from).mode & 0o100) !== 0) this.#program ||= to;
     // Each piece is held back until it is known whether it is the last.
     const file = { type: 'file', format: 'base64', content: '' };
     let chunk = 0;

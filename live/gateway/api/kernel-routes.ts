@@ -70,7 +70,11 @@ export function kernelRoutes({ service, workspace, limits, takesWork }: KernelPa
     {
       method: 'GET',
       path: '/api/kernels',
-      handle: (context) => context.json(service.list(context.get('user'))),
+      handle: (context) => {
+        // JupyterLab would take jobs and terminals for unused kernels, and offer to shut them down.
+        const isBrowser = context.req.header('sec-fetch-site') !== undefined;
+        return context.json(service.list(context.get('user'), !isBrowser));
+      },
     },
     {
       method: 'POST',

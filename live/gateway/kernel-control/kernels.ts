@@ -2,6 +2,7 @@ import { randomBytes, randomUUID } from 'node:crypto';
 import { basename } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
 import { couldEverFit } from '../../../core/hosts/admission.ts';
+import { JOB_SESSION } from '../../api/job-types.ts';
 import type { Annotation, KernelMeta } from '../../log/entries.ts';
 import { POOLED_HASH_SEED, UNFINISHED_FORK } from '../../log/entries.ts';
 import type { Cells } from '../cells/cells.ts';
@@ -319,8 +320,9 @@ export class Kernels implements KernelService {
     return gpusOf(metadata?.nbos?.gpus, this.#options.defaultGpus);
   }
 
-  list(user: User): KernelModel[] {
+  list(user: User, withJobs = true): KernelModel[] {
     return [...this.#options.table]
+      .filter(({ meta }) => withJobs || meta.sessionType !== JOB_SESSION)
       .filter((kernel) => isSeen(kernel, user))
       .map((kernel) => this.#model(kernel));
   }

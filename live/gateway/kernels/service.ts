@@ -11,7 +11,7 @@ export interface KernelService {
    * `spec-unknown`, `quota` or `kernel-failed`.
    */
   create(request: CreateKernel): Promise<KernelModel>;
-  list(user: User): KernelModel[];
+  list(user: User, withJobs?: boolean): KernelModel[];
   /** Looks up a kernel. Returns undefined if it is unknown, or the user may not see it. */
   get(kernel: string, user: User): KernelModel | undefined;
   /**

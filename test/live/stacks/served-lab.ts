@@ -123,6 +123,9 @@ check('a script runs as a job, shows its log, and is cancelled', async () => {
   await ann.getByRole('dialog').getByRole('button', { name: 'Run' }).click();
   const panel = ann.locator('#nbos-jobs');
   await panel.getByText('epoch <b>1</b>').waitFor();
+  const listed = await ann.evaluate(`fetch('${site.url}/api/kernels').then((r) => r.text())`);
+  const jobs = await site.system.json<{ kernel: string }[]>('/nbos/jobs');
+  assert.ok(jobs.length > 0 && jobs.every(({ kernel }) => !String(listed).includes(kernel)));
   await panel.getByRole('button', { name: 'Cancel' }).click();
   await panel.getByText(/^cancelled/).waitFor();
 });
@@ -133,6 +136,10 @@ check('the trash is shown and emptied', async () => {
   await fileItem('wait.py').click({ button: 'right' });
   await choose(ann, 'Show the trash…');
   await ann.getByText(/old, deleted/).waitFor();
+  await ann.keyboard.press('Enter');
+  await fileItem('wait.py').click({ button: 'right' });
+  await choose(ann, 'Show the trash…');
+  await ann.getByText(/terminal in \/ann and run:\s+mv -i -- '?\.nbos-trash/).waitFor();
   const emptied = ann.waitForResponse(`${site.url}/nbos/trash`);
   await ann.getByRole('button', { name: 'Empty the trash' }).click();
   assert.is((await emptied).status(), 204);
@@ -240,10 +247,19 @@ check(
     execFileSync(DEBIAN_PYTHON, ['-m', 'venv', '--system-site-packages', '--without-pip', venv]);
     mkdirSync(join(venv, '../runs'));
     put('bob/code/thesis/runs/a.ipynb', notebookOf(['import sys; sys.prefix'], 'venv-code.thesis'));
+    put('bob/code/thesis/runs/b.py', 'import sys; print(sys.prefix)');
     const bob = await site.signIn('bob', 'lab/workspaces/new/tree/bob/code/thesis/runs/a.ipynb');
     await kernelIsIdle(bob, WAIT_MS);
     await choose(bob, 'Run', 'Run All Cells');
     await bob.getByText(venv).waitFor();
+    await bob.locator('.jp-DirListing-item').getByText('b.py').click({ button: 'right' });
+    await choose(bob, 'Run as a job…');
+    for (const name of ['Next', 'Run'])
+      await bob.getByRole('dialog').getByRole('button', { name }).click();
+    await bob.locator('#nbos-jobs').getByText(venv).waitFor();
+    await choose(bob, 'File', 'Save Notebook');
+    await choose(bob, 'File', 'Sign Out…');
+    await bob.getByRole('button', { name: 'Sign out' }).waitFor();
   },
   'lab-latest',
 );

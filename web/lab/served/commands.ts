@@ -1,11 +1,18 @@
-import type { JobStatus } from '../../../live/api/job-types.ts';
+import { shellWord } from '../../../core/config/shell-word.ts';
 import type { TrashEntry } from '../../../live/api/trash.ts';
 import { ask } from '../../ask.ts';
 import { dialog } from '../dialog.ts';
-import type { Application, FileBrowser, Lab, Launcher, NotebookPanel } from '../jupyterlab.ts';
+import type {
+  Application,
+  FileBrowser,
+  Lab,
+  Launcher,
+  MainMenu,
+  NotebookPanel,
+} from '../jupyterlab.ts';
 import { addJobsPanel } from './jobs-panel.tsx';
+import { submit } from './submit-job.ts';
 
-const PROGRAMS: Readonly<Record<string, string>> = { py: 'python', sh: 'bash' };
 const RUNNABLE = /\.(ipynb|py|sh)$/;
 
 /** Adds what only works where the gateway itself serves JupyterLab: jobs, GPU terminals, the trash. */
@@ -14,6 +21,7 @@ export function addServedCommands(
   app: Application,
   browser: FileBrowser,
   launcher: Launcher,
+  menu: MainMenu,
 ): void {
   const base = lab.PageConfig.getOption('baseUrl');
   const showJob = addJobsPanel(lab, app, base);
@@ -53,36 +61,19 @@ export function addServedCommands(
     category: 'Other',
     rank: 0.5,
   });
+  const home = add('home', 'NotebookOS Home', async () => open(base, '_blank', 'noopener'));
+  const signOut = add('sign-out', 'Sign Out…', async () => location.assign(`${base}logout`));
+  menu.fileMenu.addGroup([{ command: home }, { command: signOut }], 1000);
   app.docRegistry.addWidgetExtension('Notebook', {
     createNew: (panel) => void findKernel(lab, app, base, panel),
   });
 }
 
-/** Asks for the GPUs, and submits a script or a notebook. Undefined if the user cancels. */
-async function submit(lab: Lab, app: Application, base: string, path: string) {
-  const [, cwd, name, stem, extension] = /^(.*?)\/?(([^/]*)\.(\w+))$/s.exec(path)!;
-  const program = PROGRAMS[extension!];
-  // An open notebook would overwrite the job's outputs with its own.
-  const output = `${stem}-job-${new Date().toLocaleString('sv').replaceAll(/\D/g, '')}.ipynb`;
-  const { value: gpus } = await lab.InputDialog.getNumber({
-    title: `Run ${name} as a job`,
-    label: `GPUs${program ? '' : ` (the outputs go to ${output})`}`,
-    value: 1,
-    okLabel: 'Run',
-  });
-  if (gpus === null) return undefined;
-  for (const { context } of app.shell.widgets('main'))
-    if (context?.path === path && context.model.dirty) await context.save();
-  const work = program
-    ? { command: [program, `./${name}`] }
-    : { kind: 'notebook', command: [name, output], environment: await kernelOf(app, path) };
-  return ask<JobStatus>(`${base}nbos/jobs`, 'POST', { ...work, cwd, gpus });
-}
-
-/** The kernelspec that a notebook names. "nbos" is a laptop's name for the site's default. */
-async function kernelOf({ serviceManager }: Application, path: string) {
-  const name = (await serviceManager.contents.get(path)).content.metadata.kernelspec?.name;
-  return name === 'nbos' ? undefined : name;
+/** A terminal starts in the folder that the file browser shows, wherever that lies on the host. */
+function restoreAdvice(path: string, name: string): string {
+  const [, folder = '', hidden = path] = /^(.*?)\/?(\.nbos-.*)$/s.exec(path) ?? [];
+  const command = `mv -i -- ${shellWord(hidden)} ${shellWord(name)}`;
+  return `To get it back, open a terminal in /${folder} and run:\n${command}`;
 }
 
 async function showTrash(lab: Lab, base: string): Promise<void> {
@@ -90,10 +81,10 @@ async function showTrash(lab: Lab, base: string): Promise<void> {
   const entries = await ask<TrashEntry[]>(url);
   const text = [
     'Deleted folders stay here for seven days. Single files are deleted at once.',
-    entries.length > 0 ? 'To get one back, move it with mv in a terminal.' : 'The trash is empty.',
+    ...(entries.length > 0 ? [] : ['The trash is empty.']),
     ...entries.map(
       ({ name, deletedAt, path }) =>
-        `${name}, deleted ${new Date(deletedAt).toLocaleString()}\n${path}`,
+        `${name}, deleted ${new Date(deletedAt).toLocaleString()}\n${restoreAdvice(path, name)}`,
     ),
   ].join('\n\n');
   if (entries.length === 0) await dialog(lab, 'Trash', text);
