@@ -170,6 +170,7 @@ export interface Lab {
     title: string;
     body: string | Widget;
     buttons: object[];
+    defaultButton?: number;
   }): Promise<{ button: { accept: boolean } }>;
   InputDialog: {
     getNumber(options: object): Promise<{ value: number | null }>;
