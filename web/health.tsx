@@ -10,6 +10,7 @@ interface HealthProps {
   /** cluster-wide counts of GPUs, hosts and notebooks, including those of other users */
   totals: ViewTotals | undefined;
   fullDisks: readonly FullDisk[];
+  waitingJobs: number;
   /** number of hibernated notebooks */
   asleep: number;
   /** true if the page shows a past moment; faults and advice are then omitted */
@@ -17,7 +18,15 @@ interface HealthProps {
 }
 
 /** The health summary: faults with advice, and the cluster's load. */
-export function Health({ hosts, notebooks, totals, fullDisks, asleep, isPast }: HealthProps) {
+export function Health({
+  hosts,
+  notebooks,
+  totals,
+  fullDisks,
+  waitingJobs,
+  asleep,
+  isPast,
+}: HealthProps) {
   const faults = isPast ? [] : [...faultsOf(hosts, notebooks), ...fullDisks.map(fullDiskText)];
   const inService = hosts.filter(({ state }) => IN_SERVICE.includes(state)).length;
   const { gpus = 0, boundGpus = 0, running = 0, waiting = 0 } = totals ?? {};
@@ -40,6 +49,7 @@ export function Health({ hosts, notebooks, totals, fullDisks, asleep, isPast }: 
           </li>
           <Total value={running} what="running" />
           <Total value={waiting} what="waiting" />
+          {waitingJobs > 0 && !isPast && <Total value={waitingJobs} what="in the job queue" />}
           <Total value={Math.max(0, idle)} what="idle" />
           <Total value={asleep} what="hibernated" />
           <li>

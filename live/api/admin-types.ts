@@ -21,6 +21,8 @@ export interface SystemStatus {
   /** kernels that were shut down, and whose variables are kept for reopening; not in `totals` */
   keptKernels?: number;
   hosts: HostStatus[];
+  /** the waiting jobs that the caller may see; most have no kernel yet */
+  waitingJobs?: number;
   fullDisks?: FullDisk[];
   kernels: KernelStatus[];
 }

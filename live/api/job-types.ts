@@ -23,6 +23,7 @@ export type WaitCause =
   | 'scheduler'
   | 'start-failed'
   | 'not-stored'
+  | 'workspace-full'
   | 'host-silent';
 
 export const END_CAUSES = [

@@ -60,6 +60,7 @@ export interface AdminOptions {
   journal: () => AsyncIterable<JournalLine>;
   parts: Parts;
   disks?: Disks;
+  waitingJobs?: (user: User) => number;
 }
 
 const SIGHT_MS = 10_000;
@@ -105,6 +106,7 @@ export class Admin {
 
   status(user: User): SystemStatus {
     const { controlPlane, policyName, version, url, disks } = this.#options;
+    const waitingJobs = this.#options.waitingJobs?.(user) ?? 0;
     const fullDisks = disks?.nearlyFull() ?? [];
     const kernels = [...controlPlane.table].filter(
       ({ meta, isKept }) => !isKept && (user.admin || meta.userId === user.id),
@@ -122,6 +124,7 @@ export class Admin {
       keptKernels: [...controlPlane.table].filter(({ isKept }) => isKept).length,
       hosts: controlPlane.hosts.all().map((host) => hostStatus(controlPlane, host, user.admin)),
       ...(fullDisks.length > 0 && { fullDisks }),
+      ...(waitingJobs > 0 && { waitingJobs }),
       kernels: kernels.map((kernel) => this.#kernel(kernel)),
     };
   }

@@ -253,6 +253,7 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
         await options.leadership?.keep();
       }),
       secretKey: keys.secretKey,
+      isWorkspaceFull: () => disks.isFull('workspace'),
       users,
       locate: ofUsers.files.locate,
       log,
@@ -270,6 +271,7 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
     journal: () => recording.journal.lines(),
     parts: recording.journal.parts,
     disks,
+    waitingJobs: (user) => jobs!.list(user).filter(({ state }) => state === 'waiting').length,
   });
   const workloads = openWorkloads(options, controlPlane, () => [http?.url ?? '', adminToken]);
   http = await serveHttp({

@@ -21,6 +21,7 @@ export function statusText(status: SystemStatus): string {
   for (const { what, advice } of status.fullDisks?.map(fullDiskText) ?? [])
     parts.push(`${what} ${advice}\n`);
   parts.push(kernels.length === 0 ? 'no kernels\n' : kernelsText(kernels));
+  if (status.waitingJobs) parts.push(`waiting jobs: ${status.waitingJobs}; nbos jobs says why\n`);
   const replicas = kernels.flatMap(replicaRows);
   if (replicas.length > 0)
     parts.push(

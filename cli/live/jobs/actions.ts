@@ -3,7 +3,6 @@ import { resolve } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
 import { JOB_ID, type JobStatus } from '../../../live/api/job-types.ts';
 import { AdminClient } from '../../../live/client/admin-client.ts';
-import { HttpFailure } from '../../../live/client/failures.ts';
 import { findSystem } from '../../../live/client/running.ts';
 import { type JobRequest, readHints } from '../../../live/gateway/index.ts';
 import {
@@ -213,7 +212,7 @@ export async function cancelJobs(given: Arguments): Promise<void> {
       jobs.unshift(await client.json(`${pathOf(id)}/cancel`, { method: 'POST' }));
     } catch (error) {
       // A gateway with a full disk reports an error, but does stop each job.
-      if (!(error instanceof HttpFailure)) throw error;
+      if (!isAboutOneJob(error)) throw error;
       refusal = error;
     }
   if (refusal !== undefined) throw refusal;
@@ -221,7 +220,8 @@ export async function cancelJobs(given: Arguments): Promise<void> {
     if (endedAt === null) return `${id} is being cancelled`;
     return state === 'cancelled' ? `${id} is cancelled` : `${id} had already ${state}`;
   });
-  printResult(given, lines.join('\n') || 'no unfinished jobs', jobs);
+  const others = textOf(given, 'user') ? "; only administrators see other users' jobs" : '';
+  printResult(given, lines.join('\n') || `no unfinished jobs${others}`, jobs);
 }
 
 /** `nbos release`: lets held jobs run. A job that cannot be released does not stop the others. */
@@ -233,12 +233,17 @@ export async function releaseJobs(given: Arguments): Promise<void> {
     try {
       jobs.push(await client.json(`${pathOf(id)}/release`, { method: 'POST' }));
     } catch (error) {
-      if (!(error instanceof HttpFailure)) throw error;
+      if (!isAboutOneJob(error)) throw error;
       printNote(given, `${error.message}. ${error.hint}`);
       process.exitCode = 1;
     }
   const none = held.length === 0 ? 'no held jobs' : 'no job was released';
   printResult(given, jobs.map(({ id }) => `${id} is released`).join('\n') || none, jobs);
+}
+
+function isAboutOneJob(error: unknown): error is NbosError {
+  const codes = ['change-refused', 'file-unwritable', 'job-unknown', 'request-refused'];
+  return error instanceof NbosError && codes.includes(error.code);
 }
 
 function pathOf(id: string): string {

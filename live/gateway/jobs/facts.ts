@@ -5,6 +5,7 @@ import { isSuspended } from '../cells/core-terms.ts';
 import type { ControlPlane } from '../control-plane.ts';
 import { type Cell, isUnstarted } from '../kernels/cell.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
+import type { Member } from '../kernels/life.ts';
 import { cellKey } from '../kernels/line.ts';
 import { gracePeriodOf } from '../limits.ts';
 import { EXITED } from './job-cell.ts';
@@ -48,6 +49,11 @@ export function hostOf({ members, executor }: LiveKernel): string {
   return (members.get(executor) ?? [...members.values()][0])?.host ?? '';
 }
 
+/** A host whose disk has filled up ends the process, and cannot even log the end of its cell. */
+function hasFailed({ container, position }: Member): boolean {
+  return container === -1 && position?.process === 'dead';
+}
+
 export function factsOf(controlPlane: ControlPlane, record: JobRecord): KernelFacts {
   const { table, limits, hosts, loop } = controlPlane;
   const kernel = kernelOf(controlPlane, record);
@@ -59,14 +65,11 @@ export function factsOf(controlPlane: ControlPlane, record: JobRecord): KernelFa
     const graceMs = limits.majorityMs + gracePeriodMs(gracePeriodOf(limits), ranMs);
     return { is: 'unknown', graceMs, away: absenceOf(controlPlane, record.host, true) };
   }
-  const lost = [...kernel.members.values()].find(
-    ({ joined, givenUp, host, container, position }) => {
-      const { isLost, isRevoked } = hosts.get(host) ?? {};
-      // A host whose disk has filled up cannot even log the end of the job's cell.
-      const hasFailed = container === -1 && position?.process === 'dead';
-      return joined && (givenUp || hasFailed || isLost || isRevoked);
-    },
-  );
+  const lost = [...kernel.members.values()].find((member) => {
+    const { isLost, isRevoked } = hosts.get(member.host) ?? {};
+    return member.joined && (member.givenUp || hasFailed(member) || isLost || isRevoked);
+  });
+  const stopped = lost && hasFailed(lost) && { isFinal: true, failure: kernel.life.lastFailure };
   const isAway = lost !== undefined && kernel.lacksMajority((host) => host !== lost.host);
   const position = kernel.members.get(kernel.executor)?.position;
   const started = isSuspended(loop, kernel.running) ? 'suspended' : 'started';
@@ -78,7 +81,7 @@ export function factsOf(controlPlane: ControlPlane, record: JobRecord): KernelFa
     cell: hasStartedCell(kernel) ? started : 'waiting',
     suspendedMs: hosts.isHeard(host) && !position?.isSuspended ? position?.suspendedMs : undefined,
     failure: failureOf(controlPlane, kernel),
-    away: isAway ? absenceOf(controlPlane, lost.host, false) : undefined,
+    away: isAway ? { ...absenceOf(controlPlane, lost.host, false), ...stopped } : undefined,
   };
 }
 
@@ -112,6 +115,12 @@ function failureOf({ loop, limits }: ControlPlane, kernel: LiveKernel): string |
   if (replicas.some(({ state }) => state !== 'missing' && state !== 'recovering'))
     return refusal || undefined;
   return refusal || kernel.startFailure || (failedStarts > 0 ? lastFailure : undefined);
+}
+
+/** The reply that will carry this result. A signal may come from the host's own end, so it has none. */
+export function replyWith(result: unknown): Record<string, unknown> | undefined {
+  const reply = EXITED.safeParse({ payload: [result] }).data;
+  return reply && SIGNALLED.includes(reply.payload[0].code) ? undefined : reply;
 }
 
 /** What the `reply` to a job's cell means. */

@@ -12,7 +12,7 @@ import type { ControlPlane } from '../control-plane.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { Attachment } from '../kernels/service.ts';
 import { Waiters } from '../waiters.ts';
-import { factsOf, hostOf, kernelOf, outcomeOf } from './facts.ts';
+import { factsOf, hostOf, kernelOf, outcomeOf, replyWith } from './facts.ts';
 import { cellOf, EXITED } from './job-cell.ts';
 import type { JobLog } from './job-log.ts';
 import { type JobRecord, newKernelId } from './record.ts';
@@ -71,6 +71,8 @@ export class Job {
   readonly #taken = new Map<string, boolean | undefined>();
   #attachment: Attachment | undefined;
   #reply: Record<string, unknown> | undefined;
+  /** the result that came as the last output, in case the host cannot store the reply */
+  #earlyReply: Record<string, unknown> | undefined;
   /** the latest notice about the wait or suspension of the job's cell */
   #notice = '';
   /** how many outputs of the job's current attempt are in its log */
@@ -231,11 +233,9 @@ export class Job {
   /** Tells the state machine about the job's kernel and host. */
   observe(maySubmit: boolean): void {
     if (this.machine.phase.is === 'creating' || this.#reply !== undefined) return;
-    this.step({
-      kind: 'observed',
-      kernel: factsOf(this.#parts.controlPlane, this.record),
-      maySubmit,
-    });
+    const kernel = factsOf(this.#parts.controlPlane, this.record);
+    if (this.#earlyReply && kernel.is === 'known' && kernel.away) this.#conclude(this.#earlyReply);
+    else this.step({ kind: 'observed', kernel, maySubmit });
   }
 
   async #create(): Promise<void> {
@@ -319,6 +319,7 @@ export class Job {
     this.#attachment?.detach();
     this.#attachment = undefined;
     this.#reply = undefined;
+    this.#earlyReply = undefined;
     this.#notice = '';
     this.#outputs = 0;
     if (isAtOnce && kernelOf(controlPlane, { ...this.record, kernel: id }))
@@ -418,14 +419,19 @@ export class Job {
     if (parent !== JOB_SESSION) return;
     if (type === 'stream') this.#stream(message, content);
     else if (type === 'execute_reply') {
-      this.#reply ??= content;
+      this.#reply ??= EXITED.safeParse(content).success ? content : (this.#earlyReply ?? content);
       this.#parts.changed();
     } else if (type?.endsWith('display_data'))
       this.#setNotice(forJob(String(Object(content['data'])['text/plain'] ?? '')));
   }
 
   #stream({ metadata, buffers }: JupyterMessage, { name, text }: Record<string, unknown>): void {
-    const { nbos_job: number, nbos_job_ready: isReady } = parseObject(metadata) ?? {};
+    const {
+      nbos_job: number,
+      nbos_job_ready: isReady,
+      nbos_job_result: result,
+    } = parseObject(metadata) ?? {};
+    if (result !== undefined) this.#earlyReply = replyWith(result);
     if (isReady && this.#kernel) {
       this.step({ kind: 'ready', host: hostOf(this.#kernel) });
       return;

@@ -31,6 +31,7 @@ export interface JobsOptions {
   secretKey: string;
   users: Pick<Users, 'nameFor' | 'hasLeft'>;
   locate: Locate;
+  isWorkspaceFull: () => boolean;
   log: Logger;
 }
 
@@ -201,7 +202,8 @@ export class Jobs {
       if (!controlPlane.recovery.isDone) return;
       this.#sortOutKernels();
       const open = [...this.#jobs.values()].filter(({ record }) => record.end === undefined);
-      new QueuePass(controlPlane, open, !store.isFailing).run();
+      const isWorkspaceFull = this.#options.isWorkspaceFull();
+      new QueuePass(controlPlane, open, { canStore: !store.isFailing, isWorkspaceFull }).run();
     } catch (err) {
       log.error({ err }, 'jobs were not advanced');
     }

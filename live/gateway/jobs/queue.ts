@@ -3,6 +3,7 @@ import type { ControlPlane } from '../control-plane.ts';
 import { needOfGpus } from '../kernels/request.ts';
 import { isSwitchedOff } from './admission.ts';
 import { type Job, kernelGpusOf } from './job.ts';
+import type { JobRecord } from './record.ts';
 import { fitsOn, machineOf, needsRoom, Room, sizeText } from './room.ts';
 import { isHeld, mayBeRunning, type Wait } from './state.ts';
 import { errorText, forJob } from './wording.ts';
@@ -10,17 +11,23 @@ import { errorText, forJob } from './wording.ts';
 /** How long smaller jobs may overtake one that waits for cores or memory. */
 const OVERTAKEN_MS = 1_800_000;
 
+interface DiskFacts {
+  /** whether the gateway can store its list of jobs */
+  canStore: boolean;
+  isWorkspaceFull: boolean;
+}
+
 /** One pass over the unfinished jobs, which decides the jobs that get a kernel now. */
 export class QueuePass {
   readonly #controlPlane: ControlPlane;
-  readonly #canStore: boolean;
+  readonly #disks: DiskFacts;
   readonly #room: Room;
   readonly #byUser = new Map<string, Job[]>();
 
   /** `jobs` are in the order of submission. */
-  constructor(controlPlane: ControlPlane, jobs: readonly Job[], canStore: boolean) {
+  constructor(controlPlane: ControlPlane, jobs: readonly Job[], disks: DiskFacts) {
     this.#controlPlane = controlPlane;
-    this.#canStore = canStore;
+    this.#disks = disks;
     const states = jobs.map(({ machine }) => machine);
     this.#room = new Room(controlPlane, states);
     const [longest] = states
@@ -66,12 +73,20 @@ export class QueuePass {
       if (phase.is !== 'queued') {
         // Kernels that start together become ready in any order.
         job.observe(!draining && !(isOrdered && ahead.some((each) => each.isEnteringQueue)));
-        if (place && !job.hasAllocation && this.#room.hasBetterPlace(job.machine))
+        if (
+          this.#lacksWorkspace(job.record) ||
+          (place && !job.hasAllocation && this.#room.hasBetterPlace(job.machine))
+        )
           job.step({ kind: 'displaced' });
       } else if (Date.now() >= phase.notBefore && !draining) this.#admit(job, ahead, jobs);
       const waits = !mayBeRunning(job.machine) && !job.record.end;
       if (waits && ahead.length < limits.jobsInLine) ahead.push(job);
     }
+  }
+
+  /** A shell may start, because its user needs it to make room. */
+  #lacksWorkspace({ kind }: JobRecord): boolean {
+    return this.#disks.isWorkspaceFull && kind !== 'shell';
   }
 
   #admit(job: Job, ahead: readonly Job[], own: readonly Job[]): void {
@@ -91,7 +106,8 @@ export class QueuePass {
       return;
     }
     const cause = this.#room.hasHosts ? 'room' : 'host';
-    job.step({ kind: 'deferred', wait: { cause, detail: sizeText(job.record) } });
+    const { gpus, memoryMb, cpus = gpus === 0 && memoryMb ? 1 : undefined } = job.record;
+    job.step({ kind: 'deferred', wait: { cause, detail: sizeText({ cpus, memoryMb }) } });
     const { state } = loop.core;
     if (state.config.fixed || state.pending.length > 0 || job.record.background) return;
     const known = hosts.all().flatMap((host) => machineOf(host) ?? []);
@@ -103,7 +119,8 @@ export class QueuePass {
     const { limits, quotas } = this.#controlPlane;
     const { user, gpus } = record;
     if (isSwitchedOff(limits, record)) return { cause: 'switched-off' };
-    if (!this.#canStore) return { cause: 'not-stored' };
+    if (!this.#disks.canStore) return { cause: 'not-stored' };
+    if (this.#lacksWorkspace(record)) return { cause: 'workspace-full' };
     // A job in the scheduler's queue has a process, and perhaps booked room, so only a few get
     // there. That queue keeps order only among requests for the same number of GPUs.
     const booksWhileWaiting = gpus > 0 && needsRoom(record);

@@ -80,6 +80,8 @@ export interface Absence {
   /** the host is revoked, or is back without the job */
   readonly isFinal: boolean;
   readonly hasOtherHost: boolean;
+  /** why the host has stopped the job's kernel, if it has said so */
+  readonly failure?: string;
 }
 
 export type JobEvent =

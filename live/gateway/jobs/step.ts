@@ -96,7 +96,14 @@ function handle(context: Context, event: JobEvent): void {
     case 'cancelled':
       record.cancelledAt ??= now;
       if (mayBeRunning(job)) effects.push({ kind: 'store' });
-      else end(context, 'cancelled', 'it had not started');
+      else
+        end(
+          context,
+          'cancelled',
+          record.isHeld
+            ? 'it was held after a restore, and may have run before'
+            : 'it had not started',
+        );
       break;
     case 'released':
       record.isHeld = undefined;
@@ -174,7 +181,8 @@ function supervise(context: Context, { away, cell, suspendedMs }: Known): void {
   const { job, now, effects } = context;
   const { record, phase } = job;
   if (away !== undefined) {
-    hostAway(context, away, `its host ${away.host} was lost`);
+    const what = away.failure ? `failed: ${away.failure}` : 'was lost';
+    hostAway(context, away, `its host ${away.host} ${what}`);
     return;
   }
   job.wait = undefined;

@@ -13,6 +13,8 @@ const WAITS: Record<WaitCause, (detail: string) => string> = {
   'start-failed': (detail) => `waiting to try again, because it could not start: ${detail}`,
   'not-stored': () =>
     'waiting, because the gateway cannot store its list of jobs. Tell the operator.',
+  'workspace-full': () =>
+    "waiting, because the workspace's disk is full. Delete files, or tell the operator.",
   'host-silent': (host) =>
     `${host} does not answer. The job may still be running there, so it waits until the host is back. To give it up, cancel it.`,
 };

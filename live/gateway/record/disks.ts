@@ -6,6 +6,7 @@ import { collectedBy } from './collected.ts';
 
 const POLL_MS = 10_000;
 const NEARLY_FULL_BYTES = 1e9;
+const FULL_BYTES = 1e6;
 
 type Disk = FullDisk['disk'];
 
@@ -24,9 +25,12 @@ export class Disks {
         if (this.#polling.has(disk)) continue;
         this.#polling.add(disk);
         void measure(folders[disk])
-          .then((bytes) => this.#freeBytes.set(disk, bytes))
-          .catch(() => this.#freeBytes.delete(disk))
-          .finally(() => this.#polling.delete(disk));
+          .catch(() => undefined)
+          .then((bytes) => {
+            this.#polling.delete(disk);
+            if (bytes === undefined) this.#freeBytes.delete(disk);
+            else this.#freeBytes.set(disk, bytes);
+          });
       }
     };
     this.#timer = new Periodic(POLL_MS, poll).unref();
@@ -39,13 +43,18 @@ export class Disks {
     );
   }
 
+  isFull(disk: Disk): boolean {
+    return (this.#freeBytes.get(disk) ?? FULL_BYTES) < FULL_BYTES;
+  }
+
   close(): void {
     this.#timer.stop();
   }
 }
 
-/** A disk without a free inode is full too. */
-async function freeBytesAt(folder: string): Promise<number> {
-  const { bavail, bsize, files, ffree } = await statfs(folder);
+/** A disk without a free inode is full too. Some network file systems report no size. */
+async function freeBytesAt(folder: string): Promise<number | undefined> {
+  const { blocks, bavail, bsize, files, ffree } = await statfs(folder);
+  if (blocks === 0) return undefined;
   return files > 0 && ffree === 0 ? 0 : bavail * bsize;
 }

@@ -79,7 +79,7 @@ class Command:
         self.has_input_ended = not job['stdin']
         self.woken, self.waker = os.pipe()
 
-    def publish(self, name: str, data: bytes) -> None:
+    def publish(self, name: str, data: bytes, **metadata: object) -> None:
         """Outputs are numbered, so that a restarted gateway logs each of them once."""
         try:
             text, buffers = data.decode(), None
@@ -88,7 +88,7 @@ class Command:
             text, buffers = data[-1024:].decode(errors='replace'), [data]
         self.kernel.session.send(
             self.kernel.iopub_socket, 'stream', {'name': name, 'text': text}, self.request,
-            metadata={'nbos_job': self.sent}, buffers=buffers)
+            metadata={'nbos_job': self.sent, **metadata}, buffers=buffers)
         self.sent += 1
         self.last_output = (self.last_output + data)[-CHUNK_BYTES:]
 
@@ -245,5 +245,8 @@ def run(shell: Any, job: dict) -> None:
     signal.signal(signal.SIGINT, lambda number, _: command.send_signal(number))
     shell.kernel.control_handlers['nbos_job_request'] = command.handle_control
     result = result_of(command)
+    # A host with a full disk cannot store the reply, but still passes outputs on.
+    if result.get('hasBegun', True):
+        command.publish('stdout', b'', nbos_job_result={**result, 'outputs': command.sent})
     # The reply is stored in the kernel's log, so the result outlasts the gateway.
     shell.payload_manager.write_payload({'source': 'nbos_job', **result, 'outputs': command.sent})

@@ -116,6 +116,9 @@ class Run:
                 file.flush()
                 os.fsync(file.fileno())
             os.replace(part, self.target)
+        except OSError as error:
+            error.filename = self.target
+            raise
         finally:
             with contextlib.suppress(OSError):
                 os.remove(part)

@@ -41,6 +41,12 @@ export class FakeCommand {
     }, Number(ms));
   }
 
+  /** The command has exited, but its cell has not replied yet. */
+  announce(code: number): void {
+    const result = { code, reason: '', outputs: 1 };
+    this.#say('stream', { name: 'stdout', text: '' }, { nbos_job: 1, nbos_job_result: result });
+  }
+
   reply(): object {
     const { hasBegun } = this;
     const result = { code: this.#code, reason: '', outputs: Number(hasBegun), hasBegun };

@@ -6,6 +6,7 @@ import { locateNowhere, pause } from './control-plane-kit.ts';
 
 /** The list of jobs as the gateway's disk has it, and as the voters have it. */
 export class JobsDisk {
+  isWorkspaceFull = false;
   text = '{"v":1,"jobs":[]}';
   shared = this.text;
   isFull = false;
@@ -47,6 +48,7 @@ export function jobsOver(controlPlane: ControlPlane, folder: string, disk: JobsD
     controlPlane,
     folder,
     file: disk.file(),
+    isWorkspaceFull: () => disk.isWorkspaceFull,
     secretKey: 'of the gateway',
     users: { nameFor: (name) => name, hasLeft: () => false },
     locate: locateNowhere,

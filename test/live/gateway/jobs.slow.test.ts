@@ -320,16 +320,52 @@ test('a held job gives back the GPUs that its old cell gets after a restore', as
   assert.equal([jobs.list(USER)[1]!.status().cause, runs()], ['held', 1]);
 });
 
-test("a job starts again elsewhere when its host's disk fills up", async () => {
-  start();
-  const job = await started(await submit({ retries: 1 }));
+async function fillDiskUnder(job: Job): Promise<void> {
   await pause(100);
   const { host, kernel } = job.record;
   kit.agents.startFailure = 'no space left';
   kit.agents.groups.get(kernel)!.members.get(1)!.process = 'starting';
   const failure = { kernel, member: 1, code: 'disk-full', message: 'no space left' };
   kit.controlPlane.notice(host, { t: 'replica-failed', ...failure }, []);
+}
+
+test("a job starts again elsewhere when its host's disk fills up", async () => {
+  start();
+  const job = await started(await submit({ retries: 1 }));
+  await fillDiskUnder(job);
   await until(() => job.record.restarts === 1, 'the retry');
+});
+
+test('a job without retries fails with the reason when a full disk ends its kernel', async () => {
+  start();
+  const job = await started(await submit());
+  await fillDiskUnder(job);
+  await ended(job);
+  assert.match(job.status().reason, 'no space left');
+});
+
+test('a job keeps its result when its host cannot store the reply', async () => {
+  start();
+  const job = await started(await submit({ retries: 1 }));
+  await pause(100);
+  kit.agents.commands[0]!.command.announce(0);
+  await fillDiskUnder(job);
+  await ended(job);
+  assert.equal([job.state, runs()], ['succeeded', 1]);
+});
+
+test('jobs wait while the workspace is full', async () => {
+  start({ hosts: 1 });
+  const first = await started(await submit());
+  const second = await submit(QUICK);
+  await pause(1_000);
+  disk.isWorkspaceFull = true;
+  await waits(second, 'workspace-full');
+  kit.agents.end(first.record.kernel);
+  await pause(5_000);
+  assert.is(runs(), 1);
+  disk.isWorkspaceFull = false;
+  await ended(second);
 });
 
 test('a job that 0.3.0 had sent to its kernel runs once, whether it had begun or not', async () => {
