@@ -158,7 +158,7 @@ export class WaitNotices {
       const all = notices.take();
       for (const each of all.filter((each) => !isWarning(each))) {
         const id = `nbos-${each.kind}-${cell.cell}`;
-        const message = notice(kernel.id, headerOf(cell), id, noticeText(each).trimEnd(), false);
+        const message = notice(kernel.id, headerOf(cell), id, noticeText(each), false);
         this.#delivery.broadcast(kernel, message, cell.cell);
       }
       const text = all.filter(isWarning).map(noticeText).join('');

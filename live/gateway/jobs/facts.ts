@@ -146,6 +146,7 @@ export function outcomeOf(
   if (cell?.decision?.type !== 'abort') return { is: 'failed', detail };
   const { reason } = cell.decision.entry;
   const isHostGone = reason === 'host-lost' && executor === undefined;
-  const ofHost = `${record.host || 'its host'} was lost while the job ran`;
+  const error = kernel.life.lastFailure && `; its kernel's last error: ${kernel.life.lastFailure}`;
+  const ofHost = `${record.host || 'its host'} was lost while the job ran${error}`;
   return { is: ABORTS[reason], detail: isHostGone ? ofHost : detail };
 }
