@@ -180,7 +180,8 @@ export class Notebook {
       const text = printed.map(({ content }) => String(content['text'])).join('');
       if (!(reply instanceof Error))
         return { outcome: String(reply['ename'] ?? reply['status']), text };
-      if (this.#client.closed === undefined) throw reply;
+      if (this.#client.closed === undefined)
+        throw new Error(`${reply.message}\n${code}\n${await this.#diagnosis()}`);
       const cell = (await this.#connectAgain()).find(({ msgId }) => msgId === running.msgId);
       if (cell === undefined) return { outcome: 'not accepted', text };
       // The reply had left, and was lost with the connection.
@@ -188,6 +189,13 @@ export class Notebook {
         return { outcome: cell.state, text };
       running = this.#client.follow(running.msgId, LIMIT_MS);
     }
+  }
+
+  /** What the gateway says about a kernel whose cell gets no reply. */
+  async #diagnosis(): Promise<string> {
+    const cells = (await this.#connectAgain()).slice(-3);
+    const { stdout } = await this.#system.nbos(['explain', this.#id]);
+    return `${JSON.stringify([await this.#system.kernel(this.#id), cells])}\n${stdout}`;
   }
 
   /** A gateway that was killed may take minutes to return on a busy machine. */

@@ -4,7 +4,7 @@
  * often or failed without need, when a cell ran after a failed one, or when the system holds more
  * processes, sockets, timers or files at the end than at the start.
  */
-import { mkdtempSync, rmSync } from 'node:fs';
+import { cpSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -210,6 +210,12 @@ try {
   await jobs.check();
   wrong.push(...growth(before, after), ...jobs.wrong);
 } finally {
+  if (wrong.length > 0) {
+    const kept = mkdtempSync(join(tmpdir(), 'nbos-soak-logs-'));
+    for (const name of ['logs', 'gateway/journal'])
+      cpSync(join(system.data, name), join(kept, name), { recursive: true });
+    console.log(`logs and journal: ${kept}`);
+  }
   const left = await system.stop();
   rmSync(workspace, { recursive: true });
   if (left.length > 0) wrong.push(`processes left behind: ${left.join(' ')}`);
