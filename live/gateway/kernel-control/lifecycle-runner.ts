@@ -310,7 +310,8 @@ export class LifecycleRunner {
       .catch((error: NbosError) => (error.code === 'link-timeout' ? ask() : Promise.reject(error)))
       .catch((error) => {
         log.warn({ err: error, kernel, host }, 'not removed');
-        if (closed) this.#unpurged.add(kernel);
+        // A host with a full disk finishes the removal by itself once it has room.
+        if (closed && error.code !== 'disk-full') this.#unpurged.add(kernel);
       })
       .finally(() => {
         this.#discards.delete(pending);
