@@ -27,6 +27,8 @@ interface Entry {
   type: string;
 }
 
+const isNotFound = (error: unknown): boolean =>
+  error instanceof HttpFailure && error.httpStatus === 404;
 const encoded = (path: string): string => path.split('/').map(encodeURIComponent).join('/');
 const contents = (path: string): string => `/api/contents/${encoded(path)}`;
 
@@ -69,16 +71,20 @@ class Copier {
   /** Resolves with the path of the copy. */
   async toServer(from: string, to: string): Promise<string> {
     const there = await this.#entry(to).catch((error) => {
-      if (!(error instanceof HttpFailure && error.httpStatus === 404)) throw error;
+      if (!isNotFound(error)) throw error;
     });
     const path = there?.type === 'directory' ? posix.join(to, basename(resolve(from))) : to;
     await this.#upload(from, path).catch(async (error: unknown) => {
-      if (!(error instanceof HttpFailure && error.httpStatus === 404)) throw error;
+      if (!isNotFound(error)) throw error;
       const { content } = await this.#client.json<{ content: Entry[] }>(contents(''));
       const tops = content.filter(({ type }) => type === 'directory').slice(0, FOLDERS_NAMED);
       const names = tops.map((each) => REMOTE + each.path).join(' or ');
       const hint = `Name a folder as JupyterLab shows it, such as ${names || REMOTE}`;
-      throw new NbosError('file-not-found', `cp: ${REMOTE}${path} is in no folder of yours`, hint);
+      throw new NbosError(
+        'file-not-found',
+        `cp: the folder for ${REMOTE}${path} is missing or not yours`,
+        hint,
+      );
     });
     if (this.#program !== '')
       this.#note(
@@ -88,7 +94,14 @@ class Copier {
   }
 
   async fromServer(from: string, to: string): Promise<string> {
-    const entry = await this.#entry(from);
+    const entry = await this.#entry(from).catch((error: unknown) => {
+      if (!isNotFound(error)) throw error;
+      throw new NbosError(
+        'file-not-found',
+        `cp: No such file or directory: ${from}`,
+        'Write the path as JupyterLab shows it.',
+      );
+    });
     const isFolder = statSync(to, { throwIfNoEntry: false })?.isDirectory();
     const path = isFolder ? join(to, posix.basename(from)) : to;
     if (entry.type === 'directory') this.#note('note: the server does not list hidden files');

@@ -74,13 +74,17 @@ export function factsOf(controlPlane: ControlPlane, record: JobRecord): KernelFa
   const position = kernel.members.get(kernel.executor)?.position;
   const started = isSuspended(loop, kernel.running) ? 'suspended' : 'started';
   const host = hostOf(kernel);
+  const failure = failureOf(controlPlane, kernel);
   return {
     is: 'known',
     isReady: kernel.life.everReady,
     host,
     cell: hasStartedCell(kernel) ? started : 'waiting',
     suspendedMs: hosts.isHeard(host) && !position?.isSuspended ? position?.suspendedMs : undefined,
-    failure: failureOf(controlPlane, kernel),
+    failure:
+      failure && kernel.meta.isOwnSpec
+        ? `check that your environment has ipykernel (${kernel.meta.argv[0]} -m pip install ipykernel). The error: ${failure}`
+        : failure,
     away: isAway ? { ...absenceOf(controlPlane, lost.host, false), ...stopped } : undefined,
   };
 }

@@ -42,6 +42,8 @@ export interface JobParts {
 
 /** How long a terminal of JupyterLab that holds no GPU waits for its page to come back. */
 const LAB_TERMINAL_MS = 86_400_000;
+/** How long after its command's end a job waits for the reply of its cell. */
+const REPLY_MS = 10_000;
 const INPUT_REPLY_MS = 5_000;
 /** A job that starts within this time needs no explanation. */
 const USUAL_START_MS = 10_000;
@@ -73,6 +75,7 @@ export class Job {
   #reply: Record<string, unknown> | undefined;
   /** the result that came as the last output, in case the host cannot store the reply */
   #earlyReply: Record<string, unknown> | undefined;
+  #earlyReplyAt = 0;
   /** the latest notice about the wait or suspension of the job's cell */
   #notice = '';
   /** how many outputs of the job's current attempt are in its log */
@@ -234,7 +237,9 @@ export class Job {
   observe(maySubmit: boolean): void {
     if (this.machine.phase.is === 'creating' || this.#reply !== undefined) return;
     const kernel = factsOf(this.#parts.controlPlane, this.record);
-    if (this.#earlyReply && kernel.is === 'known' && kernel.away) this.#conclude(this.#earlyReply);
+    const isMissing =
+      (kernel.is === 'known' && kernel.away) || Date.now() - this.#earlyReplyAt > REPLY_MS;
+    if (this.#earlyReply && isMissing) this.#conclude(this.#earlyReply);
     else this.step({ kind: 'observed', kernel, maySubmit });
   }
 
@@ -431,7 +436,10 @@ export class Job {
       nbos_job_ready: isReady,
       nbos_job_result: result,
     } = parseObject(metadata) ?? {};
-    if (result !== undefined) this.#earlyReply = replyWith(result);
+    if (result !== undefined) {
+      this.#earlyReply = replyWith(result);
+      this.#earlyReplyAt = Date.now();
+    }
     if (isReady && this.#kernel) {
       this.step({ kind: 'ready', host: hostOf(this.#kernel) });
       return;

@@ -48,7 +48,7 @@ test('a folder goes to the server and comes back byte for byte', async () => {
   for (const [name, bytes] of Object.entries(files))
     assert.ok(readFileSync(join(HOME, 'back', name)).equals(Buffer.from(bytes)), name);
   await refuses(['cp', 'server:gone', HOME], env, /No such file or directory: gone/);
-  await refuses(['cp', join(HOME, 'thesis'), 'server:home/x/y'], env, /in no folder of yours/);
+  await refuses(['cp', join(HOME, 'thesis'), 'server:home/x/y'], env, /missing or not yours/);
   await refuses(['cp', 'a', 'b'], env, /exactly one of the paths/);
   await works(['logout'], env);
   await refuses(['cp', 'server:thesis', HOME], env, /system-not-found/);

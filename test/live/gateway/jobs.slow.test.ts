@@ -354,6 +354,15 @@ test('a job keeps its result when its host cannot store the reply', async () => 
   assert.equal([job.state, runs()], ['succeeded', 1]);
 });
 
+test('a job ends with its command, although its cell never replies', async () => {
+  start();
+  const job = await started(await submit());
+  await pause(100);
+  kit.agents.commands[0]!.command.announce(3);
+  await ended(job);
+  assert.is(job.status().exitCode, 3);
+});
+
 test('jobs wait while the workspace is full', async () => {
   start({ hosts: 1 });
   const first = await started(await submit());

@@ -139,7 +139,7 @@ check('the trash is shown and emptied', async () => {
   await ann.keyboard.press('Enter');
   await fileItem('wait.py').click({ button: 'right' });
   await choose(ann, 'Show the trash…');
-  await ann.getByText(/terminal in \/ann and run:\s+mv -i -- '?\.nbos-trash/).waitFor();
+  await ann.getByText(/into \/ann, .* and run:\s+mv -i -- '?\.nbos-trash/).waitFor();
   const emptied = ann.waitForResponse(`${site.url}/nbos/trash`);
   await ann.getByRole('button', { name: 'Empty the trash' }).click();
   assert.is((await emptied).status(), 204);

@@ -73,7 +73,7 @@ export function addServedCommands(
 function restoreAdvice(path: string, name: string): string {
   const [, folder = '', hidden = path] = /^(.*?)\/?(\.nbos-.*)$/s.exec(path) ?? [];
   const command = `mv -i -- ${shellWord(hidden)} ${shellWord(name)}`;
-  return `To get it back, open a terminal in /${folder} and run:\n${command}`;
+  return `To move it into /${folder}, go there in the file browser, open a terminal and run:\n${command}`;
 }
 
 async function showTrash(lab: Lab, base: string): Promise<void> {
