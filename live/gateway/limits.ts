@@ -20,7 +20,7 @@ const SLEEP = {
   ],
   hibernateGraphAfterMin: [
     120,
-    'idle time after which a kernel that only autograd graphs pin hibernates without them, at least hibernateAfterMin; new sites store 0.001; 0: never',
+    'idle time after which a kernel that only autograd graphs pin hibernates without them, at least hibernateAfterMin; 0: never',
     OR_ZERO,
   ],
   forgetAfterDays: [30, 'idle time until a kernel is archived in the store; 0: never', OR_ZERO],
