@@ -124,6 +124,8 @@ async function startOurs(folder: string, bin: string): Promise<Site> {
   const system = System.on(join(folder, 'data'));
   const { pid } = await system.start([
     ...['up', '--port', '0', '--hosts', '1', '--config', config, ...LONG_HOST_TIMEOUT],
+    // The default with real GPUs. That of simulated ones admits only seven notebooks for each GPU.
+    ...['--policy', 'auto'],
     ...['--python', join(bin, 'python'), '--workspace', join(folder, 'home')],
   ]);
   const { url, token } = system;
