@@ -130,14 +130,14 @@ test('a tensor leaves its card with its host, and is on a card of the next host'
   await printed(client, 'large[0].copy_(torch.tensor(5));');
   await system.until('the saved state lags', async () => (await system.kernel(id)).pinned[0]);
   const before = await executorOf(id);
-  await system.fault({ fault: 'move-every-cell', on: true });
+  await system.nbos(['hosts', 'drain', before.host]);
   assert.is(
     await printed(client, '# nbos: gpus=1\nprint(large[0].item()); del large'),
     '5.0',
     'saved for the move',
   );
   assert.is.not((await executorOf(id)).host, before.host);
-  await system.fault({ fault: 'move-every-cell', on: false });
+  await system.nbos(['hosts', 'enable', before.host]);
   const first = await executorOf(id);
   const host = async () => (await system.status()).hosts.find(({ id }) => id === first.host)!;
   system.kill((await host()).pid);

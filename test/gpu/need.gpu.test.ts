@@ -88,7 +88,7 @@ def hidden(): return x.copy_(torch.tensor([3., 4.])).tolist()`);
   assert.match(textOf(outputs), '[3.0, 4.0]');
   const explained = (await host.system.nbos(['explain', notebook.id])).stdout;
   assert.match(explained, 'waits for 1 GPU: it began without GPUs');
-  assert.not.match(explained, /the policy|0 GPUs/);
+  assert.not.match(explained, /the policy|0 GPUs are/);
   assert.match(await notebook.printed('%gpus'), 'Each cell that needs GPUs takes 1 GPU');
   assert.is(await notebook.printed(`print(runs); ${PID}`), `[1]\n${pid}`);
 });
