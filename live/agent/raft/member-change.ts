@@ -41,6 +41,25 @@ export class MemberChange {
     }
     if (remove !== undefined && isMember(node.config, remove))
       await this.#step({ type: 'remove', member: remove }, undefined);
+    await this.#committed();
+  }
+
+  /**
+   * An earlier attempt may have left its entry uncommitted. The gateway deletes a removed member's
+   * log when it hears of success, and the others need that vote until they have the entry.
+   */
+  async #committed(): Promise<void> {
+    const { kernel, node, now } = this.#deps;
+    while (node.configPending) {
+      if (this.#proposals.stopped !== undefined) throw this.#proposals.stopped;
+      if (node.role !== 'leader') throw this.#notLeader();
+      if (now() >= this.#deadline)
+        throw new NbosError(
+          'no-quorum',
+          `kernel ${kernel}: its last change of members is not committed`,
+        );
+      await this.#proposals.pause();
+    }
   }
 
   async #step(change: ConfigChange, add: MemberAddress | undefined): Promise<void> {

@@ -290,6 +290,35 @@ test('a change asked of a follower names the leader', async () => {
   await world.close();
 });
 
+test('a removal counts as done only once it is committed, also when it is asked again', async () => {
+  const world = await started();
+  await runCell(world, 0, 'x=1', 1);
+  const [source, target, third] = world.hosts;
+  const remove = async (member: number): Promise<string> => {
+    let outcome = '';
+    source!.replica!.changeMembers(undefined, member).then(
+      () => (outcome = 'done'),
+      ({ code }) => (outcome = code),
+    );
+    await world.run(2 * GROUP_LIMITS.catchUpMs, () => outcome !== '');
+    return outcome;
+  };
+  await world.run(1_000);
+  assert.is(await remove(3), 'done');
+  third!.kill();
+  // The gateway deletes a removed log, whose vote the target of this move would need for ever.
+  target!.store.failing = true;
+  assert.is.not(await remove(1), 'done');
+  assert.is.not(await remove(1), 'done');
+  target!.kill();
+  target!.store.failing = false;
+  await Promise.all([target!.restart(), world.run(20_000)]);
+  assert.is(await remove(1), 'done');
+  source!.kill();
+  assert.is((await runCell(world, 1, 'x+=1', 2))?.type, 'end');
+  await world.close();
+});
+
 test('a removed replica leaves nothing behind', async () => {
   const world = await started();
   const [first] = world.hosts;
