@@ -310,7 +310,8 @@ export class LifecycleRunner {
       .catch((error: NbosError) => (error.code === 'link-timeout' ? ask() : Promise.reject(error)))
       .catch((error) => {
         log.warn({ err: error, kernel, host }, 'not removed');
-        // A host with a full disk finishes the removal by itself once it has room.
+        // Another host must delete the store's copy. A host with a full disk has done that, and
+        // deletes its log by itself once it has room.
         if (closed && error.code !== 'disk-full') this.#unpurged.add(kernel);
       })
       .finally(() => {

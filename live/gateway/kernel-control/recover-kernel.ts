@@ -67,6 +67,13 @@ export class RecoverKernel {
    */
   async fromStore(kernel: LiveKernel): Promise<Member | undefined> {
     const { loop, lifecycle, hosts, limits } = this.#options;
+    // The scheduler repeats a failed restore. An attempt that is under way may have read the store
+    // before the operator repaired it, so its failure does not answer this request.
+    const attempt = kernel.life.log;
+    if (attempt.is === 'restoring') {
+      await lifecycle.until(kernel, () => kernel.life.log !== attempt, limits.restoreMs);
+      if (attempt.replica.joined) return attempt.replica;
+    }
     const up = (): Member[] => [...kernel.members.values()].filter(({ host }) => hosts.isUp(host));
     // Ask the hosts which replicas they really have: a host may have come back without its disk.
     const reports = await Promise.all(up().map(({ host }) => this.#reportsOf(kernel, host)));

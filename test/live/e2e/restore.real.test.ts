@@ -195,8 +195,9 @@ live('what was changed in the store is refused, and the gateway need not know th
     await client.run(STATE);
     await untilSaved(system, id, 'double');
     await loseAll(system);
-    for (const what of ['tables', 'blobs']) {
-      tamper(system, what);
+    // Changing a byte again repairs it. The store is never whole in between.
+    for (const changes of [['tables'], ['blobs', 'tables']]) {
+      for (const what of changes) tamper(system, what);
       const refused = await system.nbos(['recover', id, '--from', 'store'], 60_000);
       // A kernel that has waited for too long is given up, and begins with the next cell.
       const isLater = /with its next cell/.test(refused.stdout);
@@ -205,13 +206,13 @@ live('what was changed in the store is refused, and the gateway need not know th
         : `${refused.status} ${refused.stderr}`;
       assert.match(said, isLater ? /store-corrupt/ : /^1 store-corrupt: /);
       assert.match(said, /damaged|changed|SHA-256|sealed/);
-      // Once more is undone.
-      tamper(system, what);
     }
     const none = await system.nbos(['recover', randomUUID(), '--from', 'store']);
     assert.match(none.stderr, /^change-refused: kernel .* was not found in the store/m);
+    tamper(system, 'blobs');
     const recovered = await system.nbos(['recover', id, '--from', 'store'], 60_000);
-    assert.is(recovered.status, 0, recovered.stderr);
+    // The scheduler repeats the earlier restore, and may have been first.
+    if (recovered.status !== 0) assert.match(recovered.stderr, /nothing is lost/, recovered.stderr);
     assert.is((await client.run(CHECK, WAIT)).text, EXPECTED);
   }),
 );

@@ -89,6 +89,20 @@ test('a store that does not answer: cells are told, and run once it does', async
   assert.is((await client.reply(client.run('print 1')))['status'], 'ok');
 });
 
+test('a recovery after a repair does not get the failure of an earlier attempt', async () => {
+  start(3);
+  const { kernel, client, live } = await notebook();
+  await client.reply(client.run('set x'));
+  kit.agents.save(kernel);
+  await until(() => !!live.front()!.position?.store?.saved, 'the store is up to date');
+  kit.agents.storeSays = new NbosError('store-unreachable', 'shelf: nobody there');
+  await loseHost(live);
+  await until(() => live.moving && live.life.restoreError !== undefined, 'an attempt is failing');
+  kit.agents.storeSays = undefined;
+  assert.ok((await kit.controlPlane.recover.fromStore(live))?.joined);
+  assert.ok(kit.agents.groups.get(kernel)!.log.units.has('x'));
+});
+
 test('a restart, when the store was asked in vain, begins empty', async () => {
   start(3, 1);
   const { kernel, client, live } = await notebook();
