@@ -1,4 +1,5 @@
 import { askTarget } from '../asking/choices.ts';
+import { isRevised } from '../config/config.ts';
 import { admitsReplica, chooseHost, couldHold } from '../hosts/admission.ts';
 import { hasBusyGpus, isBufferAtStake } from '../hosts/buffer.ts';
 import { placeContainer, startContainer } from '../hosts/containers.ts';
@@ -74,6 +75,8 @@ function place(state: State, session: Session): void {
 /** Stops a kernel that cannot be placed. Its waiting cells are rejected; a new cell reopens it. */
 function giveUp(state: State, session: Session, reason: Reason): void {
   session.failedStarts = 0;
+  // With the backoff that it has reached, the next cell would wait minutes for the same answer.
+  if (isRevised(state.config)) for (const each of session.avoided) each.failures = 0;
   if (session.executed > 0 && state.policy.stateWrite !== 'none') session.checkpointed = true;
   stopKernel(state, session);
   if (session.active === -1) return;

@@ -427,6 +427,7 @@ export class Cells {
     const { attempt, epoch, executor, count, devices, running, won } = entry;
     kernel.own.line.epoch = Math.max(kernel.line.epoch, epoch);
     kernel.own.line.nextAttempt = Math.max(kernel.line.nextAttempt, attempt + 1);
+    if (won) kernel.own.line.count = Math.max(kernel.line.count, count ?? 0);
     const cell = kernel.cells.get(entry.cell);
     const isAway = !kernel.members.has(executor) && kernel.life.minority === undefined;
     if (cell === undefined)

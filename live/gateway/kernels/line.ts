@@ -6,6 +6,7 @@ import type { OutputStreams } from './output-streams.ts';
 export class CellLine implements Line {
   readonly session: number;
   readonly isPerCell: boolean;
+  #newest = -1;
   readonly #streams: OutputStreams;
   /** cells that are not answered yet, by cell number, oldest first */
   readonly cells = new Map<number, Cell>();
@@ -52,6 +53,13 @@ export class CellLine implements Line {
 
   add(cell: Cell): void {
     this.cells.set(cell.cell, cell);
+    // A cell of an earlier gateway can become known after later ones, and still runs before them.
+    if (cell.cell < this.#newest)
+      for (const later of [...this.cells.values()].filter((each) => each.cell > cell.cell)) {
+        this.cells.delete(later.cell);
+        this.cells.set(later.cell, later);
+      }
+    this.#newest = Math.max(this.#newest, cell.cell);
     this.known.set(cellKey(cell.submit.session, cell.submit.msgId), cell);
   }
 

@@ -19,6 +19,7 @@ import type {
 } from '../../../live/wire/messages.ts';
 import { FakeCommand, type Say } from './fake-command.ts';
 import {
+  type Change,
   changeMembers,
   type FakeGroup,
   type FakeMember,
@@ -57,6 +58,8 @@ export class FakeAgents {
   gpus = 2;
   /** hosts whose processes do not start */
   readonly broken = new Set<string>();
+  /** by host, how many more writes its disk takes; other hosts have room */
+  readonly writesLeft = new Map<string, number>();
   /** what the store has, by kernel */
   readonly saved = new Map<string, SavedTable>();
   hasStore = true;
@@ -120,6 +123,47 @@ export class FakeAgents {
     this.startFailure = '';
     for (const [kernel, { members }] of this.groups)
       for (const member of members.keys()) this.#started(kernel, member);
+  }
+
+  /** The disks have room again, and the agents reopen the replicas that had stopped. */
+  freeDisks(): void {
+    this.writesLeft.clear();
+    for (const kernel of this.groups.keys())
+      for (const group of this.#logs.all(kernel))
+        for (const [member, each] of group.members) {
+          if (each.process !== 'dead') continue;
+          each.process = processAfter(group);
+          this.#back(kernel, group, member);
+        }
+  }
+
+  #canWrite(host: string): boolean {
+    const left = this.writesLeft.get(host);
+    if (left) this.writesLeft.set(host, left - 1);
+    return left !== 0;
+  }
+
+  /** Each member writes an entry, and stops if its disk is full. Throws without a majority. */
+  #write(kernel: string): FakeGroup {
+    const group = this.#quorum(kernel);
+    for (const [member, each] of group.members) {
+      if (each.process === 'dead' || this.#canWrite(each.host)) continue;
+      each.process = 'dead';
+      if (group.run?.start.executor === member) group.run = undefined;
+      const failed = { code: 'disk-full', message: 'no space left' };
+      this.#tellGateway(each.host, { t: 'replica-failed', kernel, member, ...failed });
+    }
+    return this.#quorum(kernel);
+  }
+
+  /** Adding and removing are separate entries, so a disk can become full between them. */
+  #changeMembers(host: string, { add, remove, ...about }: Change): void {
+    const group = this.#write(about.kernel);
+    if (add !== undefined && group.members.get(add.member)?.process === 'dead')
+      throw new NbosError('change-refused', 'the new member does not catch up');
+    if (add !== undefined) changeMembers(group, host, { ...about, add });
+    if (this.writesLeft.size > 0) this.#write(about.kernel);
+    if (remove !== undefined) changeMembers(group, host, { ...about, remove });
   }
 
   /** The agent is there again, its process and what that ran are not. One that rests stays so. */
@@ -250,11 +294,11 @@ export class FakeAgents {
         await this.#saveNow(request.kernel, request.member);
         return this.isOld ? undefined : { checked: 'read-back' };
       case 'propose':
-        this.#quorum(request.kernel);
+        this.#write(request.kernel);
         for (const entry of request.entries) this.apply(request.kernel, entry);
         return undefined;
       case 'change-members':
-        return changeMembers(this.#quorum(request.kernel), host, request);
+        return this.#changeMembers(host, request);
       case 'interrupt':
         this.groups.get(request.kernel)?.run?.end(true);
         return undefined;
@@ -310,7 +354,8 @@ export class FakeAgents {
     const group = this.groups.get(kernel);
     if (group === undefined) throw new NbosError('kernel-unknown', `no kernel ${kernel} here`);
     const alive = [...group.addresses].filter(
-      ([member, host]) => group.members.has(member) && !this.#gone.has(host),
+      ([member, host]) =>
+        (group.members.get(member)?.process ?? 'dead') !== 'dead' && !this.#gone.has(host),
     );
     if (alive.length * 2 <= group.addresses.size) throw new NbosError('no-quorum', 'no majority');
     return group;
@@ -366,6 +411,7 @@ export class FakeAgents {
       return;
     }
     if (wakes) throw new NbosError('kernel-unknown', `no kernel ${kernel} here`);
+    if (!this.#canWrite(host)) throw new NbosError('disk-full', 'no space left');
     if (group === undefined || (meta.visits === true && !joins)) {
       group = newGroup(new KernelLog(), 0);
       this.groups.set(kernel, group);
@@ -387,7 +433,7 @@ export class FakeAgents {
   #rest(kernel: string, member: number): void {
     const group = this.groups.get(kernel);
     const found = group?.members.get(member);
-    if (group === undefined || found === undefined) return;
+    if (group === undefined || found === undefined || found.process === 'dead') return;
     found.process = 'resting';
     const start = group.run?.start;
     if (start?.executor === member) this.#abort(kernel, start, 'executor-died');
@@ -439,7 +485,7 @@ export class FakeAgents {
   #reset(kernel: string, group: FakeGroup): void {
     group.run = undefined;
     for (const [member, each] of group.members) {
-      if (each.process === 'resting') continue;
+      if (each.process === 'resting' || each.process === 'dead') continue;
       each.process = 'starting';
       setTimeout(() => this.#started(kernel, member), this.startMs);
     }
@@ -451,7 +497,8 @@ export class FakeAgents {
     if (group === undefined) return;
     const { executor } = group.log;
     const member = group.members.get(executor);
-    if (member === undefined || !this.#hears(member.host) || member.process === 'resting') return;
+    if (member === undefined || !this.#hears(member.host)) return;
+    if (member.process === 'resting' || member.process === 'dead') return;
     member.process = 'starting';
     this.#tellGateway(member.host, { t: 'process-died', kernel, member: executor, exit: '9' });
     const start = group.run?.start;
@@ -466,7 +513,8 @@ export class FakeAgents {
 
   #run(kernel: string, group: FakeGroup, start: StartEntry): void {
     if (this.#gone.has(group.members.get(start.executor)?.host ?? '')) return;
-    if (group.members.get(start.executor)?.process === 'resting') {
+    const process = group.members.get(start.executor)?.process;
+    if (process === 'resting' || process === 'dead') {
       this.#abort(kernel, start, 'executor-died');
       return;
     }

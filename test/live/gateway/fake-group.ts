@@ -8,7 +8,8 @@ import type { GatewayRequest, KernelReport } from '../../../live/wire/messages.t
 
 export interface FakeMember {
   host: string;
-  process: 'starting' | 'ready' | 'resting';
+  /** `dead`: a write to its log has failed, so it takes no part in the group */
+  process: 'starting' | 'ready' | 'resting' | 'dead';
 }
 
 export interface FakeOutput {
@@ -60,7 +61,7 @@ export function newGroup(log: KernelLog, index: number): FakeGroup {
   };
 }
 
-type Change = Extract<GatewayRequest, { t: 'change-members' }>;
+export type Change = Extract<GatewayRequest, { t: 'change-members' }>;
 
 export function changeMembers(group: FakeGroup, host: string, { add, remove }: Change): void {
   const { addresses } = group;

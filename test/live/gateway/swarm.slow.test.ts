@@ -3,7 +3,7 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { FIRST_SEED, seedCount, seedsWith } from '../../seeds.ts';
 import { inVirtualTime } from '../../virtual-time.ts';
-import { Swarm } from './swarm/swarm.ts';
+import { type Extra, Swarm } from './swarm/swarm.ts';
 
 const SEEDS = seedCount(2_000);
 const REGRESSIONS = Object.values({
@@ -18,12 +18,20 @@ const JOB_REGRESSIONS = Object.values({
   'a full disk, a quota or a broken host fails a waiting job': [2, 9, 11],
   'a move to a broken host leaves a kernel without a majority': [102],
 }).flat();
+const DISK_REGRESSIONS = Object.values({
+  'the only log is deleted because it fails before its first heartbeat': [134, 572],
+  'the target of a move is deleted while its vote is needed': [1271],
+  'a cell waits minutes for a restore that has failed before': [467],
+  'a replaced log of a per-cell kernel runs its queue again': [1030],
+  'two cells get one execution count': [173, 1225],
+  'cells that are queued out of order stop the scheduler': [1279],
+}).flat();
 const FAILURES_SHOWN = 20;
 
 /** What was done, and what the gateway asked of its agents. */
-function live(seed: number, hasJobs = false): Promise<string[]> {
+function live(seed: number, extra?: Extra): Promise<string[]> {
   return inVirtualTime(async () => {
-    const swarm = new Swarm(seed, hasJobs);
+    const swarm = new Swarm(seed, extra);
     try {
       await swarm.live();
       return swarm.history;
@@ -36,10 +44,10 @@ function live(seed: number, hasJobs = false): Promise<string[]> {
   });
 }
 
-async function liveAll(seeds: Iterable<number>, hasJobs: boolean): Promise<void> {
+async function liveAll(seeds: Iterable<number>, extra?: Extra): Promise<void> {
   const failures: string[] = [];
   for (const seed of seeds)
-    await live(seed, hasJobs).catch((error) => {
+    await live(seed, extra).catch((error) => {
       if (SEEDS === 1) throw error;
       const found = error.actual === undefined ? '' : JSON.stringify(error.actual);
       failures.push(`NBOS_SEED=${seed} ${error.message} ${found}`.slice(0, 250));
@@ -48,10 +56,13 @@ async function liveAll(seeds: Iterable<number>, hasJobs: boolean): Promise<void>
 }
 
 test('kernels keep their cells and variables through random lives and failures', () =>
-  liveAll(seedsWith(SEEDS, REGRESSIONS), false));
+  liveAll(seedsWith(SEEDS, REGRESSIONS)));
 
 test('jobs beside them end as their commands did, and run no more often than allowed', () =>
-  liveAll(seedsWith(Math.ceil(SEEDS / 10), JOB_REGRESSIONS), true));
+  liveAll(seedsWith(Math.ceil(SEEDS / 10), JOB_REGRESSIONS), 'jobs'));
+
+test('they keep them when the disks of hosts become full, too', () =>
+  liveAll(seedsWith(Math.ceil(SEEDS / 10), DISK_REGRESSIONS), 'full disks'));
 
 test('cells are suspended and resumed, and kernels are forked, in those lives', async () => {
   let history = '';

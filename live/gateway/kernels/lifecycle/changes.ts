@@ -56,7 +56,9 @@ export function changeMembers(context: Context): void {
   const [change] = changes;
   if (change === undefined || change.isBusy || isFrozen || kernel.restoring) return;
   const { add } = change;
-  if (add !== undefined && change.remove?.leaving !== true && !isMove(context, add))
+  // A kernel's only log is removed by a later change, once its successor is ready.
+  const replaces = add !== undefined && !kernel.hasOneLog && !isMove(context, add);
+  if (replaces && change.remove?.leaving !== true)
     change.remove = othersOf(context, add).find(({ container }) => container === -1);
   const { remove } = change;
   const voters = votersToAsk(context, remove);

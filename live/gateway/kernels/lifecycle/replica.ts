@@ -128,20 +128,21 @@ export function failed(
   const { kernel } = context;
   kernel.life.lastFailure = typeof why === 'string' ? why : `${why.code}: ${why.message}`;
   kernel.life.failedStarts++;
-  const neverWas =
-    kernel.meta.replicas === 1 && !kernel.isPerCell && replica.position === undefined;
+  // A replica can have run cells before its first heartbeat, and then has their only copy.
+  const isUnused = replica.founders !== undefined || kernel.line.count === 0;
+  const neverWas = kernel.hasOneLog && replica.position === undefined && isUnused;
   if (replica.position !== undefined) replica.position.process = 'dead';
   const { changes } = kernel.life;
   const mayVote =
     replica.joined || changes.some(({ add, attempts }) => add === replica && attempts > 0);
-  // A migration's target may be one of two voters. Without its log, the other would never have a
-  // majority again, so the target first leaves the Raft group.
-  const hasSource = othersOf(context, replica).some(
-    ({ joined, container }) => joined && container !== -1,
-  );
-  if (kernel.hasOneLog && mayVote && hasSource && replica.catchUp !== undefined)
-    changes.push({ remove: replica, attempts: 0, isBusy: false });
-  else if (!replica.joined || neverWas) leave(context, replica);
+  // While a kernel with one replica moves, its group has two voters. Without this log the other
+  // would never have a majority again, so the log stays until the group has removed its member.
+  const voters = othersOf(context, replica).filter(({ joined }) => joined);
+  if (kernel.hasOneLog && mayVote && voters.length > 0) {
+    const hasSource = voters.some(({ container }) => container !== -1);
+    if (!replica.joined || (hasSource && replica.catchUp !== undefined))
+      changes.push({ remove: replica, attempts: 0, isBusy: false });
+  } else if (!replica.joined || neverWas) leave(context, replica);
   loseContainer(context, replica, blamesHost);
 }
 
@@ -171,10 +172,13 @@ export function leave({ kernel, view, effects }: Context, replica: Member): void
  * cell keeps the container, which belongs to the cell's run.
  */
 export function evict(context: Context, replicas: Iterable<Member>): void {
+  const { kernel, view } = context;
   for (const replica of [...replicas]) {
-    if (context.kernel.hasOneLog) context.kernel.life.evicted.push(replica.member);
+    // A later gateway must not run the queue of a log that returns after it was replaced.
+    if (kernel.hasOneLog || (kernel.isPerCell && !view.isUp(replica.host)))
+      kernel.life.evicted.push(replica.member);
     leave(context, replica);
-    if (!context.kernel.isPerCell) loseContainer(context, replica);
+    if (!kernel.isPerCell) loseContainer(context, replica);
   }
 }
 

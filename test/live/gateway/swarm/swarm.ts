@@ -71,6 +71,8 @@ function drawsOf(seed: number): (n: number) => number {
   };
 }
 
+/** What a life has besides notebooks. Without it, a seed draws what it always has. */
+export type Extra = 'jobs' | 'full disks';
 type About = { kernel?: string; member?: number };
 type Action = (notebook: Notebook) => unknown;
 
@@ -98,7 +100,7 @@ export class Swarm {
   readonly #happened = new Set<string>();
   readonly #sweep: Sweep | undefined;
 
-  constructor(seed: number, hasJobs = false) {
+  constructor(seed: number, extra?: Extra) {
     const draw = drawsOf(seed);
     const kind = KINDS[seed % KINDS.length]!;
     this.#draw = draw;
@@ -130,8 +132,10 @@ export class Swarm {
     this.agents.savesAlone = !this.#isPerCell && draw(4) > 0;
     this.agents.startMs = [1, 1, 40, 300][draw(4)]!;
     this.agents.saveMs = [1, 40, 300][draw(3)]!;
-    this.#sweep = hasJobs ? new Sweep(this.agents, draw) : undefined;
+    this.#sweep = extra === 'jobs' ? new Sweep(this.agents, draw) : undefined;
     this.#actions = this.#chooseActions();
+    if (extra === 'full disks')
+      for (const most of [1, 8]) this.#actions.push(['fill a disk', () => this.#fillDisk(most)]);
     this.history.push(
       `${kind.name} ${JSON.stringify({ hosts, store: this.agents.hasStore, limits })}`,
     );
@@ -429,7 +433,15 @@ export class Swarm {
     broken.add(hosts[this.#draw(hosts.length)]!);
   }
 
+  /** A host's disk becomes full after fewer than `most` writes, until the host is healed. */
+  #fillDisk(most: number): void {
+    const { writesLeft, hosts } = this.agents;
+    if (writesLeft.size === 0) writesLeft.set(hosts[this.#draw(hosts.length)]!, this.#draw(most));
+    this.history.push(`  writes left: ${[...writesLeft]}`);
+  }
+
   #heal(): void {
+    this.agents.freeDisks();
     if (this.agents.broken.size > 0) this.agents.mend();
     for (const host of this.#down) {
       this.agents.cut(host, false);
@@ -456,8 +468,10 @@ export class Swarm {
     if (isReboot || this.#isSingle || this.#down.size > 1) this.#heal();
     const before = this.#controlPlane;
     // Before a host has its log, a kernel ends with its gateway.
-    const isNowhere = ({ kernel }: Notebook): boolean =>
-      this.agents.logsOf(kernel).length === 0 && before.table.get(kernel)?.isForgotten !== true;
+    const isNowhere = ({ kernel }: Notebook): boolean => {
+      const { isForgotten, life } = before.table.get(kernel) ?? {};
+      return !isForgotten && (this.agents.logsOf(kernel).length === 0 || !!life?.beginsEmpty);
+    };
     if (this.#inState('open').some(isNowhere)) return;
     this.#sweep?.stop();
     before.close();
@@ -513,7 +527,9 @@ export class Swarm {
   }
 
   get #hasLostHosts(): boolean {
-    return ['lose a host', 'lose a majority', 'reboot'].some((name) => this.#happened.has(name));
+    return ['lose a host', 'lose a majority', 'reboot', 'fill a disk'].some((name) =>
+      this.#happened.has(name),
+    );
   }
 
   /** A per-cell kernel goes on with what the store has when its host is lost. */
@@ -569,7 +585,7 @@ export class Swarm {
   /** A cell is given up only if it may have begun, and its kernel can go on elsewhere. */
   #checkGivenUp(): void {
     // A cell also ends if its process has died and the host cannot start another.
-    if (this.#happened.has('break a host')) return;
+    if (this.#happened.has('break a host') || this.#happened.has('fill a disk')) return;
     const { hosts, hasStore, begun } = this.agents;
     const givenUp = this.#notebooks.flatMap((each) => each.givenUp());
     if (!this.#isSingle) {
@@ -585,8 +601,9 @@ export class Swarm {
     while (notebook.unanswered().length + kernel.cells.size > 0) {
       open = notebook.unanswered().length + kernel.cells.size;
       await this.#until(() => {
-        // Cells that cannot be suspended may be in the way.
-        for (const each of this.#isFairShare ? this.#controlPlane.table : [kernel])
+        // The endless cells of others may hold all GPUs.
+        const isCrowded = this.#isFairShare || this.agents.hosts.length === 1;
+        for (const each of isCrowded ? this.#controlPlane.table : [kernel])
           if (each.running !== undefined && !each.isKept && each.meta.userId === USER.id)
             void this.#controlPlane.kernels.interrupt(each.id);
         return notebook.unanswered().length + kernel.cells.size !== open;
