@@ -225,6 +225,11 @@ export class HostGpuAccess implements GpuAccess {
     return this.#foreignPrograms.filter(({ uuid }) => uuid === this.uuids[device]);
   }
 
+  /** False inside a pid namespace, as in a container or pod without the host's. */
+  get seesForeignProcesses(): boolean {
+    return seesAllProcesses(this.#files);
+  }
+
   /**
    * Whether the driver reports pids from another namespace than the agent's. Such pids are
    * unusable, because one could equal a kernel's pid by chance.
@@ -255,7 +260,7 @@ export class HostGpuAccess implements GpuAccess {
    * is outside the root pid namespace, where its pids may not match the driver's.
    */
   async #foreign(ours: readonly GpuUser[]): Promise<NvidiaProgram[]> {
-    if (!seesAllProcesses(this.#files)) return [];
+    if (!this.seesForeignProcesses) return [];
     const programs = await nvidiaPrograms(this.#nvidia);
     const own = new Set(programs.length === 0 ? [] : (await this.#processesOf(ours)).flat());
     return programs.filter(({ pid }) => !own.has(pid)).sort((a, b) => b.memoryMb - a.memoryMb);

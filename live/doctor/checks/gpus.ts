@@ -68,7 +68,15 @@ export const GPU_FEATURES: Check = {
     if (inventory.gpus.length === 0) return [];
     const contained = docker !== undefined;
     const access = new HostGpuAccess(inventory, pino({ level: 'silent' }), { contained, nvidia });
-    return [await parkingTold(data, { nvidia }), leasesTold(access.reason, contained)];
+    const told = [await parkingTold(data, { nvidia }), leasesTold(access.reason, contained)];
+    if (!access.seesForeignProcesses)
+      told.push(
+        warning(
+          'other programs on the GPUs go unnoticed, because this runs in a pid namespace',
+          "A cell may get a GPU that is in use. If others use these GPUs, share the host's namespace: docker run --pid=host, or hostPID in a pod.",
+        ),
+      );
+    return told;
   },
 };
 

@@ -160,8 +160,10 @@ test('process ids of a driver before 595 mean nothing in another pid namespace',
     return (await access.usedBy([{ id: 'k', pid: 41 }]))[0];
   };
   assert.equal(await used('580.105.08'), [1]);
+  assert.ok(access.seesForeignProcesses);
   rmSync(file('proc/self/ns/pid'));
   symlinkSync('pid:[4026532000]', file('proc/self/ns/pid'));
+  assert.not(access.seesForeignProcesses);
   assert.equal([await used('580.105.08'), await used('595.45.04')], [[], [1]]);
 });
 
