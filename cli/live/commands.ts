@@ -182,7 +182,7 @@ function addInspecting(program: Program): void {
   addCommand(
     program,
     'logs <kernel>',
-    "print the output of a kernel's running or latest cell, or of the job with this id",
+    "print the output of a kernel's running or latest cell, or of the job with this id or name",
     {
       cells: count('cells', 1, 'number of cells to show', { default: '1' }),
       follow: flag('keep printing until the cell or job ends'),

@@ -143,17 +143,18 @@ async function submit(given: Arguments, request: Partial<JobRequest>): Promise<v
 
 /** `nbos logs`: the log of a job, or else the output of a kernel's cells. */
 export async function showLogs(given: Arguments): Promise<void> {
-  const id = demandedText(given, 'kernel');
+  const word = demandedText(given, 'kernel');
   const client = new AdminClient(findSystem());
-  const isJob = JOB_ID.test(id) && (await client.json(pathOf(id)).catch(() => false));
+  const isId = JOB_ID.test(word) && (await client.json(pathOf(word)).catch(() => false));
+  const id = isId ? word : await newestJobNamed(client, word, given);
   const tail = numberOf(given, 'tail');
-  if (!isJob && tail !== undefined)
+  if (id === undefined && tail !== undefined)
     throw new NbosError(
       'job-unknown',
-      `no job has the id "${id}"`,
+      `no job has the id or name "${word}"`,
       '--tail is for jobs; for a kernel, use --cells.',
     );
-  if (!isJob) return (await import('../inspect/inspect-actions.ts')).showLogs(given);
+  if (id === undefined) return (await import('../inspect/inspect-actions.ts')).showLogs(given);
   // Ctrl-C ends this command at once, and leaves the job running.
   process.removeAllListeners('SIGINT').removeAllListeners('SIGTERM');
   const follows = isSet(given, 'follow');
@@ -162,6 +163,23 @@ export async function showLogs(given: Arguments): Promise<void> {
   const job = await remote.print(follows);
   const code = job.endedAt === null ? 0 : await reportEnd(job);
   if (follows) process.exitCode = code;
+}
+
+async function newestJobNamed(
+  client: AdminClient,
+  name: string,
+  given: Arguments,
+): Promise<string | undefined> {
+  // A gateway from before 0.3.0 has no jobs.
+  const all = await client.json<JobStatus[]>('/nbos/jobs').catch(() => []);
+  const named = all.filter((job) => job.name === name);
+  const newest = named.at(-1);
+  if (named.length > 1)
+    printNote(
+      given,
+      `job ${newest!.id} of ${newest!.user} is the newest of ${named.length} with this name`,
+    );
+  return newest?.id;
 }
 
 /** `nbos jobs`: prints a table of all jobs or of those with a name, or all about one job. */

@@ -169,7 +169,10 @@ export class Job {
   get #wait(): Wait | undefined {
     const { machine, state } = this;
     const { suspensionNotices, recovery } = this.#parts.controlPlane;
-    if (isHeld(machine)) return { cause: 'held' };
+    if (isHeld(machine)) {
+      const lost = this.#parts.variables.open(this.record) ? [] : this.record.envNames!;
+      return { cause: 'held', detail: lost.join(', ') };
+    }
     if (machine.wait !== undefined && machine.wait.cause !== 'scheduler') return machine.wait;
     if (state === 'running') return undefined;
     if (!recovery.isDone) return { cause: 'host' };

@@ -2,8 +2,11 @@ import type { WaitCause } from '../../api/job-types.ts';
 import type { Wait } from './state.ts';
 
 const WAITS: Record<WaitCause, (detail: string) => string> = {
-  held: () =>
-    'held, because it comes from a backup and may have run since. Use nbos release or nbos cancel.',
+  held: (lost) =>
+    'held, because it comes from a backup and may have run since. ' +
+    (lost
+      ? `Backups lack the values of --env (${lost}), so cancel it and submit it again.`
+      : 'Use nbos release or nbos cancel.'),
   'switched-off': () => 'waiting, because the operator has switched jobs off.',
   'earlier-jobs': () => 'waiting behind your earlier jobs.',
   quota: (detail) => `waiting for your quota: ${detail}`,

@@ -131,7 +131,8 @@ test('a job gets variables and threads, and is cancelled by name or by its time 
   await run.prints('b=c 1');
   const [id] = (await nbos(['cancel', 'lr']).ended).stdout.split(' ');
   assert.is((await run.ended).code, 143);
-  assert.is((await nbos(['logs', id!, '--tail', '1']).ended).stdout, 'b=c 1\n');
+  for (const word of [id!, 'lr'])
+    assert.is((await nbos(['logs', word, '--tail', '1']).ended).stdout, 'b=c 1\n');
   assert.is((await nbos('run --time 1s -- sleep 600'.split(' ')).ended).code, 124);
 });
 
