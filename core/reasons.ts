@@ -22,7 +22,8 @@ export const REASONS = {
   'rejected-kernel-queue-full': 'too many cells of the same notebook were waiting already',
   'rejected-attempts': 'every attempt to run it failed, as often as the limit allows',
   'rejected-too-large': 'it asks for more than any host has',
-  'aborted-executor-lost': 'the process that ran it was lost',
+  'aborted-executor-lost':
+    'the process that ran it was lost; a live cell that waits for a silent host continues as a new run',
   'aborted-cancelled': 'it was cancelled before it ran',
 } as const;
 

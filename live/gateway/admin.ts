@@ -155,7 +155,9 @@ export class Admin {
       savedMs,
       ...storeOf(kernel),
       ...(kernel.life.awaited &&
-        meta.sessionType !== JOB_SESSION && { waitsForHost: awayNotice(kernel) }),
+        meta.sessionType !== JOB_SESSION && {
+          waitsForHost: awayNotice(kernel, this.#options.controlPlane.hosts),
+        }),
       ...this.#shortage(kernel),
       gpus: (dynamicRequests ? usualNeed(meta) : meta.need).gpuMillis / 1000,
       idleMs: kernel.cells.size > 0 ? 0 : Math.max(0, Date.now() - kernel.activity.lastActivityMs),

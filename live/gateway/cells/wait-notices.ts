@@ -115,7 +115,7 @@ export class WaitNotices {
   }
 
   #sayCutOff(kernel: LiveKernel, cell: Cell): void {
-    const text = `${CUT_OFF}\n${awayNotice(kernel)}`.trim();
+    const text = `${CUT_OFF}\n${awayNotice(kernel, this.#hosts)}`.trim();
     if (!isInteractive(cell.submit) || this.#said.get(cell)?.text === text) return;
     this.#send(kernel, cell, text, 'cut-off');
   }
@@ -196,7 +196,7 @@ export class WaitNotices {
     const { state } = this.#core;
     const session = state.sessions[kernel.session];
     const execution = session === undefined ? undefined : state.executions.slots[session.active];
-    if (kernel.life.awaited !== undefined) return WAITING + awayNotice(kernel);
+    if (kernel.life.awaited !== undefined) return WAITING + awayNotice(kernel, this.#hosts);
     if (kernel.lostQuorum)
       return (
         `${WAITING}too few replicas of this kernel answer. ` +

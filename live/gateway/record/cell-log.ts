@@ -27,7 +27,14 @@ export function cellLog(table: KernelTable, hosts: Hosts, log: Logger) {
         delayMs: delayOf(execution) - abortedMs,
         runMs: execution.steps[RUN]! + abortedMs,
       };
-      log.info(about, 'a cell ended');
+      // The scheduler forgets the cells of a silent host, but the gateway may keep them. That is
+      // known once the effects have been performed.
+      queueMicrotask(() => {
+        const kept = status === 'aborted' ? kernel?.cells.get(cell) : undefined;
+        if (kept === undefined || kept.ending || kept.decision) log.info(about, 'a cell ended');
+        else if (kept.state === 'running')
+          log.info({ kernel: about.kernel, cell }, 'a cell waits for its host');
+      });
     }
   };
 }

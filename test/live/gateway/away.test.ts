@@ -1,7 +1,9 @@
+import { pino } from 'pino';
 import * as assert from 'uvu/assert';
 import { batchFcfs } from '../../../core/policies/batch-fcfs.ts';
 import { NOTEBOOK_REPLY, NOTEBOOK_REQUEST } from '../../../live/api/notebook-status.ts';
 import { executionOf } from '../../../live/gateway/cells/core-terms.ts';
+import { cellLog } from '../../../live/gateway/record/cell-log.ts';
 import { ENDLESS_GRACE } from '../../../live/log/grace-period.ts';
 import { virtualSuite } from '../../virtual-time.ts';
 import {
@@ -162,6 +164,45 @@ for (const [which, hosts, hasStore, options] of STALLS)
     for (const cell of cells) assert.is((await client.reply(cell))['status'], 'ok');
     assert.is((await rival.reply(waiting))['status'], 'ok');
   });
+
+test('the log does not call a cell aborted that waits for its host', async () => {
+  const lines: { msg: string; status?: string }[] = [];
+  const log = pino({}, { write: (line) => void lines.push(JSON.parse(line)) });
+  const { agents, id, client, kernel, host } = await site(1, false, {
+    witness: ({ table, hosts }) => ({ observers: [cellLog(table, hosts, log)] }),
+  });
+  const cells = [client.run('hang'), client.run('set b')];
+  await until(() => kernel.running !== undefined, 'the cell runs');
+  for (const isCut of [true, false]) {
+    agents.cut(host, isCut);
+    await pause(LONG_MS);
+  }
+  agents.end(id);
+  for (const cell of cells) await client.reply(cell);
+  assert.equal(
+    lines.map(({ msg, status = msg }) => status),
+    ['completed', 'a cell waits for its host', 'completed', 'completed'],
+  );
+});
+
+test('nobody is told to wait for a host that was revoked', async () => {
+  const { agents, client, host } = await site(2, false);
+  agents.kill(host);
+  kit.controlPlane.hosts.revoke(host);
+  const notice = await client.reply(client.run('set b', IN_NOTEBOOK), 'display_data');
+  assert.match(JSON.stringify(notice), 'has removed that host');
+});
+
+test('a drain has the kernels that stay verified at once', async () => {
+  const { agents, id, kernel, host } = await site(1, false);
+  const report = { ...kernel.report, verification: 'pending', savedMs: 0 } as const;
+  kit.controlPlane.notice(host, { ...report, t: 'kernel-state', kernel: id }, []);
+  const isAsked = (): boolean => agents.requests.some(({ t }) => t === 'flush-replica');
+  await pause(LONG_MS);
+  assert.not(isAsked());
+  kit.controlPlane.drains.begin(kit.controlPlane.hosts.get(host)!);
+  await until(isAsked, 'the host is asked to verify');
+});
 
 test('an interrupt reaches a cell when its host returns', async () => {
   const { agents, id, client, kernel, host } = await site(1, false);

@@ -174,7 +174,10 @@ function vacancyFor({ kernel, view }: Context, replica: Member): number {
 }
 
 /** Tells the user that the kernel waits for its host, and how to go on; '' if it does not wait. */
-export function awayNotice({ id, life, meta }: LiveKernel): string {
+export function awayNotice(
+  { id, life, meta }: LiveKernel,
+  hosts: { get(id: string): { isRevoked: boolean } | undefined },
+): string {
   const { lastFailure } = life;
   if (life.awaited === undefined) return '';
   const { host, position, isMissing } = life.awaited;
@@ -187,8 +190,11 @@ export function awayNotice({ id, life, meta }: LiveKernel): string {
     position?.store === undefined || meta.language !== 'python'
       ? ''
       : ` To go on from the older copy in the store, run: nbos recover ${id} --from store`;
+  const outlook = hosts.get(host)?.isRevoked
+    ? 'an operator has removed that host from the site'
+    : `${trouble}. The kernel continues when that copy is back`;
   return (
-    `${host} has the only up-to-date copy of this kernel, and ${trouble}. The kernel continues ` +
-    `when that copy is back. To go on without the variables, restart the kernel.${older}`
+    `${host} has the only up-to-date copy of this kernel, and ${outlook}. ` +
+    `To go on without the variables, restart the kernel.${older}`
   );
 }

@@ -17,6 +17,7 @@ export function reconcile(context: Context): void {
     replica.rest.isCold ||= !kernel.isPerCell && hasEndedLate(replica, context);
   // A migration to a hibernated replica finishes only once that replica has a process.
   for (const replica of wakeable(context)) if (isMove(context, replica)) wake(context, replica);
+  if (delaysDrain(context)) verifyNow(context);
   const goal = wanted(context);
   if (goal === 'all') wakeOthers(context);
   else if (goal === 'front') restAll(context, kernel.front());
@@ -31,16 +32,26 @@ export function reconcile(context: Context): void {
  * `hibernatePinnedAfterMin`.
  */
 function hibernate(context: Context): void {
-  const { kernel, view, now } = context;
+  const { kernel } = context;
   const { life, isUnverified } = kernel;
   const { verification } = kernel.report;
   if (!isUnverified || kernel.isKept || life.sleep === 'forced') restAll(context);
-  else if (verification === 'pending') {
-    if (now < life.sleepAgainAt) return;
-    life.sleepAgainAt = now + view.limits.restoreMs;
-    askToVerify(context, kernel.original!);
-  } else if (life.sleep === 'asked') life.sleep = 'when-idle';
+  else if (verification === 'pending') verifyNow(context);
+  else if (life.sleep === 'asked') life.sleep = 'when-idle';
   else restAll(context);
+}
+
+function verifyNow(context: Context): void {
+  const { kernel, view, now } = context;
+  if (now < kernel.life.sleepAgainAt) return;
+  kernel.life.sleepAgainAt = now + view.limits.restoreMs;
+  askToVerify(context, kernel.original!);
+}
+
+/** A drain waits for verification, which an agent begins by itself only after a minute of rest. */
+function delaysDrain({ kernel, view }: Context): boolean {
+  if (kernel.report.verification !== 'pending' || kernel.running !== undefined) return false;
+  return view.core.hosts[view.numberOf(kernel.original?.host ?? '')]?.state === 'draining';
 }
 
 /** Whether a process has stopped after the gateway had given up waiting for it. */
