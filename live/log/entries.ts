@@ -69,6 +69,11 @@ export interface KernelMeta {
    */
   keepsRunning?: boolean;
   /**
+   * Sessions of the latest pages that reattached to unfinished cells. No cell names these sessions,
+   * so the next gateway would otherwise take them for new clients.
+   */
+  followers?: readonly string[];
+  /**
    * Message that tells the user which cells the kernel's last shutdown ended. '' or absent once the
    * user has sent another cell.
    */
@@ -378,12 +383,21 @@ export interface Annotation {
   removedAt?: number;
   detachedAt?: number;
   keepsRunning?: boolean;
+  followers?: readonly string[];
   loss?: string;
   recovered?: Recovered;
   annotatedAt?: number;
 }
 
-const OPTIONAL = ['file', 'cellNeed', 'detachedAt', 'keepsRunning', 'loss', 'recovered'] as const;
+const OPTIONAL = [
+  'file',
+  'cellNeed',
+  'detachedAt',
+  'keepsRunning',
+  'followers',
+  'loss',
+  'recovered',
+] as const;
 
 /** The session type of a fork until it has its variables and its notebook. */
 export const UNFINISHED_FORK = 'unfinished-fork';

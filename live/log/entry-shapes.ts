@@ -63,6 +63,7 @@ const DELTA: Shape = {
 const DETACHMENT: Shape = {
   detachedAt: optional(isDuration),
   keepsRunning: optional((value) => typeof value === 'boolean'),
+  followers: optional((sessions) => areAll(sessions, isText)),
   loss: optional(isText),
 };
 

@@ -299,8 +299,8 @@ export class Delivery {
       this.detach(kernel, other);
     }
     const { positions, replay } = kernel.own.audience;
-    if (connection.reconnects && session !== '' && !positions.has(session))
-      positions.set(session, -1);
+    const returns = connection.reconnects || kernel.meta.followers?.includes(session);
+    if (returns && session !== '' && !positions.has(session)) positions.set(session, -1);
     const isTakenOver = positions.get(session) === -1;
     const link: ClientLink = {
       client,

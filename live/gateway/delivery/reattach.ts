@@ -14,6 +14,8 @@ import { isCounted, isInteractive, sourceOf } from '../kernels/request.ts';
  */
 const LONG_CELL_MS = 60_000;
 const CELLS_NAMED = 5;
+const FOLLOWERS_KEPT = 8;
+const SESSION_CHARS = 128;
 
 function notebookCells({ cells, line: { decided } }: LiveKernel): Cell[] {
   return [...decided.values(), ...cells.values()].filter(
@@ -27,6 +29,14 @@ export function reattachCells(kernel: LiveKernel, session: string | undefined): 
   return notebookCells(kernel)
     .filter(({ outputs }) => outputs !== 'saved')
     .map(({ submit }) => ({ msgId: submit.msgId, session: submit.session, ...sourceOf(submit) }));
+}
+
+/** The kernel's followers after a page has reattached; undefined if they stay the same. */
+export function followersWith({ cells, meta }: LiveKernel, session = ''): string[] | undefined {
+  const { followers = [] } = meta;
+  const isNew = session !== '' && session.length <= SESSION_CHARS && !followers.includes(session);
+  const follows = [...cells.values()].some(({ submit }) => submit.session !== session);
+  return isNew && follows ? [...followers, session].slice(-FOLLOWERS_KEPT) : undefined;
 }
 
 /** A cell's state and outputs at this moment; undefined if the cell is no longer known. */
@@ -68,7 +78,8 @@ export function missedNote(kernel: LiveKernel, { submit }: Cell): string {
   const told = notebookCells(kernel).filter(
     (cell) => missed.includes(cell) && cell.submit.session !== submit.session,
   );
-  if (told.length === 0 || kernel.audience.reattached === submit.session) return '';
+  const reattached = [kernel.audience.reattached, ...(kernel.meta.followers ?? [])];
+  if (told.length === 0 || reattached.includes(submit.session)) return '';
   const lines = told.slice(0, CELLS_NAMED).map((cell) => `  ${outcome(cell)}: ${cellTitle(cell)}`);
   if (told.length > CELLS_NAMED) lines.push(`  and ${told.length - CELLS_NAMED} more`);
   const name = kernel.meta.path.split('/').at(-1) || 'NOTEBOOK.ipynb';

@@ -19,7 +19,7 @@ import { isSuspended } from '../cells/core-terms.ts';
 import type { SuspensionNotices } from '../cells/suspension-notices.ts';
 import type { WaitNotices } from '../cells/wait-notices.ts';
 import { answerOf } from '../delivery/answers.ts';
-import { cellOutputs, reattachCells } from '../delivery/reattach.ts';
+import { cellOutputs, followersWith, reattachCells } from '../delivery/reattach.ts';
 import { currentNeed } from '../kernels/cell.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import { whyAwake } from '../kernels/lifecycle/status.ts';
@@ -91,7 +91,7 @@ export class NotebookRequests {
             fork: await this.#options.fork(kernel, client.user, request.fork),
           }),
           ...this.#status(kernel, client.page ?? ''),
-          ...reattach(kernel, link, header, request),
+          ...reattach(kernel, link, header, request, this.#options),
         }),
       )
       .catch(
@@ -214,6 +214,7 @@ function reattach(
   { client }: ClientLink,
   header: Uint8Array,
   request: Request,
+  { tellLife }: Uses<'tellLife'>,
 ) {
   for (const cell of kernel.line.decided.values())
     if (cell.cell < (request.saved ?? 0)) cell.outputs = 'saved';
@@ -224,7 +225,11 @@ function reattach(
     const content = JSON.stringify({ msgId: request.outputs, ...outputs });
     client.send('iopub', answerOf(CELL_OUTPUTS, kernel.id, header, content));
   }
-  return request.cells ? { cells: reattachCells(kernel, readField(header, 'session')) } : {};
+  if (!request.cells) return {};
+  const session = readField(header, 'session');
+  const followers = followersWith(kernel, session);
+  if (followers !== undefined) tellLife(kernel, { kind: 'annotated', fields: { followers } });
+  return { cells: reattachCells(kernel, session) };
 }
 
 function pendingInput({ running, routing }: LiveKernel): Pick<NotebookStatus, 'input'> {

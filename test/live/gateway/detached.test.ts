@@ -7,7 +7,7 @@ import {
 } from '../../../live/api/notebook-status.ts';
 import { statusMessage } from '../../../live/gateway/delivery/answers.ts';
 import type { GatewayLimits } from '../../../live/gateway/limits.ts';
-import { bytesOf, messageOf, newHeader } from '../../../live/jupyter/headers.ts';
+import { bytesOf, messageOf, newHeader, streamNote } from '../../../live/jupyter/headers.ts';
 import { virtualSuite } from '../../virtual-time.ts';
 import {
   Client,
@@ -196,5 +196,31 @@ test("the status of the gateway's own request is hidden while a cell runs", asyn
     [seq + 1, length],
   );
 });
+
+for (const endsMeanwhile of [false, true])
+  test(`a page that follows a cell ${endsMeanwhile ? 'to its end ' : ''}gets each output once from the next gateway, and no note`, async () => {
+    const { id, kernel, cell } = await training();
+    const { start } = kit.agents.groups.get(id)!.run!;
+    const parent = bytesOf(kernel.running!.submit.header);
+    const print = (text: string) => kit.agents.output(id, start, streamNote(text, parent, id));
+    const pages = ['second', 'third'].map((each) => new Client(each).attach(kit.controlPlane, id));
+    for (const page of pages) await ask(page, { cells: true });
+    print('before ');
+    await pause(1_000);
+    kit.controlPlane.close();
+    print('meanwhile');
+    kit.controlPlane = newControlPlane(kit.agents);
+    kit.agents.connect(kit.controlPlane);
+    await pause(1_000);
+    if (endsMeanwhile) kit.agents.end(id);
+    await pause(1_000);
+    for (const page of pages) page.attach(kit.controlPlane, id).ask('kernel_info_request', {});
+    if (!endsMeanwhile) kit.agents.end(id);
+    const note = await nextCellText(pages[0]!);
+    for (const page of pages) {
+      assert.equal([page.text(cell), note], ['before meanwhile', '0\n']);
+      assert.is(page.of(cell, 'status').at(-1)!['execution_state'], 'idle');
+    }
+  });
 
 test.run();
