@@ -36,7 +36,9 @@ export interface Kernel {
   readonly statusChanged: Signal<string>;
   requestExecute(content: object): {
     onIOPub: (message: Message) => void;
-    readonly done: Promise<{ content: { status: string; evalue?: string } }>;
+    readonly done: Promise<{
+      content: { status: string; evalue?: string; nbos_needs_force?: string };
+    }>;
   };
   sendInputReply(content: object, parent: object): void;
   sendControlMessage(message: object, expectReply: boolean): KernelFuture;
@@ -126,7 +128,11 @@ export interface Application {
 }
 
 export interface FileBrowser {
-  readonly model: { readonly path: string };
+  readonly model: {
+    readonly path: string;
+    readonly restored: Promise<void>;
+    cd(path: string): Promise<void>;
+  };
   selectedItems(): Iterable<{ path: string }>;
 }
 

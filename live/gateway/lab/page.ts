@@ -70,7 +70,6 @@ async function labPage(context: ApiContext, { lab, files, accounts }: LabPagePar
     mode: mode === 'doc' ? 'single-document' : 'multiple-document',
     workspace,
     treePath: context.req.param('path') ?? '',
-    preferredPath: `/${(await files.of(user)).home}`,
     // Older servers cannot take a file in chunks, so JupyterLab asks for the version.
     notebookVersion: '[2, 21, 0]',
     terminalsAvailable: true,
@@ -79,6 +78,7 @@ async function labPage(context: ApiContext, { lab, files, accounts }: LabPagePar
     federated_extensions: [...extensions, { name: EXTENSION_NAME, ...ownExtension().build }],
     disabledExtensions: [...pageConfig.disabledExtensions, ...CANNOT_WORK],
     nbosUser: user.id,
+    nbosHome: (await files.of(user)).home,
   };
   context.header('content-security-policy', "frame-ancestors 'none'");
   context.header('cache-control', 'no-store');

@@ -202,6 +202,35 @@ check('settings, layout and terminals belong to one user, and so does trust', as
   await bob.getByText('This link signs you in as ann').waitFor();
 });
 
+check('the last folder is restored, also if the file browser refreshes meanwhile', async () => {
+  const page = await site.signIn('bob', 'lab/workspaces/course');
+  const isIn = (path: string) =>
+    page.locator('.jp-Launcher').getByText(path, { exact: true }).waitFor();
+  mkdirSync(join(site.work, 'bob/course'), { recursive: true });
+  await isIn('bob');
+  const saved = page.waitForResponse((each) =>
+    /:cwd":\{"path":"bob\/course"/.test(each.request().postData() ?? ''),
+  );
+  await page.locator('.jp-DirListing-item').getByText('course').dblclick();
+  await saved;
+  // Each listing is answered in its turn, after a refresh such as JupyterLab's timer causes.
+  const refresh = `new Promise((done) => {
+    document.querySelector('[data-command="filebrowser:refresh"]')?.click();
+    requestAnimationFrame(() => requestAnimationFrame(done));
+  })`;
+  let turn: Promise<unknown> = Promise.resolve();
+  await page.route(/api\/contents/, (route) => {
+    turn = turn
+      .then(() => page.evaluate(refresh))
+      .then(() => route.continue())
+      .catch(String);
+  });
+  await page.goto(`${site.url}/lab/workspaces/course`);
+  await Promise.any([isIn('bob/course'), page.getByRole('dialog').waitFor()]);
+  assert.equal(await page.getByRole('dialog').allInnerTexts(), []);
+  await page.close();
+});
+
 check('a page of another origin gets neither requests nor WebSockets', async () => {
   const page = await site.signIn('ann', '');
   const socket = `new Promise((end) => {

@@ -24,6 +24,7 @@ export function addServedCommands(
   menu: MainMenu,
 ): void {
   const base = lab.PageConfig.getOption('baseUrl');
+  startAtHome(lab, browser).catch(console.warn);
   const showJob = addJobsPanel(lab, app, base);
   const add = (id: string, label: string, act: () => Promise<unknown>, more = {}): string => {
     const execute = () => act().catch(({ message }) => lab.showErrorMessage(label, message));
@@ -67,6 +68,17 @@ export function addServedCommands(
   app.docRegistry.addWidgetExtension('Notebook', {
     createNew: (panel) => void findKernel(lab, app, base, panel),
   });
+}
+
+/**
+ * Shows the user's directory, unless a link or the workspace names another. JupyterLab's option
+ * `preferredPath` would not do: version 4.6 restores the last folder by a relative path, and a
+ * refresh at that moment returns to the preferred folder, below which that path does not exist.
+ */
+async function startAtHome({ PageConfig }: Lab, { model }: FileBrowser): Promise<void> {
+  if (PageConfig.getOption('treePath') !== '') return;
+  await model.restored;
+  if (model.path === '') await model.cd(`/${PageConfig.getOption('nbosHome')}`);
 }
 
 /** A terminal starts in the folder that the file browser shows, wherever that lies on the host. */
