@@ -14,22 +14,35 @@ const MESSAGE = z.union([
   z.tuple([z.literal('set_size'), SIZE.shape.rows, SIZE.shape.columns]).rest(z.unknown()),
 ]);
 
+/** Input that a shell has not got yet. All pages of the terminal share it, which keeps its order. */
+interface PendingInput {
+  typed: Buffer;
+  size?: TerminalSize | undefined;
+  isSending: boolean;
+  /** number of relays that pass this input on */
+  relays: number;
+}
+
+const pendingInputs = new WeakMap<Job, PendingInput>();
+
 /** Connects a shell job to a page, in the protocol of terminado. */
 export class TerminalRelay {
   readonly #ws: WebSocket;
   readonly #job: Job;
-  #typed = Buffer.alloc(0);
-  #size: TerminalSize | undefined;
+  readonly #input: PendingInput;
 
   constructor(ws: WebSocket, job: Job) {
     this.#ws = ws;
     this.#job = job;
+    this.#input = pendingInputs.get(job) ?? { typed: Buffer.alloc(0), isSending: false, relays: 0 };
+    pendingInputs.set(job, this.#input);
   }
 
-  /** Resolves when the page has left or the shell has ended. */
+  /** Resolves when the page has left and its input is passed on, or when the shell has ended. */
   async run(): Promise<void> {
     this.#ws.on('message', (data) => this.#receive(String(data)));
     this.#ws.on('close', () => this.#job.waiters.changed());
+    this.#throttle();
     await this.#send('setup', {});
     await Promise.all([this.#showOutput(), this.#passInput()]);
   }
@@ -84,28 +97,52 @@ export class TerminalRelay {
       this.#ws.close(1008, 'expected stdin or set_size');
       return;
     }
-    if (message[0] === 'set_size') this.#size = { rows: message[1], columns: message[2] };
-    else this.#typed = Buffer.concat([this.#typed, Buffer.from(message[1])]);
-    if (this.#typed.length > MOST_TYPED_BYTES) this.#ws.pause();
+    const input = this.#input;
+    if (message[0] === 'set_size') input.size = { rows: message[1], columns: message[2] };
+    else input.typed = Buffer.concat([input.typed, Buffer.from(message[1])]);
+    this.#throttle();
     this.#job.waiters.changed();
   }
 
+  #throttle(): void {
+    if (this.#input.typed.length > MOST_TYPED_BYTES) this.#ws.pause();
+    else this.#ws.resume();
+  }
+
   async #passInput(): Promise<void> {
-    const job = this.#job;
+    const [job, input] = [this.#job, this.#input];
     const isDue = (): boolean =>
-      job.state === 'running' && (this.#typed.length > 0 || this.#size !== undefined);
-    while (this.#isOpen) {
-      // Empty input tells the job that it still has a client.
-      await job.input({});
-      await this.#until(isDue);
-      if (!isDue()) continue;
-      const [bytes, size] = [this.#typed.subarray(0, INPUT_BYTES), this.#size];
-      [this.#typed, this.#size] = [this.#typed.subarray(INPUT_BYTES), undefined];
-      if (this.#typed.length <= MOST_TYPED_BYTES) this.#ws.resume();
-      // Several pages share a terminal, so input has no offset, and a retry could type it twice.
-      const isTaken = await job.input({ data: bytes.toString('base64'), size });
-      if (!isTaken && bytes.length > 0 && !job.record.end)
-        await this.#note('the shell has not confirmed your last input.');
+      job.state === 'running' &&
+      !input.isSending &&
+      (input.typed.length > 0 || input.size !== undefined);
+    // The last relay outlives its page until the shell has got what was typed.
+    const isNeeded = (): boolean =>
+      this.#isOpen || (input.relays === 1 && input.typed.length > 0 && !job.record.end);
+    input.relays++;
+    try {
+      while (isNeeded()) {
+        // Empty input tells the job that it still has a client.
+        if (this.#isOpen) await job.input({});
+        await job.waiters.until(() => isDue() || !isNeeded(), CHECK_MS);
+        if (isDue()) await this.#sendInput();
+        this.#throttle();
+      }
+    } finally {
+      input.relays--;
     }
+  }
+
+  async #sendInput(): Promise<void> {
+    const [job, input] = [this.#job, this.#input];
+    const [bytes, size] = [input.typed.subarray(0, INPUT_BYTES), input.size];
+    [input.typed, input.size] = [input.typed.subarray(INPUT_BYTES), undefined];
+    input.isSending = true;
+    // Several pages share a terminal, so input has no offset, and a retry could type it twice.
+    const isTaken = await job.input({ data: bytes.toString('base64'), size }).finally(() => {
+      input.isSending = false;
+      job.waiters.changed();
+    });
+    if (!isTaken && bytes.length > 0 && !job.record.end)
+      await this.#note('the shell has not confirmed your last input.');
   }
 }
