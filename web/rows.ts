@@ -171,7 +171,9 @@ function ofKernel(kernel: KernelStatus | undefined) {
 /** A row for a kernel that the gateway lists but the scheduler's state does not. */
 function liveNotebook(kernel: KernelStatus): NotebookRow {
   const { id, user, state, replicas, executor, gpus = 0 } = kernel;
-  const now = { 'lost-quorum': 'lost', asleep: 'asleep', idle: 'idle' } as const;
+  const [first] = kernel.queue;
+  const busy = first?.state === 'waiting' || first?.isLoading ? 'waiting' : 'running';
+  const now = { 'lost-quorum': 'lost', asleep: 'asleep', idle: 'idle', busy } as const;
   return {
     ...{ id, user, gpus, kernel, why: '' },
     name: nameOf(kernel),

@@ -249,4 +249,18 @@ test('hosts raise no false alarm while the view of the scheduler is loading', ()
   assert.match(faults(told('h1', { state: 'drained' }))[0]!.what, /^No host is in service/);
 });
 
+test('a busy notebook has its state before the journal has loaded', () => {
+  const cell = { cell: 1, isAccepted: true, reason: '', sinceMs: 0 };
+  const queues: KernelStatus['queue'][] = [
+    [{ ...cell, state: 'running' }],
+    [{ ...cell, state: 'waiting' }],
+    [{ ...cell, state: 'running', isLoading: true }],
+  ];
+  const kernels = queues.map((queue, at) => kernelStatus(`k${at}`, { state: 'busy', queue }));
+  assert.equal(
+    notebookRows(undefined, status([], kernels)).map(({ state }) => state),
+    ['running', 'waiting', 'waiting'],
+  );
+});
+
 test.run();
