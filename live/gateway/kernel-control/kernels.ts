@@ -234,8 +234,8 @@ export class Kernels implements KernelService {
     if (kernel.isKept) this.#options.quotas.admit(kernel.meta);
     kernel.own.activity.claimedUntil = performance.now() + CLAIM_MS;
     kernel.activity.used(Date.now());
-    noteReopened(kernel);
     const { path, name, sessionType, jupyterSession, file = '' } = wanted;
+    noteReopened(kernel, file);
     const fields = { path, name, sessionType, jupyterSession, file, removedAt: 0, detachedAt: 0 };
     await this.#note(kernel, { kind: 'annotated', fields });
     return this.#model(kernel);

@@ -31,11 +31,11 @@ function isFree(kernel: LiveKernel): boolean {
 }
 
 /** Leaves the notice for the first cell after a notebook has claimed an existing kernel. */
-export function noteReopened({ notices, meta, restarting, line }: LiveKernel): void {
+export function noteReopened({ notices, meta, restarting, line }: LiveKernel, file: string): void {
   if (notices.has('forked') && !restarting) return;
   notices.take();
   if (!restarting && (line.count > 0 || meta.loss))
-    notices.add({ kind: 'reopened', loss: meta.loss });
+    notices.add({ kind: 'reopened', loss: meta.loss, isByName: file === '' || file !== meta.file });
 }
 
 /**

@@ -7,8 +7,8 @@ export type KernelNotice =
   /** A kernel of another language than Python gets a new process for each cell. */
   | { kind: 'forgets' }
   | { kind: 'forked'; notebook: string; when: string }
-  /** `loss` names the cells that the last shutdown ended. */
-  | { kind: 'reopened'; loss: string | undefined }
+  /** `loss` names the cells that the last shutdown ended. `isByName`: the file may be another. */
+  | { kind: 'reopened'; loss: string | undefined; isByName: boolean }
   /** A returning host has made a kernel of its outdated log. */
   | { kind: 'set-aside'; host: string; notebook: string }
   | { kind: 'site-ended'; isPython: boolean }
@@ -67,6 +67,11 @@ export function isWarning(notice: KernelNotice): boolean {
   return notice.kind !== 'forked' && notice.kind !== 'guessed-folder';
 }
 
+/** Whether a job's log gets the notice. The other kinds are about variables, which no job has. */
+export function concernsJobs({ kind }: KernelNotice): boolean {
+  return kind === 'folder' || kind === 'guessed-folder' || kind === 'secrets';
+}
+
 export function noticeText(notice: KernelNotice): string {
   return 'text' in notice ? notice.text : `NotebookOS: ${sentencesOf(notice)}\n`;
 }
@@ -78,7 +83,9 @@ function sentencesOf(notice: Exclude<KernelNotice, { text: string }>): string {
     case 'forked':
       return `this kernel is a fork of ${notice.notebook}, with the variables as they were ${notice.when}.`;
     case 'reopened': {
-      const back = 'this notebook has the kernel back that it had before';
+      const back = notice.isByName
+        ? 'this notebook has the kernel back that it, or an earlier notebook of its name, had before'
+        : 'this notebook has the kernel back that it had before';
       return notice.loss
         ? `${back}. ${notice.loss} Cells that begin with "# nbos: detach" continue after a shutdown.`
         : `${back}, with its variables. Restart the kernel to begin without them.`;

@@ -81,6 +81,18 @@ test('a notebook whose kernel was shut down gets it back, without a process unti
   assert.not.match(again.client.text(again.cell), 'NotebookOS', 'good news is not on stderr');
 });
 
+test('a notebook that is known only by its name is told that the variables may be of another', async () => {
+  start();
+  for (const name of ['a.ipynb', 'on the laptop.ipynb']) {
+    const id = await open(name);
+    await use(id);
+    await kit.controlPlane.kernels.remove(id);
+    const { client, cell } = await use(await open(name), 't');
+    const told = JSON.stringify(client.of(cell, 'display_data'));
+    assert.is(told.includes('an earlier notebook'), name !== 'a.ipynb', told);
+  }
+});
+
 test('a restart, and nothing run since, leaves nothing to give back', async () => {
   start();
   const id = await open();
