@@ -1,6 +1,7 @@
 # The program `nbos`, for stack.yaml, which says how to build it. In it is what `npm pack` takes: what
 # package.json names under "files", and nothing else that may lie in a checkout, such as keys.
 ARG BASE=node:24-bookworm-slim
+ARG PIP_BASE=python:3.12-slim-bookworm
 FROM ${BASE} AS files
 WORKDIR /opt/notebookos
 COPY package.json package-lock.json notebookos-*.tgz ./
@@ -9,11 +10,13 @@ RUN tar -xzf notebookos-*.tgz --strip-components=1 && rm notebookos-*.tgz
 RUN install -d -o 1000 -g 1000 /data
 
 # The gateway serves these static files at /lab, and runs none of their Python.
-FROM python:3.12-slim-bookworm AS lab
-RUN pip install --no-deps --prefix /lab jupyterlab==4.6.6 jupyterlab_widgets==3.0.17
+FROM ${PIP_BASE} AS lab
+RUN pip install --no-deps --no-compile --target /lab jupyterlab==4.6.6 jupyterlab_widgets==3.0.17
 
-FROM files
+FROM files AS files-and-lab
 COPY --from=lab /lab/share /opt/nbos/jupyterlab/share
+
+FROM files-and-lab
 # With bpftool an agent in a pod enforces leases of GPUs on cgroup v2.
 RUN apt-get update -q && apt-get install -q -y --no-install-recommends bpftool \
  && rm -rf /var/lib/apt/lists/*

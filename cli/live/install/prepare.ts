@@ -20,7 +20,7 @@ const ANYBODY = process.getuid?.() === 0 ? 65_534 : undefined;
 const CERTIFICATE_DAYS = 825;
 const RENEW_WITHIN_MS = 30 * 86_400_000;
 /** Only their static files are used. live/swarm/Dockerfile has the same. */
-const LAB_PACKAGES = ['jupyterlab==4.6.6', 'jupyterlab_widgets==3.0.17'];
+export const LAB_PACKAGES = ['jupyterlab==4.6.6', 'jupyterlab_widgets==3.0.17'];
 const SUBJECT = 'CN=NotebookOS self-signed';
 
 /**

@@ -1,9 +1,15 @@
+// needs-registry
+
 import { execFileSync, spawn } from 'node:child_process';
-import { readFileSync, rmSync } from 'node:fs';
+import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { text } from 'node:stream/consumers';
+import { buffer, text } from 'node:stream/consumers';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
+import { LAB_PACKAGES } from '../../../cli/live/install/prepare.ts';
+import { LAB_ENVIRONMENT } from '../../../cli/live/options/lab-places.ts';
+import { DEFAULT_IMAGE } from '../../../live/agent/container/names.ts';
+import { readInstallation } from '../../../live/gateway/lab/installation.ts';
 import { BOOTSTRAPPED_BASE } from '../../../live/image/bootstrap.ts';
 import { PROJECT_ROOT, testWithPart } from '../../skip.ts';
 import { engineOf, MISSING, stopEngine } from '../container/container-kit.ts';
@@ -38,6 +44,43 @@ testWithPart(test, MISSING, 'keys that lie in a checkout do not get into an imag
     assert.match(all, /notebookos\/live\/helper\/nbos_helper\/install\.py/);
     assert.not.match(all, new RegExp(SECRET));
     await container.remove();
+  } finally {
+    rmSync(folder, { recursive: true, force: true });
+  }
+});
+
+testWithPart(test, MISSING, 'the image has a JupyterLab where the gateway looks', async () => {
+  const folder = packedCheckout();
+  const { docker } = await engineOf();
+  const build = async (packing: string, options: object): Promise<void> => {
+    const { stdout } = spawn('sh', ['-c', packing], { cwd: folder });
+    const said = await text(await docker.buildImage(stdout, { networkmode: 'none', ...options }));
+    assert.match(said, /Successfully tagged/, said);
+  };
+  try {
+    // The engine has no network, so its pip gets the wheels in its base image.
+    const wheels = join(folder, 'wheels');
+    execFileSync('python3', ['-m', 'pip', 'download', '--no-deps', '-d', wheels, ...LAB_PACKAGES]);
+    const offline = 'USER 0\nCOPY . /wheels\nENV PIP_NO_INDEX=1 PIP_FIND_LINKS=/wheels';
+    writeFileSync(join(wheels, 'Dockerfile'), `FROM ${DEFAULT_IMAGE}\n${offline}\n`);
+    const buildargs = { BASE: BOOTSTRAPPED_BASE, PIP_BASE: 'nbos-test/pip' };
+    await build('tar -cC wheels .', { t: buildargs.PIP_BASE });
+    await build(context(), {
+      t: TAG,
+      dockerfile: 'live/swarm/Dockerfile',
+      target: 'files-and-lab',
+      buildargs,
+    });
+    const container = await docker.createContainer({ Image: TAG, Cmd: ['true'] });
+    const input = await buffer(await container.getArchive({ path: `${LAB_ENVIRONMENT}/share` }));
+    await container.remove();
+    execFileSync('tar', ['-xC', folder], { input });
+    const { version, extensions } = await readInstallation(join(folder, 'share/jupyter'));
+    assert.ok(LAB_PACKAGES.includes(`jupyterlab==${version}`));
+    assert.equal(
+      extensions.map(({ name }) => name),
+      ['@jupyter-widgets/jupyterlab-manager'],
+    );
   } finally {
     rmSync(folder, { recursive: true, force: true });
   }
