@@ -18,7 +18,14 @@ export { missingBpftool } from './gpu/bpftool.ts';
 export { cdiDevices, cdiNames } from './gpu/cdi.ts';
 export { cellMemoryMb, findGpus, type Gpu, type GpuSelection } from './gpu/discovery.ts';
 export { HostGpuAccess } from './gpu/host-access.ts';
-export { askNvidia, NVIDIA_PLACES, type NvidiaPlaces, nvidiaUsers } from './gpu/nvidia.ts';
+export {
+  askNvidia,
+  type LeftOutGpu,
+  leftOutText,
+  NVIDIA_PLACES,
+  type NvidiaPlaces,
+  nvidiaUsers,
+} from './gpu/nvidia.ts';
 export { nvidiaPrograms } from './gpu/nvidia-health.ts';
 export { failedTrial, recordTrial, withoutFailed } from './gpu/switched-off.ts';
 export { accountPlace, findSetpriv } from './grants/account-place.ts';

@@ -73,13 +73,6 @@ export interface HostStatus {
   unguardedGpus?: string;
 }
 
-/**
- * Hint in the error for a kernel that has too few hosts. The relay between Jupyter and the gateway
- * recognizes that error by this text.
- */
-export const HOST_SHORTAGE_HINT =
-  '`nbos hosts` shows them: start their agents, or shut down kernels that are not needed.';
-
 /** One kernel's state, replicas and queue of cells, as listed by GET /nbos/status. */
 export interface KernelStatus {
   /** id of the job that the kernel runs; absent for a notebook */

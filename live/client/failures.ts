@@ -1,4 +1,5 @@
 import { ERROR_CODES, type ErrorCode, NbosError } from '../../core/errors.ts';
+import { HOST_SHORTAGE_HINT, HostShortage } from '../api/host-shortage.ts';
 
 /** What went wrong with TLS and what to do, by the codes of Node and OpenSSL. */
 const TLS_FAILURES: readonly [code: RegExp, what: string, hint: string][] = [
@@ -65,6 +66,9 @@ export function refusal(url: string, path: string, status: number, text: string)
       `${url} does not accept this token`,
       'Give nbos login URL, or NBOS_TOKEN, the token from your administrator or from nbos up.',
     );
+  // Gateways up to 0.3.0 send no `kind`.
+  if (body['kind'] === HostShortage.KIND || hint.startsWith(HOST_SHORTAGE_HINT))
+    return new HostShortage(message, hint);
   if (Object.hasOwn(ERROR_CODES, code))
     return new NbosError(code as ErrorCode, message || text, hint);
   if (status === 404 && /^\/(nbos|api)\/kernels\//.test(path))

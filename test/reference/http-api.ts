@@ -36,6 +36,7 @@ const ERROR = {
     message: { type: 'string' },
     reason: { type: ['string', 'null'] },
     code: { type: 'string' },
+    kind: { type: 'string' },
     hint: { type: 'string' },
   },
 };

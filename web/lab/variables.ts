@@ -9,7 +9,8 @@ import type { Application, Kernel, Lab, NotebookPanel } from './jupyterlab.ts';
 
 const RESTORE = 'notebookos:restore-variables';
 const BUSY = 'Restoring waits for the running and queued cells, and undoes their changes too.';
-const FORCE_HINT = /\n.*--force$/;
+/** Agents of 0.3.0 send no `nbos_needs_force`, only the reasons and this last line. */
+const OLD_REFUSAL = /^(.*)\nTo undo anyway: .*--force$/s;
 
 /**
  * Adds "Restore variables to before this cell" to the context menu of code cells. `kernelOf`
@@ -44,10 +45,12 @@ async function restore(lab: Lab, kernel: Kernel, code: string): Promise<void> {
   future.onIOPub = ({ content }) => {
     if (content['name'] === 'stdout') printed += content['text'];
   };
-  const { status, evalue = 'An earlier cell failed.' } = (await future.done).content;
+  const { content } = await future.done;
+  const { status, evalue = 'An earlier cell failed.' } = content;
+  const needsForce = content.nbos_needs_force ?? OLD_REFUSAL.exec(evalue)?.[1];
   if (status === 'ok') await dialog(lab, 'Variables restored', printed);
-  else if (!FORCE_HINT.test(evalue)) await dialog(lab, 'Variables not restored', evalue);
-  else if (await dialog(lab, 'Restore anyway?', evalue.replace(FORCE_HINT, ''), 'Restore'))
+  else if (!needsForce) await dialog(lab, 'Variables not restored', evalue);
+  else if (await dialog(lab, 'Restore anyway?', needsForce, 'Restore'))
     await restore(lab, kernel, `${code} --force`);
 }
 

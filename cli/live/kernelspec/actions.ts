@@ -2,7 +2,7 @@ import { mkdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { basename, join, resolve } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
-import { HOST_SHORTAGE_HINT } from '../../../live/api/admin-types.ts';
+import { HostShortage } from '../../../live/api/host-shortage.ts';
 import { AdminClient } from '../../../live/client/admin-client.ts';
 import { RemoteKernel } from '../../../live/client/remote-kernel.ts';
 import { findSystem } from '../../../live/client/running.ts';
@@ -201,7 +201,7 @@ export async function runRelay(given: Arguments): Promise<void> {
 function mayPass(error: unknown): error is NbosError {
   if (!(error instanceof NbosError)) return false;
   const needsLogin = error.code === 'token-invalid' || error.code === 'system-not-found';
-  return needsLogin || reasonOf(error).includes(HOST_SHORTAGE_HINT);
+  return needsLogin || error instanceof HostShortage;
 }
 
 function reasonOf({ message, hint }: NbosError): string {

@@ -11,6 +11,7 @@ import {
   type GpuAccess,
   type GpuSelection,
   HostGpuAccess,
+  leftOutText,
 } from '../../../live/agent/index.ts';
 import type { Settings } from '../settings/settings.ts';
 
@@ -47,7 +48,8 @@ export async function gpusOf(
     ...(kind === 'pretend' && { hasSimulatedGpus: true }),
     ...(kind === 'nvidia' && { gpuModels: [...new Set(models)] }),
   };
-  for (const reason of inventory.leftOut ?? []) log.warn({ reason }, 'a GPU is left out');
+  for (const gpu of inventory.leftOut ?? [])
+    log.warn({ reason: leftOutText(gpu) }, 'a GPU is left out');
   const isReal = kind === 'nvidia' ? gpus.length > 0 : gpus.some(({ node }) => node !== undefined);
   if (!isReal) return { capacity, gpuAccess: undefined };
   const gpuAccess = new HostGpuAccess(inventory, log, { contained: docker !== undefined });

@@ -1,5 +1,5 @@
 import { NbosError } from '../../../core/errors.ts';
-import { findGpus } from '../../../live/agent/index.ts';
+import { findGpus, leftOutText } from '../../../live/agent/index.ts';
 import type { HostStatus } from '../../../live/api/admin-types.ts';
 import { leasesTold, parkingTold } from '../../../live/doctor/features.ts';
 import type { ClusterFile } from '../options/cluster-file.ts';
@@ -25,7 +25,7 @@ export async function ownGpuSettings(
   const devices = given['gpu-device'] ?? ['nvidia'];
   try {
     const { kind, leftOut = [] } = await findGpus({ devices, count: undefined });
-    for (const why of leftOut) warn(`${why}; it is left out`);
+    for (const gpu of leftOut) warn(`${leftOutText(gpu)}; it is left out`);
     return kind === 'nvidia' ? { hosts: 1, 'gpu-device': devices } : {};
   } catch (error) {
     if (!(error instanceof NbosError) || given['gpu-device'] !== undefined) throw error;

@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs';
 import { NbosError } from '../../../core/errors.ts';
 import { type DeviceNode, deviceNode, deviceNodes } from './device-node.ts';
-import { detectNvidiaGpus, NVIDIA_PLACES, type NvidiaPlaces } from './nvidia.ts';
+import { detectNvidiaGpus, type LeftOutGpu, NVIDIA_PLACES, type NvidiaPlaces } from './nvidia.ts';
 
 /** One GPU of a host. Its device id is its index in `GpuInventory.gpus`. */
 export interface Gpu {
@@ -20,8 +20,7 @@ export interface Gpu {
 export interface GpuInventory {
   readonly kind: 'nvidia' | 'pretend' | 'none';
   readonly gpus: readonly Gpu[];
-  /** One sentence for each GPU of the host that cannot be used. */
-  readonly leftOut?: readonly string[];
+  readonly leftOut?: readonly LeftOutGpu[];
 }
 
 /** The operator's choice of GPUs for a host. */
@@ -81,7 +80,7 @@ function chosen(found: GpuInventory, uuids: readonly string[]): GpuInventory {
   // Accept the UUID of a GPU that exists but is unusable, so that the agent can restart with the
   // same --gpu-device options after a GPU has failed.
   const isLeftOut = (uuid: string): boolean =>
-    (found.leftOut ?? []).some((why) => why.startsWith(`${uuid} `));
+    (found.leftOut ?? []).some(({ gpu }) => gpu === uuid);
   const missing = uuids.find(
     (uuid) => !found.gpus.some((gpu) => gpu.uuid === uuid) && !isLeftOut(uuid),
   );

@@ -27,7 +27,11 @@ const UNKNOWN = /Unknown Error/i;
 /** Health fields to query, the most informative first. Older drivers reject unknown fields. */
 const ADVICE = ['gpu_recovery_action', 'ecc.errors.uncorrected.volatile.total', 'name'] as const;
 
-const ECC = 'uncorrectable memory errors since its last reset';
+/** A finding of the driver. `lastsUntilReset`: the driver reports it until the GPU is reset. */
+interface Diagnosis {
+  readonly finding: GpuFinding;
+  readonly lastsUntilReset: boolean;
+}
 
 interface Gpu {
   readonly uuid: string;
@@ -62,23 +66,22 @@ export class NvidiaHealth {
     for (const { bus, number } of await this.#log.next()) {
       const [what, uuid] = [DEADLY_XIDS.get(number), this.#uuidAt(bus)];
       if (what === undefined || uuid === undefined) continue;
-      const finding = dead(`Xid ${number}, ${what}; reset the GPU and restart the agent`);
+      const { finding } = dead(`Xid ${number}, ${what}; reset the GPU and restart the agent`);
       this.#halted.set(uuid, { finding, isConfirmed: false });
     }
     // A lost GPU can make the whole driver query fail. Ignore that if an Xid error explains it.
     const told = await this.#askDriver().catch((error: unknown) => {
       if (this.#halted.size === 0) throw error;
-      return [];
+      return new Map<string, Diagnosis | undefined>();
     });
-    const found = new Map(told);
+    const found = new Map([...told].map(([uuid, said]) => [uuid, said?.finding]));
     for (const [uuid, halted] of this.#halted) {
       // If the driver reported the fault and no longer does, the GPU was reset. If it never
       // reported the fault, its silence proves nothing.
       const isWell = found.has(uuid) && found.get(uuid) === undefined;
       if (halted.isConfirmed && isWell) this.#halted.delete(uuid);
       else {
-        const said = found.get(uuid);
-        halted.isConfirmed ||= said?.cause === 'dead' || said?.reason.startsWith(ECC) === true;
+        halted.isConfirmed ||= told.get(uuid)?.lastsUntilReset === true;
         found.set(uuid, halted.finding);
       }
     }
@@ -90,7 +93,7 @@ export class NvidiaHealth {
     return this.#lost.has(uuid);
   }
 
-  async #askDriver(): Promise<Map<string, GpuFinding | undefined>> {
+  async #askDriver(): Promise<Map<string, Diagnosis | undefined>> {
     let answer: string;
     try {
       answer = await this.#answer();
@@ -108,7 +111,7 @@ export class NvidiaHealth {
     return new Map(this.#uuids.map((uuid) => [uuid, this.#judge(uuid, listed.get(uuid))]));
   }
 
-  #judge(uuid: string, fields: readonly string[] | undefined): GpuFinding | undefined {
+  #judge(uuid: string, fields: readonly string[] | undefined): Diagnosis | undefined {
     const isLost = fields === undefined || fields.some((field) => field.includes('GPU is lost'));
     if (isLost) this.#lost.add(uuid);
     else this.#lost.delete(uuid);
@@ -121,7 +124,7 @@ export class NvidiaHealth {
     return this.#adviceOf(advice) ?? (unknown ? doubtful(`nvidia-smi says ${unknown}`) : undefined);
   }
 
-  #adviceOf(advice: string): GpuFinding | undefined {
+  #adviceOf(advice: string): Diagnosis | undefined {
     switch (ADVICE[this.#advice]) {
       case 'gpu_recovery_action':
         if (/^((GPU )?Reset|(Node )?Reboot)$/.test(advice))
@@ -129,7 +132,9 @@ export class NvidiaHealth {
         // "Drain" means that running work should finish and no new work should start.
         return advice.startsWith('Drain') ? doubtful(`the driver asks for: ${advice}`) : undefined;
       case 'ecc.errors.uncorrected.volatile.total':
-        return Number(advice) > 0 ? doubtful(`${ECC}: ${advice}`) : undefined;
+        return Number(advice) > 0
+          ? doubtful(`uncorrectable memory errors since its last reset: ${advice}`, true)
+          : undefined;
       default:
         return undefined;
     }
@@ -159,12 +164,12 @@ export class NvidiaHealth {
   }
 }
 
-function dead(reason: string): GpuFinding {
-  return { cause: 'dead', reason };
+function dead(reason: string): Diagnosis {
+  return { finding: { cause: 'dead', reason }, lastsUntilReset: true };
 }
 
-function doubtful(reason: string): GpuFinding {
-  return { cause: 'doubtful', reason };
+function doubtful(reason: string, lastsUntilReset = false): Diagnosis {
+  return { finding: { cause: 'doubtful', reason }, lastsUntilReset };
 }
 
 /** A program that holds memory of a GPU. */

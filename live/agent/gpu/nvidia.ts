@@ -40,10 +40,23 @@ const ONE_IS_LOST = /Unable to determine the device handle|GPU is lost/i;
 /** From this version on, the driver reports pids in the caller's namespace. */
 const OWN_PIDS_SINCE = 595;
 
-/** The usable GPUs, and for each unusable GPU a sentence that explains why it is left out. */
+/** A GPU that cannot be used. */
+export interface LeftOutGpu {
+  readonly kind: 'lost' | 'mig';
+  /** the GPU's UUID, or the driver's name for a lost GPU whose UUID is unknown */
+  readonly gpu: string;
+}
+
+export function leftOutText({ kind, gpu }: LeftOutGpu): string {
+  return kind === 'lost'
+    ? `${gpu} is lost: the driver cannot reach it until a reboot`
+    : `${gpu} is in MIG mode, which is not supported`;
+}
+
+/** The usable and the unusable GPUs of a host. */
 export interface DetectedGpus {
   readonly gpus: NvidiaGpu[];
-  readonly leftOut: string[];
+  readonly leftOut: LeftOutGpu[];
 }
 
 /**
@@ -56,8 +69,8 @@ export async function detectNvidiaGpus(places = NVIDIA_PLACES): Promise<Detected
   const all = await Promise.all(linesOf(text).map((line) => gpuOf(places, line)));
   const divided = all.length === 0 ? [] : await dividedGpus(places);
   const leftOut = [
-    ...lost.map((gpu) => `${gpu} is lost: the driver cannot reach it until a reboot`),
-    ...divided.map((uuid) => `${uuid} is in MIG mode, which is not supported`),
+    ...lost.map((gpu): LeftOutGpu => ({ kind: 'lost', gpu })),
+    ...divided.map((gpu): LeftOutGpu => ({ kind: 'mig', gpu })),
   ];
   const gpus = all.filter(({ uuid }) => !divided.includes(uuid));
   return { gpus: gpus.sort((a, b) => a.index - b.index), leftOut };

@@ -1,5 +1,6 @@
 import { join } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
+import { JOB_SESSION } from '../../api/job-types.ts';
 import { writeWhole } from '../../files/write-whole.ts';
 import { filesOf, inlineBytes, isVariable, withFewerInline } from '../../log/delta.ts';
 import type { Blob, Delta, HistoryLimits, StartEntry, Unit } from '../../log/entries.ts';
@@ -137,6 +138,7 @@ export class KernelTable {
   /** Which variables are lost and which are left when a running cell is lost, as sentences. */
   survivors(): string {
     const { units, unreplicated, meta } = this.#log;
+    if (meta?.sessionType === JOB_SESSION) return '';
     if (meta !== undefined && meta.language !== 'python') return ALL_LOST;
     const isLost = new Set(unreplicated.map(({ name }) => name));
     const isModule = ({ kind }: Unit): boolean => kind === 'modules';

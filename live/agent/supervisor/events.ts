@@ -56,6 +56,8 @@ export interface Size {
 export interface CommandResult {
   readonly text: string;
   readonly isRefused?: true;
+  /** The reasons of a refusal that `--force` would override. */
+  readonly needsForce?: string;
   readonly change: HistoryChange;
   readonly delta?: Delta;
 }

@@ -117,11 +117,11 @@ async function undo(parts: CommandDependencies, all: readonly string[]): Promise
     isFinal &&
       `You could not return, because the current state does not fit into the history (undoMb: ${sizeText(table.historyLimits.bytes)}).`,
   ].filter((reason) => reason !== false);
-  if (reasons.length > 0 && !isForced)
-    throw refusal(
-      ['Nothing was undone.', ...reasons].join('\n'),
-      `To undo anyway: ${['%undo', ...words, '--force'].join(' ')}`,
-    );
+  if (reasons.length > 0 && !isForced) {
+    const needsForce = ['Nothing was undone.', ...reasons].join('\n');
+    const hint = `To undo anyway: ${['%undo', ...words, '--force'].join(' ')}`;
+    return { ...answer(`${needsForce}\n${hint}`), isRefused: true, needsForce };
+  }
   const change = { is: 'undo', replacesProcesses: plan.replacesProcesses } as const;
   return { text: undoneText(log, target, plan, isFinal), change, delta: plan.delta };
 }

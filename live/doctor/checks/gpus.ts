@@ -9,6 +9,8 @@ import {
   findGpus,
   type Gpu,
   HostGpuAccess,
+  type LeftOutGpu,
+  leftOutText,
   NVIDIA_PLACES,
 } from '../../agent/index.ts';
 import { type EngineInfo, infoOf } from '../engine-info.ts';
@@ -28,7 +30,7 @@ export const GPUS: Check = {
   applies: () => true,
   async run({ engine, nvidia, env }) {
     const { gpus, leftOut = [] } = await findGpus({ devices: [], count: undefined }, nvidia);
-    const told = leftOut.map((why) => warning(`${why}; it is left out`, cureOf(why)));
+    const told = leftOut.map((gpu) => warning(`${leftOutText(gpu)}; it is left out`, cureOf(gpu)));
     if (gpus.length === 0 && told.length > 0) return told;
     if (gpus.length === 0)
       return [ok('no NVIDIA GPU and driver here: a host can declare pretend GPUs')];
@@ -80,9 +82,8 @@ export const GPU_FEATURES: Check = {
   },
 };
 
-function cureOf(why: string): string {
-  const [gpu] = why.split(' ');
-  return why.includes('MIG') ? `To lend it whole: sudo nvidia-smi -i ${gpu} -mig 0` : 'Reboot.';
+function cureOf({ kind, gpu }: LeftOutGpu): string {
+  return kind === 'mig' ? `To lend it whole: sudo nvidia-smi -i ${gpu} -mig 0` : 'Reboot.';
 }
 
 /**

@@ -58,20 +58,22 @@ export class Allowance {
   /** Why a cell with this GPU need is refused; '' if it is allowed. */
   whyNot(kernel: LiveKernel, gpuMillis: number): string {
     if (gpuMillis === 0) return '';
-    const ofQuota = this.#options.quotas.whyNot(kernel.meta.userId, gpuMillis);
+    const ofQuota = this.#options.quotas.whyNot(kernel.meta.userId, gpuMillis, kernel.isJob);
     const most = this.#ofHosts(kernel);
     if (ofQuota !== '' || gpuMillis <= most * 1000) return ofQuota;
     const has = most === 0 ? 'any' : `more than ${most}`;
+    const refusal = `${gpusText(gpuMillis / 1000)} cannot be provided: no connected host has ${has}.`;
+    if (kernel.isJob) return refusal;
     const can = this.most(kernel);
     const advice = this.isPerCell
       ? `Begin the cell with %%gpus ${can}, or run %gpus ${can} for the whole notebook.`
       : `Start a kernel with KERNEL_GPUS=${can}.`;
-    return `${gpusText(gpuMillis / 1000)} cannot be provided: no connected host has ${has}. ${advice}`;
+    return `${refusal} ${advice}`;
   }
 
   /** Advice for the user of a cell that waits for GPUs, or ''. */
   advice(kernel: LiveKernel, { submit, gpuReason }: Cell): string {
-    if (!this.isPerCell) return '';
+    if (!this.isPerCell || kernel.isJob) return '';
     const { hosts, sessions, executions } = this.#options.loop.core.state;
     const { gpuMillis } = submit.need;
     const chosen = hintsOf(submit).gpus ?? usualNeed(kernel.meta).gpuMillis / 1000;

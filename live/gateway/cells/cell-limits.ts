@@ -146,8 +146,8 @@ export class CellLimits {
     const isFirst = watched.interruptedAt === 0;
     if (!isFirst && now - watched.interruptedAt < this.#options.limits.interruptAgainMs) return;
     watched.interruptedAt = now;
-    const kept = 'Its variables are kept as they are';
-    if (isFirst) this.#say(kernel, cell, `is interrupted: cells may not ${rule} here. ${kept}`);
+    const kept = kernel.isJob ? '' : '. Its variables are kept as they are';
+    if (isFirst) this.#say(kernel, cell, `is interrupted: cells may not ${rule} here${kept}`);
     this.#options.cells.interrupt(kernel);
   }
 

@@ -536,6 +536,7 @@ function whyKept({ original, saving }: LiveKernel): string {
  * other host has the kernel's Raft log.
  */
 function lossMessage(kernel: LiveKernel, cause: string, isAlone: boolean): string {
+  if (kernel.isJob) return `${cause} while the job ran.`;
   const kept = `Variables are ${isAlone ? 'as they were last saved' : AS_SAVED}.`;
   const outcome =
     kernel.meta.language === 'python' ? [kept, ...lossesOf(kernel.report)] : [ALL_LOST];

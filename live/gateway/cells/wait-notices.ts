@@ -12,7 +12,7 @@ import { type Cell, headerOf } from '../kernels/cell.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import { awayNotice } from '../kernels/lifecycle/away.ts';
 import { scalesToZero } from '../kernels/lifecycle/scale-to-zero.ts';
-import { isWarning, noticeText } from '../kernels/pending-notices.ts';
+import { concernsJobs, isWarning, noticeText } from '../kernels/pending-notices.ts';
 import { isCounted, isInteractive } from '../kernels/request.ts';
 import type { Allowance } from './allowance.ts';
 import type { Forecast } from './forecast.ts';
@@ -155,7 +155,7 @@ export class WaitNotices {
       // The notice for a reopened notebook already says what state the kernel has, so skip the
       // separate notice about waking from hibernation.
       if (notices.has('reopened') && !kernel.holds && !kernel.report.unloaded) notices.slept(false);
-      const all = notices.take();
+      const all = notices.take().filter((each) => !kernel.isJob || concernsJobs(each));
       for (const each of all.filter((each) => !isWarning(each))) {
         const id = `nbos-${each.kind}-${cell.cell}`;
         const message = notice(kernel.id, headerOf(cell), id, noticeText(each), false);

@@ -1,6 +1,6 @@
 import type { State } from '../../../core/state/state.ts';
 import { counted } from '../../../core/text.ts';
-import { HOST_SHORTAGE_HINT } from '../../api/admin-types.ts';
+import { HOST_SHORTAGE_HINT } from '../../api/host-shortage.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { Hosts } from './hosts.ts';
 

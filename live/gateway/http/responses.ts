@@ -3,6 +3,7 @@ import type { Context } from 'hono';
 import type { ContentfulStatusCode } from 'hono/utils/http-status';
 import type { Logger } from 'pino';
 import { type ErrorCode, NbosError } from '../../../core/errors.ts';
+import { HostShortage } from '../../api/host-shortage.ts';
 import type { User } from '../users/people.ts';
 import type { Share } from './receiving.ts';
 
@@ -93,9 +94,10 @@ export function refusalOf(error: unknown, log: Logger): Refusal {
     const status = STATUS[error.code] ?? 500;
     if (status === 500) log.warn({ err: error, code: error.code }, 'request failed');
     const more = error.hint === '' ? {} : { reason: error.hint };
+    const kind = error instanceof HostShortage ? { kind: HostShortage.KIND } : {};
     return new Refusal(status, error.message, {
       ...more,
-      extra: { code: error.code, hint: error.hint },
+      extra: { code: error.code, hint: error.hint, ...kind },
     });
   }
   log.error({ err: error }, 'request failed unexpectedly');

@@ -134,7 +134,7 @@ export class QueuePass {
       const coming = own.filter(({ machine }) => machine.phase.is === 'creating').length;
       if (usage.kernels.used + coming + 1 >= usage.kernels.most) return { cause: 'earlier-jobs' };
     }
-    const refusal = quotas.whyNot(user.id, needOfGpus(gpus).gpuMillis);
+    const refusal = quotas.whyNot(user.id, needOfGpus(gpus).gpuMillis, true);
     if (refusal !== '') return { cause: 'quota', detail: forJob(refusal) };
     const running = own.filter((job) => mayBeRunning(job.machine) && !job.record.background);
     const taken = running.reduce((sum, job) => sum + job.record.gpus, 0);

@@ -31,14 +31,11 @@ export function errorText(error: unknown): string {
   return `${message}. ${hint}`.trim();
 }
 
-/** Rewords a notice for a cell: sentences about magics and variables do not apply to a job. */
+/** Makes one line for a job's log of a notice for the job's cell. */
 export function forJob(notice: string): string {
-  const sentences = notice
+  return notice
     .replace(/^NotebookOS: /, '')
     .trim()
-    .split(/(?<=\.)\s+/);
-  return sentences
-    .filter((each, at) => at === 0 || !/%gpus|# nbos:|KERNEL_GPUS|variables/i.test(each))
-    .join(' ')
+    .replaceAll(/\.\s+/g, '. ')
     .replaceAll(/\b(this|the) cell\b/gi, '$1 job');
 }

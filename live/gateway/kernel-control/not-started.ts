@@ -1,5 +1,5 @@
 import { NbosError } from '../../../core/errors.ts';
-import { HOST_SHORTAGE_HINT } from '../../api/admin-types.ts';
+import { HOST_SHORTAGE_HINT, HostShortage } from '../../api/host-shortage.ts';
 import type { KernelMeta } from '../../log/entries.ts';
 import type { CoreLoop } from '../core-loop.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
@@ -65,5 +65,5 @@ export function tooFewHosts(shortage: string, hasFewerHostsThanReplicas: boolean
   const small =
     ' If the site has only one or two hosts, start its gateway with --hosts 1 or --hosts 2.';
   const hint = HOST_SHORTAGE_HINT + (hasFewerHostsThanReplicas ? small : '');
-  return new NbosError('kernel-failed', `the kernel ${shortage}`, hint);
+  return new HostShortage(`the kernel ${shortage}`, hint);
 }

@@ -1,3 +1,4 @@
+import { JOB_SESSION } from '../../api/job-types.ts';
 import { type SavingStatus, savingStatus } from '../../api/saving-status.ts';
 import type { KernelMeta } from '../../log/entries.ts';
 import { heldBy } from '../../log/pins.ts';
@@ -267,6 +268,11 @@ export class LiveKernel {
     if (this.restarting) return 'restarting';
     if (!this.life.everReady) return 'starting';
     return this.cells.size > 0 ? 'busy' : 'idle';
+  }
+
+  /** Whether the kernel runs a job, whose user has no use for advice on magics and variables. */
+  get isJob(): boolean {
+    return this.meta.sessionType === JOB_SESSION;
   }
 }
 

@@ -289,15 +289,15 @@ export class Quotas {
   }
 
   /** Why the user's quotas refuse a cell with this GPU need; '' if they allow it. */
-  whyNot(user: string, gpuMillis: number): string {
+  whyNot(user: string, gpuMillis: number, isJob: boolean): string {
     if (gpuMillis === 0) return '';
     const { gpus, gpuHours } = this.usageOf(user);
     const taken = gpuMillis / 1000;
     if (gpus.most > 0 && taken > gpus.most)
       return `${user} may have ${gpus.most} GPUs, and this cell takes ${taken}. ${hint(user, 'gpus')}`;
     if (gpuHours.most === 0 || gpuHours.used < gpuHours.most) return '';
-    const goesOn = 'Cells that begin with "# nbos: gpus=0" go on';
-    return `${usedUp(user, 'gpuHours', gpuHours)}. ${goesOn}. ${hint(user, 'gpuHours')}`;
+    const goesOn = isJob ? '' : 'Cells that begin with "# nbos: gpus=0" go on. ';
+    return `${usedUp(user, 'gpuHours', gpuHours)}. ${goesOn}${hint(user, 'gpuHours')}`;
   }
 }
 

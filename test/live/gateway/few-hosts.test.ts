@@ -1,5 +1,9 @@
+import { pino } from 'pino';
 import * as assert from 'uvu/assert';
 import type { NbosError } from '../../../core/errors.ts';
+import { HostShortage } from '../../../live/api/host-shortage.ts';
+import { refusal } from '../../../live/client/failures.ts';
+import { refusalOf } from '../../../live/gateway/http/responses.ts';
 import { virtualSuite } from '../../virtual-time.ts';
 import { Client, create, type Kit, startKit, stopKit, until } from './control-plane-kit.ts';
 
@@ -19,6 +23,12 @@ test('a new kernel that too few hosts are up for is refused in time, with what i
   assert.is(error.code, 'kernel-failed');
   assert.match(error.message, /needs 3 hosts with room for it; 1 of 4 hosts is up$/);
   assert.equal([...kit.controlPlane.table], []);
+  const { status, body } = refusalOf(error, pino({ level: 'silent' }));
+  const isShortage = (changed: object): boolean =>
+    refusal('', '', status, JSON.stringify({ ...body, ...changed })) instanceof HostShortage;
+  assert.ok(isShortage({ hint: 'In other words.' }));
+  assert.ok(isShortage({ kind: undefined }), 'as 0.3.0 answers');
+  assert.not(isShortage({ kind: undefined, hint: 'Run nbos doctor.' }));
 });
 
 test('hosts that come meanwhile take it', async () => {

@@ -1,7 +1,9 @@
+import { EventEmitter } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import * as assert from 'uvu/assert';
+import type { WebSocket } from 'ws';
 import { batchFcfs } from '../../../core/policies/batch-fcfs.ts';
 import { fair } from '../../../core/policies/fair.ts';
 import { notebookos } from '../../../core/policies/notebookos.ts';
@@ -11,6 +13,7 @@ import type { Job } from '../../../live/gateway/jobs/job.ts';
 import type { Jobs } from '../../../live/gateway/jobs/jobs.ts';
 import { JOB_REQUEST, type JobRequest } from '../../../live/gateway/jobs/record.ts';
 import { headerOf } from '../../../live/gateway/kernels/cell.ts';
+import { TerminalRelay } from '../../../live/gateway/lab/terminal-relay.ts';
 import { streamNote } from '../../../live/jupyter/headers.ts';
 import { lossNote } from '../../../live/jupyter/loss-note.ts';
 import { jobsForRestore } from '../../../live/maintenance/backup.ts';
@@ -482,6 +485,46 @@ test("the site's logs are bounded at the cost of the user with the most", async 
   for (const job of floods) job.note('x'.repeat(100_000));
   await until(() => floods[0]!.output.bytes === 0, 'the older flood is dropped');
   assert.ok(small.output.bytes > 0 && floods[1]!.output.bytes > 0);
+});
+
+test('a job gets no advice for notebooks, and loses no sentence because of its words', async () => {
+  start({ hosts: 1 });
+  const job = await started(await submit());
+  const waiting = await submit({}, { ...USER, id: 'other' });
+  await until(() => waiting.status().reason.includes('in line'), 'the job waits for GPUs');
+  assert.not.match(waiting.status().reason, /%gpus|variables/);
+  const kernel = kernelOf(job)!;
+  assert.not.match(kit.controlPlane.allowance.whyNot(kernel, 64_000), '%gpus');
+  const noted: string[] = [];
+  job.note = (text) => noted.push(text) > 0;
+  const text = 'A secret is missing. Check your environment variables.';
+  kit.controlPlane.delivery.broadcast(kernel, streamNote(text, headerOf(kernel.running!), ''));
+  assert.equal(noted, [text]);
+});
+
+test('what pages typed before they left reaches a shell that starts later, in order', async () => {
+  start({ hosts: 1 });
+  const first = await started(await submit());
+  const shell = await submit({ stdin: true });
+  let typed = '';
+  shell.input = async ({ data = '' }) => {
+    typed += Buffer.from(data, 'base64');
+    return true;
+  };
+  const relays: Promise<void>[] = [];
+  for (const text of ['git ', 'status\n']) {
+    const send = (_: string, sent: () => void) => sent();
+    const page = Object.assign(new EventEmitter(), { OPEN: 1, readyState: 1, send, resume() {} });
+    relays.push(new TerminalRelay(page as unknown as WebSocket, shell).run());
+    page.emit('message', JSON.stringify(['stdin', text]));
+    page.readyState = 3;
+    page.emit('close');
+    await pause(6_000);
+  }
+  first.cancel();
+  await started(shell);
+  await Promise.all(relays);
+  assert.is(typed, 'git status\n');
 });
 
 test.run();

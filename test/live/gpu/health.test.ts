@@ -151,6 +151,19 @@ test('a deadly Xid error counts until the driver shows that the GPU was reset', 
   assert.is(await second('41, P0, None'), 'nothing');
 });
 
+test('under an older driver, memory errors that are gone show that the GPU was reset', async () => {
+  const { access, says, file } = twoGpus();
+  writeFileSync(file('refused'), 'gpu_recovery_action\n');
+  const withErrors = async (count: number): Promise<unknown> => {
+    says([WELL[0]!, `GPU-bb, 00000000:5E:00.0, 41, P0, ${count}`]);
+    return (await access.check([], 100))[1];
+  };
+  await withErrors(0);
+  appendFileSync(file('kmsg'), '4,1,1,-;NVRM: Xid (PCI:0000:5e:00): 95, pid=1, Uncontained\n');
+  for (const count of [0, 0, 2]) assert.is.not(await withErrors(count), 'nothing');
+  assert.is(await withErrors(0), 'nothing');
+});
+
 test('process ids of a driver before 595 mean nothing in another pid namespace', async () => {
   const { access, file } = twoGpus();
   writeFileSync(file('programs'), '41, GPU-bb\n');

@@ -58,7 +58,7 @@ test('a GPU in MIG mode is left out, and the doctor says why', async () => {
   const { gpus, leftOut } = await findGpus(ALL, nvidia);
   assert.equal(
     [gpus.map(({ uuid }) => uuid), leftOut],
-    [['GPU-b'], ['GPU-a is in MIG mode, which is not supported']],
+    [['GPU-b'], [{ kind: 'mig', gpu: 'GPU-a' }]],
   );
   const told = await findingsOf(subjectWith({ nvidia }), 'gpus');
   assert.match(told.find(({ found }) => found.includes('MIG'))!.todo, '-i GPU-a -mig 0');
@@ -75,7 +75,7 @@ test('an agent starts without a lost GPU, also when its command line names that 
       gpus.map(({ uuid }) => uuid),
       ['GPU-a', 'GPU-c'],
     );
-    assert.match(leftOut![0]!, /^GPU-b is lost/);
+    assert.equal(leftOut, [{ kind: 'lost', gpu: 'GPU-b' }]);
   }
   assert.equal([...(await nvidiaUsers(nvidia))], [[41, ['GPU-a', 'GPU-c']]]);
 });

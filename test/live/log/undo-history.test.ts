@@ -1,10 +1,11 @@
 import seedrandom from 'seedrandom';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
+import { answerWithText } from '../../../live/agent/kernel/connection/cell-request.ts';
 import { runCommand } from '../../../live/agent/undo/commands.ts';
 import { findTarget } from '../../../live/agent/undo/target.ts';
 import { filesOf } from '../../../live/log/delta.ts';
-import type { Delta, Unit } from '../../../live/log/entries.ts';
+import type { Delta, SubmitEntry, Unit } from '../../../live/log/entries.ts';
 import { historyCommandOf } from '../../../live/log/history-command.ts';
 import { allUnits } from '../../../live/log/history-format.ts';
 import { KernelLog } from '../../../live/log/kernel-log.ts';
@@ -148,6 +149,17 @@ test('a state without a history opens with an empty one, and a newer history is 
   assert.equal(valuesOf(log.units), { a: 1 });
   beginCell(log)({ history: { states: 0, bytes: 0 } });
   assert.equal(log.history.pastUnits(), []);
+});
+
+test('the reply of a refused undo says whether --force would help', async () => {
+  const log = new KernelLog();
+  beginCell(log)({ delta: { ...NO_CHANGE, pinned: ['the saved state lags: cell 1'] } });
+  beginCell(log)({ delta: set('model', 1) });
+  const request = { header: '{}', content: '{}' } as SubmitEntry;
+  const needsForce = async (code: string): Promise<string> =>
+    Object(answerWithText(request, 1, '', await command(log, code)).reply).nbos_needs_force;
+  assert.match(await needsForce('%undo'), 'cell 1');
+  assert.is(await needsForce('%undo unknown'), '');
 });
 
 test.run();

@@ -73,6 +73,8 @@ test.before(async () => {
     '%gpus 0\nrows = [1, 2]',
     'rows.clear(); print("cleared", len(rows))',
     'print("rows", rows)',
+    'stream = (row for row in rows)',
+    'del stream; print("deleted", rows.pop())',
   ]);
   writeNotebook('plain.ipynb', 'python3', ['print("plain", 6 * 7)']);
   const places = ['JUPYTER_DATA_DIR', 'JUPYTER_CONFIG_DIR', 'JUPYTERLAB_SETTINGS_DIR'];
@@ -351,6 +353,15 @@ testWithPart(
     await button().waitFor(WAIT);
     await run(2);
     await cell(2).getByText('rows [1, 2]').waitFor(WAIT);
+    await run(3);
+    await run(4);
+    await cell(4).getByText('deleted 2').waitFor(WAIT);
+    await page.locator('.jp-Notebook-ExecutionIndicator[data-status=idle]:visible').waitFor(WAIT);
+    await cell(4).locator('.jp-InputPrompt').click({ button: 'right' });
+    await page.getByText('Restore variables to before this cell').click();
+    await page.locator('.jp-Dialog').getByText('Restore anyway?').waitFor(WAIT);
+    await page.locator('.jp-Dialog .jp-mod-accept').click();
+    await page.locator('.jp-Dialog').getByText('Variables restored').waitFor(WAIT);
   },
 );
 

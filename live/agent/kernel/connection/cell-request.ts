@@ -55,7 +55,7 @@ export function answerWithText(
   request: CellRun['request'],
   execution_count: number,
   session: string,
-  { text, isRefused }: { text: string; isRefused?: true },
+  { text, isRefused, needsForce = '' }: { text: string; isRefused?: true; needsForce?: string },
 ): { messages: JupyterMessage[]; reply: object } {
   const error = { ename: 'UsageError', evalue: text, traceback: text.split('\n') };
   const said = {
@@ -63,7 +63,9 @@ export function answerWithText(
     execute_input: { code: parseObject(bytesOf(request.content))?.['code'], execution_count },
     ...(isRefused ? { error } : { stream: { name: 'stdout', text: `${text}\n` } }),
   };
-  const outcome = isRefused ? { status: 'error', ...error } : { status: 'ok' };
+  const outcome = isRefused
+    ? { status: 'error', ...error, nbos_needs_force: needsForce }
+    : { status: 'ok' };
   return {
     messages: messagesOf(said, session, bytesOf(request.header)),
     reply: { ...outcome, execution_count, payload: [], user_expressions: {} },

@@ -175,7 +175,7 @@ function vacancyFor({ kernel, view }: Context, replica: Member): number {
 
 /** Tells the user that the kernel waits for its host, and how to go on; '' if it does not wait. */
 export function awayNotice(
-  { id, life, meta }: LiveKernel,
+  { id, life, meta, isJob }: LiveKernel,
   hosts: { get(id: string): { isRevoked: boolean } | undefined },
 ): string {
   const { lastFailure } = life;
@@ -186,6 +186,7 @@ export function awayNotice(
     : position?.process === 'dead'
       ? `cannot use it (${lastFailure})`
       : 'does not answer';
+  if (isJob) return `${host} has this job, and ${trouble}.`;
   const older =
     position?.store === undefined || meta.language !== 'python'
       ? ''
