@@ -7,6 +7,7 @@ import * as assert from 'uvu/assert';
 import type { KernelStatus } from '../../../live/api/admin-types.ts';
 import { kernelNamed } from '../../../live/client/admin-client.ts';
 import { findSystem } from '../../../live/client/running.ts';
+import { Lab } from '../../../live/gateway/lab/lab.ts';
 import { nbosHere } from '../../cli/here.ts';
 import { ended } from '../../cli/nbos.ts';
 import { PROGRAM } from '../../program.ts';
@@ -18,7 +19,7 @@ const HOME = scratchFolder();
 const env = { HOME, XDG_STATE_HOME: HOME };
 let http: Served;
 test.before(async () => {
-  http = await served();
+  http = await served({ lab: new Lab([], HOME) });
 });
 test.after(() => http.stop());
 
@@ -57,6 +58,12 @@ test('a folder goes to the server and comes back byte for byte', async () => {
 test("a session of VS Code is known by its notebook's name", () => {
   const path = `ann/train-jvsc-${crypto.randomUUID().repeat(2)}.ipynb`;
   assert.is(kernelNamed([{ id: 'k', path } as KernelStatus], 'train.ipynb').id, 'k');
+});
+
+test('without JupyterLab on the server, its page says how to install it', async () => {
+  const headers = { authorization: `token ${http.token}` };
+  const page = await fetch(`${http.server.url}/lab`, { headers });
+  assert.match(await page.text(), 'pip install jupyterlab');
 });
 
 test.run();

@@ -74,7 +74,7 @@ test.before(async () => {
     'rows.clear(); print("cleared", len(rows))',
     'print("rows", rows)',
     'stream = (row for row in rows)',
-    'del stream; print("deleted", rows.pop())',
+    'import sys; sys.setrecursionlimit(4321); print("limit", 4321)',
   ]);
   writeNotebook('plain.ipynb', 'python3', ['print("plain", 6 * 7)']);
   const places = ['JUPYTER_DATA_DIR', 'JUPYTER_CONFIG_DIR', 'JUPYTERLAB_SETTINGS_DIR'];
@@ -355,7 +355,7 @@ testWithPart(
     await cell(2).getByText('rows [1, 2]').waitFor(WAIT);
     await run(3);
     await run(4);
-    await cell(4).getByText('deleted 2').waitFor(WAIT);
+    await cell(4).getByText('limit 4321').waitFor(WAIT);
     await page.locator('.jp-Notebook-ExecutionIndicator[data-status=idle]:visible').waitFor(WAIT);
     await cell(4).locator('.jp-InputPrompt').click({ button: 'right' });
     await page.getByText('Restore variables to before this cell').click();
