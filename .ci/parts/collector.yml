@@ -1,5 +1,5 @@
 # The parts of the OpenTelemetry Collector that live/monitoring/logs/collector.yml names.
-dist: {name: otelcol, output_path: source
+dist: {name: otelcol, output_path: source}
 receivers:
   - gomod: github.com/open-telemetry/opentelemetry-collector-contrib/receiver/filelogreceiver v0.165.1
 exporters:
