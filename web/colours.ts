@@ -1,3 +1,5 @@
+import { jobIdOf } from '../live/api/job-name.ts';
+
 const COLOURS = 8;
 
 /** Colour index by notebook id. A new notebook gets the least used colour. */
@@ -32,8 +34,7 @@ export function lettersOf(notebooks: readonly { id: string; name: string }[]): M
  * such as s058 and Untitled12 differ mainly in their numbers.
  */
 function choicesFor(name: string): string[] {
-  // A job is named "job ID (COMMAND)", and is known by the start of its id.
-  const job = /^job ([\da-f]{2})[\da-f]{6}\b/.exec(name)?.slice(1) ?? [];
+  const job = jobIdOf(name);
   const file = name
     .split('/')
     .at(-1)!
@@ -41,7 +42,7 @@ function choicesFor(name: string): string[] {
   const [first = '', ...rest] = file.match(/[\p{L}\p{N}]/gu) ?? [];
   const number = /\d+/.exec(file)?.[0];
   return [
-    ...job,
+    ...(job === undefined ? [] : [job.slice(0, 2)]),
     number === undefined ? first + (rest[0] ?? '') : (first + number).slice(-2),
     ...[...rest.toReversed(), ...'23456789'].map((each) => first + each),
   ];

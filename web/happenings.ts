@@ -1,7 +1,8 @@
 import { reasonText } from '../core/reasons.ts';
 import { gpusText } from '../core/text.ts';
+import { jobIdOf } from '../live/api/job-name.ts';
 import type { Happening, HappeningKind } from './model/view.ts';
-import { isJob, nameOf } from './words.ts';
+import { nameOf } from './words.ts';
 
 /** Filters of the activity log. */
 export const KINDS = {
@@ -56,7 +57,7 @@ export function linesOf(happenings: readonly Happening[]): Line[] {
 function lineOf(happening: Happening): Line[] {
   const { number, at, kind: what, host, notebook, path, detail } = happening;
   if (notebook !== '' && path === undefined) return [];
-  const text = (isJob(path ?? '') && jobTextOf(happening)) || textOf(happening);
+  const text = (jobIdOf(path ?? '') && jobTextOf(happening)) || textOf(happening);
   const isLost = what === 'replica-lost' || (what === 'host-down' && detail === 'lost');
   const isBad = isLost || detail === 'aborted';
   const name =

@@ -2,6 +2,7 @@ import { signal } from '@preact/signals';
 import { useEffect, useRef } from 'preact/hooks';
 import { gpusText } from '../core/text.ts';
 import type { CellRecord } from '../live/api/admin-types.ts';
+import { jobIdOf } from '../live/api/job-name.ts';
 import { SAVING_LABELS } from '../live/api/saving-status.ts';
 import { Actions, Outcome } from './actions.tsx';
 import { ask } from './ask.ts';
@@ -11,7 +12,7 @@ import { view } from './model/model.ts';
 import type { CellView } from './model/view.ts';
 import type { NotebookRow } from './rows.ts';
 import { choose, State } from './state.tsx';
-import { isJob, savedSizeText, timeText } from './words.ts';
+import { savedSizeText, timeText } from './words.ts';
 
 const SHOWN_CELLS = 20;
 /** source code, message id and state of the selected notebook's cells, fetched from the gateway */
@@ -73,9 +74,9 @@ export function Notebook({ row, cells }: { row: NotebookRow; cells: readonly Cel
           </ul>
         </details>
       )}
-      <h3>{isJob(name) ? 'Command' : 'Cells'}</h3>
+      <h3>{jobIdOf(name) ? 'Command' : 'Cells'}</h3>
       {cells.length === 0 && (
-        <p class="empty">{isJob(name) ? 'The job has not started.' : 'No cell has run yet.'}</p>
+        <p class="empty">{jobIdOf(name) ? 'The job has not started.' : 'No cell has run yet.'}</p>
       )}
       {cells.slice(0, SHOWN_CELLS).map((cell, at) => {
         const record = known.get(cell.cell);

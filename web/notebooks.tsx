@@ -1,4 +1,5 @@
 import { signal } from '@preact/signals';
+import { jobIdOf } from '../live/api/job-name.ts';
 import { needsAttention, SAVING_LABELS } from '../live/api/saving-status.ts';
 import { Outcome } from './actions.tsx';
 import { colourOf } from './colours.ts';
@@ -6,7 +7,7 @@ import { chosen } from './model/model.ts';
 import { COLUMNS, type Column, inOrder, sortBy, sorted } from './order.ts';
 import type { NotebookRow } from './rows.ts';
 import { choose, State } from './state.tsx';
-import { isJob, savedSizeText, timeText } from './words.ts';
+import { savedSizeText, timeText } from './words.ts';
 
 /** Rows shown before "Show all". More would push other sections down and slow the page. */
 const MANY = 25;
@@ -16,7 +17,7 @@ const wanted = signal('');
 /** All notebooks that this user may see. */
 export function Notebooks({ rows, isPast }: { rows: readonly NotebookRow[]; isPast: boolean }) {
   const found = inOrder(rows, wanted.value.trim());
-  const hasJobs = rows.some(({ name }) => isJob(name));
+  const hasJobs = rows.some(({ name }) => jobIdOf(name));
   const shown = isWhole.value ? found : found.slice(0, MANY);
   return (
     <section aria-labelledby="notebooks">
@@ -77,7 +78,7 @@ function Heading({ by, rows }: { by: Column; rows: readonly NotebookRow[] }) {
   return (
     <th class={`in-${by}`} aria-sort={order}>
       <button type="button" class="plain" onClick={() => sortBy(by, rows)}>
-        {by === 'name' && rows.some(({ name }) => isJob(name)) ? 'Name' : COLUMNS[by].title}
+        {by === 'name' && rows.some(({ name }) => jobIdOf(name)) ? 'Name' : COLUMNS[by].title}
         <span aria-hidden="true">{{ none: '', ascending: ' ↑', descending: ' ↓' }[order]}</span>
       </button>
     </th>

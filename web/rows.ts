@@ -193,9 +193,7 @@ function whyItWaits(
   const place = waiting.findIndex(({ notebook }) => notebook === id);
   if (cell.isSuspended) return `until it gets its ${gpusText(cell.gpus)} back`;
   if (place !== -1) return `for ${gpusText(cell.gpus)}, position ${place + 1} in the queue`;
-  const told = kernel?.queue[0]?.reason ?? '';
-  const [, why = ''] = /^NotebookOS: (?:waiting: |waiting )?(.*?)\.?$/.exec(told) ?? [];
-  return why;
+  return kernel?.queue[0]?.why ?? '';
 }
 
 /** A problem to show in the dashboard's health summary, with advice on how to fix it. */

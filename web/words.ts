@@ -20,11 +20,6 @@ export function nameOf({ path, id }: { path: string; id: string }): string {
   return path === '' ? `kernel ${id.slice(0, 8)}` : path;
 }
 
-/** The journal knows a job only as a kernel with the name `job ID (PROGRAM)`. */
-export function isJob(name: string): boolean {
-  return /^job [\da-f]{8} \(.*\)$/s.test(name);
-}
-
 /** The size of a kernel's saved variables; '' if unknown (in the past) or if none can be saved. */
 export function savedSizeText(kernel: KernelStatus | undefined): string {
   if (kernel === undefined || kernel.job || kernel.saving?.state === 'unsupported') return '';

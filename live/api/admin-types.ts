@@ -126,6 +126,8 @@ export interface KernelStatus {
     /** the cell has its GPUs, and waits while its process loads the variables */
     isLoading?: true;
     reason: string;
+    /** for the first waiting cell: `reason` without a lead such as "NotebookOS: waiting:" */
+    why?: string;
     sinceMs: number;
   }[];
 }

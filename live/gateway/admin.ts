@@ -196,16 +196,21 @@ export class Admin {
     const sinceMs = Math.round(performance.now() - cell.arrivedAt);
     const isLoading = cell === kernel.running && loadingOf(kernel) !== '';
     const running = !isUnstarted(cell) && !isLoading;
-    let reason = this.#options.controlPlane.suspensionNotices.linesOf(cell).join(' ');
-    if (!running) {
-      const isFirst = isLoading || (at === 0 && kernel.running === undefined);
-      reason = isFirst
-        ? this.#options.controlPlane.waiting.reasonOf(kernel)
-        : 'behind another cell';
-    }
+    const { suspensionNotices, waiting } = this.#options.controlPlane;
+    const isFirst = isLoading || (!running && at === 0 && kernel.running === undefined);
+    const told = isFirst
+      ? { reason: waiting.reasonOf(kernel), why: waiting.whyOf(kernel) }
+      : { reason: running ? suspensionNotices.linesOf(cell).join(' ') : 'behind another cell' };
     const state = running ? 'running' : 'waiting';
     const isAccepted = cell.state !== 'received';
-    return { cell: cell.cell, state, isAccepted, ...(isLoading && { isLoading }), reason, sinceMs };
+    return {
+      cell: cell.cell,
+      state,
+      isAccepted,
+      ...(isLoading && { isLoading }),
+      ...told,
+      sinceMs,
+    };
   }
 
   #known(id: string): LiveKernel {

@@ -122,13 +122,15 @@ test('a notebook says what it waits for, what it holds, and where its copies are
 });
 
 test('a cell waits while its process loads, however the reason is worded', () => {
-  const stateWith = (more: { reason: string; isLoading?: true }): string => {
+  const stateWith = (more: { reason: string; why?: string; isLoading?: true }): string[] => {
     const queue = [{ cell: 0, state: 'waiting' as const, isAccepted: true, sinceMs: 0, ...more }];
     const notebooks = [opened('a', { state: 'running', cell: cell() })];
-    return notebookRows(view({ notebooks }), status([], [kernelStatus('a', { queue })]))[0]!.state;
+    const [row] = notebookRows(view({ notebooks }), status([], [kernelStatus('a', { queue })]));
+    return [row!.state, row!.why];
   };
-  assert.is(stateWith({ reason: 'it imports torch', isLoading: true }), 'waiting');
-  assert.is(stateWith({ reason: 'behind loading.ipynb' }), 'running');
+  const why = 'it imports torch';
+  assert.equal(stateWith({ reason: `Patience: ${why}`, why, isLoading: true }), ['waiting', why]);
+  assert.equal(stateWith({ reason: 'behind loading.ipynb' }), ['running', '']);
 });
 
 test('a suspended cell is called so, and an idle notebook has the GPUs that %gpus chose', () => {

@@ -19,12 +19,21 @@ import type { Forecast } from './forecast.ts';
 import { outlookOf } from './outlook.ts';
 
 const POLL_MS = 500;
-const WAITING = 'NotebookOS: waiting: ';
 const CUT_OFF = 'NotebookOS: this cell may still be running, but is out of reach.';
 const BACK = "NotebookOS: this cell's host was out of reach for a while.";
 
 /** The notice under a cell: the cell is waiting, its host is unreachable, or the delay has ended. */
 type NoticeKind = 'waiting' | 'cut-off' | 'over';
+
+/** Why a cell waits. `lead` makes a sentence of it where nothing else says that the cell waits. */
+interface Wait {
+  readonly lead: string;
+  readonly why: string;
+}
+
+function because(why: string): Wait {
+  return { lead: 'waiting: ', why };
+}
 
 /**
  * Tells users why a cell is waiting, in one message under the cell that is updated in place. As in
@@ -185,6 +194,11 @@ export class WaitNotices {
     return [this.#headOf(kernel), ...this.#outlookOf(kernel)].join(' ');
   }
 
+  /** The same without its lead, for a table that shows the cell's state beside it. */
+  whyOf(kernel: LiveKernel): string {
+    return [this.#waitOf(kernel).why, ...this.#outlookOf(kernel)].join(' ');
+  }
+
   #outlookOf({ session }: LiveKernel): string[] {
     const { state } = this.#core;
     const execution = state.executions.slots[state.sessions[session]?.active ?? -1];
@@ -193,36 +207,45 @@ export class WaitNotices {
   }
 
   #headOf(kernel: LiveKernel): string {
+    const { lead, why } = this.#waitOf(kernel);
+    return `NotebookOS: ${lead}${why}`;
+  }
+
+  #waitOf(kernel: LiveKernel): Wait {
     const { state } = this.#core;
     const session = state.sessions[kernel.session];
     const execution = session === undefined ? undefined : state.executions.slots[session.active];
-    if (kernel.life.awaited !== undefined) return WAITING + awayNotice(kernel, this.#hosts);
+    if (kernel.life.awaited !== undefined) return because(awayNotice(kernel, this.#hosts));
     if (kernel.lostQuorum)
-      return (
-        `${WAITING}too few replicas of this kernel answer. ` +
-        'Start the hosts that nbos hosts lists as down, or use nbos recover if they are gone for good.'
+      return because(
+        'too few replicas of this kernel answer. ' +
+          'Start the hosts that nbos hosts lists as down, or use nbos recover if they are gone for good.',
       );
     if (kernel.life.refusal !== '' && kernel.front() === undefined)
-      return WAITING + kernel.life.refusal;
-    if (kernel.startFailure !== '') return WAITING + kernel.startFailure;
+      return because(kernel.life.refusal);
+    if (kernel.startFailure !== '') return because(kernel.startFailure);
     if (scalesToZero(state) && state.up.length === 0)
-      return `${WAITING}a host has been requested. The gateway's log shows the request's progress.`;
+      return because("a host has been requested. The gateway's log shows the request's progress.");
     if (state.up.length === 0 && state.draining.length > 0 && state.config.fixed)
-      return `${WAITING}an operator has taken the hosts out of service. nbos hosts enable HOST ends that.`;
+      return because(
+        'an operator has taken the hosts out of service. nbos hosts enable HOST ends that.',
+      );
     const shortage = shortageNotice(state, this.#hosts, kernel);
-    if (shortage !== '') return WAITING + shortage;
+    if (shortage !== '') return because(shortage);
     if (kernel.restoring) {
       const why = kernel.life.lastFailure === '' ? '' : ` (${kernel.life.lastFailure})`;
-      return `NotebookOS: waiting: the variables come back from the store${why}.`;
+      return because(`the variables come back from the store${why}.`);
     }
     if (execution?.state === 'quota-wait') {
       const most = gpusText(session!.quota!.gpuMillis / 1000);
-      return `${WAITING}your cells may hold ${most} at once, and those of your other notebooks came first.`;
+      return because(
+        `your cells may hold ${most} at once, and those of your other notebooks came first.`,
+      );
     }
     const loading = loadingOf(kernel);
-    if (loading !== '' && execution?.state !== 'gpu-wait') return `${WAITING}${loading}.`;
+    if (loading !== '' && execution?.state !== 'gpu-wait') return because(`${loading}.`);
     if (kernel.notices.hasSlept && kernel.front() === undefined)
-      return 'NotebookOS: the kernel is waking up from hibernation.';
+      return { lead: '', why: 'the kernel is waking up from hibernation.' };
     if (execution?.state === 'gpu-wait') {
       // A kernel process that cannot be restarted is tied to its current GPUs on this host, so
       // explain that instead of showing a position in the queue.
@@ -230,18 +253,22 @@ export class WaitNotices {
       const own =
         last?.state === 'ready' ? shutOut(state, last, execution.need.gpuMillis) : undefined;
       if (own?.canRestart === false || awaitsOwnGpu(state, session!, execution))
-        return `${WAITING}another notebook's cell runs on the GPUs of this kernel's process.`;
+        return because("another notebook's cell runs on the GPUs of this kernel's process.");
       let position = 1;
       for (const other of state.queue.inOrder()) {
         if (other === execution) break;
         position++;
       }
-      return `NotebookOS: waiting for ${gpusText(execution.need.gpuMillis / 1000)}, number ${position} in line.`;
+      return {
+        lead: 'waiting ',
+        why: `for ${gpusText(execution.need.gpuMillis / 1000)}, number ${position} in line.`,
+      };
     }
     if (execution?.state === 'container-wait')
-      return 'NotebookOS: a replica of this kernel is moving to a host with free GPUs.';
-    if (execution?.state === 'kernel-wait') return 'NotebookOS: waiting for the kernel to start.';
-    return 'NotebookOS: waiting for the kernel.';
+      return { lead: '', why: 'a replica of this kernel is moving to a host with free GPUs.' };
+    if (execution?.state === 'kernel-wait')
+      return { lead: 'waiting ', why: 'for the kernel to start.' };
+    return { lead: 'waiting ', why: 'for the kernel.' };
   }
 }
 

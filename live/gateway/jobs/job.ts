@@ -1,6 +1,7 @@
 import { basename } from 'node:path';
 import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
+import { jobKernelName } from '../../api/job-name.ts';
 import { JOB_SESSION, type JobInput, type JobOutput, type JobStatus } from '../../api/job-types.ts';
 import { inBackground } from '../../async/background.ts';
 import { parseObject, readField } from '../../jupyter/fields.ts';
@@ -253,7 +254,7 @@ export class Job {
       KERNEL_WORKING_DIR: cwd,
       KERNEL_GPUS: `${kernelGpusOf(controlPlane, this.record)}`,
     };
-    const path = `job ${id} (${basename(name ?? command[0] ?? 'shell').slice(0, 60)})`;
+    const path = jobKernelName(id, basename(name ?? command[0] ?? 'shell').slice(0, 60));
     const session = { path, name: id, type: JOB_SESSION, id: '' };
     const onlyHost = this.machine.place?.number;
     try {
