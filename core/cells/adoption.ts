@@ -41,7 +41,7 @@ export function adoptSession(state: State, event: SessionAdopted): void {
   requireThat(state.keepsKernels, 'this policy keeps no kernels to adopt');
   requireThat(replicas.length <= count, `session ${id} has more replicas than ${count}`);
   for (const { host, container } of replicas) {
-    requireThat(state.hosts[host]?.state === 'up', `session ${id} is on host ${host}, not up`);
+    requireThat(isInService(state.hosts[host]), `session ${id} is on host ${host}, not up`);
     requireThat(!state.containers.has(container), `container ${container} is adopted, but known`);
   }
   const session = newSession(id, need, gpuType, event.at, count);

@@ -506,6 +506,9 @@ export class Cells {
   /** Proposes the waiting cells again, because a new log has replaced the one that had them. */
   logBegun(kernel: LiveKernel): void {
     this.#options.proposals.dropRequests(kernel);
+    // The new log would get these cells after the pending RESET, although they came before it.
+    if (kernel.life.restart?.isApplied === false)
+      this.#stepAll(kernel, kernel.waiting(), () => ({ kind: 'reset' }));
     for (const cell of kernel.waiting()) this.step(kernel, cell, { kind: 'log-begun' });
   }
 

@@ -60,9 +60,10 @@ export class Proposals {
 
   /** Like `commit`, but does not wait, and logs a failure. */
   propose(kernel: LiveKernel, entry: LogEntry): void {
-    this.commit(kernel, entry).catch((error) =>
-      this.#options.log.error({ err: error, kernel: kernel.id }, 'an entry was refused'),
-    );
+    this.commit(kernel, entry).catch((error) => {
+      const level = kernel.isOver ? 'debug' : 'error';
+      this.#options.log[level]({ err: error, kernel: kernel.id }, 'an entry was refused');
+    });
   }
 
   /** Retries pending entries at once, because the kernel's log has become reachable. */

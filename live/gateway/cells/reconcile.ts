@@ -201,6 +201,7 @@ export class Reconciler {
     const late = decidedCell(kernel, decided, dropped?.link);
     if (dropped === undefined) {
       kernel.line.add(late);
+      if (!kernel.audience.positions.has(session)) kernel.audience.expect(session);
       this.#options.cells.step(kernel, late, event);
     } else {
       rememberAs(kernel, late, entry);

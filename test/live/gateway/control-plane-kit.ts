@@ -46,6 +46,7 @@ export interface KitOptions {
   witness?: ControlPlaneOptions['witness'];
   provisioner?: ControlPlaneOptions['provisioner'];
   policy?: Policy;
+  log?: ControlPlaneOptions['log'];
   takeGpus?: ControlPlaneOptions['takeGpus'];
   files?: ControlPlaneOptions['files'];
   locate?: ControlPlaneOptions['locate'];
@@ -87,7 +88,7 @@ export function controlPlaneOver(agents: FakeAgents, options: KitOptions): Contr
     config: liveConfig(resolveConfig(...layers), agents.hosts.length, provisioner !== undefined),
     provisioner,
     links: agents.links,
-    log: LOG,
+    log: options.log ?? LOG,
     limits: { ...GATEWAY_LIMITS, ...FAST, ...limits },
     hosts: agents.hosts,
     specs: () => Promise.resolve(SPECS),

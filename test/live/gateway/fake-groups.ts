@@ -16,7 +16,12 @@ export class FakeGroups {
   replace(kernel: string, group: FakeGroup): void {
     const before = this.now.get(kernel);
     if (before !== undefined) this.#former.set(kernel, this.all(kernel));
-    // Members that were started to join wait for whoever leads.
+    this.#lead(kernel, group);
+  }
+
+  /** Members that were started to join wait for whoever leads. */
+  #lead(kernel: string, group: FakeGroup): void {
+    const before = this.now.get(kernel);
     for (const [member, each] of before?.members ?? [])
       if (!before!.addresses.has(member)) group.members.set(member, each);
     this.now.set(kernel, group);
@@ -31,7 +36,7 @@ export class FakeGroups {
     if (now === undefined || there === undefined || isHere(now)) return;
     const others = this.#former.get(kernel)!.filter((each) => each !== there);
     this.#former.set(kernel, [...others, now]);
-    this.now.set(kernel, there);
+    this.#lead(kernel, there);
   }
 
   /** A host has one replica of a kernel: `member` takes the place of any other. */

@@ -25,6 +25,10 @@ const DISK_REGRESSIONS = Object.values({
   'a replaced log of a per-cell kernel runs its queue again': [1030],
   'two cells get one execution count': [173, 1225],
   'cells that are queued out of order stop the scheduler': [1279],
+  'a queue runs although the kernel was restarted': [1544],
+  'a kernel on a draining host is not adopted': [1615],
+  'a client misses the outputs of a cell that an earlier gateway had sent': [2286],
+  'the source of a move is deleted, and its target waits for ever': [2711],
 }).flat();
 const FAILURES_SHOWN = 20;
 

@@ -130,7 +130,8 @@ export function failed(
   kernel.life.failedStarts++;
   // A replica can have run cells before its first heartbeat, and then has their only copy.
   const isUnused = replica.founders !== undefined || kernel.line.count === 0;
-  const neverWas = kernel.hasOneLog && replica.position === undefined && isUnused;
+  const isAlone = kernel.hasOneLog && kernel.members.size === 1;
+  const neverWas = isAlone && replica.position === undefined && isUnused;
   if (replica.position !== undefined) replica.position.process = 'dead';
   const { changes } = kernel.life;
   const mayVote =

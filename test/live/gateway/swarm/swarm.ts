@@ -1,3 +1,4 @@
+import { pino } from 'pino';
 import * as assert from 'uvu/assert';
 import { NbosError } from '../../../../core/errors.ts';
 import { batchFcfs } from '../../../../core/policies/batch-fcfs.ts';
@@ -87,6 +88,8 @@ export class Swarm {
   #controlPlane: ControlPlane;
   readonly #draw: (n: number) => number;
   readonly #options: KitOptions;
+  /** why the scheduler has refused events, which a gateway only logs */
+  readonly #refusals: string[] = [];
   readonly #actions: [string, Action][];
   /** every notebook that has had a kernel, the newest of each path last */
   readonly #notebooks: Notebook[] = [];
@@ -121,6 +124,10 @@ export class Swarm {
       limits,
       files: { forgotten: storedList(), homes: fileInMemory() },
       locate: locateNowhere,
+      log: pino(
+        { level: process.env['NBOS_LOG'] ?? 'error' },
+        { write: (line) => this.#logged(line) },
+      ),
       witness: ({ drains, table }) => {
         drains.recall(this.#drained ? [this.#drained] : []);
         for (const id of this.#deleted) table.markRemoved(id);
@@ -537,8 +544,15 @@ export class Swarm {
     return this.#isPerCell && this.#hasLostHosts;
   }
 
+  #logged(line: string): void {
+    if (process.env['NBOS_LOG']) process.stdout.write(line);
+    const { err } = JSON.parse(line);
+    if (err?.code === 'event-invalid') this.#refusals.push(err.message);
+  }
+
   /** What must hold after every step. */
   #check(): void {
+    assert.equal(this.#refusals, []);
     this.#sweep?.check();
     assert.equal(disagreements(this.#controlPlane), []);
     const { used, most } = this.#controlPlane.quotas.usageOf(USER.id).gpus;
