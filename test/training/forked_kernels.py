@@ -161,7 +161,8 @@ class WithHelper(Plain):
     def __init__(self, shell, folder, unwatched):
         super().__init__(shell)
         self.folder, self.notes = folder, []
-        shell.kernel = types.SimpleNamespace(
+        # A class of its own, because the helper gives the kernel's class a special reducer.
+        shell.kernel = type('Kernel', (types.SimpleNamespace,), {})(
             session=types.SimpleNamespace(send=self.hear), iopub_socket=None, _parent_header={},
             _topic=str, shell_handlers={'nbos_ping_request': None})
         sys.path.insert(0, HELPER)

@@ -4,6 +4,7 @@ A table is the namespace of a module or public class, a module's dict, or an obj
 Comparing a table with its copy shows what has changed since, whoever changed it and however.
 """
 
+import contextlib
 import gc
 import importlib
 import itertools
@@ -12,13 +13,13 @@ import sys
 import threading
 import types
 from collections import OrderedDict, defaultdict
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
 from .class_making import HEAP_TYPE
 from .dict_versions import DictVersions, differing
 from .internals import addresses
-from .naming import is_installed
+from .naming import SETTINGS_OBJECTS, is_installed
 from .problems import MAY_LOSE_SETTINGS, noting
 from .support import UNWATCHED_MODULES
 
@@ -32,6 +33,7 @@ DICTS = (dict, OrderedDict, defaultdict)
 MOST_ENTRIES = 2_000
 # Tables that are checked together, in C.
 GROUP = 256
+NO_ENTRIES: Mapping = types.MappingProxyType({})
 
 
 def fingerprint(dicts: tuple) -> int:
@@ -41,12 +43,14 @@ def fingerprint(dicts: tuple) -> int:
 class Table:
     """`address` is the module's name and the attributes that lead from there to the table."""
 
-    __slots__ = ('address', 'entries', 'at_import', 'is_namespace', 'seen')
+    __slots__ = ('address', 'entries', 'at_import', 'by_imports', 'is_namespace', 'seen')
 
     def __init__(self, address: tuple, entries: dict, is_namespace: bool) -> None:
         self.address = address
         self.entries = entries
         self.at_import = entries.copy() if type(entries) is dict else dict(dict.items(entries))
+        # Entries that later imports have set; see `repeating_imports`.
+        self.by_imports: Mapping = NO_ENTRIES
         self.is_namespace = is_namespace
         self.seen: int | None = None
 
@@ -87,6 +91,8 @@ class LibraryTables:
         self.tables: dict[int, Table] = {}
         # Tables that imports add to, each with its size when the running import began.
         self.registries: dict[Table, int] = {}
+        # Changed tables that `changed` has yet to return.
+        self.unread: list[Table] = []
         self.modules: set[str] = set()
         self.count = 0
         self.ignored: frozenset = frozenset()
@@ -166,7 +172,9 @@ class LibraryTables:
                     yield from self.tables_of_class((module, name), value)
             elif kind is not types.ModuleType and SETTINGS_NAME.search(name):
                 attributes = namespace_of(value)
-                yield from self.new_table((module, name), attributes, True) if attributes else ()
+                if attributes:
+                    SETTINGS_OBJECTS.setdefault(id(value), (module, name))
+                    yield from self.new_table((module, name), attributes, True)
 
     def tables_of_class(self, address: tuple, cls: type) -> Iterator[Table]:
         attributes = namespace_of(cls)
@@ -191,6 +199,8 @@ class LibraryTables:
     def changed(self) -> Iterator[Table]:
         """Every table that has changed since the last call, and maybe some that have not."""
         self.adopt()
+        while self.unread:
+            yield self.unread.pop()
         for group in self.groups:
             for table in group.take_candidates():
                 before, table.seen = table.seen, fingerprint((table.entries,))
@@ -198,6 +208,27 @@ class LibraryTables:
                     before = fingerprint((table.at_import,))
                 if table.seen != before:
                     yield table
+
+    @contextlib.contextmanager
+    def repeating_imports(self) -> Iterator[None]:
+        """Remembers what the enclosed imports set, so that loading a state does not remove it.
+
+        A cell's single import is repeated module by module. So this process copies a table
+        earlier than the first process did, before other modules have added their entries.
+        """
+        earlier = list(set(self.changed()))
+        before = {table: dict(dict.items(table.entries))
+                  for table in self.tables.values() if table.seen is not None}
+        try:
+            yield
+        finally:
+            changed = list(self.changed())
+            self.unread = earlier + changed
+            for table in changed:
+                old = before.get(table, table.at_import)
+                added = {key: value for key, value in list(dict.items(table.entries))
+                         if old.get(key, old) is not value}
+                table.by_imports = {**table.by_imports, **added}
 
     def address_of(self, entries: object) -> 'tuple | None':
         table = self.tables.get(id(entries))

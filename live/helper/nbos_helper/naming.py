@@ -13,6 +13,8 @@ from .packages import PACKAGE_FOLDERS
 INSTALLED = os.path.dirname(os.__file__)
 # name → (id of the module, whether a cell made it)
 MADE_BY_HAND = {}
+# id of a library's object of settings → (module, name). library_tables.py finds these objects.
+SETTINGS_OBJECTS: dict[int, tuple[str, str]] = {}
 
 
 def type_name(cls, attribute='__qualname__'):
@@ -119,8 +121,19 @@ def is_users_module(name: object) -> bool:
     return not (isinstance(package, str) and is_installed(package))
 
 
-def place_in_library(name, value):
-    """(module, name) of an object that `from module import name` has brought; None for others."""
+def place_in_library(name: str, value: object) -> 'tuple[str, str] | None':
+    """(module, name) of a library's own object that the variable `name` holds; None for others."""
+    return place_beside_class(name, value) or place_of_settings(value)
+
+
+def place_of_settings(value: object) -> 'tuple[str, str] | None':
+    place = SETTINGS_OBJECTS.get(id(value))
+    is_there = place and module_names(sys.modules.get(place[0])).get(place[1]) is value
+    return place if is_there else None
+
+
+def place_beside_class(name: str, value: object) -> 'tuple[str, str] | None':
+    """Finds an object that the module or package of its class exports under this name."""
     defined = type_name(type(value), '__module__')
     if defined in BY_NAME_ONLY or defined == 'builtins':
         return None

@@ -25,6 +25,8 @@ SERVICE_THREADS: set[str] = set()
 SERVICE_PROCESSES: set[bytes] = set()
 # Modules whose global variables belong to this process, whoever assigns to them.
 UNWATCHED_MODULES: set[str] = set()
+# Environment variables that describe this process or its children, and are not saved.
+PROCESS_VARIABLES: set[str] = set()
 # Called before the first cell after a load. Other processes may have changed files meanwhile.
 ON_TAKEOVER: list[Callable[[], None]] = []
 # module → function of that module, which yields (name, getter, setter) for each native setting

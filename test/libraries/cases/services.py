@@ -80,3 +80,16 @@ with learner.no_bar(): learner.lr_find(num_it=15, show_plot=False, suggest_funcs
 # %%
 with learner.no_bar(), learner.no_logging(): learner.fit(1)
 print(learner.recorder.values)
+
+# case: defaults of fastai in a process that repeats its imports
+# classes: fastai.learner.Learner
+# libraries: fastcore fastprogress fasttransform plum
+from fastai.tabular.all import *
+set_seed(0)
+frame = pd.DataFrame({'a': np.arange(64.), 'y': np.arange(64) % 2})
+learner = tabular_learner(TabularDataLoaders.from_df(frame, cont_names=['a'], y_names='y', bs=16))
+# %%
+defaults.lr = 0.5
+with learner.no_bar(), learner.no_logging(): learner.fit_one_cycle(1)
+# %%
+print(defaults is sys.modules['fastcore.basics'].defaults, sorted(vars(defaults)), defaults.lr)

@@ -6,7 +6,9 @@ from typing import Any
 from ..pickling.calls import with_attributes
 from ..pickling.ended import reduce_ended
 from ..process.sessions import session
-from ..support import COMPARED, SERVICE_PROCESSES, SERVICE_THREADS, UNWATCHED_MODULES, reduces
+from ..support import (
+    COMPARED, PROCESS_VARIABLES, SERVICE_PROCESSES, SERVICE_THREADS, UNWATCHED_MODULES, reduces,
+)
 
 RUN = 'wandb.sdk.wandb_run.Run'
 # The attributes that connect a run to the service and to this process.
@@ -14,6 +16,7 @@ CONNECTIONS = ('_attach_id', '_backend', '_interface', '_wl', '_hooks', '_printe
                '_err_redir', '_run_messages', '_run_status_checker', '_cached_public_api')
 SERVICE_THREADS.update(('wandb.sdk', 'wandb.analytics', 'sentry_sdk'))
 SERVICE_PROCESSES.add(b'/wandb/bin/')
+PROCESS_VARIABLES.add('WANDB_SERVICE')
 # `wandb.config` and the import hooks belong to the active run.
 UNWATCHED_MODULES.update(('wandb', 'wandb.sdk.lib.import_hooks'))
 COMPARED[RUN] = ('_config',)

@@ -7,6 +7,8 @@ import types
 
 from .. import wire
 from ..gpu.copies import Copies, PutOff, calls_cuda, watching_cards
+from ..naming import SETTINGS_OBJECTS
+from ..pickling.made_again import leave_in_library
 from ..pickling.own_dicts import find_shared
 from ..buffers.hashing import hex_of
 from ..buffers.packs import Pack
@@ -129,6 +131,10 @@ def capture(user_ns, reached, registry, tracker, limits):
         question = question_of(run, reached)
         run.names = question.names
         find_shared(run)
+        # Other variables may hold these objects too, and may be pickled first or alone.
+        for name, value in run.names.items():
+            if id(value) in SETTINGS_OBJECTS:
+                leave_in_library(run, name, value)
         dumps = dump_all(question)
         if run.copies.is_put_off:
             # These witnesses have seen changes that no record tells.

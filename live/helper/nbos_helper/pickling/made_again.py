@@ -9,7 +9,7 @@ from typing import Any
 from .idle_parts import made_again
 from ..buffers.memory import PICKLE_PROTOCOL
 from ..library_tables import LIBRARIES
-from ..naming import is_importable, is_installed, is_of_library
+from ..naming import is_importable, is_installed, is_of_library, place_in_library
 from .refused import is_closed_file, refusal_of
 from ..wire import (
     CarriedHash, LinesLeft, csv_reader, csv_writer, library_object, make_bare, make_prepared,
@@ -131,6 +131,14 @@ def delegates(cls):
     return any('__getattr__' in vars(base) for base in cls.__mro__) and not any(
         {'__setstate__', '__reduce__', '__reduce_ex__'} & vars(base).keys()
         for base in cls.__mro__[:-1])
+
+
+def leave_in_library(run: Any, name: str, value: object) -> None:
+    """If the variable holds a library's own object, this capture saves a reference to it."""
+    place = place_in_library(name, value)
+    if place and run.handler_of(type(value)) in (*run.general_handlers, reduce_library_object):
+        run.library_objects[id(value)] = place
+        run.handlers[type(value)] = reduce_library_object
 
 
 def reduce_library_object(pickler, obj):

@@ -16,9 +16,9 @@ import threading
 import time
 import types
 
-from .made_again import plain_reduction, reduce_library_object
+from .made_again import leave_in_library, plain_reduction
 from ..buffers.memory import PICKLE_PROTOCOL
-from ..naming import place_in_library, type_name
+from ..naming import type_name
 from .set_order import FROZENSET_IN_PICKLE, SET_IN_PICKLE, orders_of_sets
 from ..wire import Placeholder, user_namespace
 from .side_effects import SideEffect
@@ -214,10 +214,8 @@ def dump_roots(run, roots, items, careful):
     hopeless = run.registry.hopeless
     error = None
     for kind, key, value in items:
-        place = place_in_library(key, value) if kind == 'n' else None
-        if place is not None and run.handler_of(type(value)) in run.general_handlers:
-            run.library_objects[id(value)] = place
-            run.handlers[type(value)] = reduce_library_object
+        if kind == 'n':
+            leave_in_library(run, key, value)
     known = hopeless.get(roots[0]) if len(roots) == 1 else None
     if known is not None and known[0] == id(items[0][2]):
         error = known[1]

@@ -21,12 +21,12 @@ from ..library_tables import LIBRARIES
 from ..naming import is_lazy, module_names
 from ..packages import packages_at_rest
 from ..problems import Problems, error_text, restoring, saving
-from ..support import ABSENT, ADAPTERS, SETTINGS, adapter
+from ..support import ABSENT, ADAPTERS, PROCESS_VARIABLES, SETTINGS, adapter
 from .secrets import with_secrets, without_secrets
 
 # Keys of the environment that belong to a process or its host.
 OWN_ENVIRONMENT = ('CUDA_', 'LD_', 'JPY_', 'NBOS_', 'DYLD_')
-OWN_VARIABLES = frozenset('HOSTNAME PWD OLDPWD SHLVL _'.split())
+PROCESS_VARIABLES.update('HOSTNAME PWD OLDPWD SHLVL _'.split())
 # Loaded by the kernel when it needs them, not by the user.
 KERNEL_PACKAGES = frozenset(
     'ipykernel IPython zmq tornado jupyter_client debugpy _pydevd_bundle pydevd anyio'
@@ -191,11 +191,13 @@ class Environment:
             if key not in value:
                 put_variable(key, START['environment'].get(key))
         for key, text in value.items():
-            put_variable(key, text and with_secrets(text))
+            # An earlier release may have saved a variable of its process.
+            if is_users(key):
+                put_variable(key, text and with_secrets(text))
 
 
 def is_users(key):
-    return not key.startswith(OWN_ENVIRONMENT) and key not in OWN_VARIABLES
+    return not key.startswith(OWN_ENVIRONMENT) and key not in PROCESS_VARIABLES
 
 
 def put_variable(key, text):
@@ -278,7 +280,8 @@ class Imports:
         Imports.seen = [0, ()]
         if not missing:
             return
-        with packages_at_rest(), few_collections(), GPU_IMPORTS.refused():
+        with packages_at_rest(), few_collections(), GPU_IMPORTS.refused(), \
+                LIBRARIES.repeating_imports():
             for name in missing:
                 # A unit that needs a missing module reports it when the unit is loaded.
                 with contextlib.suppress(BaseException):

@@ -65,8 +65,8 @@ def changes_of(table: Table) -> tuple:
     changed = {
         key: value for key, value in list(dict.items(table.entries))
         if (type(key) in (str, int) or issubclass(type(key), type))
-        and before.get(key, Absent) is not value and (type(key) is not str or key[:2] != '__'
-                                                      or is_users(value))
+        and (before.get(key, Absent) is not value or table.by_imports.get(key, value) is not value)
+        and (type(key) is not str or key[:2] != '__' or is_users(value))
     }
     if not table.is_namespace and ('hook' in name.lower() or name.endswith(SHARED_STATE)):
         return {}, changed
@@ -82,6 +82,7 @@ def changes_of(table: Table) -> tuple:
     # Where a library has built objects for itself, its flags say so, and must not travel alone.
     has_built = any(
         key not in code and key not in plain and key in before and not callable(value)
+        and table.by_imports.get(key, Absent) is not value
         for key, value in changed.items())
     if has_built:
         return {}, code
@@ -158,7 +159,7 @@ def put_changes(wanted: dict, present: dict, name: str) -> None:
             continue
         table, entries = LIBRARIES.table_of(owner), wanted.get(address, {})
         for key in present.get(address, {}).keys() - entries.keys() if table else ():
-            put(owner, key, table.at_import.get(key, Absent))
+            put(owner, key, table.by_imports.get(key, table.at_import.get(key, Absent)))
         for key, value in entries.items():
             if type(value) is not Placeholder and type(key) is not Placeholder:
                 with restoring(name, '.'.join((*address, str(key)))):

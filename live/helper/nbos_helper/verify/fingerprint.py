@@ -13,7 +13,8 @@ import types
 from typing import Any, NamedTuple
 
 from ..naming import (
-    class_name, full_name, is_of_library, is_users_module, place_in_library, type_name,
+    class_name, full_name, is_of_library, is_users_module, place_beside_class, place_of_settings,
+    type_name,
 )
 from ..pickling.pickler import OWN_PACKAGE
 from ..pickling.whole import SCALARS
@@ -84,7 +85,7 @@ def differences(values: dict[str, Any], variables: dict[int, str],
     for name, value in values.items():
         # Each process has its own `__warningregistry__`, and its own instance of an object that
         # a library exports.
-        is_own = name[:2] == name[-2:] == '__' or place_in_library(name, value) is not None
+        is_own = name[:2] == name[-2:] == '__' or place_beside_class(name, value) is not None
         if name in copy['roots'] and not is_own:
             difference = comparison.run(Visit(value, copy['roots'][name], name, '', False))
             if difference is not None:
@@ -142,7 +143,14 @@ class Comparison:
         is_builtin = type_name(type(obj), '__module__') in ('builtins', '')
         owner = visit.owner if is_builtin else class_name(type(obj))
         is_rebuilt = shape.is_rebuilt or (visit.is_rebuilt and shape.identity != 'instance')
+        is_settings = place_of_settings(obj) is not None
         for key, part in shape.parts.items():
+            # A library's private attributes belong to its process, and a default may depend on
+            # the host, as a count of CPUs does.
+            if is_settings and (key[:2] == '._' or key in parts and type(part) in SCALARS):
+                continue
+            if is_settings and key not in parts:
+                return f'lacks {key}'
             if key not in parts and may_be_dropped(type(obj), shape, key):
                 continue
             waiting.append(Visit(part, parts.get(key, 'None'), visit.path + key, owner, is_rebuilt))
