@@ -132,7 +132,7 @@ export class Admin {
   #kernel(kernel: LiveKernel): KernelStatus {
     const { meta, state } = kernel;
     const { savedMs } = kernel.life;
-    const { unreplicated, pinned, stateBytes } = kernel.report;
+    const { unreplicated, pinned, stateBytes } = kernel.currentReport;
     const executor = kernel.members.get(kernel.executor);
     const isLost = kernel.lacksMajority((host) => this.#options.controlPlane.hosts.isUp(host));
     const { dynamicRequests } = this.#options.controlPlane.loop.core.state.policy;
@@ -149,7 +149,7 @@ export class Admin {
       replicas: [...kernel.members.values()].map((member) => this.#replica(kernel, member)),
       unreplicated: [...unreplicated],
       pinned: [...pinned],
-      pinKinds: pinsOf(kernel.report).map(({ kind }) => kind),
+      pinKinds: pinsOf(kernel.currentReport).map(({ kind }) => kind),
       saving: kernel.saving,
       stateBytes,
       savedMs,

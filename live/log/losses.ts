@@ -1,6 +1,6 @@
 import { isUnnamed } from './delta.ts';
 import type { Delta } from './entries.ts';
-import { lagOf, type PinFields, pinsOf } from './pins.ts';
+import { graphHolders, heldReasons, lagOf, type PinFields, withoutGraphs } from './pins.ts';
 
 /** Messages that tell users what is lost when a kernel's process ends. */
 
@@ -28,14 +28,17 @@ export function lossesOf(state: Held): string[] {
 
 /** Lists the variables and activities that would be lost if the process ended, or returns ''. */
 export function allHeldBy(state: Held): string {
-  const pins = pinsOf(state).filter(({ kind }) => kind !== 'lag');
-  const values = state.unreplicated.filter(({ isGone }) => !isGone);
-  const all = new Set([
-    ...pins.map(({ reason }) => reason),
-    ...values.map(({ name, reason }) => `${name}: ${reason}`),
-  ]);
   // Shorten "socket of type socket".
-  return firstFew([...all], '; ').replace(/\b(\w+) of type \1\b/g, '$1');
+  return firstFew(heldReasons(state), '; ').replace(/\b(\w+) of type \1\b/g, '$1');
+}
+
+/** Sentences on what a kernel lacks after hibernation. */
+export function lossesInSleep(state: Held): string[] {
+  const lost = allHeldBy(withoutGraphs(state));
+  return [
+    lost && `Lost in hibernation: ${lost}.`,
+    listed('Restored without their autograd graph', graphHolders(state)),
+  ].filter(Boolean);
 }
 
 /** A sentence that lists the first few names, with private ones last; '' if there are none. */

@@ -89,21 +89,45 @@ export function lagOf(state: PinFields): string {
   return pinReason(state, 'lag').replace(LAG_PREFIX, '');
 }
 
+/**
+ * Describes each thing that would be lost if the process ended. Variables come first, because users
+ * end threads and children through them.
+ */
+export function heldReasons(state: Held): string[] {
+  const rank = ({ kind }: Pin): number => ['activity', 'widget', 'graph'].indexOf(kind);
+  const pins = pinsOf(state).filter(({ kind }) => kind !== 'lag');
+  const values = state.unreplicated.filter(({ isGone }) => !isGone);
+  const all = new Set([
+    ...pins.sort((a, b) => rank(a) - rank(b)).map(({ reason }) => reason),
+    ...values.map(({ name, reason }) => `${name}: ${reason}`),
+  ]);
+  return [...all];
+}
+
 /** Describes the first thing that would be lost if the process ended, or returns ''. */
 export function heldBy(state: Held): string {
-  const held = state.unreplicated.find(({ isGone }) => !isGone);
-  return (
-    pinsOf(state).find(({ kind }) => kind !== 'lag')?.reason ??
-    (held === undefined ? '' : `${held.name}: ${held.reason}`)
-  );
+  return heldReasons(state)[0] ?? '';
+}
+
+/** The variables with a tensor that is saved without its autograd graph, such as the last loss. */
+export function graphHolders(state: PinFields): string[] {
+  const pins = pinsOf(state).filter(({ kind }) => kind === 'graph');
+  return pins.map(variableOf);
+}
+
+/** The same state without its autograd graphs. The values of their tensors are never lost. */
+export function withoutGraphs<State extends Held>(state: State): State {
+  const holders = new Set(graphHolders(state));
+  if (holders.size === 0) return state;
+  return {
+    ...state,
+    pinKinds: [],
+    ...pinFieldsOf(pinsOf(state).filter(({ kind }) => kind !== 'graph')),
+    unreplicated: state.unreplicated.filter(({ name }) => !holders.has(name)),
+  };
 }
 
 /** Whether nothing but autograd graphs would be lost with a kernel's process. */
 export function holdsOnlyGraphs(state: Held): boolean {
-  return (
-    pinsOf(state).every(({ kind }) => kind === 'graph') &&
-    state.unreplicated.every(
-      ({ name, reason, isGone }) => isGone || state.pinned.includes(`${name}: ${reason}`),
-    )
-  );
+  return heldBy(withoutGraphs(state)) === '';
 }

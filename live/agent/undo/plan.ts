@@ -69,10 +69,15 @@ export function planUndo(log: KernelLog, target: Target, isReusable: boolean): U
   );
   const ended = replacesProcesses ? running : [];
   const inTarget = unsavedValues(target.condition).map(({ name }) => name);
-  // Removing what later cells have made is the purpose of an undo, unless it is still running.
-  const later = unsaved
+  // Removing what later cells have made is the purpose of an undo, unless work that they started
+  // still runs: any of their unsaved values may be the only handle by which to stop that work.
+  const hasStarted = pinsOf(log).some(
+    ({ kind, reason }) => kind === 'activity' && !target.condition.pinned.includes(reason),
+  );
+  const later = (hasStarted ? [] : unsaved)
     .map(({ name }) => name)
     .filter((name) => !inTarget.includes(name) && !isSession(name));
+  const whole = written.filter((name) => !inTarget.includes(name));
   return {
     delta: {
       units: changed.map((unit) => ({ ...unit, version })),
@@ -84,7 +89,7 @@ export function planUndo(log: KernelLog, target: Target, isReusable: boolean): U
       stateBytes: loaded.stateBytes,
     },
     replacesProcesses,
-    restored: [...changed, ...absent].some(isSetting) ? [...written, 'seeds or settings'] : written,
+    restored: [...changed, ...absent].some(isSetting) ? [...whole, 'seeds or settings'] : whole,
     removed: gone,
     untouched,
     running: replacesProcesses ? [] : running,

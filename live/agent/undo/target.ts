@@ -4,7 +4,7 @@ import type { Unit, Unreplicated } from '../../log/entries.ts';
 import type { PastState } from '../../log/history.ts';
 import type { Condition } from '../../log/history-format.ts';
 import type { KernelLog } from '../../log/kernel-log.ts';
-import { lagOf, pinsOf, variableOf } from '../../log/pins.ts';
+import { graphHolders, lagOf, pinsOf } from '../../log/pins.ts';
 
 /** A state of a kernel's variables that an undo restores, or that a fork starts from. */
 export interface Target {
@@ -72,12 +72,6 @@ export function unsavedValues(condition: Condition): Unreplicated[] {
   return condition.unreplicated.filter(
     ({ name, isGone }) => !isGone && name !== '*' && !isUnnamed(name) && !graphs.includes(name),
   );
-}
-
-/** The variables with a tensor that is saved without its autograd graph, such as the last loss. */
-export function graphHolders(condition: Condition): string[] {
-  const pins = pinsOf(condition).filter(({ kind }) => kind === 'graph');
-  return pins.map(variableOf);
 }
 
 /** Describes what is missing from a saved state, ignoring the variables named in `spared`. */

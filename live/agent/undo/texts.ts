@@ -2,8 +2,9 @@ import { textTable } from '../../../traces/files/text-table.ts';
 import { CHANGED_NAMES } from '../../log/history.ts';
 import type { Condition, Origin } from '../../log/history-format.ts';
 import type { KernelLog } from '../../log/kernel-log.ts';
+import { graphHolders } from '../../log/pins.ts';
 import type { UndoPlan } from './plan.ts';
-import { gapsOf, graphHolders, listText, sizeText, type Target, writtenFiles } from './target.ts';
+import { gapsOf, listText, sizeText, type Target, writtenFiles } from './target.ts';
 
 /** The texts that `%undo`, `%keep` and `%states` print under their cell. */
 
@@ -61,14 +62,14 @@ export function undoneText(
     `The variables are as they were ${target.when}.`,
     ...line('Restored', restored),
     ...line('Removed', removed),
-    ...(restored.length + removed.length === 0 ? [unchangedText(log, target)] : []),
+    ...(restored.length + removed.length + gaps.length === 0 ? [unchangedText(log, target)] : []),
     ...line('Left as they are, because they cannot be saved', untouched),
     ...line('Not stopped, and still using the objects from before the undo', plan.running, '; '),
     ...line('Lost', losses, '; '),
     ...line('Missing from that state', gaps, '; '),
     ...line('Without their autograd graph', graphs),
     ...line(
-      'Open again at their old position, so writing may overwrite newer content',
+      'Open again with their newer content (plain files write on from their old position)',
       writtenFiles(delta.units),
     ),
     ...(replacesProcesses ? ['A new process loads them, so the next cell waits for imports.'] : []),

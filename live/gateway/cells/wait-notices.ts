@@ -2,7 +2,7 @@ import { awaitsOwnGpu, shutOut } from '../../../core/gpus/own-gpu.ts';
 import type { Core } from '../../../core/scheduler.ts';
 import { gpusText } from '../../../core/text.ts';
 import { streamNote } from '../../jupyter/headers.ts';
-import { allHeldBy } from '../../log/losses.ts';
+import { lossesInSleep } from '../../log/losses.ts';
 import { notice } from '../delivery/answers.ts';
 import type { Delivery } from '../delivery/delivery.ts';
 import type { Hosts } from '../hosts/hosts.ts';
@@ -175,7 +175,7 @@ export class WaitNotices {
         this.#delivery.broadcast(kernel, streamNote(text, headerOf(cell), kernel.id), cell.cell);
     }
     if (notices.hasSlept && isInteractive(cell.submit)) {
-      const lost = kernel.holds === '' ? '' : ` Lost in hibernation: ${allHeldBy(kernel.report)}.`;
+      const lost = ['', ...lossesInSleep(kernel.report)].join(' ');
       const except =
         kernel.report.unloaded === undefined ? '' : ` except for ${kernel.report.unloaded}`;
       const text = `NotebookOS: the kernel woke from hibernation in ${this.#secondsOf(kernel, cell)} s, with its variables${except}.${lost}`;

@@ -15,6 +15,7 @@ import type { View } from '../kernels/lifecycle/context.ts';
 import type { LifeEffect, LifeEvent, Outcome } from '../kernels/lifecycle/events.ts';
 import { whyAwake } from '../kernels/lifecycle/status.ts';
 import { step } from '../kernels/lifecycle/step.ts';
+import { reportForSleep } from '../kernels/lifecycle/wanted.ts';
 import type { Uses } from '../shared.ts';
 import type { Forgotten } from './forgotten.ts';
 import type { Router } from './router.ts';
@@ -119,10 +120,11 @@ export class LifecycleRunner {
   #hibernate(kernel: LiveKernel, force: boolean): Promise<void> {
     const why = whyAwake(kernel);
     if (why !== '') throw new NbosError('change-refused', why);
-    if ((kernel.holds !== '' || kernel.isUnverified) && !force)
+    const held = allHeldBy(reportForSleep(kernel, this.#view.limits));
+    if ((held !== '' || kernel.isUnverified) && !force)
       throw new NbosError(
         'change-refused',
-        `hibernating would lose unsaved state: ${allHeldBy(kernel.report) || kernel.saving.reason}`,
+        `hibernating would lose unsaved state: ${held || kernel.saving.reason}`,
         'To hibernate anyway, use nbos sleep --force.',
       );
     this.step(kernel, { kind: 'sleep-asked', force });
@@ -156,7 +158,7 @@ export class LifecycleRunner {
         'a process of the kernel is still starting, or moving to another host',
         'The kernel hibernates after that, unless a cell runs first.',
       );
-    const held = force ? '' : allHeldBy(kernel.report);
+    const held = force ? '' : allHeldBy(reportForSleep(kernel, limits));
     throw (
       kernel.members.get(kernel.executor)?.rest.refusal ??
       new NbosError('change-refused', `the kernel stays awake: ${held || 'it was used meanwhile'}`)

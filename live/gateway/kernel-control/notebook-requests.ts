@@ -258,7 +258,7 @@ function gpuMemoryOf(kernel: LiveKernel): NotebookStatus['gpuMemory'] {
 }
 
 function variablesOf(kernel: LiveKernel): NotebookStatus['variables'] {
-  const names = kernel.report.unreplicated.filter(({ isGone }) => !isGone);
+  const names = kernel.currentReport.unreplicated.filter(({ isGone }) => !isGone);
   const unsaved = names.slice(0, UNSAVED_NAMED).map(({ name, reason }) => `${name}: ${reason}`);
   if (names.length > UNSAVED_NAMED) unsaved.push(`and ${names.length - UNSAVED_NAMED} more`);
   const lag = lagOf(kernel.report);

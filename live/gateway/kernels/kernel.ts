@@ -1,7 +1,7 @@
 import { JOB_SESSION } from '../../api/job-types.ts';
 import { type SavingStatus, savingStatus } from '../../api/saving-status.ts';
 import type { KernelMeta } from '../../log/entries.ts';
-import { heldBy } from '../../log/pins.ts';
+import { heldBy, withoutGraphs } from '../../log/pins.ts';
 import type { StateReport } from '../../wire/messages.ts';
 import type { Cell } from './cell.ts';
 import { Activity, Audience, Routing } from './clients.ts';
@@ -223,13 +223,19 @@ export class LiveKernel {
     return this.members.get(this.executor)?.rest.endingSince !== undefined;
   }
 
+  /** The last report, less the autograd graphs that hibernation has dropped since. */
+  get currentReport(): LiveKernel['report'] {
+    const rest = withoutGraphs(this.report);
+    return rest !== this.report && this.isAsleep ? rest : this.report;
+  }
+
   /** Describes what would be lost if the kernel's processes ended, as last reported; or ''. */
   get holds(): string {
-    return heldBy(this.report);
+    return heldBy(this.currentReport);
   }
 
   get saving(): SavingStatus {
-    return savingStatus(this.meta.language, this.report);
+    return savingStatus(this.meta.language, this.currentReport);
   }
 
   /**

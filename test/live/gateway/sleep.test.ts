@@ -203,6 +203,36 @@ scenario('after hibernatePinnedAfterMin a kernel sleeps whatever it holds', asyn
   assert.ok(kit.agents.requests.every((each) => each.t !== 'rest-replica' || each.force));
 });
 
+for (const [hibernateGraphAfterMin, needsForce] of [
+  [0.001, false],
+  [120, true],
+  [0, true],
+] as const)
+  scenario(`sleep with a graph, and hibernateGraphAfterMin=${hibernateGraphAfterMin}`, async () => {
+    kit = startKit({ limits: { hibernateAfterMin: 60, hibernateGraphAfterMin } });
+    const id = await create(kit);
+    const client = new Client('s').attach(kit.controlPlane, id);
+    await client.reply(client.run('print 1'));
+    const kernel = kit.controlPlane.table.get(id)!;
+    await until(() => kernel.cells.size === 0, 'it is idle');
+    const unreplicated = [{ name: 'y', reason: 'graph' }];
+    Object.assign(kernel.report, { unreplicated, pinned: ['y: graph'], pinKinds: ['graph'] });
+    const sleep = (force: boolean) => kit.controlPlane.lifecycle.hibernate(kernel, force);
+    if (needsForce) assert.throws(() => sleep(false), /y: graph/);
+    await sleep(needsForce);
+    await asleep(id);
+    assert.is(
+      kit.agents.requests.some((each) => each.t === 'rest-replica' && each.force),
+      needsForce,
+    );
+    assert.is.not(kernel.saving.state, 'pinned');
+    await client.reply(client.run('print 1', { cellId: 'x' }));
+    assert.match(
+      JSON.stringify(client.received),
+      'variables. Restored without their autograd graph: y.',
+    );
+  });
+
 scenario('autograd graphs keep a kernel awake only until hibernateGraphAfterMin', async () => {
   kit = startKit({ limits: { hibernateAfterMin: 0.005, hibernateGraphAfterMin: 0.01 } });
   const reason = 'graph of a tensor: backward() works only here';

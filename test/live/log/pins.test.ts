@@ -13,6 +13,11 @@ test('the kind decides, whatever the reason says', () => {
   assert.is(pinsOf({ ...state, pinKinds: ['of a later release'] })[0]!.kind, 'value');
 });
 
+test('a variable is named before the processes that it holds', () => {
+  const pinned = ['process 1 is running', 'pool: process pool'];
+  assert.is(heldBy({ pinned, pinKinds: ['activity', 'value'], unreplicated: [] }), pinned[1]);
+});
+
 test('pins that release 0.2 wrote get their kinds', () => {
   const pinned = [
     'the saved state lags: cells 5 to 7',

@@ -137,6 +137,25 @@ test('a state whose saving was put off needs --force', async () => {
   assert.equal(valuesOf(log.units), { model: 1 });
 });
 
+test('an undo asks before it drops the handle of a thread that still runs', async () => {
+  const log = new KernelLog();
+  const running = {
+    unreplicated: [{ name: 't', reason: 'thread' }],
+    pinned: ['thread A is running', 't: thread'],
+    pinKinds: ['activity', 'value'],
+  };
+  beginCell(log)({ delta: set('a', 1) });
+  beginCell(log)({ delta: { ...set('t', 1), ...running } });
+  beginCell(log)({ delta: { ...set('a', 2), ...running } });
+  assert.not.ok((await command(log, '%undo')).isRefused, 'the handle stays');
+  assert.match((await command(log, '%undo 1')).text, /would be lost: t: thread.*--force/s);
+  await command(log, '%undo 1 --force');
+  assert.match(
+    (await command(log, '%undo 3')).text,
+    /Restored: a\.\n.*Missing from that state: t/s,
+  );
+});
+
 test('a state without a history opens with an empty one, and a newer history is refused', async () => {
   const old = new KernelLog();
   beginCell(old)({ delta: set('a', 1) });

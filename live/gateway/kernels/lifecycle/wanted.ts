@@ -1,4 +1,5 @@
-import { holdsOnlyGraphs } from '../../../log/pins.ts';
+import { heldBy, holdsOnlyGraphs, withoutGraphs } from '../../../log/pins.ts';
+import type { LiveKernel } from '../kernel.ts';
 import type { Context } from './context.ts';
 import { scalesToZero } from './scale-to-zero.ts';
 import { cannotSleep } from './status.ts';
@@ -11,6 +12,20 @@ const DAY_MINUTES = 24 * 60;
  * only the replica that clients talk to has one.
  */
 export type Wanted = 'all' | 'front' | 'no-process' | 'archived' | 'deleted' | 'unchanged';
+
+/**
+ * The report with only the unsaved state that delays hibernation and makes `nbos sleep` ask for
+ * `--force`. Autograd graphs count only on a site that keeps them longer than an idle process, or
+ * for more than a minute if idle processes never end.
+ */
+export function reportForSleep(
+  { report }: LiveKernel,
+  limits: Context['view']['limits'],
+): LiveKernel['report'] {
+  const { hibernateAfterMin, hibernateGraphAfterMin: graphMin } = limits;
+  const keepsGraphs = graphMin === 0 || graphMin > (hibernateAfterMin || 1);
+  return keepsGraphs ? report : withoutGraphs(report);
+}
 
 /** The kernel's desired state. Decides standby shutdown, hibernation, archiving and expiry. */
 export function wanted({ kernel, view, dateMs }: Context): Wanted {
@@ -30,13 +45,11 @@ export function wanted({ kernel, view, dateMs }: Context): Wanted {
   // Count idle time from this gateway's start at the earliest. After a gateway restart, the time of
   // the last cell is known, but not that of the last widget use.
   const usedMs = Math.max(lastActivityMs, view.startedMs);
+  const areGraphsOver = isOver(limits.hibernateGraphAfterMin, lastActivityMs);
   const isUnused =
-    kernel.holds === ''
-      ? isIdle
-      : isOver(limits.hibernatePinnedAfterMin, usedMs) ||
-        (isIdle &&
-          holdsOnlyGraphs(kernel.report) &&
-          isOver(limits.hibernateGraphAfterMin, lastActivityMs));
+    (isIdle && heldBy(reportForSleep(kernel, limits)) === '') ||
+    (isIdle && areGraphsOver && holdsOnlyGraphs(kernel.report)) ||
+    (isOver(limits.hibernatePinnedAfterMin, usedMs) && kernel.holds !== '');
   if (isUnused || kernel.life.sleep !== 'when-idle') return 'no-process';
   if (kernel.front() === undefined) return 'unchanged';
   return isOver(limits.standbyWarmMin, lastActivityMs) ? 'front' : 'all';
