@@ -19,7 +19,7 @@ from typing import Any
 from .class_making import HEAP_TYPE
 from .dict_versions import DictVersions, differing
 from .internals import addresses
-from .naming import SETTINGS_OBJECTS, is_installed
+from .naming import EXPORTS, is_installed, is_of_library, module_names, type_name
 from .problems import MAY_LOSE_SETTINGS, noting
 from .support import UNWATCHED_MODULES
 
@@ -167,13 +167,15 @@ class LibraryTables:
                 if not CACHE_NAME.search(name):
                     yield from self.new_table((module, name), value, False)
             elif issubclass(kind, type):
+                if is_deep and is_made_by_factory(value):
+                    EXPORTS.setdefault(id(value), (module, name))
                 # Most classes are private, and each one makes every look take longer.
                 if '._' not in module and name[0] != '_':
                     yield from self.tables_of_class((module, name), value)
             elif kind is not types.ModuleType and SETTINGS_NAME.search(name):
                 attributes = namespace_of(value)
                 if attributes:
-                    SETTINGS_OBJECTS.setdefault(id(value), (module, name))
+                    EXPORTS.setdefault(id(value), (module, name))
                     yield from self.new_table((module, name), attributes, True)
 
     def tables_of_class(self, address: tuple, cls: type) -> Iterator[Table]:
@@ -236,6 +238,12 @@ class LibraryTables:
 
     def table_of(self, owner: object) -> 'Table | None':
         return self.tables.get(id(owner if isinstance(owner, dict) else namespace_of(owner)))
+
+
+def is_made_by_factory(cls: type) -> bool:
+    """Whether a library's class is missing from the module that it names as its own."""
+    home = module_names(sys.modules.get(type_name(cls, '__module__')))
+    return home.get(type_name(cls)) is not cls and '__file__' in home and is_of_library(cls)
 
 
 def namespace_of(owner: Any) -> dict:

@@ -13,8 +13,9 @@ from .packages import PACKAGE_FOLDERS
 INSTALLED = os.path.dirname(os.__file__)
 # name → (id of the module, whether a cell made it)
 MADE_BY_HAND = {}
-# id of a library's object of settings → (module, name). library_tables.py finds these objects.
-SETTINGS_OBJECTS: dict[int, tuple[str, str]] = {}
+# id → (module, name) of a library's object of settings, or of a class that its own name does not
+# lead to, because a factory made it. library_tables.py finds both.
+EXPORTS: dict[int, tuple[str, str]] = {}
 
 
 def type_name(cls, attribute='__qualname__'):
@@ -123,11 +124,11 @@ def is_users_module(name: object) -> bool:
 
 def place_in_library(name: str, value: object) -> 'tuple[str, str] | None':
     """(module, name) of a library's own object that the variable `name` holds; None for others."""
-    return place_beside_class(name, value) or place_of_settings(value)
+    return place_beside_class(name, value) or place_of_export(value)
 
 
-def place_of_settings(value: object) -> 'tuple[str, str] | None':
-    place = SETTINGS_OBJECTS.get(id(value))
+def place_of_export(value: object) -> 'tuple[str, str] | None':
+    place = EXPORTS.get(id(value))
     is_there = place and module_names(sys.modules.get(place[0])).get(place[1]) is value
     return place if is_there else None
 

@@ -24,6 +24,8 @@ Image.new('L', (3, 2), 7).save('a.png')
 with Image.open('a.png') as unread, Image.open('a.png') as image: image.load()
 with requests.Session() as session, joblib.Parallel(1) as parallel: parallel([joblib.delayed(abs)(1)])
 with rich.progress.Progress(console=rich.console.Console(file=io.StringIO())) as progress: progress.add_task('a')
+# Like the widget that a display has in a notebook, a generator cannot be saved.
+progress.live.ipy_widget = (each for each in 'a')
 safetensors.numpy.save_file({'a': np.ones(1)}, 'a.st')
 with safetensors.safe_open('a.st', 'np') as weights: weights.get_tensor('a')
 # %%
@@ -34,3 +36,14 @@ store.close(); arrays.close(); parquet.close(); database.close(); chunks.close()
 for use in (lambda: database.sql('select 1'), lambda: sink.write(b'')):
     try: use()
     except Exception as error: print(type(error).__name__)
+
+# case: pages of a PDF after their block
+# classes: matplotlib.backends.backend_pdf.PdfPages
+# runs: nightly
+import matplotlib.pyplot as plt
+from matplotlib.backends.backend_pdf import PdfPages
+with PdfPages('a.pdf') as pdf: pdf.savefig(plt.figure()); plt.close()
+# %%
+pdf.close()
+# %%
+print(open('a.pdf', 'rb').read(4))

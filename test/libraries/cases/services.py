@@ -2,7 +2,7 @@
 
 # case: a logger starts no run, and a finished run moves
 # classes: lightning.pytorch.loggers.WandbLogger wandb.Run
-# pins: active run
+# pins: until you end that run
 # loaded: wandb lightning
 import lightning, torch, wandb
 logger = lightning.pytorch.loggers.WandbLogger(project='trial', offline=True)
@@ -22,14 +22,17 @@ wandb.finish()
 print(run.config is config, config.rate, trainer.global_step, logger.version == run.id)
 
 # case: the service of W&B pins nothing after a run
-# classes: wandb.Run
+# classes: wandb.Run wandb.Table wandb.Artifact
 # loaded: wandb lightning
 import wandb
-with wandb.init(project='first') as run: run.log({'loss': 1})
+with wandb.init(project='first') as run:
+    table, artifact = wandb.Table(columns=['a'], data=[[1]]), wandb.Artifact('notes', 'text')
+    with artifact.new_file('a.txt') as file: file.write('a')
+    run.log({'loss': 1, 'table': table}); run.log_artifact(artifact)
 # %%
-with wandb.init(project='second') as other: other.log({'loss': 2})
+with wandb.init(project='second') as other: other.log({'loss': 2, 'table': wandb.Table(columns=['a'], data=table.data)})
 # %%
-run.finish(); print(run.project, other.project, wandb.run)
+run.finish(); print(run.project, other.project, wandb.run, table.data, list(artifact.manifest.entries))
 
 # case: persistent client of Chroma
 # classes: chromadb.ClientAPI chromadb.Collection
@@ -92,4 +95,37 @@ learner = tabular_learner(TabularDataLoaders.from_df(frame, cont_names=['a'], y_
 defaults.lr = 0.5
 with learner.no_bar(), learner.no_logging(): learner.fit_one_cycle(1)
 # %%
+class Stop(Callback):
+    def before_batch(self): raise CancelFitException()
+with learner.no_bar(), learner.no_logging(): learner.fit(1, cbs=Stop())
 print(defaults is sys.modules['fastcore.basics'].defaults, sorted(vars(defaults)), defaults.lr)
+
+# case: idle engine of SQLAlchemy
+# classes: sqlalchemy.Engine
+import sqlalchemy as sa
+from sqlalchemy import create_engine
+engine = create_engine('sqlite:///a.db', pool_size=2)
+# %%
+with engine.begin() as connection: result = connection.execute(sa.text('create table t as select 1 a'))
+# %%
+with engine.connect() as connection: rows = connection.execute(sa.text('select * from t')).all()
+engine.dispose()
+# %%
+print(rows[0].a, engine.pool.size(), sa.inspect(engine).get_table_names())
+
+# case: engine of SQLAlchemy with a listener, a transaction or data in memory
+# classes: sqlalchemy.Engine
+# pins: sqlalchemy.Engine
+import sqlalchemy as sa
+engine = sa.create_engine('sqlite:///a.db')
+sa.event.listen(engine, 'connect', lambda *_: print('connected'))
+# %%
+engine.connect().close()
+engine = sa.create_engine('sqlite://')
+with engine.begin() as connection: result = connection.execute(sa.text('create table t(a)'))
+# %%
+print(sa.inspect(engine).get_table_names())
+engine = sa.create_engine('sqlite:///a.db')
+connection = engine.connect(); result = connection.execute(sa.text('create temp table t as select 1'))
+# %%
+print(connection.scalar(sa.text('select * from t')))

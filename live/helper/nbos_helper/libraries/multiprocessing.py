@@ -7,7 +7,7 @@ import types
 from typing import Any
 
 from ..pickling.calls import Call, with_attributes
-from ..pickling.ended import ends_when, reduce_ended
+from ..pickling.ended import ends_when, has_ended, reduce_ended, reduce_unusable
 from ..support import SERVICE_PROCESSES, Accessors, settings_of
 from ..wire import make_thread
 
@@ -19,6 +19,8 @@ ends_when(lambda pipe: pipe.closed, 'multiprocessing.connection._ConnectionBase'
 ends_when(lambda queue: queue._closed, 'multiprocessing.queues.Queue')
 ends_when(lambda pool: pool._shutdown_thread and not pool._pending_work_items,
           'concurrent.futures.process.ProcessPoolExecutor')
+ends_when(lambda proxy: has_ended(proxy._manager),
+          'multiprocessing.managers.BaseProxy')(reduce_unusable)
 
 
 @ends_when(lambda manager: manager._state.value == manager._state.SHUTDOWN,

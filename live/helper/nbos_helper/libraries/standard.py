@@ -9,6 +9,7 @@ import operator
 import os
 import select
 import subprocess
+import sys
 from typing import Any
 
 from ..library_tables import namespace_of
@@ -54,7 +55,12 @@ def reduce_closed_buffer(pickler: Any, buffer: Any) -> tuple:
     return closed_instance(buffer, io.BytesIO if isinstance(buffer, io.BytesIO) else io.StringIO)
 
 
-@ends_when(is_closed, 'tarfile.ExFileObject')
+def is_member_over(member: Any) -> bool:
+    """A member of a closed archive can still give what it has buffered, but no more."""
+    return member.closed or (member.raw.fileobj.closed and member.tell() == member.raw.tell())
+
+
+@ends_when(is_member_over, 'tarfile.ExFileObject')
 def reduce_closed_member(pickler: Any, member: Any) -> tuple:
     return closed_instance(member, io.BufferedReader, Call(io.BytesIO))
 
@@ -90,6 +96,25 @@ def reduce_closed_cursor(pickler: Any, cursor: Any) -> tuple:
     steps = (Call(ended_cursor, connection, *cursor_facts(cursor)),
              Call(operator.methodcaller('close'), connection))
     return operator.getitem, (steps, 0)
+
+
+@reduces('sqlite3.Row')
+def reduce_row(pickler: Any, row: Any) -> tuple:
+    steps = cursor_steps(tuple(row.keys()))
+    # Variables do not form one unit only because their rows have the same columns.
+    pickler.run.frozen.update(map(id, steps))
+    return type(row), (steps[-1], tuple(row)), namespace_of(row) or None
+
+
+@functools.lru_cache(maxsize=64)
+def cursor_steps(names: tuple[str, ...]) -> tuple[Call, ...]:
+    """The last call gives a cursor with these columns, from which a row takes its keys."""
+    sqlite3 = sys.modules['sqlite3']
+    columns = ', '.join('null as "%s"' % name.replace('"', '""') for name in names)
+    connection = Call(sqlite3.Connection, ':memory:')
+    cursor = Call(sqlite3.Connection.execute, connection, f'select {columns} where 0')
+    closing = Call(sqlite3.Connection.close, connection)
+    return connection, cursor, closing, Call(operator.getitem, (cursor, closing), 0)
 
 
 @ends_when(lambda coroutine: coroutine.cr_frame is None, 'builtins.coroutine')

@@ -4,7 +4,7 @@ import sys
 from typing import Any
 
 from ..pickling.calls import with_attributes
-from ..pickling.ended import reduce_ended
+from ..pickling.ended import ends_when, reduce_ended
 from ..process.sessions import session
 from ..support import (
     COMPARED, PROCESS_VARIABLES, SERVICE_PROCESSES, SERVICE_THREADS, UNWATCHED_MODULES, reduces,
@@ -42,3 +42,10 @@ def reduce_run(pickler: Any, run: Any) -> tuple:
 def reduce_config(pickler: Any, config: Any) -> tuple:
     """The callbacks lead to the run, and the settings hold the user's API key."""
     return with_attributes(config, _settings=None, _callback=None, _artifact_callback=None)
+
+
+@ends_when(lambda artifact: artifact._final and artifact.is_draft(),
+           'wandb.sdk.artifacts.artifact.Artifact')
+def reduce_logged_artifact(pickler: Any, artifact: Any) -> tuple:
+    """Each logged table holds an artifact, whose files the service has taken over."""
+    return with_attributes(artifact, _tmp_dir=None, _save_handle=None, _service_api=None)

@@ -7,7 +7,7 @@ import types
 
 from .. import wire
 from ..gpu.copies import Copies, PutOff, calls_cuda, watching_cards
-from ..naming import SETTINGS_OBJECTS
+from ..naming import EXPORTS
 from ..pickling.made_again import leave_in_library
 from ..pickling.own_dicts import find_shared
 from ..buffers.hashing import hex_of
@@ -70,7 +70,7 @@ class Pass:
         # whether pickling is on its last attempt, with a deep stack
         self.deep = False
         # Of whole.py: the object one of whose attributes is pickled on trial; id of an attribute ->
-        # (it, whether it can travel); class -> the attributes that its `__setstate__` mentions.
+        # (it, whether it can travel, why not); class -> the attributes that `__setstate__` names.
         self.probed_owner = None
         self.probed = {}
         self.rebuilt = {}
@@ -133,7 +133,7 @@ def capture(user_ns, reached, registry, tracker, limits):
         find_shared(run)
         # Other variables may hold these objects too, and may be pickled first or alone.
         for name, value in run.names.items():
-            if id(value) in SETTINGS_OBJECTS:
+            if id(value) in EXPORTS:
                 leave_in_library(run, name, value)
         dumps = dump_all(question)
         if run.copies.is_put_off:

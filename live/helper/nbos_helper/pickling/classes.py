@@ -13,9 +13,11 @@ import types
 
 from ..class_making import ENUM_INTERNALS, HEAP_TYPE, NOT_ATTRIBUTES, slot_names
 from .functions import NAMED_TYPES
-from ..naming import is_importable, type_name
+from ..naming import is_importable, place_of_export, type_name
 from .pickler import StatePickler, pickle_with
-from ..wire import class_by_id, class_methods, class_registered, class_rest, named_type
+from ..wire import (
+    class_by_id, class_methods, class_registered, class_rest, library_object, named_type,
+)
 from .pytrees import pytree_registration
 
 METHODS = (types.FunctionType, classmethod, staticmethod, property)
@@ -28,6 +30,8 @@ def reduce_class(pickler, cls):
     # Pickle knows the classes of the singletons, which `types` lacks in Python 3.9.
     if is_importable(cls) or any(cls is type(each) for each in (None, ..., NotImplemented)):
         return NotImplemented
+    if place := place_of_export(cls):
+        return library_object, place
     if not cls.__flags__ & HEAP_TYPE:
         return pickler.placeholder(f'class {type_name(cls)}', 'it is made by an extension')
     refused = pickler.run.registry.refused_types

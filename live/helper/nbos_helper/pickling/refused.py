@@ -1,12 +1,16 @@
 """Objects that live in their process only, and what users know them as."""
 
 import enum
+import io
+import operator
+import os
 import sys
 from typing import Any
 
+from .calls import Call
 from .idle_parts import made_again, written_paths
 from ..naming import full_name, type_name
-from ..wire import STREAMS, closed_file, standard_stream
+from ..wire import STREAMS, closed_file, set_plain, standard_stream
 
 
 def of_file(file):
@@ -115,13 +119,30 @@ def name_of_closed(file: Any) -> str:
         return ''
 
 
+def reduce_closed_file(file: Any) -> tuple:
+    """Loading opens the null device in the same mode and encoding, renames it and closes it."""
+    buffer = getattr(file, 'buffer', file)
+    raw = getattr(buffer, 'raw', buffer)
+    if type(raw) is not io.FileIO or not is_closed_file(buffer):
+        return closed_file, (type(file).__name__, name_of_closed(file))
+    made = Call(io.FileIO, Call(os.open, os.devnull, os.O_RDWR), raw.mode)
+    naming = Call(setattr, made, 'name', name_of_closed(file))
+    if buffer is not raw:
+        made = Call(type(buffer), made)
+    if file is not buffer:
+        made = Call(io.TextIOWrapper, made, file.encoding, file.errors)
+    steps = (made, naming, Call(operator.methodcaller('close'), made))
+    state = {'mode': file.mode} if 'mode' in vars(file) else None
+    return operator.getitem, (steps, 0), state, None, None, set_plain
+
+
 def reduce_refused(pickler, obj):
     """The handler of all classes with a refusal."""
     if stream_name(obj):
         pickler.run.frozen.add(id(obj))
         return standard_stream, (stream_name(obj),)
     if is_closed_file(obj):
-        return closed_file, (type(obj).__name__, name_of_closed(obj))
+        return reduce_closed_file(obj)
     reduced = made_again(obj)
     if reduced is not None:
         pickler.findings.writes.update(written_paths(reduced))

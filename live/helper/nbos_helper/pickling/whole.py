@@ -133,8 +133,12 @@ def goes_along(pickler: Any, obj: object, key: str, value: object, make: Any) ->
         return True
     # What else a library drops and cannot pickle is a cache that it fills again when it is used.
     if not is_rebuilt and (not is_of_library(cls) or refusal_of(type(value)) is not None):
-        pickler.leave_behind(
-            f'attribute {key} of {type_name(cls)}: its class leaves it out of the pickle')
+        # Users do not know the private attributes that their class inherits from a library.
+        is_inherited = str(key)[:1] == '_' and is_of_library(
+            next(base for base in cls.__mro__ if vars(base).keys() & PICKLING_METHODS))
+        causes = pickler.run.probed[id(value)][2] if is_inherited else ()
+        omitted = f'attribute {key} of {type_name(cls)}: its class leaves it out of the pickle'
+        pickler.leave_behind(causes[0] if causes else omitted)
     return False
 
 
@@ -153,9 +157,9 @@ def can_travel(run: Any, owner: object, value: object) -> bool:
         run.probed_owner = owner
         try:
             _, pickler = pickle_with(StatePickler, run, value, False)
-            run.probed[id(value)] = (value, not pickler.findings.notes)
+            run.probed[id(value)] = (value, not pickler.findings.notes, pickler.findings.notes)
         except Exception as error:
-            run.probed[id(value)] = (value, isinstance(error, SharedLate))
+            run.probed[id(value)] = (value, isinstance(error, SharedLate), [])
         finally:
             run.probed_owner = None
     return run.probed[id(value)][1]

@@ -6,7 +6,7 @@ import types
 from collections.abc import Mapping
 
 from ..kernel import HELPER
-from ..naming import is_importable, is_listed_module, is_plain, place_in_library, place_of_settings
+from ..naming import is_importable, is_listed_module, is_plain, place_in_library, place_of_export
 from .called import CODE
 
 IMPORT = '__import__("importlib").import_module(%r)'
@@ -95,7 +95,7 @@ def package_of_library(found):
     """Its top-level package."""
     if found is HELPER.shell:
         return 'IPython'
-    if place := place_of_settings(found):
+    if place := place_of_export(found):
         return place[0].partition('.')[0]
     name = found.__name__ if isinstance(found, types.ModuleType) else found.__module__
     return name.partition('.')[0]

@@ -4,6 +4,7 @@ import functools
 from collections.abc import Callable
 from typing import Any
 
+from .. import problems
 from ..library_tables import LIBRARIES
 from ..naming import loaded
 from ..pickling.refused import StaysBehind
@@ -13,6 +14,8 @@ from ..support import PLACES
 WATCHED: dict[str, tuple] = {}
 # The packages of those functions that have been called.
 CALLED: set = set()
+# package → function(result, keyword arguments), which hears of each watched call.
+LISTENERS: dict[str, Callable] = {}
 
 
 class Session:
@@ -40,8 +43,13 @@ def watch_calls() -> None:
 def noting_calls(module: str, name: str, function: Callable) -> Callable:
     @functools.wraps(function)
     def noting(*arguments: Any, **options: Any) -> Any:
-        CALLED.add(module.partition('.')[0])
-        return function(*arguments, **options)
+        package = module.partition('.')[0]
+        CALLED.add(package)
+        result = function(*arguments, **options)
+        if package in LISTENERS:
+            with problems.noting(problems.MAY_LOSE_SETTINGS):
+                LISTENERS[package](result, options)
+        return result
 
     # A variable that holds the wrapper is then pickled by this name.
     noting.__module__, noting.__qualname__ = module, name

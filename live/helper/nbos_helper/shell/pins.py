@@ -10,8 +10,9 @@ from typing import NamedTuple
 
 from ..kernel import HELPER
 from ..namespace.units import is_output
-from ..naming import class_name
+from ..naming import class_name, type_name
 from ..pickling.pickler import UNPICKLABLE
+from ..pickling.refused import refusal_of
 from ..pickling.tensors import LIVE_GRAPH
 from ..wire import Placeholder
 
@@ -22,9 +23,14 @@ class Pin(NamedTuple):
     # The variable or place, or '' for a thread, a child or a widget.
     name: str
     reason: str
+    # The variable's class, if the reason is about a part of the variable.
+    outer: str = ''
+
+    def text(self) -> str:
+        return f'{self.outer}: {self.reason}' if self.outer else self.reason
 
     def fields(self) -> tuple[str, str]:
-        return self.kind, f'{self.name}: {self.reason}' if self.name else self.reason
+        return self.kind, f'{self.name}: {self.text()}' if self.name else self.reason
 
 
 def find_pins(unreplicated: list[dict], running: list[str]) -> list[Pin]:
@@ -34,24 +40,33 @@ def find_pins(unreplicated: list[dict], running: list[str]) -> list[Pin]:
     it in a move.
     """
     user_ns, values = HELPER.shell.user_ns, []
+    # A tensor that was loaded without its graph has its values, and is saved as it is now.
+    unreplicated[:] = [entry for entry in unreplicated
+                       if not (entry.get('isGone') and entry['reason'] == LIVE_GRAPH)]
     for entry in unreplicated:
         name = entry['name']
         is_absent = name in HELPER.excluded and name not in user_ns
         if is_absent or is_output(name) or type(user_ns.get(name)) is Placeholder:
             entry['isGone'] = True
         if not entry.get('isGone') and name not in HELPER.excluded:
-            reason = entry['reason'] = with_outer_class(entry['reason'], user_ns.get(name))
-            values.append(Pin('graph' if reason == LIVE_GRAPH else 'value', name, reason))
+            values.append(pin_of(name, entry['reason'], user_ns.get(name)))
+            entry['reason'] = values[-1].text()
     has_values = any(pin.kind == 'value' for pin in values)
     return [*(Pin('activity', '', reason) for reason in running), *values,
             *(Pin('widget', '', reason) for reason in ([] if has_values else open_controls()))]
 
 
-def with_outer_class(reason: str, value: object) -> str:
-    """Names the variable's class in place of an inner part, which its user has never seen."""
-    if value is None or not reason.startswith(UNPICKLABLE):
-        return reason
-    return f'{UNPICKLABLE}{class_name(type(value))}: {reason.partition(": ")[2]}'
+def pin_of(name: str, reason: str, value: object) -> Pin:
+    """Names the variable's class, because its user may never have seen the unsaved part."""
+    cls = type(value)
+    if reason == LIVE_GRAPH:
+        return Pin('graph', name, reason)
+    if type_name(cls, '__module__') == 'builtins' or refusal_of(cls) is not None:
+        return Pin('value', name, reason)
+    if reason.startswith(UNPICKLABLE):
+        return Pin('value', name, f'{UNPICKLABLE}{class_name(cls)}: {reason.partition(": ")[2]}')
+    is_named = type_name(cls) in reason.partition(': ')[0].split()
+    return Pin('value', name, reason, '' if is_named else class_name(cls))
 
 
 def open_controls() -> list[str]:

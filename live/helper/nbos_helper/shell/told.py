@@ -7,6 +7,7 @@ from ..pickling.refused import refusal_of
 from ..pickling.tensors import LIVE_GRAPH
 from ..problems import Problems
 from ..process.recorded import REGISTRY
+from ..process.sessions import Session
 from ..process_tree import Jobs
 from ..support import ABSENT, PLACES, adapter
 from .activity import command_of, is_benign_child, process_text
@@ -34,6 +35,7 @@ IN_LIBRARY = (
     '%s cannot be saved. This prevents hibernation until you end it, and is lost if the kernel '
     'moves.'
 )
+IN_SESSION = '%s cannot be saved whole until you end that run.'
 UNREADABLE = (
     '%s cannot be read. This state prevents hibernation, and is lost if the kernel moves.'
 )
@@ -70,9 +72,12 @@ def note_pins(pins: list[Pin], remarks: dict[str, str]) -> None:
     """Call before the ambient units are captured, because they include what was told."""
     jobs = set(map(process_text, Jobs.found))
     by_advice: dict[str, list[Pin]] = {}
+    # A variable that only holds a library's active run need not be deleted.
+    sessions = {pin.reason for pin in pins if type(PLACES.get(pin.name)) is Session}
     for pin in pins:
         if pin.reason not in jobs and is_news(key_of(pin)) and pin.name not in Told.names:
-            by_advice.setdefault(advice_for(pin), []).append(pin)
+            advice = IN_SESSION if pin.outer and pin.reason in sessions else advice_for(pin)
+            by_advice.setdefault(advice, []).append(pin)
     if STAYS in by_advice:
         # The variable usually is that thread or process, and one note is enough.
         by_advice.pop(RUNNING, None)
@@ -122,7 +127,7 @@ def label_of(pin: Pin) -> str:
     outer = class_name(type(value))
     if value is not None and pin.kind == 'graph':
         what = outer
-    elif value is not None and refusal_of(type(value)) is None and (
+    elif pin.outer or value is not None and refusal_of(type(value)) is None and (
             type_name(type(value), '__name__') not in what):
         what = f'{outer}: {what}'
     return f'`{pin.name}` ({what})'

@@ -135,8 +135,11 @@ def check_unit(record: Any, described: dict, namespace: dict, variables: dict[in
                    for name, value in values.items() if name not in PLACES}
     else:
         found = differences(values, variables, described)
-        reasons = {name: f'{owner}: {path} {problem} in another process'
-                   for name, (path, owner, problem) in found.items()}
+        reasons = {}
+        for name, (path, owner, problem) in found.items():
+            cls = type(values[name])
+            shown = owner if cls in (dict, list, tuple) else class_name(cls)
+            reasons[name] = f'{shown}: {path} {problem} in another process'
         # A difference proves nothing if the original may have changed since it was recorded.
         if reasons:
             Background.look(REGISTRY.idle_workers)

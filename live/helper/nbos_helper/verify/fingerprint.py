@@ -13,7 +13,7 @@ import types
 from typing import Any, NamedTuple
 
 from ..naming import (
-    class_name, full_name, is_of_library, is_users_module, place_beside_class, place_of_settings,
+    class_name, full_name, is_of_library, is_users_module, place_beside_class, place_of_export,
     type_name,
 )
 from ..pickling.pickler import OWN_PACKAGE
@@ -143,7 +143,7 @@ class Comparison:
         is_builtin = type_name(type(obj), '__module__') in ('builtins', '')
         owner = visit.owner if is_builtin else class_name(type(obj))
         is_rebuilt = shape.is_rebuilt or (visit.is_rebuilt and shape.identity != 'instance')
-        is_settings = place_of_settings(obj) is not None
+        is_settings = place_of_export(obj) is not None
         for key, part in shape.parts.items():
             # A library's private attributes belong to its process, and a default may depend on
             # the host, as a count of CPUs does.
