@@ -339,7 +339,7 @@ const HEALTH: Board = {
     graph(
       { title: 'Stopped replicas', description: 'For example, because of a full disk' },
       ['nbos_host_replicas_stopped', '{{host}}'],
-      ['nbos_host_failing > 0', '{{host}} cannot start kernels'],
+      ['nbos_host_failing', '{{host}}: 1 if it cannot start kernels'],
     ),
     graph(
       {
