@@ -118,8 +118,11 @@ check('a terminal holds no GPU, and outlives a reload and the gateway', async ()
 });
 
 check('a script runs as a job, shows its log, and is cancelled', async () => {
+  // The terminal's file shifts the rows when the listing shows it.
+  await fileItem('kept').waitFor();
   await fileItem('wait.py').click({ button: 'right' });
   await choose(ann, 'Run as a job…');
+  await ann.getByRole('dialog').getByText('Run wait.py as a job').waitFor();
   await ann.getByRole('dialog').getByRole('button', { name: 'Run' }).click();
   const panel = ann.locator('#nbos-jobs');
   await panel.getByText('epoch <b>1</b>').waitFor();
