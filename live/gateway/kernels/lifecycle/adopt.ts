@@ -1,3 +1,4 @@
+import { hasRoomToAdopt } from '../../../../core/cells/adoption.ts';
 import { gracePeriodMs } from '../../../log/grace-period.ts';
 import type { KernelReport } from '../../../wire/messages.ts';
 import { gracePeriodOf } from '../../limits.ts';
@@ -124,6 +125,9 @@ export function adoptRun(context: Context, { cell, submittedAt }: Of<'run-adopte
   const isSuspended = executor.position?.isSuspended && { isSuspended: true };
   const { suspendedMs = 0, suspensionMs = 0 } = executor.position ?? {};
   if (suspendedMs + suspensionMs > 0) cell.beforeAdoption = { suspendedMs, suspensionMs };
+  // Another cell may have been given these GPUs meanwhile. `Cells.adoptRun` tries again later.
+  const allocates = !view.core.reserves && !isSuspended;
+  if (allocates && !hasRoomToAdopt(view.core.hosts[host]!, run.need, devices)) return;
   tellCore(context, {
     kind: 'execution-adopted',
     ...run,
