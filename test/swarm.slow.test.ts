@@ -156,6 +156,9 @@ for (const [kind, draw, play, count] of [
     assert.is(failures.join('\n'), '');
   });
 
+test('a parked process moves rather than park a neighbour whose cell runs', () =>
+  runWithAgents(randomGpuRun(100190)));
+
 test('the runs with turns have suspended cells', () => {
   assert.ok(suspensions > 0 || process.env['NBOS_SEED'] !== undefined);
 });

@@ -152,7 +152,14 @@ export class HostGpus {
     // CUDA numbers the visible GPUs from 0, so a cell with n GPUs must get the process's first n.
     const own = keeper.cards.slice(0, keeper.visible).slice(0, allocated.length);
     const needed = keeper.isParked ? keeper.cards : own;
-    if (own.length === allocated.length && needed.every((id) => allowed.includes(id))) return own;
+    const fits = own.length === allocated.length;
+    const canMove = this.#memory.moves && keeper.isParked && fits && needed.length === own.length;
+    // A move to the GPUs that the scheduler chose is better than parking a process in mid-cell.
+    const isInUse = (id: number): boolean =>
+      !allocated.includes(id) &&
+      this.#inTheWay(id, kernel, asked).some((other) => this.#isLeasing(other));
+    if (fits && needed.every((id) => allowed.includes(id)))
+      return canMove && own.some(isInUse) ? others : own;
     // Whether a GPU that the scheduler assigned is probably busy only briefly: the other kernel's
     // cell has ended and this agent has not heard yet, or that kernel runs a cell without a GPU.
     const isLate = (id: number): boolean =>
@@ -160,17 +167,11 @@ export class HostGpus {
       [...this.#leasing(id), ...this.#residents(id)].some(
         (other) => other !== kernel && this.#isLeasing(other),
       );
-    if (own.length === allocated.length && own.every((id) => allowed.includes(id) || isLate(id)))
+    if (fits && own.every((id) => allowed.includes(id) || isLate(id)))
       if (!asked.shared && own.some(isLate)) return 'busy';
-    if (
-      this.#memory.moves &&
-      keeper.isParked &&
-      keeper.cards.length === own.length &&
-      own.length === allocated.length
-    )
-      return others;
+    if (canMove) return others;
     // Waiting is no use if the process has too few GPUs, or one of them is dead.
-    const canWait = own.length === allocated.length && !own.some((id) => this.#dead.includes(id));
+    const canWait = fits && !own.some((id) => this.#dead.includes(id));
     return canWait && !keeper.canRestart ? 'busy' : 'restart-process';
   }
 
