@@ -15,7 +15,7 @@ import { allocateExecution, type Execution, STEP } from '../state/execution.ts';
 import { devicesAreFree, devicesServe, type Host } from '../state/host.ts';
 import { allocate, holdDevices } from '../state/ledger.ts';
 import { markHost, markKernel } from '../state/marks.ts';
-import { fitsIn, type ResourceVector, ZERO } from '../state/resources.ts';
+import { fitsIn, ZERO } from '../state/resources.ts';
 import { newSession, type Session } from '../state/session.ts';
 import { newTurn } from '../state/share.ts';
 import { addSession, type State } from '../state/state.ts';
@@ -87,17 +87,6 @@ export function adoptReturned(state: State, event: ReplicaAdopted): void {
 
 function isInService(host: Host | undefined): boolean {
   return host?.state === 'up' || host?.state === 'draining';
-}
-
-/** Whether no other cell has what a cell needs that already runs on these devices of the host. */
-export function hasRoomToAdopt(
-  host: Host,
-  need: Readonly<ResourceVector>,
-  devices: number,
-): boolean {
-  const unheld = devices & ~host.heldDevices;
-  const others = { ...need, gpuMillis: 0, vramMb: 0 };
-  return devicesAreFree(host, need.gpuMillis, unheld) && fitsIn(others, host.idle);
 }
 
 function adoptReplica(
