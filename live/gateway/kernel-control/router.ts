@@ -102,6 +102,11 @@ export class Router {
       this.#options.delivery.answer(kernel, { link, session: link.session }, channel, reply);
     } else if (isAlone) {
       this.#options.withoutProcess.take(kernel, link, channel, type, message);
+    } else if (type === 'kernel_info_request' && kernel.running !== undefined) {
+      // A new gateway has no cached reply, and the shell channel is blocked until the cell ends.
+      if (kernel.meta.language === 'python' && !this.#options.cells.standsStill(kernel))
+        this.#ask(kernel, link, channel, id, message, 'control');
+      else this.#options.withoutProcess.take(kernel, link, channel, type, message);
     } else {
       this.#ask(kernel, link, channel, id, message);
     }
@@ -149,6 +154,7 @@ export class Router {
     channel: 'shell' | 'control',
     id: string,
     message: JupyterMessage,
+    via = channel,
   ): void {
     // Limit the header's size, because its msg_id stays in memory until the reply arrives, and comm
     // messages never get a reply.
@@ -158,7 +164,7 @@ export class Router {
     kernel.own.routing.asked.set(id, { link, channel });
     if (kernel.routing.asked.size > ASKED_MOST)
       kernel.own.routing.asked.delete(kernel.routing.asked.keys().next().value!);
-    this.#forward(kernel, link, channel, message);
+    this.#forward(kernel, link, via, message);
   }
 
   #forward(kernel: LiveKernel, link: ClientLink, channel: ToKernel, message: JupyterMessage): void {

@@ -102,6 +102,29 @@ check('a large file is uploaded in chunks, and downloaded', async () => {
   );
 });
 
+check('a page that is loaded after a restart of the gateway follows the running cell', async () => {
+  const code = [
+    'import os, time',
+    'for step in "ab":',
+    '    print("awaiting", step)',
+    '    while not os.path.exists("." + step): time.sleep(0.1)',
+  ];
+  put('ann/long.ipynb', notebookOf([code.join('\n')], 'python3'));
+  const url = `${site.url}/lab/workspaces/long/tree/ann/long.ipynb`;
+  await ann.goto(url);
+  await kernelIsIdle(ann, WAIT_MS);
+  await choose(ann, 'Run', 'Run All Cells');
+  await ann.getByText('awaiting a').waitFor();
+  await site.restartGateway();
+  await ann.goto(url);
+  put('ann/.a', '');
+  await ann.getByText('awaiting b').waitFor();
+  put('ann/.b', '');
+  await kernelIsIdle(ann, WAIT_MS);
+  await ann.goto(`${site.url}/lab`);
+  await kernelIsIdle(ann, WAIT_MS);
+});
+
 check('a terminal holds no GPU, and outlives a reload and the gateway', async () => {
   const saved = ann.waitForResponse((each) =>
     /"terminal:1"\]/.test(each.request().postData() ?? ''),
