@@ -192,7 +192,8 @@ function whyItWaits(
   if (state !== 'waiting' || cell === undefined) return '';
   const place = waiting.findIndex(({ notebook }) => notebook === id);
   if (cell.isSuspended) return `until it gets its ${gpusText(cell.gpus)} back`;
-  if (place !== -1) return `for ${gpusText(cell.gpus)}, position ${place + 1} in the queue`;
+  if (place !== -1 && cell.gpus > 0)
+    return `for ${gpusText(cell.gpus)}, position ${place + 1} in the queue`;
   return kernel?.queue[0]?.why ?? '';
 }
 

@@ -127,7 +127,7 @@ export function findSystem(
     throw new NbosError(
       'system-not-found',
       'no system of yours runs here',
-      'Start one with nbos up, run nbos login (elsewhere than on the server: nbos login URL), or set NBOS_URL and NBOS_TOKEN.',
+      'For a shared server, run nbos login (on another machine: nbos login URL), or set NBOS_URL and NBOS_TOKEN. nbos up starts a system of your own.',
     );
   if (others.length > 0) {
     const urls = others.map(({ url }) => url).join(', ');

@@ -74,8 +74,9 @@ export class Allowance {
   /** Advice for the user of a cell that waits for GPUs, or ''. */
   advice(kernel: LiveKernel, { submit, gpuReason }: Cell): string {
     if (!this.isPerCell || kernel.isJob) return '';
-    const { hosts, sessions, executions } = this.#options.loop.core.state;
+    const { hosts, sessions, executions, up } = this.#options.loop.core.state;
     const { gpuMillis } = submit.need;
+    if (gpuMillis === 0 || up.length === 0) return '';
     const chosen = hintsOf(submit).gpus ?? usualNeed(kernel.meta).gpuMillis / 1000;
     if (chosen * 1000 < gpuMillis - 1) return 'This cell uses variables that are on a GPU.';
     const idle = hosts.map((host) => (host.state === 'up' ? host.idle.gpuMillis : 0));

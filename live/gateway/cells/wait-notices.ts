@@ -228,7 +228,7 @@ export class WaitNotices {
       return because("a host has been requested. The gateway's log shows the request's progress.");
     if (state.up.length === 0 && state.draining.length > 0 && state.config.fixed)
       return because(
-        'an operator has taken the hosts out of service. nbos hosts enable HOST ends that.',
+        'an operator has taken the hosts out of service. The cell starts once they run nbos hosts enable.',
       );
     const shortage = shortageNotice(state, this.#hosts, kernel);
     if (shortage !== '') return because(shortage);

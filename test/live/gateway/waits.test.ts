@@ -159,6 +159,19 @@ test('a cell at a breakpoint gives way whenever the debugger is quiet', async ()
   assert.ok(ann.runs());
 });
 
+test('a cell on a drained server is not advised to take fewer GPUs', async () => {
+  start();
+  const { client, end } = await training('ann');
+  end();
+  const { drains, hosts } = kit.controlPlane;
+  drains.begin(hosts.get('h1')!);
+  const cell = client.run('print 1');
+  await until(() => client.of(cell, 'display_data').length > 0, 'it is told');
+  const told = JSON.stringify(client.of(cell, 'display_data'));
+  assert.match(told, 'out of service');
+  assert.not.match(told, '%%gpus');
+});
+
 test('GPUs that a host lacks add no GPU-hours', async () => {
   start({ gpusPerHost: 8 });
   const ann = await training('ann');
