@@ -4,7 +4,6 @@ import {
   allocateOn,
   countBits,
   countBound,
-  devicesAreFree,
   devicesServe,
   type Host,
   installedGpuMillis,
@@ -210,15 +209,4 @@ export function unsubscribe(state: State, host: Host, need: Readonly<ResourceVec
   subtractFrom(host.subscribed, need);
   state.totals.subscribedGpuMillis -= need.gpuMillis;
   state.index.touch(host);
-}
-
-/** Whether no other cell has what a cell needs that already runs on these devices of the host. */
-export function hasRoomToAdopt(
-  host: Host,
-  need: Readonly<ResourceVector>,
-  devices: number,
-): boolean {
-  const unheld = devices & ~host.heldDevices;
-  const others = { ...need, gpuMillis: 0, vramMb: 0 };
-  return devicesAreFree(host, need.gpuMillis, unheld) && fitsIn(others, host.idle);
 }

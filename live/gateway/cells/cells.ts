@@ -1,7 +1,7 @@
 import type { Abort, Execute, Reply } from '../../../core/effects.ts';
 import { REASONS } from '../../../core/reasons.ts';
 import { devicesIn } from '../../../core/state/keeper.ts';
-import { hasRoomToAdopt } from '../../../core/state/ledger.ts';
+import { hasRoomToAdopt } from '../../../core/state/room-to-adopt.ts';
 import { inBackground } from '../../async/background.ts';
 import type { StartEntry } from '../../log/entries.ts';
 import { ENDLESS_GRACE } from '../../log/grace-period.ts';

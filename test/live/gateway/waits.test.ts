@@ -163,9 +163,10 @@ test('a cell on a drained server is not advised to take fewer GPUs', async () =>
   start();
   const { client, end } = await training('ann');
   end();
+  await pause(1_000);
   const { drains, hosts } = kit.controlPlane;
   drains.begin(hosts.get('h1')!);
-  const cell = client.run('print 1');
+  const cell = client.run('print 1', { cellId: 'b' });
   await until(() => client.of(cell, 'display_data').length > 0, 'it is told');
   const told = JSON.stringify(client.of(cell, 'display_data'));
   assert.match(told, 'out of service');

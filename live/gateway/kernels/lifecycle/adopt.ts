@@ -1,4 +1,4 @@
-import { hasRoomToAdopt } from '../../../../core/state/ledger.ts';
+import { hasRoomToAdopt } from '../../../../core/state/room-to-adopt.ts';
 import { gracePeriodMs } from '../../../log/grace-period.ts';
 import type { KernelReport } from '../../../wire/messages.ts';
 import { gracePeriodOf } from '../../limits.ts';
