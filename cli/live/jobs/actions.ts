@@ -154,7 +154,7 @@ export async function showLogs(given: Arguments): Promise<void> {
       `no job has the id or name "${word}"`,
       '--tail is for jobs; for a kernel, use --cells.',
     );
-  if (id === undefined) return (await import('../inspect/inspect-actions.ts')).showLogs(given);
+  if (id === undefined) return showKernelLogs(given);
   // Ctrl-C ends this command at once, and leaves the job running.
   process.removeAllListeners('SIGINT').removeAllListeners('SIGTERM');
   const follows = isSet(given, 'follow');
@@ -163,6 +163,15 @@ export async function showLogs(given: Arguments): Promise<void> {
   const job = await remote.print(follows);
   const code = job.endedAt === null ? 0 : await reportEnd(job);
   if (follows) process.exitCode = code;
+}
+
+async function showKernelLogs(given: Arguments): Promise<void> {
+  try {
+    await (await import('../inspect/inspect-actions.ts')).showLogs(given);
+  } catch (error) {
+    if (!(error instanceof NbosError && error.code === 'kernel-unknown')) throw error;
+    throw new NbosError(error.code, error.message, `${error.hint} For a job's id, see nbos jobs.`);
+  }
 }
 
 async function newestJobNamed(

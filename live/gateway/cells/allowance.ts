@@ -85,7 +85,7 @@ export class Allowance {
     if (!isOverQuota && free > 0 && free * 1000 < gpuMillis)
       return `One host has ${free} free. To take fewer, interrupt this cell and begin it with %%gpus ${free}.`;
     const why = gpuReason ? `This cell takes a GPU, because ${gpuReason}. ` : '';
-    return `${why}If this cell needs no GPU, interrupt it and begin it with %%gpus 0.`;
+    return `${why}If this cell needs neither a GPU nor a variable on one, interrupt it and begin it with %%gpus 0.`;
   }
 
   #ofHosts({ meta, members }: LiveKernel): number {

@@ -208,7 +208,11 @@ test('users are listed with their limits, which can be changed', async () => {
 
 test('mistakes are told on one line: kernels, tokens, systems, addresses', async () => {
   const { env } = gateway;
-  await refuses(['logs', 'zzz'], env, /^kernel-unknown: no kernel is named "zzz"\. nbos kernels/);
+  await refuses(
+    ['logs', 'zzz'],
+    env,
+    /^kernel-unknown: no kernel is named "zzz"\. nbos kernels.*nbos jobs/,
+  );
   await refuses(['migrate', ''], env, /^(kernel-unknown|usage): /);
   await refuses(['status'], { ...env, NBOS_TOKEN: 'wrong' }, /^token-invalid: .*NBOS_TOKEN/);
   const away = { ...env, NBOS_URL: 'http://127.0.0.1:9' };
