@@ -3,6 +3,7 @@ import type { NbosError } from '../../../core/errors.ts';
 import { parseHeader, parseObject } from '../../jupyter/fields.ts';
 import { messageOf, newHeader } from '../../jupyter/headers.ts';
 import type { Channel, JupyterMessage } from '../../jupyter/message.ts';
+import { hasKind } from '../../jupyter/notes.ts';
 import type { KernelListener } from '../remote-kernel.ts';
 import type { WorkloadClock } from './clock.ts';
 
@@ -145,16 +146,9 @@ function outcomeOf(reply: JupyterMessage): 'ok' | 'error' {
   return parseObject(reply.content)?.['status'] === 'ok' ? 'ok' : 'error';
 }
 
-/**
- * Extracts why a cell waits from the gateway's waiting notice. Returns '' for any other message.
- */
-function waitReason(message: JupyterMessage): string {
-  const { data, transient } = parseObject(message.content) as {
-    data?: Record<string, unknown>;
-    transient?: { display_id?: unknown };
-  };
-  if (!String(transient?.display_id).startsWith('nbos-wait-')) return '';
-  const text = String(data?.['text/plain']).split('\n')[0]!;
-  // Ignore the gateway's final notice ("… after N s"), which gives a duration and not a reason.
-  return / after \d+ s/.test(text) ? '' : text.replace(/^NotebookOS: /, '');
+/** The first line of the gateway's notice that a cell waits. Returns '' for any other message. */
+function waitReason({ metadata, content }: JupyterMessage): string {
+  if (!hasKind(metadata, 'waiting')) return '';
+  const { data } = parseObject(content) as { data: Record<string, string> };
+  return data['text/plain']!.split('\n')[0]!.replace(/^NotebookOS: /, '');
 }

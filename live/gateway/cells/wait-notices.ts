@@ -2,6 +2,7 @@ import { awaitsOwnGpu, shutOut } from '../../../core/gpus/own-gpu.ts';
 import type { Core } from '../../../core/scheduler.ts';
 import { gpusText } from '../../../core/text.ts';
 import { streamNote } from '../../jupyter/headers.ts';
+import { type WaitKind, withKind } from '../../jupyter/notes.ts';
 import { lossesInSleep } from '../../log/losses.ts';
 import { notice } from '../delivery/answers.ts';
 import type { Delivery } from '../delivery/delivery.ts';
@@ -21,9 +22,6 @@ import { outlookOf } from './outlook.ts';
 const POLL_MS = 500;
 const CUT_OFF = 'NotebookOS: this cell may still be running, but is out of reach.';
 const BACK = "NotebookOS: this cell's host was out of reach for a while.";
-
-/** The notice under a cell: the cell is waiting, its host is unreachable, or the delay has ended. */
-type NoticeKind = 'waiting' | 'cut-off' | 'over';
 
 /** Why a cell waits. `lead` makes a sentence of it where nothing else says that the cell waits. */
 interface Wait {
@@ -50,7 +48,7 @@ export class WaitNotices {
   readonly #kernels = new Set<LiveKernel>();
   /** the notice that a cell has woken its kernel, which stays if the cell then waits for GPUs */
   readonly #woke = new WeakMap<Cell, string>();
-  readonly #said = new WeakMap<Cell, { kind: NoticeKind; text: string }>();
+  readonly #said = new WeakMap<Cell, { kind: WaitKind; text: string }>();
   /** when the kernel last answered a cell: the time behind one's own cell is no wait */
   readonly #answeredAt = new WeakMap<LiveKernel, number>();
   #timer: NodeJS.Timeout | undefined;
@@ -147,13 +145,13 @@ export class WaitNotices {
     if (this.#said.get(cell)?.kind === 'cut-off') this.#send(kernel, cell, BACK);
   }
 
-  #send(kernel: LiveKernel, cell: Cell, text: string, kind: NoticeKind = 'over'): void {
+  #send(kernel: LiveKernel, cell: Cell, text: string, kind: WaitKind = 'over'): void {
     const id = `nbos-wait-${cell.cell}`;
     const whole = [this.#woke.get(cell), text].filter(Boolean).join('\n');
     const message = notice(kernel.id, headerOf(cell), id, whole, cell.noticed);
     cell.noticed = true;
     this.#said.set(cell, { kind, text });
-    this.#delivery.broadcast(kernel, message, cell.cell);
+    this.#delivery.broadcast(kernel, withKind(message, kind), cell.cell);
   }
 
   /** Shows how long a cell that has started had to wait, and any pending notice of its kernel. */

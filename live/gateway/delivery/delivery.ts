@@ -1,8 +1,8 @@
 import type { Logger } from 'pino';
 import type { NbosError } from '../../../core/errors.ts';
 import { readField } from '../../jupyter/fields.ts';
-import { lossNote } from '../../jupyter/loss-note.ts';
 import type { Channel, JupyterMessage } from '../../jupyter/message.ts';
+import { lossNote } from '../../jupyter/notes.ts';
 import type { KernelReport } from '../../wire/messages.ts';
 import { type Cell, headerOf } from '../kernels/cell.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';

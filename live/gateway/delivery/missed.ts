@@ -1,5 +1,5 @@
-import { lossNote } from '../../jupyter/loss-note.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
+import { lossNote } from '../../jupyter/notes.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { ReplayEntry } from '../kernels/replay-buffer.ts';
 import type { KernelClient } from '../kernels/service.ts';

@@ -6,8 +6,8 @@ import { JOB_SESSION, type JobInput, type JobOutput, type JobStatus } from '../.
 import { inBackground } from '../../async/background.ts';
 import { parseObject, readField } from '../../jupyter/fields.ts';
 import { messageOf, newHeader } from '../../jupyter/headers.ts';
-import { isLossNote } from '../../jupyter/loss-note.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
+import { isLossNote } from '../../jupyter/notes.ts';
 import { isSuspended } from '../cells/core-terms.ts';
 import type { ControlPlane } from '../control-plane.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';

@@ -175,6 +175,7 @@ export class Client implements KernelClient {
   readonly session: string;
   readonly backlog = 0;
   isAway = false;
+  readonly noteKinds: unknown[] = [];
   readonly received: Received[] = [];
   closed = 0;
   attachment: Attachment | undefined;
@@ -193,6 +194,8 @@ export class Client implements KernelClient {
     const type = header['msg_type'] as string;
     const parent = (parsed(message.parent)['msg_id'] ?? '') as string;
     const { session } = header;
+    const note = parsed(message.metadata)['nbos_note'];
+    if (note !== undefined) this.noteKinds.push(note);
     this.received.push({ channel, type, parent, session, content: parsed(message.content) });
     return true;
   }

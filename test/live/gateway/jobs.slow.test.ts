@@ -15,7 +15,7 @@ import { JOB_REQUEST, type JobRequest } from '../../../live/gateway/jobs/record.
 import { headerOf } from '../../../live/gateway/kernels/cell.ts';
 import { TerminalRelay } from '../../../live/gateway/lab/terminal-relay.ts';
 import { streamNote } from '../../../live/jupyter/headers.ts';
-import { lossNote } from '../../../live/jupyter/loss-note.ts';
+import { lossNote } from '../../../live/jupyter/notes.ts';
 import { jobsForRestore } from '../../../live/maintenance/backup.ts';
 import { virtualSuite } from '../../virtual-time.ts';
 import {

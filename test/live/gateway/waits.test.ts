@@ -159,6 +159,16 @@ test('a cell at a breakpoint gives way whenever the debugger is quiet', async ()
   assert.ok(ann.runs());
 });
 
+test('the notices of a wait and of its end have their kinds', async () => {
+  start();
+  const [ann, bob] = [await training('ann'), await training('bob')];
+  await until(() => bob.shown().length > 0, 'bob is told');
+  ann.end();
+  await until(bob.runs, 'his cell runs');
+  await pause(1_000);
+  assert.equal([...new Set(bob.client.noteKinds)], ['waiting', 'over']);
+});
+
 test('a cell on a drained server is not advised to take fewer GPUs', async () => {
   start();
   const { client, end } = await training('ann');

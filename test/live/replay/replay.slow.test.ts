@@ -14,8 +14,10 @@ import {
   type PlayedSession,
   playSession,
 } from '../../../live/client/replay/session-player.ts';
+import { notice } from '../../../live/gateway/delivery/answers.ts';
 import { parseHeader, parseObject } from '../../../live/jupyter/fields.ts';
 import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
+import { withKind } from '../../../live/jupyter/notes.ts';
 import { configFor } from '../../../sim/policy-file.ts';
 import { TraceBuilder } from '../../../traces/native/build.ts';
 import { inFolder, TIRESIAS } from '../../cli/nbos.ts';
@@ -140,6 +142,21 @@ test('errors, answers of others and missing replies are told apart', async () =>
     if (cell++ === 0) reply(kernel, header, 'error');
   });
   assert.equal(seen.outcomes, ['error', 'lost']);
+});
+
+test('a cell waits only under a notice of that kind, whatever its text', async () => {
+  const texts = { waiting: 'NotebookOS: retrying after 5 s.\nAdvice.', over: 'NotebookOS: woke.' };
+  const seen = await played({ ...SESSION, cells: SESSION.cells.slice(0, 1) }, (kernel, parent) => {
+    for (const kind of ['waiting', 'over'] as const) {
+      const message = withKind(notice('k', parent, 'nbos-wait-1', texts[kind], false), kind);
+      kernel.onMessage('iopub', message, parseHeader(message.header)!);
+    }
+    reply(kernel, parent, 'ok');
+  });
+  assert.equal(
+    seen.states.filter((state) => /^waiting 0 /.test(state)),
+    ['waiting 0 retrying after 5 s.'],
+  );
 });
 
 const newHeaderBytes = (): Uint8Array =>

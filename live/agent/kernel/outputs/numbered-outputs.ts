@@ -3,8 +3,8 @@ import { readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import pLimit from 'p-limit';
 import { bytesOf } from '../../../jupyter/headers.ts';
-import { lossNote } from '../../../jupyter/loss-note.ts';
 import { type JupyterMessage, sizeOf } from '../../../jupyter/message.ts';
+import { lossNote } from '../../../jupyter/notes.ts';
 import { OUTPUT_LIMITS, type OutputLimits } from '../limits.ts';
 import { decodeOutputs, encodeOutputs, type NumberedOutput } from './output-file.ts';
 
