@@ -277,4 +277,24 @@ for command in ['python show.py', f'{V}=1 python show.py', f'env -u {V} python s
   }
 });
 
+testWithPart(test, MISSING_PYTHON, 'so does a Python of any other environment', async () => {
+  const kernel = new TestKernel();
+  const code = `import subprocess, venv
+venv.create('own')
+open('train.py', 'w').write('''import os, sys
+os.environ['CUDA_VISIBLE_DEVICES'] = '1'
+print(os.getenv('CUDA_VISIBLE_DEVICES'), any('nbos-startup' in each for each in sys.path))''')
+print(subprocess.getoutput('own/bin/python train.py'))
+print(subprocess.getoutput('PYTHONPATH=. python train.py'))
+open('sitecustomize.py', 'w').write('print("customized")')
+print(subprocess.getoutput('PYTHONPATH=\${PYTHONPATH%%:*}:. own/bin/python train.py'))`;
+  try {
+    await kernel.runtime.start();
+    await kernel.run(code, { devices: [1, 3] });
+    assert.is(kernel.printed(), '3 False\n3 False\ncustomized\n3 False\n');
+  } finally {
+    await kernel.stop();
+  }
+});
+
 test.run();

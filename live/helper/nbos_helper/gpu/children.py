@@ -1,4 +1,8 @@
-"""Installs numbering.py for the Pythons that this kernel starts."""
+"""Installs numbering.py for the Pythons that this kernel starts.
+
+The kernel's own environment loads it through a .pth file, whatever a command does to PYTHONPATH.
+NotebookOS writes to no other environment, so those find it through PYTHONPATH.
+"""
 
 from __future__ import annotations
 
@@ -25,15 +29,33 @@ def package_folder() -> Path | None:
     return Path(site.getusersitepackages()) if has_user_site else None
 
 
+def startup_folder() -> Path | None:
+    """It lies with the user's packages, so that a saved PYTHONPATH is right on every host."""
+    base = os.environ.get('PYTHONUSERBASE')
+    return Path(base, 'nbos-startup') if base else None
+
+
+def add_startup_folder() -> None:
+    """Call before the environment of the start is remembered, so that this counts as no change."""
+    folder, given = startup_folder(), os.environ.get('PYTHONPATH')
+    if folder is not None:
+        os.environ['PYTHONPATH'] = f'{folder}{os.pathsep}{given}' if given else str(folder)
+
+
 @functools.cache
 def number_gpus_in_children() -> None:
     """Where this fails, the agent names the variable when a child uses a neighbour's GPU."""
     loader: Any = numbering.__loader__
-    with contextlib.suppress(OSError):
-        folder = package_folder()
-        if folder is not None:
-            install(folder / f'{MODULE}.py', loader.get_source(numbering.__name__))
-            install(folder / f'{MODULE}.pth', STARTER)
+    module = {f'{MODULE}.py': loader.get_source(numbering.__name__)}
+    for folder, starter in (
+        (package_folder(), {f'{MODULE}.pth': STARTER}),
+        (startup_folder(), {'sitecustomize.py': loader.get_source(f'{__package__}.child_start')}),
+    ):
+        with contextlib.suppress(OSError):
+            if folder is not None:
+                folder.mkdir(parents=True, exist_ok=True)
+                for name, text in {**module, **starter}.items():
+                    install(folder / name, text)
 
 
 def install(path: Path, text: str) -> None:

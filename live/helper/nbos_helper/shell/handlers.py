@@ -25,6 +25,7 @@ from ..process.secrets import take_secrets
 from ..process.history import begin_input
 from ..kernel import HELPER, on_main_thread
 from ..gpu.cards import CARDS, guard_environment
+from ..gpu.children import add_startup_folder
 from .container_limits import ContainerLimits
 from .interrupts import defer_interrupts, run_interruptibly
 from .lifetime import end_with_agent, volunteer_for_oom_killer
@@ -91,6 +92,7 @@ def handle_setup(content):
     if not START['cwd']:
         guard_environment()
         search_user_site()
+        add_startup_folder()
         mark_descendants(content.get('tree') or {})
         remember_start()
         remember_before()
