@@ -1,4 +1,5 @@
 import { randomUUID } from 'node:crypto';
+import { posix } from 'node:path';
 import { z } from 'zod';
 import { NbosError } from '../../../core/errors.ts';
 import { readJson } from '../http/bodies.ts';
@@ -14,6 +15,7 @@ import { clientGone, kernelFor } from './client-gone.ts';
 import type { KernelParts } from './kernel-routes.ts';
 
 const TEXT = z.string().max(4096);
+const UUID = z.guid();
 const KERNEL = z.object({ id: TEXT.nullish(), name: TEXT.nullish() });
 const PLACE = z.object({ path: TEXT.nullish(), name: TEXT.nullish() });
 
@@ -260,15 +262,25 @@ async function makeKernel(
 ): Promise<KernelModel> {
   takesWork();
   const name = spec || (await service.specs()).default;
+  const path = notebookPath(fields);
   try {
     return await kernelFor(gone, limits.createMs, (signal) =>
-      service.create({ spec: name, user, env: {}, ...fields, kernel, signal }),
+      service.create({ spec: name, user, env: {}, ...fields, path, kernel, signal }),
     );
   } catch (error) {
     const code = error instanceof NbosError ? error.code : '';
     if (code === 'kernel-exists') throw notThere(kernel ?? '');
     throw code === 'spec-unknown' ? noKernel(name) : error;
   }
+}
+
+/**
+ * JupyterLab starts a session under a random name in the notebook's directory, and sends the real
+ * path only once the kernel is up. That is too late to give the notebook its earlier kernel.
+ */
+function notebookPath({ path, name, type }: SessionFields): string {
+  const isPlaceholder = type === 'notebook' && UUID.safeParse(posix.basename(path)).success;
+  return isPlaceholder && /^[^/]+\.\w+$/.test(name) ? posix.join(posix.dirname(path), name) : path;
 }
 
 /**

@@ -100,6 +100,21 @@ test('a console on the kernel of a notebook leaves its session alone', async () 
   assert.is((await http.ask(`/api/sessions/${notebook.id}`)).status, 200);
 });
 
+test("a kernel that JupyterLab starts under a random path gets the notebook's own", async () => {
+  const random = crypto.randomUUID();
+  for (const [path, name, type, expected] of [
+    [`ann/${random}`, 'my run.ipynb', 'notebook', 'ann/my run.ipynb'],
+    [random, 'a.ipynb', 'notebook', 'a.ipynb'],
+    [`bob/${random}`, '../a.ipynb', 'notebook', `bob/${random}`],
+    [`cid/${random}`, 'a.py', 'console', `cid/${random}`],
+    ['ann/b.ipynb', 'c.ipynb', 'notebook', 'ann/b.ipynb'],
+  ]) {
+    const session = await post({ ...NOTEBOOK, path, name, type });
+    assert.is(session.path, path, 'JupyterLab shuts a session with another path down');
+    assert.is(http.service.sessionOf(session.kernel.id).path, expected);
+  }
+});
+
 test('a renamed notebook keeps its session', async () => {
   const { id, kernel } = await post(NOTEBOOK);
   const answer = await http.ask(`/api/sessions/${id}`, {
