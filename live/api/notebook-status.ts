@@ -64,6 +64,8 @@ export interface CellOutputs {
   count: number | null;
   /** Jupyter iopub messages that recreate the cell's outputs when applied in order */
   messages: { type: string; content: Record<string, unknown> }[];
+  /** What the cell printed was lost with its host, so `messages` say only how it ended. */
+  lacksStart?: true;
 }
 
 /** The gateway's reply to a `NotebookRequest`: the kernel's status, or an error. */

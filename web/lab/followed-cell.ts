@@ -60,9 +60,18 @@ export class FollowedCell {
     }
   };
 
-  #attach({ isOver, count, messages }: CellOutputs): void {
+  #attach({ isOver, count, messages, lacksStart }: CellOutputs): void {
     const { model, outputArea } = this.#cell;
     if (outputArea.future !== this.#former) {
+      this.dispose();
+      return;
+    }
+    // A cell that was saved while it ran has no count, and its file has the only copy of its outputs.
+    if (lacksStart && model.executionCount === null) {
+      for (const { type, content } of messages)
+        if (type === 'error' || type === 'stream')
+          model.outputs.add({ output_type: type, ...content });
+      model.executionCount = count;
       this.dispose();
       return;
     }

@@ -54,6 +54,7 @@ export interface CodeCell extends Widget {
     readonly id: string;
     readonly type: string;
     readonly sharedModel: { getSource(): string; setSource(code: string): void };
+    readonly outputs: { add(output: object): number };
     executionCount: number | null;
     executionState?: 'running' | 'idle';
     trusted: boolean;

@@ -4,7 +4,7 @@ import type { JupyterMessage } from '../../jupyter/message.ts';
 import { type SubmitEntry, usualNeed } from '../../log/entries.ts';
 import { stopsLatecomer } from '../../log/queue-stop.ts';
 import type { Delivery } from '../delivery/delivery.ts';
-import { missedNote } from '../delivery/reattach.ts';
+import { missedNotes } from '../delivery/reattach.ts';
 import { type Cell, headerOf, newCell } from '../kernels/cell.ts';
 import type { Hints } from '../kernels/hints.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
@@ -110,8 +110,7 @@ export class Intake {
     const { delivery, allowance } = this.#options;
     const all = notebookGpus === undefined || allowance.isPerCell ? [...notes] : [...notes, FIXED];
     if (background && !allowance.isFairShare) all.push(NEEDS_FAIR_SHARE);
-    const missed = missedNote(kernel, cell);
-    if (missed !== '') all.push(missed);
+    all.push(...missedNotes(kernel, cell));
     if (all.length === 0) return;
     const text = all.map((note) => `NotebookOS: ${note}\n`).join('');
     delivery.status(kernel, 'busy', headerOf(cell), cell.cell);

@@ -44,12 +44,15 @@ export function cellOutputs(kernel: LiveKernel, msgId: string): CellOutputs | un
   const cell = [...kernel.line.known.values()].find(({ submit }) => submit.msgId === msgId);
   if (cell === undefined) return undefined;
   const messages = kernel.audience.replay.outputsOf(cell.cell).messages();
-  if (cell.attempt > 0 && cell.decision?.type === 'abort' && messages.at(-1)?.type !== 'error') {
-    const text = `\nNotebookOS: this cell was lost, because ${cell.decision.entry.message}.\n`;
+  const loss = cell.attempt > 0 && cell.decision?.type === 'abort' ? cell.decision : undefined;
+  if (loss !== undefined && messages.at(-1)?.type !== 'error') {
+    const text = `\nNotebookOS: this cell was lost, because ${loss.entry.message}.\n`;
     messages.push({ type: 'stream', content: { name: 'stderr', text } });
   }
   const count = cell.attempt > 0 ? cell.count : null;
-  return { isOver: cell.state === 'answered', count, messages };
+  const isOver = cell.state === 'answered';
+  const lacksStart = isOver && loss !== undefined && !cell.inputShown;
+  return { isOver, count, messages, ...(lacksStart && { lacksStart }) };
 }
 
 /** Records whether the page that started the cell may have missed its end. */
@@ -66,20 +69,33 @@ export function notePage({ cells }: LiveKernel, session: string): void {
   for (const cell of cells.values()) if (cell.submit.session !== session) cell.outputs = 'missed';
 }
 
-/**
- * A note for a browser page without the NotebookOS JupyterLab extension, shown under the next cell
- * that it runs. It says what became of the cells started before the page was loaded, and how to
- * fetch their outputs. '' if there is nothing to tell.
- */
-export function missedNote(kernel: LiveKernel, { submit }: Cell): string {
+/** Notes for the next cell that a browser page runs, about cells that ended while it was away. */
+export function missedNotes(kernel: LiveKernel, { submit }: Cell): string[] {
   const missed = [...kernel.line.known.values()].filter(({ outputs }) => outputs === 'missed');
-  if (missed.length === 0 || !isInteractive(submit) || !isCounted(submit)) return '';
+  if (missed.length === 0 || !isInteractive(submit) || !isCounted(submit)) return [];
   for (const cell of missed) cell.outputs = 'sent';
-  const told = notebookCells(kernel).filter(
-    (cell) => missed.includes(cell) && cell.submit.session !== submit.session,
-  );
+  const ofOthers = missed.filter((cell) => cell.submit.session !== submit.session);
+  return [...ofOthers.map(lostNote), fetchNote(kernel, ofOthers, submit.session)].filter(Boolean);
+}
+
+/**
+ * Hosts do not report the source of a cell that has ended. So no page can show the error under a
+ * cell that was lost before this gateway started, as in a reboot.
+ */
+function lostNote({ submit, decision, attempt, count }: Cell): string {
+  if (isInteractive(submit) || attempt === 0 || decision?.type !== 'abort') return '';
+  return `cell [${count}] failed while you were away, with this error: ${decision.entry.message}`;
+}
+
+/**
+ * A note for a browser page without the NotebookOS JupyterLab extension. It says what became of
+ * the cells started before the page was loaded, and how to fetch their outputs. '' if there is
+ * nothing to tell.
+ */
+function fetchNote(kernel: LiveKernel, missed: readonly Cell[], session: string): string {
+  const told = notebookCells(kernel).filter((cell) => missed.includes(cell));
   const reattached = [kernel.audience.reattached, ...(kernel.meta.followers ?? [])];
-  if (told.length === 0 || reattached.includes(submit.session)) return '';
+  if (told.length === 0 || reattached.includes(session)) return '';
   const lines = told.slice(0, CELLS_NAMED).map((cell) => `  ${outcome(cell)}: ${cellTitle(cell)}`);
   if (told.length > CELLS_NAMED) lines.push(`  and ${told.length - CELLS_NAMED} more`);
   const name = kernel.meta.path.split('/').at(-1) || 'NOTEBOOK.ipynb';

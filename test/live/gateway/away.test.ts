@@ -292,4 +292,21 @@ for (const hosts of [1, 3])
       assert.is((await again.reply(again.run('set b')))['status'], 'ok');
     });
 
+test('a new page is told once of a cell that a reboot has ended', async () => {
+  const { agents, id, client, kernel, replaceGateway } = await site(1, true);
+  client.run('hang', { cellId: 'a' });
+  await until(() => kernel.running !== undefined, 'it runs');
+  const { count } = kernel.running!;
+  kit.controlPlane.close();
+  agents.powerOff();
+  agents.boot('h1');
+  await replaceGateway();
+  const page = new Client('new page').attach(kit.controlPlane, id);
+  for (const isTold of [true, false]) {
+    const next = page.run('set b', { cellId: 'b' });
+    await page.reply(next);
+    assert.is(page.text(next).includes(`cell [${count}] failed while you were away`), isTold);
+  }
+});
+
 test.run();

@@ -161,6 +161,23 @@ test('a page that reattaches gets all output of a long cell, until the notebook 
   assert.equal(await listed(), ['during the save']);
 });
 
+for (const hasOutputs of [true, false])
+  test(`a page learns whether the gateway has a lost cell's outputs: ${hasOutputs}`, async () => {
+    const { id, cell } = await training();
+    if (!hasOutputs) {
+      kit.controlPlane.close();
+      kit.agents.groups.get(id)!.outputs = [];
+      kit.controlPlane = newControlPlane(kit.agents);
+      kit.agents.connect(kit.controlPlane);
+      await until(() => kit.controlPlane.table.get(id)?.running !== undefined, 'it is adopted');
+    }
+    await pause(1_000);
+    kit.agents.die(id);
+    await until(() => kit.controlPlane.table.get(id)!.cells.size === 0, 'it is lost');
+    const page = new Client('second').attach(kit.controlPlane, id);
+    assert.is((await ask(page, { outputs: cell }))['lacksStart'], hasOutputs ? undefined : true);
+  });
+
 test('output beyond the limit leaves a note in its place', async () => {
   const { id, kernel, cell } = await training('print 1', { kernelReplayBytes: 100_000 });
   for (let line = 0; line < 500; line++) {
