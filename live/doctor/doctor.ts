@@ -6,7 +6,7 @@ import { PORTS } from './checks/free-ports.ts';
 import { GATEWAY, SAME_WORKSPACE } from './checks/gateway.ts';
 import { GPU_TRIALS } from './checks/gpu-trials.ts';
 import { GPU_FEATURES, GPUS } from './checks/gpus.ts';
-import { ACCOUNTS, DATASETS, ENVIRONMENTS } from './checks/grants.ts';
+import { ACCOUNTS, DATASETS, ENVIRONMENTS, HOMES } from './checks/grants.ts';
 import { IMAGE } from './checks/image.ts';
 import { JOIN, KEYS } from './checks/join.ts';
 import { NODE, OPEN_FILES } from './checks/node.ts';
@@ -37,6 +37,7 @@ export const CHECKS: readonly Check[] = [
   GPUS,
   IMAGE,
   ACCOUNTS,
+  HOMES,
   ENVIRONMENTS,
   DATASETS,
   RECORDING,

@@ -22,6 +22,6 @@ export { Leadership } from './leadership/leadership.ts';
 export { GATEWAY_LIMITS } from './limits.ts';
 export { OPENID_SETTINGS, type OpenIdSettings } from './openid/provider.ts';
 export { Parts, partName, partsIn } from './record/parts.ts';
-export { isIn, type WorkspaceSettings } from './users/folders.ts';
+export { isIn, SHARED_FOLDER, type WorkspaceSettings } from './users/folders.ts';
 export { pathSecret, usersIn } from './users/users.ts';
 export type { WorkloadParts } from './workloads/open-workloads.ts';

@@ -1,5 +1,9 @@
-import { stat } from 'node:fs/promises';
+import { readdir, stat } from 'node:fs/promises';
+import { join } from 'node:path';
+import { shellWord } from '../../../core/config/shell-word.ts';
+import { counted } from '../../../core/text.ts';
 import { datasetMountsOf, findPython, findSetpriv } from '../../agent/index.ts';
+import { SHARED_FOLDER } from '../../gateway/index.ts';
 import type { Dataset } from '../../grants/grant.ts';
 import type { EnvironmentSettings } from '../../grants/settings.ts';
 import { runProbe } from '../container-probe.ts';
@@ -20,6 +24,32 @@ export const ACCOUNTS: Check = {
       return [problem('only root can run kernels as their users', 'Start the agent as root.')];
     if (engine === undefined) findSetpriv();
     return [ok('kernels can run as their users')];
+  },
+};
+
+/** How many open homes the advice names. */
+const HOMES_NAMED = 20;
+
+/** Without containers, only file permissions keep a user's code out of other people's homes. */
+export const HOMES: Check = {
+  name: 'homes',
+  after: 'workspace',
+  applies: ({ grants, engine }) => grants?.accounts !== undefined && engine === undefined,
+  async run({ workspace, grants }) {
+    const open: string[] = [];
+    for (const name of (await readdir(workspace)).sort()) {
+      const found = await stat(join(workspace, name)).catch(() => undefined);
+      const isHome = found?.isDirectory() && found.uid >= grants!.accounts!.minUid;
+      if (isHome && name !== SHARED_FOLDER && (found!.mode & 0o001) !== 0)
+        open.push(shellWord(join(workspace, name)));
+    }
+    if (open.length === 0) return [ok(`no home in ${workspace} is open to other users`)];
+    return [
+      warning(
+        `every user's code can read the files in ${counted(open.length, 'home')}, although JupyterLab hides them`,
+        `Unless that is wanted, run: chmod o-rwx ${open.slice(0, HOMES_NAMED).join(' ')}`,
+      ),
+    ];
   },
 };
 

@@ -1,4 +1,13 @@
-import { chmodSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { execSync } from 'node:child_process';
+import {
+  chmodSync,
+  chownSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
 import { createServer as createHttpServer } from 'node:http';
 import { type AddressInfo, createServer } from 'node:net';
 import { tmpdir } from 'node:os';
@@ -16,6 +25,7 @@ import { examine } from '../../../live/doctor/doctor.ts';
 import { type Check, ok, problem } from '../../../live/doctor/finding.ts';
 import { lackIn, type Probed, probeTold } from '../../../live/doctor/python-probe.ts';
 import { DEATH_LOGGED } from '../../../live/exit-diagnosis.ts';
+import { ACCOUNTS, type GrantSettings } from '../../../live/grants/settings.ts';
 import { HOST_KEYS_FORMAT } from '../../../live/keys/host-keys.ts';
 import { AllowList, allow, type KeyPair, keyPair, newKeyPair } from '../../../live/keys/keys.ts';
 import { AgentLinks } from '../../../live/wire/agent-links.ts';
@@ -152,6 +162,24 @@ test('a workspace that is not there, is none, or is a plain folder', async () =>
   const [joined] = await at(folder, 'tcp://h:1');
   assert.is(joined!.level, 'warning');
   assert.match(joined!.found, /other hosts do not see/);
+});
+
+const missingRoot = process.getuid?.() === 0 ? '' : 'only root can give files to other accounts';
+testWithPart(test, missingRoot, 'homes that other users can enter', async () => {
+  const workspace = join(folder, 'homes');
+  const modes = { ann: 0o755, bob: 0o750, 'c d': 0o711, shared: 0o777, system: 0o755 };
+  for (const [name, mode] of Object.entries(modes)) {
+    mkdirSync(join(workspace, name), { recursive: true });
+    chmodSync(join(workspace, name), mode);
+    if (name !== 'system') chownSync(join(workspace, name), 2001, 2001);
+  }
+  const grants = { accounts: ACCOUNTS.parse({}) } as GrantSettings;
+  const check = async () => (await findingsOf(subjectWith({ workspace, grants }), 'homes'))[0]!;
+  const { level, todo } = await check();
+  assert.is(level, 'warning');
+  assert.ok(todo.endsWith(`chmod o-rwx ${workspace}/ann '${workspace}/c d'`), todo);
+  execSync(todo.slice(todo.indexOf('chmod')));
+  assert.is((await check()).level, 'ok');
 });
 
 const PROBED: Probed = {
