@@ -58,8 +58,8 @@ export async function copy(given: Arguments): Promise<void> {
 
 class Copier {
   files = 0;
-  /** the first executable file that was uploaded */
-  #program = '';
+  /** the first uploaded file that is executable, or closed to other users */
+  #needsChmod = '';
   readonly #client: AdminClient;
   readonly #note: (text: string) => void;
 
@@ -86,9 +86,9 @@ class Copier {
         hint,
       );
     });
-    if (this.#program !== '')
+    if (this.#needsChmod !== '')
       this.#note(
-        `note: permissions are not copied, so programs such as ${this.#program} need chmod +x`,
+        `note: permissions are not copied, so programs and private files need chmod, such as ${this.#needsChmod}`,
       );
     return REMOTE + path;
   }
@@ -124,7 +124,7 @@ class Copier {
         else await this.#upload(join(from, each.name), `${to}/${each.name}`);
       return;
     }
-    if ((statSync(from).mode & 0o100) !== 0) this.#program ||= to;
+    if ((statSync(from).mode & 0o104) !== 0o004) this.#needsChmod ||= to;
     // Each piece is held back until it is known whether it is the last.
     const file = { type: 'file', format: 'base64', content: '' };
     let chunk = 0;

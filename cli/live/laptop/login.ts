@@ -6,6 +6,7 @@ import { resolve } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
 import { succeeds } from '../../../live/async/succeeds.ts';
 import { AdminClient } from '../../../live/client/admin-client.ts';
+import { HttpFailure } from '../../../live/client/failures.ts';
 import { type Login, loginFile, storedLogin, storeLogin } from '../../../live/client/login.ts';
 import { findSystem, plainUrl } from '../../../live/client/running.ts';
 import {
@@ -20,18 +21,30 @@ import { unwritable } from '../../../traces/files/output.ts';
 import { type Arguments, demandedText, printNote, printResult, textOf } from '../../arguments.ts';
 import { readSecret } from '../read-secret.ts';
 
+/** The address of a JupyterLab page. It captures the gateway's URL. */
+const LAB_ADDRESS = /^(\w+:\/\/.+?)\/(?:lab|doc)(?:\/(?:tree|workspaces)\/.*|\/tree)?$/;
+
 /** `nbos login URL`: checks a token, and stores it. */
 export async function logIn(given: Arguments): Promise<void> {
   if (given['url'] === undefined) return logInLocally(given);
-  const url = plainUrl(demandedText(given, 'url').replace(/[?#].*/, ''), 'login');
+  const typed = plainUrl(demandedText(given, 'url').replace(/[?#].*/, ''), 'login');
   const file = textOf(given, 'certificate');
   if (file !== undefined && !existsSync(file))
     throw new NbosError('file-not-found', `--certificate: ${file} does not exist`);
-  const token = (await readSecret(`Your token for ${url}`)).trim();
-  const login = { url, token, certificate: file && resolve(file) };
-  const { identity } = await new AdminClient(login).json<{ identity: { name: string } }>('/api/me');
+  const token = (await readSecret(`Your token for ${typed}`)).trim();
+  const tryAt = async (url: string) => {
+    const login = { url, token, certificate: file && resolve(file) };
+    const me = await new AdminClient(login).json<{ identity: { name: string } }>('/api/me');
+    return { login, url, user: me.identity.name };
+  };
+  // People copy the address of a JupyterLab page, but a gateway's own path may end in /lab too.
+  const { login, url, user } = await tryAt(typed).catch((error: unknown) => {
+    const above = LAB_ADDRESS.exec(typed)?.[1];
+    if (above === undefined || !(error instanceof HttpFailure)) throw error;
+    return tryAt(above);
+  });
   await keep(given, login);
-  printResult(given, `logged in to ${url} as ${identity.name}`, { url, user: identity.name });
+  printResult(given, `logged in to ${url} as ${user}`, { url, user });
 }
 
 async function keep(given: Arguments, login: Login): Promise<void> {

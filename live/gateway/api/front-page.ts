@@ -29,7 +29,7 @@ ADDRESS/?token=TOKEN shows in a browser what runs. VS Code takes it as an existi
 
 /** Shown for a link whose token is no longer valid. */
 const REFUSED = `The token in this address is not valid here, or not any more. An administrator
-makes new ones with "npx nbos token add NAME". A link from "nbos login" works only once.
+makes new ones with "nbos token add NAME". A link from "nbos login" works only once.
 
 `;
 

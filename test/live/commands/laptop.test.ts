@@ -1,6 +1,6 @@
 import { spawn } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
-import { readFileSync, statSync } from 'node:fs';
+import { chmodSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
@@ -23,8 +23,8 @@ test.before(async () => {
 });
 test.after(() => http.stop());
 
-function logIn(token: string) {
-  const child = spawn(process.execPath, [PROGRAM, 'login', `${http.server.url}/`], { env });
+function logIn(token: string, path = '') {
+  const child = spawn(process.execPath, [PROGRAM, 'login', `${http.server.url}/${path}`], { env });
   child.stdin.end(`${token}\n`);
   return ended(child);
 }
@@ -38,12 +38,21 @@ test('a login is stored privately, outlives a wrong one, and serves only its own
   assert.is(findSystem({ ...env, NBOS_URL: `${http.server.url}/other` }).token, '');
 });
 
+test("a login takes the address from JupyterLab's page", async () => {
+  for (const path of ['lab', 'lab/workspaces/auto-x/tree/ann/lab/a.ipynb?reset']) {
+    assert.match((await logIn(http.token, path)).stdout, `logged in to ${http.server.url} as`);
+    assert.is(findSystem(env).url, http.server.url);
+  }
+});
+
 test('a folder goes to the server and comes back byte for byte', async () => {
   const files = { 'a #1?.ipynb': '{"cells":  []}', 'sub/empty': '', 'sub/ü': randomBytes(9e6) };
   for (const [name, bytes] of Object.entries(files)) put(join(HOME, 'thesis', name), bytes);
   put(join(HOME, 'thesis/.env'), 'hidden');
   put(join(http.folder, 'thesis/sub/ü'), 'old');
+  chmodSync(join(HOME, 'thesis/sub/empty'), 0o600);
   const { stdout, stderr } = await nbosHere(['cp', 'thesis', 'server:'], HOME, env);
+  assert.match(stderr, 'need chmod, such as thesis/sub/empty');
   assert.match(stdout + stderr, /server:thesis: 3 files copied\nleft out.*\.env/);
   await works(['cp', 'server:thesis', 'back'], env, HOME);
   for (const [name, bytes] of Object.entries(files))
