@@ -17,10 +17,15 @@ interface JobsProps {
   isShown: () => boolean;
 }
 
-/** A user's jobs, newest first, on the home page and in JupyterLab. Shells are left out. */
+/** Terminals and shells are listed only while they hold GPUs, or wait for some. */
+function isListed({ kind, gpus, endedAt }: JobStatus): boolean {
+  return kind !== 'shell' || (gpus > 0 && endedAt === null);
+}
+
+/** A user's jobs, newest first, on the home page and in JupyterLab. */
 export function Jobs(props: JobsProps) {
   const [all, trouble] = usePolled<JobStatus[]>(`${props.base}nbos/jobs`, props.isShown);
-  const own = all?.filter(({ user, kind }) => user === props.user && kind !== 'shell').reverse();
+  const own = all?.filter((job) => job.user === props.user && isListed(job)).reverse();
   return (
     <div class="jobs">
       {trouble !== '' && <p class="trouble">{trouble}</p>}
@@ -50,7 +55,7 @@ function Job({ job, base, opened, isShown }: JobsProps & { job: JobStatus }) {
     <article>
       <b>
         {job.name && `${job.name}: `}
-        {command.join(kind === 'notebook' ? ' → ' : ' ')}
+        {kind === 'shell' ? 'Terminal' : command.join(kind === 'notebook' ? ' → ' : ' ')}
         {Object.entries(job.parameters).map(([name, value]) => ` ${name}=${value}`)}
       </b>
       <small>

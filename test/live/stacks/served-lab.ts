@@ -1,5 +1,5 @@
 import { execFileSync } from 'node:child_process';
-import { existsSync, mkdirSync, readdirSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Page } from 'playwright-core';
 import { suite } from 'uvu';
@@ -228,6 +228,49 @@ check('settings, layout and terminals belong to one user, and so does trust', as
   await bob.getByText('This link signs you in as ann').waitFor();
 });
 
+check('a duplicate and a reopened notebook have their variables', async () => {
+  const code = 'runs = globals().get("runs", 0) + 1; print("run", runs, "of", __session__)';
+  put('bob/one.ipynb', notebookOf([code]));
+  const bob = await site.signIn('bob', 'lab/workspaces/fork/tree/bob/one.ipynb');
+  const runIn = async (name: string, count: number) => {
+    const panel = bob.getByRole('tabpanel', { name });
+    await panel.locator('.nbos-Indicator').getByText('on demand').waitFor();
+    await kernelIsIdle(bob, WAIT_MS);
+    await choose(bob, 'Run', 'Run All Cells');
+    await panel.getByText(`run ${count} of ${join(site.work, 'bob', name)}`).waitFor();
+  };
+  await runIn('one.ipynb', 1);
+  await bob.locator('.nbos-Indicator').click();
+  await choose(bob, 'Duplicate with variables');
+  await runIn('one-Copy1.ipynb', 2);
+  const copies = async () =>
+    (await site.system.status()).kernels.filter(({ path }) => path.endsWith('one-Copy1.ipynb'));
+  assert.is((await copies()).length, 1);
+  await choose(bob, 'Kernel', 'Shut Down Kernel');
+  await site.system.until('the kernel is shut down', async () => (await copies()).length === 0);
+  await bob.goto(`${site.url}/lab/workspaces/again/tree/bob/one-Copy1.ipynb`);
+  await runIn('one-Copy1.ipynb', 3);
+  await bob.close();
+});
+
+check('a cell that is run while its kernel starts is not skipped in silence', async () => {
+  put('bob/early.ipynb', notebookOf(['1 + 1']));
+  const bob = await site.signIn('bob', 'lab/workspaces/early');
+  await bob.locator('.jp-Launcher').waitFor();
+  await bob.route(
+    /api\/sessions/,
+    (route) => route.request().method() === 'POST' || route.continue(),
+  );
+  const starting = bob.waitForRequest(
+    (each) => each.method() === 'POST' && /api\/sessions/.test(each.url()),
+  );
+  await bob.locator('.jp-DirListing-item').getByText('early.ipynb').dblclick();
+  await starting;
+  await bob.locator('.jp-CodeCell .cm-content').press('Shift+Enter');
+  await bob.getByText('is still initializing').waitFor();
+  await bob.close();
+});
+
 check('the last folder is restored, also if the file browser refreshes meanwhile', async () => {
   const page = await site.signIn('bob', 'lab/workspaces/course');
   const isIn = (path: string) =>
@@ -293,6 +336,47 @@ check("a notebook's script does not get its reader's rights as administrator", a
   await (await opening).getByText('boss (sees all notebooks)').waitFor();
   const read = await lab.evaluate<string>('popup.document.baseURI').catch(String);
   assert.not.match(read, 't/page-');
+});
+
+check('a terminal with a GPU is listed among the jobs, and can be ended there', async () => {
+  const bob = await site.signIn('bob', 'lab/workspaces/shell');
+  await bob.getByText('Terminal with a GPU').click();
+  await bob.locator('.jp-Terminal').waitFor();
+  await bob.goto(`${site.url}/`);
+  const row = bob.getByRole('article').filter({ hasText: 'Terminal' });
+  await bob.getByText('1 of 2 free').waitFor();
+  await row.getByRole('button', { name: 'Cancel' }).click();
+  await row.waitFor({ state: 'detached' });
+  await bob.getByText('2 of 2 free').waitFor();
+  await bob.close();
+});
+
+check("a running cell's saved output stays when the server is restarted", async () => {
+  put(
+    'bob/log.ipynb',
+    notebookOf(['import time; print("loss", 1 + 2); time.sleep(3600)', '6 * 7']),
+  );
+  const url = `${site.url}/lab/workspaces/log/tree/bob/log.ipynb`;
+  const bob = await site.signIn('bob', url.slice(site.url.length + 1));
+  const isSaved = (text: string) => async () =>
+    readFileSync(join(site.work, 'bob/log.ipynb'), 'utf8').includes(text);
+  await kernelIsIdle(bob, WAIT_MS);
+  await bob.locator('.cm-content').first().press('Shift+Enter');
+  await bob.getByText('loss 3').waitFor();
+  await choose(bob, 'File', 'Save Notebook');
+  await site.system.until('the output is saved', isSaved('loss 3'));
+  await bob.goto('about:blank');
+  await site.reboot();
+  await bob.goto(url);
+  await kernelIsIdle(bob, WAIT_MS);
+  // The error is under the lost cell or the next, depending on what the agent has reported first.
+  await bob.locator('.cm-content').last().press('Control+Enter');
+  await bob.getByText('42', { exact: true }).waitFor();
+  await bob.getByText('host was restarted').waitFor();
+  await choose(bob, 'File', 'Save Notebook');
+  await site.system.until('the error is saved', isSaved('host was restarted'));
+  assert.ok(await isSaved('loss 3')());
+  await bob.close();
 });
 
 check(

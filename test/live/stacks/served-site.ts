@@ -38,6 +38,8 @@ export class ServedSite {
   readonly #neighbour = createServer((_, response) => response.end('another service'));
   url = '';
   #gateway!: ChildProcess;
+  #agent!: ChildProcess;
+  #agentWords: string[] = [];
   #nginx: ChildProcess | undefined;
   #browser!: Browser;
 
@@ -72,10 +74,11 @@ export class ServedSite {
       ...(hasNginx ? ['--behind-proxy'] : []),
       ...['--jupyterlab', lab, '--trust-users', ...both, ...NO_POOL, ...LONG_HOST_TIMEOUT],
     ]);
-    system.spawn([
+    this.#agentWords = [
       ...['agent', '--join', link, '--host', 'h1', '--data', join(folder, 'h1'), ...both],
       ...['--keys', join(folder, 'agents.keys'), '--python', lab, '--trust-network'],
-    ]);
+    ];
+    this.#agent = system.spawn(this.#agentWords);
     for (const name of ['ann', 'bob', 'boss']) {
       const request = { method: 'POST', body: JSON.stringify({ name, admin: name === 'boss' }) };
       this.tokens[name] = (await system.json<{ token: string }>('/nbos/tokens', request)).token;
@@ -91,6 +94,16 @@ export class ServedSite {
   async restartGateway(): Promise<void> {
     this.#gateway.kill('SIGKILL');
     await once(this.#gateway, 'exit');
+    this.#gateway = await this.system.start(['gateway']);
+    await this.#hostIsUp();
+  }
+
+  /** Kills the gateway and the agent together, and starts the agent first. */
+  async reboot(): Promise<void> {
+    const both = [this.#gateway, this.#agent];
+    for (const each of both) each.kill('SIGKILL');
+    await Promise.all(both.map((each) => once(each, 'exit')));
+    this.#agent = this.system.spawn(this.#agentWords);
     this.#gateway = await this.system.start(['gateway']);
     await this.#hostIsUp();
   }
