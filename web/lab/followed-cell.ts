@@ -66,7 +66,7 @@ export class FollowedCell {
       this.dispose();
       return;
     }
-    // A cell that was saved while it ran has no count, and its file has the only copy of its outputs.
+    // A cell that was saved while it ran has no count. Only the file still has its outputs.
     if (lacksStart && model.executionCount === null) {
       for (const { type, content } of messages)
         if (type === 'error' || type === 'stream')
