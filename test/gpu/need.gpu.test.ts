@@ -67,6 +67,22 @@ def hidden(): return 'cuda' if torch.cuda.is_available() else 'cpu'`);
   assert.is(await notebook.printed(PID), pid, 'no cell has started CUDA without a GPU');
 });
 
+test('a missed cell that catches the error of CUDA does not use the CPU in silence', async () => {
+  const fresh = await host.notebook();
+  await fresh.printed('import torch');
+  const pid = await fresh.printed(PID);
+  const catching = (kind: string): string => `try: m = torch.nn.Linear(2, 2, True, 0); print('GPU')
+except ${kind}: m = torch.nn.Linear(2, 2); print('CPU')`;
+  assert.match(await fresh.failure(catching('Exception')), 'GpuNeeded: this cell had no GPU');
+  assert.match(await fresh.printed(catching('BaseException')), /^CPU\n.*this cell had no GPU/);
+  const asked = await fresh.printed(`# nbos: gpus=1\nprint(type(torch._C._cuda_init).__name__)`);
+  assert.is(asked, 'builtin_function_or_method');
+  for (const kind of ['Exception', 'BaseException'])
+    assert.is(await fresh.printed(catching(kind)), 'GPU');
+  assert.is(await fresh.printed(PID), pid, 'no cell has started CUDA without a GPU');
+  await host.system.json(`/api/kernels/${fresh.id}`, { method: 'DELETE' });
+});
+
 test('plain cells run while all GPUs are taken, and a missed one waits and continues', async () => {
   await notebook.printed(`x = torch.arange(2.).cuda(); runs = []
 def hidden(): return x.copy_(torch.tensor([3., 4.])).tolist()`);

@@ -9,8 +9,11 @@ import importlib.machinery
 import re
 import sys
 from collections import deque
+from collections.abc import Callable
+from typing import Any
 
 from ..kernel import on_main_thread
+from ..naming import loaded
 
 MOST_REMEMBERED = 256
 HAD_NONE = 'this cell had no GPU, because it seemed to need none. Run it again, and it gets one.'
@@ -33,10 +36,36 @@ class Guard:
         self.cell: str | None = None
         # Hashes of the cells on which the check was wrong.
         self.missed: deque[int] = deque(maxlen=MOST_REMEMBERED)
+        # Undoes `watch_torch`.
+        self.unwatch: Callable[[], None] | None = None
 
-    def begin(self, text: str) -> None:
+    def begin(self, text: str, has_cuda_started: bool) -> None:
+        self.disarm()
         self.cell = text
         sys.meta_path.insert(0, self)
+        if not has_cuda_started:
+            self.watch_torch()
+
+    def watch_torch(self) -> None:
+        """Stops the cell at the function through which every use of a GPU by PyTorch begins.
+
+        The check lets cells call PyTorch, and cannot see a device that is passed by position.
+        A failed start of CUDA leaves no trace to find afterwards if the cell catches the error.
+        """
+        native: Any = loaded('torch._C')
+        original = getattr(native, '_cuda_init', None)
+        if original is None:
+            return
+
+        def start_cuda() -> None:
+            __tracebackhide__ = True
+            # Other threads are not stopped, but their cell must still get its note.
+            self.remember()
+            self.stop()
+            original()
+
+        native._cuda_init = start_cuda
+        self.unwatch = lambda: setattr(native, '_cuda_init', original)
 
     def end(self, reply: dict, has_loaded_driver: bool) -> bool:
         """Whether the cell has lacked a GPU, and its error does not say so."""
@@ -48,6 +77,9 @@ class Guard:
 
     def disarm(self) -> None:
         self.cell = None
+        unwatch, self.unwatch = self.unwatch, None
+        if unwatch is not None:
+            unwatch()
         if self in sys.meta_path:
             sys.meta_path.remove(self)
 

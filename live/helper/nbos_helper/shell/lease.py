@@ -69,7 +69,7 @@ def prepare_cards(cell: dict) -> None:
 def begin_on_cards(code: str) -> None:
     BACKLOG.begin_cell(REGISTRY, code)
     if HELPER.cell.get('onDemand'):
-        GUARD.begin(code)
+        GUARD.begin(code, CARDS.has_started)
 
 
 def end_on_cards(reply: dict) -> None:
