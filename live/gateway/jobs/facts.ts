@@ -139,11 +139,11 @@ export function outcomeOf(
   const exit = EXITED.safeParse(reply).data?.payload[0];
   if (exit?.hasBegun === false) return { is: 'not-begun', detail: exit.reason };
   if (exit !== undefined) {
-    const { code, reason: detail, isOutOfMemory } = exit;
+    const { code, reason: detail, isOutOfMemory, ranMs } = exit;
     const isVacated = executor?.isExpiring === true && cell?.wasInterrupted === true;
     const isSignalled = SIGNALLED.includes(code) && !isOutOfMemory && !cell?.wasInterrupted;
     const isEvicted = isVacated || (isSignalled && controlPlane.drains.isLeaving(record.host));
-    return { is: 'exited', code, detail, isEvicted, isOutOfMemory };
+    return { is: 'exited', code, detail, isEvicted, isOutOfMemory, ranMs };
   }
   if (kernel === undefined) return { is: 'shut-down' };
   const detail = forJob(String(reply['evalue'] || reply['ename']));

@@ -65,6 +65,8 @@ export const EXITED = z.object({
       outputs: z.int(),
       hasBegun: z.boolean().default(true),
       isOutOfMemory: z.boolean().default(false),
+      /** from the command's start to its end; the program of 0.3.0 does not say */
+      ranMs: z.int().min(0).optional(),
     }),
   ]),
 });

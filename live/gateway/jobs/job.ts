@@ -111,9 +111,15 @@ export class Job {
     if (this.isOver && cancelledAt !== undefined) return 'cancelled';
     if (this.isOver) return end!.exitCode === 0 && !timedOutAt ? 'succeeded' : 'failed';
     if (startedAt === undefined || this.machine.phase.is === 'beginning') return 'waiting';
+    if (this.#isOnlyInBackup) return 'waiting';
     return isSuspended(this.#parts.controlPlane.loop, this.#kernel?.running)
       ? 'suspended'
       : 'running';
+  }
+
+  /** True while only a restored backup says that the job runs. It may have ended long ago. */
+  get #isOnlyInBackup(): boolean {
+    return this.record.isHeld === true && this.machine.phase.is === 'unreported';
   }
 
   /** True while the job's kernel is starting on a host, and the scheduler lacks its cell. */
@@ -176,6 +182,8 @@ export class Job {
     }
     if (machine.wait !== undefined && machine.wait.cause !== 'scheduler') return machine.wait;
     if (state === 'running') return undefined;
+    if (this.#isOnlyInBackup)
+      return { cause: 'scheduler', detail: 'it comes from a backup, and may still be running.' };
     if (!recovery.isDone) return { cause: 'host' };
     // The detailed notice of a suspension arrives only after the host has suspended the job.
     if (state === 'suspended' && !suspensionNotices.isShown(this.#kernel!.running!))

@@ -52,7 +52,14 @@ export interface JobState {
 /** How the job's cell has ended. */
 export type Outcome =
   /** `isEvicted`: the command was stopped because its host is being taken away */
-  | { is: 'exited'; code: number; detail: string; isEvicted: boolean; isOutOfMemory: boolean }
+  | {
+      is: 'exited';
+      code: number;
+      detail: string;
+      isEvicted: boolean;
+      isOutOfMemory: boolean;
+      ranMs: number | undefined;
+    }
   | { is: 'not-begun' | 'lost' | 'failed'; detail: string }
   | { is: 'shut-down' };
 

@@ -226,6 +226,18 @@ function concluded(context: Context, outcome: Outcome): void {
   else if (outcome.isEvicted)
     lose(context, `its host ${job.record.host} was taken out of service`, outcome.code);
   else end(context, outcome.isOutOfMemory ? 'memory' : 'exit', outcome.detail, outcome.code);
+  if (outcome.is === 'exited' && outcome.ranMs !== undefined) correctTimes(job, outcome.ranMs);
+}
+
+/**
+ * A gateway that was away learns late of a command's end, and after a restore also of its start.
+ * The host reports only the duration, because its clock may differ from the gateway's.
+ */
+function correctTimes({ record }: JobState, ranMs: number): void {
+  const { end, startedAt, submittedAt } = record;
+  if (end === undefined || startedAt === undefined) return;
+  end.at = Math.min(end.at, startedAt + ranMs);
+  record.startedAt = Math.max(submittedAt, end.at - ranMs);
 }
 
 /** The site has ended a command that may have begun. */

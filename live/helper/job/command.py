@@ -221,6 +221,7 @@ def result_of(command: Command) -> dict:
     module: dict = {}
     exec(command.job['memoryProgram'], module)
     memory = module['MemoryWatch'](command.order['memoryMb'], command.order['hostMb'])
+    began = time.monotonic()
     try:
         command.start()
     except OSError as error:
@@ -230,6 +231,7 @@ def result_of(command: Command) -> dict:
     command.publish('stdout', b'')
     with memory.watching():
         code, reason = command.relay(), ''
+    ran_ms = round(1000 * (time.monotonic() - began))
     limits = getattr(command.kernel, 'nbos_limits', None)
     error = command.last_output.decode(errors='replace') if code else None
     for note in limits.notes(error) if limits else ():
@@ -237,7 +239,9 @@ def result_of(command: Command) -> dict:
     if code < 0:
         code, reason = 128 - code, f'ended by signal {-code} ({signal.strsignal(-code)})'
     shortage = memory.explain(code)
-    return {'code': code, 'reason': shortage or reason, 'isOutOfMemory': bool(shortage)}
+    return {
+        'code': code, 'reason': shortage or reason, 'isOutOfMemory': bool(shortage),
+        'ranMs': ran_ms}
 
 
 def run(shell: Any, job: dict) -> None:

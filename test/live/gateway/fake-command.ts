@@ -14,6 +14,7 @@ export class FakeCommand {
   /** what the gateway sent with its order to start */
   order: unknown;
   #code = 130;
+  #ranMs: number | undefined;
   readonly #words: string[];
   readonly #say: Say;
   readonly #end: () => void;
@@ -37,6 +38,7 @@ export class FakeCommand {
     if (word !== 'exit') return;
     setTimeout(() => {
       this.#code = Number(code);
+      this.#ranMs = Number(ms);
       this.#end();
     }, Number(ms));
   }
@@ -50,6 +52,6 @@ export class FakeCommand {
   reply(): object {
     const { hasBegun } = this;
     const result = { code: this.#code, reason: '', outputs: Number(hasBegun), hasBegun };
-    return { status: 'ok', payload: [result] };
+    return { status: 'ok', payload: [{ ...result, ranMs: this.#ranMs }] };
   }
 }

@@ -310,6 +310,36 @@ test('a restore holds waiting jobs, and finds one that has begun since the backu
   assert.equal([runs(), running.status().cause], [3, 'exit']);
 });
 
+test('a job from a backup is not shown as running before its host says so', async () => {
+  start({ hosts: 1 });
+  const before = await started(await submit({ command: ['exit', '0', '1000'] }));
+  const backup = jobsForRestore(disk.text).text;
+  await ended(before);
+  await until(() => [...kit.controlPlane.table].length === 0, 'its kernel is removed');
+  disk.startFrom(backup);
+  restart();
+  const [job] = jobs.list(USER) as [Job];
+  assert.equal([job.state, job.status().startedAt], ['waiting', null]);
+  assert.match(job.status().reason, 'from a backup');
+  await waits(job, 'held');
+});
+
+for (const trouble of ['full disk', 'restore'])
+  test(`after a ${trouble}, a job shows the run time of its command`, async () => {
+    start({ hosts: 1 });
+    const before = await submit({ command: ['exit', '0', '30000'] });
+    const backup = jobsForRestore(disk.text).text;
+    await started(before);
+    disk.isFull = trouble === 'full disk';
+    await pause(disk.isFull ? 50_000 : 20_000);
+    disk.isFull = false;
+    disk.startFrom(trouble === 'restore' ? backup : disk.text);
+    restart();
+    await ended(jobs.list(USER)[0]!);
+    const { startedAt, endedAt } = jobs.list(USER)[0]!.status();
+    assert.is(Date.parse(endedAt!) - Date.parse(startedAt!), 30_000);
+  });
+
 test('a held job gives back the GPUs that its old cell gets after a restore', async () => {
   start({ hosts: 1 });
   const first = await started(await submit());
