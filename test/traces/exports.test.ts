@@ -45,7 +45,9 @@ test('JSON lines and arrays are tables whose columns are their members', async (
   }
   await refuses(
     () =>
-      loadTrace(file(`${objects.join('\n')}\n{"job":`), { columns: 'submit=submitted,end=job' }),
+      loadTrace(file(`${objects.join('\n')}\n{"job":`), {
+        columns: 'submit=submitted,duration=runtime',
+      }),
     'file-corrupt',
     /:3: expected a JSON object/,
   );

@@ -96,4 +96,24 @@ test("the recorder's heartbeats and repeated files count once", async () => {
   await refuses(() => loadTrace(later), 'trace-bad-value', /later.jsonl:5.*version 1/);
 });
 
+test('lines that are cut off are dropped and counted on request, wherever they are', async () => {
+  const row = (cell: number) => ({
+    ...{ nbos_cells: 1, user: 'u', kernel: 'a', cell, start: T0 + cell, end: T0 + cell + 1 },
+    ...{ gpu_use: 'yes', gpus: 1, gpu_mb: 1 },
+  });
+  const cut = '{"nbos_cells": 1, "us';
+  for (const at of [0, 1, 2, 3]) {
+    const path = file('cut.jsonl', [
+      ...[row(1), row(2), row(3)].toSpliced(at, 0, cut as never),
+      cut,
+    ]);
+    const where = new RegExp(`cut.jsonl:${at + 1}: `);
+    const { hint } = await refuses(() => loadTrace(path), 'file-corrupt', where);
+    assert.match(hint, '--bad-rows drop');
+    const loaded = await loadTrace(path, { badRows: 'drop' });
+    assert.is(cellsOf(loaded).length, 3);
+    assert.is(loaded.notes.find(({ message }) => message.includes('JSON object'))?.count, 2);
+  }
+});
+
 test.run();

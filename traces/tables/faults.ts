@@ -39,7 +39,8 @@ export class FaultList {
     if (!this.#goesOn || !(error instanceof RowFault)) throw error;
     // In JSON the location is a path: strip its indexes, so that similar errors are grouped.
     const column = error.where.slice(error.where.lastIndexOf(':') + 1).replaceAll(/\[\d+\]/g, '[]');
-    const key = `${error.code}/${column}/${error.sort}`;
+    const isWholeLine = /(?<!:\d+):\d+$/.test(error.where);
+    const key = `${error.code}/${isWholeLine ? '' : column}/${error.sort}`;
     const { count = 0, first = error.where } = this.#sorts.get(key) ?? {};
     const message = this.#sorts.get(key)?.message ?? error.what;
     this.#sorts.set(key, { code: error.code, message, count: count + 1, first });

@@ -1,6 +1,7 @@
 import { NbosError } from '../../core/errors.ts';
 import type { OnProgress } from '../files/input.ts';
 import { parseJson, TOO_DEEP } from '../files/json.ts';
+import { FaultList, RowFault } from './faults.ts';
 import type { Header } from './header.ts';
 import { MAX_JSON_TEXT, streamJsonLists } from './json-stream.ts';
 import { readText } from './text.ts';
@@ -38,7 +39,8 @@ async function tableIn(path: string, text: string, list: string): Promise<JsonTa
   if (start.startsWith('[')) return { json: 'array' };
   if (!start.startsWith('{')) return undefined;
   if (list !== '') return { json: 'array', list };
-  if (/^\{.*\}[^\S\n]*\n\s*\{/.test(start)) return { json: 'lines' };
+  // One of the first two lines may be cut off.
+  if (/^(\{[^\n]*\n){0,2}\{.*\}[^\S\n]*\n\s*\{/.test(start)) return { json: 'lines' };
   let longest = { list: '', position: -1 };
   const onElement = (_: Json, position: number, name: string): void => {
     const isSure = USUAL_LISTS.includes(name) || position === SURELY_LONGEST;
@@ -80,7 +82,8 @@ export async function jsonHeader(
     name(object, []);
     if (!isThorough && ++seen === SAMPLED_OBJECTS) throw ENOUGH;
   };
-  await untilEnough(readJson(path, table, sample));
+  // Bad lines are reported when the rows are read.
+  await untilEnough(readJson(path, table, sample, new FaultList(true)));
   const steps = [...paths.values()];
   const member = (object: Json, column: number): unknown => memberAt(object, steps[column]!);
   return { line: 0, separator: ',', names: [...paths.keys()], mark: '.', ...table, member };
@@ -106,6 +109,7 @@ export async function readJsonRows(
   header: Header,
   wanted: readonly number[],
   onRow: (texts: readonly string[], line: number) => void,
+  faults: FaultList,
   onProgress?: OnProgress,
 ): Promise<void> {
   const texts = header.names.map(() => '');
@@ -113,23 +117,25 @@ export async function readJsonRows(
     for (const column of wanted) texts[column] = textOf(header.member!(object, column));
     onRow(texts, position + 1);
   };
-  await readJson(path, header, read, onProgress);
+  await readJson(path, header, read, faults, onProgress);
 }
 
 async function readJson(
   path: string,
-  { json, list = '', parseLine = (line, number) => parsed(path, line, number - 1) }: JsonTable,
+  { json, list = '', parseLine }: JsonTable,
   onElement: (object: Json, position: number) => void,
+  faults: FaultList,
   onProgress?: OnProgress,
 ): Promise<void> {
   if (json === 'array') {
     await streamJsonLists(path, { list, onElement, onProgress });
     return;
   }
+  const parse = parseLine ?? ((line, number) => parsed(line, `${path}:${number}`, faults));
   let rest = '';
   let position = 0;
   const read = (line: string): void => {
-    const object = line.trim() === '' ? undefined : parseLine(line, position + 1);
+    const object = line.trim() === '' ? undefined : parse(line, position + 1);
     if (object !== undefined) onElement(object, position);
     position++;
   };
@@ -140,24 +146,25 @@ async function readJson(
     rest = lines.pop()!;
     lines.forEach(read);
     if (rest.length > MAX_JSON_TEXT)
-      throw corruptLine(path, position, `a line is longer than ${MAX_JSON_TEXT} characters`);
+      throw new NbosError(
+        'file-corrupt',
+        `${path}:${position + 1}: a line is longer than ${MAX_JSON_TEXT} characters`,
+        'Get the file again or correct it.',
+      );
   }
   read(rest);
 }
 
-function parsed(path: string, line: string, position: number): Json {
+function parsed(line: string, where: string, faults: FaultList): Json | undefined {
+  let why = 'expected a JSON object, as on the other lines';
   try {
     const value = parseJson(line);
     if (typeof value === 'object' && value !== null) return value as Json;
   } catch (error) {
-    if ((error as Error).message === TOO_DEEP) throw corruptLine(path, position, TOO_DEEP);
+    if ((error as Error).message === TOO_DEEP) why = TOO_DEEP;
   }
-  throw corruptLine(path, position, 'expected a JSON object, as on the other lines');
-}
-
-function corruptLine(path: string, position: number, why: string): NbosError {
-  const message = `${path}:${position + 1}: ${why}`;
-  return new NbosError('file-corrupt', message, 'Get the file again or correct it.');
+  faults.take(new RowFault('file-corrupt', where, why));
+  return undefined;
 }
 
 function textOf(value: unknown): string {

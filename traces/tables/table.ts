@@ -75,7 +75,8 @@ export async function readTable(
   if (columns.header?.json !== undefined) {
     reader.open(columns.header);
     const onTexts = (texts: readonly string[], line: number): void => reader.texts(texts, line);
-    await readJsonRows(path, columns.header, reader.positions, onTexts, options.onProgress);
+    const { faults = new FaultList(false), onProgress } = options;
+    await readJsonRows(path, columns.header, reader.positions, onTexts, faults, onProgress);
     return reader.finish();
   }
   reader.open(columns.header ?? headerFor(path, columns, await readHead(path)));
