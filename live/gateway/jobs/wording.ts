@@ -37,5 +37,6 @@ export function forJob(notice: string): string {
     .replace(/^NotebookOS: /, '')
     .trim()
     .replaceAll(/\.\s+/g, '. ')
+    .replace(/^The kernel(?:'s)? (?=host|process)/, 'Its ')
     .replaceAll(/\b(this|the) cell\b/gi, '$1 job');
 }

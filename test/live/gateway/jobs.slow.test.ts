@@ -12,6 +12,8 @@ import { HostPool } from '../../../live/gateway/hosts/host-pool.ts';
 import type { Job } from '../../../live/gateway/jobs/job.ts';
 import type { Jobs } from '../../../live/gateway/jobs/jobs.ts';
 import { JOB_REQUEST, type JobRequest } from '../../../live/gateway/jobs/record.ts';
+import { jobRoutes } from '../../../live/gateway/jobs/routes.ts';
+import { forJob } from '../../../live/gateway/jobs/wording.ts';
 import { headerOf } from '../../../live/gateway/kernels/cell.ts';
 import { TerminalRelay } from '../../../live/gateway/lab/terminal-relay.ts';
 import { streamNote } from '../../../live/jupyter/headers.ts';
@@ -530,6 +532,13 @@ test('a job gets no advice for notebooks, and loses no sentence because of its w
   const text = 'A secret is missing. Check your environment variables.';
   kit.controlPlane.delivery.broadcast(kernel, streamNote(text, headerOf(kernel.running!), ''));
   assert.equal(noted, [text]);
+});
+
+test("a job's reason speaks of the job, not of its kernel", () => {
+  start();
+  const restarted = "The kernel's host was restarted while this cell ran. ";
+  assert.is(forJob(restarted), 'Its host was restarted while this job ran.');
+  assert.is(forJob('The kernel process died (SIGKILL).'), 'Its process died (SIGKILL).');
 });
 
 test('what pages typed before they left reaches a shell that starts later, in order', async () => {
