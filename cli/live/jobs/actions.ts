@@ -221,11 +221,22 @@ async function selectedJobs(client: AdminClient, given: Arguments): Promise<JobS
   if (isSet(given, 'all') === words.length > 0)
     throw new NbosError('usage', 'expected either ids or names of jobs, or --all');
   const { identity } = await client.json<{ identity: { username: string } }>('/api/me');
+  const owner = textOf(given, 'user') ?? identity.username;
+  if (owner !== identity.username) await refuseUnlessAdmin(client);
   const all = await client.json<JobStatus[]>('/nbos/jobs');
-  const own = all.filter(({ user }) => user === (textOf(given, 'user') ?? identity.username));
+  const own = all.filter(({ user }) => user === owner);
   if (words.length === 0) return own.filter(({ kind, endedAt }) => kind !== 'shell' && !endedAt);
   const called = new Set(words.flatMap((word) => jobsCalled(word, all, own)));
   return [...called].filter(({ id, endedAt }) => !endedAt || words.includes(id));
+}
+
+/** The list of jobs silently lacks those of other users, so this asks a route for administrators. */
+async function refuseUnlessAdmin(client: AdminClient): Promise<void> {
+  await client.json('/nbos/kernels').catch((error) => {
+    if (error.code !== 'token-invalid') throw error;
+    const message = "only administrators may change other users' jobs";
+    throw new NbosError('request-refused', message, 'Leave out --user.');
+  });
 }
 
 /** `nbos cancel`: asks the gateway to cancel the given jobs, and prints the state of each. */
@@ -238,7 +249,7 @@ export async function cancelJobs(given: Arguments): Promise<void> {
     try {
       jobs.unshift(await client.json(`${pathOf(id)}/cancel`, { method: 'POST' }));
     } catch (error) {
-      // A gateway with a full disk reports an error, but does stop each job.
+      // One job that is gone or refused must not keep the others running.
       if (!isAboutOneJob(error)) throw error;
       refusal = error;
     }
@@ -247,8 +258,7 @@ export async function cancelJobs(given: Arguments): Promise<void> {
     if (endedAt === null) return `${id} is being cancelled`;
     return state === 'cancelled' ? `${id} is cancelled` : `${id} had already ${state}`;
   });
-  const others = textOf(given, 'user') ? "; only administrators see other users' jobs" : '';
-  printResult(given, lines.join('\n') || `no unfinished jobs${others}`, jobs);
+  printResult(given, lines.join('\n') || 'no unfinished jobs', jobs);
 }
 
 /** `nbos release`: lets held jobs run. A job that cannot be released does not stop the others. */

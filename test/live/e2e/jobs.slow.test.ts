@@ -271,6 +271,9 @@ test('other users see no job, and a removed user leaves none', async () => {
   const [other] = await system.json<JobStatus[]>('/nbos/jobs');
   assert.equal(await (await asAnn('')).json(), []);
   assert.is((await asAnn(`/${other!.id}/log`)).status, 404);
+  const cancel = (user: string) =>
+    nbos(['cancel', '--all', '--user', user], ['env', `NBOS_TOKEN=${token}`]).ended;
+  assert.equal([(await cancel('admin')).code, (await cancel('ann')).code], [1, 0]);
   assert.is((await asAnn('', post({ command: [] }))).status, 400);
   assert.is((await asAnn('', post({ command: ['ls'], cwd: 'missing' }))).status, 400);
   const { id } = (await (await asAnn('', post({ command: ['sleep', '600'] }))).json()) as JobStatus;
