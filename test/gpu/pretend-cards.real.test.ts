@@ -1,7 +1,10 @@
 // time-limit: 1800 s
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { test } from 'uvu';
 import { testWithPart } from '../skip.ts';
-import { missingMachine, passOnPretendMachine } from './pretend-machine.ts';
+import { buildDriver, missingMachine, passOnPretendMachine } from './pretend-machine.ts';
 
 testWithPart(test, missingMachine, 'the tests of real cards pass on the pretend driver', () =>
   passOnPretendMachine([]),
@@ -10,5 +13,14 @@ testWithPart(test, missingMachine, 'the tests of real cards pass on the pretend 
 testWithPart(test, missingMachine, 'a driver that cannot park gives way by restarting', () =>
   passOnPretendMachine(['gpu/libraries'], { driver: 565 }),
 );
+
+testWithPart(test, missingMachine, 'a machine can be built again in its folder', () => {
+  const folder = mkdtempSync(join(tmpdir(), 'nbos-cards-'));
+  try {
+    for (const cards of [1, 2, 3]) buildDriver(folder, { cards });
+  } finally {
+    rmSync(folder, { recursive: true });
+  }
+});
 
 test.run();
