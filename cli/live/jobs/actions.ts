@@ -254,7 +254,8 @@ export async function cancelJobs(given: Arguments): Promise<void> {
       refusal = error;
     }
   if (refusal !== undefined) throw refusal;
-  const lines = jobs.map(({ id, state, endedAt }) => {
+  const lines = jobs.map(({ id, state, endedAt, cause, reason }) => {
+    if (cause === 'not-stored') return `${id}: ${reason}`;
     if (endedAt === null) return `${id} is being cancelled`;
     return state === 'cancelled' ? `${id} is cancelled` : `${id} had already ${state}`;
   });

@@ -70,7 +70,8 @@ export class RemoteJob {
       // print the reason again.
       const reason = job.endedAt === null ? job.reason.replaceAll(/\d[\w.]*/g, '') : '';
       if (reason !== '' && reason !== told) this.note(`job ${job.id}: ${job.reason}`);
-      if (told !== '' && job.state === 'running') this.note(`job ${job.id} is running.`);
+      if (told !== '' && reason === '' && job.state === 'running')
+        this.note(`job ${job.id} is running.`);
       told = reason;
       from = page.next;
       if (!follows || job.endedAt !== null) until = Math.min(until, page.end);

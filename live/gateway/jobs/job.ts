@@ -176,6 +176,14 @@ export class Job {
   get #wait(): Wait | undefined {
     const { machine, state } = this;
     const { suspensionNotices, recovery } = this.#parts.controlPlane;
+    const isUnstored = this.#parts.store.isFailing && !this.isStored;
+    if (isUnstored && this.record.cancelledAt !== undefined)
+      return {
+        cause: 'not-stored',
+        detail: 'cancelled. A restart may undo that',
+      };
+    if (isUnstored && this.record.end !== undefined)
+      return { cause: 'not-stored', detail: 'ended. Its result waits' };
     if (isHeld(machine)) {
       const lost = this.#parts.variables.open(this.record) ? [] : this.record.envNames!;
       return { cause: 'held', detail: lost.join(', ') };

@@ -88,6 +88,14 @@ export class Jobs {
     return this.#parts.store.stored();
   }
 
+  /**
+   * Like `stored`, for stopping a job. That takes effect even if the disk is full, and the job's
+   * status then says what is not stored.
+   */
+  triedToStore(): Promise<void> {
+    return this.#parts.store.stored(true);
+  }
+
   list(user: User): Job[] {
     return [...this.#jobs.values()].filter((job) => isVisible(job, user));
   }
@@ -221,7 +229,9 @@ export class Jobs {
       const named = this.#jobs.get(meta.name);
       const job = named?.record.user.id === meta.userId ? named : undefined;
       const isCurrent = job?.record.kernel === id && !job.record.end;
-      if (isCurrent || (job === undefined ? running : !job.isStored)) continue;
+      // The next gateway needs a kernel's log only if the command may have begun there.
+      const isUnused = job?.record.kernel === id && !job.record.isSent;
+      if (isCurrent || (job === undefined ? running : !job.isStored && !isUnused)) continue;
       if (job?.record.isHeld && !job.record.end && hasStartedCell(kernel)) {
         if (isHeld(job.machine)) job.step({ kind: 'found', kernel: id });
       } else

@@ -51,10 +51,10 @@ export function jobRoutes(jobs: Jobs | undefined, limits: HttpLimits): Route[] {
     },
     ofJob('GET', '', (job) => job.status()),
     ofJob('GET', '/log', readLog),
-    ofJob('POST', '/interrupt', (job) => job.interrupt().then(() => jobs.stored())),
+    ofJob('POST', '/interrupt', (job) => job.interrupt().then(() => jobs.triedToStore())),
     ofJob('POST', '/cancel', (job) => {
       job.cancel();
-      return jobs.stored();
+      return jobs.triedToStore();
     }),
     ofJob('POST', '/release', (job) => {
       job.release();

@@ -65,13 +65,14 @@ export class JobStore {
   }
 
   /**
-   * Waits until all changes so far are stored.
+   * Waits until all changes so far are stored. With `mayFail` one try is enough, as long as this
+   * gateway goes on trying.
    * @throws NbosError file-unwritable
    */
-  async stored(): Promise<void> {
+  async stored(mayFail = false): Promise<void> {
     const change = this.isFailing ? this.changed() : this.#latest.made;
     await this.#waiters.until(() => this.#isClosed || this.progressOf(change) !== 'pending');
-    if (this.progressOf(change) === 'stored') return;
+    if (this.progressOf(change) === 'stored' || (mayFail && !this.#isClosed)) return;
     const message = 'the gateway cannot store its list of jobs';
     throw new NbosError('file-unwritable', message, 'Ask the operator to check its disk and log.');
   }

@@ -14,8 +14,8 @@ const WAITS: Record<WaitCause, (detail: string) => string> = {
   host: () => 'waiting for a host that is up and has room.',
   scheduler: (detail) => detail,
   'start-failed': (detail) => `waiting to try again, because it could not start: ${detail}`,
-  'not-stored': () =>
-    'waiting, because the gateway cannot store its list of jobs. Tell the operator.',
+  'not-stored': (what) =>
+    `${what || 'waiting'}, because the gateway cannot store its list of jobs. Tell the operator.`,
   'workspace-full': () =>
     "waiting, because the workspace's disk is full. Delete files, or tell the operator.",
   'host-silent': (host) =>

@@ -8,7 +8,9 @@ import { batchFcfs } from '../../../core/policies/batch-fcfs.ts';
 import { fair } from '../../../core/policies/fair.ts';
 import { notebookos } from '../../../core/policies/notebookos.ts';
 import { reservation } from '../../../core/policies/reservation.ts';
+import type { JobStatus } from '../../../live/api/job-types.ts';
 import { HostPool } from '../../../live/gateway/hosts/host-pool.ts';
+import type { HttpLimits } from '../../../live/gateway/http/limits.ts';
 import type { Job } from '../../../live/gateway/jobs/job.ts';
 import type { Jobs } from '../../../live/gateway/jobs/jobs.ts';
 import { JOB_REQUEST, type JobRequest } from '../../../live/gateway/jobs/record.ts';
@@ -286,6 +288,23 @@ test('with a full gateway disk, no result is shown and no job begins or holds GP
   disk.isFull = false;
   await ended(second);
   assert.equal([first.state, second.state, runs()], ['succeeded', 'succeeded', 2]);
+});
+
+test('with a full gateway disk, a cancel stops jobs, and says that it is not stored', async () => {
+  start({ hosts: 1 });
+  const all = [await started(await submit()), await submit(QUICK)];
+  disk.isFull = true;
+  const { handle } = jobRoutes(jobs, {} as HttpLimits).find(({ path }) => path.endsWith('cancel'))!;
+  for (const { record } of all.toReversed()) {
+    const context = { req: { param: () => record.id }, get: () => USER, json: Response.json };
+    const status = (await (await handle(context as never)).json()) as JobStatus;
+    assert.equal([status.cause, status.endedAt], ['not-stored', null]);
+    assert.match(status.reason, /^cancelled. A restart may undo/);
+  }
+  await until(() => [...kit.controlPlane.table].length === 0, 'their kernels are gone', 90_000);
+  disk.isFull = false;
+  for (const job of all) await ended(job);
+  assert.equal([...all.map(({ state }) => state), runs()], ['cancelled', 'cancelled', 1]);
 });
 
 test('a restore holds waiting jobs, and finds one that has begun since the backup', async () => {

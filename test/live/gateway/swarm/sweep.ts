@@ -20,6 +20,8 @@ interface Expected {
   /** how often the command may begin */
   mostRuns: number;
   isCancelled?: true;
+  /** the runs at a cancel that was not stored, which binds only the gateway that took it */
+  runsAtCancel?: number | undefined;
   /** the result that a user has seen */
   shown?: string | undefined;
 }
@@ -62,6 +64,7 @@ export class Sweep {
     if (how === 'restore') disk.startFrom(jobsForRestore(this.#backup!).text);
     this.#controlPlane = controlPlane;
     this.#jobs = jobsOver(controlPlane, this.#folder, disk);
+    for (const expected of this.#expected.values()) expected.runsAtCancel = undefined;
     if (how !== 'restore') return how;
     const known = new Map(this.#all().map((job) => [job.record.id, job]));
     for (const [id, expected] of this.#expected) {
@@ -107,10 +110,9 @@ export class Sweep {
     const expected = this.#expected.get(job.record.id)!;
     expected.isCancelled = true;
     job.cancel();
-    await this.#jobs.stored().then(
-      () => (expected.mostRuns = this.#runs(job.record.id)),
-      (error) => assert.ok(this.#disk.isFull, error.stack),
-    );
+    await this.#jobs.triedToStore();
+    const bound = job.status().cause === 'not-stored' ? 'runsAtCancel' : 'mostRuns';
+    expected[bound] = this.#runs(job.record.id);
   }
 
   #commands(id: string) {
@@ -128,6 +130,7 @@ export class Sweep {
       const status = job.status();
       const { state, exitCode, reason, endedAt, host } = status;
       assert.ok(this.#runs(id) <= expected.mostRuns, 'a job ran more often than allowed');
+      assert.ok(this.#runs(id) <= (expected.runsAtCancel ?? Infinity), 'a cancelled job began');
       const result = endedAt === null ? undefined : `${state} ${exitCode} ${endedAt}`;
       expected.shown ??= result;
       assert.is(result, expected.shown, 'a result that was shown has changed');
