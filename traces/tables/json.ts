@@ -146,25 +146,27 @@ async function readJson(
     rest = lines.pop()!;
     lines.forEach(read);
     if (rest.length > MAX_JSON_TEXT)
-      throw new NbosError(
-        'file-corrupt',
-        `${path}:${position + 1}: a line is longer than ${MAX_JSON_TEXT} characters`,
-        'Get the file again or correct it.',
+      throw corruptLine(
+        `${path}:${position + 1}`,
+        `a line is longer than ${MAX_JSON_TEXT} characters`,
       );
   }
   read(rest);
 }
 
 function parsed(line: string, where: string, faults: FaultList): Json | undefined {
-  let why = 'expected a JSON object, as on the other lines';
   try {
     const value = parseJson(line);
     if (typeof value === 'object' && value !== null) return value as Json;
   } catch (error) {
-    if ((error as Error).message === TOO_DEEP) why = TOO_DEEP;
+    if ((error as Error).message === TOO_DEEP) throw corruptLine(where, TOO_DEEP);
   }
-  faults.take(new RowFault('file-corrupt', where, why));
+  faults.take(new RowFault('file-corrupt', where, 'expected a JSON object, as on the other lines'));
   return undefined;
+}
+
+function corruptLine(where: string, why: string): NbosError {
+  return new NbosError('file-corrupt', `${where}: ${why}`, 'Get the file again or correct it.');
 }
 
 function textOf(value: unknown): string {
