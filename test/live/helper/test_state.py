@@ -4,6 +4,7 @@
 that show it.
 """
 
+import gc
 import importlib
 import json
 import os
@@ -213,6 +214,48 @@ def test_what_was_made_again_after_a_move_takes_the_place_of_the_old(tmp_path):
         error = there.run('next(numbers)')
         assert '`numbers` (generator' in error and 'did not come along' in error
         assert here.cell('1', {'numbers'}, {})['delta']['units'] == []
+
+
+# Like the optimizers of a Lightning trainer, `part` is in the pickle but in no loaded copy.
+REBUILDS_ITS_PART = """
+class Owner:
+    def __init__(self):
+        self.part, self.steps = type('Part', (), {})(), 0
+    def __setstate__(self, state):
+        self.part, self.steps = None, state['steps']
+owner = Owner()
+"""
+
+
+def run_and_apply(executor: Side, standby: Side, code: str, reached: set) -> list:
+    """Collects garbage before the standby loads the cell's changes. Returns the failed units."""
+    result = executor.cell(code, reached, {})
+    assert result['error'] == ''
+    gc.collect()
+    return standby.apply({**result['delta'], 'reset': False})['failed']
+
+
+def test_a_standby_keeps_a_class_that_only_a_pickle_refers_to(tmp_path):
+    executor, standby = Side(tmp_path), Side(tmp_path)
+    assert run_and_apply(executor, standby, REBUILDS_ITS_PART, set()) == []
+    assert run_and_apply(executor, standby, 'owner.steps += 1', {'owner'}) == []
+    assert standby.run('assert owner.steps == 1') == ''
+
+
+@pytest.mark.parametrize('cell', ['pass', 'import gc; gc.collect()'])
+def test_such_a_class_is_not_missed_after_the_standby_ran_a_cell(tmp_path, cell):
+    first, second = Side(tmp_path), Side(tmp_path)
+    assert run_and_apply(first, second, REBUILDS_ITS_PART, set()) == []
+    assert run_and_apply(second, first, cell, set()) == []
+    assert run_and_apply(first, second, 'owner.steps += 1', {'owner'}) == []
+    assert second.run('assert owner.steps == 1') == ''
+
+
+def test_a_missing_class_is_reported_in_words(tmp_path):
+    units = Side(tmp_path).cell(REBUILDS_ITS_PART, None, {})['delta']['units']
+    update = {'reset': False, 'dropped': [], 'units': [each for each in units if each['names']]}
+    [failure] = Side(tmp_path).apply(update)['failed']
+    assert failure['message'].endswith('a class that this value needs has not been loaded')
 
 
 def test_a_tree_of_lxml_keeps_its_elements(tmp_path):

@@ -33,7 +33,10 @@ NO_ROOM = (
 
 
 class ClassMissing(LookupError):
-    """A class is neither here nor part of the update."""
+    """A class is neither here nor part of the update. The argument is its id."""
+
+    def __str__(self) -> str:
+        return 'a class that this value needs has not been loaded'
 
 
 class Load:
@@ -220,6 +223,7 @@ def apply_state(user_ns, update, registry, read_blob):
     for unit in update.get('lost') or ():
         mark_missing(user_ns, registry, unit, unit['message'])
     registry.hold_classes()
+    registry.hold_until_next_cell()
     if any(type(record.witness) is Missing for record in registry.index.notable.values()):
         # The next version of a failed unit may load, and comes without its unchanged classes.
         registry.held_classes += map(registry.class_of, registry.class_refs)

@@ -118,7 +118,8 @@ def capture(user_ns, reached, registry, tracker, limits):
     if not isinstance(excluded, dict):
         excluded = dict.fromkeys(excluded, 'left out by nbos.exclude')
     registry.excluded = excluded
-    registry.forget_dead_classes()
+    registry.hold_until_next_cell()
+    collected = registry.forget_dead_classes()
     registry.clock += 1
     registry.rechecks = set()
     removed = [path for path in wire.NAMED_FILES if not os.path.exists(path)]
@@ -129,6 +130,7 @@ def capture(user_ns, reached, registry, tracker, limits):
         run.tracker = tracker
         run.copies, run.aliases = limits.get('copies', run.copies), limits.get('aliases', ())
         question = question_of(run, reached)
+        question.add_users_of(collected)
         run.names = question.names
         find_shared(run)
         # Other variables may hold these objects too, and may be pickled first or alone.
@@ -168,6 +170,7 @@ def capture(user_ns, reached, registry, tracker, limits):
         if changed or dropped:
             registry.forget_old_blobs()
         registry.remarks = run.remarks
+        registry.hold_until_next_cell()
     return {
         'units': changed,
         'dropped': dropped,

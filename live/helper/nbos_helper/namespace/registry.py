@@ -147,6 +147,8 @@ class Registry:
         self.rechecks = set()
         # classes of the objects in units that wait for cards: nothing else may hold them
         self.held_classes = []
+        # see `hold_until_next_cell`
+        self.saved_classes = []
         # type variables of __main__ by a stable key; small, so held
         self.once = {}
         self.clock = 0
@@ -181,12 +183,14 @@ class Registry:
         ref = self.class_refs.get(class_id)
         return None if ref is None else ref()
 
-    def forget_dead_classes(self):
+    def forget_dead_classes(self) -> list[str]:
+        """Returns the ids of the classes that were garbage collected."""
         dead = [key for key, ref in self.class_refs.items() if ref() is None]
         for key in dead:
             del self.class_refs[key]
         if dead:
             self.class_ids = {k: v for k, v in self.class_ids.items() if v in self.class_refs}
+        return dead
 
     def forget_old_blobs(self) -> None:
         """The agent deletes the file of a blob that no unit uses, so it must be written again."""
@@ -210,6 +214,19 @@ class Registry:
     def hold_classes(self) -> None:
         records = self.needed_by_waiting().values()
         self.held_classes = [self.class_of(key) for record in records for key in record.classes]
+
+    def hold_until_next_cell(self) -> None:
+        """Keeps the saved classes from the garbage collector: later units name them only by id.
+
+        A pickle can refer to a class of which no loaded object is an instance, as when
+        `__setstate__` rebuilds a part.
+        """
+        self.saved_classes = [
+            ref() for key, ref in self.class_refs.items() if ('c', key) in self.unit_of]
+
+    def release_classes(self) -> None:
+        """Call before the user's code runs, so that it can free a class and what that holds."""
+        self.saved_classes = []
 
     def forget(self) -> list:
         """Forgets the units that the next capture can make anew; their ids."""

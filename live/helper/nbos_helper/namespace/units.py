@@ -114,6 +114,12 @@ class Question:
             if name in self.names:
                 self.add_root(('n', name))
 
+    def add_users_of(self, collected: list[str]) -> None:
+        """Units whose pickles name a class that this process has lost must be pickled anew."""
+        for record in self.run.registry.units.values() if collected else ():
+            if record.roots and not record.classes.isdisjoint(collected):
+                self.add_root(record.roots[0])
+
     def find_unchanged(self, unit_id):
         """Whether a witness of the unit says so."""
         record = self.units[unit_id]

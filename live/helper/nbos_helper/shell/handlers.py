@@ -231,6 +231,7 @@ def wrap_do_execute(original):
                 expect_imports(code)
                 look_before(code)
             Told.waiting += take_untested_notes() + Unrepeated.take_notes()
+            REGISTRY.release_classes()
             begin_cell(cell['record'])
             with contextlib.suppress(Exception):
                 Loaded.count, Loaded.coming = len(sys.modules), []
