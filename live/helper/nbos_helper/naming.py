@@ -185,4 +185,7 @@ def class_name(cls: type) -> str:
     """The name by which users know a class: `keras.Sequential`, without its inner modules."""
     package = type_name(cls, '__module__').partition('.')[0]
     name = type_name(cls, '__name__')
+    # A private package such as `_duckdb` is the native part of the package that exports the class.
+    if module_names(sys.modules.get(package.lstrip('_'))).get(name) is cls:
+        package = package.lstrip('_')
     return name if package in ('builtins', '__main__', '') else f'{package}.{name}'

@@ -180,6 +180,13 @@ def entries_by_name(folder: str) -> Call:
     return Call(dict, Call(zip, Call(map, os.path.basename, entries), entries))
 
 
+@reduces('unittest.mock._Call')
+def reduce_mock_call(pickler: Any, call: Any) -> tuple:
+    """A recorded call hides the methods of tuple, so its own pickle loses the arguments."""
+    made = (type(call), tuple(tuple.__iter__(call)))
+    return tuple.__new__, made, dict(namespace_of(call)), None, None, set_plain
+
+
 @reduces('builtins.getset_descriptor')
 def reduce_descriptor(pickler: Any, descriptor: Any) -> tuple:
     """`functools.wraps` of a class copies these into a function, as in patsy's formulas."""

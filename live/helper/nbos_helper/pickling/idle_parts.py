@@ -8,9 +8,9 @@ import contextlib
 import contextvars
 import gc
 import os
-import re
 import stat
 import sys
+from collections.abc import Iterator
 from typing import Any
 
 from ..buffers.memory import PICKLE_PROTOCOL
@@ -111,28 +111,67 @@ def functions_of(connection):
     return set(connection.execute('select name, narg from pragma_function_list'))
 
 
+@contextlib.contextmanager
+def plain_rows(connection: Any) -> Iterator[None]:
+    factories = connection.row_factory, connection.text_factory
+    set_factories(connection, (None, str))
+    try:
+        yield
+    finally:
+        set_factories(connection, factories)
+
+
+def detects_types(connection: Any) -> bool:
+    """`detect_types` cannot be read back, so two queries show its effect. They read no row."""
+    if connection.execute('select 0 as "a [b]"').description[0][0] == 'a':
+        return True
+    columns = connection.execute(
+        'select t.name, c.name, c.type from sqlite_schema t, pragma_table_xinfo(t.name) c'
+        ' where t.rootpage > 0').fetchall()
+    for table, column, kind in columns:
+        if kind.replace('(', ' ').partition(' ')[0].upper() in sys.modules['sqlite3'].converters:
+            names = tuple(name.replace('"', '""') for name in (column, table))
+            # In a column that is converted, an empty blob becomes None without a call.
+            query = 'select "%s" from "%s" where 0 union all select zeroblob(0)' % names
+            return connection.execute(query).fetchall() == [(None,)]
+    return False
+
+
+def database_obstacle(connection: Any) -> str:
+    """Words that say what a new connection to SQLite would lack, or '' if nothing."""
+    if full_name(type(connection)) != 'sqlite3.Connection':
+        return 'of a subclass'
+    if connection.in_transaction:
+        return 'with uncommitted changes'
+    with plain_rows(connection):
+        (_, _, path), *others = connection.execute('pragma database_list').fetchall()
+        if others:
+            return 'with temporary tables or attached databases'
+        if functions_of(connection) != functions_of(type(connection)(':memory:')):
+            return 'with functions of your own'
+        if detects_types(connection):
+            return 'with detect_types'
+        if not path and database_bytes(connection) > DATABASE_BYTES:
+            return f'with more than {DATABASE_BYTES >> 20} MB in memory'
+    return ''
+
+
+def database_bytes(connection: Any) -> int:
+    query = 'select page_count * page_size from pragma_page_count, pragma_page_size'
+    return connection.execute(query).fetchall()[0][0]
+
+
 def database_again(connection):
     """A connection to SQLite between two transactions, with what can be asked of it."""
-    if full_name(type(connection)) != 'sqlite3.Connection' or connection.in_transaction:
+    if database_obstacle(connection):
         return None
-    factory, connection.row_factory = connection.row_factory, None
-    try:
-        databases = connection.execute('pragma database_list').fetchall()
-        has_own = functions_of(connection) != functions_of(type(connection)(':memory:'))
-        tables = ' '.join(str(row) for row in connection.execute('select sql from sqlite_schema'))
-    finally:
-        connection.row_factory = factory
-    # Functions of the user, and values that are parsed by their columns' types, would be missing.
-    if len(databases) > 1 or has_own or re.search('date|timestamp', tables.lower()):
-        return None
-    content = None
-    if not databases[0][2]:
-        # An empty one gives nothing, but an error.
-        content = connection.serialize() if tables else b''
-    if content is not None and len(content) > DATABASE_BYTES:
-        return None
-    state = (factory, connection.text_factory)
-    made = (databases[0][2], connection.isolation_level, content)
+    with plain_rows(connection):
+        path, content = connection.execute('pragma database_list').fetchall()[0][2], None
+        if not path:
+            # `serialize` raises for an empty database.
+            content = connection.serialize() if database_bytes(connection) else b''
+    state = (connection.row_factory, connection.text_factory)
+    made = (path, connection.isolation_level, content)
     return connect_again, made, state, None, None, set_factories
 
 

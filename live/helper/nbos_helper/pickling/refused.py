@@ -8,14 +8,23 @@ import sys
 from typing import Any
 
 from .calls import Call
-from .idle_parts import made_again, written_paths
+from .idle_parts import database_obstacle, made_again, written_paths
 from ..naming import full_name, type_name
 from ..wire import STREAMS, closed_file, set_plain, standard_stream
+
+WIDGET = 'widget'
 
 
 def of_file(file):
     name = getattr(file, 'name', None)
     return 'open file' if name is None else f'open file {name!r}'
+
+
+def of_database(connection: Any) -> str:
+    try:
+        return f'database connection {database_obstacle(connection)}'.strip()
+    except sys.modules['sqlite3'].Error:
+        return 'database connection that cannot be queried'
 
 
 # Classes whose instances live in their process only, as `module.qualname` of a class in the MRO;
@@ -54,7 +63,7 @@ REFUSED = {
     're.Scanner': 'search that goes on',
     '_sre.SRE_Scanner': 'search that goes on',
     'subprocess.Popen': 'child process',
-    'sqlite3.Connection': 'database connection',
+    'sqlite3.Connection': of_database,
     'sqlite3.Cursor': 'database cursor',
     # Standbys would run it whenever they get a newer value.
     'weakref.finalize': 'finalizer',
@@ -71,7 +80,7 @@ REFUSED = {
     '_contextvars.ContextVar': 'context variable',
     '_contextvars.Context': 'context',
     '_contextvars.Token': 'context token',
-    'ipywidgets.widgets.widget.Widget': 'widget',
+    'ipywidgets.widgets.widget.Widget': WIDGET,
     'torch.utils.data.dataloader._BaseDataLoaderIter': 'data loader iterator',
 }
 # Every class of these that is not an exception or an enum.

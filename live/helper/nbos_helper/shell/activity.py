@@ -187,8 +187,12 @@ def command_line(pid):
         time.sleep(0.001)
 
 
-def command_of(pid):
-    command = command_line(pid).replace(b'\0', b' ').decode(errors='replace').strip()
+def command_of(pid: int) -> str:
+    """Without the directories of the program and its script, which can fill the whole text."""
+    words = command_line(pid).decode(errors='replace').split('\0')
+    script = next((at for at, word in enumerate(words) if at and word[:1] != '-'), 0)
+    command = ' '.join(os.path.basename(word) if at in (0, script) and os.path.isfile(word)
+                       else word for at, word in enumerate(words)).strip()
     return command if len(command) <= 60 else command[:60] + '...'
 
 

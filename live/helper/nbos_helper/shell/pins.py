@@ -5,6 +5,7 @@ A name ties the kernel if this process has a part of its value that no other pro
 
 from __future__ import annotations
 
+import re
 import sys
 from typing import NamedTuple
 
@@ -15,6 +16,8 @@ from ..pickling.pickler import UNPICKLABLE
 from ..pickling.refused import refusal_of
 from ..pickling.tensors import LIVE_GRAPH
 from ..wire import Placeholder
+
+NAMES_INNER_CLASS = re.compile(r"TypeError: cannot pickle '[^']*' object")
 
 
 class Pin(NamedTuple):
@@ -64,7 +67,9 @@ def pin_of(name: str, reason: str, value: object) -> Pin:
     if type_name(cls, '__module__') == 'builtins' or refusal_of(cls) is not None:
         return Pin('value', name, reason)
     if reason.startswith(UNPICKLABLE):
-        return Pin('value', name, f'{UNPICKLABLE}{class_name(cls)}: {reason.partition(": ")[2]}')
+        error = reason.partition(': ')[2].partition('; ' + UNPICKLABLE)[0]
+        error = NAMES_INNER_CLASS.sub('it cannot be pickled', error)
+        return Pin('value', name, f'{UNPICKLABLE}{class_name(cls)}: {error}')
     is_named = type_name(cls) in reason.partition(': ')[0].split()
     return Pin('value', name, reason, '' if is_named else class_name(cls))
 

@@ -3,7 +3,7 @@
 from ..namespace.units import is_output
 from ..naming import class_name, type_name
 from ..pickling.pickler import UNPICKLABLE
-from ..pickling.refused import refusal_of
+from ..pickling.refused import WIDGET, refusal_of
 from ..pickling.tensors import LIVE_GRAPH
 from ..problems import Problems
 from ..process.recorded import REGISTRY
@@ -31,6 +31,12 @@ GRAPH = (
     'If you need no gradient, use torch.no_grad() or .detach().'
 )
 RUNNING = '%s, which prevents hibernation. It ends if the kernel moves.'
+CLOSE_WIDGETS = 'When you are done, call `ipywidgets.Widget.close_all()`'
+OPEN_WIDGET = f'{RUNNING} {CLOSE_WIDGETS}.'
+HOLDS_WIDGET = (
+    '%s cannot be saved. Widgets prevent hibernation and are lost if the kernel moves. '
+    f'{CLOSE_WIDGETS} and delete such variables.'
+)
 IN_LIBRARY = (
     '%s cannot be saved. This prevents hibernation until you end it, and is lost if the kernel '
     'moves.'
@@ -105,7 +111,9 @@ def key_of(pin: Pin) -> str:
 
 def advice_for(pin: Pin) -> str:
     if pin.kind != 'value':
-        return GRAPH if pin.kind == 'graph' else RUNNING
+        return {'graph': GRAPH, 'widget': OPEN_WIDGET}.get(pin.kind, RUNNING)
+    if kind_of(pin.reason) == WIDGET:
+        return HOLDS_WIDGET
     if pin.name in PLACES and pin.name not in Problems.unsaved:
         return IN_LIBRARY
     record = REGISTRY.units.get(REGISTRY.unit_of.get(('n', pin.name)))
