@@ -66,3 +66,13 @@ console.print('first')
 # %%
 console.print('second')
 print(console.file.getvalue())
+
+# case: versions and requirements
+# classes: packaging.version.Version packaging.specifiers.SpecifierSet
+from packaging import specifiers, version
+current, wanted = version.parse('2.1rc1'), specifiers.SpecifierSet('>=2')
+# %%
+wanted &= '<3'
+wanted.prereleases = True
+# %%
+print(current in wanted, current > version.parse('2.0'), current.pre, wanted)

@@ -36,9 +36,42 @@ lazy = frame.lazy().group_by('kind', maintain_order=True).agg(total)
 # %%
 print(lazy.collect(), series.to_list(), frame.schema)
 
+# case: Polars SQL contexts
+# classes: polars.SQLContext
+import polars as pl
+frame = pl.DataFrame({'x': [1, 2, 3]})
+context = pl.SQLContext({'t': frame, 'T': frame * 2, 'a "b"': frame.lazy(), 'none': None}, eager=True)
+with pl.SQLContext(outer=frame) as ended:
+    ended.register('inner', frame)
+# %%
+context.execute('create table large as select x from t where x > 1')
+# %%
+print(context.tables(), context.execute('select * from large join "T" using (x)').rows())
+print(ended.tables(), ended.execute('select sum(x) from "outer"').collect().item())
+
+# case: Polars SQL context that may not write files
+# libraries: polars
+# pins: restricted file access
+import polars as pl
+# %%
+context = pl.SQLContext(allow_file_writes=False)
+# %%
+print(context.tables())
+
+# case: SQLite connection that pandas wrote dates to
+# libraries: pandas
+import pandas as pd, sqlite3
+connection = sqlite3.connect(':memory:')
+frame = pd.DataFrame({'day': pd.to_datetime(['2020-01-02'])})
+# %%
+frame.to_sql('days', connection)
+# %%
+frame.to_sql('days', connection, if_exists='append')
+print(connection.execute('select day from days').fetchall())
+
 # case: DuckDB connection
 # classes: duckdb.DuckDBPyConnection duckdb.DuckDBPyRelation
-# pins: `connection`
+# pins: `connection` (duckdb.DuckDBPyConnection)
 import duckdb
 connection = duckdb.connect()
 connection.sql('create table t as select 1 as x')

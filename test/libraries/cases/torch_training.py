@@ -35,6 +35,27 @@ trainer.fit_loop.max_epochs = 2
 trainer.fit(model, data)
 print(total(model), trainer.global_step, best.best_model_score, logger.version)
 
+# case: Lightning under its former name
+# classes: pytorch_lightning.Trainer pytorch_lightning.LightningModule
+import pytorch_lightning as pl
+class Model(pl.LightningModule):
+    def __init__(self):
+        super().__init__()
+        self.layer = nn.Linear(2, 1)
+    def training_step(self, batch, at):
+        return self.layer(batch).square().mean()
+    def configure_optimizers(self):
+        return torch.optim.Adam(self.parameters(), 0.1)
+pl.seed_everything(3, verbose=False)
+model, loader = Model(), torch.utils.data.DataLoader(torch.arange(8.0).view(4, 2), 2, shuffle=True)
+trainer = pl.Trainer(max_epochs=1, enable_progress_bar=False, enable_model_summary=False)
+# %%
+trainer.fit(model, loader)
+# %%
+trainer.fit_loop.max_epochs = 2
+trainer.fit(model, loader)
+print(total(model), trainer.global_step)
+
 # case: metrics that accumulate
 # classes: torchmetrics.classification.MulticlassAccuracy torchmetrics.classification.BinaryAUROC
 # classes: torchmetrics.MeanMetric torchmetrics.MetricCollection
