@@ -1,4 +1,4 @@
-"""The `sitecustomize` of Pythons that a kernel starts (see children.py). It is never imported here.
+"""The `sitecustomize` of Pythons that a kernel starts (see children.py).
 
 Any Python of the host may run this file, so it uses no newer syntax.
 """

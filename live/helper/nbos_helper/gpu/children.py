@@ -13,7 +13,7 @@ import site
 from pathlib import Path
 from typing import Any
 
-from . import numbering
+from . import child_start, numbering
 from .numbering import LEASED
 
 MODULE = '_nbos_gpus'
@@ -45,17 +45,20 @@ def add_startup_folder() -> None:
 @functools.cache
 def number_gpus_in_children() -> None:
     """Where this fails, the agent names the variable when a child uses a neighbour's GPU."""
-    loader: Any = numbering.__loader__
-    module = {f'{MODULE}.py': loader.get_source(numbering.__name__)}
+    module = {f'{MODULE}.py': source_of(numbering)}
     for folder, starter in (
         (package_folder(), {f'{MODULE}.pth': STARTER}),
-        (startup_folder(), {'sitecustomize.py': loader.get_source(f'{__package__}.child_start')}),
+        (startup_folder(), {'sitecustomize.py': source_of(child_start)}),
     ):
         with contextlib.suppress(OSError):
             if folder is not None:
                 folder.mkdir(parents=True, exist_ok=True)
                 for name, text in {**module, **starter}.items():
                     install(folder / name, text)
+
+
+def source_of(module: Any) -> str:
+    return module.__loader__.get_source(module.__name__)
 
 
 def install(path: Path, text: str) -> None:
