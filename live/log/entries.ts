@@ -375,6 +375,7 @@ export interface AnnotateEntry extends Annotation {
 /** The fields of `KernelMeta` that can change after the kernel is created. */
 export interface Annotation {
   path?: string;
+  cwd?: string;
   name?: string;
   sessionType?: string;
   jupyterSession?: string;
@@ -404,8 +405,8 @@ export const UNFINISHED_FORK = 'unfinished-fork';
 
 /** An ANNOTATE entry that sets all mutable fields to their values in `meta`. */
 export function annotationOf(meta: KernelMeta): AnnotateEntry {
-  const { path, name, sessionType, jupyterSession, removedAt = 0, annotatedAt = 0 } = meta;
-  const names = { path, name, sessionType, jupyterSession, removedAt, annotatedAt };
+  const { path, cwd, name, sessionType, jupyterSession, removedAt = 0, annotatedAt = 0 } = meta;
+  const names = { path, cwd, name, sessionType, jupyterSession, removedAt, annotatedAt };
   const set = OPTIONAL.filter((key) => meta[key] !== undefined).map((key) => [key, meta[key]]);
   return { v: 1, type: 'annotate', ...names, ...Object.fromEntries(set) };
 }

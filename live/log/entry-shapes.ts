@@ -166,6 +166,7 @@ const SHAPES: Readonly<Record<LogEntryType, Shape>> = {
   reset: { epoch: isCount },
   annotate: {
     path: optional(isText),
+    cwd: optional(isText),
     name: optional(isText),
     sessionType: optional(isText),
     jupyterSession: optional(isText),

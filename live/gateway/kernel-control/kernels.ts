@@ -3,6 +3,7 @@ import { basename } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
 import { couldEverFit } from '../../../core/hosts/admission.ts';
 import { JOB_SESSION } from '../../api/job-types.ts';
+import { within } from '../../async/within.ts';
 import type { Annotation, KernelMeta } from '../../log/entries.ts';
 import { POOLED_HASH_SEED, UNFINISHED_FORK } from '../../log/entries.ts';
 import type { Cells } from '../cells/cells.ts';
@@ -172,11 +173,29 @@ export class Kernels implements KernelService {
     if (kernel.life.annotation !== 'logged') throw late(kernel, startMs);
   }
 
+  #locate({ spec, env, path, name, sessionType: type }: KernelMeta, user: User) {
+    return this.#options.locate({ spec, env, user, path, name, type, id: '' });
+  }
+
   /** Identifies the file that is now at the path of a kernel's notebook. */
   async #fileOf(meta: KernelMeta, user: User): Promise<string | undefined> {
-    const { spec, env, path, name, sessionType: type } = meta;
-    const { notebook } = await this.#options.locate({ spec, env, user, path, name, type, id: '' });
-    return notebook?.file;
+    return (await this.#locate(meta, user)).notebook?.file;
+  }
+
+  /**
+   * Gives the kernel of a moved notebook that notebook's directory. Only a restart does, because
+   * variables may hold relative paths. If the notebook cannot be found, the directory stays.
+   */
+  async #followNotebook(kernel: LiveKernel): Promise<void> {
+    const { meta } = kernel;
+    if (meta.file === undefined) return;
+    const owner = { id: meta.userId, admin: meta.folders === undefined };
+    const located = within(this.#locate(meta, owner), NOTE_MS, () => undefined);
+    const found = await located.catch(() => undefined);
+    if (found?.notebook?.file !== meta.file) return;
+    const { cwd, notice } = found.folder;
+    if (notice === '' && cwd !== meta.cwd)
+      await this.#note(kernel, { kind: 'annotated', fields: { cwd } });
   }
 
   async #start(
@@ -442,6 +461,7 @@ export class Kernels implements KernelService {
     const kernel = this.#known(id);
     const { table, lifecycle, limits } = this.#options;
     const { startMs } = limits;
+    await this.#followNotebook(kernel);
     this.#delete(formerKernels(table, kernel));
     lifecycle.step(kernel, { kind: 'restart-asked' });
     await lifecycle.until(kernel, () => !kernel.restarting, startMs);

@@ -284,6 +284,29 @@ test('a notebook that was renamed before the gateway saw its file gets its kerne
   assert.is(await open('train.ipynb'), id);
 });
 
+test('a restart, and nothing before it, follows a notebook into another directory', async () => {
+  start();
+  const { kernels, table } = kit.controlPlane;
+  const session = (name: string) => ({ path: join(folder, name), name: '', type: '', id: 's' });
+  const { id } = await kernels.create({
+    spec: 'python3',
+    user: OWNER,
+    env: {},
+    ...session('a.ipynb'),
+  });
+  const cwds = () => [table.get(id)!.meta.cwd, kit.agents.groups.get(id)!.log.meta!.cwd];
+  const moved = join(folder, 'project');
+  mkdirSync(moved);
+  renameSync(join(folder, 'a.ipynb'), join(moved, 'a.ipynb'));
+  await kernels.annotate(id, session('project/a.ipynb'), OWNER);
+  assert.equal(cwds(), [folder, folder]);
+  await kernels.restart(id);
+  assert.equal(cwds(), [moved, moved]);
+  await kernels.annotate(id, session('missing/a.ipynb'), OWNER);
+  await kernels.restart(id);
+  assert.equal(cwds(), [moved, moved]);
+});
+
 for (const step of ['fork-replica', 'state', 'annotate'])
   test(`the next gateway deletes a fork that stopped before "${step}", and no other`, async () => {
     start();
