@@ -4,6 +4,7 @@ import { z } from 'zod';
 import { readBody, readJson, shaped } from '../http/bodies.ts';
 import type { HttpLimits } from '../http/limits.ts';
 import { type ApiContext, Refusal, type Route } from '../http/responses.ts';
+import type { KernelService } from '../kernels/service.ts';
 import { CHECKPOINT_ID } from './checkpoints.ts';
 import { download } from './download.ts';
 import { ContentsThread, type ShownContent } from './json-thread.ts';
@@ -49,6 +50,7 @@ const OF_FILE = /^(.+?)\/(?:(trust)|checkpoints(?:\/([\w-]+))?)\/?$/;
 /** Dependencies of the routes that serve users' files. */
 export interface ContentsParts {
   files: UserFiles;
+  service: Pick<KernelService, 'list' | 'sessionOf'>;
   limits: HttpLimits;
   /** the file that stores which notebooks users trust */
   trustFile?: string | undefined;
@@ -60,6 +62,7 @@ interface Asked {
   user: string;
   path: string;
   files: Files;
+  service: ContentsParts['service'];
   limits: HttpLimits;
   thread: ContentsThread;
   trust: TrustedNotebooks;
@@ -67,10 +70,10 @@ interface Asked {
 }
 
 /** /api/contents and /files on the workspace folder, for clients that connect directly. */
-export function contentsRoutes({ files, limits, trustFile }: ContentsParts): Route[] {
+export function contentsRoutes({ files, service, limits, trustFile }: ContentsParts): Route[] {
   const thread = new ContentsThread();
   const trust = new TrustedNotebooks(trustFile, limits.trustedNotebooks);
-  const shared = { limits, thread, trust, uploads: new Uploads(limits.uploads) };
+  const shared = { service, limits, thread, trust, uploads: new Uploads(limits.uploads) };
   const queue = new FileRequestQueue(limits);
   const handlers = { GET: get, PUT: save, POST: make, PATCH: rename, DELETE: remove };
   const methods = Object.keys(handlers) as (keyof typeof handlers)[];
@@ -224,7 +227,7 @@ async function saveChunk(asked: Asked, type: string, number: number, data: Uint8
   return context.json(modelOf(entry, 'file'), isNew ? 201 : 200, locationOf(path));
 }
 
-async function make({ context, path, files, limits }: Asked): Promise<Response> {
+async function make({ context, user, path, files, service, limits }: Asked): Promise<Response> {
   const { bodyBytes, folderEntries: entries, copyBytes } = limits;
   const { type, ext, copy_from: from } = await readJson(context, NEW, bodyBytes);
   if (from) refuseHidden('copy', path, from);
@@ -246,7 +249,12 @@ async function make({ context, path, files, limits }: Asked): Promise<Response> 
   } else {
     const isNotebook = type === 'notebook' || ext === '.ipynb';
     const name = isNotebook ? 'Untitled.ipynb' : `untitled${ext ?? ''}`;
-    made = await files.unusedName(folder, name, '', entries);
+    // A file that was deleted in a shell keeps its session, which a new namesake would join.
+    const sessions = service
+      .list({ id: user, admin: false })
+      .map(({ id }) => service.sessionOf(id));
+    const open = sessions.filter(({ id }) => id !== '').map((each) => each.path);
+    made = await files.unusedName(folder, name, '', entries, open);
     await files.write(made, isNotebook ? EMPTY_NOTEBOOK : Buffer.alloc(0));
   }
   return created(context, true, await files.entry(made));

@@ -406,12 +406,19 @@ export class Workspace {
   }
 
   /** An unused path in `folder`: `name`, or else its stem + `insert` + a number + its extension. */
-  async unusedName(folder: string, name: string, insert: string, most: number): Promise<string> {
+  async unusedName(
+    folder: string,
+    name: string,
+    insert: string,
+    most: number,
+    reserved: readonly string[] = [],
+  ): Promise<string> {
     const taken = new Set(await this.#inFolder(folder, (held) => namesIn(held, folder, most)));
     const [, stem, extension] = /^(.*)(\.ipynb)$/s.exec(name) ?? /^([^.]*)(.*)$/s.exec(name)!;
     for (let number = 0; ; number++) {
       const next = number === 0 ? name : `${stem}${insert}${number}${extension}`;
-      if (!taken.has(next)) return [...partsOf(folder), next].join('/');
+      const path = [...partsOf(folder), next].join('/');
+      if (!taken.has(next) && !reserved.includes(path)) return path;
     }
   }
 

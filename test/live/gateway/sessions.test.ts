@@ -115,6 +115,12 @@ test("a kernel that JupyterLab starts under a random path gets the notebook's ow
   }
 });
 
+test("a new notebook does not get the name of a deleted one's session", async () => {
+  await post({ ...NOTEBOOK, path: 'Untitled.ipynb' });
+  const made = await http.ask('/api/contents', { method: 'POST', json: { type: 'notebook' } });
+  assert.is((await made.json()).path, 'Untitled1.ipynb');
+});
+
 test('a renamed notebook keeps its session', async () => {
   const { id, kernel } = await post(NOTEBOOK);
   const answer = await http.ask(`/api/sessions/${id}`, {
