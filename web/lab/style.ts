@@ -84,4 +84,17 @@ export const STYLE = `
   white-space: normal;
   overflow-wrap: anywhere;
 }
+.nbos-Banner {
+  position: fixed;
+  inset: auto 0 0;
+  z-index: 20000;
+  padding: 8px 16px;
+  background: var(--jp-warn-color3);
+  color: #000;
+  font: var(--jp-ui-font-size2) var(--jp-ui-font-family);
+}
+.nbos-Banner a {
+  color: inherit;
+  text-decoration: underline;
+}
 `;

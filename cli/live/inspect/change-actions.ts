@@ -158,12 +158,12 @@ export async function removeToken(given: Arguments): Promise<void> {
       given,
       `warning: processes of ${name} may run on ${silent.join(', ')} until the agent there connects again`,
     );
-  const which = label === undefined ? '' : ` ${label}`;
   const kernels = keepsKernels ? '' : ', and its kernels are shut down';
-  const secrets = label === undefined ? '; its secrets are deleted' : '';
-  printResult(given, `${name}: removed; its token${which} is no longer valid${kernels}${secrets}`, {
-    name,
-  });
+  const done =
+    label === undefined
+      ? `removed; its token is no longer valid${kernels}; its secrets are deleted`
+      : `the token with the label "${label}" is no longer valid`;
+  printResult(given, `${name}: ${done}`, { name });
 }
 
 /** `nbos token release`: frees a user name, so that another person can get it. */

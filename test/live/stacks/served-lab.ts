@@ -379,6 +379,20 @@ check("a running cell's saved output stays when the server is restarted", async 
   await bob.close();
 });
 
+check('a page says that its user is signed out, and when it can save again', async () => {
+  const bob = await site.signIn('bob', 'lab/workspaces/out');
+  await bob.locator('.jp-Launcher').waitFor();
+  await bob.context().clearCookies();
+  await bob.getByText('You are signed out').waitFor();
+  const opening = bob.context().waitForEvent('page');
+  await bob.getByRole('link', { name: 'sign in again' }).click();
+  const tab = await opening;
+  await tab.getByLabel('Token').fill(site.tokens['bob']!);
+  await tab.getByRole('button', { name: 'Log in' }).click();
+  await bob.getByText('You are signed in again').waitFor();
+  await tab.close();
+});
+
 check(
   'a notebook deep in a project starts in the .venv above it',
   async () => {

@@ -11,6 +11,7 @@ import type {
   NotebookPanel,
 } from '../jupyterlab.ts';
 import { addJobsPanel } from './jobs-panel.tsx';
+import { watchSignIn } from './sign-in-watch.ts';
 import { submit } from './submit-job.ts';
 
 const RUNNABLE = /\.(ipynb|py|sh)$/;
@@ -25,6 +26,7 @@ export function addServedCommands(
 ): void {
   const base = lab.PageConfig.getOption('baseUrl');
   startAtHome(lab, browser).catch(console.warn);
+  watchSignIn(base);
   const showJob = addJobsPanel(lab, app, base);
   const add = (id: string, label: string, act: () => Promise<unknown>, more = {}): string => {
     const execute = () => act().catch(({ message }) => lab.showErrorMessage(label, message));

@@ -1,0 +1,26 @@
+const CHECK_MS = 5_000;
+const SIGNED_OUT = 'You are signed out, or your token has expired. To save your work, ';
+const SIGNED_IN = 'You are signed in again. Save your work, and then reload this page.';
+
+/**
+ * Explains a lost login, which JupyterLab would report as a dead kernel and a failed save. Its own
+ * notifications cannot do that: they first load a script, which needs the login.
+ */
+export function watchSignIn(base: string): void {
+  const banner = Object.assign(document.createElement('div'), { className: 'nbos-Banner' });
+  banner.setAttribute('role', 'alert');
+  const link = Object.assign(document.createElement('a'), {
+    textContent: 'sign in again in a new tab.',
+    href: base,
+    target: '_blank',
+  });
+  const check = async (): Promise<void> => {
+    const { status } = await fetch(`${base}api/me`, { signal: AbortSignal.timeout(CHECK_MS) });
+    // An address that has sent many refused tokens gets 429 in place of 403.
+    if ((status === 403 || status === 429) && !link.isConnected)
+      document.body.appendChild(banner).replaceChildren(SIGNED_OUT, link);
+    else if (status === 200 && link.isConnected) banner.replaceChildren(SIGNED_IN);
+  };
+  // JupyterLab itself reports a gateway that does not answer.
+  setInterval(() => document.hidden || check().catch(() => undefined), CHECK_MS);
+}
