@@ -57,10 +57,14 @@ export function use(context: Context, replica: Member): void {
   const { life } = kernel;
   if (isBoundToProcess(kernel)) tellCore(context, pinEventOf(kernel));
   effects.push({ kind: 'use', replica });
-  const run = life.runs.get(replica.container);
-  if (run !== undefined && kernel.cells.get(run.cell)?.ticket === run.ticket)
-    effects.push({ kind: 'place', run });
-  life.runs.delete(replica.container);
+  // A per-cell kernel's log may be leaving this replica, which then gets no START. The cell waits
+  // for the next replica in the same container.
+  if (!(kernel.isPerCell && kernel.moving && replica.joined)) {
+    const run = life.runs.get(replica.container);
+    if (run !== undefined && kernel.cells.get(run.cell)?.ticket === run.ticket)
+      effects.push({ kind: 'place', run });
+    life.runs.delete(replica.container);
+  }
   if (!kernel.life.everReady && !kernel.isFounded) return;
   if (!kernel.life.everReady && !kernel.restarting) effects.push({ kind: 'tell-state' });
   kernel.life.everReady = true;
