@@ -86,6 +86,11 @@ export interface KernelMeta {
   /** KERNEL_* and kernelspec variables for the process, already validated */
   env: Readonly<Record<string, string>>;
   cwd: string;
+  /**
+   * The directory that the notebook was moved to. Only a restart makes it the `cwd`, because
+   * variables may hold relative paths.
+   */
+  movedTo?: string;
   /** Top-level workspace folders that the user may access. Absent means all. */
   folders?: readonly string[];
   /**
@@ -376,6 +381,7 @@ export interface AnnotateEntry extends Annotation {
 export interface Annotation {
   path?: string;
   cwd?: string;
+  movedTo?: string;
   name?: string;
   sessionType?: string;
   jupyterSession?: string;
@@ -391,6 +397,7 @@ export interface Annotation {
 }
 
 const OPTIONAL = [
+  'movedTo',
   'file',
   'cellNeed',
   'detachedAt',

@@ -84,6 +84,7 @@ const META: Shape = {
   ...DETACHMENT,
   env: (env) => isObject(env) && Object.values(env).every(isText),
   cwd: isText,
+  movedTo: optional(isText),
   folders: optional((folders) => areAll(folders, isText)),
   need: (need) => hasShape(need, NEED),
   cellNeed: optional((need) => hasShape(need, NEED)),
@@ -167,6 +168,7 @@ const SHAPES: Readonly<Record<LogEntryType, Shape>> = {
   annotate: {
     path: optional(isText),
     cwd: optional(isText),
+    movedTo: optional(isText),
     name: optional(isText),
     sessionType: optional(isText),
     jupyterSession: optional(isText),

@@ -1,9 +1,8 @@
 import { randomBytes, randomUUID } from 'node:crypto';
-import { basename } from 'node:path';
+import { basename, dirname } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
 import { couldEverFit } from '../../../core/hosts/admission.ts';
 import { JOB_SESSION } from '../../api/job-types.ts';
-import { within } from '../../async/within.ts';
 import type { Annotation, KernelMeta } from '../../log/entries.ts';
 import { POOLED_HASH_SEED, UNFINISHED_FORK } from '../../log/entries.ts';
 import type { Cells } from '../cells/cells.ts';
@@ -161,7 +160,7 @@ export class Kernels implements KernelService {
    * has that change, because the next gateway would delete the fork as unfinished.
    */
   async giveToNotebook(kernel: LiveKernel, user: User, sessionType: string): Promise<void> {
-    const file = (await this.#fileOf(kernel.meta, user)) ?? '';
+    const file = (await this.#locate(kernel.meta, user)).notebook?.file ?? '';
     // An earlier fork to this path that nobody has used would otherwise stay for ever.
     const former = kernelToReopen(this.#options.table, kernel.meta, { file: '', isBlank: false });
     if (former?.executor === 0) await this.remove(former.id);
@@ -173,29 +172,9 @@ export class Kernels implements KernelService {
     if (kernel.life.annotation !== 'logged') throw late(kernel, startMs);
   }
 
+  /** Finds the file that is now at the path of a kernel's notebook, and its directory. */
   #locate({ spec, env, path, name, sessionType: type }: KernelMeta, user: User) {
     return this.#options.locate({ spec, env, user, path, name, type, id: '' });
-  }
-
-  /** Identifies the file that is now at the path of a kernel's notebook. */
-  async #fileOf(meta: KernelMeta, user: User): Promise<string | undefined> {
-    return (await this.#locate(meta, user)).notebook?.file;
-  }
-
-  /**
-   * Gives the kernel of a moved notebook that notebook's directory. Only a restart does, because
-   * variables may hold relative paths. If the notebook cannot be found, the directory stays.
-   */
-  async #followNotebook(kernel: LiveKernel): Promise<void> {
-    const { meta } = kernel;
-    if (meta.file === undefined) return;
-    const owner = { id: meta.userId, admin: meta.folders === undefined };
-    const located = within(this.#locate(meta, owner), NOTE_MS, () => undefined);
-    const found = await located.catch(() => undefined);
-    if (found?.notebook?.file !== meta.file) return;
-    const { cwd, notice } = found.folder;
-    if (notice === '' && cwd !== meta.cwd)
-      await this.#note(kernel, { kind: 'annotated', fields: { cwd } });
   }
 
   async #start(
@@ -256,7 +235,8 @@ export class Kernels implements KernelService {
     const { path, name, sessionType, jupyterSession, file = '' } = wanted;
     noteReopened(kernel, file);
     const fields = { path, name, sessionType, jupyterSession, file, removedAt: 0, detachedAt: 0 };
-    await this.#note(kernel, { kind: 'annotated', fields });
+    const moved = movedTo(kernel.meta, wanted.cwd);
+    await this.#note(kernel, { kind: 'annotated', fields: { ...fields, ...moved } });
     return this.#model(kernel);
   }
 
@@ -461,7 +441,8 @@ export class Kernels implements KernelService {
     const kernel = this.#known(id);
     const { table, lifecycle, limits } = this.#options;
     const { startMs } = limits;
-    await this.#followNotebook(kernel);
+    const cwd = kernel.meta.movedTo ?? kernel.meta.cwd;
+    if (cwd !== kernel.meta.cwd) lifecycle.step(kernel, { kind: 'annotated', fields: { cwd } });
     this.#delete(formerKernels(table, kernel));
     lifecycle.step(kernel, { kind: 'restart-asked' });
     await lifecycle.until(kernel, () => !kernel.restarting, startMs);
@@ -478,10 +459,14 @@ export class Kernels implements KernelService {
     const before = kernel.meta;
     await this.#annotated(kernel, { kind: 'annotated', fields }, this.#options.limits.proposeMs);
     // A notebook that was renamed while its kernel started was not found under its first name.
-    if (before.file || before.path === '' || user?.id !== before.userId) return;
-    const file = await this.#fileOf(kernel.meta, user);
-    if (file !== undefined && file !== before.file)
-      await this.#note(kernel, { kind: 'annotated', fields: { file } });
+    const isMoved = dirname(path) !== dirname(before.path);
+    if ((before.file && !isMoved) || before.path === '' || user?.id !== before.userId) return;
+    const { folder, notebook } = await this.#locate(kernel.meta, user);
+    if (notebook === undefined) return;
+    const file = before.file || notebook.file;
+    const moved = isMoved && folder.notice === '' ? movedTo(kernel.meta, folder.cwd) : {};
+    if (file !== before.file || 'movedTo' in moved)
+      await this.#note(kernel, { kind: 'annotated', fields: { file, ...moved } });
   }
 
   sessionOf(id: string): SessionFields {
@@ -525,4 +510,9 @@ function gpusOf(asked: unknown, usual: number): number {
     `KERNEL_GPUS or the kernelspec's nbos.gpus is "${String(asked).slice(0, 40)}"`,
     'Give a number of GPUs, such as 0, 0.5 or 2.',
   );
+}
+
+/** The annotation for a notebook that is now in `folder`; empty if the kernel knows that. */
+function movedTo({ cwd, movedTo = cwd }: KernelMeta, folder: string): { movedTo?: string } {
+  return folder === movedTo ? {} : { movedTo: folder };
 }

@@ -305,6 +305,13 @@ test('a restart, and nothing before it, follows a notebook into another director
   await kernels.annotate(id, session('missing/a.ipynb'), OWNER);
   await kernels.restart(id);
   assert.equal(cwds(), [moved, moved]);
+
+  await use(id);
+  await kernels.remove(id);
+  renameSync(join(moved, 'a.ipynb'), join(folder, 'a.ipynb'));
+  assert.is(await open(), id);
+  await kernels.restart(id);
+  assert.equal(cwds(), [folder, folder]);
 });
 
 for (const step of ['fork-replica', 'state', 'annotate'])

@@ -8,6 +8,8 @@ import { type Extra, Swarm } from './swarm/swarm.ts';
 const SEEDS = seedCount(2_000);
 const REGRESSIONS = Object.values({
   'the scheduler is told of a running cell whose GPUs are taken': [100661, 101303],
+  'a cell is placed on a replica that its log is leaving': [200746],
+  'a cell that follows a restart is queued before it': [200382],
   'a kernel leaves the host of its only copy': [248, 390, 492],
   'a cell is given up although nothing can take over': [125, 144, 450],
   'a cell that never began fails with its host': [127, 179, 253],
