@@ -5,6 +5,7 @@ import { dirname, join, relative, resolve, sep } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { whyNoGpu } from './gpu/device.ts';
 import type { FileResult } from './run-file.ts';
+import { inOwnNetwork } from './runner/own-network.ts';
 import { TIERS, tierMistakes } from './runner/tiers.ts';
 import type { Skip } from './skip.ts';
 import { spareCpu } from './spare-cpu.ts';
@@ -117,7 +118,9 @@ function limitSeconds(file: string): number {
   return marked ? Number(marked[1]) : DEFAULT_LIMIT_S;
 }
 
-function isMarked(file: string, mark: 'runs-last' | 'needs-registry' | 'needs-debugger'): boolean {
+type Mark = 'runs-last' | 'needs-registry' | 'needs-debugger' | 'own-network';
+
+function isMarked(file: string, mark: Mark): boolean {
   return readFileSync(file, 'utf8').split('\n').includes(`// ${mark}`);
 }
 
@@ -163,6 +166,7 @@ function runFile(file: string, name: string, options: Options): Promise<Outcome>
     silent: true,
     detached: true,
     env: environmentOf(file, options),
+    ...(isMarked(file, 'own-network') && inOwnNetwork()),
   });
   running.add(child);
   const pieces: Buffer[] = [];

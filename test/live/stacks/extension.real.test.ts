@@ -1,3 +1,4 @@
+// own-network
 // time-limit: 600 s
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';

@@ -1,3 +1,4 @@
+// own-network
 // needs-debugger
 // time-limit: 400 s
 import { type ChildProcess, spawn } from 'node:child_process';

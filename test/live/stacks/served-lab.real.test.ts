@@ -1,3 +1,4 @@
+// own-network
 // time-limit: 1200 s
 // needs-debugger
 import { servedLabSuite } from './served-lab.ts';

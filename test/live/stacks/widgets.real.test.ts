@@ -1,3 +1,4 @@
+// own-network
 // time-limit: 400 s
 import { type ChildProcess, spawn } from 'node:child_process';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';

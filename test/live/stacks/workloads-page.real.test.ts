@@ -1,3 +1,4 @@
+// own-network
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { testWithPart } from '../../skip.ts';
