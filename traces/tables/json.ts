@@ -39,7 +39,7 @@ async function tableIn(path: string, text: string, list: string): Promise<JsonTa
   if (start.startsWith('[')) return { json: 'array' };
   if (!start.startsWith('{')) return undefined;
   if (list !== '') return { json: 'array', list };
-  // One of the first two lines may be cut off.
+  // Detect JSON Lines by a whole object on a line, allowing up to two truncated lines before it.
   if (/^(\{[^\n]*\n){0,2}\{.*\}[^\S\n]*\n\s*\{/.test(start)) return { json: 'lines' };
   let longest = { list: '', position: -1 };
   const onElement = (_: Json, position: number, name: string): void => {
@@ -82,7 +82,7 @@ export async function jsonHeader(
     name(object, []);
     if (!isThorough && ++seen === SAMPLED_OBJECTS) throw ENOUGH;
   };
-  // Bad lines are reported when the rows are read.
+  // Skip invalid lines while sampling column names: `readJsonRows` reports them later.
   await untilEnough(readJson(path, table, sample, new FaultList(true)));
   const steps = [...paths.values()];
   const member = (object: Json, column: number): unknown => memberAt(object, steps[column]!);

@@ -229,7 +229,7 @@ export class Jobs {
       const named = this.#jobs.get(meta.name);
       const job = named?.record.user.id === meta.userId ? named : undefined;
       const isCurrent = job?.record.kernel === id && !job.record.end;
-      // The next gateway needs a kernel's log only if the command may have begun there.
+      // A kernel that never got the job's command can be removed before the job's end is stored.
       const isUnused = job?.record.kernel === id && !job.record.isSent;
       if (isCurrent || (job === undefined ? running : !job.isStored && !isUnused)) continue;
       if (job?.record.isHeld && !job.record.end && hasStartedCell(kernel)) {

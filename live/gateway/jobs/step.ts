@@ -230,7 +230,8 @@ function concluded(context: Context, outcome: Outcome): void {
 }
 
 /**
- * A gateway that was away learns late of a command's end, and after a restore also of its start.
+ * Corrects a job's start and end with the run time that its host measured. A gateway that was down
+ * records the end too late, and after a restore also the start.
  * The host reports only the duration, because its clock may differ from the gateway's.
  */
 function correctTimes({ record }: JobState, ranMs: number): void {

@@ -21,6 +21,6 @@ export function watchSignIn(base: string): void {
       document.body.appendChild(banner).replaceChildren(SIGNED_OUT, link);
     else if (status === 200 && link.isConnected) banner.replaceChildren(SIGNED_IN);
   };
-  // JupyterLab itself reports a gateway that does not answer.
+  // Ignore network errors: JupyterLab shows its own dialog when the gateway is unreachable.
   setInterval(() => document.hidden || check().catch(() => undefined), CHECK_MS);
 }
