@@ -1,7 +1,7 @@
 import { devicesAreFree, type Host } from './host.ts';
 import { fitsIn, type ResourceVector } from './resources.ts';
 
-/** Whether no other cell has what a cell needs that already runs on these devices of the host. */
+/** Whether a host still has the devices and resources free that an already running cell uses. */
 export function hasRoomToAdopt(
   host: Host,
   need: Readonly<ResourceVector>,
