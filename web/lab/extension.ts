@@ -1,6 +1,7 @@
 import { addIndicator, kernelOf } from './indicator.ts';
 import type { Application, FileBrowser, Lab, Launcher, MainMenu } from './jupyterlab.ts';
 import { addServedCommands } from './served/commands.ts';
+import { waitingExecutor } from './served/early-cells.ts';
 import { STYLE } from './style.ts';
 import { addRestoreCommand } from './variables.ts';
 
@@ -21,7 +22,12 @@ const PACKAGES = [
   '@jupyterlab/ui-components',
 ];
 /** Packages used only where the gateway serves JupyterLab, because Notebook 7 lacks some. */
-const SERVED_PACKAGES = ['@jupyterlab/filebrowser', '@jupyterlab/launcher', '@jupyterlab/mainmenu'];
+const SERVED_PACKAGES = [
+  '@jupyterlab/filebrowser',
+  '@jupyterlab/launcher',
+  '@jupyterlab/mainmenu',
+  '@jupyterlab/notebook',
+];
 
 function pluginOf(lab: Lab) {
   return {
@@ -38,8 +44,8 @@ function pluginOf(lab: Lab) {
   };
 }
 
-function servedPluginOf(lab: Lab) {
-  return {
+function servedPluginsOf(lab: Lab): object[] {
+  const commands = {
     id: 'notebookos:served',
     description: 'Adds jobs, terminals with a GPU and the trash.',
     autoStart: true,
@@ -47,6 +53,14 @@ function servedPluginOf(lab: Lab) {
     activate: (app: Application, browser: FileBrowser, launcher: Launcher, menu: MainMenu): void =>
       addServedCommands(lab, app, browser, launcher, menu),
   };
+  // The last provider wins. JupyterLab's own stays enabled, so that notebooks work without ours.
+  const executor = {
+    id: 'notebookos:cell-executor',
+    description: 'Runs cells that were started before their kernel.',
+    provides: lab.INotebookCellExecutor,
+    activate: () => waitingExecutor(lab),
+  };
+  return [commands, executor];
 }
 
 async function load(packages: readonly string[]): Promise<Lab> {
@@ -63,7 +77,7 @@ containers['notebookos'] = {
   get: async () => {
     const lab = await load(PACKAGES);
     const isServed = lab.PageConfig.getOption('nbosUser') !== '';
-    const more = isServed ? [servedPluginOf({ ...lab, ...(await load(SERVED_PACKAGES)) })] : [];
+    const more = isServed ? servedPluginsOf({ ...lab, ...(await load(SERVED_PACKAGES)) }) : [];
     return () => ({ __esModule: true, default: [pluginOf(lab), ...more] });
   },
 };

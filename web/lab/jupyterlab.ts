@@ -86,6 +86,10 @@ export interface NotebookPanel extends Widget {
     addItem(name: string, widget: Widget): boolean;
   };
   readonly sessionContext: {
+    readonly name: string;
+    readonly isDisposed: boolean;
+    /** `initializing` until the notebook has a kernel, or its start has failed */
+    readonly kernelDisplayStatus: string;
     readonly session: { readonly kernel: Kernel | null } | null;
     kernelPreference: { name?: string; language?: string; autoStartDefault?: boolean };
     readonly kernelPreferenceChanged: Signal;
@@ -95,6 +99,12 @@ export interface NotebookPanel extends Widget {
     readonly kernelChanged: Signal;
     readonly statusChanged: Signal;
   };
+}
+
+/** What a notebook passes to its cell executor. */
+export interface CellRun {
+  readonly cell: CodeCell;
+  readonly sessionContext?: NotebookPanel['sessionContext'];
 }
 
 /** The JupyterLab application object, which the extension receives when it is activated. */
@@ -192,6 +202,9 @@ export interface Lab {
   IDefaultFileBrowser: object;
   ILauncher: object;
   IMainMenu: object;
+  /** since JupyterLab 4.2, as is `runCell` */
+  INotebookCellExecutor?: object;
+  runCell(run: CellRun): Promise<boolean>;
   terminalIcon: object;
   showErrorMessage(title: string, message: string): Promise<void>;
 }

@@ -17,12 +17,6 @@ const PAGE_CONFIG = z.looseObject({
   disabledExtensions: z.union([z.array(z.string()), z.record(z.string(), z.boolean())]).default([]),
 });
 
-/** Our defaults of JupyterLab's settings. The operator's overrides and users' settings win. */
-const DEFAULTS: z.infer<typeof OVERRIDES> = {
-  // Otherwise JupyterLab skips a cell in silence if it is run while the kernel starts.
-  '@jupyterlab/notebook-extension:tracker': { enableKernelInitNotification: true },
-};
-
 /** The first of these `share/jupyter` directories that has JupyterLab. */
 export function findJupyterLab(places: readonly string[]): string | undefined {
   return places.find((share) => existsSync(join(share, 'lab/static/index.html')));
@@ -96,7 +90,7 @@ async function schemasIn(
   const read = async (file: string): Promise<PluginSchema> => {
     const id = `${dirname(file)}:${basename(file, '.json')}`;
     const schema = await readJson(join(folder, 'schemas', file), SCHEMA);
-    for (const [name, value] of Object.entries({ ...DEFAULTS[id], ...overrides[id] }))
+    for (const [name, value] of Object.entries(overrides[id] ?? {}))
       schema.properties[name] = { ...Object(schema.properties[name]), default: value };
     return { id, version, schema };
   };

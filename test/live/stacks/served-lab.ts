@@ -1,7 +1,7 @@
 import { execFileSync } from 'node:child_process';
 import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import type { Page } from 'playwright-core';
+import type { Page, Route } from 'playwright-core';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { PROJECT_ROOT, testWithPart } from '../../skip.ts';
@@ -253,21 +253,26 @@ check('a duplicate and a reopened notebook have their variables', async () => {
   await bob.close();
 });
 
-check('a cell that is run while its kernel starts is not skipped in silence', async () => {
-  put('bob/early.ipynb', notebookOf(['1 + 1']));
+check('cells that are run before their kernel wait for it, or say that it failed', async () => {
   const bob = await site.signIn('bob', 'lab/workspaces/early');
-  await bob.locator('.jp-Launcher').waitFor();
-  await bob.route(
-    /api\/sessions/,
-    (route) => route.request().method() === 'POST' || route.continue(),
-  );
-  const starting = bob.waitForRequest(
-    (each) => each.method() === 'POST' && /api\/sessions/.test(each.url()),
-  );
-  await bob.locator('.jp-DirListing-item').getByText('early.ipynb').dblclick();
-  await starting;
-  await bob.locator('.jp-CodeCell .cm-content').press('Shift+Enter');
-  await bob.getByText('is still initializing').waitFor();
+  const runEarly = async (name: string) => {
+    put(`bob/${name}`, notebookOf(['early = 6', 'print("early", early * 7)']));
+    const held: Route[] = [];
+    await bob.route(/api\/sessions/, (route) =>
+      route.request().method() === 'POST' ? void held.push(route) : route.continue(),
+    );
+    await bob.getByTitle('Refresh the file browser').first().click();
+    await bob.locator('.jp-DirListing-item').getByText(name).dblclick();
+    await site.system.until('the kernel is asked for', async () => held.length > 0);
+    await choose(bob, 'Run', 'Run All Cells');
+    await bob.getByRole('tabpanel', { name }).getByText('[*]:').nth(1).waitFor();
+    return held[0]!;
+  };
+  await (await runEarly('early.ipynb')).continue();
+  await bob.getByText('early 42').waitFor();
+  await (await runEarly('refused.ipynb')).fulfill({ status: 403, json: { message: 'no' } });
+  await bob.getByText('No cell of refused.ipynb was run').waitFor();
+  assert.is(await bob.getByText('[*]:').count(), 0);
   await bob.close();
 });
 
