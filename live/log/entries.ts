@@ -455,6 +455,8 @@ export interface Unreplicated {
   reason: string;
   /** The value is already closed or lost, so ending the process loses nothing more. */
   isGone?: boolean;
+  /** The user or the administrator has asked not to save it. */
+  isExcluded?: true;
 }
 
 /**
@@ -475,6 +477,11 @@ export interface Unit {
   buffers: readonly Blob[];
   /** Files that the unit's objects have open for writing, and open again when they are loaded. */
   writes?: readonly string[];
+  /**
+   * The earlier version since which the unit has only gained names, as when a cell shows a value
+   * and `Out[3]` joins its variable. The other names have kept their values.
+   */
+  sameAs?: number;
 }
 
 /**

@@ -47,6 +47,7 @@ const UNIT: Shape = {
   skeleton: isBlob,
   buffers: (buffers) => areAll(buffers, isBlob),
   writes: optional((paths) => areAll(paths, isText)),
+  sameAs: optional(isCount),
 };
 
 const UNREPLICATED: Shape = { name: isText, reason: isText };

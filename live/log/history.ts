@@ -248,7 +248,7 @@ export class History {
 
 /**
  * Names of the user's variables that are deleted or written when the units `after` replace the
- * units `before`. Importing a module again does not count as a write.
+ * units `before`. Importing a module again, or giving a value another name, does not write it.
  */
 export function changedNames(before: readonly Unit[], after: readonly Unit[]) {
   const namesOf = (units: readonly Unit[]): string[] =>
@@ -257,10 +257,21 @@ export function changedNames(before: readonly Unit[], after: readonly Unit[]) {
       .filter((name) => isVariable(name) && !/^__.*__$/.test(name));
   const [old, now] = [new Set(namesOf(before)), new Set(namesOf(after))];
   const modules = new Set(namesOf(after.filter(({ kind }) => kind === 'modules')));
+  const earlier = new Map(before.map((unit) => [unit.id, unit]));
+  const kept = new Set(after.flatMap((unit) => keptNames(earlier.get(unit.id), unit)));
   return {
     gone: [...old].filter((name) => !now.has(name)),
-    written: [...now].filter((name) => !(modules.has(name) && old.has(name))),
+    written: [...now].filter((name) => !kept.has(name) && !(modules.has(name) && old.has(name))),
   };
+}
+
+/** The names that are known to have equal values in two versions of a unit, in either order. */
+function keptNames(a: Unit | undefined, b: Unit): string[] {
+  const grewFrom = (newer: Unit, older: Unit): boolean =>
+    newer.sameAs !== undefined && [older.version, older.sameAs].includes(newer.sameAs);
+  if (a === undefined || !(grewFrom(a, b) || grewFrom(b, a))) return [];
+  const names = new Set(a.names);
+  return b.names.filter((name) => names.has(name));
 }
 
 /**

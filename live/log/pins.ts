@@ -74,9 +74,9 @@ export function variableOf({ reason }: Pin): string {
   return reason.split(':')[0]!;
 }
 
-/** Whether a variable is left out on purpose. The log stores that as a prefix of the reason. */
-export function isExcluded({ reason }: Unreplicated): boolean {
-  return reason.startsWith('excluded by ');
+/** Whether a variable is left out on purpose. Up to release 0.3, only the reason says so. */
+export function isExcluded(variable: Unreplicated): boolean {
+  return variable.isExcluded ?? variable.reason.startsWith('excluded by ');
 }
 
 /** The first reason of category `wanted` why the kernel is tied to its process; '' if none. */

@@ -78,6 +78,18 @@ function blobsOf(kernel: string): { name: string; ino: number }[] {
 const check = (name: string, body: () => Promise<void>) =>
   testWithPart(test, missingKernel, name, body);
 
+check('a value that a cell only showed or named again is not reported as restored', async () => {
+  const { run } = await open('shown.ipynb');
+  for (const code of ['model = {"w": 1}', 'model["w"] = 10', 'model', 'model']) await run(code);
+  assert.match(await run('%undo'), /No variable was different\. \[2\] changed model; "%undo 1"/);
+  await run('alias = model');
+  assert.match(await run('%undo'), /after \[5\]\.\nRemoved: alias\.\nFiles/);
+  await run('model["w"] = 20; model');
+  assert.match(await run('%undo'), /Restored: model\./);
+  assert.match(await run('%undo 1'), /Restored: model\./);
+  assert.is(await run('print(model)'), "{'w': 1}");
+});
+
 check('an undo takes back variables, seeds and settings, and can be undone', async () => {
   const { run } = await open('basic.ipynb');
   assert.match(await run('%undo'), /no cell to undo/);

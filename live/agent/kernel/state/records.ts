@@ -147,7 +147,7 @@ function knownFields(delta: Delta): Delta {
   const blobOf = ({ hash, bytes, mac, inline }: Blob): Blob =>
     inline === undefined ? { hash, bytes, mac } : { hash, bytes, mac, inline };
   return {
-    units: units.map(({ id, version, kind, names, skeleton, buffers, writes }) => {
+    units: units.map(({ id, version, kind, names, skeleton, buffers, writes, sameAs }) => {
       return {
         id,
         version,
@@ -156,12 +156,16 @@ function knownFields(delta: Delta): Delta {
         skeleton: blobOf(skeleton),
         buffers: buffers.map(blobOf),
         ...(writes && { writes }),
+        ...(sameAs !== undefined && { sameAs }),
       };
     }),
     dropped,
-    unreplicated: unreplicated.map(({ name, reason, isGone }) =>
-      typeof isGone === 'boolean' ? { name, reason, isGone } : { name, reason },
-    ),
+    unreplicated: unreplicated.map(({ name, reason, isGone, isExcluded }) => ({
+      name,
+      reason,
+      ...(typeof isGone === 'boolean' && { isGone }),
+      ...(isExcluded === true && { isExcluded }),
+    })),
     ...pinFields(delta),
     stateBytes,
   };

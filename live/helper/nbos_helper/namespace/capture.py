@@ -205,6 +205,8 @@ def settle(run, question, group, taken):
         return known, False
     record = UnitRecord(unit_id or 'u' + os.urandom(6).hex(), registry.clock, roots)
     record.travels = known is not None and known.travels
+    if known is not None and known.travels and any(is_as_known(part, known) for part in group):
+        record.same_as = known.same_as or known.version
     record.digest = dump.digest
     record.hashes = dump.hashes
     record.classes = frozenset(dump.findings.classes)
@@ -227,7 +229,7 @@ def take_patch(run, unit_id, patch):
     """The record of a unit that changed a little."""
     record = run.registry.units[unit_id]
     dump = run.dump_of[unit_id] = PatchedDump(record.pickled, patch)
-    record.version = run.registry.clock
+    record.version, record.same_as = run.registry.clock, None
     record.digest, record.hashes = dump.digest, dump.hashes
     record.nbytes = record.pickled['bytes'] + len(dump.skeleton)
     run.registry.index.update(record)
@@ -335,6 +337,7 @@ def unit_of(run, record):
     writes = [] if type(dump) is PatchedDump else sorted(dump.findings.writes)
     return {
         **({'writes': writes} if writes else {}),
+        **({'sameAs': record.same_as} if record.same_as else {}),
         'id': record.id,
         'version': record.version,
         'kind': kind_of(run, names),

@@ -48,6 +48,8 @@ def find_pins(unreplicated: list[dict], running: list[str]) -> list[Pin]:
                        if not (entry.get('isGone') and entry['reason'] == LIVE_GRAPH)]
     for entry in unreplicated:
         name = entry['name']
+        if name in HELPER.excluded:
+            entry['isExcluded'] = True
         is_absent = name in HELPER.excluded and name not in user_ns
         if is_absent or is_output(name) or type(user_ns.get(name)) is Placeholder:
             entry['isGone'] = True
