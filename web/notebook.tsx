@@ -24,9 +24,8 @@ export function Notebook({ row, cells }: { row: NotebookRow; cells: readonly Cel
   const isLive = kernel !== undefined;
   const newest = cells[0];
   const section = useFocus();
-  // Show only the part of the gateway's "why this cell waits" notice after its first sentence. That
-  // sentence repeats the notebook's state, which the page already shows.
-  const outlook = /\. (.+)/.exec(kernel?.queue[0]?.reason ?? '')?.[1];
+  // The page already shows the cause of a wait as the notebook's state.
+  const outlook = kernel?.queue[0]?.more;
   // Refetch the cells' source code and state whenever a cell is added or the newest changes status.
   useEffect(() => {
     if (!isLive) return;

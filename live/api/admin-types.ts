@@ -128,6 +128,10 @@ export interface KernelStatus {
     reason: string;
     /** for the first waiting cell: `reason` without a lead such as "NotebookOS: waiting:" */
     why?: string;
+    /** for the first waiting cell: only the cause, such as "waiting for the kernel to start." */
+    brief?: string;
+    /** for the first waiting cell: the advice and the estimate that follow the cause, or '' */
+    more?: string;
     sinceMs: number;
   }[];
 }

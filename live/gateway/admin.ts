@@ -18,6 +18,7 @@ import type {
   SystemStatus,
   UserUsage,
 } from '../api/admin-types.ts';
+import { HOST_SHORTAGE_HINT } from '../api/host-shortage.ts';
 import { JOB_SESSION } from '../api/job-types.ts';
 import { isOverWithin } from '../async/within.ts';
 import { SHARED_KEYS } from '../keys/host-keys.ts';
@@ -170,8 +171,8 @@ export class Admin {
 
   #shortage(kernel: LiveKernel): Pick<KernelStatus, 'hostShortage'> {
     const { loop, hosts } = this.#options.controlPlane;
-    const hostShortage = shortageNotice(loop.core.state, hosts, kernel);
-    return hostShortage === '' ? {} : { hostShortage };
+    const shortage = shortageNotice(loop.core.state, hosts, kernel);
+    return shortage === '' ? {} : { hostShortage: `${shortage} ${HOST_SHORTAGE_HINT}` };
   }
 
   #replica(kernel: LiveKernel, member: Member): ReplicaStatus {
@@ -199,7 +200,7 @@ export class Admin {
     const { suspensionNotices, waiting } = this.#options.controlPlane;
     const isFirst = isLoading || (!running && at === 0 && kernel.running === undefined);
     const told = isFirst
-      ? { reason: waiting.reasonOf(kernel), why: waiting.whyOf(kernel) }
+      ? waiting.textsOf(kernel)
       : { reason: running ? suspensionNotices.linesOf(cell).join(' ') : 'behind another cell' };
     const state = running ? 'running' : 'waiting';
     const isAccepted = cell.state !== 'received';

@@ -86,12 +86,8 @@ function Session({ id, row }: { id: string; row: SessionRow }) {
       <span class="help">
         {text}
         {now === 'running' ? where : ''}
-        {reason === '' ? '' : now === 'waiting' ? `: ${reason}` : `; ${past(reason)}`}
+        {reason === '' ? '' : now === 'waiting' ? `: ${reason}` : `; earlier: ${reason}`}
       </span>
     </li>
   );
-}
-
-function past(reason: string): string {
-  return reason.replace(/^waiting/, 'waited');
 }

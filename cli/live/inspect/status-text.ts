@@ -101,16 +101,9 @@ function queueText({ queue, replicas }: KernelStatus): string {
   const isSuspended = queue.some(({ state, reason }) => state === 'running' && reason !== '');
   if (running > 0) parts.push(`${running} ${isSuspended ? 'suspended' : 'running'}`);
   if (waiting.length > 0) {
-    const { reason, sinceMs } = waiting[0]!;
-    // The reason for the wait is worded as a notice for the notebook. Strip its prefix and its
-    // estimate of the waiting time, which would make the table too wide.
-    const clause = reason.replace(
-      /^NotebookOS: (waiting: )?|(?<=in line|came first| up)\. .*|\.$/g,
-      '',
-    );
-    const joined = clause.startsWith('waiting ') ? clause.slice('waiting'.length) : `: ${clause}`;
-    const why = reason === '' ? '' : `${joined}, ${formatDuration(sinceMs)}`;
-    parts.push(`${waiting.length} waiting${why}`);
+    const { reason, brief = `waiting: ${reason}`, sinceMs } = waiting[0]!;
+    const why = `${brief.replace(/\.$/, '')}, ${formatDuration(sinceMs)}`;
+    parts.push(`${waiting.length} ${reason === '' ? 'waiting' : why}`);
   }
   const stuck = replicas.flatMap(({ kept }) => (kept?.state === 'stuck' ? kept.cards : [])).length;
   if (stuck > 0 && running === 0) parts.push(`holds ${stuck} GPU${stuck === 1 ? '' : 's'}`);

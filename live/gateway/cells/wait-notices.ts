@@ -1,6 +1,7 @@
 import { awaitsOwnGpu, shutOut } from '../../../core/gpus/own-gpu.ts';
 import type { Core } from '../../../core/scheduler.ts';
 import { gpusText } from '../../../core/text.ts';
+import { HOST_SHORTAGE_HINT } from '../../api/host-shortage.ts';
 import { streamNote } from '../../jupyter/headers.ts';
 import { type WaitKind, withKind } from '../../jupyter/notes.ts';
 import { lossesInSleep } from '../../log/losses.ts';
@@ -27,10 +28,12 @@ const BACK = "NotebookOS: this cell's host was out of reach for a while.";
 interface Wait {
   readonly lead: string;
   readonly why: string;
+  /** what to do about it */
+  readonly hint?: string | undefined;
 }
 
-function because(why: string): Wait {
-  return { lead: 'waiting: ', why };
+function because(why: string, hint?: string): Wait {
+  return { lead: 'waiting: ', why, hint };
 }
 
 /**
@@ -192,9 +195,16 @@ export class WaitNotices {
     return [this.#headOf(kernel), ...this.#outlookOf(kernel)].join(' ');
   }
 
-  /** The same without its lead, for a table that shows the cell's state beside it. */
-  whyOf(kernel: LiveKernel): string {
-    return [this.#waitOf(kernel).why, ...this.#outlookOf(kernel)].join(' ');
+  /** The same in the forms that `KernelStatus` has, so that no client takes the text apart. */
+  textsOf(kernel: LiveKernel): Record<'reason' | 'why' | 'brief' | 'more', string> {
+    const { lead, why, hint } = this.#waitOf(kernel);
+    const more = [...(hint ? [hint] : []), ...this.#outlookOf(kernel)];
+    return {
+      reason: this.reasonOf(kernel),
+      why: [why, ...more].join(' '),
+      brief: `${lead || 'waiting: '}${why}`,
+      more: more.join(' '),
+    };
   }
 
   #outlookOf({ session }: LiveKernel): string[] {
@@ -205,8 +215,8 @@ export class WaitNotices {
   }
 
   #headOf(kernel: LiveKernel): string {
-    const { lead, why } = this.#waitOf(kernel);
-    return `NotebookOS: ${lead}${why}`;
+    const { lead, why, hint } = this.#waitOf(kernel);
+    return `NotebookOS: ${lead}${why}${hint ? ` ${hint}` : ''}`;
   }
 
   #waitOf(kernel: LiveKernel): Wait {
@@ -216,20 +226,24 @@ export class WaitNotices {
     if (kernel.life.awaited !== undefined) return because(awayNotice(kernel, this.#hosts));
     if (kernel.lostQuorum)
       return because(
-        'too few replicas of this kernel answer. ' +
-          'Start the hosts that nbos hosts lists as down, or use nbos recover if they are gone for good.',
+        'too few replicas of this kernel answer.',
+        'Start the hosts that nbos hosts lists as down, or use nbos recover if they are gone for good.',
       );
     if (kernel.life.refusal !== '' && kernel.front() === undefined)
       return because(kernel.life.refusal);
     if (kernel.startFailure !== '') return because(kernel.startFailure);
     if (scalesToZero(state) && state.up.length === 0)
-      return because("a host has been requested. The gateway's log shows the request's progress.");
+      return because(
+        'a host has been requested.',
+        "The gateway's log shows the request's progress.",
+      );
     if (state.up.length === 0 && state.draining.length > 0 && state.config.fixed)
       return because(
-        'an operator has taken the hosts out of service. The cell starts once they run nbos hosts enable.',
+        'an operator has taken the hosts out of service.',
+        'The cell starts once they run nbos hosts enable.',
       );
     const shortage = shortageNotice(state, this.#hosts, kernel);
-    if (shortage !== '') return because(shortage);
+    if (shortage !== '') return because(shortage, HOST_SHORTAGE_HINT);
     if (kernel.restoring) {
       const why = kernel.life.lastFailure === '' ? '' : ` (${kernel.life.lastFailure})`;
       return because(`the variables come back from the store${why}.`);

@@ -1,6 +1,5 @@
 import type { State } from '../../../core/state/state.ts';
 import { counted } from '../../../core/text.ts';
-import { HOST_SHORTAGE_HINT } from '../../api/host-shortage.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { Hosts } from './hosts.ts';
 
@@ -23,11 +22,11 @@ export function hostShortage(state: State, hosts: Hosts, kernel: LiveKernel): st
 }
 
 /**
- * Tells the user that the kernel has too few hosts, and what to do; '' if it has enough. Also '' if
+ * Tells the user that the kernel has too few hosts; '' if it has enough. Also '' if
  * the kernel has lost its Raft majority, because new hosts do not help then.
  */
 export function shortageNotice(state: State, hosts: Hosts, kernel: LiveKernel): string {
   const shortage = hostShortage(state, hosts, kernel);
   if (shortage === '' || kernel.lacksMajority((host) => hosts.isUp(host))) return '';
-  return `the kernel ${shortage}. ${HOST_SHORTAGE_HINT}`;
+  return `the kernel ${shortage}.`;
 }

@@ -48,12 +48,11 @@ const asked = (method: string, path: string) =>
   gateway.asked.find((each) => each.method === method && each.path === path)?.body;
 
 test('the table shortens the notice of a waiting cell, and the JSON does not', async () => {
-  const reason = 'NotebookOS: waiting: no GPU is free.';
-  gateway.status.kernels[0]!.queue[1]!.reason = reason;
+  const reason = 'NotebookOS: waiting: no GPU is free. It may start in 5 minutes.';
+  const brief = 'waiting: no GPU is free.';
+  Object.assign(gateway.status.kernels[0]!.queue[1]!, { reason, brief });
   assert.match(await works(['status'], gateway.env), '1 waiting: no GPU is free, 2.5 s');
   assert.match(await works(['status', '--json'], gateway.env), reason);
-  gateway.status.kernels[0]!.queue[1]!.reason = 'NotebookOS: waiting for the kernel to start.';
-  assert.match(await works(['kernels'], gateway.env), '1 waiting for the kernel to start, 2.5 s');
 });
 
 test('status, hosts and kernels for people', async () => {
