@@ -22,6 +22,7 @@ import {
   printResult,
   textOf,
 } from '../arguments.ts';
+import { CHECKSUMS, SITE_FILE } from './install/layout.ts';
 import { dataFolder, knownCluster, servedFolder } from './options/cluster-file.ts';
 import { assumedStores, usedStores } from './options/used-stores.ts';
 import { lockData } from './serve/data-lock.ts';
@@ -36,7 +37,9 @@ export async function backUp(given: Arguments): Promise<void> {
   if (assumedStores(cluster) !== '') printNote(given, assumedStores(cluster));
   const path = resolve(demandedText(given, 'file'));
   const state = { hosts: cluster.hosts.map(({ id }) => id), store: stores[0] ?? 'none', stores };
-  const outside = await readOutside(outsideFiles(cluster), (file, { message }) =>
+  const isInstalled = cluster.site?.path === SITE_FILE && existsSync(CHECKSUMS);
+  const files = [...outsideFiles(cluster), ...(isInstalled ? [CHECKSUMS] : [])];
+  const outside = await readOutside(files, (file, { message }) =>
     printNote(given, `${file} is not in the backup, and a restored gateway needs it: ${message}`),
   );
   await writeBackup(path, { ...(await backupOf(data, state)), outside });
@@ -81,7 +84,9 @@ export async function restore(given: Arguments): Promise<void> {
     'Secrets are not in a backup, so users must set theirs again.',
     ...missingSecrets.map(({ user, names }) => `  ${user} lacks ${names.join(', ')}`),
     `Variables of notebooks come back from where they are: ${placesOf(backup.state)}.`,
-    `Start the gateway: nbos gateway --data ${data}`,
+    backup.outside?.[CHECKSUMS] === undefined
+      ? `Start the gateway: nbos gateway --data ${data}`
+      : `Start the server, once "data" in ${SITE_FILE} names ${data}: sudo nbos install`,
   );
   printResult(given, lines.join('\n'), { data, before, ...backup.state, users, missingSecrets });
 }

@@ -109,7 +109,11 @@ export function selfSign(machine: Machine, url: string): boolean {
     const certificate = certificateIn(tlsCert);
     if (certificate?.issuer !== SUBJECT) return false;
     const lasts = Date.parse(certificate.validTo) > Date.now() + RENEW_WITHIN_MS;
-    if (lasts && isCertificateFor(certificate, name) && existsSync(tlsKey)) return true;
+    if (lasts && isCertificateFor(certificate, name) && existsSync(tlsKey)) {
+      // A key from a backup has root's group.
+      if (statSync(tlsKey).gid === 0) machine.run(['chown', `root:${NAME}`, tlsKey]);
+      return true;
+    }
     // A running service takes the new certificate at once, but keeps its old name until a restart.
     for (const old of certificate.subjectAltName?.split(', ') ?? [])
       names.add(old.replace('IP Address', 'IP'));

@@ -79,6 +79,14 @@ testWithPart(test, missingServer, 'an installed server outlives crashes and its 
     assert.match(await cell(server, token, 'print("x is", x)'), 'x is 43');
     const record = JSON.parse(await server.run('cat /root/.local/state/nbos/running/*'));
     assert.not.match(await server.run('journalctl'), record.token);
+
+    await server.run('nbos backup /root/daily; nbos uninstall; cp -a /var/lib/nbos /root/copy');
+    await server.run('rm -r /etc/nbos /var/lib/nbos; userdel nbos');
+    const restored = await server.run('nbos restore /root/daily --data /var/lib/nbos');
+    assert.match(restored, 'sudo nbos install');
+    await server.run('cp -a /root/copy/hosts /var/lib/nbos; nbos install');
+    await server.run('cat /etc/nbos/key.pem; test -e /etc/nbos/installed.sha256', 'nbos');
+    assert.match(await cell(server, token, 'print("x is", x)'), 'x is 43');
   }),
 );
 
