@@ -33,7 +33,7 @@ const HEADINGS: Readonly<Record<OptionGroup, string>> = {
 
 /** The options that the page leads with, by what an operator wants to do. */
 const FOR_OPERATORS: Readonly<Record<string, readonly string[]>> = {
-  'Limit users': Object.values(QUOTAS).map(({ option }) => option),
+  'Limit users': [...Object.values(QUOTAS).map(({ option }) => option), 'jobsPerUser'],
   'Limit cells': ['maxCellMs', 'unattendedMs', 'idleGpuMs', 'maxOutputMb'],
   'Share GPUs': ['timeSliceMs', 'userWeights', 'userPriorities', 'parking', 'parkedMb'],
   'Save memory and disk': [
@@ -44,7 +44,6 @@ const FOR_OPERATORS: Readonly<Record<string, readonly string[]>> = {
     'undoStates',
     'undoMb',
     'prewarmPerHost',
-    'journalDays',
   ],
   'Logins, files and prices': ['tokenDays', 'signInMs', 'contentsBytes', 'hostPricePerHour'],
 };

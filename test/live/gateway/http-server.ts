@@ -6,6 +6,7 @@ import { pino } from 'pino';
 import { Registry } from 'prom-client';
 import { NbosError } from '../../../core/errors.ts';
 import type { HostStatus, QuotaChange, UserUsage } from '../../../live/api/admin-types.ts';
+import { QUOTAS } from '../../../live/api/quotas.ts';
 import type { AdminService, Health } from '../../../live/gateway/admin.ts';
 import { type HttpOptions, type HttpServer, serveHttp } from '../../../live/gateway/api/serve.ts';
 import type {
@@ -201,7 +202,8 @@ export class FakeAdmin implements AdminService {
   usageOf(name: string): UserUsage {
     const none = { used: 0, most: 0 };
     const kernels = { used: 1, most: this.quotas.get(name)?.kernels ?? 9 };
-    return { name, kernels, gpus: none, gpuHours: none, stateMb: none, weight: 1, priority: 0 };
+    const all = Object.fromEntries(Object.keys(QUOTAS).map((quota) => [quota, none]));
+    return { ...all, name, kernels, weight: 1, priority: 0 } as UserUsage;
   }
 
   usageBetween(from: string) {
