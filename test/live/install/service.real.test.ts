@@ -85,7 +85,7 @@ testWithPart(test, missingServer, 'an installed server outlives crashes and its 
     const restored = await server.run('nbos restore /root/daily --data /var/lib/nbos');
     assert.match(restored, 'sudo nbos install');
     await server.run('cp -a /root/copy/hosts /var/lib/nbos; nbos install');
-    await server.run('cat /etc/nbos/key.pem; test -e /etc/nbos/installed.sha256', 'nbos');
+    await server.run('runuser -u nbos cat /etc/nbos/key.pem; test -e /etc/nbos/installed.sha256');
     assert.match(await cell(server, token, 'print("x is", x)'), 'x is 43');
   }),
 );
