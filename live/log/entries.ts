@@ -478,10 +478,10 @@ export interface Unit {
   /** Files that the unit's objects have open for writing, and open again when they are loaded. */
   writes?: readonly string[];
   /**
-   * The earlier version since which the unit has only gained names, as when a cell shows a value
-   * and `Out[3]` joins its variable. The other names have kept their values.
+   * For each of `names`: a short hash of its value alone, or '' if that is unknown. It only decides
+   * which variables users are told have changed: a unit also differs when `Out[3]` has joined it.
    */
-  sameAs?: number;
+  values?: readonly string[];
 }
 
 /**

@@ -47,7 +47,7 @@ const UNIT: Shape = {
   skeleton: isBlob,
   buffers: (buffers) => areAll(buffers, isBlob),
   writes: optional((paths) => areAll(paths, isText)),
-  sameAs: optional(isCount),
+  values: optional((hashes) => areAll(hashes, isText)),
 };
 
 const UNREPLICATED: Shape = { name: isText, reason: isText };

@@ -257,21 +257,20 @@ export function changedNames(before: readonly Unit[], after: readonly Unit[]) {
       .filter((name) => isVariable(name) && !/^__.*__$/.test(name));
   const [old, now] = [new Set(namesOf(before)), new Set(namesOf(after))];
   const modules = new Set(namesOf(after.filter(({ kind }) => kind === 'modules')));
-  const earlier = new Map(before.map((unit) => [unit.id, unit]));
-  const kept = new Set(after.flatMap((unit) => keptNames(earlier.get(unit.id), unit)));
+  const [was, is] = [valuesOf(before), valuesOf(after)];
+  const isKept = (name: string): boolean =>
+    (modules.has(name) && old.has(name)) ||
+    (Boolean(is.get(name)) && is.get(name) === was.get(name));
   return {
     gone: [...old].filter((name) => !now.has(name)),
-    written: [...now].filter((name) => !kept.has(name) && !(modules.has(name) && old.has(name))),
+    written: [...now].filter((name) => !isKept(name)),
   };
 }
 
-/** The names that are known to have equal values in two versions of a unit, in either order. */
-function keptNames(a: Unit | undefined, b: Unit): string[] {
-  const grewFrom = (newer: Unit, older: Unit): boolean =>
-    newer.sameAs !== undefined && [older.version, older.sameAs].includes(newer.sameAs);
-  if (a === undefined || !(grewFrom(a, b) || grewFrom(b, a))) return [];
-  const names = new Set(a.names);
-  return b.names.filter((name) => names.has(name));
+function valuesOf(units: readonly Unit[]): Map<string, string | undefined> {
+  return new Map(
+    units.flatMap(({ names, values }) => names.map((name, at) => [name, values?.[at]])),
+  );
 }
 
 /**

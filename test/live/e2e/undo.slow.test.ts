@@ -82,8 +82,12 @@ check('a value that a cell only showed or named again is not reported as restore
   const { run } = await open('shown.ipynb');
   for (const code of ['model = {"w": 1}', 'model["w"] = 10', 'model', 'model']) await run(code);
   assert.match(await run('%undo'), /No variable was different\. \[2\] changed model; "%undo 1"/);
+  assert.match(await run('%undo 2'), /No variable was different\. \[2\] changed/);
+  assert.match(await run('%states'), /\(now\) .*%undo 2\n/);
+  for (const code of ['model', '[]']) await run(code);
+  assert.match(await run('%undo'), /No variable was different/);
   await run('alias = model');
-  assert.match(await run('%undo'), /after \[5\]\.\nRemoved: alias\.\nFiles/);
+  assert.match(await run('%undo'), /after \[\d+\]\.\nRemoved: alias\.\nFiles/);
   await run('model["w"] = 20; model');
   assert.match(await run('%undo'), /Restored: model\./);
   assert.match(await run('%undo 1'), /Restored: model\./);

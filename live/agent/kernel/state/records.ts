@@ -147,7 +147,7 @@ function knownFields(delta: Delta): Delta {
   const blobOf = ({ hash, bytes, mac, inline }: Blob): Blob =>
     inline === undefined ? { hash, bytes, mac } : { hash, bytes, mac, inline };
   return {
-    units: units.map(({ id, version, kind, names, skeleton, buffers, writes, sameAs }) => {
+    units: units.map(({ id, version, kind, names, skeleton, buffers, writes, values }) => {
       return {
         id,
         version,
@@ -156,7 +156,7 @@ function knownFields(delta: Delta): Delta {
         skeleton: blobOf(skeleton),
         buffers: buffers.map(blobOf),
         ...(writes && { writes }),
-        ...(sameAs !== undefined && { sameAs }),
+        ...(values && { values }),
       };
     }),
     dropped,

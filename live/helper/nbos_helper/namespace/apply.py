@@ -346,6 +346,7 @@ def take_unit(user_ns, registry, loaded):
     roots += [('n', name) for name in names]
     record = UnitRecord(unit['id'], unit['version'], tuple(sorted(roots)))
     record.digest = unit['skeleton']['hash']
+    record.values = dict(zip(unit['names'], unit.get('values', ())))
     record.hashes = [blob['hash'] for blob in unit['buffers']]
     record.classes, record.globals = map(frozenset, outer['refers'])
     record.reasons = dict(outer['reasons'])

@@ -1,9 +1,11 @@
 """The delta: changed units with their blobs, dropped units, what could not be carried."""
 
 import gc
+import hashlib
 import os
 import sys
 import types
+from typing import Any
 
 from .. import wire
 from ..gpu.copies import Copies, PutOff, calls_cuda, watching_cards
@@ -18,8 +20,8 @@ from ..pickling.whole import RandomStates
 from .registry import Registry, UnitRecord, cell_numbers, unreplicated_names
 from ..pickling.shell_parts import parts_of_shell, reduce_shell_part
 from .units import (
-    OUT_BYTES, PatchedDump, dump_all, finish_dump, is_as_known, is_output, join, question_of,
-    smallest_first, values_of,
+    OUT_BYTES, PatchedDump, Question, dump_all, finish_dump, is_as_known, is_output, join,
+    question_of, smallest_first, values_of,
 )
 from .witness import find_witness
 
@@ -61,6 +63,8 @@ class Pass:
         self.declared = {}
         # unit id -> Dump, of units that changed
         self.dump_of = {}
+        # unit id -> the dumps that were joined into it
+        self.parts_of = {}
         self.tracker = None
         self.copies = Copies()
         self.aliases = ()
@@ -105,7 +109,7 @@ class Pass:
         sys.modules.pop(wire.MODULE_NAME, None)
         # Picklers refer to this, so without breaking the ring they would live until a collection.
         for held in (self.dumps, self.dump_of, self.storages, self.storage_at, self.array_at,
-                     self.probed):
+                     self.probed, self.parts_of):
             held.clear()
         self.names = {}
         if self.collects:
@@ -205,8 +209,7 @@ def settle(run, question, group, taken):
         return known, False
     record = UnitRecord(unit_id or 'u' + os.urandom(6).hex(), registry.clock, roots)
     record.travels = known is not None and known.travels
-    if known is not None and known.travels and any(is_as_known(part, known) for part in group):
-        record.same_as = known.same_as or known.version
+    record.values, run.parts_of[record.id] = values_kept(question, group), group
     record.digest = dump.digest
     record.hashes = dump.hashes
     record.classes = frozenset(dump.findings.classes)
@@ -225,11 +228,23 @@ def settle(run, question, group, taken):
     return record, True
 
 
+def values_kept(question: Question, group: list) -> dict[str, str]:
+    """Only a unit that is as it was gets pickled whole, so the hashes of its names still hold."""
+    unit_of = question.run.registry.unit_of
+    wholes = [question.units[unit_of[part.roots[0]]] for part in group if len(part.roots) > 1]
+    return {name: value for known in wholes for name, value in known.values.items()}
+
+
+def value_hash(part: Any) -> str:
+    text = part.digest + ''.join(map(hex_of, part.hashes))
+    return hashlib.sha256(text.encode()).hexdigest()[:16]
+
+
 def take_patch(run, unit_id, patch):
     """The record of a unit that changed a little."""
     record = run.registry.units[unit_id]
     dump = run.dump_of[unit_id] = PatchedDump(record.pickled, patch)
-    record.version, record.same_as = run.registry.clock, None
+    record.version, record.values = run.registry.clock, {}
     record.digest, record.hashes = dump.digest, dump.hashes
     record.nbytes = record.pickled['bytes'] + len(dump.skeleton)
     run.registry.index.update(record)
@@ -334,10 +349,12 @@ def unit_of(run, record):
     skeleton = run.tracker.write_blob(dump.skeleton, dump.digest)
     if 'inline' not in skeleton and type(dump) is not PatchedDump:
         record.pickled = skeleton
+    record.values.update((part.roots[0][1], value_hash(part))
+                         for part in run.parts_of.get(record.id, ()) if len(part.roots) == 1)
     writes = [] if type(dump) is PatchedDump else sorted(dump.findings.writes)
     return {
         **({'writes': writes} if writes else {}),
-        **({'sameAs': record.same_as} if record.same_as else {}),
+        'values': [record.values.get(name, '') for name in names],
         'id': record.id,
         'version': record.version,
         'kind': kind_of(run, names),

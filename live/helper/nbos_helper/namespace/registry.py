@@ -68,7 +68,7 @@ class UnitRecord:
     __slots__ = (
         'id', 'version', 'roots', 'digest', 'hashes', 'classes', 'globals', 'careful', 'reasons',
         'nbytes', 'travels', 'witness', 'pickled', 'is_restless', 'has_refused', 'cards',
-        'is_waiting', 'calls_cuda', 'has_names', 'same_as',
+        'is_waiting', 'calls_cuda', 'has_names', 'values',
     )
 
     def __init__(self, unit_id, version, roots):
@@ -102,8 +102,8 @@ class UnitRecord:
         self.is_waiting = False
         # whether it holds something of a library that may call CUDA
         self.calls_cuda = False
-        # the version since which it has only gained names, or None
-        self.same_as = None
+        # name -> short hash of its value when pickled alone, where that is known
+        self.values = {}
 
 
 class Registry:
