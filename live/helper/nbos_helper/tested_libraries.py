@@ -62,6 +62,7 @@ TESTED: frozenset[str] = frozenset((
     'soundfile',
     'spacy',
     'sqlalchemy',
+    'sqlite3',
     'stable_baselines3',
     'statsmodels',
     'sympy',

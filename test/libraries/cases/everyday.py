@@ -57,3 +57,41 @@ cached = memory.cache(math.factorial)
 print(cached(5), parallel(joblib.delayed(abs)(at) for at in (-1, -2)))
 # %%
 print(cached.check_call_in_cache(5), parallel(joblib.delayed(abs)(at) for at in (-3, -4)))
+
+# case: functions of scipy.special beside multiprocessing
+# libraries: scipy
+import multiprocessing
+from scipy.special import erf, expit
+# %%
+activations = {'sigmoid': expit}
+# %%
+print(activations['sigmoid'](0), erf(0), activations['sigmoid'] is expit)
+
+# case: responses that have been read
+# classes: requests.Response
+import http.server, requests, threading
+def get(**options):
+    class Hello(http.server.BaseHTTPRequestHandler):
+        def log_message(*_): pass
+        def do_GET(self): self.send_response(200); self.end_headers(); self.wfile.write(b'[1, 2]')
+    with http.server.HTTPServer(('127.0.0.1', 0), Hello) as server, requests.Session() as session:
+        session.trust_env = False
+        thread = threading.Thread(target=server.handle_request); thread.start()
+        response = session.get(f'http://127.0.0.1:{server.server_port}', **options)
+        thread.join()
+        return response
+whole = get()
+# %%
+with get(stream=True) as streamed: pieces = list(streamed.iter_content(4))
+# %%
+print(whole.json(), whole.status_code, streamed.ok, pieces)
+
+# case: a streamed response is not read by recording
+# classes: requests.Response
+# pins: still being read
+import io, requests
+response = requests.Response(); response.raw = io.BytesIO(b'body')
+# %%
+print(response.raw.tell())
+# %%
+print(response.content)

@@ -69,6 +69,24 @@ frame.to_sql('days', connection)
 frame.to_sql('days', connection, if_exists='append')
 print(connection.execute('select day from days').fetchall())
 
+# case: SQLite connections keep their mode and pragmas
+# classes: sqlite3.Connection
+import sqlite3
+writer = sqlite3.connect('a b.db', timeout=0.25)
+writer.executescript('''pragma foreign_keys = on; pragma case_sensitive_like = on;
+    create table a(id primary key); create table b(id references a on delete cascade);
+    insert into a values (1); insert into b values (1)''');
+reader, asker = sqlite3.connect('file:a b.db?mode=ro', uri=True), sqlite3.connect('a b.db')
+asker.execute('pragma query_only = on');
+# %%
+writer.executescript('delete from a');
+# %%
+print(writer.execute("select count(*), 'a' like 'A' from b").fetchall())
+print(writer.execute('pragma busy_timeout').fetchall())
+for each in reader, asker:
+    try: each.execute('drop table b')
+    except sqlite3.OperationalError as error: print(error)
+
 # case: DuckDB connection
 # classes: duckdb.DuckDBPyConnection duckdb.DuckDBPyRelation
 # pins: `connection` (duckdb.DuckDBPyConnection)

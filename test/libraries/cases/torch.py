@@ -156,7 +156,7 @@ print(total(model))
 print(traced(torch.ones(2)).tolist())
 
 # case: TorchScript module
-# pins: `scripted`
+# pins: TorchScript module
 # runs: nightly
 # classes: torch.jit.ScriptModule
 model = nn.Linear(2, 2)

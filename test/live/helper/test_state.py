@@ -258,6 +258,25 @@ def test_a_missing_class_is_reported_in_words(tmp_path):
     assert failure['message'].endswith('a class that this value needs has not been loaded')
 
 
+def test_a_value_pickled_as_its_own_name_does_not_load_as_its_placeholder(tmp_path):
+    here, there = Side(tmp_path), Side(tmp_path)
+    code = 'class Only:\n    def __reduce__(self): return "ONLY"\nONLY = Only()'
+    units = here.cell(code, None, {})['delta']['units']
+    update = {'reset': False, 'units': units, 'dropped': [], 'count': 0}
+    for _ in range(2):
+        assert [each['names'] for each in there.apply(update)['failed']] == [['ONLY']]
+
+
+def test_objectified_elements_keep_their_class_and_place(tmp_path):
+    pytest.importorskip('lxml')
+    here, there = Side(tmp_path), Side(tmp_path)
+    code = ('from lxml import objectify\n'
+            'root = objectify.fromstring("<a><c/><b>1</b><b>2</b></a>")\nb = root.b[1]')
+    units = here.cell(code, None, {})['delta']['units']
+    assert there.apply({'reset': False, 'units': units, 'dropped': [], 'count': 0})['failed'] == []
+    assert there.run('assert b + 1 == 3 and b.getparent() is root') == ''
+
+
 def test_a_tree_of_lxml_keeps_its_elements(tmp_path):
     pytest.importorskip('lxml')
     here, there = Side(tmp_path), Side(tmp_path)

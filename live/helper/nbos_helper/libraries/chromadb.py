@@ -30,7 +30,9 @@ def reduce_server(pickler: Any, server: Any) -> tuple:
     if 'bindings' not in vars(server):
         return make_bare, (type(server),)
     if not is_open_on_files(server):
-        return pickler.placeholder('database in memory', 'it cannot be saved')
+        if not database_of(server):
+            return pickler.placeholder('database in memory', 'it cannot be saved')
+        return pickler.placeholder('database', f'{database_of(server)} is not found from here')
     pickler.findings.writes.add(database_of(server))
     client = Call(sys.modules['chromadb'].AdminClient, server.get_settings())
     # On a host without the file, the load must fail before Chroma creates an empty database.

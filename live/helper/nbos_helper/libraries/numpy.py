@@ -1,13 +1,29 @@
-"""NumPy: the global generator and the options. Arrays are in pickling/arrays.py."""
+"""NumPy: ufuncs, the global generator and the options. Arrays are in pickling/arrays.py."""
 
 import sys
+from typing import Any
 
-from ..naming import is_plain, loaded
+from ..naming import is_plain, is_users_module, loaded, module_names, share_freely
 from ..pickling.ended import ends_when, raises, reduce_unusable
-from ..support import ABSENT, adapter
+from ..support import ABSENT, adapter, reduces
+from ..wire import library_object
 
 # An iterator that is closed, or past its end, has no current value.
 ends_when(raises(lambda walk: walk.value, 'ValueError'), 'numpy.nditer')(reduce_unusable)
+
+
+@reduces('numpy.ufunc')
+def reduce_ufunc(pickler: Any, function: Any) -> Any:
+    """SciPy's have no `__module__`, so pickle would name any module, even the notebook's."""
+    share_freely(pickler, function)
+    name = function.__name__
+    if getattr(function, '__module__', None):
+        return NotImplemented
+    for module in ('numpy', 'scipy.special', *list(sys.modules)):
+        if module_names(sys.modules.get(module)).get(name) is function:
+            if not is_users_module(module):
+                return library_object, (module, name)
+    return NotImplemented
 
 
 @adapter('numpy-random')

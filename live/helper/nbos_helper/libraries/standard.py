@@ -15,7 +15,7 @@ from typing import Any
 from ..library_tables import namespace_of
 from ..pickling.calls import Call
 from ..pickling.ended import ends_when, made_and_closed, raises, reduce_ended
-from ..pickling.idle_parts import cursor_facts
+from ..pickling.sqlite import cursor_facts
 from ..pickling.whole import SCALARS
 from ..process_tree import HAS_PROC
 from ..support import ENDED, reduces, registers

@@ -35,6 +35,11 @@ SERVICE_THREADS.add('torch.utils.data._utils.pin_memory')
 ends_when(lambda label: True, 'torch.autograd.profiler.record_function')
 
 
+@reduces('torch.jit._script.ScriptModule')
+def reduce_script_module(pickler: Any, module: Any) -> tuple:
+    return pickler.placeholder('TorchScript module', 'only torch.jit.save can save it')
+
+
 @reduces('torch._C.Generator')
 def reduce_torch_generator(pickler: Any, generator: Any) -> tuple:
     if generator is sys.modules['torch'].default_generator:

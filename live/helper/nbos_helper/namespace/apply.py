@@ -88,6 +88,9 @@ class StateUnpickler(pickle.Unpickler):
         if module == wire.MODULE_NAME:
             return getattr(wire, name)
         if module in BY_NAME_ONLY and name in wire.LOADING.user_ns:
+            # A value that is pickled as its own name would load as its placeholder, and pass.
+            if is_missing(wire.LOADING.registry, name):
+                raise LookupError(f'its pickle only refers to the variable {name}')
             return wire.LOADING.user_ns[name]
         # Not what a cell has put in its place, until the values set in modules come.
         return wire.ORIGINALS.get((module, name)) or super().find_class(module, name)
@@ -306,6 +309,11 @@ class Missing:
 
     def look(self, values):
         return Look([], b'') if all(value is self.placeholder for value in values) else None
+
+
+def is_missing(registry: Any, name: str) -> bool:
+    record = registry.units.get(registry.unit_of.get(('n', name)))
+    return record is not None and type(record.witness) is Missing
 
 
 def mark_missing(user_ns, registry, unit, message):

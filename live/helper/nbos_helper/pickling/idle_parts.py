@@ -6,26 +6,21 @@ still runs with the object, waits for it, or could not be told.
 
 import contextlib
 import contextvars
-import gc
 import os
 import stat
-import sys
-from collections.abc import Iterator
 from typing import Any
 
 from ..buffers.memory import PICKLE_PROTOCOL
 from ..naming import full_name
 from ..wire import (
-    connect_again, ended_cursor, ended_future, ended_generator, idle_pool, make_bare,
-    make_context_variable, make_local, make_lock, make_thread, open_again, set_context_variable,
-    set_factories, set_loose, set_plain,
+    ended_future, ended_generator, idle_pool, make_bare, make_context_variable, make_local,
+    make_lock, make_thread, open_again, set_context_variable, set_loose, set_plain,
 )
 from ..wire.idle import THREAD_STATE
+from .sqlite import cursor_again, database_again, written_database
 
 # A text file up to this size is read to find the place in it.
 TEXT_BYTES = 16 * 1024 * 1024
-# Of a database in memory.
-DATABASE_BYTES = 16 * 1024 * 1024
 # A file that is open for writing is not emptied when it is opened again.
 MODES = {'w': 'r+', 'x': 'r+', 'w+': 'r+', 'x+': 'r+', 'wb': 'rb+', 'xb': 'rb+', 'wb+': 'rb+',
          'xb+': 'rb+'}
@@ -105,91 +100,6 @@ def context_variable_again(variable):
     made = (variable.name, {} if default is missing else {'default': default})
     state = None if value is missing else (value,)
     return make_context_variable, made, state, None, None, set_context_variable
-
-
-def functions_of(connection):
-    return set(connection.execute('select name, narg from pragma_function_list'))
-
-
-@contextlib.contextmanager
-def plain_rows(connection: Any) -> Iterator[None]:
-    factories = connection.row_factory, connection.text_factory
-    set_factories(connection, (None, str))
-    try:
-        yield
-    finally:
-        set_factories(connection, factories)
-
-
-def detects_types(connection: Any) -> bool:
-    """`detect_types` cannot be read back, so two queries show its effect. They read no row."""
-    if connection.execute('select 0 as "a [b]"').description[0][0] == 'a':
-        return True
-    columns = connection.execute(
-        'select t.name, c.name, c.type from sqlite_schema t, pragma_table_xinfo(t.name) c'
-        ' where t.rootpage > 0').fetchall()
-    for table, column, kind in columns:
-        if kind.replace('(', ' ').partition(' ')[0].upper() in sys.modules['sqlite3'].converters:
-            names = tuple(name.replace('"', '""') for name in (column, table))
-            # In a column that is converted, an empty blob becomes None without a call.
-            query = 'select "%s" from "%s" where 0 union all select zeroblob(0)' % names
-            return connection.execute(query).fetchall() == [(None,)]
-    return False
-
-
-def database_obstacle(connection: Any) -> str:
-    """Words that say what a new connection to SQLite would lack, or '' if nothing."""
-    if full_name(type(connection)) != 'sqlite3.Connection':
-        return 'of a subclass'
-    if connection.in_transaction:
-        return 'with uncommitted changes'
-    with plain_rows(connection):
-        (_, _, path), *others = connection.execute('pragma database_list').fetchall()
-        if others:
-            return 'with temporary tables or attached databases'
-        if functions_of(connection) != functions_of(type(connection)(':memory:')):
-            return 'with functions of your own'
-        if detects_types(connection):
-            return 'with detect_types'
-        if not path and database_bytes(connection) > DATABASE_BYTES:
-            return f'with more than {DATABASE_BYTES >> 20} MB in memory'
-    return ''
-
-
-def database_bytes(connection: Any) -> int:
-    query = 'select page_count * page_size from pragma_page_count, pragma_page_size'
-    return connection.execute(query).fetchall()[0][0]
-
-
-def database_again(connection):
-    """A connection to SQLite between two transactions, with what can be asked of it."""
-    if database_obstacle(connection):
-        return None
-    with plain_rows(connection):
-        path, content = connection.execute('pragma database_list').fetchall()[0][2], None
-        if not path:
-            # `serialize` raises for an empty database.
-            content = connection.serialize() if database_bytes(connection) else b''
-    state = (connection.row_factory, connection.text_factory)
-    made = (path, connection.isolation_level, content)
-    return connect_again, made, state, None, None, set_factories
-
-
-def cursor_again(cursor):
-    """A cursor of SQLite lets go of its statement when it has no rows left."""
-    is_plain = full_name(type(cursor)) == 'sqlite3.Cursor' and sys.version_info >= (3, 11)
-    if not is_plain or any(type(each).__name__ == 'Statement' for each in gc.get_referents(cursor)):
-        return None
-    if database_again(cursor.connection) is None:
-        return None
-    return ended_cursor, (cursor.connection, *cursor_facts(cursor))
-
-
-def cursor_facts(cursor: Any) -> tuple:
-    names = tuple(column[0] for column in cursor.description or ())
-    facts = {name: getattr(cursor, name)
-             for name in ('arraysize', 'lastrowid', 'rowcount', 'row_factory')}
-    return names, facts
 
 
 def generator_again(generator):
@@ -291,5 +201,6 @@ def made_again(obj):
 def written_paths(reduction: tuple) -> list:
     """The file that a result of `made_again` opens for writing, if any."""
     make, arguments = reduction[:2]
-    writes = make is connect_again or make is open_again and arguments[1].strip('bt') != 'r'
-    return [os.fsdecode(arguments[0])] if writes and arguments[0] else []
+    writes = make is open_again and arguments[1].strip('bt') != 'r'
+    path = arguments[0] if writes else written_database(reduction)
+    return [os.fsdecode(path)] if path else []

@@ -167,7 +167,6 @@ REDUCERS.update({
     'numpy.random.mtrand.RandomState': reduce_generator,
     'numpy.dtype': share_freely,
     'numpy.generic': share_freely,
-    'numpy.ufunc': share_freely,
     'torch.dtype': share_freely,
     'torch.device': share_freely,
     'torch.Size': share_freely,

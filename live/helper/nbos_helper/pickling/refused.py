@@ -8,7 +8,8 @@ import sys
 from typing import Any
 
 from .calls import Call
-from .idle_parts import database_obstacle, made_again, written_paths
+from .idle_parts import made_again, written_paths
+from .sqlite import database_obstacle
 from ..naming import full_name, type_name
 from ..wire import STREAMS, closed_file, set_plain, standard_stream
 

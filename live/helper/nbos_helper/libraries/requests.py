@@ -1,0 +1,17 @@
+"""Requests: responses."""
+
+from typing import Any
+
+from ..pickling.calls import with_attributes
+from ..support import TRANSIENT, reduces
+
+RESPONSE = 'requests.models.Response'
+TRANSIENT[RESPONSE] = ('raw', 'connection')
+
+
+@reduces(RESPONSE)
+def reduce_response(pickler: Any, response: Any) -> tuple:
+    """A response's own pickle would download the rest of a streamed body."""
+    if not response._content_consumed and not getattr(response.raw, 'closed', True):
+        return pickler.placeholder('response that is still being read', 'it cannot be saved')
+    return with_attributes(response, raw=None, connection=None, _content_consumed=True)
