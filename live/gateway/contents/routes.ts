@@ -9,6 +9,7 @@ import { CHECKPOINT_ID } from './checkpoints.ts';
 import { download } from './download.ts';
 import { ContentsThread, type ShownContent } from './json-thread.ts';
 import { locationOf, messageOf, modelOf, stamp, typeOf, withContent } from './models.ts';
+import { moveSessions } from './moved-sessions.ts';
 import { FileRequestQueue } from './request-queue.ts';
 import { TrustedNotebooks } from './trust.ts';
 import { Uploads } from './uploads.ts';
@@ -50,7 +51,7 @@ const OF_FILE = /^(.+?)\/(?:(trust)|checkpoints(?:\/([\w-]+))?)\/?$/;
 /** Dependencies of the routes that serve users' files. */
 export interface ContentsParts {
   files: UserFiles;
-  service: Pick<KernelService, 'list' | 'sessionOf'>;
+  service: Pick<KernelService, 'list' | 'sessionOf' | 'annotate'>;
   limits: HttpLimits;
   /** the file that stores which notebooks users trust */
   trustFile?: string | undefined;
@@ -260,10 +261,11 @@ async function make({ context, user, path, files, service, limits }: Asked): Pro
   return created(context, true, await files.entry(made));
 }
 
-async function rename({ context, path, files, limits }: Asked): Promise<Response> {
+async function rename({ context, path, files, service, limits }: Asked): Promise<Response> {
   const { path: to } = await readJson(context, RENAME, limits.bodyBytes);
   refuseHidden('rename', path, to);
   await files.move(path, to);
+  await moveSessions(service, context.get('user'), path, to);
   return created(context, false, await files.entry(to));
 }
 

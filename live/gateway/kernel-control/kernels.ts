@@ -13,6 +13,7 @@ import { specForImage, withOwnSpecs } from '../grants/environments.ts';
 import type { Hosts } from '../hosts/hosts.ts';
 import { hostShortage } from '../hosts/shortage.ts';
 import { lossAtShutdown, outlives } from '../kernels/detached.ts';
+import { guessText } from '../kernels/folders.ts';
 import { formerKernels, keptBeyond, kernelToReopen, noteReopened } from '../kernels/kept.ts';
 import { LiveKernel } from '../kernels/kernel.ts';
 import { Life } from '../kernels/life.ts';
@@ -109,9 +110,12 @@ export class Kernels implements KernelService {
     const { folder, notebook: seen } = await locate(
       request.isJob ? { ...request, path: '' } : request,
     );
-    const { notice, guess = '', ...place } = folder;
+    // A laptop's folder can have the very path of one here, and still hold other files.
+    const isOther = request.notebook?.file && request.notebook.file !== seen?.file;
+    const namesake = isOther && folder.notice === '' ? guessText(folder.cwd, 'your folder') : '';
+    const { notice, guess = namesake, ...place } = folder;
     // A file in a folder that was chosen by its name is only a copy of the client's notebook.
-    const notebook = seen && (seen.file === '' || guess !== '') ? (request.notebook ?? seen) : seen;
+    const notebook = seen?.file === '' || guess !== '' ? (request.notebook ?? seen) : seen;
     const file = notebook === undefined ? {} : { file: notebook.file };
     const heir = `${request.user.id}\0${request.successor}`;
     const meta = {
@@ -123,7 +127,7 @@ export class Kernels implements KernelService {
     if (table.get(meta.kernel) !== undefined || table.wasRemoved(meta.kernel))
       throw new NbosError('kernel-exists', `Kernel already exists: ${meta.kernel}`);
     const known = notebook && !request.kernel ? kernelToReopen(table, meta, notebook) : undefined;
-    if (known !== undefined) return this.#reopen(known, meta);
+    if (known !== undefined) return this.#reopen(known, meta, guess);
     const told = { kind: guess ? 'guessed-folder' : 'folder', text: guess || notice } as const;
     return this.#model(await this.#start(meta, told, request));
   }
@@ -228,12 +232,13 @@ export class Kernels implements KernelService {
    * Gives an existing kernel back to its notebook. Reserves the kernel before the first await, so
    * that only one of two concurrent clients gets it.
    */
-  async #reopen(kernel: LiveKernel, wanted: KernelMeta): Promise<KernelModel> {
+  async #reopen(kernel: LiveKernel, wanted: KernelMeta, guess: string): Promise<KernelModel> {
     if (kernel.isKept) this.#options.quotas.admit(kernel.meta);
     kernel.own.activity.claimedUntil = performance.now() + CLAIM_MS;
     kernel.activity.used(Date.now());
     const { path, name, sessionType, jupyterSession, file = '' } = wanted;
-    noteReopened(kernel, file);
+    noteReopened(kernel, wanted);
+    if (guess !== '') kernel.notices.add({ kind: 'guessed-folder', text: guess });
     const fields = { path, name, sessionType, jupyterSession, file, removedAt: 0, detachedAt: 0 };
     const moved = movedTo(kernel.meta, wanted.cwd);
     await this.#note(kernel, { kind: 'annotated', fields: { ...fields, ...moved } });

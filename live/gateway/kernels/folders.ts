@@ -36,6 +36,8 @@ export async function kernelFolder(
   const mayStart = (place: string): boolean =>
     own.some((each) => isIn(place, each)) || !(isContained || isIn(place, workspace));
   const places = [folder, ...behindName(folder, workspace), ...behindName(folder, home)];
+  // This is where `nbos cp FOLDER server:USER` puts the folder of a laptop's notebook.
+  if (path !== '' && isAbsolute(wished)) places.push(join(home, basename(folder)));
   const given = folders === undefined ? {} : { folders };
   if (folder === workspace) return { cwd: home, ...given, notice: '' };
   for (const place of places)
@@ -59,7 +61,7 @@ export async function kernelFolder(
   };
 }
 
-function guessText(used: string, wished: string): string {
+export function guessText(used: string, wished: string): string {
   return `NotebookOS: this kernel works in the server's ${used}. If that is only a copy of ${wished}, nbos cp updates it.\n`;
 }
 

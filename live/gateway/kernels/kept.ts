@@ -14,12 +14,15 @@ export function kernelToReopen(
   notebook: Notebook,
 ): LiveKernel | undefined {
   return [...table]
-    .filter((each) => isFree(each) && isSameNotebook(each.meta, wanted, notebook))
+    .filter((each) => isFree(each, wanted, notebook) && isSameNotebook(each.meta, wanted, notebook))
     .sort((a, b) => b.activity.lastActivityMs - a.activity.lastActivityMs)[0];
 }
 
-/** Whether a notebook may reopen the kernel. Not if it is in use or has a Jupyter session. */
-function isFree(kernel: LiveKernel): boolean {
+/**
+ * Whether a notebook may reopen the kernel. Not if it is in use, or has a Jupyter session by which
+ * clients find it. None finds it once its file has been moved, as by `mv`.
+ */
+function isFree(kernel: LiveKernel, wanted: KernelMeta, { file }: Notebook): boolean {
   const { isOver, isKept, meta, lostQuorum } = kernel;
   const { claimedUntil } = kernel.activity;
   const { links } = kernel.audience;
@@ -27,15 +30,20 @@ function isFree(kernel: LiveKernel): boolean {
   if (isOver || lostQuorum) return false;
   if (isKept || (kernel.isDetached && meta.jupyterSession === '')) return true;
   const isClaimed = links.size > 0 || claimedUntil > performance.now();
-  return everReady && !isClaimed && meta.jupyterSession === '';
+  const isMoved = file !== '' && file === meta.file && wanted.path !== meta.path;
+  return everReady && !isClaimed && (meta.jupyterSession === '' || isMoved);
 }
 
 /** Leaves the notice for the first cell after a notebook has claimed an existing kernel. */
-export function noteReopened({ notices, meta, restarting, line }: LiveKernel, file: string): void {
+export function noteReopened(kernel: LiveKernel, { file = '', cwd }: KernelMeta): void {
+  const { notices, meta, restarting, line } = kernel;
   if (notices.has('forked') && !restarting) return;
-  notices.take();
-  if (!restarting && (line.count > 0 || meta.loss))
+  // A session that only follows its file still has to learn what happened meanwhile.
+  if (kernel.isKept || meta.jupyterSession === '') notices.take();
+  if (restarting) return;
+  if (line.count > 0 || meta.loss)
     notices.add({ kind: 'reopened', loss: meta.loss, isByName: file === '' || file !== meta.file });
+  if (cwd !== meta.cwd) notices.add({ kind: 'moved', from: meta.cwd });
 }
 
 /**

@@ -9,6 +9,8 @@ export type KernelNotice =
   | { kind: 'forked'; notebook: string; when: string }
   /** `loss` names the cells that the last shutdown ended. `isByName`: the file may be another. */
   | { kind: 'reopened'; loss: string | undefined; isByName: boolean }
+  /** The notebook was reopened in another directory. */
+  | { kind: 'moved'; from: string }
   /** A returning host has made a kernel of its outdated log. */
   | { kind: 'set-aside'; host: string; notebook: string }
   | { kind: 'site-ended'; isPython: boolean }
@@ -64,7 +66,7 @@ const CELLS_NAMED = 8;
 /** Whether something is lost or wrong. Only such notices go to stderr, which clients show in red. */
 export function isWarning(notice: KernelNotice): boolean {
   if (notice.kind === 'reopened') return Boolean(notice.loss);
-  return notice.kind !== 'forked' && notice.kind !== 'guessed-folder';
+  return !['forked', 'guessed-folder', 'moved'].includes(notice.kind);
 }
 
 /** Whether a job's log gets the notice. The other kinds are about variables, which no job has. */
@@ -90,6 +92,8 @@ function sentencesOf(notice: Exclude<KernelNotice, { text: string }>): string {
         ? `${back}. ${notice.loss} Cells that begin with "# nbos: detach" continue after a shutdown.`
         : `${back}, with its variables. Restart the kernel to begin without them.`;
     }
+    case 'moved':
+      return `this notebook has moved. If ${notice.from} still exists, the kernel works there until you restart it.`;
     case 'set-aside':
       return (
         `${notice.host} is back, with variables that this kernel went on without. They are kept ` +

@@ -1,4 +1,4 @@
-import { mkdirSync, mkdtempSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'uvu';
@@ -282,6 +282,24 @@ test('a notebook that was renamed before the gateway saw its file gets its kerne
   await use(id);
   await kit.controlPlane.kernels.remove(id);
   assert.is(await open('train.ipynb'), id);
+});
+
+test("a laptop's folder with the path of one on the server is told apart, each time", async () => {
+  start();
+  const { kernels } = kit.controlPlane;
+  const toldOf = async (file: string) => {
+    const { id } = await kernels.create({
+      ...{ spec: 'python3', user: OWNER, env: { KERNEL_WORKING_DIR: folder } },
+      ...{ path: join(folder, 'a.ipynb'), name: '', type: '', id: '' },
+      notebook: { file, isBlank: false },
+    });
+    const { client, cell } = await use(id);
+    await kernels.remove(id);
+    return JSON.stringify(client.of(cell, 'display_data'));
+  };
+  assert.match(await toldOf('1-1'), 'only a copy');
+  assert.match(await toldOf('1-1'), /kernel back.*only a copy/);
+  assert.not.match(await toldOf(fileIdOf(statSync(join(folder, 'a.ipynb')))), 'only a copy');
 });
 
 test('a restart, and nothing before it, follows a notebook into another directory', async () => {

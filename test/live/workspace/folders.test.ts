@@ -67,6 +67,7 @@ test("an ordinary user's kernels start in folders of that user", async () => {
   assert.is(await folder('/home/ann/x', '', ANN), join(own, 'x'));
   assert.match((await folderOf('/Users/ann/x', '', ANN)).guess!, join(own, 'x'));
   assert.is((await folderOf(join(own, 'x'), '', ANN)).guess, undefined);
+  assert.match((await folderOf('/Users/smith/x', 'n.ipynb', ANN)).guess!, join(own, 'x'));
   assert.match((await folderOf('/Users/ann/y', '', ANN)).notice, 'nbos cp FILE server:ann');
   assert.equal((await folderOf('', '', ANN)).folders, ['ann', 'shared']);
   assert.is((await folderOf('', '', ADMIN)).folders, undefined);

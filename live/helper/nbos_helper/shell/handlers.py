@@ -84,9 +84,7 @@ def handle_setup(content):
     if content.get('notebook'):
         HELPER.shell.user_ns['__session__'] = os.environ['JPY_SESSION_NAME'] = content['notebook']
     take_secrets(content.get('secrets') or {})
-    for folder in (content.get('home'), content.get('cwd')):
-        with contextlib.suppress(OSError):
-            os.chdir(folder or '.')
+    enter_directory(content)
     # On the kernel, where the program of a job finds it too.
     HELPER.kernel.nbos_limits = ContainerLimits() if content.get('isContained') else None
     if not START['cwd']:
@@ -103,6 +101,17 @@ def handle_setup(content):
         'pages': TRACKER.pages,
         'skipsAnnouncement': can_skip_announcement(HELPER.kernel),
     }
+
+
+def enter_directory(content: dict) -> None:
+    """A directory that was renamed is found by the notebook's new place."""
+    with contextlib.suppress(OSError):
+        os.chdir(content.get('home') or '.')
+    for folder in filter(None, (content.get('cwd') or '.', content.get('movedTo'))):
+        with contextlib.suppress(OSError):
+            return os.chdir(folder)
+    with noting(f'this kernel cannot enter its directory, and works in {os.getcwd()}'):
+        os.chdir(content['cwd'])
 
 
 def versions_of(*packages):
