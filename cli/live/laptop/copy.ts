@@ -73,7 +73,8 @@ class Copier {
     const there = await this.#entry(to).catch((error) => {
       if (!isNotFound(error)) throw error;
     });
-    const path = there?.type === 'directory' ? posix.join(to, basename(resolve(from))) : to;
+    const isInto = there?.type === 'directory' || (to.endsWith('/') && kindOf(from) !== 'folder');
+    const path = isInto ? posix.join(to, basename(resolve(from))) : to;
     await this.#upload(from, path).catch(async (error: unknown) => {
       if (!isNotFound(error)) throw error;
       const { content } = await this.#client.json<{ content: Entry[] }>(contents(''));

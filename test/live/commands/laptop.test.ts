@@ -2,6 +2,7 @@ import { spawn } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { chmodSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { KernelStatus } from '../../../live/api/admin-types.ts';
@@ -59,6 +60,7 @@ test('a folder goes to the server and comes back byte for byte', async () => {
     assert.ok(readFileSync(join(HOME, 'back', name)).equals(Buffer.from(bytes)), name);
   await refuses(['cp', 'server:gone', HOME], env, /No such file or directory: gone/);
   await refuses(['cp', join(HOME, 'thesis'), 'server:home/x/y'], env, /missing or not yours/);
+  await refuses(['cp', fileURLToPath(import.meta.url), 'server:new/'], env, /missing or not yours/);
   await refuses(['cp', 'a', 'b'], env, /exactly one of the paths/);
   await works(['logout'], env);
   await refuses(['cp', 'server:thesis', HOME], env, /system-not-found/);

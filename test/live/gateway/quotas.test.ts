@@ -49,12 +49,12 @@ test('one kernel too many is refused: which limit, what is used, who can change 
   start({ kernelsPerUser: 1 });
   const id = await create(kit);
   const why = 'An administrator can change that: nbos quota ann --kernels N.';
-  assert.is(await refusal(), `ann has 1 of 1 kernels. ${why}`);
+  assert.is(await refusal(), `ann has 1 of 1 kernels: shut one down first. ${why}`);
   await kit.controlPlane.kernels.remove(id, true);
   await create(kit);
   kit.controlPlane.quotas.set('ann', { kernels: 2 });
   await create(kit);
-  assert.match(await refusal(), /^ann has 2 of 2 kernels\./);
+  assert.match(await refusal(), /^ann has 2 of 2 kernels:/);
 });
 
 test('GPUs of all kernels count together, and kernels without any go on', async () => {
