@@ -88,6 +88,8 @@ export interface NotebookPanel extends Widget {
   readonly sessionContext: {
     readonly name: string;
     readonly isDisposed: boolean;
+    /** false also while a kernel is being started */
+    readonly hasNoKernel: boolean;
     /** `initializing` until the notebook has a kernel, or its start has failed */
     readonly kernelDisplayStatus: string;
     readonly session: { readonly kernel: Kernel | null } | null;

@@ -1,5 +1,12 @@
 import { execFileSync } from 'node:child_process';
-import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import {
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  writeFileSync,
+} from 'node:fs';
 import { join } from 'node:path';
 import type { Page, Route } from 'playwright-core';
 import { suite } from 'uvu';
@@ -124,6 +131,20 @@ check('a page that is loaded after a restart of the gateway follows the running 
   await ann.goto(`${site.url}/lab`);
   await kernelIsIdle(ann, WAIT_MS);
 });
+
+check(
+  'an open page keeps its kernel while the gateway behind nginx restarts',
+  async () => {
+    put('bob/open.ipynb', notebookOf(['print("still", "here")']));
+    const bob = await site.signIn('bob', 'lab/workspaces/open/tree/bob/open.ipynb');
+    await kernelIsIdle(bob, WAIT_MS);
+    await site.restartGateway();
+    await choose(bob, 'Run', 'Run All Cells');
+    await bob.getByText('still here').waitFor();
+    await bob.close();
+  },
+  'lab-latest',
+);
 
 check('a terminal holds no GPU, and outlives a reload and the gateway', async () => {
   const saved = ann.waitForResponse((each) =>
@@ -273,6 +294,48 @@ check('cells that are run before their kernel wait for it, or say that it failed
   await (await runEarly('refused.ipynb')).fulfill({ status: 403, json: { message: 'no' } });
   await bob.getByText('No cell of refused.ipynb was run').waitFor();
   assert.is(await bob.getByText('[*]:').count(), 0);
+  put('bob/unknown.ipynb', notebookOf(['1'], 'conda-env-ml'));
+  await bob.goto(`${site.url}/lab/workspaces/unknown/tree/bob/unknown.ipynb`);
+  await bob.getByRole('dialog').getByRole('combobox').selectOption({ label: 'No Kernel' });
+  await bob
+    .getByRole('dialog')
+    .getByRole('button', { name: /^Select/ })
+    .click();
+  await choose(bob, 'Run', 'Run All Cells');
+  await bob.getByText('No cell of unknown.ipynb was run').waitFor();
+  await bob.close();
+});
+
+check('a kernel follows its folder and its file, also while no tab is open', async () => {
+  const code = 'import os; runs = globals().get("runs", 0) + 1; print(runs, "in", os.getcwd())';
+  const at = (path: string) => join(site.work, 'bob', path);
+  mkdirSync(at('first'));
+  put('bob/first/n.ipynb', notebookOf([code]));
+  const bob = await site.signIn('bob', '');
+  const runIn = async (path: string, shown: string) => {
+    await bob.goto(`${site.url}/lab/workspaces/${path.replace(/\W/g, '')}/tree/bob/${path}`);
+    await kernelIsIdle(bob, WAIT_MS);
+    await choose(bob, 'Run', 'Run All Cells');
+    await bob.getByText(shown).waitFor();
+    await kernelIsIdle(bob, WAIT_MS);
+    await sleep();
+  };
+  const kernel = async () =>
+    (await site.system.status()).kernels.find(({ path }) => path.endsWith('/n.ipynb'))!;
+  const sleep = async () =>
+    site.system.json(`/nbos/kernels/${(await kernel()).id}/sleep`, { method: 'POST', body: '{}' });
+  await runIn('first/n.ipynb', `1 in ${at('first')}`);
+  await bob.goto(`${site.url}/`);
+  const patch = JSON.stringify({ method: 'PATCH', body: '{"path":"bob/second"}' });
+  await bob.evaluate(`fetch('${site.url}/api/contents/bob/first', ${patch}).then(String)`);
+  assert.is((await kernel()).path, 'bob/second/n.ipynb');
+  await runIn('second/n.ipynb', `2 in ${at('second')}`);
+  await bob.goto(`${site.url}/`);
+  renameSync(at('second'), at('third'));
+  await runIn('third/n.ipynb', `3 in ${at('third')}`);
+  renameSync(at('third'), at('fourth'));
+  await choose(bob, 'Run', 'Run All Cells');
+  await bob.getByText('cannot enter its directory').waitFor();
   await bob.close();
 });
 
@@ -385,10 +448,20 @@ check("a running cell's saved output stays when the server is restarted", async 
 });
 
 check('a page says that its user is signed out, and when it can save again', async () => {
-  const bob = await site.signIn('bob', 'lab/workspaces/out');
-  await bob.locator('.jp-Launcher').waitFor();
+  put('bob/out.ipynb', notebookOf(['']));
+  const bob = await site.signIn('bob', '');
+  await bob.addInitScript(`window.sockets = []; WebSocket = class extends WebSocket {
+    constructor(...given) { super(...given); sockets.push(this); }
+  }`);
+  await bob.goto(`${site.url}/lab/workspaces/out/tree/bob/out.ipynb`);
+  await kernelIsIdle(bob, WAIT_MS);
   await bob.context().clearCookies();
+  const givenUp = bob.waitForEvent('console', (line) => line.text().startsWith('Kernel: dead'));
+  // The gateway does this when a token expires.
+  await bob.evaluate('sockets.forEach((each) => each.close())');
+  await givenUp;
   await bob.getByText('You are signed out').waitFor();
+  await bob.getByText('Kernel died unexpectedly').waitFor({ state: 'detached' });
   const opening = bob.context().waitForEvent('page');
   await bob.getByRole('link', { name: 'sign in again' }).click();
   const tab = await opening;

@@ -26,7 +26,7 @@ export function addServedCommands(
 ): void {
   const base = lab.PageConfig.getOption('baseUrl');
   startAtHome(lab, browser).catch(console.warn);
-  watchSignIn(base);
+  watchSignIn(lab, app, base);
   const showJob = addJobsPanel(lab, app, base);
   const add = (id: string, label: string, act: () => Promise<unknown>, more = {}): string => {
     const execute = () => act().catch(({ message }) => lab.showErrorMessage(label, message));

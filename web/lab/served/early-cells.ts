@@ -1,6 +1,7 @@
 import type { CellRun, Lab, NotebookPanel } from '../jupyterlab.ts';
 
 const START_MS = 120_000;
+const NO_KERNEL = 'it has no kernel. Kernel → Change Kernel starts one.';
 
 type Session = NotebookPanel['sessionContext'];
 
@@ -11,7 +12,7 @@ export function waitingExecutor(lab: Lab): { runCell(run: CellRun): Promise<bool
     await started(session);
     waits.delete(session);
     if (!session.session?.kernel && !session.isDisposed)
-      lab.Notification.warning(`No cell of ${session.name} was run: its kernel has not started.`, {
+      lab.Notification.warning(`No cell of ${session.name} was run: ${NO_KERNEL}`, {
         autoClose: false,
       });
   };
@@ -31,7 +32,7 @@ export function waitingExecutor(lab: Lab): { runCell(run: CellRun): Promise<bool
   };
 }
 
-/** Also resolves if the start fails or takes too long. */
+/** Also resolves if the start fails, takes too long, or needs the user's choice of a kernel. */
 function started(session: Session): Promise<void> {
   return new Promise((resolve) => {
     const end = (): void => {
@@ -44,5 +45,8 @@ function started(session: Session): Promise<void> {
     };
     const timer = setTimeout(end, START_MS);
     session.statusChanged.connect(check);
+    // JupyterLab sets the language just before its own call, which ours must not precede.
+    if (session.kernelPreference.language !== undefined)
+      session.initialize().then(() => session.hasNoKernel && end(), end);
   });
 }
