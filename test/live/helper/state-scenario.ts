@@ -7,6 +7,7 @@ import type { Delta, Unit } from '../../../live/log/entries.ts';
  *
  *     === name of the scenario
  *     needs numpy                 modules that both sides must have
+ *     python >= 3.11              the oldest version that it applies to
  *     --- cell [reached=a,b]      code for the executor; its delta goes to the standby
  *     --- fails [reached=a,b]     the same, and the cell raises
  *     --- check                   code that must pass on the standby and on a late joiner
@@ -21,6 +22,7 @@ import type { Delta, Unit } from '../../../live/log/entries.ts';
 export interface Scenario {
   readonly name: string;
   readonly needs: readonly string[];
+  readonly oldest: string;
   readonly steps: readonly Step[];
 }
 
@@ -32,15 +34,16 @@ export interface Step {
 }
 
 export function parseScenarios(text: string): Scenario[] {
-  const scenarios: { name: string; needs: string[]; steps: Step[] }[] = [];
+  const scenarios: { name: string; needs: string[]; oldest: string; steps: Step[] }[] = [];
   let body: string[] | undefined;
   for (const [at, line] of text.split('\n').entries()) {
     const scenario = scenarios.at(-1);
     const step = /^--- (\w+) ?(.*)$/.exec(line);
     if (line.startsWith('=== ')) {
-      scenarios.push({ name: line.slice(4), needs: [], steps: [] });
+      scenarios.push({ name: line.slice(4), needs: [], oldest: '3', steps: [] });
       body = undefined;
     } else if (line.startsWith('needs ')) scenario!.needs.push(...line.slice(6).split(' '));
+    else if (line.startsWith('python >= ')) scenario!.oldest = line.slice(10);
     else if (step !== null) {
       const lines: string[] = [];
       body = lines;

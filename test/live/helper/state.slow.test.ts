@@ -14,15 +14,16 @@ const PYTHONS = [process.env['NBOS_PYTHON'] ?? 'python3', 'python3', '/usr/bin/p
 
 const found = new Map<string, string>();
 
-/** A Python with these modules, '' for none. */
-function pythonWith(needs: readonly string[]): string {
-  const key = needs.join(' ');
-  if (!found.has(key)) found.set(key, PYTHONS.find((each) => has(each, needs)) ?? '');
+/** A Python that can run the scenario, '' for none. */
+function pythonFor(scenario: Scenario): string {
+  const key = [scenario.oldest, ...scenario.needs].join(' ');
+  if (!found.has(key)) found.set(key, PYTHONS.find((each) => canRun(each, scenario)) ?? '');
   return found.get(key)!;
 }
 
-function has(python: string, modules: readonly string[]): boolean {
-  const code = ['sys', ...modules].map((name) => `import ${name}`).join('; ');
+function canRun(python: string, { needs, oldest }: Scenario): boolean {
+  const version = oldest.replace('.', ',');
+  const code = `import ${['sys', ...needs]}; assert sys.version_info >= (${version},)`;
   return spawnSync(python, ['-c', code], { timeout: 60_000 }).status === 0;
 }
 
@@ -40,7 +41,7 @@ for (const file of readdirSync(FOLDER).sort()) {
     rmSync(blobs, { recursive: true, force: true });
   });
   const sidesFor = (scenario: Scenario, python: string): Side[] => {
-    const key = scenario.needs.join(' ');
+    const key = [python, ...scenario.needs].join(' ');
     if (!sides.has(key)) {
       const argv = [WORKER, blobs, ...scenario.needs];
       sides.set(
@@ -51,7 +52,7 @@ for (const file of readdirSync(FOLDER).sort()) {
     return sides.get(key)!;
   };
   for (const scenario of scenarios) {
-    const python = pythonWith(scenario.needs);
+    const python = pythonFor(scenario);
     const missing = python === '' ? `no Python with ${scenario.needs.join(', ') || 'it'}` : '';
     testWithPart(test, missing, scenario.name, () =>
       runScenario(scenario, sidesFor(scenario, python)),

@@ -11,7 +11,7 @@ import enum
 import sys
 import types
 
-from ..class_making import ENUM_INTERNALS, HEAP_TYPE, NOT_ATTRIBUTES, slot_names
+from ..class_making import ENUM_INTERNALS, HEAP_TYPE, IMMUTABLE_TYPE, NOT_ATTRIBUTES, slot_names
 from .functions import NAMED_TYPES
 from ..naming import is_importable, place_of_export, type_name
 from .pickler import StatePickler, pickle_with
@@ -32,7 +32,7 @@ def reduce_class(pickler, cls):
         return NotImplemented
     if place := place_of_export(cls):
         return library_object, place
-    if not cls.__flags__ & HEAP_TYPE:
+    if not cls.__flags__ & HEAP_TYPE or cls.__flags__ & IMMUTABLE_TYPE:
         return pickler.placeholder(f'class {type_name(cls)}', 'it is made by an extension')
     refused = pickler.run.registry.refused_types
     class_id = pickler.run.registry.class_id(cls)

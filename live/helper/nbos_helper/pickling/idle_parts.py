@@ -8,6 +8,7 @@ import contextlib
 import contextvars
 import os
 import stat
+import sys
 from typing import Any
 
 from ..buffers.memory import PICKLE_PROTOCOL
@@ -72,8 +73,12 @@ def pool_again(pool):
         return None
     if not pool._work_queue.empty() and not pool._shutdown:
         return None
-    made = (pool._max_workers, pool._initializer, pool._initargs, pool._shutdown)
-    return idle_pool, made
+    if sys.version_info >= (3, 14):
+        context = pool._create_worker_context()
+        start = context.initializer, context.initargs
+    else:
+        start = pool._initializer, pool._initargs
+    return idle_pool, (pool._max_workers, *start, pool._shutdown)
 
 
 def ended_task(task):
@@ -174,7 +179,7 @@ AGAIN = {
     'asyncio.locks.Condition': loose_part,
     'asyncio.locks.Semaphore': loose_part,
     'asyncio.queues.Queue': loose_part,
-    '_contextvars.ContextVar': context_variable_again,
+    full_name(contextvars.ContextVar): context_variable_again,
     'sqlite3.Connection': database_again,
     'sqlite3.Cursor': cursor_again,
     'builtins.generator': generator_again,

@@ -92,7 +92,10 @@ class ReducerOverride:
             return handler(self, obj)
         try:
             reduced = handler(self, obj)
-        except (RecursionError, SharedLate):
+        # At the end of the stack, Python 3.15 cannot match a tuple of classes.
+        except RecursionError:
+            raise
+        except SharedLate:
             raise
         except BaseException as error:
             return self.refused(obj, error)
@@ -175,7 +178,9 @@ class PatientPickler(ReducerOverride, pickle._Pickler):
         at, memoized, buffers = self.file.tell(), len(self.memo), len(self.findings.buffers)
         try:
             super().save(obj, save_persistent_id)
-        except (RecursionError, SharedLate):
+        except RecursionError:
+            raise
+        except SharedLate:
             raise
         except BaseException as error:
             self.file.seek(at)

@@ -1,5 +1,6 @@
 """Objects that live in their process only, and what users know them as."""
 
+import contextvars
 import enum
 import io
 import operator
@@ -78,9 +79,9 @@ REFUSED = {
     'multiprocessing.pool.Pool': 'process pool',
     'multiprocessing.queues.Queue': 'queue between processes',
     'multiprocessing.connection._ConnectionBase': 'pipe',
-    '_contextvars.ContextVar': 'context variable',
-    '_contextvars.Context': 'context',
-    '_contextvars.Token': 'context token',
+    full_name(contextvars.ContextVar): 'context variable',
+    full_name(contextvars.Context): 'context',
+    full_name(contextvars.Token): 'context token',
     'ipywidgets.widgets.widget.Widget': WIDGET,
     'torch.utils.data.dataloader._BaseDataLoaderIter': 'data loader iterator',
 }
