@@ -257,19 +257,30 @@ export function changedNames(before: readonly Unit[], after: readonly Unit[]) {
       .filter((name) => isVariable(name) && !/^__.*__$/.test(name));
   const [old, now] = [new Set(namesOf(before)), new Set(namesOf(after))];
   const modules = new Set(namesOf(after.filter(({ kind }) => kind === 'modules')));
-  const [was, is] = [valuesOf(before), valuesOf(after)];
+  const stays = (name: string): boolean => old.has(name) && now.has(name);
+  const [was, is] = [valuesOf(before, stays), valuesOf(after, stays)];
   const isKept = (name: string): boolean =>
-    (modules.has(name) && old.has(name)) ||
-    (Boolean(is.get(name)) && is.get(name) === was.get(name));
+    was.has(name) && is.has(name)
+      ? was.get(name) === is.get(name)
+      : modules.has(name) && old.has(name);
   return {
     gone: [...old].filter((name) => !now.has(name)),
     written: [...now].filter((name) => !isKept(name)),
   };
 }
 
-function valuesOf(units: readonly Unit[]): Map<string, string | undefined> {
+/**
+ * Texts that stay equal while a variable keeps its value, and shares objects with the same other
+ * variables: after `b = a` it has changed, even if both were equal.
+ */
+function valuesOf(units: readonly Unit[], counts: (name: string) => boolean): Map<string, string> {
   return new Map(
-    units.flatMap(({ names, values }) => names.map((name, at) => [name, values?.[at]])),
+    units.flatMap(({ names, values = [] }) => {
+      const company = names.filter(counts);
+      return values.flatMap((hash, at): [string, string][] =>
+        hash === '' ? [] : [[names[at]!, `${hash} ${company.length} ${company[0]}`]],
+      );
+    }),
   );
 }
 

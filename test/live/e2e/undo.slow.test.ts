@@ -94,6 +94,19 @@ check('a value that a cell only showed or named again is not reported as restore
   assert.is(await run('print(model)'), "{'w': 1}");
 });
 
+check('a change of a class, of an import or of what is shared is reported', async () => {
+  const { run } = await open('subtle.ipynb');
+  await run('import math as m\nclass Config: rate = 1\np, q = [1], [1]');
+  for (const [code, restored] of [
+    ['import cmath as m', 'm'],
+    ['q = p', '[pq], [pq]'],
+    ['Config.rate = 2', 'Config'],
+  ]) {
+    await run(code!);
+    assert.match(await run('%undo'), new RegExp(`Restored: .*\\b${restored}\\b`), code);
+  }
+});
+
 check('an undo takes back variables, seeds and settings, and can be undone', async () => {
   const { run } = await open('basic.ipynb');
   assert.match(await run('%undo'), /no cell to undo/);

@@ -349,8 +349,10 @@ def unit_of(run, record):
     skeleton = run.tracker.write_blob(dump.skeleton, dump.digest)
     if 'inline' not in skeleton and type(dump) is not PatchedDump:
         record.pickled = skeleton
-    record.values.update((part.roots[0][1], value_hash(part))
-                         for part in run.parts_of.get(record.id, ()) if len(part.roots) == 1)
+    # A name that is bound to a class pickles as its id, whatever the class holds.
+    if len(names) == len(record.roots):
+        record.values.update((part.roots[0][1], value_hash(part))
+                             for part in run.parts_of.get(record.id, ()) if len(part.roots) == 1)
     writes = [] if type(dump) is PatchedDump else sorted(dump.findings.writes)
     return {
         **({'writes': writes} if writes else {}),
