@@ -1,6 +1,6 @@
 import type { Entry, HardState, Message, Snapshot } from '../../core/raft/index.ts';
 import type { JupyterMessage } from '../jupyter/message.ts';
-import type { Blob, LogEntry } from '../log/entries.ts';
+import type { Blob, KernelMeta, LogEntry } from '../log/entries.ts';
 import type {
   AgentFault,
   AgentNotice,
@@ -122,6 +122,8 @@ export interface Blobs {
 
 /** One kernel on this host: its Raft member, state and process. */
 export interface Replica {
+  /** The kernel's metadata, as far as the log has been applied. */
+  readonly latestMeta?: KernelMeta | undefined;
   readonly kernel: string;
   readonly member: number;
   /** Delivers Raft messages. `from` is the sender's host, which this log may not know yet. */

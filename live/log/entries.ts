@@ -87,8 +87,8 @@ export interface KernelMeta {
   env: Readonly<Record<string, string>>;
   cwd: string;
   /**
-   * The directory that the notebook was moved to. Only a restart makes it the `cwd`, because
-   * variables may hold relative paths.
+   * The directory that the notebook was moved to. While the `cwd` exists, only a restart
+   * replaces it, because variables may hold relative paths.
    */
   movedTo?: string;
   /** Top-level workspace folders that the user may access. Absent means all. */

@@ -226,8 +226,9 @@ export class ProcessRuntime implements KernelRuntime {
   }
 
   async #setUp(kernel: BareKernel, secrets: Secrets): Promise<void> {
-    const { meta, blobs, isTemporary } = this.#options;
+    const { blobs, isTemporary, latestMeta } = this.#options;
     const folders = await kernel.process!.folders(blobs);
+    const meta = latestMeta?.() ?? this.#options.meta;
     this.#exchange = new StateExchange(folders, blobs, this.#limits.recordBytes);
     const content = {
       key: meta.stateKey,
@@ -235,7 +236,6 @@ export class ProcessRuntime implements KernelRuntime {
       blobs: (folders.inside ?? folders).shown,
       home: kernel.rights.account === undefined ? '' : kernel.home,
       cwd: meta.cwd,
-      movedTo: meta.movedTo ?? '',
       notebook: meta.path && join(meta.movedTo ?? meta.cwd, basename(meta.path)),
       env: meta.env,
       secrets,

@@ -117,6 +117,8 @@ export interface KernelEvents {
 export interface RuntimeOptions {
   events: KernelEvents;
   meta: KernelMeta;
+  /** A restarted agent starts the process before it has read the log, where `cwd` may change. */
+  latestMeta?: (() => KernelMeta | undefined) | undefined;
   /**
    * Fetches the process's account, environment and secrets from the gateway. If absent, the process
    * gets none. Rejects once `stop` is aborted.

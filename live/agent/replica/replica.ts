@@ -182,6 +182,10 @@ export class KernelReplica implements Replica, GroupMachine {
     return this.#group.member;
   }
 
+  get latestMeta(): KernelMeta | undefined {
+    return this.#log.meta;
+  }
+
   get #log(): KernelLog {
     return this.#table.log;
   }

@@ -378,6 +378,7 @@ export class Replicas {
           const taken = first ? (this.#pooled.get(kernel) ?? '') : '';
           const runtime = {
             meta,
+            latestMeta: () => this.#replicas.get(kernel)?.latestMeta,
             blobs: directory,
             niced: nicedNow,
             events,

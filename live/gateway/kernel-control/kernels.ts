@@ -127,7 +127,7 @@ export class Kernels implements KernelService {
     if (table.get(meta.kernel) !== undefined || table.wasRemoved(meta.kernel))
       throw new NbosError('kernel-exists', `Kernel already exists: ${meta.kernel}`);
     const known = notebook && !request.kernel ? kernelToReopen(table, meta, notebook) : undefined;
-    if (known !== undefined) return this.#reopen(known, meta, guess);
+    if (known !== undefined) return this.#reopen(known, meta, request.user, guess);
     const told = { kind: guess ? 'guessed-folder' : 'folder', text: guess || notice } as const;
     return this.#model(await this.#start(meta, told, request));
   }
@@ -232,17 +232,39 @@ export class Kernels implements KernelService {
    * Gives an existing kernel back to its notebook. Reserves the kernel before the first await, so
    * that only one of two concurrent clients gets it.
    */
-  async #reopen(kernel: LiveKernel, wanted: KernelMeta, guess: string): Promise<KernelModel> {
+  async #reopen(
+    kernel: LiveKernel,
+    wanted: KernelMeta,
+    user: User,
+    guess: string,
+  ): Promise<KernelModel> {
     if (kernel.isKept) this.#options.quotas.admit(kernel.meta);
     kernel.own.activity.claimedUntil = performance.now() + CLAIM_MS;
     kernel.activity.used(Date.now());
     const { path, name, sessionType, jupyterSession, file = '' } = wanted;
-    noteReopened(kernel, wanted);
+    noteReopened(kernel, file);
     if (guess !== '') kernel.notices.add({ kind: 'guessed-folder', text: guess });
     const fields = { path, name, sessionType, jupyterSession, file, removedAt: 0, detachedAt: 0 };
-    const moved = movedTo(kernel.meta, wanted.cwd);
-    await this.#note(kernel, { kind: 'annotated', fields: { ...fields, ...moved } });
+    await this.#note(kernel, { kind: 'annotated', fields });
+    await this.#follow(kernel, wanted.cwd, user);
+    if (kernel.meta.cwd !== wanted.cwd)
+      kernel.notices.add({ kind: 'moved', from: kernel.meta.cwd });
     return this.#model(kernel);
+  }
+
+  /**
+   * Notes that a kernel's notebook is now in `folder`. If the kernel's directory is gone, it was
+   * probably renamed, and the next process must not enter a new directory of the old name.
+   */
+  async #follow(kernel: LiveKernel, folder: string, user: User): Promise<void> {
+    const { cwd, movedTo = cwd } = kernel.meta;
+    if (folder === cwd && folder === movedTo) return;
+    const old = await this.#locate(
+      { ...kernel.meta, path: '', env: { KERNEL_WORKING_DIR: cwd } },
+      user,
+    );
+    const fields = { movedTo: folder, ...(old.folder.cwd !== cwd && { cwd: folder }) };
+    if (!kernel.isOver) await this.#note(kernel, { kind: 'annotated', fields });
   }
 
   /** Waits for a usable process. Gives up when the kernel has failed to start on every host. */
@@ -469,9 +491,8 @@ export class Kernels implements KernelService {
     const { folder, notebook } = await this.#locate(kernel.meta, user);
     if (notebook === undefined) return;
     const file = before.file || notebook.file;
-    const moved = isMoved && folder.notice === '' ? movedTo(kernel.meta, folder.cwd) : {};
-    if (file !== before.file || 'movedTo' in moved)
-      await this.#note(kernel, { kind: 'annotated', fields: { file, ...moved } });
+    if (file !== before.file) await this.#note(kernel, { kind: 'annotated', fields: { file } });
+    if (isMoved && folder.notice === '') await this.#follow(kernel, folder.cwd, user);
   }
 
   sessionOf(id: string): SessionFields {
@@ -515,9 +536,4 @@ function gpusOf(asked: unknown, usual: number): number {
     `KERNEL_GPUS or the kernelspec's nbos.gpus is "${String(asked).slice(0, 40)}"`,
     'Give a number of GPUs, such as 0, 0.5 or 2.',
   );
-}
-
-/** The annotation for a notebook that is now in `folder`; empty if the kernel knows that. */
-function movedTo({ cwd, movedTo = cwd }: KernelMeta, folder: string): { movedTo?: string } {
-  return folder === movedTo ? {} : { movedTo: folder };
 }

@@ -3,6 +3,9 @@ import { basename, dirname, isAbsolute, join, relative, resolve, sep } from 'nod
 import { foldersOf, isIn, makeFolders, type WorkspaceSettings } from '../users/folders.ts';
 import type { CreateKernel } from './service.ts';
 
+/** How many names at the end of a laptop's path are looked for in the user's directory. */
+const DEEPEST_COPY = 6;
+
 /** Where a kernel starts, and what its user is told when that is not the notebook's folder. */
 export interface KernelFolder {
   cwd: string;
@@ -36,8 +39,9 @@ export async function kernelFolder(
   const mayStart = (place: string): boolean =>
     own.some((each) => isIn(place, each)) || !(isContained || isIn(place, workspace));
   const places = [folder, ...behindName(folder, workspace), ...behindName(folder, home)];
-  // This is where `nbos cp FOLDER server:USER` puts the folder of a laptop's notebook.
-  if (path !== '' && isAbsolute(wished)) places.push(join(home, basename(folder)));
+  // This is where `nbos cp FOLDER server:USER` puts a folder at or above a laptop's notebook.
+  if (path !== '' && isAbsolute(wished))
+    places.push(...endsOf(folder).map((end) => join(home, end)));
   const given = folders === undefined ? {} : { folders };
   if (folder === workspace) return { cwd: home, ...given, notice: '' };
   for (const place of places)
@@ -76,6 +80,12 @@ function behindName(folder: string, workspace: string): string[] {
   const names = folder.split(sep);
   const at = names.lastIndexOf(basename(workspace));
   return at < 1 ? [] : [join(workspace, ...names.slice(at + 1))];
+}
+
+/** a/b/c, b/c and c for /a/b/c. */
+function endsOf(folder: string): string[] {
+  const names = folder.split(sep).slice(1).slice(-DEEPEST_COPY);
+  return names.map((_, at) => join(...names.slice(at)));
 }
 
 async function isFolder(path: string, settings: WorkspaceSettings): Promise<boolean> {

@@ -35,15 +35,13 @@ function isFree(kernel: LiveKernel, wanted: KernelMeta, { file }: Notebook): boo
 }
 
 /** Leaves the notice for the first cell after a notebook has claimed an existing kernel. */
-export function noteReopened(kernel: LiveKernel, { file = '', cwd }: KernelMeta): void {
+export function noteReopened(kernel: LiveKernel, file: string): void {
   const { notices, meta, restarting, line } = kernel;
   if (notices.has('forked') && !restarting) return;
   // A session that only follows its file still has to learn what happened meanwhile.
   if (kernel.isKept || meta.jupyterSession === '') notices.take();
-  if (restarting) return;
-  if (line.count > 0 || meta.loss)
+  if (!restarting && (line.count > 0 || meta.loss))
     notices.add({ kind: 'reopened', loss: meta.loss, isByName: file === '' || file !== meta.file });
-  if (cwd !== meta.cwd) notices.add({ kind: 'moved', from: meta.cwd });
 }
 
 /**

@@ -329,13 +329,14 @@ check('a kernel follows its folder and its file, also while no tab is open', asy
   const patch = JSON.stringify({ method: 'PATCH', body: '{"path":"bob/second"}' });
   await bob.evaluate(`fetch('${site.url}/api/contents/bob/first', ${patch}).then(String)`);
   assert.is((await kernel()).path, 'bob/second/n.ipynb');
+  mkdirSync(at('first'));
   await runIn('second/n.ipynb', `2 in ${at('second')}`);
   await bob.goto(`${site.url}/`);
   renameSync(at('second'), at('third'));
   await runIn('third/n.ipynb', `3 in ${at('third')}`);
   renameSync(at('third'), at('fourth'));
   await choose(bob, 'Run', 'Run All Cells');
-  await bob.getByText('cannot enter its directory').waitFor();
+  await bob.getByText('could not start in its directory').waitFor();
   await bob.close();
 });
 
@@ -446,6 +447,26 @@ check("a running cell's saved output stays when the server is restarted", async 
   assert.ok(await isSaved('loss 3')());
   await bob.close();
 });
+
+check(
+  'an awake kernel comes back in its renamed folder after a restart of the server',
+  async () => {
+    mkdirSync(join(site.work, 'bob/draft'));
+    put('bob/draft/n.ipynb', notebookOf(['import os; print("now in", os.getcwd())']));
+    const bob = await site.signIn('bob', 'lab/workspaces/draft/tree/bob/draft/n.ipynb');
+    await kernelIsIdle(bob, WAIT_MS);
+    await bob.goto(`${site.url}/`);
+    const patch = JSON.stringify({ method: 'PATCH', body: '{"path":"bob/final"}' });
+    await bob.evaluate(`fetch('${site.url}/api/contents/bob/draft', ${patch}).then(String)`);
+    mkdirSync(join(site.work, 'bob/draft'));
+    await site.reboot();
+    await bob.goto(`${site.url}/lab/workspaces/final/tree/bob/final/n.ipynb`);
+    await kernelIsIdle(bob, WAIT_MS);
+    await choose(bob, 'Run', 'Run All Cells');
+    await bob.getByText(`now in ${join(site.work, 'bob/final')}`).waitFor();
+    await bob.close();
+  },
+);
 
 check('a page says that its user is signed out, and when it can save again', async () => {
   put('bob/out.ipynb', notebookOf(['']));

@@ -68,6 +68,8 @@ test("an ordinary user's kernels start in folders of that user", async () => {
   assert.match((await folderOf('/Users/ann/x', '', ANN)).guess!, join(own, 'x'));
   assert.is((await folderOf(join(own, 'x'), '', ANN)).guess, undefined);
   assert.match((await folderOf('/Users/smith/x', 'n.ipynb', ANN)).guess!, join(own, 'x'));
+  mkdirSync(join(own, 'x/data'));
+  assert.is(await folder('/Users/smith/x/data', 'n.ipynb', ANN), join(own, 'x/data'));
   assert.match((await folderOf('/Users/ann/y', '', ANN)).notice, 'nbos cp FILE server:ann');
   assert.equal((await folderOf('', '', ANN)).folders, ['ann', 'shared']);
   assert.is((await folderOf('', '', ADMIN)).folders, undefined);

@@ -48,6 +48,9 @@ from .verification import handle_compare, handle_describe
 
 CHANGING_DEBUG_COMMANDS = ('evaluate', 'setVariable', 'setExpression', 'copyToGlobals')
 
+NO_DIRECTORY = ('this process could not start in its directory, so check `%pwd` before you use '
+                'relative paths')
+
 
 def answering(handle):
     """A handler of ipykernel from a function content → content of the answer."""
@@ -104,14 +107,10 @@ def handle_setup(content):
 
 
 def enter_directory(content: dict) -> None:
-    """A directory that was renamed is found by the notebook's new place."""
     with contextlib.suppress(OSError):
         os.chdir(content.get('home') or '.')
-    for folder in filter(None, (content.get('cwd') or '.', content.get('movedTo'))):
-        with contextlib.suppress(OSError):
-            return os.chdir(folder)
-    with noting(f'this kernel cannot enter its directory, and works in {os.getcwd()}'):
-        os.chdir(content['cwd'])
+    with noting(NO_DIRECTORY):
+        os.chdir(content.get('cwd') or '.')
 
 
 def versions_of(*packages):
