@@ -18,6 +18,7 @@ each scenario with what it gave. A scenario is blocks of a command, its code, `-
   wait SECONDS
 """
 
+import contextvars
 import contextlib
 import glob
 import hashlib
@@ -223,7 +224,9 @@ class Pair:
         nbos = {'record': 'c%d' % self.cells, 'count': self.count}
         if 'interrupt' in options:
             seconds = float(options['interrupt'])
-            threading.Timer(seconds, self.kernels[0].manager.interrupt_kernel).start()
+            # Free-threaded Python would give the timer this thread's context, with its event loop.
+            interrupt = self.kernels[0].manager.interrupt_kernel
+            threading.Timer(seconds, contextvars.Context().run, [interrupt]).start()
         reply, shown = self.kernels[0].execute(
             code, nbos, options.get('stdin'), silent=silent, store_history=not silent)
         for output in shown:
