@@ -16,6 +16,8 @@ MADE_BY_HAND = {}
 # id → (module, name) of a library's object of settings, or of a class that its own name does not
 # lead to, because a factory made it. library_tables.py finds both.
 EXPORTS: dict[int, tuple[str, str]] = {}
+# package → id → the name in its `__all__`
+PUBLIC_NAMES: dict[str, dict[int, str]] = {}
 
 
 def type_name(cls, attribute='__qualname__'):
@@ -134,14 +136,20 @@ def place_of_export(value: object) -> 'tuple[str, str] | None':
 
 
 def place_beside_class(name: str, value: object) -> 'tuple[str, str] | None':
-    """Finds an object that the module or package of its class exports under this name."""
+    """Finds an object that the module or package of its class exports."""
     defined = type_name(type(value), '__module__')
     if defined in BY_NAME_ONLY or defined == 'builtins':
         return None
     for module in (defined.partition('.')[0], defined):
         if getattr(sys.modules.get(module), '__dict__', {}).get(name) is value:
             return module, name
-    return None
+    # After `from package import a as b`, only the package's list of exports has the name.
+    package = defined.partition('.')[0]
+    table = module_names(sys.modules.get(package))
+    if package not in PUBLIC_NAMES and type(table.get('__all__')) in (list, tuple):
+        PUBLIC_NAMES[package] = {id(table.get(each)): each for each in table['__all__']}
+    public = PUBLIC_NAMES.get(package, {}).get(id(value))
+    return (package, public) if public and table.get(public) is value else None
 
 
 def is_plain(value):

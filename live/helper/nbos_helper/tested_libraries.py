@@ -22,6 +22,7 @@ TESTED: frozenset[str] = frozenset((
     'flax',
     'gymnasium',
     'h5py',
+    'httpx2',
     'huggingface_hub',
     'imageio',
     'jax',

@@ -67,24 +67,33 @@ activations = {'sigmoid': expit}
 # %%
 print(activations['sigmoid'](0), erf(0), activations['sigmoid'] is expit)
 
-# case: responses that have been read
-# classes: requests.Response
-import http.server, requests, threading
-def get(**options):
+# case: a library's own object under another name
+# libraries: matplotlib
+import matplotlib
+from matplotlib import colormaps as maps
+# %%
+gray = maps['gray']
+# %%
+print(maps is matplotlib.colormaps)
+
+# case: responses that have been read, and their session
+# classes: requests.Response httpx2.Response
+import http.server, httpx2, requests, threading
+session = requests.Session(); session.trust_env = False
+def get(client=session, **options):
     class Hello(http.server.BaseHTTPRequestHandler):
         def log_message(*_): pass
         def do_GET(self): self.send_response(200); self.end_headers(); self.wfile.write(b'[1, 2]')
-    with http.server.HTTPServer(('127.0.0.1', 0), Hello) as server, requests.Session() as session:
-        session.trust_env = False
+    with http.server.HTTPServer(('127.0.0.1', 0), Hello) as server:
         thread = threading.Thread(target=server.handle_request); thread.start()
-        response = session.get(f'http://127.0.0.1:{server.server_port}', **options)
+        response = client.get(f'http://127.0.0.1:{server.server_port}', **options)
         thread.join()
         return response
-whole = get()
+whole, other = get(), get(httpx2, trust_env=False)
 # %%
 with get(stream=True) as streamed: pieces = list(streamed.iter_content(4))
 # %%
-print(whole.json(), whole.status_code, streamed.ok, pieces)
+print(other.json(), get().ok, whole.json(), whole.status_code, streamed.ok, pieces)
 
 # case: a streamed response is not read by recording
 # classes: requests.Response

@@ -1,4 +1,4 @@
-"""Requests: responses."""
+"""Requests: responses and sessions."""
 
 from typing import Any
 
@@ -7,6 +7,8 @@ from ..support import TRANSIENT, reduces
 
 RESPONSE = 'requests.models.Response'
 TRANSIENT[RESPONSE] = ('raw', 'connection')
+# A loaded session opens its connections again.
+TRANSIENT['requests.adapters.HTTPAdapter'] = ('poolmanager', 'proxy_manager')
 
 
 @reduces(RESPONSE)

@@ -4,6 +4,7 @@ import contextlib
 import functools
 import gc
 import operator
+import os
 import sys
 from collections.abc import Iterator
 from typing import Any
@@ -67,6 +68,8 @@ def database_obstacle(connection: Any) -> str:
         (_, _, path), *others = connection.execute('pragma database_list').fetchall()
         if others:
             return 'with temporary tables or attached databases'
+        if path and not os.path.exists(path):
+            return 'whose file was deleted'
         if functions_of(connection) != functions_of(type(connection)(':memory:')):
             return 'with functions or collations of your own'
         if connection.execute('pragma locking_mode').fetchall() == [('exclusive',)]:
