@@ -96,6 +96,9 @@ check('a value that a cell only showed or named again is not reported as restore
 
 check('a change of a class, of an import or of what is shared is reported', async () => {
   const { run } = await open('subtle.ipynb');
+  await run('class Outer:\n    class Inner: size = 1');
+  await run('Outer.Inner.size = 2');
+  assert.match(await run('%undo'), 'Restored: a class.');
   await run('import math as m\nclass Config: rate = 1\np, q = [1], [1]');
   for (const [code, restored] of [
     ['import cmath as m', 'm'],

@@ -69,7 +69,7 @@ def database_obstacle(connection: Any) -> str:
         if others:
             return 'with temporary tables or attached databases'
         if path and not os.path.exists(path):
-            return 'whose file was deleted'
+            return 'whose file was deleted or moved'
         if functions_of(connection) != functions_of(type(connection)(':memory:')):
             return 'with functions or collations of your own'
         if connection.execute('pragma locking_mode').fetchall() == [('exclusive',)]:
