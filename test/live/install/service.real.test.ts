@@ -80,11 +80,13 @@ testWithPart(test, missingServer, 'an installed server outlives crashes and its 
     const record = JSON.parse(await server.run('cat /root/.local/state/nbos/running/*'));
     assert.not.match(await server.run('journalctl'), record.token);
 
-    await server.run('nbos backup /root/daily; nbos uninstall; cp -a /var/lib/nbos /root/copy');
+    // The kernel that was just shut down is on its host or already in the store.
+    await server.run('nbos uninstall; nbos backup /root/daily --data /var/lib/nbos');
+    await server.run('cp -a /var/lib/nbos /root/copy');
     await server.run('rm -r /etc/nbos /var/lib/nbos; userdel nbos');
     const restored = await server.run('nbos restore /root/daily --data /var/lib/nbos');
     assert.match(restored, 'sudo nbos install');
-    await server.run('cp -a /root/copy/hosts /var/lib/nbos; nbos install');
+    await server.run('cp -a /root/copy/{hosts,store} /var/lib/nbos; nbos install');
     await server.run('runuser -u nbos cat /etc/nbos/key.pem; test -e /etc/nbos/installed.sha256');
     assert.match(await cell(server, token, 'print("x is", x)'), 'x is 43');
   }),
