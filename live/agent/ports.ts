@@ -122,7 +122,7 @@ export interface Blobs {
 
 /** One kernel on this host: its Raft member, state and process. */
 export interface Replica {
-  /** The kernel's metadata, as far as the log has been applied. */
+  /** The kernel's metadata after the Raft log entries that this replica has applied so far. */
   readonly latestMeta?: KernelMeta | undefined;
   readonly kernel: string;
   readonly member: number;

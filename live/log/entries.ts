@@ -87,8 +87,8 @@ export interface KernelMeta {
   env: Readonly<Record<string, string>>;
   cwd: string;
   /**
-   * The directory that the notebook was moved to. While the `cwd` exists, only a restart
-   * replaces it, because variables may hold relative paths.
+   * The directory that the notebook was moved to. It becomes the `cwd` when the kernel is
+   * restarted, or at once if the old `cwd` is gone. Until then, variables may hold relative paths.
    */
   movedTo?: string;
   /** Top-level workspace folders that the user may access. Absent means all. */
@@ -455,7 +455,7 @@ export interface Unreplicated {
   reason: string;
   /** The value is already closed or lost, so ending the process loses nothing more. */
   isGone?: boolean;
-  /** The user or the administrator has asked not to save it. */
+  /** The user (with `nbos.exclude`) or the administrator has excluded the variable from saving. */
   isExcluded?: true;
 }
 

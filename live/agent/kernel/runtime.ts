@@ -117,7 +117,10 @@ export interface KernelEvents {
 export interface RuntimeOptions {
   events: KernelEvents;
   meta: KernelMeta;
-  /** A restarted agent starts the process before it has read the log, where `cwd` may change. */
+  /**
+   * Returns the kernel's current metadata. `meta` can have an outdated `cwd`, because a restarted
+   * agent starts the kernel's process before it has replayed the kernel's Raft log.
+   */
   latestMeta?: (() => KernelMeta | undefined) | undefined;
   /**
    * Fetches the process's account, environment and secrets from the gateway. If absent, the process

@@ -78,7 +78,7 @@ export function planUndo(log: KernelLog, target: Target, isReusable: boolean): U
     .map(({ name }) => name)
     .filter((name) => !inTarget.includes(name) && !isSession(name));
   const whole = written.filter((name) => !inTarget.includes(name));
-  // An inner class has no variable, and its undo must not look as if nothing had changed.
+  // No variable names a nested class. List the class, or the undo would report no difference.
   if (whole.length === 0 && changed.some(({ kind }) => kind === 'definition'))
     whole.push('a class');
   return {

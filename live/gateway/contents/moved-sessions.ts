@@ -3,7 +3,7 @@ import { within } from '../../async/within.ts';
 import type { KernelService } from '../kernels/service.ts';
 import type { User } from '../users/people.ts';
 
-/** A kernel whose host is away takes its new path at once, but cannot write it to its log. */
+/** How long a rename waits for kernels to log their new paths, which a silent host delays. */
 const LOGGED_MS = 2_000;
 
 /**

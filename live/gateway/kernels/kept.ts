@@ -19,8 +19,8 @@ export function kernelToReopen(
 }
 
 /**
- * Whether a notebook may reopen the kernel. Not if it is in use, or has a Jupyter session by which
- * clients find it. None finds it once its file has been moved, as by `mv`.
+ * Whether a notebook may reopen the kernel. Not if a client uses the kernel, or can find it by the
+ * path of its Jupyter session. That path is outdated if the notebook's file was moved, as by `mv`.
  */
 function isFree(kernel: LiveKernel, wanted: KernelMeta, { file }: Notebook): boolean {
   const { isOver, isKept, meta, lostQuorum } = kernel;
@@ -38,7 +38,7 @@ function isFree(kernel: LiveKernel, wanted: KernelMeta, { file }: Notebook): boo
 export function noteReopened(kernel: LiveKernel, file: string): void {
   const { notices, meta, restarting, line } = kernel;
   if (notices.has('forked') && !restarting) return;
-  // A session that only follows its file still has to learn what happened meanwhile.
+  // Keep the pending notices of a kernel whose session never ended, since they may report a loss.
   if (kernel.isKept || meta.jupyterSession === '') notices.take();
   if (!restarting && (line.count > 0 || meta.loss))
     notices.add({ kind: 'reopened', loss: meta.loss, isByName: file === '' || file !== meta.file });

@@ -306,7 +306,7 @@ function refuse(usage: UserUsage, kind: QuotaKind, more: number): void {
   const { used, most } = usage[kind];
   if (most === 0 || (more === 0 ? used < most : used + more <= most)) return;
   const taken = more === 0 ? '' : `, and this kernel takes ${more} more`;
-  // JupyterLab shows no hint.
+  // The advice goes into the message, because JupyterLab does not show an error's `hint`.
   const excess = kind === 'kernels' ? ': shut one down first' : taken;
   const { name } = usage;
   throw new NbosError('quota', `${usedUp(name, kind, usage[kind])}${excess}`, hint(name, kind));

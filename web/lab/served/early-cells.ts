@@ -45,7 +45,7 @@ function started(session: Session): Promise<void> {
     };
     const timer = setTimeout(end, START_MS);
     session.statusChanged.connect(check);
-    // JupyterLab sets the language just before its own call, which ours must not precede.
+    // JupyterLab must call `initialize` first. It has done so once the language is set.
     if (session.kernelPreference.language !== undefined)
       session.initialize().then(() => session.hasNoKernel && end(), end);
   });

@@ -88,7 +88,7 @@ class StateUnpickler(pickle.Unpickler):
         if module == wire.MODULE_NAME:
             return getattr(wire, name)
         if module in BY_NAME_ONLY and name in wire.LOADING.user_ns:
-            # A value that is pickled as its own name would load as its placeholder, and pass.
+            # Otherwise the placeholder of a failed load would pass verification as the value.
             if is_missing(wire.LOADING.registry, name):
                 raise LookupError(f'its pickle only refers to the variable {name}')
             return wire.LOADING.user_ns[name]

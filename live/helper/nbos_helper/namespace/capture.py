@@ -229,7 +229,7 @@ def settle(run, question, group, taken):
 
 
 def values_kept(question: Question, group: list) -> dict[str, str]:
-    """Only a unit that is as it was gets pickled whole, so the hashes of its names still hold."""
+    """Reuses the value hashes of unchanged units. Only those are dumped with several roots."""
     unit_of = question.run.registry.unit_of
     wholes = [question.units[unit_of[part.roots[0]]] for part in group if len(part.roots) > 1]
     return {name: value for known in wholes for name, value in known.values.items()}
