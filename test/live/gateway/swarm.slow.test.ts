@@ -15,11 +15,13 @@ const REGRESSIONS = Object.values({
   'a cell that never began fails with its host': [127, 179, 253],
   'Run All goes on after a failure': [36, 44, 86],
   'a replaced log runs its queue again after a reboot': [100_259],
+  'a replaced log returns, whose host had failed unnoticed': [301_900],
 }).flat();
 const JOB_REGRESSIONS = Object.values({
   'a result changes, or a job runs again, under the next gateway': [1, 17],
   'a full disk, a quota or a broken host fails a waiting job': [2, 9, 11],
   'a move to a broken host leaves a kernel without a majority': [102],
+  'a replaced log returns, whose host had failed unnoticed': [300_027],
 }).flat();
 const DISK_REGRESSIONS = Object.values({
   'the only log is deleted because it fails before its first heartbeat': [134, 572],

@@ -177,11 +177,11 @@ export function leave({ kernel, view, effects }: Context, replica: Member): void
  * cell keeps the container, which belongs to the cell's run.
  */
 export function evict(context: Context, replicas: Iterable<Member>): void {
-  const { kernel, view } = context;
+  const { kernel } = context;
   for (const replica of [...replicas]) {
-    // A later gateway must not run the queue of a log that returns after it was replaced.
-    if (kernel.hasOneLog || (kernel.isPerCell && !view.isUp(replica.host)))
-      kernel.life.evicted.push(replica.member);
+    // A later gateway must not run the queue of a log that returns after it was replaced. That also
+    // holds if the log's host seems to be up: it may fail before it has deleted the log.
+    if (kernel.hasOneLog || kernel.isPerCell) kernel.life.evicted.push(replica.member);
     leave(context, replica);
     if (!kernel.isPerCell) loseContainer(context, replica);
   }
