@@ -159,6 +159,13 @@ for (const [kind, draw, play, count] of [
 test('a parked process moves rather than park a neighbour whose cell runs', () =>
   runWithAgents(randomGpuRun(100190)));
 
+test('a parked process that cannot move restarts rather than park such a neighbour', () =>
+  runWithAgents(randomGpuRun(300072)));
+
+test('an idle process restarts rather than such a neighbour is parked', () => {
+  for (const seed of [300229, 300308]) runWithAgents(randomGpuRun(seed));
+});
+
 test('the runs with turns have suspended cells', () => {
   assert.ok(suspensions > 0 || process.env['NBOS_SEED'] !== undefined);
 });

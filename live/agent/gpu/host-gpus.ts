@@ -154,12 +154,13 @@ export class HostGpus {
     const needed = keeper.isParked ? keeper.cards : own;
     const fits = own.length === allocated.length;
     const canMove = this.#memory.moves && keeper.isParked && fits && needed.length === own.length;
-    // A move to the GPUs that the scheduler chose is better than parking a process in mid-cell.
-    const isInUse = (id: number): boolean =>
-      !allocated.includes(id) &&
-      this.#inTheWay(id, kernel, asked).some((other) => this.#isLeasing(other));
-    if (fits && needed.every((id) => allowed.includes(id)))
-      return canMove && own.some(isInUse) ? others : own;
+    // Moving or restarting this process is better than parking another one in mid-cell.
+    const isInUse = (id: number): boolean => this.#interrupts(id, kernel, allocated, asked);
+    if (fits && needed.every((id) => allowed.includes(id))) {
+      if (!keeper.isParked || !needed.some(isInUse)) return own;
+      if (canMove) return others;
+      return keeper.canRestart ? 'restart-process' : own;
+    }
     // Whether a GPU that the scheduler assigned is probably busy only briefly: the other kernel's
     // cell has ended and this agent has not heard yet, or that kernel runs a cell without a GPU.
     const isLate = (id: number): boolean =>
@@ -203,6 +204,7 @@ export class HostGpus {
         this.#leasing(id).length > 0 ? 0 : 1,
         this.#unwelcome.includes(id) ? 1 : 0,
         this.awaitedBy(id).length > 0 && !allocated.includes(id) ? 1 : 0,
+        this.#interrupts(id, kernel, allocated, asked) ? 1 : 0,
         effort[id]!,
         allocated.includes(id) ? 0 : 1,
         turn[id]!,
@@ -210,6 +212,12 @@ export class HostGpus {
       free.push({ id, cost });
     }
     return free.sort((a, b) => compare(a.cost, b.cost) || a.id - b.id).map(({ id }) => id);
+  }
+
+  /** Whether using this GPU would park a process in mid-cell, which the scheduler did not plan. */
+  #interrupts(id: number, kernel: string, allocated: readonly number[], asked: Asked): boolean {
+    const others = allocated.includes(id) ? [] : this.#inTheWay(id, kernel, asked);
+    return others.some((other) => this.#isLeasing(other));
   }
 
   /**
