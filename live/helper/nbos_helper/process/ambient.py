@@ -150,17 +150,26 @@ class SearchPath:
 
 @adapter('cwd', early=True)
 class WorkingDirectory:
+    """An absolute path. A "/./" in it ends the notebook's folder, which may be renamed later."""
+
+    # The notebook's folder, or '' if this process could not enter it.
+    folder = ''
+
     @staticmethod
     def take():
         try:
-            return getcwd()
+            now, folder = getcwd(), WorkingDirectory.folder
         except FileNotFoundError:
             # The directory was deleted, so there is nothing to return to.
             return ABSENT
+        is_inside = folder and f'{now}/'.startswith(f'{folder}/')
+        return f'{folder}/./{now[len(folder) + 1:]}' if is_inside else now
 
     @staticmethod
     def give(value):
-        chdir(value)
+        _, mark, below = value.partition('/./')
+        folder = WorkingDirectory.folder
+        chdir(os.path.join(folder, below) if mark and folder else value)
 
 
 @adapter('environment', early=True)

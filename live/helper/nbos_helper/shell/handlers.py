@@ -18,7 +18,7 @@ from ..support import ON_TAKEOVER
 from .activity import Background
 from .ahead import Loaded, loaded_record, tell_imports
 from ..buffers.blobs import room_fields
-from ..process.ambient import START, remember_start
+from ..process.ambient import START, WorkingDirectory, remember_start
 from ..process.attached import remember_before
 from ..process.executor_only import ExecutorOnly
 from ..process.secrets import take_secrets
@@ -111,6 +111,7 @@ def enter_directory(content: dict) -> None:
         os.chdir(content.get('home') or '.')
     with noting(NO_DIRECTORY):
         os.chdir(content.get('cwd') or '.')
+        WorkingDirectory.folder = os.getcwd()
 
 
 def versions_of(*packages):
