@@ -50,6 +50,7 @@ TESTED: frozenset[str] = frozenset((
     'polars',
     'pyarrow',
     'pydantic',
+    'pyro',
     'pytorch_lightning',
     'requests',
     'rich',

@@ -94,6 +94,7 @@ whole, other = get(), get(httpx2, trust_env=False)
 with get(stream=True) as streamed: pieces = list(streamed.iter_content(4))
 # %%
 print(other.json(), get().ok, whole.json(), whole.status_code, streamed.ok, pieces)
+print(whole.raw.status, whole.raw.closed, streamed.raw.read(decode_content=True))
 
 # case: a streamed response is not read by recording
 # classes: requests.Response

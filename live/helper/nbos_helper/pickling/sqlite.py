@@ -58,6 +58,19 @@ def detects_types(connection: Any) -> bool:
     return False
 
 
+def is_open_here(path: str) -> bool:
+    """Whether this process has a descriptor of the file that is now at `path`."""
+    if not os.path.exists(path):
+        return False
+    file = os.stat(path)
+    for descriptor in os.listdir('/dev/fd'):
+        # The descriptor of the listing itself is closed by now.
+        with contextlib.suppress(OSError):
+            if os.path.samestat(os.fstat(int(descriptor)), file):
+                return True
+    return False
+
+
 def database_obstacle(connection: Any) -> str:
     """Words that say what a new connection to SQLite would lack, or '' if nothing."""
     if full_name(type(connection)) != 'sqlite3.Connection':
@@ -68,8 +81,8 @@ def database_obstacle(connection: Any) -> str:
         (_, _, path), *others = connection.execute('pragma database_list').fetchall()
         if others:
             return 'with temporary tables or attached databases'
-        if path and not os.path.exists(path):
-            return 'whose file was deleted or moved'
+        if path and not is_open_here(path):
+            return 'whose file was deleted, moved or replaced'
         if functions_of(connection) != functions_of(type(connection)(':memory:')):
             return 'with functions or collations of your own'
         if connection.execute('pragma locking_mode').fetchall() == [('exclusive',)]:

@@ -1,0 +1,20 @@
+# loaded: pyro pyro.infer pyro.optim
+
+# case: variational inference goes on with its parameters
+# classes: pyro.infer.SVI pyro.params.param_store.ParamStoreDict pyro.infer.autoguide.AutoNormal
+import pyro, pyro.distributions as dist, torch
+pyro.set_rng_seed(0)
+def model():
+    scale = pyro.param('scale', torch.ones(()), constraint=dist.constraints.positive)
+    pyro.sample('seen', dist.Normal(pyro.sample('mean', dist.Normal(0., 1.)), scale), obs=torch.tensor(3.))
+guide = pyro.infer.autoguide.AutoNormal(model)
+svi = pyro.infer.SVI(model, guide, pyro.optim.Adam({'lr': 0.1}), pyro.infer.Trace_ELBO())
+store = pyro.get_param_store()
+# %%
+print([svi.step() for _ in range(3)])
+# %%
+print([svi.step() for _ in range(3)], pyro.param('scale'), guide.median(), store is pyro.get_param_store())
+# %%
+pyro.clear_param_store()
+# %%
+print(list(store))
