@@ -58,7 +58,7 @@ function servedPluginsOf(lab: Lab): object[] {
     id: 'notebookos:cell-executor',
     description: 'Runs cells that were started before their kernel.',
     provides: lab.INotebookCellExecutor,
-    activate: () => waitingExecutor(lab),
+    activate: (app: Application) => waitingExecutor(lab, app),
   };
   return [commands, executor];
 }

@@ -164,6 +164,7 @@ export interface Command {
 }
 
 export interface Commands {
+  readonly commandExecuted: Signal;
   addCommand(id: string, command: Command): void;
   execute(id: string, args: object): Promise<unknown>;
 }

@@ -1,20 +1,34 @@
-import type { CellRun, Lab, NotebookPanel } from '../jupyterlab.ts';
+import type { Application, CellRun, Lab, NotebookPanel } from '../jupyterlab.ts';
 
 const START_MS = 120_000;
 const NO_KERNEL = 'it has no kernel. Kernel → Change Kernel starts one.';
+const INTERRUPTS = ['notebook:interrupt-kernel', 'kernelmenu:interrupt'];
 
 type Session = NotebookPanel['sessionContext'];
 
 /** JupyterLab skips a cell that is run before its notebook has a kernel. This executor waits. */
-export function waitingExecutor(lab: Lab): { runCell(run: CellRun): Promise<boolean> } {
-  const waits = new WeakMap<Session, Promise<void>>();
-  const wait = async (session: Session): Promise<void> => {
-    await started(session);
+export function waitingExecutor(
+  lab: Lab,
+  app: Application,
+): { runCell(run: CellRun): Promise<boolean> } {
+  const waits = new WeakMap<Session, Promise<boolean>>();
+  const interrupts = new WeakMap<Session, () => void>();
+  app.commands.commandExecuted.connect((_, executed) => {
+    const session = app.shell.currentWidget?.sessionContext;
+    if (session && INTERRUPTS.includes((executed as { id: string }).id))
+      interrupts.get(session)?.();
+  });
+  /** Resolves with whether the waiting cells may run. */
+  const wait = async (session: Session): Promise<boolean> => {
+    const interrupted = new Promise<true>((end) => interrupts.set(session, () => end(true)));
+    const isInterrupted = await Promise.race([started(session), interrupted]);
     waits.delete(session);
+    if (isInterrupted) return false;
     if (!session.session?.kernel && !session.isDisposed)
       lab.Notification.warning(`No cell of ${session.name} was run: ${NO_KERNEL}`, {
         autoClose: false,
       });
+    return Boolean(session.session?.kernel);
   };
   return {
     async runCell(run) {
@@ -24,10 +38,10 @@ export function waitingExecutor(lab: Lab): { runCell(run: CellRun): Promise<bool
       // Cells share one promise, so that they go on in the order in which they were run.
       if (!waits.has(session)) waits.set(session, wait(session));
       cell.model.executionState = 'running';
-      await waits.get(session);
+      const mayRun = await waits.get(session);
       if (cell.isDisposed) return false;
       cell.model.executionState = 'idle';
-      return Boolean(session.session?.kernel) && lab.runCell(run);
+      return mayRun === true && lab.runCell(run);
     },
   };
 }
