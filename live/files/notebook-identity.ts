@@ -27,6 +27,11 @@ export function fileIdOf({ ino, birthtimeMs }: { ino: number; birthtimeMs: numbe
   return birthtimeMs > 0 ? `${ino}-${Math.trunc(birthtimeMs)}` : '';
 }
 
+/** '' if nothing is at `path`. */
+export function fileIdAt(path: string): Promise<string> {
+  return stat(path).then(fileIdOf, none);
+}
+
 function none(): string {
   return '';
 }

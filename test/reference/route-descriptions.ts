@@ -222,7 +222,9 @@ const USERS: Descriptions = {
   },
   'GET /nbos/jobs': { summary: 'List jobs', returns: 'JobStatus[]' },
   'POST /nbos/jobs': {
-    summary: 'Submit a job',
+    summary:
+      'Submit a job; `folder` is the inode and birth time of `cwd` on the client, for a note if the hosts have another',
+    query: ['folder'],
     status: 201,
     returns: 'JobStatus',
     body: JOB_REQUEST,

@@ -4,6 +4,7 @@ import { NbosError } from '../../../core/errors.ts';
 import { JOB_ID, type JobStatus } from '../../../live/api/job-types.ts';
 import { AdminClient } from '../../../live/client/admin-client.ts';
 import { findSystem } from '../../../live/client/running.ts';
+import { fileIdAt } from '../../../live/files/notebook-identity.ts';
 import { type JobRequest, readHints } from '../../../live/gateway/index.ts';
 import {
   type Arguments,
@@ -132,7 +133,12 @@ async function submit(given: Arguments, request: Partial<JobRequest>): Promise<v
     environment: environment.name,
     cwd,
   };
-  const status = await client.json<JobStatus>('/nbos/jobs', { method: 'POST', body });
+  // A laptop's folder can have the very path of one on the server, and still hold other files.
+  const folder = textOf(given, 'cwd') === undefined ? await fileIdAt(cwd) : '';
+  const status = await client.json<JobStatus>(`/nbos/jobs?folder=${folder}`, {
+    method: 'POST',
+    body,
+  });
   const job = new RemoteJob(client, status.id, given);
   if (interruption.signal.aborted) return job.stop('cancel');
   if (isSet(given, 'detach')) return printResult(given, status.id, status);

@@ -7,6 +7,7 @@ import { JOB_SESSION } from '../../api/job-types.ts';
 import { inBackground } from '../../async/background.ts';
 import { Periodic } from '../../async/periodic.ts';
 import type { ControlPlane } from '../control-plane.ts';
+import { copyAdvice } from '../kernels/folders.ts';
 import type { Locate } from '../kernels/notebook.ts';
 import type { User } from '../users/people.ts';
 import type { Users } from '../users/users.ts';
@@ -108,19 +109,31 @@ export class Jobs {
   }
 
   /**
-   * Checks a user's request for a job, then stores and queues the job.
+   * Checks a user's request for a job, then stores and queues the job. `clientFolder` is the file
+   * id that the working directory has on the client's machine.
    * @throws NbosError request-invalid, quota, account-refused, file-unwritable
    */
-  async submit(request: JobRequest & Pick<JobRecord, 'labName'>, user: User): Promise<Job> {
+  async submit(
+    request: JobRequest & Pick<JobRecord, 'labName'>,
+    user: User,
+    clientFolder = '',
+  ): Promise<Job> {
     const { controlPlane, locate } = this.#options;
     const { environment, gpus } = await environmentOf(controlPlane, request, user);
     const env = { KERNEL_WORKING_DIR: request.cwd };
-    const { folder } = await locate({ spec: '', user, env, path: '', name: '', type: '', id: '' });
+    const place = { spec: '', user, env, path: '', name: '', type: '', id: '' };
+    const { folder, folderId } = await locate(place);
     const missing = `the directory ${request.cwd} is not on the hosts, or is not yours`;
     // Refuse a command whose working directory is unavailable: in a fallback directory, it could
     // change the wrong files.
-    if (folder.notice !== '' && request.terminal === undefined)
-      throw new NbosError('request-invalid', missing, `Name another, such as --cwd ${folder.cwd}`);
+    if (folder.notice !== '' && request.terminal === undefined) {
+      // Only a request with a path also finds the copies that `nbos cp` has made.
+      const { cwd, guess } = (await locate({ ...place, path: 'job' })).folder;
+      const hint = guess
+        ? `If ${cwd} is a copy of it, add --cwd ${cwd}`
+        : `Copy it there with nbos cp, or name another, such as --cwd ${cwd}`;
+      throw new NbosError('request-invalid', missing, hint);
+    }
     const open = this.list({ ...user, admin: false }).filter(({ record }) => !record.end).length;
     let id: string;
     do id = randomBytes(4).toString('hex');
@@ -149,6 +162,8 @@ export class Jobs {
     const isAsAsked =
       request.labName === undefined ? folder.cwd === request.cwd : folder.notice === '';
     if (!isAsAsked) job.note(`the working directory is ${folder.cwd}`);
+    else if (clientFolder !== '' && clientFolder !== folderId)
+      job.note(`this job works in the server's ${folder.cwd}. ${copyAdvice('your folder')}`);
     this.#parts.store.changed();
     await this.stored().catch((error) => {
       this.#delete([job]);

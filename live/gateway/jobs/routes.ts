@@ -46,7 +46,8 @@ export function jobRoutes(jobs: Jobs | undefined, limits: HttpLimits): Route[] {
       path: '/nbos/jobs',
       handle: async (context) => {
         const request = await readJson(context, JOB_REQUEST, limits.bodyBytes);
-        return context.json((await jobs.submit(request, context.get('user'))).status(), 201);
+        const job = await jobs.submit(request, context.get('user'), context.req.query('folder'));
+        return context.json(job.status(), 201);
       },
     },
     ofJob('GET', '', (job) => job.status()),

@@ -66,7 +66,11 @@ export async function kernelFolder(
 }
 
 export function guessText(used: string, wished: string): string {
-  return `NotebookOS: this kernel works in the server's ${used}. If that is only a copy of ${wished}, nbos cp updates it.\n`;
+  return `NotebookOS: this kernel works in the server's ${used}. ${copyAdvice(wished)}\n`;
+}
+
+export function copyAdvice(original: string): string {
+  return `If that is only a copy of ${original}, nbos cp updates it.`;
 }
 
 /** The directory of a notebook's path, or the workspace if the path leads outside of it. */

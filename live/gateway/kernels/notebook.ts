@@ -1,20 +1,21 @@
 import { basename, extname, isAbsolute, join } from 'node:path';
-import { type Notebook, notebookAt } from '../../files/notebook-identity.ts';
+import { fileIdAt, type Notebook, notebookAt } from '../../files/notebook-identity.ts';
 import type { KernelMeta } from '../../log/entries.ts';
 import type { WorkspaceSettings } from '../users/folders.ts';
 import { type KernelFolder, kernelFolder, reachedPath } from './folders.ts';
 import type { CreateKernel } from './service.ts';
 
-/** Finds the folder and the notebook of a new kernel. */
+/** Finds the folder and the notebook of a new kernel. `folderId` is as from `fileIdOf`. */
 export type Locate = (
   request: CreateKernel,
-) => Promise<{ folder: KernelFolder; notebook: Notebook | undefined }>;
+) => Promise<{ folder: KernelFolder; folderId?: string; notebook: Notebook | undefined }>;
 
 /** Returns the function that finds a new kernel's working directory and notebook in a workspace. */
 export function locateIn(workspace: WorkspaceSettings, ofAccount?: readonly string[]): Locate {
   return async (request) => {
     const folder = await kernelFolder(request, workspace, ofAccount);
-    return { folder, notebook: await notebookOf(request, folder, workspace) };
+    const folderId = await fileIdAt(reachedPath(folder.cwd, workspace));
+    return { folder, folderId, notebook: await notebookOf(request, folder, workspace) };
   };
 }
 
@@ -47,5 +48,6 @@ export function isSameNotebook(
   // Do not match a blank notebook by path: a new notebook often has the name of one that was
   // renamed or deleted. The copy that a returning host made never had a notebook.
   const awaitsNotebook = known.setAsideFrom !== undefined && known.file === '';
-  return known.path === path && known.cwd === cwd && (!isBlank || awaitsNotebook);
+  const isThere = known.path === path && [known.cwd, known.movedTo].includes(cwd);
+  return isThere && (!isBlank || awaitsNotebook);
 }

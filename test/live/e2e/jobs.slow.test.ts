@@ -4,6 +4,7 @@ import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import {
   existsSync,
+  mkdirSync,
   mkdtempSync,
   readFileSync,
   realpathSync,
@@ -76,6 +77,21 @@ test('a command gets its words, GPUs, secrets and input, and returns bytes and a
   assert.is(code, 3, stderr);
   assert.ok(bytes.equals(input));
   assert.match(stderr, `0,1 sesame ${folder} 1e-3 --help "é😀\n`);
+});
+
+test("a job says when it runs in the server's folder, and names a copy of the client's", async () => {
+  assert.is((await nbos(['run', '--', 'true']).ended).stderr, '');
+  const post = (query: string, cwd: string) =>
+    system.fetch(`/nbos/jobs${query}`, {
+      method: 'POST',
+      body: JSON.stringify({ command: ['true'], cwd }),
+    });
+  const { id } = (await (await post('?folder=1-1', folder)).json()) as JobStatus;
+  const { stdout, stderr } = await nbos(['logs', '--follow', id]).ended;
+  assert.match(stdout + stderr, 'only a copy of your folder');
+  mkdirSync(join(folder, 'thesis'));
+  const refused = await post('', join(folder, 'laptop', 'thesis'));
+  assert.match(await refused.text(), `add --cwd ${join(folder, 'thesis')}`);
 });
 
 test('a missing program gives 127, also in JSON', async () => {
