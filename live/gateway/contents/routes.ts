@@ -51,7 +51,7 @@ const OF_FILE = /^(.+?)\/(?:(trust)|checkpoints(?:\/([\w-]+))?)\/?$/;
 /** Dependencies of the routes that serve users' files. */
 export interface ContentsParts {
   files: UserFiles;
-  service: Pick<KernelService, 'list' | 'sessionOf' | 'annotate'>;
+  service: Pick<KernelService, 'list' | 'sessionOf' | 'annotate' | 'checkNotebook'>;
   limits: HttpLimits;
   /** the file that stores which notebooks users trust */
   trustFile?: string | undefined;
@@ -163,6 +163,8 @@ async function get(asked: Asked): Promise<Response> {
     return context.json({ ...modelOf(entry, as), content, format: 'json' });
   }
   const bytes = await files.read(path, limits.contentsBytes);
+  // JupyterLab reads a notebook just before it joins the session that has the same path.
+  if (as === 'notebook') await asked.service.checkNotebook(path, context.get('user'));
   const hash = wantsHash || as === 'notebook' ? await sha256(bytes) : '';
   const trusted = as === 'notebook' && (await trust.has(asked.user, hash));
   const shown = await thread.show(bytes, { as, format, trusted }).catch(async (error: Error) => {

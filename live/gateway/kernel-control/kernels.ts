@@ -14,7 +14,13 @@ import type { Hosts } from '../hosts/hosts.ts';
 import { hostShortage } from '../hosts/shortage.ts';
 import { lossAtShutdown, outlives } from '../kernels/detached.ts';
 import { guessText } from '../kernels/folders.ts';
-import { formerKernels, keptBeyond, kernelToReopen, noteReopened } from '../kernels/kept.ts';
+import {
+  formerKernels,
+  isUnused,
+  keptBeyond,
+  kernelToReopen,
+  noteReopened,
+} from '../kernels/kept.ts';
 import { LiveKernel } from '../kernels/kernel.ts';
 import { Life } from '../kernels/life.ts';
 import type { LifeEvent } from '../kernels/lifecycle/events.ts';
@@ -242,7 +248,7 @@ export class Kernels implements KernelService {
     kernel.own.activity.claimedUntil = performance.now() + CLAIM_MS;
     kernel.activity.used(Date.now());
     const { path, name, sessionType, jupyterSession, file = '' } = wanted;
-    noteReopened(kernel, file);
+    noteReopened(kernel, file, path);
     if (guess !== '') kernel.notices.add({ kind: 'guessed-folder', text: guess });
     const fields = { path, name, sessionType, jupyterSession, file, removedAt: 0, detachedAt: 0 };
     await this.#note(kernel, { kind: 'annotated', fields });
@@ -493,6 +499,19 @@ export class Kernels implements KernelService {
     const file = before.file || notebook.file;
     if (file !== before.file) await this.#note(kernel, { kind: 'annotated', fields: { file } });
     if (isMoved && folder.notice === '') await this.#follow(kernel, folder.cwd, user);
+  }
+
+  /** Without its session, the kernel goes to the notebook that `kernelToReopen` finds to fit. */
+  async checkNotebook(path: string, user: User): Promise<void> {
+    for (const kernel of [...this.#options.table]) {
+      const { meta } = kernel;
+      if (meta.path !== path || meta.userId !== user.id || !meta.file || !meta.jupyterSession)
+        continue;
+      const { notebook } = await this.#locate(meta, user);
+      if (!notebook?.file || notebook.file === meta.file || kernel.isOver || !isUnused(kernel))
+        continue;
+      await this.#note(kernel, { kind: 'annotated', fields: { jupyterSession: '' } });
+    }
   }
 
   sessionOf(id: string): SessionFields {

@@ -24,22 +24,25 @@ export function kernelToReopen(
  */
 function isFree(kernel: LiveKernel, wanted: KernelMeta, { file }: Notebook): boolean {
   const { isOver, isKept, meta, lostQuorum } = kernel;
-  const { claimedUntil } = kernel.activity;
-  const { links } = kernel.audience;
-  const { everReady } = kernel.life;
   if (isOver || lostQuorum) return false;
   if (isKept || (kernel.isDetached && meta.jupyterSession === '')) return true;
-  const isClaimed = links.size > 0 || claimedUntil > performance.now();
   const isMoved = file !== '' && file === meta.file && wanted.path !== meta.path;
-  return everReady && !isClaimed && (meta.jupyterSession === '' || isMoved);
+  return isUnused(kernel) && (meta.jupyterSession === '' || isMoved);
+}
+
+/** Whether the kernel has started, and no client is connected to it or about to connect. */
+export function isUnused({ life, audience, activity }: LiveKernel): boolean {
+  return life.everReady && audience.links.size === 0 && activity.claimedUntil <= performance.now();
 }
 
 /** Leaves the notice for the first cell after a notebook has claimed an existing kernel. */
-export function noteReopened(kernel: LiveKernel, file: string): void {
+export function noteReopened(kernel: LiveKernel, file: string, path: string): void {
   const { notices, meta, restarting, line } = kernel;
   if (notices.has('forked') && !restarting) return;
-  // Keep the pending notices of a kernel whose session never ended, since they may report a loss.
-  if (kernel.isKept || meta.jupyterSession === '') notices.take();
+  // Keep the pending notices if the notebook was moved or replaced while its kernel went on. They
+  // may report a loss.
+  const isUntouched = file === meta.file && path === meta.path;
+  if (kernel.isKept || (meta.jupyterSession === '' && isUntouched)) notices.take();
   if (!restarting && (line.count > 0 || meta.loss))
     notices.add({ kind: 'reopened', loss: meta.loss, isByName: file === '' || file !== meta.file });
 }

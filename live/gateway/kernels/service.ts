@@ -30,6 +30,8 @@ export interface KernelService {
   restart(kernel: string): Promise<KernelModel>;
   /** Stores the path, name and type of the kernel's Jupyter session, as `user` asks. */
   annotate(kernel: string, session: SessionFields, user?: User): Promise<void>;
+  /** Ends the user's unused session of this path if another file has taken its notebook's place. */
+  checkNotebook(path: string, user: User): Promise<void>;
   /** The kernel's Jupyter session, as `annotate` or `create` stored it with the kernel. */
   sessionOf(kernel: string): SessionFields;
   /** Connects a client, which gets the kernel's state at once and then all broadcasts. */

@@ -102,6 +102,8 @@ export class FakeKernels implements KernelService {
     this.of(kernel).fields = session;
   }
 
+  async checkNotebook(): Promise<void> {}
+
   sessionOf(kernel: string): SessionFields {
     return this.of(kernel).fields;
   }

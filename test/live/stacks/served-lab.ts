@@ -291,6 +291,12 @@ check('cells that are run before their kernel wait for it, or say that it failed
   };
   await (await runEarly('early.ipynb')).continue();
   await bob.getByText('early 42').waitFor();
+  const stopped = await runEarly('stopped.ipynb');
+  await choose(bob, 'Kernel', 'Interrupt Kernel');
+  await bob.getByText('[*]:').first().waitFor({ state: 'detached' });
+  await stopped.continue();
+  await kernelIsIdle(bob, WAIT_MS);
+  assert.is(await bob.getByRole('tabpanel', { name: 'stopped' }).getByText('early 42').count(), 0);
   await (await runEarly('refused.ipynb')).fulfill({ status: 403, json: { message: 'no' } });
   await bob.getByText('No cell of refused.ipynb was run').waitFor();
   assert.is(await bob.getByText('[*]:').count(), 0);
@@ -307,9 +313,11 @@ check('cells that are run before their kernel wait for it, or say that it failed
 });
 
 check('a kernel follows its folder and its file, also while no tab is open', async () => {
-  const code = 'import os; runs = globals().get("runs", 0) + 1; print(runs, "in", os.getcwd())';
+  const code = `import os; runs = globals().get("runs", 0) + 1
+if runs == 1: os.chdir("data")
+print(runs, "in", os.getcwd())`;
   const at = (path: string) => join(site.work, 'bob', path);
-  mkdirSync(at('first'));
+  mkdirSync(at('first/data'), { recursive: true });
   put('bob/first/n.ipynb', notebookOf([code]));
   const bob = await site.signIn('bob', '');
   const runIn = async (path: string, shown: string) => {
@@ -324,19 +332,52 @@ check('a kernel follows its folder and its file, also while no tab is open', asy
     (await site.system.status()).kernels.find(({ path }) => path.endsWith('/n.ipynb'))!;
   const sleep = async () =>
     site.system.json(`/nbos/kernels/${(await kernel()).id}/sleep`, { method: 'POST', body: '{}' });
-  await runIn('first/n.ipynb', `1 in ${at('first')}`);
+  await runIn('first/n.ipynb', `1 in ${at('first/data')}`);
   await bob.goto(`${site.url}/`);
   const patch = JSON.stringify({ method: 'PATCH', body: '{"path":"bob/second"}' });
   await bob.evaluate(`fetch('${site.url}/api/contents/bob/first', ${patch}).then(String)`);
   assert.is((await kernel()).path, 'bob/second/n.ipynb');
-  mkdirSync(at('first'));
-  await runIn('second/n.ipynb', `2 in ${at('second')}`);
+  mkdirSync(at('first/data'), { recursive: true });
+  await runIn('second/n.ipynb', `2 in ${at('second/data')}`);
   await bob.goto(`${site.url}/`);
   renameSync(at('second'), at('third'));
-  await runIn('third/n.ipynb', `3 in ${at('third')}`);
+  await runIn('third/n.ipynb', `3 in ${at('third/data')}`);
   renameSync(at('third'), at('fourth'));
   await choose(bob, 'Run', 'Run All Cells');
   await bob.getByText('could not start in its directory').waitFor();
+  await bob.close();
+});
+
+check("a new notebook in the place of a moved one does not get that one's kernel", async () => {
+  const code = 'runs = globals().get("runs", 0) + 1; print("run", runs)';
+  const at = (path: string) => join(site.work, 'bob', path);
+  const bob = await site.signIn('bob', '');
+  const open = async (name: string) => {
+    await bob.goto(`${site.url}/lab/workspaces/${crypto.randomUUID()}/tree/bob/${name}`);
+    await kernelIsIdle(bob, WAIT_MS);
+  };
+  const run = async (shown: string) => {
+    await choose(bob, 'Run', 'Run All Cells');
+    await bob.getByText(shown).waitFor();
+    await kernelIsIdle(bob, WAIT_MS);
+    await bob.goto(`${site.url}/`);
+  };
+  const kernels = async () =>
+    (await site.system.status()).kernels.filter(({ path }) => path === 'bob/old.ipynb');
+  put('bob/old.ipynb', notebookOf([code]));
+  await open('old.ipynb');
+  await run('run 1');
+  // As `git checkout` does.
+  put('bob/part', notebookOf([code]));
+  renameSync(at('part'), at('old.ipynb'));
+  await open('old.ipynb');
+  await run('or an earlier notebook of its name');
+  renameSync(at('old.ipynb'), at('moved.ipynb'));
+  put('bob/old.ipynb', notebookOf(['']));
+  await open('old.ipynb');
+  assert.is((await kernels()).length, 2);
+  await open('moved.ipynb');
+  await run('run 3');
   await bob.close();
 });
 
