@@ -2,6 +2,7 @@ import type { DelayStep, RunStep } from '../core/cell-steps.ts';
 import { formatDuration } from '../core/config/duration.ts';
 import { reasonText } from '../core/reasons.ts';
 import type { KernelStatus } from '../live/api/admin-types.ts';
+import { plainPath } from '../live/api/session-path.ts';
 import type { CellView } from './model/view.ts';
 
 /** Labels of notebook states, in sort order: the most active first. */
@@ -17,7 +18,7 @@ export const STATE_WORDS = {
 
 /** A notebook's display name: its path, else the start of its kernel id. */
 export function nameOf({ path, id }: { path: string; id: string }): string {
-  return path === '' ? `kernel ${id.slice(0, 8)}` : path;
+  return path === '' ? `kernel ${id.slice(0, 8)}` : plainPath(path);
 }
 
 /** The size of a kernel's saved variables; '' if unknown (in the past) or if none can be saved. */

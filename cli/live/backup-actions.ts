@@ -83,7 +83,7 @@ export async function restore(given: Arguments): Promise<void> {
     'Remove those who have left since the backup: nbos token remove NAME.',
     'Secrets are not in a backup, so users must set theirs again.',
     ...missingSecrets.map(({ user, names }) => `  ${user} lacks ${names.join(', ')}`),
-    `Variables of notebooks come back from where they are: ${placesOf(backup.state)}.`,
+    `Variables are not in a backup. Notebooks get them back only if they are still ${placesOf(backup.state)}.`,
     backup.outside?.[CHECKSUMS] === undefined
       ? `Start the gateway: nbos gateway --data ${data}`
       : `Start the server, once "data" in ${SITE_FILE} names ${data}: sudo nbos install`,
@@ -106,5 +106,5 @@ function peopleIn(path: string, { files }: Backup) {
 
 function placesOf({ hosts, store, stores = [store] }: Backup['state']): string {
   const named = hosts.length === 0 ? 'on its hosts' : `on the hosts ${hosts.join(', ')}`;
-  return store === 'none' ? named : `${named}, and in ${stores.join(' and ')}`;
+  return store === 'none' ? named : `${named}, or in ${stores.join(' and ')}`;
 }

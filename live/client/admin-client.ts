@@ -19,6 +19,7 @@ import type {
   TokenRecord,
   UserUsage,
 } from '../api/admin-types.ts';
+import { plainPath } from '../api/session-path.ts';
 import { MOST_MOVE_MS } from '../limits.ts';
 import type { ForkAnswer, ForkRequest } from '../wire/fork.ts';
 import { STANDBY } from '../wire/leadership.ts';
@@ -280,8 +281,7 @@ const WAYS: readonly Fits[] = [
   ({ id, path }, word) => id.startsWith(word) || endsWithPath(path, word),
   // Let an absolute path match by suffix: the gateway's paths are relative to the workspace.
   ({ path }, word) => isAbsolute(word) && endsWithPath(word, path),
-  // VS Code adds random ids to the name of a notebook's session.
-  ({ path }, word) => endsWithPath(path.replace(/-jvsc-[\da-f-]+(?=\.ipynb$)/, ''), word),
+  ({ path }, word) => endsWithPath(plainPath(path), word),
 ];
 
 /**

@@ -6,6 +6,7 @@ import type {
   SystemStatus,
 } from '../../../live/api/admin-types.ts';
 import { fullDiskText } from '../../../live/api/disks.ts';
+import { plainPath } from '../../../live/api/session-path.ts';
 import { lagOf, pinsOf } from '../../../live/log/pins.ts';
 import { shortNumber, textTable } from '../../../traces/files/text-table.ts';
 
@@ -54,7 +55,7 @@ function hostNote({ note, unguardedGpus, hasSimulatedGpus }: HostStatus): string
 export function kernelsText(kernels: readonly KernelStatus[]): string {
   const rows = kernels.map((kernel) => [
     kernel.id.slice(0, SHORT_ID),
-    kernel.path || kernel.spec,
+    plainPath(kernel.path) || kernel.spec,
     kernel.user,
     kernel.state,
     placesOf(kernel),

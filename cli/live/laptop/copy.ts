@@ -74,7 +74,7 @@ class Copier {
       if (!isNotFound(error)) throw error;
     });
     const isInto = there?.type === 'directory' || (to.endsWith('/') && kindOf(from) !== 'folder');
-    const path = isInto ? posix.join(to, basename(resolve(from))) : to;
+    const path = isInto ? posix.join(to, basename(resolve(from))) : to.replace(/\/+$/, '');
     await this.#upload(from, path).catch(async (error: unknown) => {
       if (!isNotFound(error)) throw error;
       const { content } = await this.#client.json<{ content: Entry[] }>(contents(''));
@@ -104,6 +104,8 @@ class Copier {
       );
     });
     const isFolder = statSync(to, { throwIfNoEntry: false })?.isDirectory();
+    if (!isFolder && to.endsWith('/') && entry.type !== 'directory')
+      throw new NbosError('file-not-found', `cp: ${to} is not a folder`, `Make it: mkdir -p ${to}`);
     const path = isFolder ? join(to, posix.basename(from)) : to;
     if (entry.type === 'directory') this.#note('note: the server does not list hidden files');
     await this.#download(entry, path);

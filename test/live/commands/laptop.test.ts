@@ -61,6 +61,7 @@ test('a folder goes to the server and comes back byte for byte', async () => {
   await refuses(['cp', 'server:gone', HOME], env, /No such file or directory: gone/);
   await refuses(['cp', join(HOME, 'thesis'), 'server:home/x/y'], env, /missing or not yours/);
   await refuses(['cp', fileURLToPath(import.meta.url), 'server:new/'], env, /missing or not yours/);
+  await refuses(['cp', 'server:thesis/sub/empty', `${HOME}/new/`], env, /new\/ is not a folder/);
   await refuses(['cp', 'a', 'b'], env, /exactly one of the paths/);
   await works(['logout'], env);
   await refuses(['cp', 'server:thesis', HOME], env, /system-not-found/);
