@@ -40,6 +40,7 @@ TESTED: frozenset[str] = frozenset((
     'numba',
     'numpy',
     'omegaconf',
+    'openai',
     'optax',
     'optuna',
     'packaging',

@@ -105,3 +105,25 @@ response = requests.Response(); response.raw = io.BytesIO(b'body')
 print(response.raw.tell())
 # %%
 print(response.content)
+
+# case: a client of OpenAI's API
+# classes: openai.OpenAI openai.AsyncOpenAI
+import http.server, json, openai, threading
+client = openai.OpenAI(api_key='dummy', max_retries=0, default_headers={'x-mine': '1'})
+later, closed = openai.AsyncOpenAI(api_key='dummy', timeout=7), openai.OpenAI(api_key='dummy')
+closed.close()
+def ask():
+    class Echo(http.server.BaseHTTPRequestHandler):
+        def log_message(*_): pass
+        def do_GET(self):
+            self.send_response(200); self.send_header('content-type', 'application/json'); self.end_headers()
+            self.wfile.write(json.dumps({'id': self.headers['authorization'] + self.headers['x-mine']}).encode())
+    with http.server.HTTPServer(('127.0.0.1', 0), Echo) as server:
+        thread = threading.Thread(target=server.handle_request); thread.start()
+        model = client.with_options(base_url=f'http://127.0.0.1:{server.server_port}').models.retrieve('m')
+        thread.join()
+        return model
+# %%
+first = ask()
+# %%
+print(first.id, ask().id, later.timeout, later.is_closed(), closed.is_closed())

@@ -34,3 +34,16 @@ bar.set_label('value')
 # %%
 image.set_clim(0, 20)
 print(pixels(figure), norm.vmax, bar.vmax)
+
+# case: an animation is saved again
+# classes: matplotlib.animation.FuncAnimation
+import matplotlib.pyplot as plt
+from matplotlib.animation import FuncAnimation
+figure, drawn = plt.figure(figsize=(1, 1)), []
+animation = FuncAnimation(figure, lambda at: drawn.append(at), frames=[3, 4, 5])
+plt.close()
+# %%
+animation.save('a.gif', writer='pillow')
+# %%
+animation.save('a.gif', writer='pillow')
+print(drawn)

@@ -1,18 +1,32 @@
-"""Matplotlib: callbacks, settings and colormaps."""
+"""Matplotlib: callbacks, animations, settings and colormaps."""
 
+import inspect
 import itertools
 import pickle
 import types
 import warnings
+from typing import Any
 
 from ..buffers.memory import PICKLE_PROTOCOL
 from ..kernel import HELPER
 from ..library_tables import LIBRARIES, Table
 from ..naming import is_of_library, is_plain, loaded
+from ..pickling.calls import with_attributes
 from ..problems import noting
-from ..support import ABSENT, SERVICE_THREADS, adapter, place, reduces
+from ..support import ABSENT, SERVICE_THREADS, TRANSIENT, adapter, place, reduces
 
 SERVICE_THREADS.add('matplotlib')
+ANIMATION = 'matplotlib.animation.FuncAnimation'
+TRANSIENT[ANIMATION] = ('frame_seq',)
+
+
+@reduces(ANIMATION)
+def reduce_animation(pickler: Any, animation: Any) -> tuple:
+    """Only a window plays `frame_seq`. A repeating animation renews it when it is empty."""
+    frames = animation.frame_seq
+    is_unplayed = inspect.isgenerator(frames) and inspect.getgeneratorstate(frames) == 'GEN_CREATED'
+    is_renewed = is_unplayed and animation._repeat
+    return with_attributes(animation, frame_seq=iter(()) if is_renewed else frames)
 
 
 @reduces('matplotlib.cbook.CallbackRegistry')
