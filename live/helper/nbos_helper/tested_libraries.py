@@ -80,6 +80,7 @@ TESTED: frozenset[str] = frozenset((
     'tqdm',
     'transformers',
     'trl',
+    'urllib3',
     'wandb',
     'xarray',
     'xgboost',

@@ -77,8 +77,10 @@ gray = maps['gray']
 print(maps is matplotlib.colormaps)
 
 # case: responses that have been read, and their session
-# classes: requests.Response httpx2.Response
-import http.server, httpx2, requests, threading
+# classes: requests.Response httpx2.Response urllib3.PoolManager urllib3.HTTPResponse
+import http.server, httpx2, requests, threading, types, urllib3
+manager = urllib3.PoolManager()
+plain = types.SimpleNamespace(get=lambda url: manager.request('GET', url))
 session = requests.Session(); session.trust_env = False
 def get(client=session, **options):
     class Hello(http.server.BaseHTTPRequestHandler):
@@ -89,11 +91,12 @@ def get(client=session, **options):
         response = client.get(f'http://127.0.0.1:{server.server_port}', **options)
         thread.join()
         return response
-whole, other = get(), get(httpx2, trust_env=False)
+whole, other, low = get(), get(httpx2, trust_env=False), get(plain)
 # %%
 with get(stream=True) as streamed: pieces = list(streamed.iter_content(4))
 # %%
 print(other.json(), get().ok, whole.json(), whole.status_code, streamed.ok, pieces)
+print(low.data, get(plain).status, whole.connection is session.adapters['http://'])
 print(whole.raw.status, whole.raw.closed, streamed.raw.read(decode_content=True))
 
 # case: a streamed response is not read by recording

@@ -18,3 +18,14 @@ print([svi.step() for _ in range(3)], pyro.param('scale'), guide.median(), store
 pyro.clear_param_store()
 # %%
 print(list(store))
+
+# case: a sampler runs again
+# classes: pyro.infer.MCMC
+import pyro, pyro.distributions as dist
+pyro.set_rng_seed(0)
+kernel = pyro.infer.NUTS(lambda: pyro.sample('a', dist.Normal(0., 1.)))
+mcmc = pyro.infer.MCMC(kernel, num_samples=3, warmup_steps=3, disable_progbar=True)
+# %%
+mcmc.run()
+# %%
+print(mcmc.get_samples(), mcmc.run(), mcmc.get_samples())

@@ -1,8 +1,20 @@
-"""urllib3: responses that were read to their end, such as the `raw` of one of Requests."""
+"""urllib3: pool managers, and responses that were read to their end."""
 
 from typing import Any
 
+from ..pickling.calls import Call, with_attributes
 from ..pickling.ended import ends_when, reduce_ended
+from ..support import TRANSIENT, reduces
+
+MANAGER = 'urllib3.poolmanager.PoolManager'
+TRANSIENT[MANAGER] = ('pools',)
+
+
+@reduces(MANAGER)
+def reduce_manager(pickler: Any, manager: Any) -> tuple:
+    """A loaded manager opens its connections again."""
+    pools = manager.pools
+    return with_attributes(manager, pools=Call(type(pools), pools._maxsize, pools.dispose_func))
 
 
 @ends_when(lambda response: response.isclosed(), 'urllib3.response.HTTPResponse')
