@@ -116,9 +116,12 @@ export async function withFewerInline(
 
 /** The kinds of saved kernel state in loading order: a later kind may depend on earlier ones. */
 const KINDS = ['definition', 'ambient', 'modules', 'names'];
+/** Id of the saved state that says in which directories the user's own modules are. */
+export const IMPORT_FOLDERS = 'ambient:import-folders';
 
 export function inLoadingOrder(units: readonly Unit[]): Unit[] {
-  return [...units].sort((a, b) => KINDS.indexOf(a.kind) - KINDS.indexOf(b.kind));
+  const rank = ({ id, kind }: Unit): number => (id === IMPORT_FOLDERS ? -2 : KINDS.indexOf(kind));
+  return [...units].sort((a, b) => rank(a) - rank(b));
 }
 
 /**

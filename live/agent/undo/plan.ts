@@ -1,4 +1,4 @@
-import { isUnnamed, isVariable } from '../../log/delta.ts';
+import { IMPORT_FOLDERS, isUnnamed, isVariable } from '../../log/delta.ts';
 import type { Delta, Unit } from '../../log/entries.ts';
 import { changedNames } from '../../log/history.ts';
 import type { KernelLog } from '../../log/kernel-log.ts';
@@ -35,7 +35,9 @@ const NEVER_UNDONE = /^ambient:(history-\d+|told|untested|unrepeated)$/;
  * version fully overwrites a newer one. Loading any other setting only adds to what is there.
  */
 const OVERWRITTEN =
-  /^ambient:((numpy-|torch-)?random|imports|cwd|folders|path|environment|user-module)$/;
+  /^ambient:((numpy-|torch-)?random|imports|import-folders|cwd(-identity)?|folders|path|environment|user-module)$/;
+/** A process that is not replaced keeps its modules. */
+const STAYING = [IMPORTS, IMPORT_FOLDERS];
 
 /**
  * Plans an undo to `target`. `isReusable` is true if the process has nothing on a GPU, and the log
@@ -55,7 +57,7 @@ export function planUndo(log: KernelLog, target: Target, isReusable: boolean): U
     !isReusable ||
     pinsOf(log).some(({ kind }) => ['lag', 'unrecorded', 'unverified'].includes(kind)) ||
     unsaved.some(({ name }) => !tracked.has(name)) ||
-    absent.some(({ id, kind }) => kind === 'ambient' && id !== IMPORTS) ||
+    absent.some(({ id, kind }) => kind === 'ambient' && !STAYING.includes(id)) ||
     ![...changed, ...replaced].every(loadsInPlace);
   const reloaded = namesOf(replaced);
   const stays = (name: string): boolean => !replacesProcesses && !reloaded.has(name);
@@ -84,7 +86,9 @@ export function planUndo(log: KernelLog, target: Target, isReusable: boolean): U
   return {
     delta: {
       units: changed.map((unit) => ({ ...unit, version })),
-      dropped: absent.map(({ id }) => id).filter((id) => replacesProcesses || id !== IMPORTS),
+      dropped: absent
+        .map(({ id }) => id)
+        .filter((id) => replacesProcesses || !STAYING.includes(id)),
       unreplicated: [
         ...new Map([...loaded.unreplicated, ...staying].map((each) => [each.name, each])).values(),
       ],
@@ -122,7 +126,7 @@ function isSession(name: string): boolean {
 
 function isSetting(unit: Unit): boolean {
   if (unit.kind !== 'ambient') return !loadsInPlace(unit);
-  return !/:(imports|last-outputs|verification)$/.test(unit.id);
+  return !/:(imports|import-folders|last-outputs|verification)$/.test(unit.id);
 }
 
 function isSame(a: Unit, b: Unit | undefined): boolean {

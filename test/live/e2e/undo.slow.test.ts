@@ -1,5 +1,15 @@
 // time-limit: 600 s
-import { existsSync, mkdtempSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import {
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  realpathSync,
+  renameSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { suite } from 'uvu';
@@ -204,6 +214,20 @@ check('the history is bounded, and survives archiving; named states outlast rest
   assert.match(await run('%states'), /first/);
   await run('%states clear');
   assert.match(await run('%undo first'), /No state is named/);
+});
+
+check('an undo does not enter a new folder that has the former name of its own', async () => {
+  const at = (path: string) => join(workspace, path);
+  mkdirSync(at('before/data'), { recursive: true });
+  const { client } = await system.notebook({ KERNEL_GPUS: '0', KERNEL_WORKING_DIR: at('before') });
+  const run = cellsOf(client);
+  await run('import os; os.chdir("data")');
+  renameSync(at('before'), at('after'));
+  mkdirSync(at('before/data'), { recursive: true });
+  await run('x = 1');
+  assert.match(await run('%undo'), 'x');
+  assert.is(await run('print(os.getcwd())'), realpathSync(at('after/data')));
+  client.close();
 });
 
 check('a fork has the variables, shares their blobs, and outlives its original', async () => {

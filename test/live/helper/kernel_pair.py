@@ -278,6 +278,8 @@ class Pair:
     def bring_up(self, update, may_fail=False):
         result = self.kernels[1].ask('nbos_apply_request', dict(update, count=self.count))
         assert may_fail or result['failed'] == [], result['failed']
+        if result.get('outdated'):
+            self.restore(in_new_process=True)
 
     def stop(self):
         for kernel in self.kernels:

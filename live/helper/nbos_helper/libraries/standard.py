@@ -18,6 +18,7 @@ from ..pickling.ended import ends_when, made_and_closed, raises, reduce_ended
 from ..pickling.sqlite import cursor_facts
 from ..pickling.whole import SCALARS
 from ..process_tree import HAS_PROC
+from ..process.directories import NotebookFolder
 from ..support import ENDED, reduces, registers
 from ..wire import ended_cursor, ended_future, make_bare, set_plain
 
@@ -131,7 +132,8 @@ def reduce_cancelled(pickler: Any, task: Any) -> tuple:
 def is_scan_over(scan: Any) -> bool:
     """`os.scandir` does not tell whether it is closed, but an open one holds a directory open."""
     return HAS_PROC and not any(
-        os.path.isdir(f'/proc/self/fd/{each}') for each in os.listdir('/proc/self/fd'))
+        os.path.isdir(f'/proc/self/fd/{each}') for each in os.listdir('/proc/self/fd')
+        if int(each) != NotebookFolder.descriptor)
 
 
 @ends_when(is_scan_over, 'posix.ScandirIterator')

@@ -18,10 +18,12 @@ from ..gpu.cards import CARDS
 from ..gpu.imports import GPU_IMPORTS
 from ..kernel import HELPER
 from ..library_tables import LIBRARIES
-from ..naming import is_lazy, module_names
+from ..naming import is_lazy, is_users_module, module_names
 from ..packages import packages_at_rest
 from ..problems import Problems, error_text, restoring, saving
 from ..support import ABSENT, ADAPTERS, PROCESS_VARIABLES, SETTINGS, adapter
+from .directories import Identity, NotebookFolder, found_again, identity_of
+from .import_folders import IMPORT_FOLDERS, importing_from_same_folders
 from .secrets import with_secrets, without_secrets
 
 # Keys of the environment that belong to a process or its host.
@@ -48,7 +50,7 @@ class AmbientRecord:
 
 AMBIENT = AmbientRecord()
 # Of the start, so that only changes are sent.
-START = {'environment': {}, 'path': [], 'cwd': '', 'modules': frozenset()}
+START = {'environment': {}, 'path': [], 'modules': frozenset()}
 
 
 def remember_start():
@@ -56,7 +58,7 @@ def remember_start():
     START['environment'] = dict(os.environ)
     Environment.seen = [None, {}]
     START['path'] = list(sys.path)
-    START['cwd'] = getcwd()
+    NotebookFolder.remember()
     START['modules'] = frozenset(sys.modules)
     LIBRARIES.start(KERNEL_PACKAGES | {'sys', 'builtins', '__main__'})
     for name, take, give, early in ADAPTERS:
@@ -127,10 +129,11 @@ def give_settings_again() -> None:
 
 def reset_ambient():
     """As at the start, for what was set since. The rest is set when its unit is applied."""
+    AMBIENT.values.pop('cwd-identity', None)
     for name, take, give, early in ADAPTERS:
         if name in ('environment', 'path', 'cwd', *SETTINGS):
             with restoring(state_name(name)):
-                give(START[name] if name in ('path', 'cwd') else {})
+                give({'path': START['path'], 'cwd': NotebookFolder.now()}.get(name, {}))
                 AMBIENT.values[name] = take()
 
 
@@ -148,28 +151,34 @@ class SearchPath:
         importlib.invalidate_caches()
 
 
+@adapter('cwd-identity', early=True)
+class DirectoryIdentity:
+    """Apart from 'cwd', because earlier releases expect only a path there."""
+
+    @staticmethod
+    def take() -> 'Identity | None':
+        path = WorkingDirectory.take()
+        return identity_of(path) if path else ABSENT
+
+    @staticmethod
+    def give(value: Identity) -> None:
+        """`WorkingDirectory` reads the value from the record."""
+
+
 @adapter('cwd', early=True)
 class WorkingDirectory:
-    """An absolute path. A "/./" in it ends the notebook's folder, which may be renamed later."""
-
-    # The notebook's folder, or '' if this process could not enter it.
-    folder = ''
-
     @staticmethod
     def take():
         try:
-            now, folder = getcwd(), WorkingDirectory.folder
+            return getcwd()
         except FileNotFoundError:
             # The directory was deleted, so there is nothing to return to.
             return ABSENT
-        is_inside = folder and f'{now}/'.startswith(f'{folder}/')
-        return f'{folder}/./{now[len(folder) + 1:]}' if is_inside else now
 
     @staticmethod
     def give(value):
-        _, mark, below = value.partition('/./')
-        folder = WorkingDirectory.folder
-        chdir(os.path.join(folder, below) if mark and folder else value)
+        identity = AMBIENT.values.get('cwd-identity')
+        chdir(found_again(identity) if identity and identity[0] == value else value)
 
 
 @adapter('environment', early=True)
@@ -248,12 +257,34 @@ def import_waiting() -> None:
     before = []
     for name, take, give, _ in ADAPTERS:
         with restoring(state_name(name)):
-            before += [] if name == 'imports' else [(name, take(), take, give)]
+            before += [] if name in ('imports', 'import-folders') else [(name, take(), take, give)]
     Imports.give(list(GPU_IMPORTS.waiting))
     for name, value, take, give in before:
         with restoring(state_name(name)):
             if value is not ABSENT and take() != value:
                 give(value)
+
+
+@adapter('import-folders', early=True)
+class FoldersOfImports:
+    # The last list of imports, and the user's own modules in it.
+    seen: tuple = ((), ())
+
+    @staticmethod
+    def take() -> 'dict[str, Identity] | None':
+        names = Imports.take() or ()
+        if names is not FoldersOfImports.seen[0]:
+            FoldersOfImports.seen = names, tuple(filter(is_users_module, names))
+        waiting = {name: each for name, each in IMPORT_FOLDERS.loaded.items()
+                   if name in GPU_IMPORTS.waiting}
+        return {**waiting, **IMPORT_FOLDERS.of_modules(FoldersOfImports.seen[1])} or ABSENT
+
+    @staticmethod
+    def give(value: dict[str, Identity]) -> None:
+        before = AMBIENT.values.get('import-folders') or {}
+        IMPORT_FOLDERS.loaded = value
+        IMPORT_FOLDERS.replaced = [name for name in before.keys() & value.keys()
+                                   if found_again(before[name]) != found_again(value[name])]
 
 
 @adapter('imports', early=True)
@@ -290,7 +321,7 @@ class Imports:
         if not missing:
             return
         with packages_at_rest(), few_collections(), GPU_IMPORTS.refused(), \
-                LIBRARIES.repeating_imports():
+                LIBRARIES.repeating_imports(), importing_from_same_folders():
             for name in missing:
                 # A unit that needs a missing module reports it when the unit is loaded.
                 with contextlib.suppress(BaseException):

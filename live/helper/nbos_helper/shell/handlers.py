@@ -9,6 +9,7 @@ import platform
 import sys
 import time
 from collections.abc import Callable
+from pathlib import Path
 
 from ..cell_names import ALL_NAMES, names_reached
 from ..problems import MAY_LOSE_SETTINGS, noting
@@ -18,7 +19,8 @@ from ..support import ON_TAKEOVER
 from .activity import Background
 from .ahead import Loaded, loaded_record, tell_imports
 from ..buffers.blobs import room_fields
-from ..process.ambient import START, WorkingDirectory, remember_start
+from ..process.ambient import remember_start
+from ..process.directories import NotebookFolder
 from ..process.attached import remember_before
 from ..process.executor_only import ExecutorOnly
 from ..process.secrets import take_secrets
@@ -90,7 +92,9 @@ def handle_setup(content):
     enter_directory(content)
     # On the kernel, where the program of a job finds it too.
     HELPER.kernel.nbos_limits = ContainerLimits() if content.get('isContained') else None
-    if not START['cwd']:
+    if not NotebookFolder.path:
+        # `%cd -` must not lead to where a prewarmed process was started.
+        HELPER.shell.history_manager.dir_hist[:] = [Path.cwd()]
         guard_environment()
         search_user_site()
         add_startup_folder()
@@ -111,7 +115,6 @@ def enter_directory(content: dict) -> None:
         os.chdir(content.get('home') or '.')
     with noting(NO_DIRECTORY):
         os.chdir(content.get('cwd') or '.')
-        WorkingDirectory.folder = os.getcwd()
 
 
 def versions_of(*packages):

@@ -25,6 +25,7 @@ from ..kernel import (
     no_warnings,
 )
 from ..process.libraries import Changes
+from ..process.import_folders import IMPORT_FOLDERS, importing_from_same_folders
 from ..process.own_modules import reload_changed
 from ..packages import LOADED_PACKAGES
 from .backlog import BACKLOG
@@ -306,13 +307,18 @@ def apply_update(update):
         kind == 'c' and unit in update['dropped'] for (kind, _), unit in REGISTRY.unit_of.items())
     # Libraries look for `get_ipython` when they are imported, as in a cell.
     with HELPER.lock, no_interrupts(), no_output(), HELPER.shell.builtin_trap, \
-            contexts_aside(), refusing_imports(update.get('hungImports', ())):
+            contexts_aside(), refusing_imports(update.get('hungImports', ())), \
+            importing_from_same_folders():
         if update['reset']:
             Problems.unrestored.clear()
             reset_ambient()
             forget_set_up()
             forget_users_names()
+        IMPORT_FOLDERS.replaced = []
         failed = apply_ambient(units, early=True)
+        # An undo leaves modules as they are, rather than end the process.
+        if IMPORT_FOLDERS.replaced and not update.get('keepsExcluded'):
+            return {'failed': [], 'outdated': IMPORT_FOLDERS.replaced}
         import_waiting()
         reload_changed()
         result = apply_state(HELPER.shell.user_ns, update, REGISTRY, TRACKER.read_blob)
