@@ -1,7 +1,9 @@
-import { readFile, stat } from 'node:fs/promises';
+import { readdir, readFile, stat } from 'node:fs/promises';
+import { join } from 'node:path';
 
 /** Larger notebooks are not checked for being blank. */
 const BLANK_BYTES = 16_384;
+const MOST_BESIDE = 1_000;
 
 /** The notebook that a kernel is requested for. */
 export interface Notebook {
@@ -9,6 +11,8 @@ export interface Notebook {
   file: string;
   /** none of the notebook's cells has any code yet */
   isBlank: boolean;
+  /** the file ids of the notebooks in the same folder */
+  beside?: readonly string[];
 }
 
 /** Undefined if `path` is no file. */
@@ -30,6 +34,13 @@ export function fileIdOf({ ino, birthtimeMs }: { ino: number; birthtimeMs: numbe
 /** '' if nothing is at `path`. */
 export function fileIdAt(path: string): Promise<string> {
   return stat(path).then(fileIdOf, none);
+}
+
+/** The file ids of a folder's first notebooks. */
+export async function notebookIdsIn(folder: string): Promise<string[]> {
+  const names = await readdir(folder).catch(() => []);
+  const notebooks = names.filter((name) => name.endsWith('.ipynb')).slice(0, MOST_BESIDE);
+  return Promise.all(notebooks.map((name) => fileIdAt(join(folder, name))));
 }
 
 function none(): string {

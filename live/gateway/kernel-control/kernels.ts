@@ -1,5 +1,5 @@
 import { randomBytes, randomUUID } from 'node:crypto';
-import { basename, dirname } from 'node:path';
+import { basename, dirname, isAbsolute } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
 import { couldEverFit } from '../../../core/hosts/admission.ts';
 import { JOB_SESSION } from '../../api/job-types.ts';
@@ -493,10 +493,13 @@ export class Kernels implements KernelService {
     await this.#annotated(kernel, { kind: 'annotated', fields }, this.#options.limits.proposeMs);
     // A notebook that was renamed while its kernel started was not found under its first name.
     const isMoved = dirname(path) !== dirname(before.path);
-    if ((before.file && !isMoved) || before.path === '' || user?.id !== before.userId) return;
+    // A client may give the session to another file. An absolute path may be of another machine.
+    const followsPath = path !== before.path && !isAbsolute(path);
+    if (before.file && !isMoved && !followsPath) return;
+    if (before.path === '' || user?.id !== before.userId) return;
     const { folder, notebook } = await this.#locate(kernel.meta, user);
     if (notebook === undefined) return;
-    const file = before.file || notebook.file;
+    const file = (!followsPath && before.file) || notebook.file;
     if (file !== before.file) await this.#note(kernel, { kind: 'annotated', fields: { file } });
     if (isMoved && folder.notice === '') await this.#follow(kernel, folder.cwd, user);
   }

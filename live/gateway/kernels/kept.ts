@@ -13,9 +13,12 @@ export function kernelToReopen(
   wanted: KernelMeta,
   notebook: Notebook,
 ): LiveKernel | undefined {
+  const isBusy = ({ cells }: LiveKernel): number => Number(cells.size > 0);
   return [...table]
     .filter((each) => isFree(each, wanted, notebook) && isSameNotebook(each.meta, wanted, notebook))
-    .sort((a, b) => b.activity.lastActivityMs - a.activity.lastActivityMs)[0];
+    .sort(
+      (a, b) => isBusy(b) - isBusy(a) || b.activity.lastActivityMs - a.activity.lastActivityMs,
+    )[0];
 }
 
 /**

@@ -1,5 +1,10 @@
-import { basename, extname, isAbsolute, join } from 'node:path';
-import { fileIdAt, type Notebook, notebookAt } from '../../files/notebook-identity.ts';
+import { basename, dirname, extname, isAbsolute, join } from 'node:path';
+import {
+  fileIdAt,
+  type Notebook,
+  notebookAt,
+  notebookIdsIn,
+} from '../../files/notebook-identity.ts';
 import type { KernelMeta } from '../../log/entries.ts';
 import type { WorkspaceSettings } from '../users/folders.ts';
 import { type KernelFolder, kernelFolder, reachedPath } from './folders.ts';
@@ -32,19 +37,22 @@ export async function notebookOf(
   if (type === 'console' || extname(path) === '') return undefined;
   const place = reachedPath(join(cwd, basename(path)), settings);
   const found = notice === '' ? await notebookAt(place) : undefined;
-  return found ?? (isAbsolute(path) ? { file: '', isBlank: false } : undefined);
+  if (found !== undefined) return { ...found, beside: await notebookIdsIn(dirname(place)) };
+  return isAbsolute(path) ? { file: '', isBlank: false } : undefined;
 }
 
 /** Whether the existing kernel `known` belongs to the notebook that `wanted` is requested for. */
 export function isSameNotebook(
   known: KernelMeta,
   wanted: KernelMeta,
-  { file, isBlank }: Notebook,
+  { file, isBlank, beside = [] }: Notebook,
 ): boolean {
   const { userId, spec, need, path, cwd } = wanted;
   if (known.userId !== userId || known.spec !== spec || known.file === undefined) return false;
   if (known.need.gpuMillis !== need.gpuMillis) return false;
   if (file !== '' && known.file === file) return true;
+  // The kernel's notebook was renamed, and another file has taken its name.
+  if (known.file !== '' && beside.includes(known.file)) return false;
   // Do not match a blank notebook by path: a new notebook often has the name of one that was
   // renamed or deleted. The copy that a returning host made never had a notebook.
   const awaitsNotebook = known.setAsideFrom !== undefined && known.file === '';

@@ -302,6 +302,17 @@ test("a laptop's folder with the path of one on the server is told apart, each t
   assert.not.match(await toldOf(fileIdOf(statSync(join(folder, 'a.ipynb')))), 'only a copy');
 });
 
+test('a session that a client gives to another file stays with that file', async () => {
+  start();
+  const { kernels, table } = kit.controlPlane;
+  const session = (path: string) => ({ path, name: '', type: 'notebook', id: 's' });
+  const about = { spec: 'python3', user: OWNER, env: { KERNEL_WORKING_DIR: folder } };
+  const { id } = await kernels.create({ ...about, ...session('a.ipynb') });
+  writeFileSync(join(folder, 'b.ipynb'), CODE);
+  await kernels.annotate(id, session('b.ipynb'), OWNER);
+  assert.is(table.get(id)!.meta.file, fileIdOf(statSync(join(folder, 'b.ipynb'))));
+});
+
 test('a restart, and nothing before it, follows a notebook into another directory', async () => {
   start();
   const { kernels, table } = kit.controlPlane;

@@ -314,11 +314,12 @@ check('cells that are run before their kernel wait for it, or say that it failed
 
 check('a kernel follows its folder and its file, also while no tab is open', async () => {
   const code = `import os; runs = globals().get("runs", 0) + 1
-if runs == 1: os.chdir("data")
+if runs == 1: os.chdir("../data")
 print(runs, "in", os.getcwd())`;
   const at = (path: string) => join(site.work, 'bob', path);
   mkdirSync(at('first/data'), { recursive: true });
-  put('bob/first/n.ipynb', notebookOf([code]));
+  mkdirSync(at('first/code'));
+  put('bob/first/code/n.ipynb', notebookOf([code]));
   const bob = await site.signIn('bob', '');
   const runIn = async (path: string, shown: string) => {
     await bob.goto(`${site.url}/lab/workspaces/${path.replace(/\W/g, '')}/tree/bob/${path}`);
@@ -332,16 +333,16 @@ print(runs, "in", os.getcwd())`;
     (await site.system.status()).kernels.find(({ path }) => path.endsWith('/n.ipynb'))!;
   const sleep = async () =>
     site.system.json(`/nbos/kernels/${(await kernel()).id}/sleep`, { method: 'POST', body: '{}' });
-  await runIn('first/n.ipynb', `1 in ${at('first/data')}`);
+  await runIn('first/code/n.ipynb', `1 in ${at('first/data')}`);
   await bob.goto(`${site.url}/`);
   const patch = JSON.stringify({ method: 'PATCH', body: '{"path":"bob/second"}' });
   await bob.evaluate(`fetch('${site.url}/api/contents/bob/first', ${patch}).then(String)`);
-  assert.is((await kernel()).path, 'bob/second/n.ipynb');
+  assert.is((await kernel()).path, 'bob/second/code/n.ipynb');
   mkdirSync(at('first/data'), { recursive: true });
-  await runIn('second/n.ipynb', `2 in ${at('second/data')}`);
+  await runIn('second/code/n.ipynb', `2 in ${at('second/data')}`);
   await bob.goto(`${site.url}/`);
   renameSync(at('second'), at('third'));
-  await runIn('third/n.ipynb', `3 in ${at('third/data')}`);
+  await runIn('third/code/n.ipynb', `3 in ${at('third/data')}`);
   renameSync(at('third'), at('fourth'));
   await choose(bob, 'Run', 'Run All Cells');
   await bob.getByText('could not start in its directory').waitFor();
@@ -378,6 +379,12 @@ check("a new notebook in the place of a moved one does not get that one's kernel
   assert.is((await kernels()).length, 2);
   await open('moved.ipynb');
   await run('run 3');
+  renameSync(at('moved.ipynb'), at('again.ipynb'));
+  put('bob/moved.ipynb', notebookOf([code]));
+  await open('moved.ipynb');
+  await run('run 1');
+  await open('again.ipynb');
+  await run('run 4');
   await bob.close();
 });
 
