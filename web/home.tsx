@@ -24,9 +24,13 @@ export function Home({ status, notebooks }: { status: SystemStatus; notebooks: N
       <div class="column">
         <Card title="My notebooks">
           {own.length === 0 && <p class="empty">You have no open notebook.</p>}
-          {own.map(({ id, name, state, why }) => (
+          {own.map(({ id, name, state, why, kernel }) => (
             <article key={id}>
-              {/^[^/].*\.ipynb$/.test(name) ? <a href={labUrl(name)}>{name}</a> : name}{' '}
+              {/^[^/].*\.ipynb$/.test(name) && name === kernel?.path ? (
+                <a href={labUrl(name)}>{name}</a>
+              ) : (
+                name
+              )}{' '}
               <State state={state} />
               <small>{why}</small>
             </article>

@@ -11,6 +11,7 @@ import {
 import { notebookName, recordedWork } from '../../experiments/fidelity/recorded-trace.ts';
 import { readHistory } from '../../experiments/fidelity/run-history.ts';
 import { JOB_ID, type JobStatus } from '../../live/api/job-types.ts';
+import { plainPath } from '../../live/api/session-path.ts';
 import { AdminClient, kernelNamed } from '../../live/client/admin-client.ts';
 import { findSystem } from '../../live/client/running.ts';
 import { type Arguments, demandedText, numberOf, textOf } from '../arguments.ts';
@@ -41,18 +42,19 @@ export async function explainLive(given: Arguments): Promise<Explanation> {
     if (job) return { text: `job ${name}: ${job.state}\n${job.reason}`.trim(), json: { job } };
   }
   const { id, path, queue, hostShortage } = kernelNamed(kernels, name);
+  const shown = plainPath(path) || id;
   const count = numberOf(given, 'cell');
   const cells = await client.cells(id);
   const cell = count === undefined ? cells.at(-1) : cells.find((each) => each.count === count);
   if (hostShortage !== undefined && count === undefined && queue.length === 0)
-    return { text: `${path || id} cannot run cells: ${hostShortage}`, json: { now: hostShortage } };
+    return { text: `${shown} cannot run cells: ${hostShortage}`, json: { now: hostShortage } };
   if (cell === undefined)
     throw new NbosError(
       'usage',
-      count === undefined ? `${path || id} has run no cell yet` : `--cell: no cell [${count}]`,
+      count === undefined ? `${shown} has run no cell yet` : `--cell: no cell [${count}]`,
       'The latest cells are known by the number that stands beside them in the notebook.',
     );
-  const title = `${path || id}, ${cell.count > 0 ? `cell [${cell.count}]` : 'a cell that waits'}`;
+  const title = `${shown}, ${cell.count > 0 ? `cell [${cell.count}]` : 'a cell that waits'}`;
   const wanted = { kernel: id, cell: cell.cell };
   const parts = await (user?.admin === false ? partsSince(client, wanted) : liveJournal());
   const { text, json } = await explained(parts, wanted, title);

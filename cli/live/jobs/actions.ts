@@ -141,7 +141,10 @@ async function submit(given: Arguments, request: Partial<JobRequest>): Promise<v
   });
   const job = new RemoteJob(client, status.id, given);
   if (interruption.signal.aborted) return job.stop('cancel');
-  if (isSet(given, 'detach')) return printResult(given, status.id, status);
+  if (isSet(given, 'detach')) {
+    printResult(given, status.id, status);
+    return job.printNotes();
+  }
   if (process.stderr.isTTY) job.note(`job ${status.id}, GPUs: ${status.gpus}`);
   if (request.terminal !== undefined) return attach(job, 'terminal');
   return attach(job, request.stdin ? 'stream' : 'none');

@@ -9,7 +9,7 @@ import {
 } from '../../../live/api/job-types.ts';
 import type { AdminClient } from '../../../live/client/admin-client.ts';
 import { HttpFailure } from '../../../live/client/failures.ts';
-import { type Arguments, isSet } from '../../arguments.ts';
+import { type Arguments, isSet, printNote } from '../../arguments.ts';
 
 /** How long a command waits for a gateway that restarts. */
 const RECONNECT_MS = 600_000;
@@ -79,6 +79,13 @@ export class RemoteJob {
       if (isSet(this.#given, 'json')) await write(process.stdout, `${JSON.stringify({ job })}\n`);
       return job;
     }
+  }
+
+  /** Prints the notes that the log has so far, such as that on the job's directory. */
+  async printNotes(): Promise<void> {
+    const { outputs } = await this.#ask<JobLogPage>('log?from=0');
+    for (const { stream, data } of outputs)
+      if (stream === 'note') printNote(this.#given, `${Buffer.from(data, 'base64')}`.trimEnd());
   }
 
   async #write(output: JobOutput): Promise<void> {

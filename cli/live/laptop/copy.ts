@@ -1,6 +1,6 @@
-import { createReadStream, createWriteStream, statSync } from 'node:fs';
+import { createReadStream, createWriteStream, existsSync, statSync } from 'node:fs';
 import { mkdir, readdir, rename, rm } from 'node:fs/promises';
-import { basename, join, posix, resolve } from 'node:path';
+import { basename, dirname, join, posix, resolve } from 'node:path';
 import { pipeline } from 'node:stream/promises';
 import { NbosError } from '../../../core/errors.ts';
 import { counted } from '../../../core/text.ts';
@@ -29,6 +29,7 @@ interface Entry {
 
 const isNotFound = (error: unknown): boolean =>
   error instanceof HttpFailure && error.httpStatus === 404;
+const isLocalFolder = (path: string): boolean => existsSync(`${path}/.`);
 const encoded = (path: string): string => path.split('/').map(encodeURIComponent).join('/');
 const contents = (path: string): string => `/api/contents/${encoded(path)}`;
 
@@ -103,10 +104,14 @@ class Copier {
         'Write the path as JupyterLab shows it.',
       );
     });
-    const isFolder = statSync(to, { throwIfNoEntry: false })?.isDirectory();
-    if (!isFolder && to.endsWith('/') && entry.type !== 'directory')
-      throw new NbosError('file-not-found', `cp: ${to} is not a folder`, `Make it: mkdir -p ${to}`);
-    const path = isFolder ? join(to, posix.basename(from)) : to;
+    const folder = to.endsWith('/') ? to : dirname(to);
+    if (entry.type !== 'directory' && !isLocalFolder(folder))
+      throw new NbosError(
+        'file-not-found',
+        `cp: ${folder} is not a folder`,
+        'Make it, or name another.',
+      );
+    const path = isLocalFolder(to) ? join(to, posix.basename(from)) : to;
     if (entry.type === 'directory') this.#note('note: the server does not list hidden files');
     await this.#download(entry, path);
     return path;

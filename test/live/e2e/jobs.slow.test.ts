@@ -89,6 +89,8 @@ test("a job says when it runs in the server's folder, and names a copy of the cl
   const { id } = (await (await post('?folder=1-1', folder)).json()) as JobStatus;
   const { stdout, stderr } = await nbos(['logs', '--follow', id]).ended;
   assert.match(stdout + stderr, 'only a copy of your folder');
+  const detached = await nbos(['run', '--detach', '--cwd', '.', '--', 'true']).ended;
+  assert.match(detached.stderr, `the working directory is ${folder}`);
   mkdirSync(join(folder, 'thesis'));
   const refused = await post('', join(folder, 'laptop', 'thesis'));
   assert.match(await refused.text(), `add --cwd ${join(folder, 'thesis')}`);
