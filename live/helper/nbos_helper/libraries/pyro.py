@@ -6,7 +6,7 @@ from typing import Any
 
 from ..naming import loaded
 from ..support import place, reduces
-from ..wire import library_object, set_plain
+from ..wire import library_object
 
 STORE = ('pyro.poutine.runtime', '_PYRO_PARAM_STORE')
 
@@ -26,7 +26,7 @@ def reduce_store(pickler: Any, store: Any) -> Any:
 @reduces('pyro.poutine.messenger._bound_partial')
 def reduce_handler(pickler: Any, wrapper: Any) -> tuple:
     """The pickle of `functools.partial` does not know of the slot in which this keeps `func`."""
-    return type(wrapper), (wrapper.func,), dict(vars(wrapper)), None, None, set_plain
+    return type(wrapper), (wrapper.func,), wrapper.__reduce__()[2]
 
 
 @place('parameter store of Pyro')
