@@ -297,7 +297,7 @@ export function kernelNamed(kernels: readonly KernelStatus[], word: string): Ker
       throw new NbosError(
         'kernel-unknown',
         `"${word}" fits ${fitting.length} kernels`,
-        `Name one of ${fitting.map(({ id, path }) => `${id.slice(0, 13)} ${path}`.trim()).join(', ')}.`,
+        `Name one of ${fitting.map(({ id, path }) => `${id.slice(0, 13)} ${plainPath(path)}`.trim()).join(', ')}.`,
       );
   }
   throw new NbosError(

@@ -219,7 +219,10 @@ check('the history is bounded, and survives archiving; named states outlast rest
 check('an undo does not enter a new folder that has the former name of its own', async () => {
   const at = (path: string) => join(workspace, path);
   mkdirSync(at('before/data'), { recursive: true });
-  const { client } = await system.notebook({ KERNEL_GPUS: '0', KERNEL_WORKING_DIR: at('before') });
+  const { id, client } = await system.notebook({
+    KERNEL_GPUS: '0',
+    KERNEL_WORKING_DIR: at('before'),
+  });
   const run = cellsOf(client);
   await run('import os; os.chdir("data")');
   renameSync(at('before'), at('after'));
@@ -227,6 +230,12 @@ check('an undo does not enter a new folder that has the former name of its own',
   await run('x = 1');
   assert.match(await run('%undo'), 'x');
   assert.is(await run('print(os.getcwd())'), realpathSync(at('after/data')));
+  // A new process cannot find a directory that was renamed alone, and says so.
+  await system.json(`/nbos/kernels/${id}/sleep`, { method: 'POST', body: '{}' });
+  renameSync(at('after/data'), at('after/old'));
+  mkdirSync(at('after/data'));
+  const { text } = await client.run('pass', { metadata: { cellId: 'a' } });
+  assert.match(text, 'is another directory than before');
   client.close();
 });
 

@@ -11,7 +11,8 @@ each scenario with what it gave. A scenario is blocks of a command, its code, `-
   collect           what changed between cells, applied; prints the names in it
   verify            the executor compares the standby's copies; prints the pins that result
   swap              the standby becomes the executor
-  again             the standby's process is started again, from the table of units
+  again [unloadable]
+                    the standby's process is started again, from the table of units
   reset             the standby is brought from whatever it has to that table
   status WORD…      these fields of nbos_status of the executor
   quota BYTES       of the executor's state
@@ -206,7 +207,7 @@ class Pair:
             text = '\n'.join('%s %s' % (field, json.dumps(status[field])) for field in rest)
             return re.sub(r'process \d+', 'process N', text)
         if word in ('again', 'reset'):
-            return self.restore(word == 'again')
+            return self.restore(word == 'again', 'unloadable' in rest)
         if word == 'quota':
             executor.set_up(int(rest[0]))
             return ''
@@ -257,12 +258,12 @@ class Pair:
         self.collect()
         return '\n'.join(executor.ask('nbos_status_request', {})['pinned'])
 
-    def restore(self, in_new_process):
+    def restore(self, in_new_process, may_fail=False):
         if in_new_process:
             self.kernels[1].stop()
             shutil.rmtree(self.kernels[1].home)
             self.kernels[1] = self.start(os.path.basename(self.kernels[1].home)).ready()
-        self.bring_up({'reset': True, 'units': list(self.table.values()), 'dropped': []})
+        self.bring_up({'reset': True, 'units': list(self.table.values()), 'dropped': []}, may_fail)
         return ''
 
     def apply(self, delta, may_fail=False):

@@ -22,7 +22,7 @@ from ..naming import is_lazy, is_users_module, module_names
 from ..packages import packages_at_rest
 from ..problems import Problems, error_text, restoring, saving
 from ..support import ABSENT, ADAPTERS, PROCESS_VARIABLES, SETTINGS, adapter
-from .directories import Identity, NotebookFolder, found_again, identity_of
+from .directories import Identity, NotebookFolder, found_again, identity_of, inode_at
 from .import_folders import IMPORT_FOLDERS, importing_from_same_folders
 from .secrets import with_secrets, without_secrets
 
@@ -162,7 +162,10 @@ class DirectoryIdentity:
 
     @staticmethod
     def give(value: Identity) -> None:
-        """`WorkingDirectory` reads the value from the record."""
+        """A directory that was made again has only a new identity, and no new path."""
+        if inode_at('.') != value[1]:
+            with contextlib.suppress(OSError):
+                chdir(found_again(value))
 
 
 @adapter('cwd', early=True)
@@ -178,7 +181,13 @@ class WorkingDirectory:
     @staticmethod
     def give(value):
         identity = AMBIENT.values.get('cwd-identity')
-        chdir(found_again(identity) if identity and identity[0] == value else value)
+        if not identity or identity[0] != value:
+            chdir(value)
+        elif inode_at('.') != identity[1]:
+            chdir(found_again(identity))
+            if inode_at('.') != identity[1]:
+                Problems.unrestored[state_name('cwd')] = (
+                    f'the working directory {value} is another directory than before')
 
 
 @adapter('environment', early=True)
@@ -272,12 +281,15 @@ class FoldersOfImports:
 
     @staticmethod
     def take() -> 'dict[str, Identity] | None':
-        names = Imports.take() or ()
+        names = Imports.take()
+        if names is ABSENT:
+            return ABSENT
         if names is not FoldersOfImports.seen[0]:
             FoldersOfImports.seen = names, tuple(filter(is_users_module, names))
-        waiting = {name: each for name, each in IMPORT_FOLDERS.loaded.items()
+        waiting = {name: each for name, each in (IMPORT_FOLDERS.loaded or {}).items()
                    if name in GPU_IMPORTS.waiting}
-        return {**waiting, **IMPORT_FOLDERS.of_modules(FoldersOfImports.seen[1])} or ABSENT
+        IMPORT_FOLDERS.loaded = {**waiting, **IMPORT_FOLDERS.of_modules(FoldersOfImports.seen[1])}
+        return IMPORT_FOLDERS.loaded
 
     @staticmethod
     def give(value: dict[str, Identity]) -> None:

@@ -44,8 +44,11 @@ def identity_of(path: str) -> Identity:
     return path, inode_at(path), relpath(path, NotebookFolder.now() or None)
 
 
+def beside_notebook(identity: Identity) -> str:
+    return normpath(f'{NotebookFolder.now()}/{identity[2]}')
+
+
 def found_again(identity: Identity) -> str:
     """The directory's new path if it has moved with the notebook's folder, or else its old one."""
-    path, inode, way = identity
-    moved = normpath(f'{NotebookFolder.now()}/{way}')
+    (path, inode, _), moved = identity, beside_notebook(identity)
     return moved if inode_at(path) != inode and inode_at(moved) == inode else path

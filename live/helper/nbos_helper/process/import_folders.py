@@ -1,4 +1,4 @@
-"""Where the user's own modules came from. After `%cd`, their names lead to other files or none."""
+"""Where the imported modules came from. After `%cd`, their names lead to other files or none."""
 
 from __future__ import annotations
 
@@ -8,23 +8,38 @@ import sys
 from collections.abc import Iterable, Iterator
 from importlib.machinery import ModuleSpec, PathFinder
 
-from ..naming import module_names
-from .directories import Identity, found_again, identity_of
+from ..gpu.imports import modules_in_import
+from ..naming import is_installed, module_names
+from .directories import Identity, beside_notebook, found_again, identity_of
 
 
 class ImportFolders:
     """A finder for `sys.meta_path`, which looks for top-level modules where they were before."""
 
     def __init__(self) -> None:
-        self.loaded: dict[str, Identity] = {}
+        # Modules that are not listed are installed. None if an earlier release saved the state.
+        self.loaded: dict[str, Identity] | None = None
         # The packages that a cell has imported again from another directory, since the last load.
         self.replaced: list[str] = []
         # A module keeps the path of its file after a rename, so each path is looked up only once.
         self.identities: dict[str, Identity] = {}
 
-    def find_spec(self, name: str, *_: object) -> ModuleSpec | None:
+    def find_spec(self, name: str, path: object, *_: object) -> ModuleSpec | None:
+        if path is not None or self.loaded is None:
+            return None
+        installed = [each for each in sys.path if is_installed(f'{each}/')]
         identity = self.loaded.get(name)
-        return PathFinder.find_spec(name, [found_again(identity)]) if identity else None
+        if identity is None:
+            return PathFinder.find_spec(name, installed)
+        # The second place is for a workspace that was copied, as from a backup.
+        for folder in (found_again(identity), beside_notebook(identity)):
+            if PathFinder.find_spec(name, [folder]) is not None:
+                # A namespace package can have installed parts too.
+                return PathFinder.find_spec(name, [folder, *installed])
+        if modules_in_import():
+            # A library may have generated the module anew, in another temporary directory.
+            return None
+        raise ModuleNotFoundError(f'the module {name} is no longer in {identity[0]}', name=name)
 
     def of_modules(self, names: Iterable[str]) -> dict[str, Identity]:
         """The name of each module's top-level package → the directory that holds that package."""
