@@ -320,7 +320,7 @@ def run_scenario(path):
                 continue
             head = re.split(r'\n----(?:\n|$)', block)[0]
             command, _, code = head.partition('\n')
-            output = pair.run(command, code)
+            output = pair.run(command, code).replace(os.path.realpath(pair.home), 'HOME')
             if blocks[0].startswith('# needs '):
                 output = UNTESTED_NOTE.sub('', output)
             done.append((head + '\n----\n' + (output or 'nothing')).rstrip())

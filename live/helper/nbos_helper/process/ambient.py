@@ -18,7 +18,7 @@ from ..gpu.cards import CARDS
 from ..gpu.imports import GPU_IMPORTS
 from ..kernel import HELPER
 from ..library_tables import LIBRARIES
-from ..naming import is_lazy, is_users_module, module_names
+from ..naming import is_lazy, module_names
 from ..packages import packages_at_rest
 from ..problems import Problems, error_text, restoring, saving
 from ..support import ABSENT, ADAPTERS, PROCESS_VARIABLES, SETTINGS, adapter
@@ -186,8 +186,8 @@ class WorkingDirectory:
         elif inode_at('.') != identity[1]:
             chdir(found_again(identity))
             if inode_at('.') != identity[1]:
-                Problems.unrestored[state_name('cwd')] = (
-                    f'the working directory {value} is another directory than before')
+                Problems.others['check `%pwd` before you use relative paths'] = (
+                    f'{value} is another directory than before')
 
 
 @adapter('environment', early=True)
@@ -276,27 +276,22 @@ def import_waiting() -> None:
 
 @adapter('import-folders', early=True)
 class FoldersOfImports:
-    # The last list of imports, and the user's own modules in it.
-    seen: tuple = ((), ())
-
     @staticmethod
     def take() -> 'dict[str, Identity] | None':
         names = Imports.take()
-        if names is ABSENT:
-            return ABSENT
-        if names is not FoldersOfImports.seen[0]:
-            FoldersOfImports.seen = names, tuple(filter(is_users_module, names))
-        waiting = {name: each for name, each in (IMPORT_FOLDERS.loaded or {}).items()
-                   if name in GPU_IMPORTS.waiting}
-        IMPORT_FOLDERS.loaded = {**waiting, **IMPORT_FOLDERS.of_modules(FoldersOfImports.seen[1])}
-        return IMPORT_FOLDERS.loaded
+        return IMPORT_FOLDERS.look(names) if names else ABSENT
 
     @staticmethod
     def give(value: dict[str, Identity]) -> None:
-        before = AMBIENT.values.get('import-folders') or {}
-        IMPORT_FOLDERS.loaded = value
-        IMPORT_FOLDERS.replaced = [name for name in before.keys() & value.keys()
-                                   if found_again(before[name]) != found_again(value[name])]
+        def folder(table: dict[str, Identity], name: str) -> str:
+            return found_again(table[name]) if name in table else ''
+
+        before = AMBIENT.values.get('import-folders')
+        IMPORT_FOLDERS.loaded, IMPORT_FOLDERS.files = value, None
+        imported = set(AMBIENT.values.get('imports') or ()) & sys.modules.keys()
+        IMPORT_FOLDERS.replaced = [] if before is None else [
+            name for name in imported & {*before, *value}
+            if folder(before, name) != folder(value, name)]
 
 
 @adapter('imports', early=True)

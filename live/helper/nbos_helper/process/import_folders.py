@@ -5,11 +5,12 @@ from __future__ import annotations
 import contextlib
 import os
 import sys
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from importlib.machinery import ModuleSpec, PathFinder
 
 from ..gpu.imports import modules_in_import
-from ..naming import is_installed, module_names
+from ..naming import is_installed, is_users_module, module_names
+from ..problems import Problems
 from .directories import Identity, beside_notebook, found_again, identity_of
 
 
@@ -23,6 +24,10 @@ class ImportFolders:
         self.replaced: list[str] = []
         # A module keeps the path of its file after a rename, so each path is looked up only once.
         self.identities: dict[str, Identity] = {}
+        # Of the last look: all imported modules, the top-level ones, and their files.
+        self.names: tuple[str, ...] = ()
+        self.tops: list[str] = []
+        self.files: list | None = None
 
     def find_spec(self, name: str, path: object, *_: object) -> ModuleSpec | None:
         if path is not None or self.loaded is None:
@@ -36,17 +41,32 @@ class ImportFolders:
             if PathFinder.find_spec(name, [folder]) is not None:
                 # A namespace package can have installed parts too.
                 return PathFinder.find_spec(name, [folder, *installed])
-        if modules_in_import():
+        importers = modules_in_import()
+        if importers and importers[0].partition('.')[0] not in self.loaded:
             # A library may have generated the module anew, in another temporary directory.
             return None
+        Problems.others[f'the module {name} could not be imported again'] = (
+            f'it is no longer in {identity[0]}')
         raise ModuleNotFoundError(f'the module {name} is no longer in {identity[0]}', name=name)
 
-    def of_modules(self, names: Iterable[str]) -> dict[str, Identity]:
-        """The name of each module's top-level package → the directory that holds that package."""
-        folders = {name.partition('.')[0]: folder_of(name) for name in names}
-        for folder in set(folders.values()) - self.identities.keys() - {''}:
-            self.identities[folder] = identity_of(folder)
-        return {name: self.identities[folder] for name, folder in folders.items() if folder}
+    def look(self, names: tuple[str, ...]) -> dict[str, Identity]:
+        """The top-level name of each of the user's modules → the directory that holds it."""
+        if names is not self.names:
+            self.names, self.files = names, None
+            self.tops = [name for name in names if '.' not in name]
+        # A reload can give a module another file, and leaves the list of names as it is.
+        files = [module_names(sys.modules.get(name)).get('__file__') for name in self.tops]
+        if files != self.files or self.loaded is None:
+            self.files = files
+            own = {name.partition('.')[0]: folder_of(name)
+                   for name in names if is_users_module(name)}
+            for folder in set(own.values()) - self.identities.keys() - {''}:
+                self.identities[folder] = identity_of(folder)
+            # Saved variables still need the modules that wait for a GPU, or failed to load.
+            self.loaded = {top: each for top, each in (self.loaded or {}).items()
+                           if top not in sys.modules}
+            self.loaded.update((top, self.identities[each]) for top, each in own.items() if each)
+        return self.loaded
 
 
 IMPORT_FOLDERS = ImportFolders()
@@ -54,9 +74,8 @@ IMPORT_FOLDERS = ImportFolders()
 
 def folder_of(name: str) -> str:
     """The entry of `sys.path` in which a loaded module was found, or '' if it has no such file."""
-    names = module_names(sys.modules.get(name))
-    path = os.path.splitext(str(names.get('__file__')))[0]
-    end = '/' + name.replace('.', '/') + ('/__init__' if '__path__' in names else '')
+    file = str(module_names(sys.modules.get(name)).get('__file__'))
+    path, end = os.path.splitext(file)[0].removesuffix('/__init__'), '/' + name.replace('.', '/')
     return path[:-len(end)] if path.endswith(end) and os.path.isabs(path) else ''
 
 
