@@ -56,7 +56,7 @@ testWithPart(
       const two = await system.notebook({ KERNEL_GPUS: '2' });
       assert.is(await printed(two.client, probeCode), "['ok', 'ok'] 0,1");
       assert.is(await printed(one.client, '# nbos: gpus=0\nprint(state + 1)'), '42');
-      const open = 'print([f for f in os.listdir(D) if "nbos-" in os.path.realpath(D + f)])';
+      const open = `print([f for f in os.listdir(D) if os.path.realpath(D + f) in ${JSON.stringify(devices.paths)}])`;
       assert.is(await printed(one.client, `# nbos: gpus=0\nD = '/proc/self/fd/'\n${open}`), '[]');
     } finally {
       const left = await system?.stop();
