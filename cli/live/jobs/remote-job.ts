@@ -81,7 +81,7 @@ export class RemoteJob {
     }
   }
 
-  /** Prints the notes that the log has so far, such as that on the job's directory. */
+  /** Prints the gateway's notes in the job's log, such as which working directory the job got. */
   async printNotes(): Promise<void> {
     const { outputs } = await this.#ask<JobLogPage>('log?from=0');
     for (const { stream, data } of outputs)

@@ -154,7 +154,8 @@ export class HostGpus {
     const needed = keeper.isParked ? keeper.cards : own;
     const fits = own.length === allocated.length;
     const canMove = this.#memory.moves && keeper.isParked && fits && needed.length === own.length;
-    // Moving or restarting this process is better than parking another one in mid-cell.
+    // Avoid GPUs on which another kernel has memory while it runs a cell: freeing them would move
+    // that memory to the host in mid-cell. Rather move or restart the requesting kernel's process.
     const isInUse = (id: number): boolean => this.#interrupts(id, kernel, allocated, asked);
     if (fits && needed.every((id) => allowed.includes(id))) {
       if (!keeper.isParked || !needed.some(isInUse)) return own;

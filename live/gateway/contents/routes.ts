@@ -163,7 +163,8 @@ async function get(asked: Asked): Promise<Response> {
     return context.json({ ...modelOf(entry, as), content, format: 'json' });
   }
   const bytes = await files.read(path, limits.contentsBytes);
-  // JupyterLab reads a notebook just before it joins the session that has the same path.
+  // After reading a notebook, JupyterLab connects to the session that has the same path. End that
+  // session first if it belongs to an earlier file, or this notebook would get the wrong kernel.
   if (as === 'notebook') await asked.service.checkNotebook(path, context.get('user'));
   const hash = wantsHash || as === 'notebook' ? await sha256(bytes) : '';
   const trusted = as === 'notebook' && (await trust.has(asked.user, hash));

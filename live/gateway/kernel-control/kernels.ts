@@ -493,7 +493,8 @@ export class Kernels implements KernelService {
     await this.#annotated(kernel, { kind: 'annotated', fields }, this.#options.limits.proposeMs);
     // A notebook that was renamed while its kernel started was not found under its first name.
     const isMoved = dirname(path) !== dirname(before.path);
-    // A client may give the session to another file. An absolute path may be of another machine.
+    // When a session gets a new path, its kernel belongs to the notebook file at that path. Not for
+    // absolute paths: they may name a file on the user's laptop, of which the server has a copy.
     const followsPath = path !== before.path && !isAbsolute(path);
     if (before.file && !isMoved && !followsPath) return;
     if (before.path === '' || user?.id !== before.userId) return;

@@ -30,7 +30,10 @@ export interface KernelService {
   restart(kernel: string): Promise<KernelModel>;
   /** Stores the path, name and type of the kernel's Jupyter session, as `user` asks. */
   annotate(kernel: string, session: SessionFields, user?: User): Promise<void>;
-  /** Ends the user's unused session of this path if another file has taken its notebook's place. */
+  /**
+   * If the notebook at `path` was replaced by another file, ends the user's Jupyter session of that
+   * path, unless a client is connected. The kernel and its variables stay.
+   */
   checkNotebook(path: string, user: User): Promise<void>;
   /** The kernel's Jupyter session, as `annotate` or `create` stored it with the kernel. */
   sessionOf(kernel: string): SessionFields;

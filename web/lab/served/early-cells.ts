@@ -18,7 +18,7 @@ export function waitingExecutor(
     if (session && INTERRUPTS.includes((executed as { id: string }).id))
       interrupts.get(session)?.();
   });
-  /** Resolves with whether the waiting cells may run. */
+  /** Waits for the notebook's kernel. False if it does not start, or the user interrupts. */
   const wait = async (session: Session): Promise<boolean> => {
     const interrupted = new Promise<true>((end) => interrupts.set(session, () => end(true)));
     const isInterrupted = await Promise.race([started(session), interrupted]);
@@ -59,7 +59,8 @@ function started(session: Session): Promise<void> {
     };
     const timer = setTimeout(end, START_MS);
     session.statusChanged.connect(check);
-    // JupyterLab must call `initialize` first. It has done so once the language is set.
+    // Call `session.initialize` only after JupyterLab has called it for this notebook. JupyterLab
+    // has done that by the time the notebook's kernel language is set.
     if (session.kernelPreference.language !== undefined)
       session.initialize().then(() => session.hasNoKernel && end(), end);
   });

@@ -19,5 +19,5 @@ def reduce_manager(pickler: Any, manager: Any) -> tuple:
 
 @ends_when(lambda response: response.isclosed(), 'urllib3.response.HTTPResponse')
 def reduce_response(pickler: Any, response: Any) -> tuple:
-    """The pool has connections that other responses may use."""
+    """Saves a finished response without its connection pool, which has open sockets."""
     return reduce_ended(pickler, response, _pool=None, _connection=None)

@@ -153,7 +153,7 @@ class SearchPath:
 
 @adapter('cwd-identity', early=True)
 class DirectoryIdentity:
-    """Apart from 'cwd', because earlier releases expect only a path there."""
+    """The working directory's inode. Earlier releases expect only a path in the adapter 'cwd'."""
 
     @staticmethod
     def take() -> 'Identity | None':
@@ -162,7 +162,7 @@ class DirectoryIdentity:
 
     @staticmethod
     def give(value: Identity) -> None:
-        """A directory that was made again has only a new identity, and no new path."""
+        """Enters a directory that was deleted and made again, for which 'cwd' has no change."""
         if inode_at('.') != value[1]:
             with contextlib.suppress(OSError):
                 chdir(found_again(value))

@@ -36,7 +36,7 @@ class ImportFolders:
         identity = self.loaded.get(name)
         if identity is None:
             return PathFinder.find_spec(name, installed)
-        # The second place is for a workspace that was copied, as from a backup.
+        # Look beside the notebook too: a workspace from a backup has other paths and inodes.
         for folder in (found_again(identity), beside_notebook(identity)):
             if PathFinder.find_spec(name, [folder]) is not None:
                 # A namespace package can have installed parts too.
