@@ -23,6 +23,7 @@ const PACKAGES = [
 ];
 /** Packages used only where the gateway serves JupyterLab, because Notebook 7 lacks some. */
 const SERVED_PACKAGES = [
+  '@jupyterlab/application',
   '@jupyterlab/filebrowser',
   '@jupyterlab/launcher',
   '@jupyterlab/mainmenu',
@@ -60,7 +61,13 @@ function servedPluginsOf(lab: Lab): object[] {
     provides: lab.INotebookCellExecutor,
     activate: (app: Application) => waitingExecutor(lab, app),
   };
-  return [commands, executor];
+  const connectionLost = {
+    id: 'notebookos:connection-lost',
+    description: 'Drops the dialog about a lost connection, because our banner reports it.',
+    provides: lab.IConnectionLost,
+    activate: () => async (): Promise<void> => {},
+  };
+  return [commands, executor, connectionLost];
 }
 
 async function load(packages: readonly string[]): Promise<Lab> {

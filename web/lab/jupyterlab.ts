@@ -26,11 +26,15 @@ export interface Widget {
   dispose(): void;
 }
 
-/** JupyterLab's connection to a kernel. */
-export interface Kernel {
+/** JupyterLab's WebSocket to a kernel or a terminal. */
+export interface Connection {
+  readonly connectionStatus: string;
+  reconnect(): Promise<void>;
+}
+
+export interface Kernel extends Connection {
   readonly clientId: string;
   readonly status: string;
-  readonly connectionStatus: string;
   readonly info: Promise<{ supported_features?: string[] }>;
   readonly iopubMessage: Signal<Message>;
   readonly statusChanged: Signal<string>;
@@ -103,6 +107,12 @@ export interface NotebookPanel extends Widget {
   };
 }
 
+/** A notebook, console, terminal or other widget in JupyterLab's main area. */
+interface OpenWidget extends Partial<Pick<NotebookPanel, 'context' | 'sessionContext'>> {
+  /** Only a terminal's content has a session. */
+  readonly content?: { readonly session?: Connection };
+}
+
 /** What a notebook passes to its cell executor. */
 export interface CellRun {
   readonly cell: CodeCell;
@@ -114,7 +124,7 @@ export interface Application {
   readonly commands: Commands;
   readonly shell: {
     readonly currentWidget: NotebookPanel | null;
-    widgets(area: 'main'): Iterable<Partial<Pick<NotebookPanel, 'context'>>>;
+    widgets(area: 'main'): Iterable<OpenWidget>;
     add(widget: Widget, area: 'right'): void;
     activateById(id: string): void;
   };
@@ -202,6 +212,7 @@ export interface Lab {
     dismiss(id: string): void;
   };
   PageConfig: { getOption(name: string): string };
+  IConnectionLost: object;
   IDefaultFileBrowser: object;
   ILauncher: object;
   IMainMenu: object;

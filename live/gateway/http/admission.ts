@@ -83,6 +83,9 @@ export class Admission {
         `The token of ${ended.user.id} expired on ${new Date(ended.endsAt).toISOString().slice(0, 10)}`,
         'An administrator makes a new one: nbos token add NAME.',
       );
+    // JupyterLab shows this message when a save fails. Other clients know the word "Forbidden".
+    if (waitS === 0 && request.method === 'PUT' && request.headers.origin !== undefined)
+      throw forbidden('You are signed out. Sign in again in a new tab, and then try again.');
     if (waitS === 0) throw forbidden();
     throw new Refusal(429, `Too many wrong tokens have come from ${address}`, {
       reason: `Try again in ${waitS} s.`,

@@ -138,9 +138,17 @@ check(
     put('bob/open.ipynb', notebookOf(['print("still", "here")']));
     const bob = await site.signIn('bob', 'lab/workspaces/open/tree/bob/open.ipynb');
     await kernelIsIdle(bob, WAIT_MS);
-    await site.restartGateway();
+    // Stops JupyterLab's delayed attempts to reconnect, whose timers pass an argument.
+    await bob.evaluate(`{
+      const later = setTimeout;
+      window.setTimeout = (act, ms, ...more) => later(act, more.length && ms ? 1e9 : ms, ...more);
+    }`);
+    const banner = bob.getByText('The server is not responding');
+    await site.restartGateway(() => banner.waitFor());
+    await banner.waitFor({ state: 'detached' });
     await choose(bob, 'Run', 'Run All Cells');
     await bob.getByText('still here').waitFor();
+    assert.is(await bob.getByRole('dialog').count(), 0);
     await bob.close();
   },
   'lab-latest',

@@ -91,9 +91,10 @@ export class ServedSite {
     return this.system.untilAvailable('h1', async () => (await this.system.status()).hosts[0]?.up);
   }
 
-  async restartGateway(): Promise<void> {
+  async restartGateway(meanwhile?: () => Promise<void>): Promise<void> {
     this.#gateway.kill('SIGKILL');
     await once(this.#gateway, 'exit');
+    await meanwhile?.();
     this.#gateway = await this.system.start(['gateway']);
     await this.#hostIsUp();
   }

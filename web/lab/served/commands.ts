@@ -10,8 +10,8 @@ import type {
   MainMenu,
   NotebookPanel,
 } from '../jupyterlab.ts';
+import { watchConnection } from './connection-watch.ts';
 import { addJobsPanel } from './jobs-panel.tsx';
-import { watchSignIn } from './sign-in-watch.ts';
 import { submit } from './submit-job.ts';
 
 const RUNNABLE = /\.(ipynb|py|sh)$/;
@@ -26,7 +26,7 @@ export function addServedCommands(
 ): void {
   const base = lab.PageConfig.getOption('baseUrl');
   startAtHome(lab, browser).catch(console.warn);
-  watchSignIn(lab, app, base);
+  watchConnection(lab, app, base);
   const showJob = addJobsPanel(lab, app, base);
   const add = (id: string, label: string, act: () => Promise<unknown>, more = {}): string => {
     const execute = () => act().catch(({ message }) => lab.showErrorMessage(label, message));
