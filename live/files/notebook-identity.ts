@@ -1,9 +1,12 @@
+import { createReadStream } from 'node:fs';
 import { readdir, readFile, stat } from 'node:fs/promises';
 import { join } from 'node:path';
+import { text } from 'node:stream/consumers';
 
 /** Larger notebooks are not checked for being blank. */
 const BLANK_BYTES = 16_384;
 const MOST_BESIDE = 1_000;
+const CELL_IDS_BYTES = 2 ** 20;
 
 /** The notebook that a kernel is requested for. */
 export interface Notebook {
@@ -13,6 +16,8 @@ export interface Notebook {
   isBlank: boolean;
   /** the file ids of the notebooks in the same folder */
   beside?: readonly string[];
+  /** the ids of the notebook's first cells */
+  cellIds?: readonly string[];
 }
 
 /** Undefined if `path` is no file. */
@@ -43,13 +48,19 @@ export async function notebookIdsIn(folder: string): Promise<string[]> {
   return Promise.all(notebooks.map((name) => fileIdAt(join(folder, name))));
 }
 
+/** The ids of a notebook's first cells. Reads only the start, because outputs can be very large. */
+export async function cellIdsAt(path: string): Promise<string[]> {
+  const start = await text(createReadStream(path, { end: CELL_IDS_BYTES })).catch(none);
+  return [...start.matchAll(/"id":\s*"([\w-]{1,64})"/g)].map(([, id]) => id!);
+}
+
 function none(): string {
   return '';
 }
 
-function hasNoCode(text: string): boolean {
+function hasNoCode(json: string): boolean {
   try {
-    const { cells } = JSON.parse(text) as { cells?: { source?: string | string[] }[] };
+    const { cells } = JSON.parse(json) as { cells?: { source?: string | string[] }[] };
     return cells?.every(({ source = '' }) => [source].flat().join('').trim() === '') === true;
   } catch {
     return false;

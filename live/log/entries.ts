@@ -91,6 +91,10 @@ export interface KernelMeta {
    * restarted, or at once if the old `cwd` is gone. Until then, variables may hold relative paths.
    */
   movedTo?: string;
+  /** Identifies the notebook's directory, as `file` does the notebook. */
+  folderId?: string;
+  /** The notebook's id of the first cell that the kernel ran, if the client sent one. */
+  firstCellId?: string;
   /** Top-level workspace folders that the user may access. Absent means all. */
   folders?: readonly string[];
   /**
@@ -382,6 +386,8 @@ export interface Annotation {
   path?: string;
   cwd?: string;
   movedTo?: string;
+  folderId?: string;
+  firstCellId?: string;
   name?: string;
   sessionType?: string;
   jupyterSession?: string;
@@ -398,6 +404,8 @@ export interface Annotation {
 
 const OPTIONAL = [
   'movedTo',
+  'folderId',
+  'firstCellId',
   'file',
   'cellNeed',
   'detachedAt',

@@ -24,7 +24,7 @@ export interface PastState {
 
 export const CHANGED_NAMES = 6;
 const CODE_CHARS = 40;
-const CELL_ID_CHARS = 64;
+export const CELL_ID_CHARS = 64;
 const EMPTY: Origin = { count: 0, code: '', changed: [] };
 
 /**

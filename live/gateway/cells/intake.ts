@@ -2,6 +2,7 @@ import { hasTooManyValues, MOST_VALUES, parseObject, readField } from '../../jup
 import { streamNote, textOf } from '../../jupyter/headers.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import { type SubmitEntry, usualNeed } from '../../log/entries.ts';
+import { CELL_ID_CHARS } from '../../log/history.ts';
 import { stopsLatecomer } from '../../log/queue-stop.ts';
 import type { Delivery } from '../delivery/delivery.ts';
 import { missedNotes } from '../delivery/reattach.ts';
@@ -97,6 +98,10 @@ export class Intake {
       ),
       link,
     );
+    if (kernel.meta.file && kernel.meta.firstCellId === undefined) {
+      const firstCellId = sourceOf(cell.submit).cellId.slice(0, CELL_ID_CHARS);
+      if (firstCellId !== '') tellLife(kernel, { kind: 'annotated', fields: { firstCellId } });
+    }
     kernel.line.add(cell);
     this.#note(kernel, cell, hints);
     cells.step(kernel, cell, { kind: 'received', isStopped: followsFailure(kernel, cell) });

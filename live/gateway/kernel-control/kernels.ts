@@ -113,16 +113,18 @@ export class Kernels implements KernelService {
     const { table } = this.#options;
     this.#refuseIfDraining();
     const { locate } = this.#options;
-    const { folder, notebook: seen } = await locate(
-      request.isJob ? { ...request, path: '' } : request,
-    );
+    const {
+      folder,
+      folderId = '',
+      notebook: seen,
+    } = await locate(request.isJob ? { ...request, path: '' } : request);
     // A laptop's folder can have the very path of one here, and still hold other files.
     const isOther = request.notebook?.file && request.notebook.file !== seen?.file;
     const namesake = isOther && folder.notice === '' ? guessText(folder.cwd, 'your folder') : '';
     const { notice, guess = namesake, ...place } = folder;
     // A file in a folder that was chosen by its name is only a copy of the client's notebook.
     const notebook = seen?.file === '' || guess !== '' ? (request.notebook ?? seen) : seen;
-    const file = notebook === undefined ? {} : { file: notebook.file };
+    const file = notebook === undefined ? {} : { file: notebook.file, folderId };
     const heir = `${request.user.id}\0${request.successor}`;
     const meta = {
       ...(await this.#metaOf(request, place)),
@@ -252,24 +254,31 @@ export class Kernels implements KernelService {
     if (guess !== '') kernel.notices.add({ kind: 'guessed-folder', text: guess });
     const fields = { path, name, sessionType, jupyterSession, file, removedAt: 0, detachedAt: 0 };
     await this.#note(kernel, { kind: 'annotated', fields });
-    await this.#follow(kernel, wanted.cwd, user);
+    await this.#follow(kernel, wanted, user);
     if (kernel.meta.cwd !== wanted.cwd)
       kernel.notices.add({ kind: 'moved', from: kernel.meta.cwd });
     return this.#model(kernel);
   }
 
   /**
-   * Notes that a kernel's notebook is now in `folder`. If the kernel's directory is gone, it was
-   * probably renamed, and the next process must not enter a new directory of the old name.
+   * Notes the folder that a kernel's notebook is now in. If the kernel's directory was renamed or is
+   * gone, the next process must not enter a new directory of the old name.
    */
-  async #follow(kernel: LiveKernel, folder: string, user: User): Promise<void> {
+  async #follow(
+    kernel: LiveKernel,
+    { cwd: folder, folderId = '' }: Pick<KernelMeta, 'cwd' | 'folderId'>,
+    user: User,
+  ): Promise<void> {
     const { cwd, movedTo = cwd } = kernel.meta;
-    if (folder === cwd && folder === movedTo) return;
+    const isSameFolder = folderId === (kernel.meta.folderId ?? '');
+    if (folder === cwd && folder === movedTo && isSameFolder) return;
     const old = await this.#locate(
       { ...kernel.meta, path: '', env: { KERNEL_WORKING_DIR: cwd } },
       user,
     );
-    const fields = { movedTo: folder, ...(old.folder.cwd !== cwd && { cwd: folder }) };
+    const isRenamed = folderId !== '' && isSameFolder && movedTo === cwd;
+    const isLeft = isRenamed || old.folder.cwd !== cwd;
+    const fields = { movedTo: folder, folderId, ...(isLeft && { cwd: folder }) };
     if (!kernel.isOver) await this.#note(kernel, { kind: 'annotated', fields });
   }
 
@@ -498,11 +507,11 @@ export class Kernels implements KernelService {
     const followsPath = path !== before.path && !isAbsolute(path);
     if (before.file && !isMoved && !followsPath) return;
     if (before.path === '' || user?.id !== before.userId) return;
-    const { folder, notebook } = await this.#locate(kernel.meta, user);
+    const { folder, folderId = '', notebook } = await this.#locate(kernel.meta, user);
     if (notebook === undefined) return;
     const file = (!followsPath && before.file) || notebook.file;
     if (file !== before.file) await this.#note(kernel, { kind: 'annotated', fields: { file } });
-    if (isMoved && folder.notice === '') await this.#follow(kernel, folder.cwd, user);
+    if (isMoved && folder.notice === '') await this.#follow(kernel, { ...folder, folderId }, user);
   }
 
   /** Without its session, the kernel goes to the notebook that `kernelToReopen` finds to fit. */

@@ -14,10 +14,18 @@ export function kernelToReopen(
   notebook: Notebook,
 ): LiveKernel | undefined {
   const isBusy = ({ cells }: LiveKernel): number => Number(cells.size > 0);
+  // Kernels of several notebooks can fit by name alone, as after a switch of git branches.
+  const isProven = ({ meta }: LiveKernel): number =>
+    Number(
+      meta.file === notebook.file || (notebook.cellIds ?? []).includes(meta.firstCellId ?? ''),
+    );
   return [...table]
     .filter((each) => isFree(each, wanted, notebook) && isSameNotebook(each.meta, wanted, notebook))
     .sort(
-      (a, b) => isBusy(b) - isBusy(a) || b.activity.lastActivityMs - a.activity.lastActivityMs,
+      (a, b) =>
+        isProven(b) - isProven(a) ||
+        isBusy(b) - isBusy(a) ||
+        b.activity.lastActivityMs - a.activity.lastActivityMs,
     )[0];
 }
 

@@ -1,5 +1,6 @@
 import { basename, dirname, extname, isAbsolute, join } from 'node:path';
 import {
+  cellIdsAt,
   fileIdAt,
   type Notebook,
   notebookAt,
@@ -37,7 +38,12 @@ export async function notebookOf(
   if (type === 'console' || extname(path) === '') return undefined;
   const place = reachedPath(join(cwd, basename(path)), settings);
   const found = notice === '' ? await notebookAt(place) : undefined;
-  if (found !== undefined) return { ...found, beside: await notebookIdsIn(dirname(place)) };
+  if (found !== undefined)
+    return {
+      ...found,
+      beside: await notebookIdsIn(dirname(place)),
+      cellIds: await cellIdsAt(place),
+    };
   return isAbsolute(path) ? { file: '', isBlank: false } : undefined;
 }
 

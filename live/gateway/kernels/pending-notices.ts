@@ -93,7 +93,7 @@ function sentencesOf(notice: Exclude<KernelNotice, { text: string }>): string {
         : `${back}, with its variables. Restart the kernel to begin without them.`;
     }
     case 'moved':
-      return `this notebook has moved, but its kernel works in ${notice.from} until you restart it.`;
+      return `this notebook has moved from ${notice.from}. Its kernel keeps its working directory until you restart it.`;
     case 'set-aside':
       return (
         `${notice.host} is back, with variables that this kernel went on without. They are kept ` +

@@ -313,6 +313,40 @@ test('a session that a client gives to another file stays with that file', async
   assert.is(table.get(id)!.meta.file, fileIdOf(statSync(join(folder, 'b.ipynb'))));
 });
 
+test('a kernel follows its renamed folder, also if another folder has taken the name', async () => {
+  start();
+  const { kernels, table } = kit.controlPlane;
+  const [before, after] = [join(folder, 'before'), join(folder, 'after')];
+  mkdirSync(before);
+  writeFileSync(join(before, 'a.ipynb'), CODE);
+  const id = await open('before/a.ipynb', { KERNEL_WORKING_DIR: before });
+  await use(id);
+  await kernels.remove(id);
+  renameSync(before, after);
+  mkdirSync(before);
+  assert.is(await open('after/a.ipynb', { KERNEL_WORKING_DIR: after }), id);
+  assert.is(table.get(id)!.meta.cwd, after);
+  assert.not(table.get(id)!.notices.has('moved'));
+});
+
+test('of two kernels that fit by name, a notebook gets the one that ran its cell', async () => {
+  start();
+  const path = join(folder, 'a.ipynb');
+  /** Replaces the file as git does, and runs its cell. */
+  const visit = async (cellId: string, source: string): Promise<string> => {
+    writeFileSync(`${path}.new`, JSON.stringify({ cells: [{ id: cellId, source }] }));
+    renameSync(`${path}.new`, path);
+    const id = await open();
+    const client = new Client('s').attach(kit.controlPlane, id);
+    await client.reply(client.run('print 1', { cellId }));
+    await kit.controlPlane.kernels.remove(id);
+    return id;
+  };
+  const [main, other] = [await visit('main', 'x = 1'), await visit('other', '')];
+  assert.is.not(other, main);
+  assert.equal([await visit('main', 'x = 1'), await visit('other', 'y = 1')], [main, other]);
+});
+
 test('a restart, and nothing before it, follows a notebook into another directory', async () => {
   start();
   const { kernels, table } = kit.controlPlane;
