@@ -24,6 +24,7 @@ export interface ReporterDependencies {
 
 /** Smallest change in the duration of a cell's save that is worth a new report to the gateway. */
 const SAVED_STEP_MS = 10;
+const NAMES_SHOWN = 5;
 const MESSAGE_CHARS = 200;
 const FAILURE_CHARS = 600;
 
@@ -101,7 +102,11 @@ export class Reporter {
         ? pinFields(table.log)
         : pinFieldsOf([...pinsOf(table.log), { kind: 'unverified', reason: problem }]);
     const lost = [...process.failed].find(({ names }) => !names.every(isUnnamed));
-    const name = lost?.names.find((each) => !isUnnamed(each));
+    const names = [...process.failed]
+      .flatMap(({ names }) => names)
+      .filter((each) => !isUnnamed(each));
+    const more = names.length > NAMES_SHOWN ? ` and ${names.length - NAMES_SHOWN} more` : '';
+    const shown = names.slice(0, NAMES_SHOWN).join(', ') + more;
     return {
       unreplicated: unreplicatedWith(unreplicated, process.failed),
       ...pins,
@@ -111,7 +116,7 @@ export class Reporter {
         unnamedBytes: history.bytes - history.namedBytes,
       }),
       ...(history.named.length > 0 && { hasNamedStates: true }),
-      ...(lost && { unloaded: `${name}: ${lost.message.slice(0, MESSAGE_CHARS)}` }),
+      ...(lost && { unloaded: `${shown}: ${lost.message.slice(0, MESSAGE_CHARS)}` }),
       ...(verification && { verification }),
       ...process.facts,
     };

@@ -99,6 +99,22 @@ print(other.json(), get().ok, whole.json(), whole.status_code, streamed.ok, piec
 print(low.data, get(plain).status, whole.connection is session.adapters['http://'])
 print(whole.raw.status, whole.raw.closed, streamed.raw.read(decode_content=True))
 
+# case: an idle connection pool opens its connection again
+# classes: urllib3.HTTPConnectionPool urllib3.HTTPSConnectionPool
+import socket, urllib3
+pool = urllib3.HTTPConnectionPool('127.0.0.1', 1, maxsize=2, block=True, headers={'X': '1'})
+secure, closed = urllib3.HTTPSConnectionPool('127.0.0.1', 1), urllib3.HTTPConnectionPool('a')
+def leave_idle_connection(pool):
+    connection = pool._get_conn()
+    connection.sock, other = socket.socketpair()
+    other.close()
+    pool._put_conn(connection)
+leave_idle_connection(pool); leave_idle_connection(secure); closed.close()
+# %%
+print(pool.headers, closed.pool, type(secure._get_conn(0)).__name__)
+# %%
+print([pool._get_conn(0).sock for _ in range(2)], pool.pool.empty())
+
 # case: a streamed response is not read by recording
 # classes: requests.Response
 # pins: still being read

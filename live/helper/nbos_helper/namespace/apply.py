@@ -26,6 +26,7 @@ from .witness import Look
 
 # Of a name whose value was lost with what led to it.
 LOST = Placeholder('value', 'it could not be pickled')
+STILL_SAVED = 'Make it again, or remove the cause and run `nbos sleep` to load it again.'
 NO_ROOM = (
     'the GPU has no room for %s. The values are still saved, and each cell with a GPU tries to '
     'load them again: delete other variables to make room.'
@@ -321,7 +322,7 @@ def mark_missing(user_ns, registry, unit, message):
     names = [name for name in unit['names'] if name not in registry.places]
     if not names:
         return
-    placeholder = Placeholder('the value of ' + ', '.join(names), message)
+    placeholder = Placeholder('the value of ' + ', '.join(names), message, STILL_SAVED)
     record = UnitRecord(unit['id'], unit['version'], tuple(('n', name) for name in sorted(names)))
     record.witness = Missing(placeholder)
     record.reasons = dict.fromkeys(names, message)

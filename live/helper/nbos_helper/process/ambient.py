@@ -23,7 +23,13 @@ from ..packages import packages_at_rest
 from ..problems import Problems, error_text, restoring, saving
 from ..support import ABSENT, ADAPTERS, PROCESS_VARIABLES, SETTINGS, adapter
 from .directories import Identity, NotebookFolder, found_again, identity_of, inode_at
-from .import_folders import IMPORT_FOLDERS, importing_from_same_folders
+from .import_folders import (
+    IMPORT_FOLDERS,
+    IMPORT_WATCH,
+    add_finder,
+    import_again,
+    importing_from_same_folders,
+)
 from .secrets import with_secrets, without_secrets
 
 # Keys of the environment that belong to a process or its host.
@@ -37,6 +43,7 @@ KERNEL_PACKAGES = frozenset(
 )
 # These adapters are captured last, because a failure of another adapter leads to a note.
 ABOUT_NOTES = ('told', 'verification')
+ABOUT_IMPORTS = ('imports', 'import-folders', 'import-directories')
 AMBIENT_KIND = 'ambient'
 
 
@@ -59,6 +66,8 @@ def remember_start():
     Environment.seen = [None, {}]
     START['path'] = list(sys.path)
     NotebookFolder.remember()
+    if IMPORT_WATCH not in sys.meta_path:
+        add_finder(IMPORT_WATCH)
     START['modules'] = frozenset(sys.modules)
     LIBRARIES.start(KERNEL_PACKAGES | {'sys', 'builtins', '__main__'})
     for name, take, give, early in ADAPTERS:
@@ -68,7 +77,7 @@ def remember_start():
 
 def state_name(adapter_name: str) -> str:
     """The name that users see. The space keeps it apart from the names of variables."""
-    return f'{adapter_name} state'
+    return 'the working directory' if adapter_name == 'cwd' else f'{adapter_name} state'
 
 
 def capture_ambient(notes: bool) -> list[dict]:
@@ -266,7 +275,7 @@ def import_waiting() -> None:
     before = []
     for name, take, give, _ in ADAPTERS:
         with restoring(state_name(name)):
-            before += [] if name in ('imports', 'import-folders') else [(name, take(), take, give)]
+            before += [] if name in ABOUT_IMPORTS else [(name, take(), take, give)]
     Imports.give(list(GPU_IMPORTS.waiting))
     for name, value, take, give in before:
         with restoring(state_name(name)):
@@ -292,6 +301,36 @@ class FoldersOfImports:
         IMPORT_FOLDERS.replaced = [] if before is None else [
             name for name in imported & {*before, *value}
             if folder(before, name) != folder(value, name)]
+
+
+@adapter('import-directories', early=True)
+class DirectoriesOfImports:
+    """Comes after 'import-folders', whose capture looks for these too."""
+
+    @staticmethod
+    def take() -> 'dict[str, Identity] | None':
+        return IMPORT_FOLDERS.ran_in or ABSENT
+
+    @staticmethod
+    def give(value: dict[str, Identity]) -> None:
+        IMPORT_FOLDERS.ran_in = value
+
+
+@contextlib.contextmanager
+def without_repeated_effects() -> Iterator[None]:
+    """The restored `sys.path` and environment already have what modules did at their import.
+
+    Cells may have changed that since. Only new entries stay, such as a new temporary directory.
+    """
+    path, environment, directory = list(sys.path), Environment.take(), WorkingDirectory.take()
+    try:
+        yield
+    finally:
+        first = next((at for at, each in enumerate(sys.path) if each in path), 0)
+        sys.path[first:] = path + [each for each in sys.path[first:] if each not in path]
+        Environment.give({**Environment.take(), **environment})
+        if directory and WorkingDirectory.take() != directory:
+            chdir(directory)
 
 
 @adapter('imports', early=True)
@@ -320,19 +359,18 @@ class Imports:
 
     @staticmethod
     def give(value):
-        import importlib
-
         missing = [name for name in value if name not in sys.modules]
         missing = GPU_IMPORTS.put_off(missing, bool(CARDS.lease))
         Imports.seen = [0, ()]
         if not missing:
             return
         with packages_at_rest(), few_collections(), GPU_IMPORTS.refused(), \
-                LIBRARIES.repeating_imports(), importing_from_same_folders():
+                LIBRARIES.repeating_imports(), importing_from_same_folders(), \
+                without_repeated_effects():
             for name in missing:
                 # A unit that needs a missing module reports it when the unit is loaded.
                 with contextlib.suppress(BaseException):
-                    importlib.import_module(name)
+                    import_again(name)
         # Imports free much that the allocator would keep, and a standby may never use again.
         if hasattr(LIBC, 'malloc_trim'):
             LIBC.malloc_trim(0)

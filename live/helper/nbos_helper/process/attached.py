@@ -21,7 +21,8 @@ from ..namespace.units import LAST_ERROR
 from ..naming import is_importable, is_made_by_hand, is_plain, type_name
 from ..problems import MAY_LOSE_SETTINGS, noting, restoring, saving
 from ..support import PLACES, UNWATCHED_MODULES, place
-from .portable import library_of, package_of_library, portable
+from .import_folders import is_unavailable
+from .portable import library_of, module_of, package_of_library, portable
 from ..wire import ORIGINALS, Absent, Placeholder
 
 MOST_TARGETS = 200
@@ -251,10 +252,13 @@ class ModuleValues:
     """(text of its owner, kind of access, name or key) → value."""
 
     targets = {}
+    # The values for modules that this process could not import. A later process may be able to.
+    unplaced: dict[tuple, object] = {}
 
     @staticmethod
     def take():
-        found = {}
+        found = {target: each for target, each in ModuleValues.unplaced.items()
+                 if module_of(target[0]) not in sys.modules}
         for target, code in list(ModuleValues.targets.items()):
             try:
                 owner = eval(code, HELPER.shell.user_ns)
@@ -281,8 +285,13 @@ class ModuleValues:
 
     @staticmethod
     def give(value):
+        missing = set(filter(is_unavailable, dict.fromkeys(module_of(each[0]) for each in value)))
+        ModuleValues.unplaced = {}
         for target, each in value.items():
             text, kind, key = target
+            if module_of(text) in missing:
+                ModuleValues.unplaced[target] = each
+                continue
             with restoring('values set in modules', str(key)):
                 ModuleValues.targets[target] = compile(text, '<nbos>', 'eval')
                 owner = eval(text, HELPER.shell.user_ns)

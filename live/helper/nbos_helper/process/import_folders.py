@@ -3,15 +3,33 @@
 from __future__ import annotations
 
 import contextlib
+import importlib
 import os
 import sys
 from collections.abc import Iterator
 from importlib.machinery import ModuleSpec, PathFinder
+from os import chdir, getcwd  # A cell may replace those of the module.
 
 from ..gpu.imports import modules_in_import
 from ..naming import is_installed, is_users_module, module_names
-from ..problems import Problems
+from ..problems import Problems, noting
 from .directories import Identity, beside_notebook, found_again, identity_of
+
+NOT_IMPORTED = 'the module %s could not be imported again'
+
+
+class ImportWatch:
+    """A finder for `sys.meta_path` that finds nothing. It notes each import's working directory."""
+
+    def __init__(self) -> None:
+        self.directories: dict[str, str] = {}
+
+    def find_spec(self, name: str, *_: object) -> None:
+        with contextlib.suppress(OSError):
+            self.directories[name] = getcwd()
+
+
+IMPORT_WATCH = ImportWatch()
 
 
 class ImportFolders:
@@ -20,6 +38,8 @@ class ImportFolders:
     def __init__(self) -> None:
         # Modules that are not listed are installed. None if an earlier release saved the state.
         self.loaded: dict[str, Identity] | None = None
+        # Each of the user's modules → the working directory in which its top level ran.
+        self.ran_in: dict[str, Identity] = {}
         # The packages that a cell has imported again from another directory, since the last load.
         self.replaced: list[str] = []
         # A module keeps the path of its file after a rename, so each path is looked up only once.
@@ -45,8 +65,7 @@ class ImportFolders:
         if importers and importers[0].partition('.')[0] not in self.loaded:
             # A library may have generated the module anew, in another temporary directory.
             return None
-        Problems.others[f'the module {name} could not be imported again'] = (
-            f'it is no longer in {identity[0]}')
+        Problems.others[NOT_IMPORTED % name] = f'it is no longer in {identity[0]}'
         raise ModuleNotFoundError(f'the module {name} is no longer in {identity[0]}', name=name)
 
     def look(self, names: tuple[str, ...]) -> dict[str, Identity]:
@@ -58,10 +77,14 @@ class ImportFolders:
         files = [module_names(sys.modules.get(name)).get('__file__') for name in self.tops]
         if files != self.files or self.loaded is None:
             self.files = files
-            own = {name.partition('.')[0]: folder_of(name)
-                   for name in names if is_users_module(name)}
-            for folder in set(own.values()) - self.identities.keys() - {''}:
+            users = [name for name in names if is_users_module(name)]
+            own = {name.partition('.')[0]: folder_of(name) for name in users}
+            ran_in = {name: IMPORT_WATCH.directories.get(name, '') for name in users}
+            for folder in {*own.values(), *ran_in.values()} - self.identities.keys() - {''}:
                 self.identities[folder] = identity_of(folder)
+            self.ran_in = {name: each for name, each in self.ran_in.items()
+                           if name not in sys.modules}
+            self.ran_in.update((name, self.identities[at]) for name, at in ran_in.items() if at)
             # Saved variables still need the modules that wait for a GPU, or failed to load.
             self.loaded = {top: each for top, each in (self.loaded or {}).items()
                            if top not in sys.modules}
@@ -79,12 +102,38 @@ def folder_of(name: str) -> str:
     return path[:-len(end)] if path.endswith(end) and os.path.isabs(path) else ''
 
 
+def add_finder(finder: ImportWatch | ImportFolders) -> None:
+    """Adds it after the helper's finders that refuse an import."""
+    at = sys.meta_path.index(PathFinder) if PathFinder in sys.meta_path else 0
+    sys.meta_path.insert(at, finder)
+
+
+def import_again(name: str) -> None:
+    """Runs a module's top level in the same working directory as before: it may use paths."""
+    identity = IMPORT_FOLDERS.ran_in.get(name)
+    if identity is None or name in sys.modules:
+        importlib.import_module(name)
+        return
+    with contextlib.ExitStack() as back:
+        with contextlib.suppress(OSError):
+            back.callback(chdir, getcwd())
+            chdir(found_again(identity))
+        importlib.import_module(name)
+
+
+def is_unavailable(name: str) -> bool:
+    """Whether it is a module of the user that cannot be imported, as when its file is gone."""
+    if name in sys.modules or name.partition('.')[0] not in (IMPORT_FOLDERS.loaded or ()):
+        return False
+    with contextlib.suppress(SystemExit), noting(NOT_IMPORTED % name):
+        import_again(name)
+    return name not in sys.modules
+
+
 @contextlib.contextmanager
 def importing_from_same_folders() -> Iterator[None]:
     """Only while state is loaded: a cell's imports search as they would on a plain kernel."""
-    # This comes after the helper's finders that refuse an import.
-    at = sys.meta_path.index(PathFinder) if PathFinder in sys.meta_path else 0
-    sys.meta_path.insert(at, IMPORT_FOLDERS)
+    add_finder(IMPORT_FOLDERS)
     try:
         yield
     finally:

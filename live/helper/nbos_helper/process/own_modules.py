@@ -10,6 +10,7 @@ from .ambient import START
 from ..gpu.imports import GPU_IMPORTS
 from ..pickling.caches import is_data
 from ..naming import is_users_module, module_names
+from .import_folders import is_unavailable
 from .settings import Autoreload
 
 CODE = (types.ModuleType, types.FunctionType, types.BuiltinFunctionType, type)
@@ -46,9 +47,12 @@ def is_own(name, module):
 class OwnValues:
     """(module, class or '', name) → value."""
 
+    # The values of modules that this process could not import. A later process may be able to.
+    unplaced: dict[tuple, object] = {}
+
     @staticmethod
     def take():
-        found = {}
+        found = {key: each for key, each in OwnValues.unplaced.items() if key[0] not in sys.modules}
         for name, module in OwnModules.found().items():
             for key, value in list(module_names(module).items()):
                 if isinstance(value, type) and value.__module__ == name:
@@ -61,8 +65,12 @@ class OwnValues:
     @staticmethod
     def give(value):
         GPU_IMPORTS.import_now(name for name, _, _ in value)
+        # The file may have been deleted or broken since its import, which must not pin.
+        missing = set(filter(is_unavailable, dict.fromkeys(name for name, _, _ in value)))
+        OwnValues.unplaced = {key: each for key, each in value.items() if key[0] in missing}
         for (name, cls, key), each in value.items():
-            # The file may have been deleted or broken since its import, which must not pin.
+            if name in missing:
+                continue
             with noting(f'the variables of the module {name} could not be restored'):
                 owner = sys.modules[name]
                 # No cell can have set an attribute that is read-only, such as an enum's member.

@@ -2,6 +2,7 @@
 
 import ast
 import copy
+import re
 import types
 from collections.abc import Mapping
 
@@ -39,6 +40,12 @@ class Portable(ast.NodeTransformer):
 def portable(expression: ast.AST, names: 'Mapping | None' = None) -> str:
     """`names` are those that the expression sees, by default the notebook's variables."""
     return ast.unparse(Portable(names or HELPER.shell.user_ns).visit(copy.deepcopy(expression)))
+
+
+def module_of(text: str) -> str:
+    """The module whose import a portable expression begins with, or ''."""
+    found = re.match(r"__import__\(.importlib.\)\.import_module\(.([\w.]+)", text)
+    return found[1] if found else ''
 
 
 def text_of(value):

@@ -67,9 +67,10 @@ NotCarriedError.__module__ = 'nbos'
 class Placeholder:
     """In the place of an object that could not be carried; says so in repr and when used."""
 
-    __slots__ = ('_nbos_what', '_nbos_reason', '__weakref__')
+    __slots__ = ('_nbos_what', '_nbos_reason', '_nbos_advice', '__weakref__')
 
-    def __init__(self, what, reason):
+    def __init__(self, what, reason, advice='Make it again.'):
+        object.__setattr__(self, '_nbos_advice', advice)
         object.__setattr__(self, '_nbos_what', what)
         object.__setattr__(self, '_nbos_reason', reason)
 
@@ -112,7 +113,7 @@ def refuse_use(placeholder, *rest, **named):
             'Use it in a cell that has enough GPUs, with room for it.')
     raise NotCarriedError(
         f'{described(placeholder)} did not come along when the kernel moved to another process '
-        f'({placeholder._nbos_reason}). Make it again.'
+        f'({placeholder._nbos_reason}). {placeholder._nbos_advice}'
     )
 
 
