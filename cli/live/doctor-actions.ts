@@ -20,6 +20,7 @@ import { describedDocker } from './options/docker-options.ts';
 import { describedGrants } from './options/grant-options.ts';
 import type { Settings } from './settings/settings.ts';
 import { hostSettings, readSite } from './settings/site-file.ts';
+import { warnIfNeverUsed } from './site/effective.ts';
 import { storedArguments } from './site/joined.ts';
 
 /** `nbos doctor`: checks this host, or diagnoses a dead kernel. Exits with 1 on a problem. */
@@ -136,6 +137,13 @@ function ofGateway({
   };
 }
 
+function unusedOptionsOf({ config }: Settings): string[] {
+  const found: string[] = [];
+  for (const [name, value] of Object.entries(config === undefined ? {} : readSite(config).options))
+    warnIfNeverUsed(name, value, (_, why) => found.push(`${name} ${why}`));
+  return found;
+}
+
 /**
  * Builds the configuration that `nbos doctor` examines from the flags and the host's settings.
  * @throws NbosError usage, config-bad-value
@@ -165,5 +173,6 @@ function described(given: Arguments, host: Settings): Subject {
     env: process.env,
     certificate,
     grants: describedGrants(host),
+    unusedOptions: unusedOptionsOf(host),
   };
 }

@@ -10,6 +10,7 @@ import { ACCOUNTS, DATASETS, ENVIRONMENTS, HOMES } from './checks/grants.ts';
 import { IMAGE } from './checks/image.ts';
 import { JOIN, KEYS } from './checks/join.ts';
 import { NODE, OPEN_FILES } from './checks/node.ts';
+import { UNUSED_OPTIONS } from './checks/options.ts';
 import { PYTHON } from './checks/python.ts';
 import { RECORDING } from './checks/recording.ts';
 import { STORE } from './checks/store.ts';
@@ -22,6 +23,7 @@ import type { Subject } from './subject.ts';
 /** All checks, in the order in which they run. Each comes after those that it depends on. */
 export const CHECKS: readonly Check[] = [
   NODE,
+  UNUSED_OPTIONS,
   OPEN_FILES,
   DISK,
   SHARED_MEMORY,

@@ -35,6 +35,8 @@ export interface Subject {
   python: string;
   /** the site's accounts, environments and data sets */
   grants?: GrantSettings;
+  /** for each option in the site file that no live site reads, its name and why */
+  unusedOptions?: readonly string[];
   env: NodeJS.ProcessEnv;
   /** present with --gpu, which runs kernels on the idle GPUs */
   gpuTrial?: TrialRequest;

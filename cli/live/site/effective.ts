@@ -199,20 +199,28 @@ function optionRows(inForce: InForce, warn: Warn): EffectiveSetting[] {
   });
 }
 
-/** Warns if an option is deprecated, is the simulator's, or needs `fair` or a state store. */
+function isDefaultOf(name: string, value: unknown): boolean {
+  return isDeepStrictEqual(value, (ALL_OPTIONS as Record<string, Option>)[name]!.default);
+}
+
+/** Warns if an option is deprecated or is the simulator's. */
+export function warnIfNeverUsed(name: string, value: unknown, warn: Warn): void {
+  if (isDefaultOf(name, value)) return;
+  if (name in DEPRECATED_OPTIONS) warn(name, 'is deprecated and has no effect');
+  if (SIMULATOR_OPTIONS.has(name))
+    warn(name, 'has no effect on a live site: only the simulator reads it');
+}
+
+/** Also warns if an option needs `fair` or a state store, which this site lacks. */
 function warnIfUnused(
   name: string,
   value: unknown,
   { config, cluster }: InForce,
   warn: Warn,
 ): void {
-  if (!isDeepStrictEqual(value, (ALL_OPTIONS as Record<string, Option>)[name]!.default)) {
-    if (name in DEPRECATED_OPTIONS) warn(name, 'is deprecated and has no effect');
-    if (SIMULATOR_OPTIONS.has(name))
-      warn(name, 'has no effect on a live site: only the simulator reads it');
-    if (name in FAIR_SHARE_OPTIONS && config.queueOrder !== 'fair')
-      warn(name, 'has no effect without the policy fair');
-  }
+  warnIfNeverUsed(name, value, warn);
+  if (name in FAIR_SHARE_OPTIONS && config.queueOrder !== 'fair' && !isDefaultOf(name, value))
+    warn(name, 'has no effect without the policy fair');
   if (value && cluster.store === NONE && ['forgetAfterDays', 'keepDeletedDays'].includes(name))
     warn(name, 'has no effect without a store');
 }

@@ -1,4 +1,4 @@
-import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
+import { mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'uvu';
@@ -43,6 +43,17 @@ test('options that contradict each other or mean nothing are refused', async () 
     /^usage: --python has no effect with --docker/,
   );
   await refuses(['doctor', '--gateway', 'nowhere', ...HERE], env, /^usage: --gateway: expected/);
+});
+
+test("a site file's option that only the simulator reads is a warning", async () => {
+  const file = join(folder, 'site.json');
+  writeFileSync(file, '{"pinnedShare": 0.5, "keepDeletedDays": 3}');
+  const { stdout } = await runNbos(['doctor', '--json', '--config', file, ...HERE], env);
+  const found = (JSON.parse(stdout) as Finding[]).filter(({ check }) => check === 'options');
+  assert.equal(
+    found.map(({ level, found }) => [level, found.split(' ')[0]]),
+    [['warning', 'pinnedShare']],
+  );
 });
 
 test('a kernel that has not died here', async () => {
