@@ -8,6 +8,7 @@ import { AdminClient } from '../../../live/client/admin-client.ts';
 import { HttpFailure } from '../../../live/client/failures.ts';
 import { findSystem } from '../../../live/client/running.ts';
 import { kindOf } from '../../../traces/files/input.ts';
+import { reasonOf } from '../../../traces/files/output.ts';
 import {
   type Arguments,
   demandedText,
@@ -17,6 +18,7 @@ import {
 } from '../../arguments.ts';
 
 const REMOTE = 'server:';
+const PART = `.${process.pid}.part`;
 const CHUNK_BYTES = 4 * 2 ** 20;
 const CHUNK_MS = 120_000;
 const LAST_CHUNK = -1;
@@ -46,10 +48,11 @@ export async function copy(given: Arguments): Promise<void> {
   const copying = to.startsWith(REMOTE)
     ? copier.toServer(from, to.slice(REMOTE.length))
     : copier.fromServer(from.slice(REMOTE.length), to);
-  const path = await copying.catch((error: Error) => {
+  const path = await copying.catch((error: NodeJS.ErrnoException) => {
     if (error instanceof NbosError) throw error;
+    const place = error.path === undefined ? '' : `${error.path.replace(PART, '')}: `;
     const done = `${counted(copier.files, 'file')} had been copied.`;
-    throw new NbosError('file-unwritable', `cp: ${error.message}`, done);
+    throw new NbosError('file-unwritable', `cp: ${place}${reasonOf(error)}`, done);
   });
   printResult(given, `${path}: ${counted(copier.files, 'file')} copied`, {
     path,
@@ -153,7 +156,7 @@ class Copier {
         await this.#download(each, join(to, basename(each.path)));
       return;
     }
-    const part = `${to}.${process.pid}.part`;
+    const part = to + PART;
     try {
       const bytes = await this.#client.download(`/files/${encoded(path)}`, interruption.signal);
       await pipeline(bytes, createWriteStream(part));

@@ -62,6 +62,8 @@ test('a folder goes to the server and comes back byte for byte', async () => {
   await refuses(['cp', join(HOME, 'thesis'), 'server:home/x/y'], env, /missing or not yours/);
   await refuses(['cp', fileURLToPath(import.meta.url), 'server:new/'], env, /missing or not yours/);
   await refuses(['cp', 'server:thesis/sub/empty', `${HOME}/new/`], env, /new\/ is not a folder/);
+  const long = join(HOME, 'x'.repeat(300));
+  await refuses(['cp', 'server:thesis/sub/empty', long], env, /x: the name is too long/);
   await refuses(['cp', 'a', 'b'], env, /exactly one of the paths/);
   await works(['logout'], env);
   await refuses(['cp', 'server:thesis', HOME], env, /system-not-found/);
