@@ -14,6 +14,7 @@ import { JOB_ID, type JobStatus } from '../../live/api/job-types.ts';
 import { plainPath } from '../../live/api/session-path.ts';
 import { AdminClient, kernelNamed } from '../../live/client/admin-client.ts';
 import { findSystem } from '../../live/client/running.ts';
+import { withoutSender } from '../../live/jupyter/notes.ts';
 import { type Arguments, demandedText, numberOf, textOf } from '../arguments.ts';
 import { CellWatch, type Explanation, explanationOf } from './explanation.ts';
 import { explainFromRecord, recordedHops } from './explanation-from-record.ts';
@@ -58,7 +59,7 @@ export async function explainLive(given: Arguments): Promise<Explanation> {
   const wanted = { kernel: id, cell: cell.cell };
   const parts = await (user?.admin === false ? partsSince(client, wanted) : liveJournal());
   const { text, json } = await explained(parts, wanted, title);
-  const now = queue.find((each) => each.cell === cell.cell)?.reason.replace('NotebookOS: ', '');
+  const now = withoutSender(queue.find((each) => each.cell === cell.cell)?.reason ?? '');
   const { gpuReason } = cell;
   return {
     text: [text, gpuReason, now && `now: ${now}`].filter(Boolean).join('\n'),

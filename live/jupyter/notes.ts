@@ -11,6 +11,11 @@ type NoteKind = 'output-lost' | WaitKind;
 /** Agents before version 0.4.0 give their notes no kind. */
 const OLD_LOSS_NOTE = /^\[nbos\] .* lost here/;
 
+/** A note's text for places such as the toolbar, where it is clear that NotebookOS speaks. */
+export function withoutSender(text: string): string {
+  return text.replace(/^NotebookOS: /, '');
+}
+
 /** The kind goes into the message's metadata, which clients do not save in the notebook. */
 export function withKind(message: JupyterMessage, kind: NoteKind): JupyterMessage {
   return { ...message, metadata: bytesOf(JSON.stringify({ nbos_note: kind })) };

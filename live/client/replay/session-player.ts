@@ -3,7 +3,7 @@ import type { NbosError } from '../../../core/errors.ts';
 import { parseHeader, parseObject } from '../../jupyter/fields.ts';
 import { messageOf, newHeader } from '../../jupyter/headers.ts';
 import type { Channel, JupyterMessage } from '../../jupyter/message.ts';
-import { hasKind } from '../../jupyter/notes.ts';
+import { hasKind, withoutSender } from '../../jupyter/notes.ts';
 import type { KernelListener } from '../remote-kernel.ts';
 import type { WorkloadClock } from './clock.ts';
 
@@ -150,5 +150,5 @@ function outcomeOf(reply: JupyterMessage): 'ok' | 'error' {
 function waitReason({ metadata, content }: JupyterMessage): string {
   if (!hasKind(metadata, 'waiting')) return '';
   const { data } = parseObject(content) as { data: Record<string, string> };
-  return data['text/plain']!.split('\n')[0]!.replace(/^NotebookOS: /, '');
+  return withoutSender(data['text/plain']!.split('\n')[0]!);
 }

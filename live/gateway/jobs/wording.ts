@@ -1,4 +1,5 @@
 import type { WaitCause } from '../../api/job-types.ts';
+import { withoutSender } from '../../jupyter/notes.ts';
 import type { Wait } from './state.ts';
 
 const WAITS: Record<WaitCause, (detail: string) => string> = {
@@ -33,8 +34,7 @@ export function errorText(error: unknown): string {
 
 /** Makes one line for a job's log of a notice for the job's cell. */
 export function forJob(notice: string): string {
-  return notice
-    .replace(/^NotebookOS: /, '')
+  return withoutSender(notice)
     .trim()
     .replaceAll(/\.\s+/g, '. ')
     .replace(/^The kernel(?:'s)? (?=host|process)/, 'Its ')

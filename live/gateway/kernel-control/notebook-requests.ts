@@ -10,6 +10,7 @@ import {
 import { inBackground } from '../../async/background.ts';
 import { parseObject, readField } from '../../jupyter/fields.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
+import { withoutSender } from '../../jupyter/notes.ts';
 import { usualNeed } from '../../log/entries.ts';
 import { lagOf } from '../../log/pins.ts';
 import { framesOf } from '../../wire/codec.ts';
@@ -171,7 +172,7 @@ export class NotebookRequests {
     const { used, most } = quotas.usageOf(kernel.meta.userId).gpuHours;
     return {
       state,
-      reason: reason.replace('NotebookOS: ', ''),
+      reason: withoutSender(reason),
       ...(kernel.life.awaited !== undefined && { waitsForHost: true }),
       host: kernel.front()?.host ?? '',
       gpus: this.#gpus(kernel),
