@@ -156,13 +156,13 @@ export class Reconciler {
       const message = cell.mayHaveBegun
         ? 'its host was lost just as it was sent there, so it may have begun to run'
         : 'its host was lost while it ran, and so were its changes to variables';
-      const why = { reason: 'host-lost', message } as const;
+      // A restart of a kernel without a log is over at once, and shows only in the cell's ending.
+      const isRestarted = kernel.restarting || cell.ending?.reason === 'kernel-restarted';
+      const why = isRestarted
+        ? ({ reason: 'kernel-restarted', message: 'the kernel was restarted' } as const)
+        : ({ reason: 'host-lost', message } as const);
       if (cell.mayHaveBegun) proposals.propose(kernel, abortOf(cell, why, 0, kernel.line.epoch));
-      const restarted = {
-        reason: 'kernel-restarted',
-        message: 'the kernel was restarted',
-      } as const;
-      cells.step(kernel, cell, { kind: 'given-up', ...(kernel.restarting ? restarted : why) });
+      cells.step(kernel, cell, { kind: 'given-up', ...why });
     }
     proposals.wake(kernel);
   }

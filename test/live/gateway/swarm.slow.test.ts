@@ -16,6 +16,7 @@ const REGRESSIONS = Object.values({
   'Run All goes on after a failure': [36, 44, 86],
   'a replaced log runs its queue again after a reboot': [100_259],
   'a replaced log returns, whose host had failed unnoticed': [301_900],
+  'a cell that a restart has ended is reported as lost with its host': [303_180],
 }).flat();
 const JOB_REGRESSIONS = Object.values({
   'a result changes, or a job runs again, under the next gateway': [1, 17],
