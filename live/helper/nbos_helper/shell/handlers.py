@@ -88,6 +88,8 @@ def handle_setup(content):
         os.environ[name] = value
     if content.get('notebook'):
         HELPER.shell.user_ns['__session__'] = os.environ['JPY_SESSION_NAME'] = content['notebook']
+    # IPython 9 picks its banner's tip with the user's generator whenever a client connects.
+    HELPER.shell.enable_tip = False
     take_secrets(content.get('secrets') or {})
     enter_directory(content)
     # On the kernel, where the program of a job finds it too.
