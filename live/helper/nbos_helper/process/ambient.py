@@ -43,7 +43,6 @@ KERNEL_PACKAGES = frozenset(
 )
 # These adapters are captured last, because a failure of another adapter leads to a note.
 ABOUT_NOTES = ('told', 'verification')
-ABOUT_IMPORTS = ('imports', 'import-folders', 'import-directories')
 AMBIENT_KIND = 'ambient'
 
 
@@ -275,7 +274,7 @@ def import_waiting() -> None:
     before = []
     for name, take, give, _ in ADAPTERS:
         with restoring(state_name(name)):
-            before += [] if name in ABOUT_IMPORTS else [(name, take(), take, give)]
+            before += [] if name in ('imports', 'import-folders') else [(name, take(), take, give)]
     Imports.give(list(GPU_IMPORTS.waiting))
     for name, value, take, give in before:
         with restoring(state_name(name)):
@@ -285,35 +284,25 @@ def import_waiting() -> None:
 
 @adapter('import-folders', early=True)
 class FoldersOfImports:
-    @staticmethod
-    def take() -> 'dict[str, Identity] | None':
-        names = Imports.take()
-        return IMPORT_FOLDERS.look(names) if names else ABSENT
+    """Where the user's modules were found, and in which directories they ran."""
 
     @staticmethod
-    def give(value: dict[str, Identity]) -> None:
+    def take() -> 'tuple[dict[str, Identity], dict[str, Identity]] | None':
+        names = Imports.take()
+        return (IMPORT_FOLDERS.look(names), IMPORT_FOLDERS.ran_in) if names else ABSENT
+
+    @staticmethod
+    def give(both: tuple[dict[str, Identity], dict[str, Identity]]) -> None:
         def folder(table: dict[str, Identity], name: str) -> str:
             return found_again(table[name]) if name in table else ''
 
-        before = AMBIENT.values.get('import-folders')
+        value, IMPORT_FOLDERS.ran_in = both
+        before, _ = AMBIENT.values.get('import-folders') or (None, None)
         IMPORT_FOLDERS.loaded, IMPORT_FOLDERS.files = value, None
         imported = set(AMBIENT.values.get('imports') or ()) & sys.modules.keys()
         IMPORT_FOLDERS.replaced = [] if before is None else [
             name for name in imported & {*before, *value}
             if folder(before, name) != folder(value, name)]
-
-
-@adapter('import-directories', early=True)
-class DirectoriesOfImports:
-    """Comes after 'import-folders', whose capture looks for these too."""
-
-    @staticmethod
-    def take() -> 'dict[str, Identity] | None':
-        return IMPORT_FOLDERS.ran_in or ABSENT
-
-    @staticmethod
-    def give(value: dict[str, Identity]) -> None:
-        IMPORT_FOLDERS.ran_in = value
 
 
 @contextlib.contextmanager
