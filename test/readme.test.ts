@@ -66,6 +66,7 @@ test('the figure and savings are those of the demo; `npm run figure` writes the 
     const report = readFileSync(join(dir, 'demo/report.html'), 'utf8');
     const unfolded = report.replaceAll(/<details>.*?<\/details>/gs, '');
     assert.not.match(/class="result">(.*?)</.exec(unfolded)![1]!, /\. /, 'one sentence');
+    for (const text of [printed, unfolded]) assert.match(text, 'This is one synthetic day');
     assert.match(unfolded, '>hours waited in all</th>');
     assert.equal(
       [unfolded, report].map((html) => html.includes('>cold starts</th>')),

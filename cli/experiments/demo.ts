@@ -7,6 +7,7 @@ import type { Trace } from '../../traces/native/trace.ts';
 import { writeNativeTrace } from '../../traces/native/writer.ts';
 import { synthesizeDemo } from '../../traces/synthesize/index.ts';
 import { DEPRECATED_DEMO_TRACE } from '../deprecated.ts';
+import { DEMO_CAVEAT } from '../text/compare.ts';
 
 export interface DemoOptions {
   readonly seed: number;
@@ -44,6 +45,7 @@ export async function runDemo({ seed, out, compare }: DemoOptions): Promise<Demo
     out,
     replace: true,
     command: `nbos demo --seed ${seed}`,
+    caveat: DEMO_CAVEAT,
   });
   return { trace, compared, report: join(out, 'report.html'), hosts: HOSTS };
 }

@@ -53,12 +53,15 @@ export function briefText(comparison: Comparison): string {
   return [tableText(values), ...findings.slice(0, 1), ...caveats, ...remarks, ''].join('\n');
 }
 
+export const DEMO_CAVEAT =
+  'This is one synthetic day. Over ten others, the two tie in GPU-hours: see docs/performance.md.';
+
 /** The finding that opens the demo's report, the main measures, and a key to the policies. */
 export function demoText(comparison: Comparison): string {
   const policies = mainMeasures(comparison);
   return (
     `${inWords(verdictsOf([comparison])).findings[0]!.replace('; ', ';\n')}\n` +
-    'This is one synthetic day. Over ten others, the two tie in GPU-hours: see docs/performance.md.\n\n' +
+    `${DEMO_CAVEAT}\n\n` +
     `${tableText(overviewOf({ ...comparison, policies }).values)}\n` +
     'The table shows savings against reservation, which holds GPUs for whole sessions.\n' +
     'batch-fcfs starts a container for each cell, lcp takes one from a warm pool, and culling stops idle kernels.\n'

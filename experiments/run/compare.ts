@@ -52,6 +52,8 @@ export interface CompareOptions {
   readonly jobs?: number | undefined;
   /** the command that reproduces the comparison, shown in the report */
   readonly command?: string | undefined;
+  /** a warning that the report shows under its main finding */
+  readonly caveat?: string | undefined;
   /** display names of the policies in figures */
   readonly names?: Names | undefined;
   readonly signal?: AbortSignal | undefined;
@@ -61,7 +63,7 @@ export interface CompareOptions {
 }
 
 const KEYS =
-  'trace policies config seeds resample out reports replace check jobs command names signal onProgress onWarning';
+  'trace policies config seeds resample out reports replace check jobs command caveat names signal onProgress onWarning';
 
 /** The result of simulating one policy with one seed in a comparison. */
 export interface ComparedRun {
@@ -103,7 +105,7 @@ export async function compare(options: CompareOptions): Promise<ComparedPolicies
     matrices: [matrix],
     command: options.command ?? 'compare() of the package notebookos',
     takesOnly: false,
-    conclude,
+    conclude: (rows: readonly ResultRow[]) => conclude(rows, options.caveat),
   };
   const warnings = new Set<string>();
   const warn = (warning: string): void => {
@@ -144,11 +146,11 @@ export async function compare(options: CompareOptions): Promise<ComparedPolicies
   };
 }
 
-async function conclude(rows: readonly ResultRow[]): Promise<Findings> {
+async function conclude(rows: readonly ResultRow[], caveat = ''): Promise<Findings> {
   const findings = await comparePolicies(rows);
-  const floor = hostFloorWarning(rows);
-  if (floor === '') return findings;
-  return { ...findings, remarks: [`Warning: ${floor}`, ...findings.remarks] };
+  const warnings = [caveat, hostFloorWarning(rows)].filter(Boolean);
+  const remarks = [...warnings.map((each) => `Warning: ${each}`), ...findings.remarks];
+  return { ...findings, remarks };
 }
 
 function holdsResults(out: string): boolean {

@@ -138,7 +138,7 @@ export class WaitNotices {
   /** How long a cell has waited. It may have been submitted to an earlier gateway. */
   #secondsOf(kernel: LiveKernel, { submit }: Cell): number {
     const ms = Math.min(Date.now() - submit.submittedAt, this.#firstForMs(kernel));
-    return Math.max(0, Math.round(ms / 1000));
+    return Math.max(1, Math.round(ms / 1000));
   }
 
   /** Call before a cell's reply. Takes back the notice about a silent host, if the cell has one. */
