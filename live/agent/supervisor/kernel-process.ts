@@ -288,6 +288,7 @@ export class KernelProcess {
    * `ids`. The answer may cover only the first few of them.
    */
   async describe(ids: readonly string[]): Promise<string | undefined> {
+    this.#units.retryFailed(ids);
     await this.inStep();
     return this.use(async (runtime) => {
       const waiting = this.#units.waitingIn(this.#deps.table.log.units);

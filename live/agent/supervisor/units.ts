@@ -83,6 +83,14 @@ export class ProcessUnits {
     if (this.hasWaiting) this.#comparedAt = -1;
   }
 
+  /** Marks those of `ids` that failed to load as missing: a user may have removed the cause. */
+  retryFailed(ids: readonly string[]): void {
+    for (const id of ids.filter((each) => this.#failed.has(each))) {
+      this.#have.set(id, -1);
+      this.#comparedAt = -1;
+    }
+  }
+
   /** Whether the process's variables differ from the log's `table`. Cached per table `revision`. */
   isBehind(table: ReadonlyMap<string, Unit>, revision: number): boolean {
     if (revision !== this.#comparedAt) {

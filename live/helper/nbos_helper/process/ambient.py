@@ -23,13 +23,8 @@ from ..packages import packages_at_rest
 from ..problems import Problems, error_text, restoring, saving
 from ..support import ABSENT, ADAPTERS, PROCESS_VARIABLES, SETTINGS, adapter
 from .directories import Identity, NotebookFolder, found_again, identity_of, inode_at
-from .import_folders import (
-    IMPORT_FOLDERS,
-    IMPORT_WATCH,
-    add_finder,
-    import_again,
-    importing_from_same_folders,
-)
+from .import_folders import IMPORT_FOLDERS, IMPORT_WATCH, add_finder, importing_from_same_folders
+from .repeated_imports import import_again
 from .secrets import with_secrets, without_secrets
 
 # Keys of the environment that belong to a process or its host.
@@ -309,7 +304,7 @@ class FoldersOfImports:
 def without_repeated_effects() -> Iterator[None]:
     """The restored `sys.path` and environment already have what modules did at their import.
 
-    Cells may have changed that since. Only new entries stay, such as a new temporary directory.
+    Cells may have changed that since. Only new paths stay, such as a library's temporary directory.
     """
     path, environment, directory = list(sys.path), Environment.take(), WorkingDirectory.take()
     try:
@@ -317,7 +312,7 @@ def without_repeated_effects() -> Iterator[None]:
     finally:
         first = next((at for at, each in enumerate(sys.path) if each in path), 0)
         sys.path[first:] = path + [each for each in sys.path[first:] if each not in path]
-        Environment.give({**Environment.take(), **environment})
+        Environment.give(environment)
         if directory and WorkingDirectory.take() != directory:
             chdir(directory)
 

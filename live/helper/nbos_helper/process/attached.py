@@ -21,8 +21,8 @@ from ..namespace.units import LAST_ERROR
 from ..naming import is_importable, is_made_by_hand, is_plain, type_name
 from ..problems import MAY_LOSE_SETTINGS, noting, restoring, saving
 from ..support import PLACES, UNWATCHED_MODULES, place
-from .import_folders import is_unavailable
 from .portable import library_of, module_of, package_of_library, portable
+from .repeated_imports import is_unavailable
 from ..wire import ORIGINALS, Absent, Placeholder
 
 MOST_TARGETS = 200
@@ -252,13 +252,14 @@ class ModuleValues:
     """(text of its owner, kind of access, name or key) → value."""
 
     targets = {}
-    # The values for modules that this process could not import. A later process may be able to.
+    # The values for modules that this process could not import. A later attempt may succeed.
     unplaced: dict[tuple, object] = {}
 
     @staticmethod
     def take():
-        found = {target: each for target, each in ModuleValues.unplaced.items()
-                 if module_of(target[0]) not in sys.modules}
+        ModuleValues.unplaced = {target: each for target, each in ModuleValues.unplaced.items()
+                                 if module_of(target[0]) not in sys.modules}
+        found = dict(ModuleValues.unplaced)
         for target, code in list(ModuleValues.targets.items()):
             try:
                 owner = eval(code, HELPER.shell.user_ns)

@@ -3,16 +3,15 @@
 from __future__ import annotations
 
 import contextlib
-import importlib
 import os
 import sys
 from collections.abc import Iterator
 from importlib.machinery import ModuleSpec, PathFinder
-from os import chdir, getcwd  # A cell may replace those of the module.
+from os import getcwd  # A cell may replace that of the module.
 
 from ..gpu.imports import modules_in_import
 from ..naming import is_installed, is_users_module, module_names
-from ..problems import Problems, noting
+from ..problems import Problems
 from .directories import Identity, beside_notebook, found_again, identity_of
 
 NOT_IMPORTED = 'the module %s could not be imported again'
@@ -106,28 +105,6 @@ def add_finder(finder: ImportWatch | ImportFolders) -> None:
     """Adds it after the helper's finders that refuse an import."""
     at = sys.meta_path.index(PathFinder) if PathFinder in sys.meta_path else 0
     sys.meta_path.insert(at, finder)
-
-
-def import_again(name: str) -> None:
-    """Runs a module's top level in the same working directory as before: it may use paths."""
-    identity = IMPORT_FOLDERS.ran_in.get(name)
-    if identity is None or name in sys.modules:
-        importlib.import_module(name)
-        return
-    with contextlib.ExitStack() as back:
-        with contextlib.suppress(OSError):
-            back.callback(chdir, getcwd())
-            chdir(found_again(identity))
-        importlib.import_module(name)
-
-
-def is_unavailable(name: str) -> bool:
-    """Whether it is a module of the user that cannot be imported, as when its file is gone."""
-    if name in sys.modules or name.partition('.')[0] not in (IMPORT_FOLDERS.loaded or ()):
-        return False
-    with contextlib.suppress(SystemExit), noting(NOT_IMPORTED % name):
-        import_again(name)
-    return name not in sys.modules
 
 
 @contextlib.contextmanager

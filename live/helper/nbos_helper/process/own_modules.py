@@ -3,6 +3,8 @@
 import contextlib
 import sys
 import types
+from collections.abc import Iterator
+from typing import Any
 
 from ..problems import noting
 from ..support import place
@@ -10,10 +12,14 @@ from .ambient import START
 from ..gpu.imports import GPU_IMPORTS
 from ..pickling.caches import is_data
 from ..naming import is_users_module, module_names
-from .import_folders import is_unavailable
+from .attached import ModuleValues
+from .module_defaults import ids_within, mutable_defaults, set_default
+from .module_edits import LOADED, checksum_of_run
+from .repeated_imports import is_unavailable, keeping_files
 from .settings import Autoreload
 
 CODE = (types.ModuleType, types.FunctionType, types.BuiltinFunctionType, type)
+CHECKSUM = '__nbos_checksum__'
 
 
 class OwnModules:
@@ -45,22 +51,27 @@ def is_own(name, module):
 
 @place('values of own modules')
 class OwnValues:
-    """(module, class or '', name) → value."""
+    """(module, class or '', name) → value. A name `function:parameter` stands for a default."""
 
-    # The values of modules that this process could not import. A later process may be able to.
+    # The values of modules that this process could not import. A later attempt may succeed.
     unplaced: dict[tuple, object] = {}
 
     @staticmethod
     def take():
-        found = {key: each for key, each in OwnValues.unplaced.items() if key[0] not in sys.modules}
+        OwnValues.unplaced = {key: each for key, each in OwnValues.unplaced.items()
+                              if key[0] not in sys.modules}
+        found, defaults = {}, {}
         for name, module in OwnModules.found().items():
-            for key, value in list(module_names(module).items()):
-                if isinstance(value, type) and value.__module__ == name:
-                    found.update(((name, key, own), each) for own, each in vars(value).items()
-                                 if is_carried(own, each))
-                elif is_carried(key, value):
-                    found[name, '', key] = value
-        return found
+            for cls, key, value in members_of(name, module):
+                if is_carried(key, value):
+                    found[name, cls, key] = value
+                for parameter, each in mutable_defaults(value):
+                    defaults[name, cls, f'{key}:{parameter}'] = each
+        shared = ids_within(found.values()) if defaults else ()
+        found.update((key, each) for key, each in defaults.items() if id(each) in shared)
+        for name in dict.fromkeys(name for name, _, _ in found):
+            found[name, '', CHECKSUM] = checksum_of_run(name)
+        return {**OwnValues.unplaced, **found}
 
     @staticmethod
     def give(value):
@@ -69,22 +80,45 @@ class OwnValues:
         missing = set(filter(is_unavailable, dict.fromkeys(name for name, _, _ in value)))
         OwnValues.unplaced = {key: each for key, each in value.items() if key[0] in missing}
         for (name, cls, key), each in value.items():
-            if name in missing:
-                continue
-            with noting(f'the variables of the module {name} could not be restored'):
-                owner = sys.modules[name]
-                # No cell can have set an attribute that is read-only, such as an enum's member.
-                with contextlib.suppress(AttributeError, TypeError):
-                    setattr(getattr(owner, cls) if cls else owner, key, each)
+            if name not in missing:
+                with noting(f'the variables of the module {name} could not be restored'):
+                    put_value(name, cls, key, each)
+
+
+def members_of(name: str, module: types.ModuleType) -> Iterator[tuple[str, str, object]]:
+    """(class or '', name, value) for all that a module and its own classes define."""
+    for key, value in list(module_names(module).items()):
+        if isinstance(value, type) and value.__module__ == name:
+            yield from ((key, own, each) for own, each in list(vars(value).items()))
+        else:
+            yield '', key, value
+
+
+def put_value(name: str, cls: str, key: str, value: Any) -> None:
+    key, _, parameter = key.partition(':')
+    owner = sys.modules[name]
+    if key == CHECKSUM:
+        LOADED[name] = value
+        return
+    # No cell can have set an attribute that is read-only, such as an enum's member.
+    with contextlib.suppress(AttributeError, TypeError):
+        owner = getattr(owner, cls) if cls else owner
+        if parameter:
+            set_default(vars(owner).get(key), parameter, value)
+        else:
+            setattr(owner, key, value)
 
 
 def is_carried(name, value):
     return name[:2] != '__' and not isinstance(value, CODE) and is_data(value)
 
 
-def reload_changed():
-    """As %autoreload does before a cell: done later, it would undo the values given."""
+def update_modules() -> None:
+    """Call before saved values are given: a reload or an import would undo them."""
     reloader = Autoreload.reloader()
     if reloader is not None and reloader.enabled:
-        with noting('%autoreload failed in this process'):
+        with noting('%autoreload failed in this process'), keeping_files():
             reloader.check()
+    for each in (OwnValues, ModuleValues):
+        if each.unplaced:
+            each.give(each.unplaced)

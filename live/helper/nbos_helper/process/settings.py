@@ -182,6 +182,10 @@ class Autoreload:
                        None)
 
     @staticmethod
+    def is_on() -> bool:
+        return getattr(Autoreload.reloader(), 'enabled', False)
+
+    @staticmethod
     def take():
         reloader = Autoreload.reloader()
         return ABSENT if reloader is None else (reloader.enabled, reloader.check_all)

@@ -26,7 +26,8 @@ from ..kernel import (
 )
 from ..process.libraries import Changes
 from ..process.import_folders import IMPORT_FOLDERS, importing_from_same_folders
-from ..process.own_modules import reload_changed
+from ..process.module_edits import follow_edits
+from ..process.own_modules import update_modules
 from ..packages import LOADED_PACKAGES
 from .backlog import BACKLOG
 from .pins import Pin, find_pins
@@ -320,7 +321,7 @@ def apply_update(update):
         if IMPORT_FOLDERS.replaced and not update.get('keepsExcluded'):
             return {'failed': [], 'outdated': IMPORT_FOLDERS.replaced}
         import_waiting()
-        reload_changed()
+        update_modules()
         result = apply_state(HELPER.shell.user_ns, update, REGISTRY, TRACKER.read_blob)
         calls = apply_set_up(units)
         attach_loaded()
@@ -337,6 +338,7 @@ def apply_update(update):
         failed += apply_ambient(units, early=False)
         # The set-up calls that failed may have needed a setting that is restored by now.
         note_failed_calls(make_calls(calls))
+        follow_edits()
         HELPER.has_loaded = True
         failed += apply_history(units, update['count'], update['reset'])
     put_streams()
