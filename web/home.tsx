@@ -52,6 +52,7 @@ export function Home({ status, notebooks }: { status: SystemStatus; notebooks: N
               <article key={kind}>
                 {QUOTAS[kind].column}: <b>{Number(usage[kind].used.toFixed(2))}</b>
                 {usage[kind].most > 0 && ` of ${usage[kind].most}`}
+                {kind === 'kernels' && ', for notebooks, jobs and terminals'}
               </article>
             ))}
         </Card>

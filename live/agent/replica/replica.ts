@@ -87,6 +87,8 @@ export class KernelReplica implements Replica, GroupMachine {
   #cellWaitsSince: number | undefined;
   /** a client's message came to this replica since the last cell started */
   #addressed = false;
+  /** the generation of the last process in which a cell has ended */
+  #lastRunIn = 0;
 
   constructor(options: ReplicaOptions, found: FoundGroup) {
     const { kernel, blobs, limits, now, log, tell, devices, outputs, peers, saver } = options;
@@ -241,12 +243,23 @@ export class KernelReplica implements Replica, GroupMachine {
 
   apply(index: number, entry: LogEntry): void {
     const { kernel, member } = this;
-    const former = this.#log.executor;
+    const [former, formerCwd] = [this.#log.executor, this.#log.meta?.cwd];
     const applied = this.#log.apply(index, entry);
     const { notice, changed } = applied;
     if (entry.type !== 'state' && entry.type !== 'saved')
       this.#teller.applied({ t: 'applied', kernel, member, index, entry: notice });
     if (changed) this.#follow(applied, former);
+    const isNew = entry.type === 'annotate' && index > this.#group.lastAtOpen;
+    if (isNew && this.#log.meta?.cwd !== formerCwd) this.#onFolderRenamed();
+  }
+
+  /**
+   * A process that started after the rename is in the wrong directory. Replacing it loses nothing
+   * while it has run no cell.
+   */
+  #onFolderRenamed(): void {
+    const isUsed = this.#lastRunIn === this.#process.generation || this.#cell !== undefined;
+    if (!isUsed) this.#supervisor.send({ kind: 'outdated' });
   }
 
   #follow({ index, entry }: Applied, former: number): void {
@@ -337,6 +350,7 @@ export class KernelReplica implements Replica, GroupMachine {
     const isOwn = this.#cell?.start.cell === entry.cell;
     const hasRun = isOwn && this.#isCellInProcess;
     const isCommitted = entry.type === 'end';
+    if (hasRun) this.#lastRunIn = this.#process.generation;
     if (!hasRun) this.#process.changed();
     else if (isCommitted) this.#recorded(entry.delta, true, this.#process.rechecks);
     if (isCommitted && isOwn) this.#changes.afterCell(entry.n ?? 0);

@@ -129,14 +129,14 @@ export class Delivery {
       if (!isKnown) this.#options.onStatusAsked(kernel, message);
       return;
     }
-    const isOfOthers = type === 'status' && cell === -1 && kernel.running !== undefined;
+    const isOfOthers = type === 'status' && cell === -1 && kernel.cells.size > 0;
     // Hide the status messages caused by the gateway's own kernel_info_request to a new process.
     // They may arrive while the first cell is running.
-    if (isOfOthers && readField(message.parent, 'session') === kernel.id) return;
+    if (isOfOthers && kernel.running && readField(message.parent, 'session') === kernel.id) return;
     const isAsked = type === 'nbos_output';
     for (const each of isAsked ? shownAgain(kernel, message, cell) : [message])
       this.broadcast(kernel, each, cell, isKnown);
-    // An `idle` for a debugger or subshell request must not hide that a cell is running.
+    // An `idle` for another request, such as a debugger's, must not hide that a cell runs or waits.
     if (isOfOthers && readField(message.content, 'execution_state') === 'idle')
       for (const link of kernel.audience.links) sayState(kernel, link);
   }

@@ -84,7 +84,8 @@ export class Admission {
         'An administrator makes a new one: nbos token add NAME.',
       );
     // JupyterLab shows this message when a save fails. Other clients know the word "Forbidden".
-    if (waitS === 0 && request.method === 'PUT' && request.headers.origin !== undefined)
+    const isBrowser = request.headers['user-agent']?.startsWith('Mozilla/');
+    if (waitS === 0 && isBrowser && url.pathname.includes('/api/contents/'))
       throw forbidden('You are signed out. Sign in again in a new tab, and then try again.');
     if (waitS === 0) throw forbidden();
     throw new Refusal(429, `Too many wrong tokens have come from ${address}`, {

@@ -42,8 +42,10 @@ function isFree(kernel: LiveKernel, wanted: KernelMeta, { file }: Notebook): boo
 }
 
 /** Whether the kernel has started, and no client is connected to it or about to connect. */
-export function isUnused({ life, audience, activity }: LiveKernel): boolean {
-  return life.everReady && audience.links.size === 0 && activity.claimedUntil <= performance.now();
+export function isUnused({ life, line, audience, activity }: LiveKernel): boolean {
+  // After a reboot, a kernel that has run cells is not ready for some seconds.
+  const hasStarted = life.everReady || line.count > 0;
+  return hasStarted && audience.links.size === 0 && activity.claimedUntil <= performance.now();
 }
 
 /** Leaves the notice for the first cell after a notebook has claimed an existing kernel. */

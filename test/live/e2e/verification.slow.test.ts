@@ -70,6 +70,20 @@ withSystem('a lossy variable keeps its process', ['--hosts', '3'], async (system
 });
 
 const WORKSPACE = mkdtempSync(join(tmpdir(), 'nbos-verify-'));
+
+withSystem(
+  'a corrected module no longer keeps the process',
+  ['--hosts', '3', '--workspace', WORKSPACE],
+  async (system) => {
+    const { id, client } = await system.notebook();
+    const write = (text: string): string => `pathlib.Path('typo.py').write_text('${text}')`;
+    await client.run(`import pathlib; ${write('X = 1')}; import typo; ${write('def broken(:')}`);
+    await untilSaving(system, id, 'failed');
+    await client.run(write('X = 1'));
+    await untilSaving(system, id, 'saved');
+  },
+);
+
 const SINGLE = ['--hosts', '2', '--set', 'replicas=1', '--workspace', WORKSPACE];
 test.after(() => rmSync(WORKSPACE, { recursive: true, force: true }));
 

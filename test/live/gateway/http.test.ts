@@ -40,7 +40,7 @@ test('refusals are JSON that a client can show', async () => {
   const body = await none.json();
   assert.is(body.message, 'Forbidden');
   assert.is(body.code, 'token-invalid');
-  const fromPage = { method: 'PUT', headers: { origin: http.server.url } };
+  const fromPage = { headers: { 'user-agent': 'Mozilla/5.0' } };
   const saved = await fetched(`${http.server.url}/api/contents/a.ipynb`, fromPage);
   assert.match((await saved.json()).message, 'signed out');
   const gone = await http.ask('/api/kernels/nope');

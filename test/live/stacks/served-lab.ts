@@ -520,6 +520,16 @@ check(
     await kernelIsIdle(bob, WAIT_MS);
     await choose(bob, 'Run', 'Run All Cells');
     await bob.getByText(`now in ${join(site.work, 'bob/final')}`).waitFor();
+    // The gateway learns of a rename in a shell only when the notebook is opened.
+    await bob.goto(`${site.url}/`);
+    renameSync(join(site.work, 'bob/final'), join(site.work, 'bob/paper'));
+    mkdirSync(join(site.work, 'bob/final'));
+    await site.reboot();
+    await bob.goto(`${site.url}/lab/workspaces/paper/tree/bob/paper/n.ipynb`);
+    await kernelIsIdle(bob, WAIT_MS);
+    await choose(bob, 'Run', 'Run All Cells');
+    await bob.getByText(`now in ${join(site.work, 'bob/paper')}`).waitFor();
+    await bob.getByText('has the kernel back').waitFor();
     await bob.close();
   },
 );
@@ -539,6 +549,9 @@ check('a page says that its user is signed out, and when it can save again', asy
   await givenUp;
   await bob.getByText('You are signed out').waitFor();
   await bob.getByText('Kernel died unexpectedly').waitFor({ state: 'detached' });
+  await choose(bob, 'File', 'Save Notebook');
+  await bob.getByRole('dialog').getByText('Sign in again in a new tab').waitFor();
+  await bob.keyboard.press('Escape');
   const opening = bob.context().waitForEvent('page');
   await bob.getByRole('link', { name: 'sign in again' }).click();
   const tab = await opening;

@@ -13,7 +13,8 @@ from ..wire import make_remembering, set_remembered
 # More results than this are made again.
 MOST_RESULTS = 10_000
 # Packages whose objects are data. Results of others, connections for one, are made again.
-DATA_PACKAGES = frozenset('builtins collections datetime decimal numpy pandas polars torch'.split())
+DATA_PACKAGES = frozenset(
+    'builtins collections datetime decimal numpy pandas pathlib polars torch uuid'.split())
 
 
 def reduce_lru_cache(pickler, wrapper):

@@ -9,7 +9,8 @@ from collections.abc import Iterable
 from types import FunctionType
 from typing import Any
 
-UNCHANGING = frozenset((type(None), bool, int, float, str, bytes))
+# Values of these types lose their identity in a pickle, or have it by chance.
+WITHOUT_IDENTITY = frozenset((type(None), bool, int, float))
 MOST_DEPTH = 3
 MOST_ENTRIES = 1_000
 
@@ -29,24 +30,25 @@ def positional_defaults(function: FunctionType) -> dict[str, object]:
     return dict(zip(reversed(names), reversed(function.__defaults__ or ())))
 
 
-def mutable_defaults(value: object) -> list[tuple[str, object]]:
+def defaults_of(value: object) -> list[tuple[str, object]]:
     """(parameter, its default) if the value is a function."""
     function = function_in(value)
     if function is None or not (function.__defaults__ or function.__kwdefaults__):
         return []
     defaults = {**positional_defaults(function), **(function.__kwdefaults__ or {})}
-    return [(name, each) for name, each in defaults.items() if type(each) not in UNCHANGING]
+    return [(name, each) for name, each in defaults.items() if type(each) not in WITHOUT_IDENTITY]
 
 
-def set_default(value: object, parameter: str, default: object) -> None:
-    """Does nothing if an edit has removed the function or its parameter."""
-    function = function_in(value)
-    if function is None:
+def set_default(value: object, parameter: str, default: object, shared: set[int]) -> None:
+    """Does nothing if the parameter's default is not among `shared`, as after an edit."""
+    function, former = function_in(value), dict(defaults_of(value))
+    if function is None or parameter not in former or id(former[parameter]) not in shared:
         return
     if function.__kwdefaults__ and parameter in function.__kwdefaults__:
         function.__kwdefaults__[parameter] = default
-    elif parameter in (defaults := positional_defaults(function)):
-        function.__defaults__ = tuple(reversed({**defaults, parameter: default}.values()))
+    else:
+        defaults = {**positional_defaults(function), parameter: default}
+        function.__defaults__ = tuple(reversed(defaults.values()))
 
 
 def ids_within(values: Iterable[object], depth: int = MOST_DEPTH) -> set[int]:

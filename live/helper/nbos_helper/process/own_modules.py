@@ -13,7 +13,7 @@ from ..gpu.imports import GPU_IMPORTS
 from ..pickling.caches import is_data
 from ..naming import is_users_module, module_names
 from .attached import ModuleValues
-from .module_defaults import ids_within, mutable_defaults, set_default
+from .module_defaults import defaults_of, ids_within, set_default
 from .module_edits import LOADED, checksum_of_run
 from .repeated_imports import is_unavailable, keeping_files
 from .settings import Autoreload
@@ -65,7 +65,7 @@ class OwnValues:
             for cls, key, value in members_of(name, module):
                 if is_carried(key, value):
                     found[name, cls, key] = value
-                for parameter, each in mutable_defaults(value):
+                for parameter, each in defaults_of(value):
                     defaults[name, cls, f'{key}:{parameter}'] = each
         shared = ids_within(found.values()) if defaults else ()
         found.update((key, each) for key, each in defaults.items() if id(each) in shared)
@@ -79,13 +79,17 @@ class OwnValues:
         # The file may have been deleted or broken since its import, which must not pin.
         missing = set(filter(is_unavailable, dict.fromkeys(name for name, _, _ in value)))
         OwnValues.unplaced = {key: each for key, each in value.items() if key[0] in missing}
+        # The list keeps the replaced values alive, so that their ids stay theirs.
+        former = [each for name in {name for name, _, _ in value} - missing
+                  for _, _, each in members_of(name, sys.modules.get(name))]
+        shared = ids_within(former) if any(':' in key for _, _, key in value) else set()
         for (name, cls, key), each in value.items():
             if name not in missing:
                 with noting(f'the variables of the module {name} could not be restored'):
-                    put_value(name, cls, key, each)
+                    put_value(name, cls, key, each, shared)
 
 
-def members_of(name: str, module: types.ModuleType) -> Iterator[tuple[str, str, object]]:
+def members_of(name: str, module: object) -> Iterator[tuple[str, str, object]]:
     """(class or '', name, value) for all that a module and its own classes define."""
     for key, value in list(module_names(module).items()):
         if isinstance(value, type) and value.__module__ == name:
@@ -94,7 +98,7 @@ def members_of(name: str, module: types.ModuleType) -> Iterator[tuple[str, str, 
             yield '', key, value
 
 
-def put_value(name: str, cls: str, key: str, value: Any) -> None:
+def put_value(name: str, cls: str, key: str, value: Any, shared: set[int]) -> None:
     key, _, parameter = key.partition(':')
     owner = sys.modules[name]
     if key == CHECKSUM:
@@ -104,7 +108,7 @@ def put_value(name: str, cls: str, key: str, value: Any) -> None:
     with contextlib.suppress(AttributeError, TypeError):
         owner = getattr(owner, cls) if cls else owner
         if parameter:
-            set_default(vars(owner).get(key), parameter, value)
+            set_default(vars(owner).get(key), parameter, value, shared)
         else:
             setattr(owner, key, value)
 
