@@ -1,6 +1,8 @@
 """What modules beside the notebook keep in their variables, and in those of their classes."""
 
 import contextlib
+import io
+import os
 import sys
 import types
 from collections.abc import Iterator
@@ -13,8 +15,8 @@ from ..gpu.imports import GPU_IMPORTS
 from ..pickling.caches import is_data
 from ..naming import is_users_module, module_names
 from .attached import ModuleValues
-from .module_defaults import defaults_of, ids_within, set_default
 from .module_edits import LOADED, checksum_of_run
+from .module_holders import held_by, ids_within, put_held
 from .repeated_imports import is_unavailable, keeping_files
 from .settings import Autoreload
 
@@ -51,7 +53,7 @@ def is_own(name, module):
 
 @place('values of own modules')
 class OwnValues:
-    """(module, class or '', name) → value. A name `function:parameter` stands for a default."""
+    """(module, class or '', name) → value. For a name `holder:part`, see module_holders.py."""
 
     # The values of modules that this process could not import. A later attempt may succeed.
     unplaced: dict[tuple, object] = {}
@@ -60,15 +62,15 @@ class OwnValues:
     def take():
         OwnValues.unplaced = {key: each for key, each in OwnValues.unplaced.items()
                               if key[0] not in sys.modules}
-        found, defaults = {}, {}
+        found, held = {}, {}
         for name, module in OwnModules.found().items():
             for cls, key, value in members_of(name, module):
                 if is_carried(key, value):
                     found[name, cls, key] = value
-                for parameter, each in defaults_of(value):
-                    defaults[name, cls, f'{key}:{parameter}'] = each
-        shared = ids_within(found.values()) if defaults else ()
-        found.update((key, each) for key, each in defaults.items() if id(each) in shared)
+                for part, each in held_by(value).items():
+                    held[name, cls, f'{key}:{part}'] = each
+        shared = ids_within(found.values()) if held else ()
+        found.update((key, each) for key, each in held.items() if id(each) in shared)
         for name in dict.fromkeys(name for name, _, _ in found):
             found[name, '', CHECKSUM] = checksum_of_run(name)
         return {**OwnValues.unplaced, **found}
@@ -99,7 +101,7 @@ def members_of(name: str, module: object) -> Iterator[tuple[str, str, object]]:
 
 
 def put_value(name: str, cls: str, key: str, value: Any, shared: set[int]) -> None:
-    key, _, parameter = key.partition(':')
+    key, _, part = key.partition(':')
     owner = sys.modules[name]
     if key == CHECKSUM:
         LOADED[name] = value
@@ -107,14 +109,25 @@ def put_value(name: str, cls: str, key: str, value: Any, shared: set[int]) -> No
     # No cell can have set an attribute that is read-only, such as an enum's member.
     with contextlib.suppress(AttributeError, TypeError):
         owner = getattr(owner, cls) if cls else owner
-        if parameter:
-            set_default(vars(owner).get(key), parameter, value, shared)
+        if part:
+            put_held(vars(owner).get(key), part, value, shared)
         else:
             setattr(owner, key, value)
 
 
 def is_carried(name, value):
-    return name[:2] != '__' and not isinstance(value, CODE) and is_data(value)
+    if type(value) is types.BuiltinMethodType:
+        # As after `log = HISTORY.append`.
+        return name[:2] != '__' and type(value.__self__) in (list, dict, set)
+    return name[:2] != '__' and not isinstance(value, CODE) and (is_data(value) or is_log(value))
+
+
+def is_log(value: Any) -> bool:
+    """An open text file for writing. A repeated import may open another, named after the time."""
+    if type(value) is not io.TextIOWrapper or getattr(value.buffer, 'closed', True):
+        return False
+    name = getattr(value, 'name', None)
+    return isinstance(name, (str, os.PathLike)) and value.writable() and os.path.isfile(name)
 
 
 def update_modules() -> None:

@@ -10,7 +10,8 @@ from ..wire import Placeholder
 
 PINNED = (
     '`%s` is not saved correctly (%s). The kernel stays on this host and does not hibernate while '
-    'the variable exists. Write what you need of it to a file, and delete it when you are done.'
+    'the variable exists. Write what you need of it to a file, and delete it when you are done. '
+    'If you remove the cause instead, the check after the next cell passes.'
 )
 PINNED_BY_STATE = (
     '`%s` is not saved correctly (%s). The kernel stays on this host and does not hibernate until '
