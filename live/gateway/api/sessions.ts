@@ -126,6 +126,18 @@ class Sessions {
     if (same.length > this.#mostFurther) this.#further.delete(same[0]![0]);
   }
 
+  /**
+   * Ends the unused sessions that a notebook had with other kernelspecs, or a reload would find one
+   * of those. JupyterLab leaves one behind when a change of the kernel fails. Its kernel stays.
+   */
+  async supersede(user: User, { fields, kernel }: Session): Promise<void> {
+    for (const old of this.list(user)) {
+      const isRival = old.fields.path === fields.path && old.kernel.name !== kernel.name;
+      if (isRival && old.kernel.connections === 0 && !this.#further.delete(old.fields.id))
+        await this.#service.annotate(old.kernel.id, { ...old.fields, id: '' });
+    }
+  }
+
   forget(id: string): void {
     this.#further.delete(id);
   }
@@ -173,8 +185,9 @@ export function sessionRoutes(parts: KernelParts): Route[] {
         await sessions.store(next.id, changed, context.get('user'));
         if (next.id !== kernel.id && service.get(kernel.id, ownerOf(context)) !== undefined)
           await service.remove(kernel.id);
-        const now = service.get(next.id, EVERYONE) ?? next;
-        return context.json(sessionModel({ fields: changed, kernel: now }));
+        const now = { fields: changed, kernel: service.get(next.id, EVERYONE) ?? next };
+        await sessions.supersede(ownerOf(context), now);
+        return context.json(sessionModel(now));
       },
     },
     {

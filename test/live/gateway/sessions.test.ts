@@ -30,6 +30,18 @@ test('a session is made once a path, also when asked for at once', async () => {
   assert.equal(await (await http.ask(`/api/sessions/${one.id}`)).json(), one);
 });
 
+test("a notebook's new session ends the unused one that it had with another kernelspec", async () => {
+  const old = await post(NOTEBOOK);
+  http.service.of(old.kernel.id).model.name = 'other';
+  const { id } = await post({ ...NOTEBOOK, path: 'placeholder' });
+  await http.ask(`/api/sessions/${id}`, { method: 'PATCH', json: { path: NOTEBOOK.path } });
+  assert.equal(
+    (await all()).map((each: { id: string }) => each.id),
+    [id],
+  );
+  assert.ok(http.service.kernels.has(old.kernel.id), 'the variables stay');
+});
+
 test('a kernel is given up when all who wait for it have left', async () => {
   http.service.createMs = 300;
   const leave = [new AbortController(), new AbortController()];
