@@ -12,6 +12,7 @@ import subprocess
 import sys
 from typing import Any
 
+from ..kernel import HELPER
 from ..library_tables import namespace_of
 from ..pickling.calls import Call
 from ..pickling.ended import ends_when, made_and_closed, raises, reduce_ended
@@ -131,9 +132,14 @@ def reduce_cancelled(pickler: Any, task: Any) -> tuple:
 
 def is_scan_over(scan: Any) -> bool:
     """`os.scandir` does not tell whether it is closed, but an open one holds a directory open."""
-    return HAS_PROC and not any(
-        os.path.isdir(f'/proc/self/fd/{each}') for each in os.listdir('/proc/self/fd')
-        if int(each) != NotebookFolder.descriptor)
+    if not HAS_PROC:
+        return False
+    # A thread of IPython opens the profile's directory whenever it writes its history there.
+    profile = getattr(HELPER.shell, 'profile_dir', None)
+    own = profile and os.path.realpath(profile.location)
+    paths = (os.path.realpath(f'/proc/self/fd/{each}') for each in os.listdir('/proc/self/fd')
+             if int(each) != NotebookFolder.descriptor)
+    return not any(path != own and os.path.isdir(path) for path in paths)
 
 
 @ends_when(is_scan_over, 'posix.ScandirIterator')
