@@ -1,7 +1,7 @@
 """What else in a module holds one of its variables, as `def train(config=CONFIG)` does.
 
 Restoring CONFIG replaces the object, so its holders must get the new one too. A holder is a
-function, a `functools.partial`, or an object of one of the user's classes.
+function or a `functools.partial`: other objects are saved together with what they hold.
 """
 
 from __future__ import annotations
@@ -11,9 +11,6 @@ from collections.abc import Iterable
 from functools import partial
 from types import FunctionType
 from typing import Any
-
-from ..library_tables import namespace_of
-from ..naming import is_users_module, type_name
 
 # Values of these types lose their identity in a pickle, or have it by chance.
 WITHOUT_IDENTITY = frozenset((type(None), bool, int, float))
@@ -41,7 +38,7 @@ def cells_of(function: FunctionType) -> dict[str, Any]:
 
 
 def held_by(value: object) -> dict[str, object]:
-    """By the name of the parameter, enclosed variable or attribute. Empty if it is no holder."""
+    """By the name of the parameter or enclosed variable. Empty if it is no holder."""
     holder, held = unwrapped(value), {}
     if type(holder) is FunctionType:
         if holder.__defaults__ or holder.__kwdefaults__ or holder.__closure__:
@@ -51,9 +48,7 @@ def held_by(value: object) -> dict[str, object]:
                     held[name] = cell.cell_contents
     elif type(holder) is partial:
         held = {**{str(at): each for at, each in enumerate(holder.args)}, **holder.keywords}
-    elif not isinstance(holder, type) and is_users_module(type_name(type(holder), '__module__')):
-        held = namespace_of(holder)
-    return {name: each for name, each in list(held.items()) if type(each) not in WITHOUT_IDENTITY}
+    return {name: each for name, each in held.items() if type(each) not in WITHOUT_IDENTITY}
 
 
 def put_held(value: object, name: str, held: object, shared: set[int]) -> None:
@@ -66,8 +61,6 @@ def put_held(value: object, name: str, held: object, shared: set[int]) -> None:
         vars(partial)['__setstate__'](holder, (holder.func, given, holder.keywords, vars(holder)))
     elif type(holder) is partial:
         holder.keywords[name] = held
-    elif type(holder) is not FunctionType:
-        namespace_of(holder)[name] = held
     elif name in cells_of(holder):
         cells_of(holder)[name].cell_contents = held
     elif holder.__kwdefaults__ and name in holder.__kwdefaults__:

@@ -1,10 +1,13 @@
 """What modules beside the notebook keep in their variables, and in those of their classes."""
 
+import argparse
 import contextlib
 import io
 import os
+import random
 import sys
 import types
+from collections import deque
 from collections.abc import Iterator
 from typing import Any
 
@@ -13,7 +16,8 @@ from ..support import place
 from .ambient import START
 from ..gpu.imports import GPU_IMPORTS
 from ..pickling.caches import is_data
-from ..naming import is_users_module, module_names
+from ..library_tables import namespace_of
+from ..naming import is_users_module, module_names, type_name
 from .attached import ModuleValues
 from .module_edits import LOADED, checksum_of_run
 from .module_holders import held_by, ids_within, put_held
@@ -21,6 +25,8 @@ from .repeated_imports import is_unavailable, keeping_files
 from .settings import Autoreload
 
 CODE = (types.ModuleType, types.FunctionType, types.BuiltinFunctionType, type)
+MODEL_PACKAGES = ('keras', 'sklearn', 'torch')
+STATEFUL_CLASSES = (argparse.Namespace, random.Random, types.SimpleNamespace)
 CHECKSUM = '__nbos_checksum__'
 
 
@@ -115,11 +121,25 @@ def put_value(name: str, cls: str, key: str, value: Any, shared: set[int]) -> No
             setattr(owner, key, value)
 
 
-def is_carried(name, value):
+def is_carried(name: str, value: Any) -> bool:
+    if name[:2] == '__':
+        return False
     if type(value) is types.BuiltinMethodType:
         # As after `log = HISTORY.append`.
-        return name[:2] != '__' and type(value.__self__) in (list, dict, set)
-    return name[:2] != '__' and not isinstance(value, CODE) and (is_data(value) or is_log(value))
+        return issubclass(type(value.__self__), (list, dict, set, deque))
+    return not isinstance(value, CODE) and (is_data(value) or has_state(value) or is_log(value))
+
+
+def has_state(value: object) -> bool:
+    """Whether it is a model, settings, or an object of the user. Imports make the others anew."""
+    cls = type(value)
+    if cls in STATEFUL_CLASSES:
+        return True
+    if cls.__bases__ == (object,) and not (namespace_of(value) or hasattr(cls, '__slots__')):
+        # Code compares a marker such as `MISSING = Missing()` by identity.
+        return False
+    names = (type_name(each, '__module__') for each in cls.__mro__)
+    return any(each.partition('.')[0] in MODEL_PACKAGES or is_users_module(each) for each in names)
 
 
 def is_log(value: Any) -> bool:
