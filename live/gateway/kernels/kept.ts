@@ -38,7 +38,10 @@ function isFree(kernel: LiveKernel, wanted: KernelMeta, { file }: Notebook): boo
   if (isOver || lostQuorum) return false;
   if (isKept || (kernel.isDetached && meta.jupyterSession === '')) return true;
   const isMoved = file !== '' && file === meta.file && wanted.path !== meta.path;
-  return isUnused(kernel) && (meta.jupyterSession === '' || isMoved);
+  // JupyterLab abandons a session when a change of the kernel fails, and then asks for a new one.
+  const isAbandoned =
+    wanted.path === meta.path && !['', meta.jupyterSession].includes(wanted.jupyterSession);
+  return isUnused(kernel) && (meta.jupyterSession === '' || isMoved || isAbandoned);
 }
 
 /** Whether the kernel has started, and no client is connected to it or about to connect. */

@@ -347,6 +347,20 @@ test('of two kernels that fit by name, a notebook gets the one that ran its cell
   assert.equal([await visit('main', 'x = 1'), await visit('other', 'y = 1')], [main, other]);
 });
 
+test("a notebook's new session takes over the kernel of one that no client uses", async () => {
+  start();
+  const { kernels } = kit.controlPlane;
+  const about = { spec: 'python3', user: OWNER, env: { KERNEL_WORKING_DIR: folder }, name: '' };
+  const begin = async (id: string): Promise<string> =>
+    (await kernels.create({ ...about, path: 'a.ipynb', type: 'notebook', id })).id;
+  const first = await begin('one');
+  const { client } = await use(first);
+  assert.is.not(await begin('two'), first);
+  client.attachment!.detach();
+  assert.is(await begin('three'), first);
+  assert.is(kernels.sessionOf(first).id, 'three');
+});
+
 test('a restart, and nothing before it, follows a notebook into another directory', async () => {
   start();
   const { kernels, table } = kit.controlPlane;
