@@ -96,7 +96,7 @@ export function planUndo(log: KernelLog, target: Target, isReusable: boolean): U
       stateBytes: loaded.stateBytes,
     },
     replacesProcesses,
-    restored: [...changed, ...absent].some(isSetting) ? [...whole, 'seeds or settings'] : whole,
+    restored: [...whole, ...new Set([...changed, ...absent].filter(isSetting).map(settingName))],
     removed: gone,
     untouched,
     running: replacesProcesses ? [] : running,
@@ -127,6 +127,12 @@ function isSession(name: string): boolean {
 function isSetting(unit: Unit): boolean {
   if (unit.kind !== 'ambient') return !loadsInPlace(unit);
   return !/:(imports|import-folders|last-outputs|verification)$/.test(unit.id);
+}
+
+function settingName({ names }: Unit): string {
+  return names.includes('values of own modules')
+    ? 'variables of your modules'
+    : 'seeds or settings';
 }
 
 function isSame(a: Unit, b: Unit | undefined): boolean {

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import argparse
+import ast
 import asyncio
 import functools
 import io
@@ -14,7 +16,7 @@ from typing import Any
 
 from ..kernel import HELPER
 from ..library_tables import namespace_of
-from ..pickling.calls import Call
+from ..pickling.calls import Call, with_attributes
 from ..pickling.ended import ends_when, made_and_closed, raises, reduce_ended
 from ..pickling.sqlite import cursor_facts
 from ..pickling.whole import SCALARS
@@ -186,6 +188,22 @@ def reduce_entry(pickler: Any, entry: Any) -> Any:
 def entries_by_name(folder: str) -> Call:
     entries = Call(list, Call(os.scandir, folder))
     return Call(dict, Call(zip, Call(map, os.path.basename, entries), entries))
+
+
+@reduces('argparse.Action', 'argparse._ActionsContainer')
+def reduce_suppressing(pickler: Any, obj: Any) -> tuple:
+    """argparse compares its string `SUPPRESS` by identity."""
+    suppressed = [name for name, value in vars(obj).items() if value is argparse.SUPPRESS]
+    return with_attributes(obj, **dict.fromkeys(suppressed, Call(getattr, argparse, 'SUPPRESS')))
+
+
+@reduces('itertools.count')
+def reduce_count(pickler: Any, count: Any) -> Any:
+    """From Python 3.14 on it has no pickle, and only its `repr` tells its state."""
+    try:
+        return type(count), ast.literal_eval(repr(count).removeprefix('count(')[:-1] + ',')
+    except (SyntaxError, ValueError):
+        return NotImplemented
 
 
 @reduces('unittest.mock._Call')

@@ -3,6 +3,7 @@
 import argparse
 import contextlib
 import io
+import itertools
 import os
 import random
 import sys
@@ -26,7 +27,8 @@ from .settings import Autoreload
 
 CODE = (types.ModuleType, types.FunctionType, types.BuiltinFunctionType, type)
 MODEL_PACKAGES = ('keras', 'sklearn', 'torch')
-STATEFUL_CLASSES = (argparse.Namespace, random.Random, types.SimpleNamespace)
+STATEFUL_CLASSES = (argparse.Namespace, itertools.count, random.Random, types.SimpleNamespace)
+OWN_VALUES = 'values of own modules'
 CHECKSUM = '__nbos_checksum__'
 
 
@@ -57,7 +59,7 @@ def is_own(name, module):
     )
 
 
-@place('values of own modules')
+@place(OWN_VALUES)
 class OwnValues:
     """(module, class or '', name) → value. For a name `holder:part`, see module_holders.py."""
 
