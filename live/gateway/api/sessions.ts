@@ -126,6 +126,14 @@ class Sessions {
     if (same.length > this.#mostFurther) this.#further.delete(same[0]![0]);
   }
 
+  /** The kernel of this kernelspec that another page uses for the notebook. Tabs must share it. */
+  inOtherTab(user: User, path: string, spec: string | null | undefined): KernelModel | undefined {
+    const kernels = this.list(user).flatMap((each) =>
+      each.fields.path === path ? each.kernel : [],
+    );
+    return kernels.find(({ name, connections }) => name === spec && connections > 0);
+  }
+
   /**
    * Ends the unused sessions that a notebook had with other kernelspecs, or a reload would find one
    * of those. JupyterLab leaves one behind when a change of the kernel fails. Its kernel stays.
@@ -234,7 +242,10 @@ async function post(
       type: wanted.type,
     };
     const id = wanted.kernel?.id || undefined;
-    const kernel = id === undefined ? undefined : parts.service.get(id, owner);
+    const kernel =
+      id === undefined
+        ? sessions.inOtherTab(owner, notebookPath(fields), wanted.kernel?.name)
+        : parts.service.get(id, owner);
     if (kernel === undefined) {
       if (id !== undefined && !KERNEL_ID.test(id)) throw notThere(id);
       const made = await makeKernel(parts, user, wanted.kernel?.name, fields, signal, id);

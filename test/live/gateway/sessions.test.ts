@@ -42,6 +42,15 @@ test("a notebook's new session ends the unused one that it had with another kern
   assert.ok(http.service.kernels.has(old.kernel.id), 'the variables stay');
 });
 
+test("a notebook's new session shares the kernel that another tab uses for it", async () => {
+  const { kernel } = await post(NOTEBOOK);
+  const asked = () => post({ ...NOTEBOOK, path: crypto.randomUUID(), name: NOTEBOOK.path });
+  http.service.of(kernel.id).clients.add({ close() {} } as never);
+  assert.is((await asked()).kernel.id, kernel.id);
+  http.service.of(kernel.id).clients.clear();
+  assert.is.not((await asked()).kernel.id, kernel.id);
+});
+
 test('a kernel is given up when all who wait for it have left', async () => {
   http.service.createMs = 300;
   const leave = [new AbortController(), new AbortController()];
