@@ -5,6 +5,7 @@ A name ties the kernel if this process has a part of its value that no other pro
 
 from __future__ import annotations
 
+import gc
 import re
 import sys
 from typing import NamedTuple
@@ -15,9 +16,11 @@ from ..naming import class_name, type_name
 from ..pickling.pickler import UNPICKLABLE
 from ..pickling.refused import refusal_of
 from ..pickling.tensors import LIVE_GRAPH
+from ..process.own_modules import CODE, OWN_VALUES, OwnValues
 from ..wire import Placeholder
 
 NAMES_INNER_CLASS = re.compile(r"TypeError: cannot pickle '[^']*' object")
+SEARCH_DEPTH, SEARCH_WIDTH = 3, 50
 
 
 class Pin(NamedTuple):
@@ -26,7 +29,7 @@ class Pin(NamedTuple):
     # The variable or place, or '' for a thread, a child or a widget.
     name: str
     reason: str
-    # The variable's class, if the reason is about a part of the variable.
+    # The variable's class, if the reason is about a part of it. For OWN_VALUES, the variable.
     outer: str = ''
 
     def text(self) -> str:
@@ -66,6 +69,10 @@ def pin_of(name: str, reason: str, value: object) -> Pin:
     cls = type(value)
     if reason == LIVE_GRAPH:
         return Pin('graph', name, reason)
+    if name == OWN_VALUES:
+        what = reason.partition(': ')[0]
+        paths = (key for key, each in OwnValues.take().items() if holds_refused(each, what))
+        return Pin('value', name, reason, '.'.join(filter(None, next(paths, ()))))
     if type_name(cls, '__module__') == 'builtins' or refusal_of(cls) is not None:
         return Pin('value', name, reason)
     if reason.startswith(UNPICKLABLE):
@@ -74,6 +81,16 @@ def pin_of(name: str, reason: str, value: object) -> Pin:
         return Pin('value', name, f'{UNPICKLABLE}{class_name(cls)}: {error}')
     is_named = type_name(cls) in reason.partition(': ')[0].split()
     return Pin('value', name, reason, '' if is_named else class_name(cls))
+
+
+def holds_refused(value: object, what: str, depth: int = SEARCH_DEPTH) -> bool:
+    """Whether the value's first few parts include one of the unsaved kind `what`."""
+    if refusal_of(type(value)) == what:
+        return True
+    if depth == 0 or isinstance(value, CODE):
+        return False
+    parts = gc.get_referents(value)[:SEARCH_WIDTH]
+    return any(holds_refused(each, what, depth - 1) for each in parts)
 
 
 def open_controls() -> list[str]:

@@ -1,7 +1,5 @@
 """Says once, under the cell that made it, what cannot go to another host with the notebook."""
 
-import gc
-
 from ..namespace.units import is_output
 from ..naming import class_name, type_name
 from ..pickling.pickler import UNPICKLABLE
@@ -11,7 +9,7 @@ from ..problems import Problems
 from ..process.recorded import REGISTRY
 from ..process.sessions import Session
 from ..process_tree import Jobs
-from ..process.own_modules import CODE, OWN_VALUES, OwnValues
+from ..process.own_modules import OWN_VALUES
 from ..support import ABSENT, PLACES, adapter
 from .activity import command_of, is_benign_child, process_text
 from ..gpu.cards import CARDS
@@ -40,7 +38,6 @@ HOLDS_WIDGET = (
     '%s cannot be saved. Widgets prevent hibernation and are lost if the kernel moves. '
     f'{CLOSE_WIDGETS} and delete such variables.'
 )
-SEARCH_DEPTH, SEARCH_WIDTH = 3, 50
 IN_LIBRARY = (
     '%s cannot be saved. This prevents hibernation until you end it, and is lost if the kernel '
     'moves.'
@@ -136,10 +133,8 @@ def label_of(pin: Pin) -> str:
     if not pin.name or pin.name in Problems.unsaved:
         return f'`{pin.name}` ({pin.reason})' if pin.name else pin.reason
     what, value = kind_of(pin.reason), HELPER.shell.user_ns.get(pin.name)
-    if pin.name == OWN_VALUES:
-        for path, each in OwnValues.take().items():
-            if holds_refused(each, what):
-                return f'`{".".join(filter(None, path))}` ({class_name(type(each))}: {what})'
+    if pin.name == OWN_VALUES and pin.outer:
+        return f'`{pin.outer}` ({what})'
     outer = class_name(type(value))
     if value is not None and pin.kind == 'graph':
         what = outer
@@ -147,16 +142,6 @@ def label_of(pin: Pin) -> str:
             type_name(type(value), '__name__') not in what):
         what = f'{outer}: {what}'
     return f'`{pin.name}` ({what})'
-
-
-def holds_refused(value: object, what: str, depth: int = SEARCH_DEPTH) -> bool:
-    """Whether the value's first few parts include one of the unsaved kind `what`."""
-    if refusal_of(type(value)) == what:
-        return True
-    if depth == 0 or isinstance(value, CODE):
-        return False
-    parts = gc.get_referents(value)[:SEARCH_WIDTH]
-    return any(holds_refused(each, what, depth - 1) for each in parts)
 
 
 def kind_of(reason: str) -> str:
