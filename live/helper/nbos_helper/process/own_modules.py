@@ -8,7 +8,6 @@ import os
 import random
 import sys
 import types
-from collections import deque
 from collections.abc import Iterator
 from typing import Any
 
@@ -26,6 +25,7 @@ from .repeated_imports import is_unavailable, keeping_files
 from .settings import Autoreload
 
 CODE = (types.ModuleType, types.FunctionType, types.BuiltinFunctionType, type)
+METHODS = (types.BuiltinMethodType, types.MethodType, types.MethodWrapperType)
 MODEL_PACKAGES = ('keras', 'sklearn', 'torch')
 STATEFUL_CLASSES = (argparse.Namespace, itertools.count, random.Random, types.SimpleNamespace)
 OWN_VALUES = 'values of own modules'
@@ -126,10 +126,20 @@ def put_value(name: str, cls: str, key: str, value: Any, shared: set[int]) -> No
 def is_carried(name: str, value: Any) -> bool:
     if name[:2] == '__':
         return False
-    if type(value) is types.BuiltinMethodType:
+    cls = type(value)
+    if cls in METHODS:
         # As after `log = HISTORY.append`.
-        return issubclass(type(value.__self__), (list, dict, set, deque))
-    return not isinstance(value, CODE) and (is_data(value) or has_state(value) or is_log(value))
+        return is_carried(name, value.__self__) and value.__self__ is not None
+    if issubclass(cls, CODE) or hasattr(cls, '__get__') or is_lazy_table(value):
+        return False
+    return has_state(value) or is_data(value) or is_log(value)
+
+
+def is_lazy_table(value: object) -> bool:
+    """A dictionary that computes its values, as by imports, or one that is linked to such a one."""
+    return issubclass(type(value), dict) and any(
+        issubclass(cls, dict) and type(cls.values) is types.FunctionType
+        for cls in map(type, (value, *namespace_of(value).values())))
 
 
 def has_state(value: object) -> bool:
