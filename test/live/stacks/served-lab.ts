@@ -468,7 +468,7 @@ check('a terminal with a GPU is listed among the jobs, and can be ended there', 
   await bob.getByText('Terminal with a GPU').click();
   await bob.locator('.jp-Terminal').waitFor();
   await bob.goto(`${site.url}/`);
-  const row = bob.getByRole('article').filter({ hasText: 'Terminal' });
+  const row = bob.getByRole('article').filter({ hasText: /^Terminal/ });
   await bob.getByText('1 of 2 free').waitFor();
   await row.getByRole('button', { name: 'Cancel' }).click();
   await row.waitFor({ state: 'detached' });
