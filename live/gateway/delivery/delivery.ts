@@ -129,15 +129,16 @@ export class Delivery {
       if (!isKnown) this.#options.onStatusAsked(kernel, message);
       return;
     }
-    const isOfOthers = type === 'status' && cell === -1 && kernel.cells.size > 0;
+    const isOfOthers = type === 'status' && cell === -1;
     // Hide the status messages caused by the gateway's own kernel_info_request to a new process.
     // They may arrive while the first cell is running.
     if (isOfOthers && kernel.running && readField(message.parent, 'session') === kernel.id) return;
     const isAsked = type === 'nbos_output';
     for (const each of isAsked ? shownAgain(kernel, message, cell) : [message])
       this.broadcast(kernel, each, cell, isKnown);
-    // An `idle` for another request, such as a debugger's, must not hide that a cell runs or waits.
-    if (isOfOthers && readField(message.content, 'execution_state') === 'idle')
+    // An `idle` for another request must not hide a cell that clients know to be running or waiting.
+    const isBusy = kernel.running !== undefined || kernel.cells.values().next().value?.noticed;
+    if (isOfOthers && isBusy && readField(message.content, 'execution_state') === 'idle')
       for (const link of kernel.audience.links) sayState(kernel, link);
   }
 
