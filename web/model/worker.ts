@@ -69,7 +69,7 @@ function connect(): void {
   stream.addEventListener('beat', ({ data }: MessageEvent<string>) => {
     heardAt = Date.now();
     follower.heartbeat(Number(data));
-    code ??= ownCode();
+    if (code === undefined) void rememberCode();
   });
   stream.addEventListener('end', () => {
     heardAt = Date.now();
@@ -96,18 +96,24 @@ async function refused(): Promise<void> {
   setTimeout(() => stream?.readyState === EventSource.CLOSED && connect(), AGAIN_MS);
 }
 
-/** Fetches this script from the gateway, to detect an upgrade. */
-async function ownCode(): Promise<string> {
-  return (await fetch(location.href, { cache: 'no-store' })).text();
+/** Fetches this script, to detect an upgrade. A proxy's error page must not pass for it. */
+async function ownCode(): Promise<string | undefined> {
+  const response = await fetch(location.href, { cache: 'no-store' }).catch(() => undefined);
+  return response?.ok ? response.text().catch(() => undefined) : undefined;
 }
 
 /**
  * The source code of this worker, fetched at the gateway's first heartbeat. It is compared with the
  * served code after a gateway restart, to detect an upgrade.
  */
-let code: Promise<string> | undefined;
+let code: string | undefined;
 let epochMs = 0;
 const batchQueue = pLimit(1);
+
+async function rememberCode(): Promise<void> {
+  const text = await ownCode();
+  code ??= text;
+}
 
 /**
  * Applies a batch of streamed journal lines. The caller queues the batches, so that they stay in
@@ -120,7 +126,7 @@ async function take(part: string, data: string): Promise<void> {
       if (line.t === 'start') {
         await learn(line.policy);
         const isRestarted = epochMs !== 0 && epochMs !== line.epochMs;
-        if (isRestarted && code !== undefined && (await ownCode()) !== (await code))
+        if (isRestarted && code !== undefined && ((await ownCode()) ?? code) !== code)
           tell({ isOutdated: true });
         epochMs = line.epochMs;
       }
