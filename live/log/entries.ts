@@ -93,7 +93,10 @@ export interface KernelMeta {
   movedTo?: string;
   /** Identifies the notebook's directory, as `file` does the notebook. */
   folderId?: string;
-  /** The notebook's id of the first cell that the kernel ran, if the client sent one. */
+  /**
+   * Cell id (as in the .ipynb file) of the first cell that the kernel ran. Tells apart the kernels
+   * of notebooks that had the same path, as on two git branches.
+   */
   firstCellId?: string;
   /** Top-level workspace folders that the user may access. Absent means all. */
   folders?: readonly string[];

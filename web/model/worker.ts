@@ -96,7 +96,10 @@ async function refused(): Promise<void> {
   setTimeout(() => stream?.readyState === EventSource.CLOSED && connect(), AGAIN_MS);
 }
 
-/** Fetches this script, to detect an upgrade. A proxy's error page must not pass for it. */
+/**
+ * Downloads this worker's own script, which changes when the gateway is upgraded. Returns undefined
+ * on any error, so that a proxy's error page is not mistaken for a new version.
+ */
 async function ownCode(): Promise<string | undefined> {
   const response = await fetch(location.href, { cache: 'no-store' }).catch(() => undefined);
   return response?.ok ? response.text().catch(() => undefined) : undefined;

@@ -83,7 +83,10 @@ export class ProcessUnits {
     if (this.hasWaiting) this.#comparedAt = -1;
   }
 
-  /** Marks those of `ids` that failed to load as missing: a user may have removed the cause. */
+  /**
+   * Makes the next load retry the units (groups of variables) in `ids` that failed to load, because
+   * the user may have fixed the cause, such as a typo in a module.
+   */
   retryFailed(ids: readonly string[]): void {
     for (const id of ids.filter((each) => this.#failed.has(each))) {
       this.#have.set(id, -1);

@@ -126,7 +126,7 @@ class Sessions {
     if (same.length > this.#mostFurther) this.#further.delete(same[0]![0]);
   }
 
-  /** The kernel of this kernelspec that another page uses for the notebook. Tabs must share it. */
+  /** Finds the kernel that another browser tab uses for this notebook, so that both share it. */
   inOtherTab(user: User, path: string, spec: string | null | undefined): KernelModel | undefined {
     const kernels = this.list(user).flatMap((each) =>
       each.fields.path === path ? each.kernel : [],

@@ -136,7 +136,8 @@ export class Delivery {
     const isAsked = type === 'nbos_output';
     for (const each of isAsked ? shownAgain(kernel, message, cell) : [message])
       this.broadcast(kernel, each, cell, isKnown);
-    // An `idle` for another request must not hide a cell that clients know to run or wait.
+    // Clients take the `idle` status of any request for the kernel's state. If a cell is running or
+    // has shown its wait notice, send `busy` again after it.
     const isBusy = kernel.running !== undefined || kernel.cells.values().next().value?.noticed;
     if (isOfOthers && isBusy && readField(message.content, 'execution_state') === 'idle')
       for (const link of kernel.audience.links) sayState(kernel, link);

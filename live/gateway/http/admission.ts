@@ -83,7 +83,8 @@ export class Admission {
         `The token of ${ended.user.id} expired on ${new Date(ended.endsAt).toISOString().slice(0, 10)}`,
         'An administrator makes a new one: nbos token add NAME.',
       );
-    // JupyterLab shows this message when a save fails. Other clients know the word "Forbidden".
+    // JupyterLab shows the refusal's message when a save fails, so browsers get a sentence. Other
+    // clients still get "Forbidden", by which the nbos command recognises a refused token.
     const isBrowser = request.headers['user-agent']?.startsWith('Mozilla/');
     if (waitS === 0 && isBrowser && url.pathname.includes('/api/contents/'))
       throw forbidden('You are signed out. Sign in again in a new tab, and then try again.');

@@ -46,7 +46,7 @@ function isFree(kernel: LiveKernel, wanted: KernelMeta, { file }: Notebook): boo
 
 /** Whether the kernel has started, and no client is connected to it or about to connect. */
 export function isUnused({ life, line, audience, activity }: LiveKernel): boolean {
-  // After a reboot, a kernel that has run cells is not ready for some seconds.
+  // A kernel that has run cells counts as started, even while its process restarts after a reboot.
   const hasStarted = life.everReady || line.count > 0;
   return hasStarted && audience.links.size === 0 && activity.claimedUntil <= performance.now();
 }
