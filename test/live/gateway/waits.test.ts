@@ -7,6 +7,7 @@ import { framesOf } from '../../../live/wire/codec.ts';
 import { virtualSuite } from '../../virtual-time.ts';
 import {
   Client,
+  create,
   type Kit,
   type KitOptions,
   pause,
@@ -61,6 +62,29 @@ async function training(user: string, hint = '') {
         .filter(Boolean),
   };
 }
+
+test('the idle of another request repeats busy only once a cell is shown as waiting', async () => {
+  start();
+  const id = await create(kit);
+  const client = new Client('bob').attach(kit.controlPlane, id);
+  client.run('hang');
+  await until(() => kit.agents.runs.size === 1, 'the first cell runs');
+  const outsideCells = { ...kit.agents.groups.get(id)!.run!.start, cell: -1 };
+  kit.agents.end(id);
+  await training('cid');
+  const waiting = client.run('print 1', { cellId: 'b' });
+  const busyAfterIdle = async (): Promise<number> => {
+    const before = client.received.length;
+    const idle = { header: newHeader('status', id), content: { execution_state: 'idle' } };
+    kit.agents.output(id, outsideCells, messageOf(idle));
+    await until(() => client.received.length > before, 'the idle arrives');
+    return client.of(waiting, 'status').length;
+  };
+  assert.is(await busyAfterIdle(), 0);
+  await until(() => client.noteKinds.includes('waiting'), 'the cell is shown as waiting');
+  assert.is(client.of(waiting, 'status').length, 1);
+  assert.is(await busyAfterIdle(), 2);
+});
 
 test('the end of a time slice is foreseen, also from second place', async () => {
   start({ timeSliceMs: 20_000 });
