@@ -69,4 +69,35 @@ testWithPart(
   },
 );
 
+testWithPart(test, missing, "a proxy's error page is not taken for an upgrade", async () => {
+  const system = await System.up([...NO_POOL, '--hosts', '1', '--split']);
+  const browser = await launchChromium();
+  try {
+    const page = await browser.newPage();
+    // The first request starts the worker, which then fetches its own script to compare it later.
+    let requests = 0;
+    await page.context().route('**/web/worker.js', async (route) => {
+      if (++requests === 2) await route.fulfill({ status: 502, body: 'Bad Gateway' });
+      else await route.continue();
+    });
+    let loads = 0;
+    page.on('load', () => loads++);
+    const refused = page.waitForResponse((response) => response.status() === 502);
+    await page.goto(`${system.url}/?token=${system.token}`);
+    await refused;
+
+    system.kill((await system.status()).gateway.pid);
+    await page.getByText('The gateway is not responding').first().waitFor();
+    await system.start(['gateway', '--port', new URL(system.url).port]);
+    // The worker shows the new gateway's notebook only after it has looked for an upgrade.
+    const body = JSON.stringify({ path: 'later.ipynb', type: 'notebook' });
+    await system.json('/api/sessions', { method: 'POST', body });
+    await page.getByRole('row', { name: /later\.ipynb/ }).waitFor();
+    assert.is(loads, 1);
+  } finally {
+    await browser.close();
+    await system.stop();
+  }
+});
+
 test.run();
