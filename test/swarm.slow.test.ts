@@ -22,6 +22,8 @@ import { markBackground } from './sim/fair-share-kit.ts';
 
 /** No run of this size comes near it: more is a loop that does not end. */
 const MOST_EVENTS = 200_000;
+/** Under frequent GPU faults, a cell that needs a whole host can wait for days. */
+const LONGEST_RUN_MS = 7 * 24 * 3_600_000;
 
 let suspensions = 0;
 
@@ -45,12 +47,16 @@ class Client implements Observer {
   }
 }
 
+/** Fails a run that does not end. The autoscaler's periodic timer alone is no sign of that. */
+function checkBounded({ events, core }: Engine, { scaleIntervalMs }: RandomRun['config']): void {
+  const ticks = Math.min(core.state.now, LONGEST_RUN_MS) / scaleIntervalMs;
+  assert.ok(events - ticks < MOST_EVENTS, `still going on after ${events} events`);
+}
+
 function run({ trace, policy, config }: RandomRun): void {
   const client = new Client();
   const engine = new Engine(trace, policy, config, client, { check: true, facts: true });
-  while (engine.advance(1_000, Number.POSITIVE_INFINITY)) {
-    assert.ok(engine.events < MOST_EVENTS, `still going on after ${engine.events} events`);
-  }
+  while (engine.advance(1_000, Number.POSITIVE_INFINITY)) checkBounded(engine, config);
   checkDrained(engine.core.state);
   assert.is(client.answered.size, trace.cells.count, 'a cell was never answered');
 }
@@ -92,7 +98,7 @@ function runWithFairShare({ trace, policy, config }: RandomRun): void {
   const dice = new Dice(config.seed);
   const { state } = engine.core;
   while (engine.advance(dice.between(1, 40), Number.POSITIVE_INFINITY)) {
-    assert.ok(engine.events < MOST_EVENTS, `still going on after ${engine.events} events`);
+    checkBounded(engine, config);
     const prompting = state.executions.slots.findLast(isUnderWay);
     if (prompting !== undefined && !state.inBatch && dice.chance(10)) {
       const on = prompting.turn!.prompt !== 'open';
@@ -155,6 +161,9 @@ for (const [kind, draw, play, count] of [
     }
     assert.is(failures.join('\n'), '');
   });
+
+test('cells that wait for days for a host without a faulty GPU are answered', () =>
+  run(randomRun(301167)));
 
 test('a parked process moves rather than park a neighbour whose cell runs', () =>
   runWithAgents(randomGpuRun(100190)));
