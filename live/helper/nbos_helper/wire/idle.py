@@ -1,6 +1,7 @@
 """What pickles refer to for objects with which nothing runs; see wire/ and idle_parts.py."""
 
 import asyncio
+import contextlib
 import contextvars
 import importlib
 import threading
@@ -74,7 +75,10 @@ def connect_again(path, isolation, content):
     connection = sqlite3.connect(
         target, isolation_level=isolation, check_same_thread=False, uri=content is None)
     if content:
-        connection.deserialize(content)
+        # A deserialized database has a size limit, and some versions report a file name for it.
+        with contextlib.closing(sqlite3.connect(':memory:')) as copy:
+            copy.deserialize(content)
+            copy.backup(connection)
     return connection
 
 
