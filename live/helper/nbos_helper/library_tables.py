@@ -99,6 +99,8 @@ class LibraryTables:
         # Called before each import, and after each one that loaded something.
         self.before_import: list[Callable[[], None]] = []
         self.after_import: list[Callable[[], None]] = []
+        # Called after each import, even if the number of modules is the same, as after a reload.
+        self.after_import_or_reload: list[Callable[[], None]] = []
 
     def start(self, ignored_packages: frozenset) -> None:
         """Of the modules that are loaded already, only namespaces and classes are watched."""
@@ -118,6 +120,8 @@ class LibraryTables:
             if dict.__len__(table.entries) > size:
                 table.at_import.update(list(dict.items(table.entries))[size:])
         self.adopt()
+        for callback in self.after_import_or_reload:
+            callback()
 
     def adopt(self, is_deep: bool = True) -> None:
         """Copies the tables of the modules that were loaded since the last call."""

@@ -38,6 +38,8 @@ SETTINGS: dict[str, Callable] = {}
 ABSENT = None
 # name → an object with `take` and `give`; see process/attached.py
 PLACES: dict[str, Any] = {}
+# (module, '', name) for each variable of the user's modules that the current capture saves whole
+MODULE_VARIABLES: set[tuple[str, str, str]] = set()
 
 
 def entry_for(table: dict[str, Any], cls: type) -> Any:

@@ -10,6 +10,7 @@ from .idle_parts import made_again
 from ..buffers.memory import PICKLE_PROTOCOL
 from ..library_tables import LIBRARIES
 from ..naming import is_importable, is_installed, is_of_library, place_in_library
+from ..support import MODULE_VARIABLES
 from .refused import is_closed_file, refusal_of
 from ..wire import (
     CarriedHash, LinesLeft, csv_reader, csv_writer, library_object, make_bare, make_prepared,
@@ -136,7 +137,9 @@ def delegates(cls):
 def leave_in_library(run: Any, name: str, value: object) -> None:
     """If the variable holds a library's own object, this capture saves a reference to it."""
     place = place_in_library(name, value)
-    if place and run.handler_of(type(value)) in (*run.general_handlers, reduce_library_object):
+    if place is None or (place[0], '', place[1]) in MODULE_VARIABLES:
+        return
+    if run.handler_of(type(value)) in (*run.general_handlers, reduce_library_object):
         run.library_objects[id(value)] = place
         run.handlers[type(value)] = reduce_library_object
 

@@ -6,6 +6,8 @@ share with variables stays shared.
 
 import ast
 import contextlib
+import functools
+import inspect
 import logging
 import sys
 import types
@@ -21,6 +23,7 @@ from ..namespace.units import LAST_ERROR
 from ..naming import is_importable, is_made_by_hand, is_plain, type_name
 from ..problems import MAY_LOSE_SETTINGS, noting, restoring, saving
 from ..support import PLACES, UNWATCHED_MODULES, place
+from .module_variables import IMPORTED, is_saved_with_module
 from .portable import library_of, module_of, package_of_library, portable
 from .repeated_imports import is_unavailable
 from ..wire import ORIGINALS, Absent, Placeholder
@@ -261,6 +264,9 @@ class ModuleValues:
                                  if module_of(target[0]) not in sys.modules}
         found = dict(ModuleValues.unplaced)
         for target, code in list(ModuleValues.targets.items()):
+            if is_saved_with_module(target[0]):
+                del ModuleValues.targets[target]
+                continue
             try:
                 owner = eval(code, HELPER.shell.user_ns)
                 try:
@@ -281,8 +287,13 @@ class ModuleValues:
             # Read the stored value: a subclass may convert it on reading, as ACT2FN does.
             stores_plainly = getattr(type(owner), '__setitem__', None) in PLAIN_SETTERS
             return dict.get(owner, key, Absent) if stores_plainly else owner[key]
-        # Functions of a class as they were put there, not as they are called.
-        return vars(owner)[key] if isinstance(owner, type) else getattr(owner, key)
+        # `getattr` would bind a class's function, refill a deleted cached property, or call the
+        # `__getattr__` of the user's module.
+        is_stored = (
+            isinstance(owner, type)
+            or type(inspect.getattr_static(owner, key, None)) is functools.cached_property
+            or type(owner) is types.ModuleType and owner.__name__ in IMPORTED)
+        return vars(owner)[key] if is_stored else getattr(owner, key)
 
     @staticmethod
     def give(value):

@@ -1,62 +1,26 @@
 """What modules beside the notebook keep in their variables, and in those of their classes."""
 
-import argparse
 import contextlib
-import io
-import itertools
-import os
-import random
+import re
 import sys
-import types
-from collections.abc import Iterator
 from typing import Any
 
 from ..problems import noting
-from ..support import place
-from .ambient import START
+from ..support import MODULE_VARIABLES, place
 from ..gpu.imports import GPU_IMPORTS
-from ..pickling.caches import is_data
-from ..library_tables import namespace_of
-from ..naming import is_users_module, module_names, type_name
 from .attached import ModuleValues
 from .module_edits import LOADED, checksum_of_run
 from .module_holders import held_by, ids_within, put_held
+from .module_variables import IMPORTED, members_of, note_imports
 from .repeated_imports import is_unavailable, keeping_files
+from .set_up import last_own_call
 from .settings import Autoreload
 
-CODE = (types.ModuleType, types.FunctionType, types.BuiltinFunctionType, type)
-METHODS = (types.BuiltinMethodType, types.MethodType, types.MethodWrapperType)
-MODEL_PACKAGES = ('keras', 'sklearn', 'torch')
-STATEFUL_CLASSES = (argparse.Namespace, itertools.count, random.Random, types.SimpleNamespace)
 OWN_VALUES = 'values of own modules'
 CHECKSUM = '__nbos_checksum__'
-
-
-class OwnModules:
-    """How many modules there were at the last look, and those that are the user's."""
-
-    seen = [0, ()]
-
-    @staticmethod
-    def found():
-        if len(sys.modules) != OwnModules.seen[0]:
-            names = [name for name, module in list(sys.modules.items()) if is_own(name, module)]
-            OwnModules.seen = [len(sys.modules), names]
-        return OwnModules.last_found()
-
-    @staticmethod
-    def last_found() -> dict[str, types.ModuleType]:
-        """For use outside a capture, where the number of modules differs from that inside."""
-        return {name: sys.modules[name] for name in OwnModules.seen[1] if name in sys.modules}
-
-
-def is_own(name, module):
-    file = module_names(module).get('__file__')
-    return (
-        name not in START['modules'] and name != '__main__' and isinstance(file, str)
-        and getattr(module_names(module).get('__spec__'), 'name', None) == name
-        and is_users_module(name)
-    )
+# A standby repeats set-up calls, which may reset a module. This entry changes with each such call,
+# so that the standby then gets the values again, even if they are the same as before.
+LAST_CALL = '__nbos_last_call__'
 
 
 @place(OWN_VALUES)
@@ -71,16 +35,22 @@ class OwnValues:
         OwnValues.unplaced = {key: each for key, each in OwnValues.unplaced.items()
                               if key[0] not in sys.modules}
         found, held = {}, {}
-        for name, module in OwnModules.found().items():
-            for cls, key, value in members_of(name, module):
-                if is_carried(key, value):
+        note_imports()
+        for name, imported in list(IMPORTED.items()):
+            for cls, key, value in members_of(name):
+                if imported.is_saved(cls, key, value):
                     found[name, cls, key] = value
+                    imported.saved[cls, key] = id(value)
                 for part, each in held_by(value).items():
                     held[name, cls, f'{key}:{part}'] = each
+        MODULE_VARIABLES.clear()
+        MODULE_VARIABLES.update(found)
         shared = ids_within(found.values()) if held else ()
         found.update((key, each) for key, each in held.items() if id(each) in shared)
         for name in dict.fromkeys(name for name, _, _ in found):
             found[name, '', CHECKSUM] = checksum_of_run(name)
+        if found and (number := last_own_call()):
+            found[next(iter(found))[0], '', LAST_CALL] = number
         return {**OwnValues.unplaced, **found}
 
     @staticmethod
@@ -91,21 +61,12 @@ class OwnValues:
         OwnValues.unplaced = {key: each for key, each in value.items() if key[0] in missing}
         # The list keeps the replaced values alive, so that their ids stay theirs.
         former = [each for name in {name for name, _, _ in value} - missing
-                  for _, _, each in members_of(name, sys.modules.get(name))]
+                  for _, _, each in members_of(name)]
         shared = ids_within(former) if any(':' in key for _, _, key in value) else set()
         for (name, cls, key), each in value.items():
-            if name not in missing:
+            if name not in missing and key != LAST_CALL:
                 with noting(f'the variables of the module {name} could not be restored'):
                     put_value(name, cls, key, each, shared)
-
-
-def members_of(name: str, module: object) -> Iterator[tuple[str, str, object]]:
-    """(class or '', name, value) for all that a module and its own classes define."""
-    for key, value in list(module_names(module).items()):
-        if isinstance(value, type) and value.__module__ == name:
-            yield from ((key, own, each) for own, each in list(vars(value).items()))
-        else:
-            yield '', key, value
 
 
 def put_value(name: str, cls: str, key: str, value: Any, shared: set[int]) -> None:
@@ -121,45 +82,18 @@ def put_value(name: str, cls: str, key: str, value: Any, shared: set[int]) -> No
             put_held(vars(owner).get(key), part, value, shared)
         else:
             setattr(owner, key, value)
+            if name in IMPORTED:
+                IMPORTED[name].saved[cls, key] = id(value)
 
 
-def is_carried(name: str, value: Any) -> bool:
-    if name[:2] == '__':
-        return False
-    cls = type(value)
-    if cls in METHODS:
-        # As after `log = HISTORY.append`.
-        return is_carried(name, value.__self__) and value.__self__ is not None
-    if issubclass(cls, CODE) or hasattr(cls, '__get__') or is_lazy_table(value):
-        return False
-    return has_state(value) or is_data(value) or is_log(value)
+def variable_name(key: tuple[str, ...]) -> str:
+    return '.'.join(filter(None, key))
 
 
-def is_lazy_table(value: object) -> bool:
-    """A dictionary that computes its values, as by imports, or one that is linked to such a one."""
-    return issubclass(type(value), dict) and any(
-        issubclass(cls, dict) and type(cls.values) is types.FunctionType
-        for cls in map(type, (value, *namespace_of(value).values())))
-
-
-def has_state(value: object) -> bool:
-    """Whether it is a model, settings, or an object of the user. Imports make the others anew."""
-    cls = type(value)
-    if cls in STATEFUL_CLASSES:
-        return True
-    if cls.__bases__ == (object,) and not (namespace_of(value) or hasattr(cls, '__slots__')):
-        # Code compares a marker such as `MISSING = Missing()` by identity.
-        return False
-    names = (type_name(each, '__module__') for each in cls.__mro__)
-    return any(each.partition('.')[0] in MODEL_PACKAGES or is_users_module(each) for each in names)
-
-
-def is_log(value: Any) -> bool:
-    """An open text file for writing. A repeated import may open another, named after the time."""
-    if type(value) is not io.TextIOWrapper or getattr(value.buffer, 'closed', True):
-        return False
-    name = getattr(value, 'name', None)
-    return isinstance(name, (str, os.PathLike)) and value.writable() and os.path.isfile(name)
+def path_in_module(path: str, values: dict) -> str:
+    """Turns the path at which verification found a difference into one that the user can type."""
+    return re.sub(rf'^{OWN_VALUES}\.values\(\)\[(\d+)\]',
+                  lambda found: variable_name(list(values)[int(found[1])]), path)
 
 
 def update_modules() -> None:
@@ -168,6 +102,8 @@ def update_modules() -> None:
     if reloader is not None and reloader.enabled:
         with noting('%autoreload failed in this process'), keeping_files():
             reloader.check()
+    # This process has imported one by one what the cell imported at once.
+    note_imports(is_renewed=True)
     for each in (OwnValues, ModuleValues):
         if each.unplaced:
             each.give(each.unplaced)

@@ -21,7 +21,9 @@ from .attached import is_call_of, watch_changes, watch_target
 from ..buffers.blobs import read_blob
 from ..kernel import HELPER
 from ..naming import is_users_module
-from .portable import MOST_CHARACTERS, library_of, portable
+from .module_variables import is_saved_with_module
+from .portable import MOST_CHARACTERS, library_of, module_of, portable
+from .repeated_imports import keeping_files
 from .set_up_search import Found, callee, is_worth_reading, search_cell, watch_targets
 
 # Adapters that are sent again with new calls. A standby applies them after the calls, so a setting
@@ -38,6 +40,7 @@ NOTE = ('the kernel has a new process, in which these calls were not repeated: %
 # Magics that run the rest of the cell, or of the line, once.
 CELL_MAGICS = re.compile(r'\A(\s*%%(time|capture)\b.*\n)+')
 LINE_MAGIC = re.compile(r'^%time +', re.MULTILINE)
+RELOAD = "__import__('importlib').import_module('importlib').reload("
 UNIT_NAME = 'set-up'
 
 
@@ -119,16 +122,20 @@ def look_before(code):
         for node in ast.walk(ast.parse(HELPER.shell.transform_cell(code))):
             if isinstance(node, ast.Import):
                 owners += [sys.modules.get(each.name) for each in node.names]
-            elif is_call_of('setattr', node) and library_of(node.args[0]) is not None:
+            elif is_call_of('setattr', node) and is_patchable(node.args[0]):
                 # The cell itself may be about to create the owner.
                 with contextlib.suppress(AttributeError, LookupError, NameError):
                     owners.append(eval(portable(node.args[0]), HELPER.shell.user_ns))
     Patched.before = {id(each): dict(namespace_of(each)) for each in owners if each is not None}
 
 
+def is_patchable(owner: ast.AST) -> bool:
+    return library_of(owner) is not None and not is_saved_with_module(portable(owner))
+
+
 def watch_patched(call):
     """From now on the values are carried that `setattr(owner, name, value)` gave a library."""
-    if library_of(call.args[0]) is not None:
+    if is_patchable(call.args[0]):
         text = portable(call.args[0])
         owner = eval(text, HELPER.shell.user_ns)
         now = namespace_of(owner)
@@ -170,8 +177,11 @@ def capture_set_up():
     return [ambient_unit(UNIT_NAME, SetUp.calls)]
 
 
-def apply_set_up(units):
-    """Makes the calls that were not made here yet; those that failed, to be tried later."""
+def load_set_up(units: list[dict]) -> list[str]:
+    """Repeats the reloads of the user's modules, and returns the other calls that are due.
+
+    Call this before variables are loaded, so that their objects get the reloaded classes.
+    """
     left = []
     for unit in units:
         if unit['id'].partition(':')[2] != UNIT_NAME:
@@ -180,7 +190,19 @@ def apply_set_up(units):
         AMBIENT.versions[UNIT_NAME] = unit['version']
         left = [text for number, text in SetUp.calls if number > SetUp.last]
         SetUp.last = max([SetUp.last] + [number for number, _ in SetUp.calls])
-    return make_calls(left)
+    reloads = [text for text in left if text.startswith(RELOAD) and is_of_own_module(text)]
+    failed = make_calls(reloads)
+    return [text for text in left if text not in reloads or text in failed]
+
+
+def is_of_own_module(text: str) -> bool:
+    """Whether a call reloads one of the user's modules, or runs a function of one."""
+    return is_users_module(module_of(text.removeprefix(RELOAD)))
+
+
+def last_own_call() -> int:
+    """The number of the last such call, or 0."""
+    return next((number for number, text in reversed(SetUp.calls) if is_of_own_module(text)), 0)
 
 
 def note_failed_calls(failed: dict[str, str]) -> None:
@@ -194,7 +216,8 @@ def make_calls(texts: Iterable[str]) -> dict[str, str]:
     failed = {}
     for text in texts:
         try:
-            eval(text, HELPER.shell.user_ns)
+            with keeping_files() if is_of_own_module(text) else contextlib.nullcontext():
+                eval(text, HELPER.shell.user_ns)
         except Exception as error:
             failed[text] = error_text(error)
     if texts:

@@ -15,6 +15,7 @@ from .attached import is_call_of, watch_target
 from .called import (
     CODE, UNKNOWN, bindings, calls_made, enter, nodes_in_scope, sources_called, statements,
 )
+from .module_variables import is_saved_with_module
 from .portable import library_of, package_of_library, portable
 
 SETS_UP = re.compile(
@@ -216,9 +217,14 @@ def sets_up(call: ast.Call, names: Mapping) -> bool:
     name = function.attr
     if name == 'run_line_magic':
         return getattr(call.args[0], 'value', '') in MAGICS
+    if name not in CHANGES and not SETS_UP.match(name):
+        return False
+    text = portable(function.value, names)
+    if is_saved_with_module(text):
+        return False
     if name in CHANGES:
         try:
-            owner = eval(portable(function.value, names), HELPER.shell.user_ns)
+            owner = eval(text, HELPER.shell.user_ns)
         except Exception:
             return False
         if any(owner is each for each in (sys.path, *HELPER.shell.user_ns.values())):
@@ -226,7 +232,5 @@ def sets_up(call: ast.Call, names: Mapping) -> bool:
             return False
         return isinstance(owner, (list, dict, set, deque)) or name == 'update' and not isinstance(
             owner, types.ModuleType)
-    if getattr(library, '__name__', '') == 'matplotlib.pyplot' and name.startswith('set'):
-        # of the current figure
-        return False
-    return bool(SETS_UP.match(name))
+    # The setters of pyplot change only the current figure.
+    return not (getattr(library, '__name__', '') == 'matplotlib.pyplot' and name.startswith('set'))

@@ -22,7 +22,7 @@ from ..naming import is_users_module, type_name
 from ..packages import PACKAGE_FOLDERS
 from ..support import ABSENT, adapter
 from ..tested_libraries import TESTED
-from .own_modules import OwnModules
+from .module_variables import OwnModules
 
 NOTE = (
     'this kernel now runs in a new process. Your variables were restored, but the internal state '

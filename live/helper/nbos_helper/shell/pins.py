@@ -16,7 +16,8 @@ from ..naming import class_name, type_name
 from ..pickling.pickler import UNPICKLABLE
 from ..pickling.refused import refusal_of
 from ..pickling.tensors import LIVE_GRAPH
-from ..process.own_modules import CODE, OWN_VALUES, OwnValues
+from ..process.module_variables import CODE
+from ..process.own_modules import OWN_VALUES, OwnValues, variable_name
 from ..wire import Placeholder
 
 NAMES_INNER_CLASS = re.compile(r"TypeError: cannot pickle '[^']*' object")
@@ -72,7 +73,7 @@ def pin_of(name: str, reason: str, value: object) -> Pin:
     if name == OWN_VALUES:
         what = reason.partition(': ')[0]
         paths = (key for key, each in OwnValues.take().items() if holds_refused(each, what))
-        return Pin('value', name, reason, '.'.join(filter(None, next(paths, ()))))
+        return Pin('value', name, reason, variable_name(next(paths, ())))
     if type_name(cls, '__module__') == 'builtins' or refusal_of(cls) is not None:
         return Pin('value', name, reason)
     if reason.startswith(UNPICKLABLE):
@@ -85,7 +86,10 @@ def pin_of(name: str, reason: str, value: object) -> Pin:
 
 def holds_refused(value: object, what: str, depth: int = SEARCH_DEPTH) -> bool:
     """Whether the value's first few parts include one of the unsaved kind `what`."""
-    if refusal_of(type(value)) == what:
+    refusal = refusal_of(type(value))
+    if refusal == what or what.endswith(f' of type {type_name(type(value))}'):
+        return True
+    if callable(refusal) and refusal(value) == what:
         return True
     if depth == 0 or isinstance(value, CODE):
         return False

@@ -33,7 +33,7 @@ from .backlog import BACKLOG
 from .pins import Pin, find_pins
 from .progress import refusing_imports
 from ..process.set_up import (
-    apply_set_up, capture_set_up, forget_set_up, make_calls, note_failed_calls,
+    capture_set_up, forget_set_up, load_set_up, make_calls, note_failed_calls,
 )
 from ..process.streams import put_streams
 from ..process.torch_contexts import contexts_aside
@@ -321,9 +321,10 @@ def apply_update(update):
         if IMPORT_FOLDERS.replaced and not update.get('keepsExcluded'):
             return {'failed': [], 'outdated': IMPORT_FOLDERS.replaced}
         import_waiting()
+        due = load_set_up(units)
         update_modules()
         result = apply_state(HELPER.shell.user_ns, update, REGISTRY, TRACKER.read_blob)
-        calls = apply_set_up(units)
+        calls = make_calls(due)
         attach_loaded()
         result = apply_failed(update, result)
         attach_loaded()

@@ -18,6 +18,7 @@ from ..naming import class_name
 from ..problems import Problems
 from ..process.ambient import AMBIENT_KIND, state_name
 from ..process.attached import attached_values
+from ..process.own_modules import path_in_module
 from ..process.recorded import REGISTRY
 from ..process.streams import put_streams
 from ..process.torch_contexts import contexts_aside
@@ -139,6 +140,7 @@ def check_unit(record: Any, described: dict, namespace: dict, variables: dict[in
         for name, (path, owner, problem) in found.items():
             cls = type(values[name])
             shown = owner if cls in (dict, list, tuple) else class_name(cls)
+            path = path_in_module(path, values[name])
             reasons[name] = f'{shown}: {path} {problem} in another process'
         # A difference proves nothing if the original may have changed since it was recorded.
         if reasons:

@@ -18,8 +18,7 @@ PINNED_BY_STATE = (
     'you take that change back, or give it up with `nbos sleep --force`.'
 )
 DAMAGED = (
-    '`%s` was not saved correctly (%s), and the process that had the original has ended. '
-    'Create the variable again.'
+    '`%s` was not saved correctly (%s), and the process that had the original has ended. %s'
 )
 UNLOADED = (
     '`%s` could not be loaded in this process (%s). It is still saved: remove the cause, run '
@@ -64,8 +63,9 @@ def remaining_failures(user_ns: dict, registry: Any) -> dict[str, str]:
     """Forgets variables that were deleted, replaced or excluded. Returns the others' reasons."""
     for name, failure in list(Failures.found.items()):
         record = registry.units.get(registry.unit_of.get(('n', name)))
+        # A place has a new dictionary at each capture, so only a new check can clear its failure.
         is_same = record is not None and (
-            id(user_ns.get(name)) == failure.object_id
+            name in registry.places or id(user_ns.get(name)) == failure.object_id
             or (record.id, record.version) == failure.unit)
         if not is_same:
             del Failures.found[name]
@@ -86,13 +86,18 @@ def remember_unloaded(failed: list[dict]) -> None:
             Failures.unloaded[names[0]] = each['message'].partition('\n')[0]
 
 
+def remedy_for(name: str) -> str:
+    return 'Create the variable again.' if name.isidentifier() else 'Set that value again.'
+
+
 def take_notes(user_ns: dict) -> list[str]:
     """One note for each failure that the user has not been told of."""
     inherited, Failures.inherited = Failures.inherited, {}
     fresh = {name: reason for name, reason in Failures.own().items() if name not in Failures.told}
     Failures.told = set(Failures.own())
     unloaded, Failures.unloaded = Failures.unloaded, {}
-    return [*(DAMAGED % each for each in inherited.items() if each[0] not in Problems.unrestored),
+    return [*(DAMAGED % (name, reason, remedy_for(name)) for name, reason in inherited.items()
+              if name not in Problems.unrestored),
             *(UNLOADED % (name, error) for name, error in unloaded.items()
               if name not in inherited and type(user_ns.get(name)) is Placeholder),
             *((PINNED if name.isidentifier() else PINNED_BY_STATE) % (name, reason)
