@@ -66,6 +66,7 @@ function lineOf(happening: Happening): Line[] {
 }
 
 function jobTextOf({ kind, host, gpus, detail }: Happening): string | undefined {
+  if (detail === 'adopted') return undefined;
   const texts: Partial<Record<Happening['kind'], string>> = {
     opened: 'entered the queue',
     closed: 'left its host',
@@ -96,6 +97,7 @@ function textOf({ kind: what, host, gpus, detail }: Happening): string {
     case 'wait':
       return `had to wait: ${reasonText(detail)}`;
     case 'start':
+      if (detail === 'adopted') return `had unfinished work on ${host} when the gateway started`;
       return `started a cell${host === '' ? '' : ` on ${host}`}${gpus === 0 ? '' : ` with ${gpusText(gpus)}`}`;
     case 'suspend':
       return 'was suspended for another cell';

@@ -15,6 +15,8 @@ interface HealthProps {
   asleep: number;
   /** true if the page shows a past moment; faults and advice are then omitted */
   isPast: boolean;
+  /** true while the page gets no updates from the gateway */
+  isStale: boolean;
 }
 
 /** The health summary: faults with advice, and the cluster's load. */
@@ -26,6 +28,7 @@ export function Health({
   waitingJobs,
   asleep,
   isPast,
+  isStale,
 }: HealthProps) {
   const faults = isPast ? [] : [...faultsOf(hosts, notebooks), ...fullDisks.map(fullDiskText)];
   const inService = hosts.filter(({ state }) => IN_SERVICE.includes(state)).length;
@@ -34,7 +37,12 @@ export function Health({
   return (
     <section class="health" aria-label="System status">
       <div role="status">
-        <Verdict faults={faults} isBusy={waiting > 0 && boundGpus >= gpus} isPast={isPast} />
+        <Verdict
+          faults={faults}
+          isBusy={waiting > 0 && boundGpus >= gpus}
+          isPast={isPast}
+          isStale={isStale}
+        />
       </div>
       {totals === undefined ? (
         <p class="help">Loading …</p>
@@ -70,13 +78,20 @@ interface VerdictProps {
   /** true if cells are waiting and all GPUs are in use */
   isBusy: boolean;
   isPast: boolean;
+  isStale: boolean;
 }
 
-function Verdict({ faults, isBusy, isPast }: VerdictProps) {
+function Verdict({ faults, isBusy, isPast, isStale }: VerdictProps) {
   if (isPast)
     return (
       <p>
         <b>The system as it was at this moment</b>
+      </p>
+    );
+  if (faults.length === 0 && isStale)
+    return (
+      <p>
+        <b>The current state is unknown.</b> These are the last known figures.
       </p>
     );
   if (faults.length === 0)

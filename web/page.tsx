@@ -99,6 +99,7 @@ export function Page() {
             waitingJobs={told?.waitingJobs ?? 0}
             asleep={asleep}
             isPast={isPast}
+            isStale={wrong !== ''}
           />
           <div class="column">
             {!now?.unrecorded.includes('hosts') && <Cluster hosts={hosts} notebooks={notebooks} />}

@@ -104,7 +104,7 @@ class Indicator {
 
   #show(status: NotebookStatus | undefined): void {
     this.#status = status;
-    const parts = status === undefined ? ['GPU unknown'] : summaryOf(status);
+    const parts = status === undefined ? ['No response'] : summaryOf(status);
     const button = this.#button;
     button.dataset['tone'] = status === undefined ? 'none' : toneOf(status);
     button.title =

@@ -137,13 +137,16 @@ export class Replay {
     } else if (event.kind === 'host-suspected' && event.on)
       this.#tell({ ...none, kind: 'host-suspect', host: event.host });
     // An indexed loop for speed: this runs for every event.
-    for (let index = 0; index < effects.length; index++) this.#effect(effects[index]!, at);
+    for (let index = 0; index < effects.length; index++) this.#effect(effects[index]!, event);
   }
 
-  #effect(effect: Effect, at: number): void {
+  #effect(effect: Effect, cause: Event): void {
+    const { at } = cause;
     if (effect.kind === 'execute') {
       const { host, session, cell, gpuMillis } = effect;
-      this.#tell({ at, kind: 'start', host, session, cell, gpuMillis, detail: '' });
+      const detail =
+        cause.kind === 'execution-adopted' && cause.session === session ? 'adopted' : '';
+      this.#tell({ at, kind: 'start', host, session, cell, gpuMillis, detail });
     } else if (effect.kind === 'reply') {
       const { execution, status, session, cell } = effect;
       this.cells.push(rowOf(execution, status, at, this.#refused.get(execution.id)));

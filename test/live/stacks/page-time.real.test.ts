@@ -4,6 +4,7 @@ import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { testWithPart } from '../../skip.ts';
 import { launchChromium, missingChromium } from '../../support/chromium.ts';
+import { textOf } from '../e2e/notebook-client.ts';
 import { missingKernel } from '../e2e/parts.ts';
 import { NO_POOL, System } from '../e2e/system.ts';
 
@@ -69,7 +70,7 @@ testWithPart(
   },
 );
 
-testWithPart(test, missing, "a proxy's error page is not taken for an upgrade", async () => {
+testWithPart(test, missing, 'a restart behind a proxy is not taken for an upgrade', async () => {
   const system = await System.up([...NO_POOL, '--hosts', '1', '--split']);
   const browser = await launchChromium();
   try {
@@ -85,15 +86,22 @@ testWithPart(test, missing, "a proxy's error page is not taken for an upgrade", 
     const refused = page.waitForResponse((response) => response.status() === 502);
     await page.goto(`${system.url}/?token=${system.token}`);
     await refused;
+    const cell = (await system.notebook()).client.execute('print(1); input()', {
+      allowStdin: true,
+    });
+    cell.done.catch(() => {});
+    await system.until('the cell runs', async () => textOf(cell.outputs) !== '');
 
     system.kill((await system.status()).gateway.pid);
     await page.getByText('The gateway is not responding').first().waitFor();
+    await page.getByText('The current state is unknown.').waitFor();
     await system.start(['gateway', '--port', new URL(system.url).port]);
     // The worker shows the new gateway's notebook only after it has looked for an upgrade.
     const body = JSON.stringify({ path: 'later.ipynb', type: 'notebook' });
     await system.json('/api/sessions', { method: 'POST', body });
     await page.getByRole('row', { name: /later\.ipynb/ }).waitFor();
     assert.is(loads, 1);
+    await page.getByText('had unfinished work on h1 when the gateway started').waitFor();
   } finally {
     await browser.close();
     await system.stop();
