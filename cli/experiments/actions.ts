@@ -264,7 +264,7 @@ export async function demonstrate(given: Arguments): Promise<void> {
   const text = (isSet(given, 'all') ? comparisonText : demoText)(
     withoutDeprecatedMeasures(compared),
   );
-  const names = Object.keys(POLICIES).join(', ');
+  const names = [AUTO.name, ...Object.keys(POLICIES)].join(', ');
   printResult(
     given,
     `${shortNumber(sessions.count)} sessions, ${shortNumber(cells.count)} cells in ` +

@@ -39,8 +39,10 @@ export async function migrateReplica(given: Arguments): Promise<void> {
 /** `nbos sleep`: hibernates a kernel, which ends its processes but keeps its saved variables. */
 export async function putToSleep(given: Arguments): Promise<void> {
   const { client, kernel } = await connectToKernel(given);
-  await client.sleep(kernel.id, { force: isSet(given, 'force') });
-  const text = `${kernel.id}: hibernated; its next cell brings its variables back`;
+  const force = isSet(given, 'force');
+  await client.sleep(kernel.id, { force });
+  const caveat = force ? ', except any that could not be saved' : '';
+  const text = `${kernel.id}: hibernated; its next cell brings its variables back${caveat}`;
   printResult(given, text, { kernel: kernel.id });
 }
 

@@ -193,10 +193,20 @@ function optionRows(inForce: InForce, warn: Warn): EffectiveSetting[] {
     const from = name in flags ? 'flag' : isInFile ? 'site file' : 'remembered';
     if (from === 'remembered' && value === NEW_SITE_LIMITS[name])
       return [{ name, value, from: 'default' }];
+    if (from === 'remembered' && (SIMULATOR_OPTIONS.has(name) || name in DEPRECATED_OPTIONS)) {
+      const remedy = `To forget it, start once with --set ${name}=${flagValue(option.default)}`;
+      warnIfNeverUsed(name, value, (_, text) => warn(name, `${text}. ${remedy}`));
+      return [{ name, value, from }];
+    }
     if (!isDefault && from === 'remembered' && site !== undefined) warn(name, REMEMBERED);
     if (!isPending) warnIfUnused(name, value, inForce, warn);
     return [{ name, value, from }];
   });
+}
+
+/** An option's value as it is typed in a shell. */
+function flagValue(value: unknown): string {
+  return typeof value === 'object' ? `'${JSON.stringify(value)}'` : String(value);
 }
 
 function isDefaultOf(name: string, value: unknown): boolean {

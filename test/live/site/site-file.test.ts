@@ -222,6 +222,24 @@ test("a simulator's option gives a warning, unless the live scheduler reads it t
   ]);
 });
 
+test("a remembered simulator's option is not asked for in the site file", async () => {
+  write({
+    gatewayMaxMs: 70,
+    coldStartMs: [
+      [0, 1],
+      [100, 2],
+    ],
+  });
+  await inForce({ config });
+  write({});
+  assert.equal((await inForce())().warnings.sort(), [
+    'coldStartMs has no effect on a live site',
+    'gatewayMaxMs has no effect on a live site',
+  ]);
+  await inForce({ set: ['gatewayMaxMs=5', 'coldStartMs=[]'] });
+  assert.equal((await inForce())().warnings, []);
+});
+
 test('settings without effect, and deleted ones that are remembered, give warnings', async () => {
   const gateway = { kernelSpec: 'r', trustUsers: true };
   write({ gateway, userWeights: { ann: 2 }, fixed: false, gpusPerUser: 2 });
