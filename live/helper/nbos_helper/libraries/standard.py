@@ -197,6 +197,13 @@ def reduce_suppressing(pickler: Any, obj: Any) -> tuple:
     return with_attributes(obj, **dict.fromkeys(suppressed, Call(getattr, argparse, 'SUPPRESS')))
 
 
+@reduces('sys.flags', 'sys.float_info', 'sys.hash_info', 'sys.int_info', 'sys.version_info')
+def reduce_interpreter_fact(pickler: Any, fact: Any) -> Any:
+    """In `sys`, the name of each of these classes leads to its instance, so pickle fails."""
+    name = type(fact).__name__
+    return (getattr, (sys, name)) if getattr(sys, name) is fact else NotImplemented
+
+
 @reduces('itertools.count')
 def reduce_count(pickler: Any, count: Any) -> Any:
     """From Python 3.14 on it has no pickle, and only its `repr` tells its state."""

@@ -34,7 +34,7 @@ def reduce_lru_cache(pickler, wrapper):
 
 def is_data(value):
     package = type_name(type(value), '__module__')
-    return is_plain(value) or package in BY_NAME_ONLY or package.partition('.')[0] in DATA_PACKAGES
+    return package in BY_NAME_ONLY or package.partition('.')[0] in DATA_PACKAGES or is_plain(value)
 
 
 def results_of(wrapper):

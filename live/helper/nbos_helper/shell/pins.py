@@ -86,10 +86,9 @@ def pin_of(name: str, reason: str, value: object) -> Pin:
 
 def holds_refused(value: object, what: str, depth: int = SEARCH_DEPTH) -> bool:
     """Whether the value's first few parts include one of the unsaved kind `what`."""
-    refusal = refusal_of(type(value))
-    if refusal == what or what.endswith(f' of type {type_name(type(value))}'):
-        return True
-    if callable(refusal) and refusal(value) == what:
+    refusal, name = refusal_of(type(value)), type_name(type(value))
+    kind = refusal(value) if callable(refusal) else refusal
+    if what in (kind, f'{kind} of type {name}' if kind else UNPICKLABLE + name):
         return True
     if depth == 0 or isinstance(value, CODE):
         return False
