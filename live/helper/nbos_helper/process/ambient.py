@@ -18,7 +18,7 @@ from ..gpu.cards import CARDS
 from ..gpu.imports import GPU_IMPORTS
 from ..kernel import HELPER
 from ..library_tables import LIBRARIES
-from ..naming import is_lazy, module_names
+from ..naming import is_installed, is_lazy, module_names
 from ..packages import packages_at_rest
 from ..problems import Problems, error_text, restoring, saving
 from ..support import ABSENT, ADAPTERS, PROCESS_VARIABLES, SETTINGS, adapter
@@ -295,9 +295,16 @@ class FoldersOfImports:
         before, _ = AMBIENT.values.get('import-folders') or (None, None)
         IMPORT_FOLDERS.loaded, IMPORT_FOLDERS.files = value, None
         imported = set(AMBIENT.values.get('imports') or ()) & sys.modules.keys()
-        IMPORT_FOLDERS.replaced = [] if before is None else [
+        if before is None:
+            # While the first cell ran, this process may have imported an installed namesake.
+            before = {name: each for name, each in value.items() if not is_installed_module(name)}
+        IMPORT_FOLDERS.replaced = [
             name for name in imported & {*before, *value}
             if folder(before, name) != folder(value, name)]
+
+
+def is_installed_module(name: str) -> bool:
+    return is_installed(module_names(sys.modules.get(name)).get('__file__') or '')
 
 
 @contextlib.contextmanager
