@@ -3,4 +3,4 @@
 // needs-debugger
 import { servedLabSuite } from './served-lab.ts';
 
-for (const test of ['jupyter', 'lab-latest'].map(servedLabSuite)) test.run();
+servedLabSuite('jupyter').run();

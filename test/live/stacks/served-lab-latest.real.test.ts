@@ -1,0 +1,6 @@
+// own-network
+// time-limit: 1200 s
+// needs-debugger
+import { servedLabSuite } from './served-lab.ts';
+
+servedLabSuite('lab-latest').run();
