@@ -3,4 +3,5 @@
 // needs-debugger
 import { servedLabSuite } from './served-lab.ts';
 
-servedLabSuite('lab-latest').run();
+const test = servedLabSuite('lab-latest');
+test.run();

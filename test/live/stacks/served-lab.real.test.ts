@@ -3,4 +3,5 @@
 // needs-debugger
 import { servedLabSuite } from './served-lab.ts';
 
-servedLabSuite('jupyter').run();
+const test = servedLabSuite('jupyter');
+test.run();
