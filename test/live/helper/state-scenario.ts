@@ -177,8 +177,18 @@ class ScenarioRun {
 
   private async check(code: string): Promise<void> {
     await this.take(this.late, [...this.table.values()], [], true);
+    await this.savesAgain();
     passes(await this.late.ask({ op: 'check', code }), 'on the late joiner');
     passes(await this.standby.ask({ op: 'check', code }), 'on the standby');
+  }
+
+  /** Whatever has moved once must be able to move again. */
+  private async savesAgain(): Promise<void> {
+    const { limits } = this;
+    const { delta } = await this.late.ask({ op: 'cell', code: '', reached: null, limits });
+    const known = new Set(this.last?.unreplicated.map(({ name }) => name));
+    const added = delta.unreplicated.filter(({ name }) => !known.has(name));
+    if (added.length > 0) throw new Error(`not saved after a move: ${JSON.stringify(added)}`);
   }
 
   /** An expression must give equal text on all sides. */

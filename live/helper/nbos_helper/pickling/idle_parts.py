@@ -139,7 +139,8 @@ def file_again(file):
 
 def goes_on_in_text(file, name, size):
     """Whether the place in a text is known. After `next(file)` the file does not tell it."""
-    if not file.readable():
+    # `readable()` would not do: a restored file of mode `w` was opened with `r+`.
+    if set(file.mode).isdisjoint('r+'):
         return True
     if size > TEXT_BYTES:
         return False
