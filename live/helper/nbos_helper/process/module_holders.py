@@ -37,15 +37,23 @@ def cells_of(function: FunctionType) -> dict[str, Any]:
     return dict(zip(function.__code__.co_freevars, function.__closure__ or ()))
 
 
+def enclosed_by(value: object) -> dict[str, Any]:
+    """The variables of a function's closure. Empty for any other value."""
+    found = {}
+    if type(value) is FunctionType and value.__closure__:
+        for name, cell in cells_of(value).items():
+            with contextlib.suppress(ValueError):
+                found[name] = cell.cell_contents
+    return found
+
+
 def held_by(value: object) -> dict[str, object]:
     """By the name of the parameter or enclosed variable. Empty if it is no holder."""
     holder, held = unwrapped(value), {}
     if type(holder) is FunctionType:
         if holder.__defaults__ or holder.__kwdefaults__ or holder.__closure__:
             held = {**positional_defaults(holder), **(holder.__kwdefaults__ or {})}
-            for name, cell in cells_of(holder).items():
-                with contextlib.suppress(ValueError):
-                    held[name] = cell.cell_contents
+            held.update(enclosed_by(holder))
     elif type(holder) is partial:
         held = {**{str(at): each for at, each in enumerate(holder.args)}, **holder.keywords}
     return {name: each for name, each in held.items() if type(each) not in WITHOUT_IDENTITY}

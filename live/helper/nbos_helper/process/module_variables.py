@@ -22,16 +22,21 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 from ..library_tables import LIBRARIES, namespace_of
-from ..naming import is_users_module, module_names, type_name
-from ..pickling.caches import is_data
+from ..naming import is_users_module, module_names, place_in_library, type_name
+from ..pickling.caches import is_data, results_of
+from ..pickling.refused import refusal_of
 from .ambient import START
+from .module_holders import enclosed_by
 from .portable import module_of
 
 CODE = (types.ModuleType, types.FunctionType, types.BuiltinFunctionType, type)
 METHODS = (types.BuiltinMethodType, types.MethodType, types.MethodWrapperType)
-MODEL_PACKAGES = ('keras', 'sklearn', 'torch')
+MODEL_PACKAGES = frozenset(
+    'catboost keras lightgbm omegaconf sklearn tokenizers torch transformers xgboost'.split())
 STATEFUL_CLASSES = (argparse.Namespace, itertools.count, random.Random, types.SimpleNamespace)
 CACHED_FUNCTION = type(functools.cache(id))
+# A cache with more results than this only saves time.
+MOST_CACHED = 8
 # In a portable expression: the attributes after the import, and whether a call follows them.
 ATTRIBUTES = re.compile(r'import_module\([^)]*\)\.([\w.]+)(\(?)')
 
@@ -109,6 +114,14 @@ class Imported:
             return (cls, key) in self.variables and not is_lazy_table(value)
         return not (self.remakes(value) or any(each.remakes(value) for each in IMPORTED.values()))
 
+    def is_shared(self, key: str, value: object, in_notebook: set[int]) -> bool:
+        """Whether a notebook's variable saves this object anyway, as after `from m import parser`.
+
+        The module must then get the same copy, not a new object.
+        """
+        return (id(value) in in_notebook and self.remakes(value) and not is_users_object(value)
+                and refusal_of(type(value)) is None and place_in_library(key, value) is None)
+
     def remakes(self, value: object) -> bool:
         return id(value) in self.remade and self.remade[id(value)]() is value
 
@@ -173,6 +186,19 @@ def runs_users_code(function: Any) -> bool:
     if type(function) is CACHED_FUNCTION:
         return function.cache_info().currsize == 0
     return type(function) is types.FunctionType and is_users_module(function.__module__)
+
+
+def cached_objects(function: Any) -> list[object]:
+    """The objects with state that a loader or a singleton keeps in its cache or closure."""
+    if type(function) is CACHED_FUNCTION:
+        is_few = 0 < function.cache_info().currsize <= MOST_CACHED
+        kept = [result for _, result in results_of(function)] if is_few else []
+    else:
+        kept = [each for table in enclosed_by(function).values()
+                if type(table) is dict and len(table) <= MOST_CACHED for each in table.values()]
+    return [each for result in kept
+            for each in (result[:MOST_CACHED] if type(result) is tuple else (result,))
+            if not is_code(each) and has_state(each)]
 
 
 def is_always_saved(value: Any) -> bool:

@@ -5,13 +5,14 @@ import re
 import sys
 from typing import Any
 
-from ..problems import noting
+from ..kernel import HELPER
+from ..problems import Problems, noting
 from ..support import MODULE_VARIABLES, place
 from ..gpu.imports import GPU_IMPORTS
 from .attached import ModuleValues
 from .module_edits import LOADED, checksum_of_run
 from .module_holders import held_by, ids_within, put_held
-from .module_variables import IMPORTED, members_of, note_imports
+from .module_variables import IMPORTED, cached_objects, members_of, note_imports
 from .repeated_imports import is_unavailable, keeping_files
 from .set_up import last_own_call
 from .settings import Autoreload
@@ -21,6 +22,9 @@ CHECKSUM = '__nbos_checksum__'
 # A standby repeats set-up calls, which may reset a module. This entry changes with each such call,
 # so that the standby then gets the values again, even if they are the same as before.
 LAST_CALL = '__nbos_last_call__'
+# The functions whose cached objects a new process lacks.
+CACHING = '__nbos_caching__'
+UNCACHED = '`%s.%s` creates its cached object again in this process, so changes may be lost'
 
 
 @place(OWN_VALUES)
@@ -34,19 +38,27 @@ class OwnValues:
     def take():
         OwnValues.unplaced = {key: each for key, each in OwnValues.unplaced.items()
                               if key[0] not in sys.modules}
-        found, held = {}, {}
+        found, held, cached = {}, {}, {}
         note_imports()
+        in_notebook = notebook_ids() if any(each.remade for each in IMPORTED.values()) else set()
         for name, imported in list(IMPORTED.items()):
             for cls, key, value in members_of(name):
                 if imported.is_saved(cls, key, value):
                     found[name, cls, key] = value
                     imported.saved[cls, key] = id(value)
+                elif imported.is_shared(key, value, in_notebook):
+                    found[name, cls, key] = value
+                elif not cls and key[:1] != '_' and (objects := cached_objects(value)):
+                    cached[name, key] = objects
                 for part, each in held_by(value).items():
                     held[name, cls, f'{key}:{part}'] = each
         MODULE_VARIABLES.clear()
         MODULE_VARIABLES.update(found)
-        shared = ids_within(found.values()) if held else ()
+        shared = ids_within(found.values()) if held or cached else ()
         found.update((key, each) for key, each in held.items() if id(each) in shared)
+        for (name, key), objects in cached.items():
+            if any(id(each) not in shared for each in objects):
+                found.setdefault((name, '', CACHING), []).append(key)
         for name in dict.fromkeys(name for name, _, _ in found):
             found[name, '', CHECKSUM] = checksum_of_run(name)
         if found and (number := last_own_call()):
@@ -69,11 +81,20 @@ class OwnValues:
                     put_value(name, cls, key, each, shared)
 
 
+def notebook_ids() -> set[int]:
+    return {id(value) for name, value in list(HELPER.shell.user_ns.items())
+            if str(name)[:1] != '_' and name not in HELPER.excluded}
+
+
 def put_value(name: str, cls: str, key: str, value: Any, shared: set[int]) -> None:
     key, _, part = key.partition(':')
     owner = sys.modules[name]
     if key == CHECKSUM:
         LOADED[name] = value
+        return
+    if key == CACHING:
+        for each in value:
+            Problems.others.setdefault(UNCACHED % (name, each), 'a global variable would keep them')
         return
     # No cell can have set an attribute that is read-only, such as an enum's member.
     with contextlib.suppress(AttributeError, TypeError):
