@@ -176,3 +176,20 @@ activations.ACT2FN['mine'] = torch.nn.Tanh
 print(activations.ACT2FN['mine'])
 # %%
 print(activations.ACT2FN['mine'](torch.zeros(1)))
+
+# case: tokenizer and registry in a module of the user
+# libraries: transformers
+import os, sys, transformers.activations as activations
+with open('text_tools.py', 'w') as file:
+    file.write('''
+import tokenizers, transformers
+from transformers.activations import ACT2FN
+words = tokenizers.Tokenizer(tokenizers.models.WordLevel({'?': 0, 'a': 1}, '?'))
+tokenizer = transformers.PreTrainedTokenizerFast(tokenizer_object=words)
+''')
+sys.path.append(os.getcwd())
+import text_tools
+# %%
+print(text_tools.tokenizer.add_tokens(['z']))
+# %%
+print(text_tools.tokenizer('z').input_ids, text_tools.ACT2FN is activations.ACT2FN)

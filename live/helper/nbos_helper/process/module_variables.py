@@ -87,7 +87,7 @@ class Imported:
     """What a module held when its import or reload ended. Keys are (class or '', name)."""
 
     def __init__(self, name: str, spec: object, earlier: Imported | None) -> None:
-        self.spec = spec
+        self.name, self.spec = name, spec
         # The id of each member's last saved value. A reload keeps members that it does not assign.
         self.saved: dict[tuple[str, str], int] = {}
         # The members that are saved even when they get a function, as `activation = None` may.
@@ -114,13 +114,19 @@ class Imported:
             return (cls, key) in self.variables and not is_lazy_table(value)
         return not (self.remakes(value) or any(each.remakes(value) for each in IMPORTED.values()))
 
-    def is_shared(self, key: str, value: object, in_notebook: set[int]) -> bool:
-        """Whether a notebook's variable saves this object anyway, as after `from m import parser`.
+    def shared_with(self, in_notebook: set[int]) -> dict[tuple[str, str, str], object]:
+        """The objects that a notebook's variable saves anyway, as after `from m import parser`.
 
-        The module must then get the same copy, not a new object.
+        The module must get the same copy, not a new object. Its other objects of that library are
+        saved too, because they may be parts of the first, as a subparser is.
         """
-        return (id(value) in in_notebook and self.remakes(value) and not is_users_object(value)
-                and refusal_of(type(value)) is None and place_in_library(key, value) is None)
+        if in_notebook.isdisjoint(self.remade):
+            return {}
+        objects = {(self.name, cls, key): value for cls, key, value in members_of(self.name)
+                   if self.remakes(value) and not is_users_object(value)
+                   and refusal_of(type(value)) is None and place_in_library(key, value) is None}
+        packages = {package_of(each) for each in objects.values() if id(each) in in_notebook}
+        return {key: each for key, each in objects.items() if package_of(each) in packages}
 
     def remakes(self, value: object) -> bool:
         return id(value) in self.remade and self.remade[id(value)]() is value
@@ -213,6 +219,12 @@ def is_code(value: object) -> bool:
     return issubclass(cls, CODE) or hasattr(cls, '__get__') or is_lazy_table(value)
 
 
+def package_of(value: object) -> str:
+    """The top-level package of the value's class, or of its object's if it is a method."""
+    owner = value.__self__ if type(value) in METHODS else value
+    return type_name(type(owner), '__module__').partition('.')[0]
+
+
 def is_users_object(value: object) -> bool:
     return is_users_module(type_name(type(value), '__module__'))
 
@@ -232,8 +244,12 @@ def has_state(value: object) -> bool:
     if cls.__bases__ == (object,) and not (namespace_of(value) or hasattr(cls, '__slots__')):
         # Code compares a marker such as `MISSING = Missing()` by identity.
         return False
-    names = (type_name(each, '__module__') for each in cls.__mro__)
-    return any(each.partition('.')[0] in MODEL_PACKAGES or is_users_module(each) for each in names)
+    names = [type_name(each, '__module__') for each in cls.__mro__]
+    if any(map(is_users_module, names)):
+        return True
+    # A library's own registry, such as `ACT2FN` of transformers, must not become a copy.
+    return any(each.partition('.')[0] in MODEL_PACKAGES for each in names) and (
+        id(value) not in map(id, module_names(sys.modules.get(names[0])).values()))
 
 
 def is_log(value: Any) -> bool:

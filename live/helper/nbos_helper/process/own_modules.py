@@ -42,12 +42,11 @@ class OwnValues:
         note_imports()
         in_notebook = notebook_ids() if any(each.remade for each in IMPORTED.values()) else set()
         for name, imported in list(IMPORTED.items()):
+            found.update(imported.shared_with(in_notebook))
             for cls, key, value in members_of(name):
                 if imported.is_saved(cls, key, value):
                     found[name, cls, key] = value
                     imported.saved[cls, key] = id(value)
-                elif imported.is_shared(key, value, in_notebook):
-                    found[name, cls, key] = value
                 elif not cls and key[:1] != '_' and (objects := cached_objects(value)):
                     cached[name, key] = objects
                 for part, each in held_by(value).items():
