@@ -23,6 +23,7 @@ from ..packages import packages_at_rest
 from ..problems import Problems, error_text, restoring, saving
 from ..support import ABSENT, ADAPTERS, PROCESS_VARIABLES, SETTINGS, adapter
 from .directories import Identity, NotebookFolder, found_again, identity_of, inode_at
+from .figures import close_figures_except, figure_managers
 from .import_folders import IMPORT_FOLDERS, IMPORT_WATCH, add_finder, importing_from_same_folders
 from .repeated_imports import import_again
 from .secrets import with_secrets, without_secrets
@@ -314,9 +315,12 @@ def without_repeated_effects() -> Iterator[None]:
     Cells may have changed that since. Only new paths stay, such as a library's temporary directory.
     """
     path, environment, directory = list(sys.path), Environment.take(), WorkingDirectory.take()
+    figures = figure_managers()
     try:
         yield
     finally:
+        # The next cell would show a module's figures a second time.
+        close_figures_except(figures)
         first = next((at for at, each in enumerate(sys.path) if each in path), 0)
         sys.path[first:] = path + [each for each in sys.path[first:] if each not in path]
         Environment.give(environment)

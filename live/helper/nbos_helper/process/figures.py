@@ -1,9 +1,20 @@
 """Figures that pyplot has open from one cell to the next: `plt.gcf()` and their numbers."""
 
 import sys
+from typing import Any
 
 from ..naming import loaded
 from ..support import place
+
+
+def figure_managers() -> dict[int, Any]:
+    helpers = loaded('matplotlib._pylab_helpers')
+    return {} if helpers is None else dict(helpers.Gcf.figs)
+
+
+def close_figures_except(kept: dict[int, Any]) -> None:
+    for number in figure_managers().keys() - kept.keys():
+        sys.modules['matplotlib.pyplot'].close(number)
 
 
 @place('open figures')
@@ -15,9 +26,7 @@ class OpenFigures:
 
     @staticmethod
     def take():
-        helpers = loaded('matplotlib._pylab_helpers')
-        managers = {} if helpers is None else helpers.Gcf.figs
-        found = {number: manager.canvas.figure for number, manager in managers.items()}
+        found = {number: manager.canvas.figure for number, manager in figure_managers().items()}
         OpenFigures.had |= bool(found)
         return {'': None, **found} if OpenFigures.had else {}
 

@@ -10,7 +10,7 @@ from ..problems import Problems, noting
 from ..support import MODULE_VARIABLES, place
 from ..gpu.imports import GPU_IMPORTS
 from .attached import ModuleValues
-from .module_edits import LOADED, checksum_of_run
+from .module_edits import LOADED, text_of_run
 from .module_holders import held_by, ids_within, put_held
 from .module_variables import IMPORTED, cached_objects, members_of, note_imports
 from .repeated_imports import is_unavailable, keeping_files
@@ -18,7 +18,7 @@ from .set_up import last_own_call
 from .settings import Autoreload
 
 OWN_VALUES = 'values of own modules'
-CHECKSUM = '__nbos_checksum__'
+TEXT = '__nbos_text__'
 # A standby repeats set-up calls, which may reset a module. This entry changes with each such call,
 # so that the standby then gets the values again, even if they are the same as before.
 LAST_CALL = '__nbos_last_call__'
@@ -40,14 +40,14 @@ class OwnValues:
                               if key[0] not in sys.modules}
         found, held, cached = {}, {}, {}
         note_imports()
-        in_notebook = notebook_ids() if any(each.remade for each in IMPORTED.values()) else set()
+        in_notebook = notebook_ids() if IMPORTED else set()
         for name, imported in list(IMPORTED.items()):
             found.update(imported.shared_with(in_notebook))
             for cls, key, value in members_of(name):
                 if imported.is_saved(cls, key, value):
                     found[name, cls, key] = value
                     imported.saved[cls, key] = id(value)
-                elif not cls and key[:1] != '_' and (objects := cached_objects(value)):
+                elif not cls and key[:1] != '_' and (objects := cached_objects(value, in_notebook)):
                     cached[name, key] = objects
                 for part, each in held_by(value).items():
                     held[name, cls, f'{key}:{part}'] = each
@@ -59,7 +59,7 @@ class OwnValues:
             if any(id(each) not in shared for each in objects):
                 found.setdefault((name, '', CACHING), []).append(key)
         for name in dict.fromkeys(name for name, _, _ in found):
-            found[name, '', CHECKSUM] = checksum_of_run(name)
+            found[name, '', TEXT] = text_of_run(name)
         if found and (number := last_own_call()):
             found[next(iter(found))[0], '', LAST_CALL] = number
         return {**OwnValues.unplaced, **found}
@@ -88,7 +88,7 @@ def notebook_ids() -> set[int]:
 def put_value(name: str, cls: str, key: str, value: Any, shared: set[int]) -> None:
     key, _, part = key.partition(':')
     owner = sys.modules[name]
-    if key == CHECKSUM:
+    if key == TEXT:
         LOADED[name] = value
         return
     if key == CACHING:
