@@ -363,7 +363,7 @@ export const OPTIONS = {
       max: 10_000,
       unit: 'containers',
       source: 'guess',
-      meaning: 'minimum: containers kept on each host; -1: as many as it has GPUs',
+      meaning: 'spare containers on each host, with prewarmPool=minimum; -1: one for each GPU',
     },
     prewarmMaxPerHost: {
       default: 8,
@@ -378,7 +378,7 @@ export const OPTIONS = {
       max: 1_000_000,
       unit: 'containers',
       source: 'guess',
-      meaning: 'fixed: containers kept in the cluster',
+      meaning: 'spare containers in the cluster, with prewarmPool=fixed',
     },
     prewarmWindowMs: {
       default: 600_000,
