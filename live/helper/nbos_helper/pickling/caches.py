@@ -40,7 +40,8 @@ def is_data(value):
 def results_of(wrapper):
     """(key, result), the one that was used last at the end."""
     found = gc.get_referents(wrapper)
-    cache = next(each for each in found if type(each) is dict and each is not vars(wrapper))
+    # A bounded cache lists its results first, and they may be dictionaries too.
+    cache = [each for each in found if type(each) is dict and each is not vars(wrapper)][-1]
     if wrapper.cache_info().maxsize is None:
         return list(cache.items())
     links = {type(each) for each in cache.values()}
