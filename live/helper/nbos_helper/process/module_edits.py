@@ -8,11 +8,14 @@ import os
 import re
 import sys
 import tokenize
+import weakref
 import zlib
+from types import FunctionType
 from typing import Any
 
-from ..naming import module_names
-from ..problems import Problems
+from ..kernel import HELPER
+from ..naming import module_names, type_name
+from ..problems import Problems, noting
 from .module_variables import IMPORTED
 from .settings import Autoreload
 
@@ -103,11 +106,32 @@ def watch_new_modules(reloader: Any) -> None:
             sources[name] = source_of(name)
 
 
+def watch_old_definitions(reloader: Any) -> None:
+    """After a reload, the notebook still has old classes and functions, which %autoreload updates.
+
+    Here they are loaded copies, which it has never seen.
+    """
+    found: dict[int, Any] = {}
+    for value in list(HELPER.shell.user_ns.values()):
+        cls = value if issubclass(type(value), type) else type(value)
+        held = (value,) if cls is FunctionType else type.__getattribute__(cls, '__mro__')
+        found.update((id(each), each) for each in held)
+    for old in found.values():
+        name_of = getattr if type(old) is FunctionType else type_name
+        key = name_of(old, '__module__'), name_of(old, '__qualname__')
+        if key[0] in IMPORTED:
+            known = reloader.old_objects.setdefault(key, [])
+            if not any(each() is old for each in known):
+                known.append(weakref.ref(old))
+
+
 def follow_edits() -> None:
     """Call once a state is loaded. A new process has not seen the modules' files change."""
     reloader, sources = Autoreload.reloader(), sources_of_autoreload()
     if reloader is not None:
-        watch_new_modules(reloader)
+        with noting('%autoreload failed in this process'):
+            watch_new_modules(reloader)
+            watch_old_definitions(reloader)
     while LOADED:
         name, (checksum, source) = LOADED.popitem()
         if checksum is None or checksum_on_disk(name) in (checksum, None):
