@@ -8,7 +8,8 @@ from __future__ import annotations
 ERROR_CHARS = 200
 MAY_LOSE_SETTINGS = 'a change to a library could not be followed, and may be lost in a move'
 UNRESTORED = (
-    '%s could not be restored whole in this process (%s). Run the cells that set it up again.'
+    '%s could not be restored whole in this process (%s). Remove the cause and `%%undo` this cell, '
+    'or run the cells that set it up again.'
 )
 
 

@@ -93,7 +93,8 @@ def put_value(name: str, cls: str, key: str, value: Any, shared: set[int]) -> No
         return
     if key == CACHING:
         for each in value:
-            Problems.others.setdefault(UNCACHED % (name, each), 'a global variable would keep them')
+            advice = f'a variable of {name} would keep them'
+            Problems.others.setdefault(UNCACHED % (name, each), advice)
         return
     # No cell can have set an attribute that is read-only, such as an enum's member.
     with contextlib.suppress(AttributeError, TypeError):
