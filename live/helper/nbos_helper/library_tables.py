@@ -19,7 +19,7 @@ from typing import Any
 from .class_making import HEAP_TYPE
 from .dict_versions import DictVersions, differing
 from .internals import addresses
-from .naming import EXPORTS, is_installed, is_of_library, module_names, type_name
+from .naming import EXPORTS, is_installed, is_of_library, module_names, modules_stamp, type_name
 from .problems import MAY_LOSE_SETTINGS, noting
 from .support import UNWATCHED_MODULES
 
@@ -94,7 +94,7 @@ class LibraryTables:
         # Changed tables that `changed` has yet to return.
         self.unread: list[Table] = []
         self.modules: set[str] = set()
-        self.count = 0
+        self.stamp: object = None
         self.ignored: frozenset = frozenset()
         # Called before each import, and after each one that loaded something.
         self.before_import: list[Callable[[], None]] = []
@@ -125,16 +125,16 @@ class LibraryTables:
 
     def adopt(self, is_deep: bool = True) -> None:
         """Copies the tables of the modules that were loaded since the last call."""
-        if len(sys.modules) == self.count:
+        if modules_stamp() == self.stamp:
             return
-        self.count = len(sys.modules)
+        self.stamp = modules_stamp()
         found = []
         for name in sorted(sys.modules.keys() - self.modules, key=str):
             module = sys.modules.get(name)
             is_module = issubclass(type(module), types.ModuleType)
             names = object.__getattribute__(module, '__dict__') if is_module else {}
             if getattr(names.get('__spec__'), '_initializing', False):
-                self.count = 0
+                self.stamp = None
                 continue
             self.modules.add(name)
             if self.is_library(name, names):

@@ -18,6 +18,13 @@ MADE_BY_HAND = {}
 EXPORTS: dict[int, tuple[str, str]] = {}
 # package → id → the name in its `__all__`
 PUBLIC_NAMES: dict[str, dict[int, str]] = {}
+# The name of the package `wire` in pickles. It is in sys.modules only during a capture.
+WIRE_MODULE = '_nbos_state'
+
+
+def modules_stamp() -> tuple[int, bool]:
+    """Changes with each import. A mere count would confuse one import with a capture's module."""
+    return len(sys.modules), WIRE_MODULE in sys.modules
 
 
 def type_name(cls, attribute='__qualname__'):

@@ -55,7 +55,7 @@ libraries.modules = set(sys.modules)
 for change in changes:
     change(values[0])
 libraries.modules.remove('types')
-libraries.count = 0
+libraries.stamp = None
 if len(list(libraries.changed())) != len(dicts) or len(libraries.groups[0].tables) == len(dicts):
     print('changes before an import')
 has_versions = internals.IS_LAYOUT_KNOWN and sys.version_info < (3, 14) and 't' not in sys.abiflags

@@ -22,7 +22,7 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 from ..library_tables import LIBRARIES, namespace_of
-from ..naming import is_users_module, module_names, place_in_library, type_name
+from ..naming import is_users_module, module_names, modules_stamp, place_in_library, type_name
 from ..pickling.caches import is_data, results_of
 from ..pickling.refused import refusal_of
 from .ambient import START
@@ -44,15 +44,15 @@ ATTRIBUTES = re.compile(r'import_module\([^)]*\)\.([\w.]+)(\(?)')
 class OwnModules:
     """The user's modules. They are looked for only when the number of modules has changed."""
 
-    count = 0
+    stamp: object = None
     names: list[str] = []
     # The ids of the other modules, so that each is examined once.
     foreign: dict[str, int] = {}
 
     @staticmethod
     def found() -> dict[str, types.ModuleType]:
-        if len(sys.modules) != OwnModules.count:
-            OwnModules.count, OwnModules.names, foreign = len(sys.modules), [], OwnModules.foreign
+        if modules_stamp() != OwnModules.stamp:
+            OwnModules.stamp, OwnModules.names, foreign = modules_stamp(), [], OwnModules.foreign
             for name, module in list(sys.modules.items()):
                 if foreign.get(name) != id(module) and is_own(name, module):
                     OwnModules.names.append(name)

@@ -16,6 +16,7 @@ import types
 import weakref
 
 from ..class_making import fill_class, set_attribute
+from ..naming import WIRE_MODULE
 from .arrays import (  # noqa: F401 Pickles look for them here.
     make_array_owner, make_array_view, make_memmap, make_storage,
     set_array_state, storage_on_array,
@@ -52,7 +53,7 @@ from .training import (  # noqa: F401 Pickles look for them here.
 
 # Under this name pickles know the module. It is in sys.modules only while one is written, because
 # pickle insists; reading never asks for it.
-MODULE_NAME = '_nbos_state'
+MODULE_NAME = WIRE_MODULE
 # The Load of apply.py that is under way.
 LOADING = None
 
