@@ -24,6 +24,8 @@ const folder = realpathSync(mkdtempSync(join(tmpdir(), 'nbos-jobs-')));
 let system: System;
 
 test.before(async () => {
+  // Bash would run the developer's ~/.bashrc, which may block, as pyenv does on a stale lock.
+  process.env['SHELL'] = '/bin/sh';
   const flags = ['--split', '--hosts', '1', '--gpus-per-host', '2', '--workspace', folder];
   system = await System.up([
     ...flags,
