@@ -133,6 +133,17 @@ export class Reconciler {
       this.#options.cells.yielded(kernel, cell.cell, cell.attempt, gpus, 'its host asked for one');
   }
 
+  /**
+   * Reconciles the cells after a recovery from the replica `replaced`, which now has a new member
+   * number. A cell that was placed under the old number can never start, so it is placed again.
+   */
+  recovered(kernel: LiveKernel, report: KernelReport, replaced: number): void {
+    this.take(kernel, report);
+    for (const cell of kernel.waiting())
+      if (cell.ticket > 0 && cell.executor === replaced)
+        this.#options.cells.step(kernel, cell, { kind: 'requeued' });
+  }
+
   /** Reconciles the cells after the kernel's log was restored from the store. */
   restored(kernel: LiveKernel, { index, store, report }: RestoreAnswer): void {
     const { cells, proposals, log } = this.#options;

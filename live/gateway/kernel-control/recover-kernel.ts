@@ -56,7 +56,7 @@ export class RecoverKernel {
     }
     if (report === undefined)
       throw new NbosError('kernel-failed', `host ${host} has lost kernel ${kernel.id} again`);
-    reconciler.take(kernel, report);
+    reconciler.recovered(kernel, report, member);
     return kernel.members.get(as)!;
   }
 

@@ -9,13 +9,13 @@ import { NO_POOL, System } from './system.ts';
 const test = suite<Record<string, never>>('recover');
 
 /** Two of three hosts are lost with their disks; variables live on in the third's log. */
-testWithPart(test, missingKernel, 'nbos recover goes on from the one replica left', async () => {
+async function recoverFrom(survivor: 'executor' | 'standby') {
   const system = await System.up([...NO_POOL, '--split']);
   try {
     const { client, id } = await system.notebook();
     await client.run('kept = {"a": 1}');
     await client.run('import os; big = os.urandom(300_000); mark = hash(big)');
-    const { replicas } = await system.until(
+    const { replicas, executor } = await system.until(
       'three replicas run',
       async () => {
         const kernel = await system.kernel(id);
@@ -27,7 +27,8 @@ testWithPart(test, missingKernel, 'nbos recover goes on from the one replica lef
     const refused = await system.nbos(['recover', id, '--from', replicas[0]!.id]);
     assert.is.not(refused.status, 0);
     assert.match(refused.stderr, /change-refused/);
-    const [kept, ...lost] = replicas;
+    const kept = replicas.find((each) => (each.id === executor) === (survivor === 'executor'));
+    const lost = replicas.filter((each) => each !== kept);
     const { hosts } = await system.status();
     for (const { host } of lost) {
       system.kill(hosts.find((each) => each.id === host)?.pid);
@@ -57,7 +58,12 @@ testWithPart(test, missingKernel, 'nbos recover goes on from the one replica lef
   } finally {
     assert.equal(await system.stop(), [], 'processes left behind');
   }
-});
+}
+
+for (const survivor of ['executor', 'standby'] as const)
+  testWithPart(test, missingKernel, `nbos recover goes on from the ${survivor} alone`, () =>
+    recoverFrom(survivor),
+  );
 
 testWithPart(
   test,
