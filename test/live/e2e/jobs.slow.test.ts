@@ -24,8 +24,6 @@ const folder = realpathSync(mkdtempSync(join(tmpdir(), 'nbos-jobs-')));
 let system: System;
 
 test.before(async () => {
-  // Bash would run the developer's ~/.bashrc, which may block, as pyenv does on a stale lock.
-  process.env['SHELL'] = '/bin/sh';
   const flags = ['--split', '--hosts', '1', '--gpus-per-host', '2', '--workspace', folder];
   system = await System.up([
     ...flags,
@@ -252,7 +250,9 @@ test("an interrupt from outside its terminal reaches a shell's command, not the 
       body: JSON.stringify(body),
     });
   const terminal = { rows: 24, columns: 80, name: 'dumb' };
-  const { id } = await post('', { kind: 'shell', stdin: true, terminal, cwd: folder });
+  // The developer's own ~/.bashrc may block, as pyenv does on a stale lock.
+  const env = { HOME: folder };
+  const { id } = await post('', { kind: 'shell', stdin: true, terminal, env, cwd: folder });
   const data = btoa(`sh -c 'trap "exit 5" INT; : >begun; while :; do sleep 0.1; done'; exit $?\n`);
   await system.until(
     'it reads',
