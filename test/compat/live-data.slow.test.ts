@@ -36,8 +36,7 @@ async function withSite(release: string, use: (site: Site) => Promise<void>) {
 }
 
 function upWords({ folder }: Site) {
-  // A recorded site remembers the paths of the machine that recorded it.
-  const place = ['--port', '0', '--workspace', join(folder, 'workspace'), '--python', 'python3'];
+  const place = ['--port', '0', '--workspace', join(folder, 'workspace')];
   return ['up', ...place, '--trust-users', '--set', 'forgetAfterDays=0', ...LONG_HOST_TIMEOUT];
 }
 

@@ -111,6 +111,8 @@ try {
   ];
   const gateway = await system.start([
     ...['up', '--port', '0', '--hosts', '4', '--workspace', join(site, 'workspace')],
+    // Kernels remember their interpreter, so it must exist on every machine that runs the test.
+    ...['--python', '/usr/bin/python3'],
     ...(hasUpkeep ? later : []),
   ]);
   const wish = { name: 'ann', ...(hasUpkeep ? { days: LIFE_DAYS } : {}) };
