@@ -5,6 +5,8 @@ Use these in place of a handler that catches every exception.
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 ERROR_CHARS = 200
 MAY_LOSE_SETTINGS = 'a change to a library could not be followed, and may be lost in a move'
 UNRESTORED = (
@@ -27,6 +29,11 @@ class Problems:
         notes += [f'{what} ({error}).' for what, error in Problems.others.items() if error]
         Problems.unrestored, Problems.others = {}, dict.fromkeys(Problems.others, '')
         return notes
+
+
+def restored_in_part(places: Iterable[str]) -> bool:
+    """If so, the next capture saves that part alone, and only an earlier state has the rest."""
+    return not Problems.unrestored.keys().isdisjoint(places)
 
 
 def error_text(error: BaseException) -> str:

@@ -7,7 +7,7 @@ import sys
 from typing import Any
 
 from .. import wire
-from ..problems import Problems, error_text, restoring
+from ..problems import Problems, error_text, restored_in_part, restoring
 from .capture import remove_unit, replace_unit
 from ..class_making import BY_NAME_ONLY, make_class, set_attribute
 from ..gpu.cards import CARDS
@@ -27,6 +27,7 @@ from .witness import Look
 # Of a name whose value was lost with what led to it.
 LOST = Placeholder('value', 'it could not be pickled')
 STILL_SAVED = 'Make it again, or remove the cause and run `nbos sleep` to load it again.'
+SAVED_EARLIER = 'Make it again, or remove the cause and `%undo` to a cell before the failure.'
 NO_ROOM = (
     'the GPU has no room for %s. The values are still saved, and each cell with a GPU tries to '
     'load them again: delete other variables to make room.'
@@ -322,7 +323,8 @@ def mark_missing(user_ns, registry, unit, message):
     names = [name for name in unit['names'] if name not in registry.places]
     if not names:
         return
-    placeholder = Placeholder('the value of ' + ', '.join(names), message, STILL_SAVED)
+    advice = SAVED_EARLIER if restored_in_part(registry.places) else STILL_SAVED
+    placeholder = Placeholder('the value of ' + ', '.join(names), message, advice)
     record = UnitRecord(unit['id'], unit['version'], tuple(('n', name) for name in sorted(names)))
     record.witness = Missing(placeholder)
     record.reasons = dict.fromkeys(names, message)

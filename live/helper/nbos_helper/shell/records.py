@@ -95,7 +95,8 @@ def capture_delta(reached, copies, goes_on=False):
     note_pins(pins, REGISTRY.remarks)
     failures = remaining_failures(HELPER.shell.user_ns, REGISTRY)
     if HELPER.cell is not None:
-        Told.waiting += take_notes(HELPER.shell.user_ns)[:NAMES_SHOWN] + Problems.take_notes()
+        Told.waiting += take_notes(HELPER.shell.user_ns, REGISTRY)[:NAMES_SHOWN]
+        Told.waiting += Problems.take_notes()
     ambient += capture_ambient(notes=True)
     delta['units'] = capture_history() + ambient + capture_set_up() + delta['units']
     HELPER.pins = [

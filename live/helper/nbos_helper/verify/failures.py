@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any, NamedTuple
 
-from ..problems import Problems
+from ..problems import Problems, restored_in_part
 from ..support import adapter
 from ..wire import Placeholder
 
@@ -20,10 +20,9 @@ PINNED_BY_STATE = (
 DAMAGED = (
     '`%s` was not saved correctly (%s), and the process that had the original has ended. %s'
 )
-UNLOADED = (
-    '`%s` could not be loaded in this process (%s). It is still saved: remove the cause, run '
-    '`nbos sleep`, and then a cell.'
-)
+UNLOADED = '`%s` could not be loaded in this process (%s). It is still saved: %s.'
+LOAD_AGAIN = 'remove the cause, run `nbos sleep`, and then a cell'
+UNDO = 'remove the cause and `%undo` this cell'
 
 
 class Failure(NamedTuple):
@@ -90,15 +89,16 @@ def remedy_for(name: str) -> str:
     return 'Create the variable again.' if name.isidentifier() else 'Set that value again.'
 
 
-def take_notes(user_ns: dict) -> list[str]:
+def take_notes(user_ns: dict, registry: Any) -> list[str]:
     """One note for each failure that the user has not been told of."""
     inherited, Failures.inherited = Failures.inherited, {}
     fresh = {name: reason for name, reason in Failures.own().items() if name not in Failures.told}
     Failures.told = set(Failures.own())
     unloaded, Failures.unloaded = Failures.unloaded, {}
+    remedy = UNDO if restored_in_part(registry.places) else LOAD_AGAIN
     return [*(DAMAGED % (name, reason, remedy_for(name)) for name, reason in inherited.items()
               if name not in Problems.unrestored),
-            *(UNLOADED % (name, error) for name, error in unloaded.items()
+            *(UNLOADED % (name, error, remedy) for name, error in unloaded.items()
               if name not in inherited and type(user_ns.get(name)) is Placeholder),
             *((PINNED if name.isidentifier() else PINNED_BY_STATE) % (name, reason)
               for name, reason in fresh.items())]
