@@ -59,11 +59,20 @@ export async function explainLive(given: Arguments): Promise<Explanation> {
   const wanted = { kernel: id, cell: cell.cell };
   const parts = await (user?.admin === false ? partsSince(client, wanted) : liveJournal());
   const { text, json } = await explained(parts, wanted, title);
-  const now = withoutSender(queue.find((each) => each.cell === cell.cell)?.reason ?? '');
+  const at = queue.findIndex((each) => each.cell === cell.cell);
+  const now = withoutSender(queue[at]?.reason ?? '');
+  const ahead = at > 0 && queue[0]!.state === 'waiting' ? withoutSender(queue[0]!.reason) : '';
   const { gpuReason } = cell;
   return {
-    text: [text, gpuReason, now && `now: ${now}`].filter(Boolean).join('\n'),
-    json: { ...(json as object), ...(gpuReason && { gpuReason }), ...(now && { now }) },
+    text: [text, gpuReason, now && `now: ${now}`, ahead && `the first in line: ${ahead}`]
+      .filter(Boolean)
+      .join('\n'),
+    json: {
+      ...(json as object),
+      ...(gpuReason && { gpuReason }),
+      ...(now && { now }),
+      ...(ahead && { ahead }),
+    },
   };
 }
 

@@ -36,7 +36,7 @@ import { noteText } from './hosts/note.ts';
 import { shortageNotice } from './hosts/shortage.ts';
 import { hostStatus } from './hosts/status.ts';
 import { type Cell, isUnstarted } from './kernels/cell.ts';
-import type { LiveKernel } from './kernels/kernel.ts';
+import { type LiveKernel, replicaId } from './kernels/kernel.ts';
 import type { Member } from './kernels/life.ts';
 import { awayNotice } from './kernels/lifecycle/away.ts';
 import { isWorthKeeping, whyAwake } from './kernels/lifecycle/status.ts';
@@ -65,7 +65,6 @@ export interface AdminOptions {
 }
 
 const SIGHT_MS = 10_000;
-const SHORT_ID = 8;
 
 /** Whether the gateway can take requests. /healthz responds with this. */
 export interface Health {
@@ -182,11 +181,14 @@ export class Admin {
     // An agent reports at once that a replica is ready, but `position.process` changes only with
     // the next heartbeat. So prefer the `ready` flag.
     const process = ready && position !== undefined && position.pid > 0 ? 'ready' : known;
+    const role = position?.role ?? 'follower';
+    // Until a leader has added it, a new replica takes itself for a follower.
+    const isNew = role === 'follower' && !member.joined;
     return {
       id: replicaId(kernel, member),
       host,
       pid: up ? (position?.pid ?? 0) : 0,
-      role: up ? (position?.role ?? 'follower') : 'gone',
+      role: up ? (isNew ? 'learner' : role) : 'gone',
       applied: position?.applied ?? 0,
       process: up ? process : 'dead',
       ...(up && position?.kept !== undefined ? { kept: position.kept } : {}),
@@ -508,10 +510,6 @@ const FROM_STORE = 'store';
 function recovered(kernel: LiveKernel, member: Member | undefined): RecoverAnswer {
   if (member === undefined) return { kernel: kernel.id, replica: '', host: '' };
   return { kernel: kernel.id, replica: replicaId(kernel, member), host: member.host };
-}
-
-function replicaId(kernel: LiveKernel, { member }: Member): string {
-  return `${kernel.id.slice(0, SHORT_ID)}/${member}`;
 }
 
 function record(cell: Cell, state: CellRecord['state']): CellRecord {

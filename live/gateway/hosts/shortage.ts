@@ -14,7 +14,11 @@ export function hostShortage(state: State, hosts: Hosts, kernel: LiveKernel): st
   const placed = replicas.filter((replica) => replica.state !== 'missing').length;
   // The replicas of a new kernel are placed all at once. After that, a majority is enough.
   const needed = placed === 0 ? replicas.length : Math.floor(replicas.length / 2) + 1;
-  if (placed >= needed) return '';
+  // A host on which a replica has just failed to start or join gets another try without help.
+  const retried = session.avoided.filter(
+    ({ host, until }) => state.now < until && state.up.includes(host),
+  );
+  if (placed + retried.length >= needed) return '';
   const up = state.up.length;
   // Do not count `state.hosts`: the scheduler adds an entry whenever it replaces a lost host.
   const known = counted(hosts.all().length, 'host');

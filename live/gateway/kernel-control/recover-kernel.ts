@@ -4,7 +4,7 @@ import type { Reconciler } from '../cells/reconcile.ts';
 import type { Hosts } from '../hosts/hosts.ts';
 import { noteText } from '../hosts/note.ts';
 import { hostShortage } from '../hosts/shortage.ts';
-import type { LiveKernel } from '../kernels/kernel.ts';
+import { type LiveKernel, replicaId } from '../kernels/kernel.ts';
 import type { Member } from '../kernels/life.ts';
 import { kernelOf } from '../kernels/reports.ts';
 import type { Uses } from '../shared.ts';
@@ -44,6 +44,7 @@ export class RecoverKernel {
         'Name a replica on a host that is up.',
       );
     refuseWhole(kernel, (each) => hosts.isUp(each.host));
+    refuseNewcomer(kernel, replica, (each) => hosts.isUp(each.host));
     const as = kernel.life.nextMember;
     let report: KernelReport | undefined;
     lifecycle.step(kernel, { kind: 'recovery-began', replica });
@@ -154,6 +155,27 @@ export class RecoverKernel {
     const reports = await links.request(host, { t: 'report' }, limits.startMs);
     return reports.filter(({ kernel }) => kernel === id);
   }
+}
+
+/** A replica that was to replace a lost one gets no log while the kernel lacks its majority. */
+function refuseNewcomer(
+  kernel: LiveKernel,
+  replica: Member,
+  isThere: (member: Member) => boolean,
+): void {
+  if (replica.joined) return;
+  const applied = ({ position }: Member): number => position?.applied ?? 0;
+  const better = [...kernel.members.values()]
+    .filter((each) => isThere(each) && applied(each) > applied(replica))
+    .sort((a, b) => applied(b) - applied(a))[0];
+  if (better === undefined && applied(replica) > 0) return;
+  throw new NbosError(
+    'change-refused',
+    `the replica on ${replica.host} is new, and has not received the kernel's variables`,
+    better === undefined
+      ? 'Start a host that has a replica of the kernel, or recover it with --from store.'
+      : `Recover it with --from ${replicaId(kernel, better)}, the replica on ${better.host}.`,
+  );
 }
 
 function refuseWhole(kernel: LiveKernel, isThere: (member: Member) => boolean): void {

@@ -13,6 +13,12 @@ import { PendingNotices } from './pending-notices.ts';
 export const DECIDED_KEPT = 64;
 /** Limit on the total size of the requests of a kernel's remembered finished cells. */
 export const DECIDED_BYTES = 4 * 2 ** 20;
+const SHORT_ID = 8;
+
+/** The name by which status reports and commands know a replica. */
+export function replicaId(kernel: LiveKernel, { member }: Member): string {
+  return `${kernel.id.slice(0, SHORT_ID)}/${member}`;
+}
 
 /** A group of fields as its readers see it. They can change it only through its methods. */
 type View<Group> = { readonly [Name in keyof Group]: Frozen<Group[Name]> };

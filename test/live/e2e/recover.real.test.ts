@@ -38,13 +38,25 @@ async function recoverFrom(survivor: 'executor' | 'standby') {
     await system.until('it has lost its majority', async () => {
       return (await system.kernel(id)).state === 'lost-quorum';
     });
+    const behind = client.execute('pass', { limitMs: 60_000 });
+    const empty = await system.until('the fourth host has a replacement', async () => {
+      const { replicas, queue } = await system.kernel(id);
+      const isTold = queue.length === 2 && queue[0]!.reason.includes('too few replicas');
+      return isTold && replicas.find(({ role }) => role === 'learner');
+    });
+    assert.match((await system.nbos(['explain', id])).stdout, /first in line: .*too few replicas/);
+    const mistaken = await system.nbos(['recover', id, '--from', empty.id]);
+    assert.is.not(mistaken.status, 0);
+    assert.match(mistaken.stderr, `--from ${kept!.id}`);
     const recovered = await system.nbos(['recover', id, '--from', kept!.id]);
     assert.is(recovered.status, 0, recovered.stderr);
     assert.match(recovered.stdout, new RegExp(`recovered from its replica on ${kept!.host}`));
+    assert.not.match(recovered.stdout, 'cannot run');
     for (const { host } of lost) system.spawn(['agent', '--host', host, '--data', system.data]);
     const reply = await waiting.done;
     // It may have been on its way to a host that was lost: then nothing of it is kept.
     assert.match(`${reply['status']} ${reply['ename'] ?? ''}`, /^ok |^error ExecutorLost$/);
+    await behind.done;
     const { text } = await client.run('print(kept, hash(big) == mark)');
     assert.is(text, "{'a': 1} True\n");
     await system.until(
