@@ -10,7 +10,7 @@ from collections.abc import Iterable
 ERROR_CHARS = 200
 MAY_LOSE_SETTINGS = 'a change to a library could not be followed, and may be lost in a move'
 UNRESTORED = (
-    '%s could not be restored whole in this process (%s). Remove the cause and `%%undo` this cell, '
+    '%s could not be restored whole in this process (%s). Remove the cause and run `%s`, '
     'or run the cells that set it up again.'
 )
 
@@ -24,8 +24,8 @@ class Problems:
     others: dict[str, str] = {}
 
     @staticmethod
-    def take_notes() -> list[str]:
-        notes = [UNRESTORED % each for each in Problems.unrestored.items()]
+    def take_notes(undo: str) -> list[str]:
+        notes = [UNRESTORED % (*each, undo) for each in Problems.unrestored.items()]
         notes += [f'{what} ({error}).' for what, error in Problems.others.items() if error]
         Problems.unrestored, Problems.others = {}, dict.fromkeys(Problems.others, '')
         return notes

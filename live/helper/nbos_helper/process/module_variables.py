@@ -194,21 +194,22 @@ def runs_users_code(function: Any) -> bool:
     return type(function) is types.FunctionType and is_users_module(function.__module__)
 
 
-def cached_objects(function: Any, in_notebook: set[int]) -> list[object]:
-    """The objects with state that a loader or a singleton keeps in its cache or closure.
+def loses_cached_objects(function: Any, named: set[int], saved: set[int]) -> bool:
+    """Whether a loader or a singleton has objects with state in a cache that is not saved.
 
-    Mutable data counts if a notebook's variable names it, because cells then often change it.
+    Mutable data counts if a variable names it, because cells then often change it.
     """
     if type(function) is CACHED_FUNCTION:
         is_few = 0 < function.cache_info().currsize <= MOST_CACHED
         kept = [result for _, result in results_of(function)] if is_few else []
     else:
         kept = [each for table in enclosed_by(function).values()
-                if type(table) is dict and len(table) <= MOST_CACHED for each in table.values()]
-    return [each for result in kept
-            for each in (result[:MOST_CACHED] if type(result) is tuple else (result,))
-            if not is_code(each)
-            and (has_state(each) or id(each) in in_notebook and type(each).__hash__ is None)]
+                if type(table) is dict and len(table) <= MOST_CACHED and id(table) not in saved
+                for each in table.values()]
+    return any(has_state(each) or id(each) in named and type(each).__hash__ is None
+               for result in kept
+               for each in (result[:MOST_CACHED] if type(result) is tuple else (result,))
+               if not is_code(each))
 
 
 def is_always_saved(value: Any) -> bool:

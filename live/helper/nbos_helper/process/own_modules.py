@@ -12,7 +12,7 @@ from ..gpu.imports import GPU_IMPORTS
 from .attached import ModuleValues
 from .module_edits import LOADED, text_of_run
 from .module_holders import held_by, ids_within, put_held
-from .module_variables import IMPORTED, cached_objects, members_of, note_imports
+from .module_variables import IMPORTED, loses_cached_objects, members_of, note_imports
 from .repeated_imports import is_unavailable, keeping_files
 from .set_up import last_own_call
 from .settings import Autoreload
@@ -25,6 +25,7 @@ LAST_CALL = '__nbos_last_call__'
 # The functions whose cached objects a new process lacks.
 CACHING = '__nbos_caching__'
 UNCACHED = '`%s.%s` creates its cached object again in this process, so changes may be lost'
+ONLY_IN_VARIABLES = 'only variables that hold the old object keep them'
 
 
 @place(OWN_VALUES)
@@ -38,7 +39,7 @@ class OwnValues:
     def take():
         OwnValues.unplaced = {key: each for key, each in OwnValues.unplaced.items()
                               if key[0] not in sys.modules}
-        found, held, cached = {}, {}, {}
+        found, held, callables = {}, {}, {}
         note_imports()
         in_notebook = notebook_ids() if IMPORTED else set()
         for name, imported in list(IMPORTED.items()):
@@ -47,16 +48,17 @@ class OwnValues:
                 if imported.is_saved(cls, key, value):
                     found[name, cls, key] = value
                     imported.saved[cls, key] = id(value)
-                elif not cls and key[:1] != '_' and (objects := cached_objects(value, in_notebook)):
-                    cached[name, key] = objects
+                elif not cls and key[:1] != '_' and callable(value):
+                    callables[name, key] = value
                 for part, each in held_by(value).items():
                     held[name, cls, f'{key}:{part}'] = each
         MODULE_VARIABLES.clear()
         MODULE_VARIABLES.update(found)
-        shared = ids_within(found.values()) if held or cached else ()
+        shared = ids_within(found.values()) if held or callables else set()
         found.update((key, each) for key, each in held.items() if id(each) in shared)
-        for (name, key), objects in cached.items():
-            if any(id(each) not in shared for each in objects):
+        named = in_notebook | shared
+        for (name, key), function in callables.items():
+            if loses_cached_objects(function, named, shared):
                 found.setdefault((name, '', CACHING), []).append(key)
         for name in dict.fromkeys(name for name, _, _ in found):
             found[name, '', TEXT] = text_of_run(name)
@@ -93,8 +95,7 @@ def put_value(name: str, cls: str, key: str, value: Any, shared: set[int]) -> No
         return
     if key == CACHING:
         for each in value:
-            advice = f'a variable of {name} would keep them'
-            Problems.others.setdefault(UNCACHED % (name, each), advice)
+            Problems.others.setdefault(UNCACHED % (name, each), ONLY_IN_VARIABLES)
         return
     # No cell can have set an attribute that is read-only, such as an enum's member.
     with contextlib.suppress(AttributeError, TypeError):

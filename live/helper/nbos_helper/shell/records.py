@@ -95,8 +95,11 @@ def capture_delta(reached, copies, goes_on=False):
     note_pins(pins, REGISTRY.remarks)
     failures = remaining_failures(HELPER.shell.user_ns, REGISTRY)
     if HELPER.cell is not None:
-        Told.waiting += take_notes(HELPER.shell.user_ns, REGISTRY)[:NAMES_SHOWN]
-        Told.waiting += Problems.take_notes()
+        # With the number, because other cells may run before the user follows the advice.
+        count = HELPER.cell.get('count')
+        undo = f'%undo {count - 1}' if count else '%undo'
+        Told.waiting += take_notes(HELPER.shell.user_ns, REGISTRY, undo)[:NAMES_SHOWN]
+        Told.waiting += Problems.take_notes(undo)
     ambient += capture_ambient(notes=True)
     delta['units'] = capture_history() + ambient + capture_set_up() + delta['units']
     HELPER.pins = [

@@ -22,7 +22,7 @@ DAMAGED = (
 )
 UNLOADED = '`%s` could not be loaded in this process (%s). It is still saved: %s.'
 LOAD_AGAIN = 'remove the cause, run `nbos sleep`, and then a cell'
-UNDO = 'remove the cause and `%undo` this cell'
+UNDO = 'remove the cause and run `%s`'
 
 
 class Failure(NamedTuple):
@@ -89,13 +89,13 @@ def remedy_for(name: str) -> str:
     return 'Create the variable again.' if name.isidentifier() else 'Set that value again.'
 
 
-def take_notes(user_ns: dict, registry: Any) -> list[str]:
+def take_notes(user_ns: dict, registry: Any, undo: str) -> list[str]:
     """One note for each failure that the user has not been told of."""
     inherited, Failures.inherited = Failures.inherited, {}
     fresh = {name: reason for name, reason in Failures.own().items() if name not in Failures.told}
     Failures.told = set(Failures.own())
     unloaded, Failures.unloaded = Failures.unloaded, {}
-    remedy = UNDO if restored_in_part(registry.places) else LOAD_AGAIN
+    remedy = UNDO % undo if restored_in_part(registry.places) else LOAD_AGAIN
     return [*(DAMAGED % (name, reason, remedy_for(name)) for name, reason in inherited.items()
               if name not in Problems.unrestored),
             *(UNLOADED % (name, error, remedy) for name, error in unloaded.items()
