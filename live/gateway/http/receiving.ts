@@ -10,16 +10,22 @@ export class Receiving {
   /** Creates a counter that charges one request's or connection's bytes to the user's limit. */
   shareOf(user: string): Share {
     let own = 0;
-    const add = (bytes: number): boolean => {
+    const count = (bytes: number): number => {
       const change = Math.max(bytes, -own);
       const total = (this.#byUser.get(user) ?? 0) + change;
       own += change;
       if (total === 0) this.#byUser.delete(user);
       else this.#byUser.set(user, total);
-      // A user's small requests get through while the large ones use up the limit.
-      return total <= this.#mostBytes || own <= ALWAYS_BYTES;
+      return total;
     };
-    return { add, release: (bytes = own) => void add(-bytes) };
+    const add = (bytes: number): boolean => {
+      // A user's small requests get through while the large ones use up the limit.
+      if (count(bytes) <= this.#mostBytes || own <= ALWAYS_BYTES) return true;
+      // At once: until this connection has closed, the user's others would exceed the limit too.
+      count(-own);
+      return false;
+    };
+    return { add, release: (bytes = own) => void count(-bytes) };
   }
 }
 
@@ -28,8 +34,8 @@ const ALWAYS_BYTES = 16_384;
 /** Counts one request's or connection's incoming bytes against its user's limit. */
 export interface Share {
   /**
-   * Counts received bytes. Returns false if the user is over the limit, and the caller must then
-   * stop receiving and call `release`.
+   * Counts received bytes. If the user is over the limit, releases all of this counter's bytes and
+   * returns false, and the caller must then stop receiving.
    */
   add(bytes: number): boolean;
   /** Subtracts `bytes` from the user's total; by default, all bytes that this counter has added. */

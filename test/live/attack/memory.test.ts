@@ -63,6 +63,18 @@ test('a client that reads nothing does not keep its user waiting for ever', asyn
   assert.is((await read('ann/small')).status, 200);
 });
 
+/** Resolves when the gateway has read all that was sent, or the connection has ended. */
+function pinged(ws: WebSocket): Promise<void> {
+  return new Promise((resolve) => {
+    if (ws.readyState !== WebSocket.OPEN) return resolve();
+    const done = (): void => {
+      ws.off('pong', done).off('close', done);
+      resolve();
+    };
+    ws.on('pong', done).on('close', done).ping();
+  });
+}
+
 test("unfinished requests and messages share their user's limit", async () => {
   await start({ receivingBytes: MIB, contentsBytes: MIB, messageBytes: MIB / 2 });
   const headers = { authorization: `token ${token}` };
@@ -74,12 +86,18 @@ test("unfinished requests and messages share their user's limit", async () => {
     const ws = new WebSocket(url, { headers }).on('error', () => undefined);
     await once(ws, 'open');
     ws.send(Buffer.alloc(0.4 * MIB), { fin: false });
-    ws.ping();
-    await Promise.race([once(ws, 'pong'), once(ws, 'close')]).catch(() => undefined);
+    await pinged(ws);
     return ws;
   };
-  const [first, second, third] = [await unfinished(), await unfinished(), await unfinished()];
-  await eventually(() => third.readyState === WebSocket.CLOSED);
+  const [first, second] = [await unfinished(), await unfinished()];
+  // Pings that arrive together with the bytes that exceed the limit must not end their connections.
+  const third = new WebSocket(url, { headers }).on('error', () => undefined);
+  await once(third, 'open');
+  while (third.readyState === WebSocket.OPEN) {
+    third.send(Buffer.alloc(0.03 * MIB), { fin: false });
+    await Promise.all([first, second].map(pinged));
+  }
+  await Promise.all([first, second].map(pinged));
   assert.equal([first.readyState, second.readyState], [WebSocket.OPEN, WebSocket.OPEN]);
   const large = 'x'.repeat(0.3 * MIB);
   // The gateway closes the connection, which the client may notice before the answer.
