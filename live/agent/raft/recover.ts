@@ -94,8 +94,8 @@ function abortRunning(log: KernelLog): void {
   if (start === undefined) return;
   const { cell, attempt, epoch } = start;
   const message =
-    'The kernel was recovered from one replica while this cell ran: what it did is lost, or was ' +
-    'never known to that replica.';
+    'The kernel was recovered from one replica while this cell ran or was about to start. ' +
+    'Its unsaved changes are lost. Check whether it wrote files, and run it again.';
   const abort: AbortEntry = {
     v: 1,
     type: 'abort',
