@@ -182,7 +182,8 @@ export class Admin {
     // the next heartbeat. So prefer the `ready` flag.
     const process = ready && position !== undefined && position.pid > 0 ? 'ready' : known;
     const role = position?.role ?? 'follower';
-    // Until a leader has added it, a new replica takes itself for a follower.
+    // A new replica reports the role 'follower' even before the leader has added it to the Raft
+    // group. Show it as a learner, so that an operator does not mistake it for a full copy.
     const isNew = role === 'follower' && !member.joined;
     return {
       id: replicaId(kernel, member),

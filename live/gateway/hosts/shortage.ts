@@ -14,7 +14,8 @@ export function hostShortage(state: State, hosts: Hosts, kernel: LiveKernel): st
   const placed = replicas.filter((replica) => replica.state !== 'missing').length;
   // The replicas of a new kernel are placed all at once. After that, a majority is enough.
   const needed = placed === 0 ? replicas.length : Math.floor(replicas.length / 2) + 1;
-  // A host on which a replica has just failed to start or join gets another try without help.
+  // The scheduler avoids a host for a while after a replica failed to start or join there, and then
+  // retries by itself. Count such hosts as available, because the operator need not add any.
   const retried = session.avoided.filter(
     ({ host, until }) => state.now < until && state.up.includes(host),
   );

@@ -21,7 +21,8 @@ export class Receiving {
     const add = (bytes: number): boolean => {
       // A user's small requests get through while the large ones use up the limit.
       if (count(bytes) <= this.#mostBytes || own <= ALWAYS_BYTES) return true;
-      // At once: until this connection has closed, the user's others would exceed the limit too.
+      // Release the refused bytes now, not when this connection closes. Otherwise the user stays
+      // over the limit meanwhile, and the gateway drops the user's other connections too.
       count(-own);
       return false;
     };

@@ -157,7 +157,10 @@ export class RecoverKernel {
   }
 }
 
-/** A replica that was to replace a lost one gets no log while the kernel lacks its majority. */
+/**
+ * Refuses to recover from a replacement replica that has not caught up, which would drop variables.
+ * Such a replica cannot receive the Raft log while the kernel lacks a majority.
+ */
 function refuseNewcomer(
   kernel: LiveKernel,
   replica: Member,

@@ -32,7 +32,10 @@ class Problems:
 
 
 def restored_in_part(places: Iterable[str]) -> bool:
-    """If so, the next capture saves that part alone, and only an earlier state has the rest."""
+    """Whether state outside variables, such as a module's values, was restored only in part.
+
+    The next capture then saves only that part, so the rest exists only in the undo history.
+    """
     return not Problems.unrestored.keys().isdisjoint(places)
 
 

@@ -95,7 +95,7 @@ def capture_delta(reached, copies, goes_on=False):
     note_pins(pins, REGISTRY.remarks)
     failures = remaining_failures(HELPER.shell.user_ns, REGISTRY)
     if HELPER.cell is not None:
-        # With the number, because other cells may run before the user follows the advice.
+        # Name the cell to return to: a bare %undo would be wrong once the user runs another cell.
         count = HELPER.cell.get('count')
         undo = f'%undo {count - 1}' if count else '%undo'
         Told.waiting += take_notes(HELPER.shell.user_ns, REGISTRY, undo)[:NAMES_SHOWN]
