@@ -41,7 +41,7 @@ test('the manual names every policy', () => {
   for (const policy of Object.keys(POLICIES)) assert.match(POLICY_PAGE, `\n| \`${policy}\` | `);
 });
 
-test("the README's result is that of the map", async () => {
+test('the waits on the page about performance are those of the map', async () => {
   const rivals = findStudy('map').matrices.find(({ name }) => name === 'rivals')!;
   const { policies } = await compare({
     trace: rivals.traces[0]!.spec,
@@ -53,7 +53,8 @@ test("the README's result is that of the map", async () => {
   const [base, ours] = policies.map((each) =>
     minutesText(measured(each, 'daily_wait_minutes').value.mean),
   );
-  assert.match(README, `waits ${ours} minutes a day, against ${base} `);
+  assert.match(PAGES.get('docs/performance.md')!, `| \`auto\` | ${ours} [`);
+  assert.match(PAGES.get('docs/performance.md')!, `hardly change it | ${base} [`);
 });
 
 test('the figure and savings are those of the demo; `npm run figure` writes the figure anew', () =>
