@@ -1,4 +1,4 @@
-import { heldBy, lagOf, pinReason } from '../log/pins.ts';
+import { caveatsOf, heldBy, lagOf, pinReason } from '../log/pins.ts';
 import type { StateReport } from '../wire/messages.ts';
 
 /**
@@ -14,6 +14,7 @@ export interface SavingStatus {
 /** The label that users see for each saving state of a kernel; see docs/guarantees.md. */
 export const SAVING_LABELS = {
   saved: 'State saved',
+  caveats: 'Saved with caveats',
   verifying: 'Not verified yet',
   unverified: 'Not verified',
   lagging: 'Partly saved',
@@ -44,6 +45,7 @@ export function savingStatus(language: string, report: StateReport): SavingStatu
         report.stateBytes > 0 &&
         'some variables were written, but not compared with a loaded copy',
     ],
+    ['caveats', caveatsOf(report)[0] ?? ''],
   ];
   const [state, reason] = problems.find(([, reason]) => reason) ?? ['saved', ''];
   return { state, reason: reason || '' };
@@ -51,5 +53,5 @@ export function savingStatus(language: string, report: StateReport): SavingStatu
 
 /** Whether a kernel's saving state appears in lists and the toolbar, and not only in its details. */
 export function needsAttention({ state }: SavingStatus): boolean {
-  return !['saved', 'verifying', 'unverified', 'unsupported'].includes(state);
+  return !['saved', 'caveats', 'verifying', 'unverified', 'unsupported'].includes(state);
 }

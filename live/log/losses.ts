@@ -1,6 +1,6 @@
 import { isUnnamed } from './delta.ts';
 import type { Delta } from './entries.ts';
-import { graphHolders, heldReasons, lagOf, type PinFields, withoutGraphs } from './pins.ts';
+import { graphHolders, heldReasons, lagOf, type PinFields } from './pins.ts';
 
 /** Messages that tell users what is lost when a kernel's process ends. */
 
@@ -34,7 +34,7 @@ export function allHeldBy(state: Held): string {
 
 /** Sentences on what a kernel lacks after hibernation. */
 export function lossesInSleep(state: Held): string[] {
-  const lost = allHeldBy(withoutGraphs(state));
+  const lost = allHeldBy(state);
   return [
     lost && `Lost in hibernation: ${lost}.`,
     listed('Restored without their autograd graph', graphHolders(state)),

@@ -2,24 +2,47 @@ import type { Delta, Unreplicated } from './entries.ts';
 
 /** A pin is a reason to keep a kernel's process: a new process would lack something. */
 
-const PIN_KINDS = [
-  /** Another process could not load a variable, or its copy differs from the original. */
-  'unverified',
-  /** The helper code in the Python process could not record which variables a cell changed. */
-  'unrecorded',
-  /** Saving the GPU state of the last cells was postponed. The agent can save it on demand. */
-  'lag',
-  /** Threads, child processes or callbacks are running. */
-  'activity',
-  /** An open widget has callbacks in this process. */
-  'widget',
-  /** A variable cannot be saved. */
-  'value',
-  /** A tensor is saved without its autograd graph. */
-  'graph',
-] as const;
+interface PinRules {
+  /**
+   * What ending the process would mean. `loss`: state is lost, so the kernel neither hibernates nor
+   * moves unless it is forced to. `caveat`: all variables are saved, but their copies may differ, so
+   * the kernel is not moved by choice. `none`: the agent can save the rest on demand.
+   */
+  readonly cost: 'loss' | 'caveat' | 'none';
+  /** A host that is short of memory ends kernels with lower numbers first. No pin counts as 0. */
+  readonly keepLevel?: number;
+  /** Lists begin with lower numbers, by default 0. Users end threads through their variables. */
+  readonly listedAt?: number;
+}
 
-export type PinKind = (typeof PIN_KINDS)[number];
+const RULES = {
+  /** Another process could not load a variable, or its copy differs from the original. */
+  unverified: { cost: 'loss' },
+  /** The helper code in the Python process could not record which variables a cell changed. */
+  unrecorded: { cost: 'loss' },
+  /** Saving the state of the last cells was postponed. */
+  lag: { cost: 'none' },
+  /** Threads, child processes or callbacks are running. */
+  activity: { cost: 'loss', listedAt: 1 },
+  /** An open widget has callbacks in this process. */
+  widget: { cost: 'loss', listedAt: 2 },
+  /** A variable cannot be saved. */
+  value: { cost: 'loss' },
+  /** A module of the user's writes or connects at its import. */
+  import: { cost: 'loss' },
+  /** A tensor is saved without its autograd graph. Also listed in `unreplicated`. */
+  graph: { cost: 'caveat', keepLevel: 1, listedAt: 4 },
+  /** A variable holds an object of an untested library, whose own code decides what is saved. */
+  opaque: { cost: 'caveat', keepLevel: 1, listedAt: 4 },
+  /** A module, package or mapped file has changed since the process loaded it. */
+  changed: { cost: 'caveat', keepLevel: 2, listedAt: 3 },
+} as const satisfies Record<string, PinRules>;
+
+export type PinKind = keyof typeof RULES;
+
+function rulesOf({ kind }: Pin): PinRules {
+  return RULES[kind];
+}
 
 /** A reason why a kernel is tied to its current process, such as a running thread. */
 export interface Pin {
@@ -43,7 +66,7 @@ type Held = PinFields & Pick<Delta, 'unreplicated'>;
 export function pinsOf({ pinned, pinKinds }: PinFields): Pin[] {
   return pinned.map((reason, at) => {
     const given = pinKinds?.[at] ?? kindOfOldPin(reason);
-    return { kind: PIN_KINDS.find((kind) => kind === given) ?? 'value', reason };
+    return { kind: Object.hasOwn(RULES, given) ? (given as PinKind) : 'value', reason };
   });
 }
 
@@ -89,16 +112,33 @@ export function lagOf(state: PinFields): string {
   return pinReason(state, 'lag').replace(LAG_PREFIX, '');
 }
 
-/**
- * Describes each thing that would be lost if the process ended. Variables come first, because users
- * end threads and children through them.
- */
+/** The pins of one cost, in the order in which users should read them. */
+export function pinsCosting(state: PinFields, cost: PinRules['cost']): Pin[] {
+  const place = (pin: Pin): number => rulesOf(pin).listedAt ?? 0;
+  const pins = pinsOf(state).filter((pin) => rulesOf(pin).cost === cost);
+  return pins.sort((a, b) => place(a) - place(b));
+}
+
+/** Describes each way in which a new process might differ, although all variables are saved. */
+export function caveatsOf(state: PinFields): string[] {
+  return pinsCosting(state, 'caveat').map(({ reason }) => reason);
+}
+
+/** Whether the process has a pin that is more than a caveat. */
+export function isPinned(state: PinFields): boolean {
+  return pinsOf(state).some((pin) => rulesOf(pin).cost !== 'caveat');
+}
+
+/** The highest `keepLevel` of the kernel's pins. */
+export function keepLevelOf(state: PinFields): number {
+  return pinsOf(state).reduce((most, pin) => Math.max(most, rulesOf(pin).keepLevel ?? 0), 0);
+}
+
+/** Describes each thing that would be lost if the process ended. Caveats are no losses. */
 export function heldReasons(state: Held): string[] {
-  const rank = ({ kind }: Pin): number => ['activity', 'widget', 'graph'].indexOf(kind);
-  const pins = pinsOf(state).filter(({ kind }) => kind !== 'lag');
-  const values = state.unreplicated.filter(({ isGone }) => !isGone);
+  const values = withoutCaveats(state).unreplicated.filter(({ isGone }) => !isGone);
   const all = new Set([
-    ...pins.sort((a, b) => rank(a) - rank(b)).map(({ reason }) => reason),
+    ...pinsCosting(state, 'loss').map(({ reason }) => reason),
     ...values.map(({ name, reason }) => `${name}: ${reason}`),
   ]);
   return [...all];
@@ -115,19 +155,15 @@ export function graphHolders(state: PinFields): string[] {
   return pins.map(variableOf);
 }
 
-/** The same state without its autograd graphs. The values of their tensors are never lost. */
-export function withoutGraphs<State extends Held>(state: State): State {
+/** The same state without its caveats, which end with the process. */
+export function withoutCaveats<State extends Held>(state: State): State {
+  const kept = pinsOf(state).filter((pin) => rulesOf(pin).cost !== 'caveat');
+  if (kept.length === state.pinned.length) return state;
   const holders = new Set(graphHolders(state));
-  if (holders.size === 0) return state;
   return {
     ...state,
     pinKinds: [],
-    ...pinFieldsOf(pinsOf(state).filter(({ kind }) => kind !== 'graph')),
+    ...pinFieldsOf(kept),
     unreplicated: state.unreplicated.filter(({ name }) => !holders.has(name)),
   };
-}
-
-/** Whether nothing but autograd graphs would be lost with a kernel's process. */
-export function holdsOnlyGraphs(state: Held): boolean {
-  return heldBy(withoutGraphs(state)) === '';
 }

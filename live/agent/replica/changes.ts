@@ -3,6 +3,7 @@ import { backoffMs } from '../../../core/backoff.ts';
 import { inBackground } from '../../async/background.ts';
 import { filesOf, mergeDeltas } from '../../log/delta.ts';
 import type { Delta, StateEntry } from '../../log/entries.ts';
+import { isPinned } from '../../log/pins.ts';
 import type { KernelRuntime } from '../kernel/runtime.ts';
 import type { Group } from '../raft/group.ts';
 import type { Logger } from '../raft/options.ts';
@@ -123,7 +124,7 @@ export class Changes {
       .finally(() => {
         this.#asking = false;
         const pauseMs = Math.min((this.#lastCollect?.cpuMs ?? 0) / IDLE_CPU_SHARE, MOST_PAUSE_MS);
-        if (table.log.pinned.length > 0 || this.#failures > 0 || this.isAhead)
+        if (isPinned(table.log) || this.#failures > 0 || this.isAhead)
           this.#at ??= now() + Math.max(pauseMs, backoffMs(limits.collectEveryMs, this.#failures));
       });
   }

@@ -9,7 +9,7 @@ import { filesOf } from '../../log/delta.ts';
 import type { AbortEntry, Delta, EndEntry, KernelMeta, LogEntry, Unit } from '../../log/entries.ts';
 import type { Applied, KernelLog } from '../../log/kernel-log.ts';
 import { allHeldBy } from '../../log/losses.ts';
-import { graphHolders, heldBy, lagOf, withoutGraphs } from '../../log/pins.ts';
+import { heldBy, lagOf } from '../../log/pins.ts';
 import { framesOf } from '../../wire/codec.ts';
 import type {
   AgentFault,
@@ -540,17 +540,13 @@ export class KernelReplica implements Replica, GroupMachine {
    * that would be lost with the process.
    */
   async #collectLast(): Promise<void> {
-    // The gateway has agreed to drop autograd graphs if it knew of any.
-    const hadGraphs = graphHolders(this.#log).length > 0;
-    const heldNow = (): string =>
-      heldBy(hadGraphs ? withoutGraphs(this.#log.condition) : this.#log);
-    const before = heldNow();
+    const before = heldBy(this.#log.condition);
     await this.#flush(true);
-    const held = heldNow() || this.#verifier.problem;
+    const held = heldBy(this.#log.condition) || this.#verifier.problem;
     if ((before === '' && held !== '') || this.#verifier.status === 'failed')
       throw new NbosError(
         'change-refused',
-        `hibernating would lose unsaved state: ${allHeldBy(this.#log) || held}`,
+        `hibernating would lose unsaved state: ${allHeldBy(this.#log.condition) || held}`,
       );
   }
 

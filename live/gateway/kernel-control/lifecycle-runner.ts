@@ -1,7 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
 import { Periodic } from '../../async/periodic.ts';
-import { allHeldBy } from '../../log/losses.ts';
 import type { Cells } from '../cells/cells.ts';
 import type { Proposals } from '../cells/proposals.ts';
 import type { Reconciler } from '../cells/reconcile.ts';
@@ -15,7 +14,7 @@ import type { View } from '../kernels/lifecycle/context.ts';
 import type { LifeEffect, LifeEvent, Outcome } from '../kernels/lifecycle/events.ts';
 import { whyAwake } from '../kernels/lifecycle/status.ts';
 import { step } from '../kernels/lifecycle/step.ts';
-import { reportForSleep } from '../kernels/lifecycle/wanted.ts';
+import { sleepObstacles } from '../kernels/lifecycle/wanted.ts';
 import type { Uses } from '../shared.ts';
 import type { Forgotten } from './forgotten.ts';
 import type { Router } from './router.ts';
@@ -120,7 +119,7 @@ export class LifecycleRunner {
   #hibernate(kernel: LiveKernel, force: boolean): Promise<void> {
     const why = whyAwake(kernel);
     if (why !== '') throw new NbosError('change-refused', why);
-    const held = allHeldBy(reportForSleep(kernel, this.#view.limits));
+    const held = sleepObstacles(kernel, this.#view.limits);
     if ((held !== '' || kernel.isUnverified) && !force)
       throw new NbosError(
         'change-refused',
@@ -158,7 +157,7 @@ export class LifecycleRunner {
         'a process of the kernel is still starting, or moving to another host',
         'The kernel hibernates after that, unless a cell runs first.',
       );
-    const held = force ? '' : allHeldBy(reportForSleep(kernel, limits));
+    const held = force ? '' : sleepObstacles(kernel, limits);
     throw (
       kernel.members.get(kernel.executor)?.rest.refusal ??
       new NbosError('change-refused', `the kernel stays awake: ${held || 'it was used meanwhile'}`)

@@ -1,7 +1,7 @@
 import { JOB_SESSION } from '../../api/job-types.ts';
 import { type SavingStatus, savingStatus } from '../../api/saving-status.ts';
 import type { KernelMeta } from '../../log/entries.ts';
-import { heldBy, withoutGraphs } from '../../log/pins.ts';
+import { heldBy, withoutCaveats } from '../../log/pins.ts';
 import type { StateReport } from '../../wire/messages.ts';
 import type { Cell } from './cell.ts';
 import { Activity, Audience, Routing } from './clients.ts';
@@ -229,9 +229,9 @@ export class LiveKernel {
     return this.members.get(this.executor)?.rest.endingSince !== undefined;
   }
 
-  /** The last report, less the autograd graphs that hibernation has dropped since. */
+  /** The last report, less the caveats that hibernation has ended since. */
   get currentReport(): LiveKernel['report'] {
-    const rest = withoutGraphs(this.report);
+    const rest = withoutCaveats(this.report);
     return rest !== this.report && this.isAsleep ? rest : this.report;
   }
 

@@ -1,7 +1,7 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { savingStatus } from '../../../live/api/saving-status.ts';
-import { heldBy, holdsOnlyGraphs, lagOf, pinsOf } from '../../../live/log/pins.ts';
+import { caveatsOf, heldBy, isPinned, keepLevelOf, lagOf, pinsOf } from '../../../live/log/pins.ts';
 import type { StateReport } from '../../../live/wire/messages.ts';
 
 const GRAPH = 'graph of a tensor: backward() works only in the process that computed it';
@@ -9,8 +9,22 @@ const GRAPH = 'graph of a tensor: backward() works only in the process that comp
 test('the kind decides, whatever the reason says', () => {
   const state = { pinned: ['the saved state lags: a file'], pinKinds: ['value'], unreplicated: [] };
   assert.equal([lagOf(state), heldBy(state)], ['', state.pinned[0]]);
-  assert.ok(holdsOnlyGraphs({ ...state, pinKinds: ['graph'] }));
+  assert.is(heldBy({ ...state, pinKinds: ['graph'] }), '');
   assert.is(pinsOf({ ...state, pinKinds: ['of a later release'] })[0]!.kind, 'value');
+});
+
+test('caveats lose nothing, and say how long a process is kept', () => {
+  const state = {
+    pinned: ['loss: graph', 'mol: untested', 'model.py has changed'],
+    pinKinds: ['graph', 'opaque', 'changed'],
+    unreplicated: [{ name: 'loss', reason: 'graph' }],
+  };
+  assert.equal([heldBy(state), isPinned(state), keepLevelOf(state)], ['', false, 2]);
+  assert.equal(caveatsOf(state), ['model.py has changed', 'loss: graph', 'mol: untested']);
+  const levelOf = (kind: string) => keepLevelOf({ pinned: ['x'], pinKinds: [kind] });
+  assert.equal(['lag', 'graph', 'opaque'].map(levelOf), [0, 1, 1]);
+  const writes = { pinned: ['db writes at its import'], pinKinds: ['import'], unreplicated: [] };
+  assert.equal([heldBy(writes), isPinned(writes)], [writes.pinned[0], true]);
 });
 
 test('a variable is named before the processes that it holds', () => {
@@ -40,7 +54,8 @@ test('only verified variables count as saved, and the worst state wins', () => {
   assert.is(stateOf({ verification: 'skipped' }), 'unverified');
   assert.is(stateOf({}), 'unverified');
   assert.is(stateOf({}, 'R'), 'unsupported');
-  assert.is(pinnedBy('lag'), 'lagging');
+  assert.is(pinnedBy('opaque', 'changed', 'graph'), 'caveats');
+  assert.is(pinnedBy('lag', 'opaque'), 'lagging');
   assert.is(pinnedBy('lag', 'activity'), 'pinned');
   assert.is(pinnedBy('activity', 'unverified'), 'failed');
   assert.is(pinnedBy('unverified', 'unrecorded'), 'not-saved');

@@ -1,4 +1,3 @@
-import { holdsOnlyGraphs } from '../../../log/pins.ts';
 import type { Member } from '../life.ts';
 import { startRequest } from '../wake-request.ts';
 import { isMove } from './changes.ts';
@@ -127,7 +126,7 @@ function restAll(context: Context, except?: Member): void {
   const hasRoom = ({ host }: Member): boolean =>
     view.endingOn(host, now - GRACE_MS) < view.limits.sleepsAtOnce;
   if (!isAsked && !warm.every(hasRoom)) return;
-  const force = isKept || !holdsOnlyGraphs(kernel.report) || life.sleep === 'forced';
+  const force = isKept || kernel.holds !== '' || life.sleep === 'forced';
   for (const replica of warm) {
     if (replica.rest.endingSince !== undefined) continue;
     replica.rest.isCold = true;

@@ -1,3 +1,4 @@
+import { caveatsOf, isPinned } from '../../../log/pins.ts';
 import type { StateReport } from '../../../wire/messages.ts';
 import type { Occurrence } from '../../core-loop.ts';
 import type { LiveKernel } from '../kernel.ts';
@@ -26,8 +27,9 @@ export function takeStateReport(context: Context, report: StateReport): void {
 export function pinEventOf(kernel: LiveKernel): Occurrence {
   const { session } = kernel;
   const { verification, hasUntested } = kernel.report;
-  const pinned = kernel.report.pinned.length > 0 || isBoundToProcess(kernel);
-  const stays = verification === 'failed' ? 'required' : hasUntested ? 'preferred' : undefined;
+  const pinned = isPinned(kernel.report) || isBoundToProcess(kernel);
+  const prefersToStay = hasUntested || caveatsOf(kernel.report).length > 0;
+  const stays = verification === 'failed' ? 'required' : prefersToStay ? 'preferred' : undefined;
   return { kind: 'session-pinned', session, pinned, ...(stays && { stays }) };
 }
 

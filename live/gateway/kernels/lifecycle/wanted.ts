@@ -1,4 +1,5 @@
-import { heldBy, holdsOnlyGraphs, withoutGraphs } from '../../../log/pins.ts';
+import { allHeldBy } from '../../../log/losses.ts';
+import { caveatsOf, pinReason } from '../../../log/pins.ts';
 import type { LiveKernel } from '../kernel.ts';
 import type { Context } from './context.ts';
 import { scalesToZero } from './scale-to-zero.ts';
@@ -14,17 +15,14 @@ const DAY_MINUTES = 24 * 60;
 export type Wanted = 'all' | 'front' | 'no-process' | 'archived' | 'deleted' | 'unchanged';
 
 /**
- * The report with only the unsaved state that delays hibernation and makes `nbos sleep` ask for
- * `--force`. Autograd graphs count only on a site that keeps them longer than an idle process, or
- * for more than a minute if idle processes never end.
+ * The unsaved state that delays hibernation and makes `nbos sleep` ask for `--force`, or ''.
+ * Autograd graphs count only on a site that keeps them longer than an idle process, or for more
+ * than a minute if idle processes never end.
  */
-export function reportForSleep(
-  { report }: LiveKernel,
-  limits: Context['view']['limits'],
-): LiveKernel['report'] {
+export function sleepObstacles({ report }: LiveKernel, limits: Context['view']['limits']): string {
   const { hibernateAfterMin, hibernateGraphAfterMin: graphMin } = limits;
   const keepsGraphs = graphMin === 0 || graphMin > (hibernateAfterMin || 1);
-  return keepsGraphs ? report : withoutGraphs(report);
+  return allHeldBy(report) || (keepsGraphs ? pinReason(report, 'graph') : '');
 }
 
 /** The kernel's desired state. Decides standby shutdown, hibernation, archiving and expiry. */
@@ -46,10 +44,11 @@ export function wanted({ kernel, view, dateMs }: Context): Wanted {
   // the last cell is known, but not that of the last widget use.
   const usedMs = Math.max(lastActivityMs, view.startedMs);
   const areGraphsOver = isOver(limits.hibernateGraphAfterMin, lastActivityMs);
+  const hasPins = kernel.holds !== '' || caveatsOf(kernel.report).length > 0;
   const isUnused =
-    (isIdle && heldBy(reportForSleep(kernel, limits)) === '') ||
-    (isIdle && areGraphsOver && holdsOnlyGraphs(kernel.report)) ||
-    (isOver(limits.hibernatePinnedAfterMin, usedMs) && kernel.holds !== '');
+    (isIdle && sleepObstacles(kernel, limits) === '') ||
+    (isIdle && areGraphsOver && kernel.holds === '') ||
+    (isOver(limits.hibernatePinnedAfterMin, usedMs) && hasPins);
   if (isUnused || kernel.life.sleep !== 'when-idle') return 'no-process';
   if (kernel.front() === undefined) return 'unchanged';
   return isOver(limits.standbyWarmMin, lastActivityMs) ? 'front' : 'all';
