@@ -5,8 +5,8 @@ import type { Delta, Unreplicated } from './entries.ts';
 interface PinRules {
   /**
    * What ending the process would mean. `loss`: state is lost, so the kernel neither hibernates nor
-   * moves unless it is forced to. `caveat`: all variables are saved, but their copies may differ, so
-   * the kernel is not moved by choice. `none`: the agent can save the rest on demand.
+   * moves unless it is forced to. `caveat`: all variables are saved, but their copies may differ,
+   * so the kernel is not moved by choice. `none`: the agent can save the rest on demand.
    */
   readonly cost: 'loss' | 'caveat' | 'none';
   /** A host that is short of memory ends kernels with lower numbers first. No pin counts as 0. */
