@@ -192,6 +192,7 @@ class RunningAgent implements Agent {
   }
 
   async close(): Promise<void> {
+    if (!this.#closed) await this.#replicas?.saveLast();
     if (this.#closed) return;
     this.#stopClocks();
     await Promise.all([this.#replicas?.close(), this.#processes?.close()]);

@@ -167,6 +167,8 @@ export interface Replica {
    * including those on GPUs, and checks that another process can load them.
    */
   flush(): Promise<StateReport>;
+  /** Saves the cells that are not saved yet, before the agent stops. Never rejects. */
+  saveLast?(): Promise<void>;
   /** The state for a fork of this kernel. Its blobs are on this host when this resolves. */
   fork(source: ForkSource): Promise<ForkedState>;
   /**

@@ -10,7 +10,13 @@ const MOST_LISTED = 8;
 const ALL_CHANGES = 'all changes since the last saved cell';
 
 export const ALL_LOST = 'All variables are lost with it: only Python variables can be restored.';
-export const AS_SAVED = 'as they were before this cell, or at its last nbos.save()';
+
+/** To which point the variables return when a process is lost during a cell. */
+export function asSaved(state: PinFields): string {
+  const lag = lagOf(state);
+  if (lag !== '') return `as they were before ${lag}, or at a later nbos.save()`;
+  return 'as they were before this cell, or at its last nbos.save()';
+}
 
 /** Sentences on the cells and variables that were not saved when a process was lost. */
 export function lossesOf(state: Held): string[] {

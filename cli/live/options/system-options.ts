@@ -40,7 +40,11 @@ const REPLICAS = 3;
 /** Default limit on the number of hosts that join; --hosts overrides it. */
 const MOST_HOSTS = 16;
 /** Stored in a new data directory only. Autograd graphs then do not delay hibernation. */
-export const NEW_SITE_LIMITS: Record<string, number> = { hibernateGraphAfterMin: 0.001 };
+export const NEW_SITE_LIMITS: Record<string, number> = {
+  hibernateGraphAfterMin: 0.001,
+  // Large state of a kernel with one replica is saved in pauses.
+  saveWithCellMs: 500,
+};
 /** Value of --store that keeps kernel state on the hosts only. */
 export const NO_STORE = 'none';
 

@@ -15,7 +15,14 @@ export interface ParkAnswer {
 }
 
 const STATES = ['off', 'doubtful', 'on', 'broken'] as const;
-const UNSAVED = ['nothing', 'unchecked', 'copied', 'partly-copied', 'cells'] as const;
+const UNSAVED = [
+  'nothing',
+  'unchecked',
+  'copied',
+  'partly-copied',
+  'cells',
+  'until-pause',
+] as const;
 
 /** The state of CUDA in a process, as its helper last reported it. */
 export interface CudaFacts {
@@ -30,7 +37,8 @@ export interface CudaFacts {
   /**
    * Which changes to GPU variables are not saved yet. `unchecked`: variables that no cell mentioned
    * may have changed. `copied`: the last cell's changes, which wait in host memory for the next
-   * `collect`. `cells`: the changes of cells whose saving was postponed.
+   * `collect`. `cells`: the changes of cells whose saving was postponed because of their GPU state.
+   * `until-pause`: those of cells whose saving was postponed to the next pause for another reason.
    */
   readonly unsaved: (typeof UNSAVED)[number];
 }

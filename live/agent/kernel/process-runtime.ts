@@ -37,6 +37,7 @@ import type {
   CompareOutcome,
   KernelRuntime,
   LoadProgress,
+  Pause,
   PortBridge,
   RuntimeOptions,
   StateUpdate,
@@ -79,7 +80,7 @@ interface Running {
 
 /** KernelRuntime over an operating system process; see runtime.ts for the contract. */
 export class ProcessRuntime implements KernelRuntime {
-  lastCollect = { cpuMs: 0, isQuiet: false };
+  lastCollect = { cpuMs: 0, isQuiet: false, gaveWay: false };
   readonly #options: RuntimeOptions;
   readonly #host: RuntimeHost;
   readonly #limits: KernelLimits;
@@ -104,6 +105,8 @@ export class ProcessRuntime implements KernelRuntime {
     checkpoint: (...order) => runCheckpointer(this.#kernel!.process!, ...order),
     runningCell: () => this.#running,
   });
+  /** Number of the latest pause in which the helper was asked to collect. */
+  #pauses = 0;
   #isPaused = false;
   #endPartialPause: (() => void) | undefined;
   /** True while state is being loaded. Output printed meanwhile is discarded. */
@@ -481,32 +484,54 @@ export class ProcessRuntime implements KernelRuntime {
     };
   }
 
-  async collect(flush = false): Promise<Delta | null> {
+  async collect(flush = false, during?: Pause): Promise<Delta | null> {
     this.#usable('collect state');
     if (!this.#helper) return null;
-    const record = await this.#withRoom(await this.#collected(flush), flush);
+    const record = await this.#withRoom(await this.#collected(flush, during), flush, during);
+    if (record?.delta) this.rechecks = record.rechecks ?? [];
     if (record?.unwrittenBytes === undefined) return record?.delta ?? null;
     throw new NbosError('kernel-failed', `changes not read: ${record.error}`);
   }
 
-  async #collected(flush: boolean): Promise<PickedRecord | undefined> {
+  async #collected(flush: boolean, during?: Pause): Promise<PickedRecord | undefined> {
     return this.#exchange?.collected(async (again) => {
-      const answer = await this.#askAboutState(this.#kernel!, 'collect', { ...again, flush });
+      const answer = await this.#askToCollect({ ...again, flush }, during);
       this.lastCollect = {
         cpuMs: Number(answer['cpuMs']) || 0,
         isQuiet: answer['isQuiet'] === true,
+        gaveWay: answer['gaveWay'] === true,
       };
       this.#cuda.learn(answer['gpu']);
       return answer;
     });
   }
 
+  async #askToCollect(content: object, during: Pause | undefined) {
+    const kernel = this.#kernel!;
+    if (during === undefined) return this.#askAboutState(kernel, 'collect', content);
+    const { signal, insistMs } = during;
+    const number = ++this.#pauses;
+    // If this request fails, the process has died or is blocked, and `collect` fails too.
+    const end = (): void =>
+      void kernel.ask('control', 'nbos_give_way_request', { number }).catch(() => undefined);
+    if (signal.aborted) end();
+    else signal.addEventListener('abort', end);
+    try {
+      return await this.#askAboutState(kernel, 'collect', {
+        ...content,
+        pause: { number, insistMs },
+      });
+    } finally {
+      signal.removeEventListener('abort', end);
+    }
+  }
+
   /** Repeats a recording that failed on a full disk, as long as space can be freed. */
-  async #withRoom(first: PickedRecord | undefined, flush: boolean) {
+  async #withRoom(first: PickedRecord | undefined, flush: boolean, during?: Pause) {
     let record = first;
     for (let failures = 0; record?.unwrittenBytes && failures < MOST_RETRIES; failures++) {
       if (!(await this.#options.makeRoom?.(record.unwrittenBytes, failures))) break;
-      record = await this.#collected(flush);
+      record = await this.#collected(flush, during);
     }
     return record;
   }

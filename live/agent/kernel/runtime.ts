@@ -30,7 +30,7 @@ export interface KernelRuntime {
    * About the latest `collect`: its CPU time, and whether the user's threads and children had slept
    * since the recording before it.
    */
-  readonly lastCollect?: { readonly cpuMs: number; readonly isQuiet: boolean };
+  readonly lastCollect?: { readonly cpuMs: number; readonly isQuiet: boolean; gaveWay?: boolean };
   readonly state: 'starting' | 'ready' | 'busy' | 'dead';
   /** The process's GPU operations. Undefined if the Python helper is not loaded in the process. */
   readonly cards?: KernelCuda | undefined;
@@ -44,9 +44,10 @@ export interface KernelRuntime {
   progress?(): Promise<LoadProgress>;
   /**
    * Collects the changes to variables that have not been reported yet, or null for none. Call
-   * between cells. All GPU state is checked only with `flush`.
+   * between cells. All GPU state is checked only with `flush`. In a `pause`, the process may give
+   * way: the result is then null, and `lastCollect` says so.
    */
-  collect(flush?: boolean): Promise<Delta | null>;
+  collect(flush?: boolean, pause?: Pause): Promise<Delta | null>;
   /**
    * Fingerprints this process's copies of the units (groups of variables) in `ids`, or of only the
    * first few, as text for `compare`. Undefined without the Python helper. `waiting` lists the
@@ -168,7 +169,17 @@ export interface CellRun {
   devices: readonly number[];
   /** Parameters for the helper when the GPUs are real; see docs/reference/helper-protocol.md. */
   cards?: object;
+  /** Saving may add `leastMs` to the cell, or `share` of its time. Absent: saving has no limit. */
+  budget?: { readonly leastMs: number; readonly share: number };
   request: SubmitEntry;
+}
+
+/** A time between cells in which a process saves its variables, until its user needs it. */
+export interface Pause {
+  /** Aborted when the pause ends. */
+  readonly signal: AbortSignal;
+  /** For so long, the process goes on saving even if the pause has ended. */
+  readonly insistMs: number;
 }
 
 /** The result of running a cell: the kernel's reply, the changed variables and the timings. */

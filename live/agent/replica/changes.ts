@@ -1,9 +1,10 @@
 import pLimit from 'p-limit';
 import { backoffMs } from '../../../core/backoff.ts';
+import { JOB_SESSION } from '../../api/job-types.ts';
 import { inBackground } from '../../async/background.ts';
 import { filesOf, mergeDeltas } from '../../log/delta.ts';
 import type { Delta, StateEntry } from '../../log/entries.ts';
-import { isPinned } from '../../log/pins.ts';
+import { isPinned, lagOf, pinFieldsOf, pinsOf } from '../../log/pins.ts';
 import type { KernelRuntime } from '../kernel/runtime.ts';
 import type { Group } from '../raft/group.ts';
 import type { Logger } from '../raft/options.ts';
@@ -19,6 +20,18 @@ export interface ChangesDependencies {
   readonly limits: ReplicaLimits;
   readonly log: Logger;
   now(): number;
+}
+
+export interface CollectOptions {
+  /** Also checks the GPU state that no cell has named, and large GPU state that lags. */
+  readonly flush?: boolean;
+  /**
+   * If given, the process gives way to a cell or a client's message, once it has been saving for so
+   * long.
+   */
+  readonly insistMs?: number | undefined;
+  /** Wraps the request to the process, to give it access to its GPUs. */
+  around?<Result>(request: () => Promise<Result>): Promise<Result>;
 }
 
 interface Change {
@@ -57,6 +70,8 @@ export class Changes {
   #lastCollect: KernelRuntime['lastCollect'];
   #at: number | undefined;
   #asking = false;
+  /** The cells that were not saved when the last cell ended here, and the process that ran them. */
+  #lag = { cells: '', generation: 0 };
   /** Sends one STATE entry at a time, even if a cell saves faster than hosts can copy the blobs. */
   readonly #queue = pLimit(1);
 
@@ -74,6 +89,20 @@ export class Changes {
   /** Whether the process has reported changes that are not in the log. */
   get isAhead(): boolean {
     return this.#pending().length > 0;
+  }
+
+  /** The cells that were not saved and whose process has ended, such as "cells 5 to 7", or ''. */
+  get lostCells(): string {
+    const { table, process } = this.#deps;
+    const cells = lagOf(table.log);
+    return cells === this.#lag.cells && process.generation === this.#lag.generation ? '' : cells;
+  }
+
+  /** Whether the kernel's saving may lag behind its cells, even without state on a GPU. */
+  get mayLag(): boolean {
+    const { limits, table } = this.#deps;
+    const { replicas, visits, sessionType } = table.log.meta ?? {};
+    return limits.saveWithCellMs > 0 && replicas === 1 && !visits && sessionType !== JOB_SESSION;
   }
 
   /** Whether the latest check found that no thread or child of the user had run. */
@@ -96,26 +125,30 @@ export class Changes {
 
   /**
    * Call when a cell's END entry is applied. Forgets the changes up to sequence number `n`, which
-   * that entry contains, and schedules the next check for background changes.
+   * that entry contains, and schedules the next check for background changes. `generation` is that
+   * of the process that ran the cell, and undefined for a command such as `%states`.
    */
-  afterCell(n: number): void {
+  afterCell(n: number, generation: number | undefined): void {
+    if (generation !== undefined) this.#lag = { cells: lagOf(this.#deps.table.log), generation };
     this.#unconfirmed = this.#unconfirmed.filter((each) => each.n > n);
     this.#at = this.#deps.now() + this.#deps.limits.collectAfterMs;
   }
 
   /**
    * Collects background changes to variables when that is due. `isIdle` is true if this replica ran
-   * the latest cell, and no cell is running now.
+   * the latest cell, and no cell is running now. `collect` returns false if the process gave way.
    */
-  tick(isIdle: boolean): void {
+  tick(isIdle: boolean, collect: () => Promise<boolean>): void {
     const { now, process, table, limits, log, kernel } = this.#deps;
     if (this.#at === undefined || now() < this.#at || this.#asking) return;
     if (!isIdle || process.state !== 'ready') return;
     this.#at = undefined;
     this.#asking = true;
-    this.collect()
-      .then(() => {
+    let gaveWay = false;
+    collect()
+      .then((isDone) => {
         this.#failures = 0;
+        gaveWay = !isDone;
       })
       .catch((error: unknown) => {
         this.#failures = Math.min(MOST_DOUBLINGS, this.#failures + 1);
@@ -124,7 +157,9 @@ export class Changes {
       .finally(() => {
         this.#asking = false;
         const pauseMs = Math.min((this.#lastCollect?.cpuMs ?? 0) / IDLE_CPU_SHARE, MOST_PAUSE_MS);
-        if (isPinned(table.log) || this.#failures > 0 || this.isAhead)
+        // Cells that are not saved cannot wait for as long as a mere check for changes.
+        if (gaveWay && lagOf(table.log) !== '') this.expectChange();
+        else if (gaveWay || isPinned(table.log) || this.#failures > 0 || this.isAhead)
           this.#at ??= now() + Math.max(pauseMs, backoffMs(limits.collectEveryMs, this.#failures));
       });
   }
@@ -136,18 +171,33 @@ export class Changes {
     this.#at ??= this.#deps.now() + this.#deps.limits.collectAfterMs;
   }
 
-  /** Commits all changes since the last cell to the log. Rejects on failure. */
-  async collect(flush = false): Promise<void> {
+  /**
+   * Commits all changes since the last cell to the log. Resolves false if the process gave way
+   * instead. Rejects on failure.
+   */
+  async collect({ flush = false, insistMs, around }: CollectOptions = {}): Promise<boolean> {
     const { process } = this.#deps;
     const { generation, isCurrent } = process;
-    if (!isCurrent) return;
-    const delta = await process.use(async (runtime) => {
-      const found = await runtime.collect(flush);
+    if (!isCurrent) return true;
+    const givesWay = insistMs !== undefined && this.mayLag;
+    const pause = givesWay ? { signal: process.beginPause(), insistMs } : undefined;
+    const { delta, gaveWay } = await process.useInTurn(async (runtime) => {
+      if (pause?.signal.aborted && insistMs === 0) return { delta: null, gaveWay: true };
+      const request = () => runtime.collect(flush, pause);
+      const delta = await (around?.(request) ?? request());
       this.#lastCollect = runtime.lastCollect;
-      return found;
+      return { delta, gaveWay: givesWay && runtime.lastCollect?.gaveWay === true };
     });
     if (generation === process.generation)
-      await (delta ? this.#propose(delta, false) : this.#send());
+      await (delta ? this.#propose(this.#withLostCells(delta), false) : this.#send());
+    return !gaveWay;
+  }
+
+  /** A new process knows nothing of lost cells. Their pin stays until a cell has told the user. */
+  #withLostCells(delta: Delta): Delta {
+    if (this.lostCells === '') return delta;
+    const lag = pinsOf(this.#deps.table.log).filter(({ kind }) => kind === 'lag');
+    return { ...delta, ...pinFieldsOf([...lag, ...pinsOf(delta)]) };
   }
 
   /** Commits, in the background, the changes that a running cell has saved. */

@@ -6,7 +6,7 @@ import type { KernelDevices } from '../gpu/device-guard.ts';
 import type { Logger } from '../raft/options.ts';
 import type { KernelProcess } from '../supervisor/kernel-process.ts';
 import type { GpuParameters } from '../supervisor/runner.ts';
-import type { Changes } from './changes.ts';
+import type { Changes, CollectOptions } from './changes.ts';
 import type { ReplicaLimits } from './options.ts';
 import type { KernelTable } from './state-table.ts';
 import type { Verifier } from './verifier.ts';
@@ -25,7 +25,10 @@ export interface GpuSavingDependencies {
 
 const MB = 2 ** 20;
 
-/** Commits the variables on a kernel's GPUs to the log, and decides how often to do so. */
+/**
+ * Decides when to save the variables that take too long to be saved with their cell: large state on
+ * GPUs, and any large state of a kernel with one replica. Until then the saved state lags.
+ */
 export class GpuSaving {
   readonly #deps: GpuSavingDependencies;
   /** Duration of the last save of a large GPU state. */
@@ -34,6 +37,10 @@ export class GpuSaving {
   #ranMs = 0;
   /** How long the last cell spent copying its state to host memory. */
   #copyMs = 0;
+  /** Since when cells have been waiting for a pause, not counting a save that had to give up. */
+  #lagsSince: number | undefined;
+  /** How long the next save of such cells is allowed to hold up a cell, at least. */
+  #neededMs = 0;
 
   constructor(deps: GpuSavingDependencies) {
     this.#deps = deps;
@@ -46,8 +53,16 @@ export class GpuSaving {
     return heldBy({ ...pinFields(table.log), unreplicated }) || verifier.problem;
   }
 
-  /** Builds the Python helper's parameters for a cell: its GPUs, and when to save their state. */
+  /** Builds the Python helper's parameters for a cell: its GPUs, and when to save its changes. */
   forCell(gpus: readonly number[], earlierNotes: readonly string[]): GpuParameters {
+    const { limits, changes } = this.#deps;
+    if (!this.#waitsForPause) this.#lagsSince = undefined;
+    // The other half of the share is for saves that are overdue.
+    const budget = { leastMs: limits.saveWithCellMs, share: limits.saveShare / 2 };
+    return { ...this.#forGpus(gpus, earlierNotes), ...(changes.mayLag && { budget }) };
+  }
+
+  #forGpus(gpus: readonly number[], earlierNotes: readonly string[]): GpuParameters {
     const { devices, limits, table } = this.#deps;
     const { devices: shown, ...spare } = devices.shown(gpus);
     const notes = [...earlierNotes, ...this.#lostCells()];
@@ -60,11 +75,45 @@ export class GpuSaving {
   }
 
   #lostCells(): string[] {
+    const { lostCells } = this.#deps.changes;
+    if (lostCells === '') return [];
+    return [`the kernel's process ended before it had saved ${lostCells}. Run from there again.`];
+  }
+
+  /** Whether cells are not saved, and GPU state with its own schedule is not the cause. */
+  get #waitsForPause(): boolean {
     const { table, process, changes } = this.#deps;
-    const lag = lagOf(table.log);
-    const hasThem = changes.isAhead || !['nothing', 'unchecked'].includes(process.cuda.unsaved);
-    if (lag === '' || hasThem) return [];
-    return [`the kernel's process ended before it had saved ${lag}. Run from there again.`];
+    if (!changes.mayLag || lagOf(table.log) === '' || changes.lostCells !== '') return false;
+    return ['nothing', 'unchecked', 'until-pause'].includes(process.cuda.unsaved);
+  }
+
+  /**
+   * How long a save may hold up the user now: 0 until it is overdue, then `saveShare` of the time
+   * without a save.
+   */
+  get #insistMs(): number {
+    const { limits, now } = this.#deps;
+    const lagMs = now() - (this.#lagsSince ?? now());
+    const earnedMs = Math.min(limits.saveShare, 1) * lagMs;
+    return lagMs >= limits.maxLagMs && earnedMs >= this.#neededMs ? earnedMs : 0;
+  }
+
+  /**
+   * Commits the changes since the last save, unless a cell or a client needs the process first.
+   * Resolves false in that case. Rejects on failure.
+   */
+  async saveInPause(): Promise<boolean> {
+    const { process, changes, devices, now } = this.#deps;
+    if (!this.#waitsForPause) return changes.collect({ insistMs: 0 });
+    const from = now();
+    const insistMs = this.#insistMs;
+    if (insistMs > 0) this.#lagsSince = from;
+    const around: CollectOptions['around'] = (request) => devices.withAccess(process.pid, request);
+    const isSaved = await changes.collect({ insistMs, around });
+    // Allow for twice the time, because a save that has to give up may have been for nothing.
+    if (isSaved || insistMs > 0) this.#neededMs = 2 * (now() - from);
+    if (isSaved && this.#lagsSince !== undefined) this.#lagsSince = Math.max(this.#lagsSince, from);
+    return isSaved;
   }
 
   /** How long a cell must run before saving a large state is worth the time. */
@@ -77,10 +126,14 @@ export class GpuSaving {
 
   /**
    * Call when a cell's END entry is applied. Updates the timings, and starts saving the GPU state
-   * that the cell has copied to host memory.
+   * that the cell has copied to host memory, or the cells whose save is overdue.
    */
   afterCell({ runMs, captureMs }: CellTimings): void {
-    const { process, changes, log, kernel } = this.#deps;
+    const { process, changes, log, kernel, now } = this.#deps;
+    this.#lagsSince = this.#waitsForPause ? (this.#lagsSince ?? now()) : undefined;
+    // Do not wait for a tick: in a Run All, the next cell would start first.
+    if (this.#insistMs > 0)
+      inBackground(log, 'cells were not saved', this.saveInPause(), { kernel });
     this.#ranMs += runMs - captureMs;
     this.#copyMs = captureMs;
     if (process.cuda.unsaved !== 'copied' || process.cuda.state === 'broken') return;
@@ -96,12 +149,14 @@ export class GpuSaving {
   }
 
   /** Commits all of the process's state to the log, including GPU state. Rejects on failure. */
-  flush(): Promise<void> {
+  async flush(): Promise<void> {
     const { process, changes, devices } = this.#deps;
     const { unsaved } = process.cuda;
-    if (unsaved === 'nothing') return changes.collect();
-    const saved = devices.withAccess(process.pid, () => changes.collect(true));
-    return unsaved === 'cells' ? this.#timed(saved, 0) : saved;
+    const saved =
+      unsaved === 'nothing'
+        ? changes.collect()
+        : devices.withAccess(process.pid, () => changes.collect({ flush: true }));
+    await (unsaved === 'cells' ? this.#timed(saved, 0) : saved);
   }
 
   /** Call before ending the process voluntarily. Afterwards `held` says what would be lost. */
@@ -110,7 +165,7 @@ export class GpuSaving {
     await this.#deps.verifier.verify();
   }
 
-  async #timed(saved: Promise<void>, copyMs: number): Promise<void> {
+  async #timed(saved: Promise<unknown>, copyMs: number): Promise<void> {
     const from = this.#deps.now();
     this.#ranMs = 0;
     await saved;

@@ -37,6 +37,14 @@ const KERNEL = {
     { min: 0, max: 1_000 },
   ],
   undoMb: [2_048, "most disk space for a kernel's earlier states, on each of its hosts", OR_ZERO],
+  saveWithCellMs: [
+    0,
+    'most that saving adds to a short cell of a kernel with one replica; more is saved in a pause; 0: no limit',
+  ],
+  maxLagMs: [
+    300_000,
+    'time without a long enough pause after which such a kernel is saved although a cell waits',
+  ],
   gpuSyncMb: [
     64,
     'most GPU state that is saved before its cell replies; more is saved after the lease',

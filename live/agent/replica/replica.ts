@@ -55,6 +55,9 @@ const LOG_FAILURES = ['disk-full', 'file-unwritable', 'log-corrupt', 'format-ver
  * replica whose process was ready would have begun the cell by then.
  */
 const HURRY_AFTER_MS = 1_000;
+/** How long a stopping agent waits for a cell to end, and then for the last cells to be saved. */
+const MAX_INTERRUPT_MS = 10_000;
+const MAX_LAST_SAVE_MS = 150_000;
 
 /**
  * One kernel on this host: connects its Raft group, its state table and the supervisor of its
@@ -128,7 +131,8 @@ export class KernelReplica implements Replica, GroupMachine {
     this.#decider = new Decider({ ...deps, peers, changes: this.#changes, outputs: this.#outputs });
     const saving = new ReplicaSaving({ ...deps, saver, blobs, changes: this.#changes });
     this.#saving = saving;
-    this.#reporter = new Reporter({ ...deps, meta: this.#meta, saving, verifier, outputs, tell });
+    const reported = { meta: this.#meta, changes: this.#changes, saving, verifier, outputs, tell };
+    this.#reporter = new Reporter({ ...deps, ...reported });
   }
 
   #supervisorDependencies(table: KernelTable): SupervisorDependencies {
@@ -288,7 +292,7 @@ export class KernelReplica implements Replica, GroupMachine {
         break;
       case 'state':
         if (this.#isExecutor && this.#changes.confirmed(entry.n))
-          this.#recorded(entry.delta, this.#isCellInProcess);
+          this.#recorded(entry.delta, this.#isCellInProcess, this.#process.rechecks);
         else this.#process.changed(0);
         this.#reporter.tellState();
         break;
@@ -302,7 +306,7 @@ export class KernelReplica implements Replica, GroupMachine {
     }
   }
 
-  #recorded(delta: Delta, hasRun: boolean, rechecks: readonly string[] = []): void {
+  #recorded(delta: Delta, hasRun: boolean, rechecks: readonly string[]): void {
     this.#process.markApplied(delta);
     // Verify the changes only if user code may have made them. Without a cell or a client's
     // message, the process has merely pickled again what it had loaded.
@@ -353,7 +357,8 @@ export class KernelReplica implements Replica, GroupMachine {
     if (hasRun) this.#lastRunIn = this.#process.generation;
     if (!hasRun) this.#process.changed();
     else if (isCommitted) this.#recorded(entry.delta, true, this.#process.rechecks);
-    if (isCommitted && isOwn) this.#changes.afterCell(entry.n ?? 0);
+    const ranIn = hasRun ? this.#process.generation : undefined;
+    if (isCommitted && isOwn) this.#changes.afterCell(entry.n ?? 0, ranIn);
     if (isCommitted && hasRun) this.#gpuSaving.afterCell(entry.timings);
     if (isOwn) this.#supervisor.send({ kind: 'cell-decided', isCommitted });
     if (isCommitted && entry.command?.is === 'undo') {
@@ -437,7 +442,7 @@ export class KernelReplica implements Replica, GroupMachine {
     this.#hurryForCells();
     const isIdle = this.#cell === undefined;
     if (isIdle && this.#group.node.leader !== NOBODY) this.#decider.abandonOld();
-    this.#changes.tick(isIdle && this.#isExecutor);
+    this.#changes.tick(isIdle && this.#isExecutor, () => this.#gpuSaving.saveInPause());
     this.#verifier.tick();
     this.#saving.tick();
   }
@@ -640,6 +645,23 @@ export class KernelReplica implements Replica, GroupMachine {
     if (how === 'leave') return;
     await store.remove(this.kernel);
     await blobs.remove(this.kernel);
+  }
+
+  /**
+   * Call before the agent stops, while it still works. Saves the cells that a kernel's only replica
+   * has not saved yet. A running cell is interrupted first, because it would take them with it.
+   */
+  async saveLast(): Promise<void> {
+    const { mayLag, lostCells } = this.#changes;
+    if (this.#dead || !mayLag || lagOf(this.#log) === '' || lostCells !== '') return;
+    const { log, now } = this.#options;
+    const until = now() + MAX_INTERRUPT_MS;
+    if (this.#cell !== undefined) await this.interrupt();
+    while (this.#cell !== undefined && now() < until) await this.#ticks.wait(0);
+    const late = sleep(MAX_LAST_SAVE_MS, undefined, { ref: false });
+    await Promise.race([this.#flush(false), late]).catch((err: unknown) =>
+      log.warn({ kernel: this.kernel, err }, 'the last cells were not saved'),
+    );
   }
 
   /**

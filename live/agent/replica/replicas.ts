@@ -326,6 +326,11 @@ export class Replicas {
     return found;
   }
 
+  /** Saves the cells that are not saved yet, of all kernels with one replica. Never rejects. */
+  async saveLast(): Promise<void> {
+    await Promise.all([...this.#replicas.values()].map((replica) => replica.saveLast?.()));
+  }
+
   /** Stops all replicas, keeping their logs and files. */
   async close(): Promise<void> {
     await this.#work.settled();

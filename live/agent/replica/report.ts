@@ -5,6 +5,7 @@ import type { KernelPosition, KernelReport, StateReport } from '../../wire/messa
 import type { Tell } from '../ports.ts';
 import type { Group } from '../raft/group.ts';
 import type { KernelProcess } from '../supervisor/kernel-process.ts';
+import type { Changes } from './changes.ts';
 import type { ReplicaOutputs } from './options.ts';
 import type { ReplicaSaving } from './saving.ts';
 import type { KernelTable } from './state-table.ts';
@@ -16,6 +17,7 @@ export interface ReporterDependencies {
   readonly group: Group;
   readonly table: KernelTable;
   readonly process: KernelProcess;
+  readonly changes: Changes;
   readonly saving: ReplicaSaving;
   readonly verifier: Verifier;
   readonly outputs: ReplicaOutputs;
@@ -94,6 +96,21 @@ export class Reporter {
   }
 
   state(): StateReport {
+    const { group, table, changes } = this.#deps;
+    const state = this.#savedState();
+    const { lostCells } = changes;
+    if (lostCells === '' || table.log.executor !== group.member) return state;
+    // These cells will never be saved, so they must not be shown as lagging.
+    const lost = `the changes of ${lostCells}: the process ended before it had saved them`;
+    const { pinKinds: _, ...rest } = state;
+    return {
+      ...rest,
+      ...pinFieldsOf(pinsOf(state).filter(({ kind }) => kind !== 'lag')),
+      unloaded: state.unloaded === undefined ? lost : `${lost}; ${state.unloaded}`,
+    };
+  }
+
+  #savedState(): StateReport {
     const { table, process, verifier } = this.#deps;
     const { unreplicated, stateBytes, history } = table.log;
     const { status: verification, problem } = verifier;

@@ -5,7 +5,7 @@ import { writeWhole } from '../../files/write-whole.ts';
 import { filesOf, inlineBytes, isVariable, withFewerInline } from '../../log/delta.ts';
 import type { Blob, Delta, HistoryLimits, StartEntry, Unit } from '../../log/entries.ts';
 import { KernelLog } from '../../log/kernel-log.ts';
-import { ALL_LOST, AS_SAVED, listed, lossesOf } from '../../log/losses.ts';
+import { ALL_LOST, asSaved, listed, lossesOf } from '../../log/losses.ts';
 import type { Blobs } from '../ports.ts';
 
 export interface StateTableDependencies {
@@ -146,7 +146,7 @@ export class KernelTable {
     const kept = all
       .flatMap(({ names }) => names)
       .filter((name) => isVariable(name) && !name.startsWith('__') && !isLost.has(name));
-    const said = [...lossesOf(this.#log), listed(`Kept, ${AS_SAVED}`, kept)].join(' ');
+    const said = [...lossesOf(this.#log), listed(`Kept, ${asSaved(this.#log)}`, kept)].join(' ');
     return said.trim() || 'There were no variables before it.';
   }
 

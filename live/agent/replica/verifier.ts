@@ -188,7 +188,7 @@ export class Verifier {
       state.temporary?.tick();
       if (this.#isObsolete(state) || now() > state.deadline) state.abort.abort();
     } else if (state.is === 'idle' && work && now() >= work.dueAt && cellPhase() === 'none') {
-      // Do not verify while background work runs or GPU state is unsaved: the live variables would
+      // Do not verify while background work runs or cells are not saved: the live variables would
       // differ from the saved ones.
       if (process.state !== 'ready' || this.#isPinnedBy('lag')) return;
       if (this.#isPinnedBy('activity') && !this.#deps.changes.isQuiet) return;
@@ -270,9 +270,9 @@ export class Verifier {
   }
 
   async #verifyAll(run: Run): Promise<void> {
-    const { changes, table, limits, now } = this.#deps;
+    const { table, limits, now } = this.#deps;
     const { originals } = run;
-    await changes.collect();
+    if (!(await this.#collect(run))) return;
     for (let round = 0; round < MOST_ROUNDS && originals.pending.size > 0; round++) {
       const versions = new Map([...originals.pending].map((id) => [id, this.#versionOf(id)]));
       const outcomes = await this.#compareAll(run, versions);
@@ -282,7 +282,7 @@ export class Verifier {
       }
       // Commit any differences that the comparison found before counting the variables as verified.
       this.#throwIfOver(run);
-      await changes.collect();
+      if (!(await this.#collect(run))) return;
       this.#throwIfOver(run);
       for (const [id, outcome] of outcomes) {
         if (outcome === 'outdated' || versions.get(id) !== this.#versionOf(id)) continue;
@@ -295,6 +295,14 @@ export class Verifier {
     else
       for (const id of [...originals.pending])
         originals.pending.delete(id) && this.#skipped.add(id);
+  }
+
+  /** Commits the latest changes. False if that gave way to the user, and must be tried later. */
+  async #collect({ isUrgent, originals }: Run): Promise<boolean> {
+    const { changes, limits, now } = this.#deps;
+    const isDone = await changes.collect(isUrgent ? {} : { insistMs: 0 });
+    if (!isDone) originals.dueAt = now() + limits.collectEveryMs;
+    return isDone;
   }
 
   #versionOf(id: string): number {

@@ -83,6 +83,7 @@ export class KernelProcess {
   #timeouts = 0;
   readonly #units = new ProcessUnits();
   readonly #spare: Spare;
+  #pause: AbortController | undefined;
   #oneByOne = false;
   #undoRevision = -1;
   /**
@@ -219,6 +220,7 @@ export class KernelProcess {
    * Rejects the work queued for the ending process. Callers of `inStep` wait for its replacement.
    */
   detach(why: string): void {
+    this.endPause();
     this.#life?.lane.end(new ProcessEnded(this.#deps.kernel, why));
     this.#life = undefined;
   }
@@ -297,8 +299,25 @@ export class KernelProcess {
     });
   }
 
-  /** Queues work that needs exclusive use of the process. Rejects ProcessEnded. */
+  /** Queues work that needs exclusive use of the process, and ends a pause. Rejects ProcessEnded. */
   use<Result>(work: (runtime: KernelRuntime) => Promise<Result>): Promise<Result> {
+    this.endPause();
+    return this.useInTurn(work);
+  }
+
+  /** A signal that is aborted when a cell or a client next needs the process. */
+  beginPause(): AbortSignal {
+    this.#pause ??= new AbortController();
+    return this.#pause.signal;
+  }
+
+  endPause(): void {
+    this.#pause?.abort();
+    this.#pause = undefined;
+  }
+
+  /** As `use`, but lets the work of a pause finish first. */
+  useInTurn<Result>(work: (runtime: KernelRuntime) => Promise<Result>): Promise<Result> {
     const life = this.#life;
     if (life !== undefined) return life.lane.use(() => work(life.runtime));
     return Promise.reject(new ProcessEnded(this.#deps.kernel, 'there is none'));
@@ -427,6 +446,7 @@ export class KernelProcess {
   }
 
   send(channel: ClientChannel, message: JupyterMessage): void {
+    this.endPause();
     if (this.#up !== undefined) this.#up.send(channel, message);
     else if (isFull(this.#queued, this.#deps.limits)) {
       const [on, refusal] = refusalOf(channel, message, this.#deps.kernel);

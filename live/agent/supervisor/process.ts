@@ -1,4 +1,5 @@
 import { backoffMs } from '../../../core/backoff.ts';
+import { lagOf } from '../../log/pins.ts';
 import { loseProcess } from './cell.ts';
 import { type Context, note } from './context.ts';
 import { isCellInProcess } from './state.ts';
@@ -37,8 +38,10 @@ export function replaceProcess(context: Context, reason: Reason): boolean {
     case 'damaged': {
       if (isCellInProcess(state)) return replaceProcess(context, { ...reason, is: 'died' });
       const held = replica.held();
-      const lost = held === '' ? 'All variables were saved' : `Lost with it: ${held}`;
-      note(context, `the kernel's process was replaced, because ${reason.why}. ${lost}.`);
+      // Cells that were not saved yet get a note of their own.
+      const saved = lagOf(replica.log()) === '' ? ' All variables were saved.' : '';
+      const lost = held === '' ? saved : ` Lost with it: ${held}.`;
+      note(context, `the kernel's process was replaced, because ${reason.why}.${lost}`);
       break;
     }
     default:

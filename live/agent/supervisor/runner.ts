@@ -35,7 +35,7 @@ export interface SupervisorDependencies extends ProcessDependencies {
   readonly afterStep?: ((context: Context) => void) | undefined;
 }
 
-export type GpuParameters = Pick<CellRun, 'devices' | 'cards'>;
+export type GpuParameters = Pick<CellRun, 'devices' | 'cards' | 'budget'>;
 
 /**
  * Owns one kernel's processes and GPU lease on this host. It feeds events to the state machine in
@@ -158,6 +158,7 @@ export class Supervisor {
         this.#runtime?.resume();
         break;
       case 'interrupt':
+        this.process.endPause();
         if (this.#runtime !== undefined && this.state.process?.is !== 'starting')
           inBackground(log, 'a cell was not interrupted', this.#runtime.interrupt(), { kernel });
         break;

@@ -6,7 +6,15 @@ import type { KernelLog } from '../../log/kernel-log.ts';
 import type { CommandResult } from '../supervisor/events.ts';
 import type { Saving } from '../supervisor/tasks.ts';
 import { planUndo } from './plan.ts';
-import { findTarget, gapsOf, listText, sizeText, type Target, targetBefore } from './target.ts';
+import {
+  findTarget,
+  gapsOf,
+  listText,
+  sizeText,
+  type Target,
+  targetBefore,
+  wholeStateBefore,
+} from './target.ts';
 import { statesText, USAGE, undoneText } from './texts.ts';
 
 /** The parts of a replica that the `%undo`, `%keep` and `%states` commands need. */
@@ -120,7 +128,8 @@ async function undo(parts: CommandDependencies, all: readonly string[]): Promise
   if (reasons.length > 0 && !isForced) {
     const needsForce = ['Nothing was undone.', ...reasons].join('\n');
     const hint = `To undo anyway: ${['%undo', ...words, '--force'].join(' ')}`;
-    return { ...answer(`${needsForce}\n${hint}`), isRefused: true, needsForce };
+    const lines = [needsForce, wholeStateBefore(log, target), hint].filter(Boolean);
+    return { ...answer(lines.join('\n')), isRefused: true, needsForce };
   }
   const change = { is: 'undo', replacesProcesses: plan.replacesProcesses } as const;
   return { text: undoneText(log, target, plan, isFinal), change, delta: plan.delta };

@@ -58,6 +58,17 @@ export function targetBefore(log: KernelLog, cellId: string): Target {
   throw notKept(log, 'That cell has not run in this kernel, or the state before it');
 }
 
+/** For a state that lacks whole cells, a sentence on the nearest earlier one that does not, or ''. */
+export function wholeStateBefore({ history }: KernelLog, target: Target): string {
+  if (lagOf(target.condition) === '') return '';
+  const count = history.states.findLast(
+    ({ label, condition }) =>
+      label.last >= 0 && label.count < target.count && lagOf(condition) === '',
+  )?.label.count;
+  if (count === undefined) return '';
+  return `The last whole state before it is the one ${after(count)}: %undo ${count}`;
+}
+
 function notKept({ history: { limits } }: KernelLog, what: string): NbosError {
   const why =
     limits.states === 0

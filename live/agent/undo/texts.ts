@@ -2,7 +2,7 @@ import { textTable } from '../../../traces/files/text-table.ts';
 import { CHANGED_NAMES } from '../../log/history.ts';
 import type { Condition, Origin } from '../../log/history-format.ts';
 import type { KernelLog } from '../../log/kernel-log.ts';
-import { graphHolders } from '../../log/pins.ts';
+import { graphHolders, lagOf } from '../../log/pins.ts';
 import type { UndoPlan } from './plan.ts';
 import { gapsOf, listText, sizeText, type Target, writtenFiles } from './target.ts';
 
@@ -56,10 +56,11 @@ export function undoneText(
   const graphs = graphHolders(target.condition).filter(
     (name) => !graphHolders(delta).includes(name),
   );
+  const lag = lagOf(target.condition);
   const line = (what: string, all: readonly string[], separator?: string): string[] =>
     all.length === 0 ? [] : [`${what}: ${listText(all, separator)}.`];
   return [
-    `The variables are as they were ${target.when}.`,
+    `The variables are as they were ${lag === '' ? target.when : `before ${lag}`}.`,
     ...line('Restored', restored),
     ...line('Removed', removed),
     ...(restored.length + removed.length + gaps.length === 0 ? [unchangedText(log, target)] : []),

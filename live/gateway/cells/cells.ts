@@ -5,7 +5,7 @@ import { hasRoomToAdopt } from '../../../core/state/room-to-adopt.ts';
 import { inBackground } from '../../async/background.ts';
 import type { StartEntry } from '../../log/entries.ts';
 import { ENDLESS_GRACE } from '../../log/grace-period.ts';
-import { ALL_LOST, AS_SAVED, lossesOf } from '../../log/losses.ts';
+import { ALL_LOST, asSaved, lossesOf } from '../../log/losses.ts';
 import type { AgentNotice, AppliedEntry } from '../../wire/messages.ts';
 import type { Delivery } from '../delivery/delivery.ts';
 import { noteAnswered } from '../delivery/reattach.ts';
@@ -540,7 +540,7 @@ function whyKept({ original, saving }: LiveKernel): string {
  */
 function lossMessage(kernel: LiveKernel, cause: string, isAlone: boolean): string {
   if (kernel.isJob) return `${cause} while the job ran.`;
-  const kept = `Variables are ${isAlone ? 'as they were last saved' : AS_SAVED}.`;
+  const kept = `Variables are ${isAlone ? 'as they were last saved' : asSaved(kernel.report)}.`;
   const outcome =
     kernel.meta.language === 'python' ? [kept, ...lossesOf(kernel.report)] : [ALL_LOST];
   return `${cause} while the cell ran. ${outcome.join(' ')}`;

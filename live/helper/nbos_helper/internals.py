@@ -6,9 +6,13 @@ of a Python object: each falls back to a slower way, or says that it cannot help
 
 from __future__ import annotations
 
+import array
 import ctypes
+import functools
+import io
+import pickle
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from typing import Any
 
 WORD = 8
@@ -19,6 +23,7 @@ DICT_VERSION, DICT_VALUES = HEADER + WORD, HEADER + 3 * WORD
 SET_MASK, SET_TABLE, SET_HASH, SET_FINGER, SET_SMALL_TABLE = (
     HEADER + at * WORD for at in range(2, 7))
 SET_END = SET_SMALL_TABLE + 16 * WORD
+PICKLER_MEMO = HEADER
 IS_FREE_THREADED = 't' in sys.abiflags
 
 
@@ -76,6 +81,64 @@ def member_addresses(whole: list | set | frozenset) -> int:
     if IS_FREE_THREADED or not IS_LAYOUT_KNOWN:
         return addresses(list(whole))
     return addresses(whole) if type(whole) is list else hash(set_table(whole))
+
+
+class MemoTable:
+    """The memo of a C pickler, a hash table of (address, index). Valid until it pickles again."""
+
+    def __init__(self, pickler: pickle.Pickler) -> None:
+        # The pickler owns the table, and a reference to each object in it.
+        self.pickler = pickler
+        head = (ctypes.c_size_t * 4).from_address(word_at(pickler, PICKLER_MEMO).value)
+        self.mask, self.used, self.slots, self.start = head[:]
+
+    @functools.cached_property
+    def words(self) -> memoryview:
+        return memoryview(buffer_at(self.start, 2 * WORD * self.slots)).cast('B').cast('Q')
+
+    def ids(self, start: int, end: int) -> list[int]:
+        """Of the objects in a range of slots."""
+        return list(filter(None, self.words[2 * start:2 * end:2].tolist()))
+
+    def objects(self, ids: Collection[int]) -> list:
+        """`ids` must come from this table."""
+        return (ctypes.py_object * len(ids)).from_buffer(array.array('Q', ids))[:] if ids else []
+
+    def index_of(self, key: int) -> int:
+        """Probes as `_PyMemoTable_Lookup` does. -1 for an absent key."""
+        words, mask = self.words, self.mask
+        at = perturb = key >> 3
+        while found := words[2 * (at & mask)]:
+            if found == key:
+                return words[2 * (at & mask) + 1]
+            at, perturb = (5 * at + perturb + 1) & mask, perturb >> 5
+        return -1
+
+
+@functools.cache
+def is_memo_known() -> bool:
+    """Follows the pointer only if it is the one field that a new memo changes."""
+    pickler = pickle.Pickler(io.BytesIO())
+    before = words_of(pickler)[:]
+    pickler.memo = {}
+    changed = [at * WORD for at, word in enumerate(words_of(pickler)) if word != before[at]]
+    if [at for at in changed if at >= HEADER] != [PICKLER_MEMO]:
+        return False
+    pickler.dump([[] for _ in range(500)])
+    table, expected = MemoTable(pickler), pickler.memo.copy()
+    return (
+        (table.used, table.slots) == (len(expected), table.mask + 1)
+        and sorted(table.ids(0, table.slots)) == sorted(expected)
+        and all(table.index_of(key) == index for key, (index, _) in expected.items())
+    )
+
+
+def memo_table(pickler: pickle.Pickler, least_slots: int) -> MemoTable | None:
+    """None if the memo is smaller, or cannot be read in place."""
+    # Asking for the size is safe, and spares small states the check of the layout.
+    if pickle.Pickler.__sizeof__(pickler) < least_slots * 2 * WORD:
+        return None
+    return MemoTable(pickler) if IS_LAYOUT_KNOWN and is_memo_known() else None
 
 
 def set_table(members: set | frozenset) -> bytes | None:

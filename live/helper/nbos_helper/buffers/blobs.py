@@ -11,9 +11,10 @@ import hmac
 import mmap
 import os
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import IO
 
+from ..budget import BUDGET, PutOff
 from ..kernel import CROWDED_INLINE_BYTES, HELPER, INLINE_BYTES
 from .maps import LIBC, map_blob
 
@@ -24,6 +25,9 @@ MOST_UNSYNCED_BYTES = 4 << 20
 WAIT_THEN_WRITE = 1 | 2
 # Disk space that blobs leave free, because a kernel stops when its log cannot be written.
 LOG_ROOM_BYTES = 8 << 20
+# Deleting a file of gigabytes at once cannot be interrupted, so it is shortened in such steps.
+DELETED_BYTES = 32 << 20
+PART = '.part'
 UNSUPPORTED = (errno.ENOSYS, errno.EPERM, errno.EINVAL, errno.ESPIPE, errno.EOPNOTSUPP)
 
 
@@ -37,6 +41,48 @@ class NoRoom(OSError):
     def __init__(self, number: int, nbytes: int) -> None:
         super().__init__(number, os.strerror(number))
         self.nbytes = nbytes
+
+
+class Unrecorded:
+    """The files of the spool that no record names, because their capture was put off or still runs.
+
+    A later capture uses those whose content it needs. `HASH.part` has the first bytes of a blob.
+    """
+
+    paths: set[str] = set()
+
+    @staticmethod
+    def keep_only(hashes: set[str]) -> None:
+        for path in sorted(Unrecorded.paths):
+            if os.path.basename(path).removesuffix(PART) not in hashes:
+                with contextlib.suppress(FileNotFoundError):
+                    Unrecorded.delete(path)
+                Unrecorded.paths.discard(path)
+
+    @staticmethod
+    def hand_over() -> None:
+        """Call when a capture is complete. The agent takes the blobs that its record names."""
+        for path in Unrecorded.paths:
+            if path.endswith(PART):
+                with contextlib.suppress(FileNotFoundError):
+                    os.unlink(path)
+        Unrecorded.paths.clear()
+
+    @staticmethod
+    def delete(path: str) -> None:
+        part = path.removesuffix(PART) + PART
+        Unrecorded.rename(path, part)
+        for size in range(os.path.getsize(part) - DELETED_BYTES, 0, -DELETED_BYTES):
+            os.truncate(part, size)
+            BUDGET.check()
+        os.unlink(part)
+        Unrecorded.paths.discard(part)
+
+    @staticmethod
+    def rename(path: str, to: str) -> None:
+        os.rename(path, to)
+        Unrecorded.paths.discard(path)
+        Unrecorded.paths.add(to)
 
 
 def room_fields(error: Exception) -> dict[str, int]:
@@ -91,22 +137,51 @@ def spool(view, content_hash, is_still):
     if content_hash is not None and is_blob_there(content_hash):
         return content_hash
     folder = os.path.join(HELPER.directory, 'spool')
-    temporary = os.path.join(folder, '%x.part' % time.time_ns())
-    with needing_room(folder, view.nbytes), whole_file(temporary) as file:
-        if content_hash is not None and is_still is not None:
-            write_all(file, view)
-        if content_hash is None or is_still is None or not is_still():
+    part = os.path.join(folder, '%x' % time.time_ns() + PART)
+    room = view.nbytes
+    if content_hash is not None and is_still is not None:
+        append_to_part(view, os.path.join(folder, content_hash + PART), part, is_still)
+        room = 0
+    if content_hash is None or is_still is None or not is_still():
+        with needing_room(folder, room), spool_file(part, 'wb') as file:
             content_hash = copy_and_hash(view, file)
-        write_back(file)
-        os.rename(temporary, os.path.join(folder, content_hash))
+    os.rename(part, os.path.join(folder, content_hash))
+    Unrecorded.paths.discard(part)
+    if BUDGET.limit is not None:
+        Unrecorded.paths.add(os.path.join(folder, content_hash))
     return content_hash
+
+
+def append_to_part(view: memoryview, begun: str, part: str, is_still: Callable[[], bool]) -> None:
+    """Writes `view` to `part`. Goes on from `begun`, and leaves that behind if it is put off."""
+    written = 0
+    if begun in Unrecorded.paths and os.path.exists(begun):
+        written = os.path.getsize(begun)
+        Unrecorded.rename(begun, part)
+    try:
+        with needing_room(os.path.dirname(part), view.nbytes - written), \
+                spool_file(part, 'ab') as file:
+            write_all(file, view[written:])
+    except PutOff:
+        if is_still():
+            Unrecorded.rename(part, begun)
+        raise
+
+
+@contextlib.contextmanager
+def spool_file(path: str, mode: str) -> Iterator[IO[bytes]]:
+    try:
+        with whole_file(path, mode) as file:
+            yield file
+            write_back(file)
+    except PutOff:
+        Unrecorded.paths.add(path)
+        raise
 
 
 def copy_and_hash(view, file):
     """Each chunk is copied, then hashed and written: a thread of the user that writes on cannot
     make the file another than its name says."""
-    file.seek(0)
-    file.truncate()
     digest = hashlib.sha256()
     for at in range(0, view.nbytes, CHUNK_BYTES):
         chunk = bytes(view[at:at + CHUNK_BYTES])
@@ -124,18 +199,20 @@ def is_blob_there(content_hash):
 
 def write_whole(path, content):
     """Writes a file that exists under its name only when it is complete."""
-    temporary = path + '.part'
+    temporary = path + PART
     with whole_file(temporary) as file:
         write_all(file, content)
         os.rename(temporary, path)
 
 
 @contextlib.contextmanager
-def whole_file(temporary):
-    """A new private file for writing; removed when its writer raises."""
+def whole_file(temporary, mode='wb'):
+    """A private file for writing; removed when its writer fails."""
     try:
-        with open(temporary, 'wb', buffering=0, opener=open_private) as file:
+        with open(temporary, mode, buffering=0, opener=open_private) as file:
             yield file
+    except PutOff:
+        raise
     except BaseException:
         with contextlib.suppress(OSError):
             os.unlink(temporary)
@@ -146,6 +223,7 @@ def write_all(file, content):
     left = memoryview(content)
     while len(left) > 0:
         left = left[file.write(left[:MOST_UNSYNCED_BYTES]):]
+        BUDGET.check()
         if len(left) > 0:
             write_back(file)
 

@@ -10,32 +10,57 @@ import hashlib
 import os
 import threading
 import time
+from collections.abc import Callable
+
+from ..budget import BUDGET, PutOff
 
 # Beside the main thread, which hashes a buffer itself when no other thread has begun it.
 MOST_THREADS = min(4, os.cpu_count() or 1) - 1
 # Less than this is hashed in about the time that a thread takes to start.
 BYTES_A_THREAD = 4 << 20
+# The budget is checked after so many bytes, and after so long a wait for another thread.
+CHUNK_BYTES = 4 << 20
+WAIT_SECONDS = 0.02
 
 
 class Digest:
-    """The hash of a buffer, computed by the first thread that asks for it."""
+    """The hash of a buffer, computed by the first thread that asks for it.
 
-    __slots__ = ('view', 'lock', 'value')
+    If its capture is put off, a later one can give it a view of the same bytes, and go on.
+    """
+
+    __slots__ = ('view', 'lock', 'value', 'state', 'hashed_bytes')
 
     def __init__(self, view: memoryview) -> None:
         self.view: memoryview | None = view
         self.lock = threading.Lock()
+        # '' until all bytes are hashed
         self.value = ''
+        self.state = hashlib.sha256()
+        self.hashed_bytes = 0
 
-    def hex(self) -> str:
-        with self.lock:
-            if self.view is not None:
-                self.value, self.view = hashlib.sha256(self.view).hexdigest(), None
+    def hex(self, check: Callable[[], None] = BUDGET.check) -> str:
+        while not self.lock.acquire(timeout=WAIT_SECONDS):
+            check()
+        try:
+            while self.view is not None:
+                self.state.update(self.view[self.hashed_bytes:self.hashed_bytes + CHUNK_BYTES])
+                self.hashed_bytes += CHUNK_BYTES
+                if self.hashed_bytes >= self.view.nbytes:
+                    self.value, self.view, self.state = self.state.hexdigest(), None, None
+                check()
+        finally:
+            self.lock.release()
         return self.value
 
 
 def hex_of(digest: str | Digest) -> str:
-    return digest if isinstance(digest, str) else digest.hex()
+    return digest if isinstance(digest, str) else digest.value or digest.hex()
+
+
+def hash_bytes(content: bytes) -> str:
+    is_small = len(content) <= CHUNK_BYTES
+    return hashlib.sha256(content).hexdigest() if is_small else Digest(memoryview(content)).hex()
 
 
 class Hashers:
@@ -48,36 +73,33 @@ class Hashers:
         self.waiting: list[Digest] = []
         self.threads: list[threading.Thread] = []
 
-    def begin(self, views: list[memoryview]) -> list[Digest]:
-        """In the order of the views. Threads take the largest first, so ask for the smallest."""
-        digests = [Digest(view) for view in views]
+    def begin(self, digests: list[Digest]) -> None:
+        """Threads take the largest first, so ask for the smallest."""
         self.begun += digests
         self.waiting += sorted(digests, key=lambda each: each.view.nbytes)
         self.threads = [thread for thread in self.threads if thread.is_alive()]
-        worth = min(len(views), sum(view.nbytes for view in views) // BYTES_A_THREAD)
+        worth = min(len(digests), sum(each.view.nbytes for each in digests) // BYTES_A_THREAD)
         # A kernel that may start no more threads hashes alone.
         with contextlib.suppress(RuntimeError):
             for _ in range(len(self.threads), min(worth, MOST_THREADS)):
                 thread = threading.Thread(target=self.assist, name='nbos-hash', daemon=True)
                 thread.start()
                 self.threads.append(thread)
-        return digests
 
     def assist(self) -> None:
-        self.work()
+        with contextlib.suppress(IndexError, PutOff):
+            while True:
+                self.waiting.pop().hex(BUDGET.raise_if_over)
         self.cpu_seconds += time.thread_time()
 
-    def work(self) -> None:
-        with contextlib.suppress(IndexError):
-            while True:
-                self.waiting.pop().hex()
-
     def finish(self) -> None:
-        """Afterwards all digests are known, and no thread or view is left."""
-        self.work()
+        """Leaves no thread or view. All digests are then known, unless the budget is over."""
+        with contextlib.suppress(PutOff):
+            BUDGET.raise_if_over()
+            for digest in self.begun:
+                hex_of(digest)
         for thread in self.threads:
             thread.join()
-        # A thread that has failed leaves its buffer to this one.
         for digest in self.begun:
-            digest.hex()
-        self.begun, self.threads = [], []
+            digest.view = None
+        self.begun, self.waiting, self.threads = [], [], []

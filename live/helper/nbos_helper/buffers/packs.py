@@ -6,6 +6,7 @@ the disks of all its hosts busy for minutes.
 
 import hashlib
 
+from ..budget import BUDGET
 from ..kernel import INLINE_BYTES
 
 # A unit with fewer small buffers keeps them apart, so that a change sends only its own buffer.
@@ -22,6 +23,7 @@ class Pack:
 
     def digest(self):
         """Hex SHA-256 of the joined buffers."""
+        BUDGET.spend_on_buffers(self.nbytes)
         digest = hashlib.sha256()
         for view in self.views:
             digest.update(view)

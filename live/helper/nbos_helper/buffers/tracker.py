@@ -5,6 +5,7 @@ from __future__ import annotations
 import bisect
 import mmap
 
+from ..budget import BUDGET
 from ..internals import address_of_buffer
 from .blobs import read_blob, write_blob
 from .hashing import Digest, Hashers, hex_of
@@ -66,19 +67,25 @@ class BufferTracker:
 
     def hashes(self, views: dict[Place, memoryview]) -> dict[Place, str | Digest]:
         """The SHA-256 of each buffer. Those that may have changed are read, until `finish`."""
-        found, touched = {}, {}
-        for place, view in views.items():
-            known = self.entry(*place)
-            if known.hash is not None and self.is_untouched(known, place[0], view):
+        entries = {place: self.entry(*place) for place in views}
+        found: dict[Place, str | Digest] = {}
+        unread: dict[Place, Digest] = {}
+        for place, known in entries.items():
+            if known.hash is None or not self.is_untouched(known, place[0], views[place]):
+                known.hash = None
+                unread[place] = Digest(views[place])
+            elif isinstance(known.hash, Digest) and not known.hash.value:
+                unread[place] = known.hash
+            else:
                 found[place] = known.hash
-                continue
-            # Protected first, read second: a write in between is seen next time.
-            known.hash = None
-            self.protect(known, place[0], view)
-            touched[place] = known
-        for place, digest in zip(touched, self.hashers.begin([views[place] for place in touched])):
-            found[place] = touched[place].hash = digest
-        return found
+        BUDGET.spend_on_buffers(sum(size - each.hashed_bytes for (_, size), each in unread.items()))
+        for place, digest in unread.items():
+            if entries[place].hash is None:
+                # Protected first, read second: a write in between is seen next time.
+                self.protect(entries[place], place[0], views[place])
+            entries[place].hash, digest.view = digest, views[place]
+        self.hashers.begin(list(unread.values()))
+        return {**found, **unread}
 
     def finish(self) -> None:
         self.hashers.finish()

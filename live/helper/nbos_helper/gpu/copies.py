@@ -14,6 +14,7 @@ import tempfile
 from collections.abc import Callable
 from typing import Any
 
+from ..budget import BUDGET
 from ..buffers.memory import untyped_storage
 from ..cgroups import host_room
 from ..kernel import HELPER
@@ -31,10 +32,6 @@ CALLS_CUDA = re.compile('|'.join([
 SEARCHED_BYTES = 16 * 1024
 # Stands for an object in a capture that is put off, and whose pickles nobody reads.
 SKIPPED = Placeholder, ('', '')
-
-
-class PutOff(Exception):
-    """The capture has changed nothing, and must be made again later."""
 
 
 class Copies:
@@ -67,6 +64,9 @@ class Copies:
     def meet(self, nbytes: int) -> None:
         self.bytes_left -= nbytes
         self.is_put_off |= self.bytes_left < 0 or CARDS.is_parked
+        if self.is_put_off:
+            # The copies must be complete before the lease ends.
+            BUDGET.lift()
 
     def of_storage(self, torch: Any, key: tuple, tensor: Any) -> Any:
         """The storage of a tensor in host memory; None in a capture that is put off."""
@@ -75,6 +75,7 @@ class Copies:
         storage = untyped_storage(tensor)
         with CARDS.lock:
             self.meet(storage.nbytes())
+            BUDGET.check()
             if not self.is_put_off or (self.may_stage and not CARDS.is_parked):
                 try:
                     flat = torch.empty(0, dtype=torch.uint8, device=tensor.device)

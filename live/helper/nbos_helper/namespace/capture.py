@@ -1,5 +1,7 @@
 """The delta: changed units with their blobs, dropped units, what could not be carried."""
 
+import contextlib
+import copy
 import gc
 import hashlib
 import os
@@ -8,10 +10,12 @@ import types
 from typing import Any
 
 from .. import wire
-from ..gpu.copies import Copies, PutOff, calls_cuda, watching_cards
+from ..budget import BUDGET, PutOff
+from ..gpu.copies import Copies, calls_cuda, watching_cards
 from ..naming import EXPORTS
 from ..pickling.made_again import leave_in_library
 from ..pickling.own_dicts import find_shared
+from ..buffers.blobs import Unrecorded
 from ..buffers.hashing import hex_of
 from ..buffers.packs import Pack
 from ..pickling.pickler import UNIT_SECONDS, SlowCodeWatch, dump_roots
@@ -23,7 +27,7 @@ from .units import (
     OUT_BYTES, PatchedDump, Question, dump_all, finish_dump, is_as_known, is_output, join,
     question_of, smallest_first, values_of,
 )
-from .witness import find_witness
+from .witness import Witness, find_witness
 
 # A kernel's log names every buffer in about 170 bytes, and agents read that list whole.
 MOST_PIECES = 60_000
@@ -65,6 +69,8 @@ class Pass:
         self.dump_of = {}
         # unit id -> the dumps that were joined into it
         self.parts_of = {}
+        # (record, dump) of the units that get a witness, if the budget lasts
+        self.unwitnessed = []
         self.tracker = None
         self.copies = Copies()
         self.aliases = ()
@@ -109,7 +115,7 @@ class Pass:
         sys.modules.pop(wire.MODULE_NAME, None)
         # Picklers refer to this, so without breaking the ring they would live until a collection.
         for held in (self.dumps, self.dump_of, self.storages, self.storage_at, self.array_at,
-                     self.probed, self.parts_of):
+                     self.probed, self.parts_of, self.unwitnessed):
             held.clear()
         self.names = {}
         if self.collects:
@@ -129,8 +135,10 @@ def capture(user_ns, reached, registry, tracker, limits):
     removed = [path for path in wire.NAMED_FILES if not os.path.exists(path)]
     if removed:
         wire.NAMED_FILES.difference_update(removed)
+    if removed or registry.owes_all:
         reached = None
-    with Pass(user_ns, registry, limits.get('unitSeconds', UNIT_SECONDS)) as run:
+    registry.owes_all |= bool(removed or collected)
+    with BUDGET, Pass(user_ns, registry, limits.get('unitSeconds', UNIT_SECONDS)) as run:
         run.tracker = tracker
         run.copies, run.aliases = limits.get('copies', run.copies), limits.get('aliases', ())
         question = question_of(run, reached)
@@ -141,36 +149,27 @@ def capture(user_ns, reached, registry, tracker, limits):
         for name, value in run.names.items():
             if id(value) in EXPORTS:
                 leave_in_library(run, name, value)
+        # Only now: finding the names cannot be put off, and takes long after a large import.
+        BUDGET.begin(limits.get('limit'))
         dumps = dump_all(question)
         if run.copies.is_put_off:
-            # These witnesses have seen changes that no record tells.
-            for unit_id in question.patches:
-                registry.units[unit_id].witness = None
             raise PutOff
         # What was counted already is not counted again when units are joined.
         run.copies.bytes_left = sys.maxsize
-        units, taken = [], set(question.unchanged)
-        for group in join(run, dumps):
-            record, changed = settle(run, question, group, taken)
-            taken.add(record.id)
-            if changed:
-                units.append(record)
-        units += [take_patch(run, *each) for each in question.patches.items()]
-        dropped = [
-            unit_id for unit_id in question.units
-            if unit_id not in taken and remove_unit(registry, unit_id)
-        ]
-        dropped += drop_unreachable_classes(registry)
-        dropped += keep_limits(registry, units, limits)
+        with registry.undone_if_put_off():
+            changed, dropped = record_units(run, question, dumps, limits)
+        Unrecorded.hand_over()
+        registry.owes_all = False
         registry.bound.update((name, id(question.names[name])) for name in question.rebound)
         for name in question.deleted:
             del registry.bound[name]
-        changed = [
-            unit_of(run, record) for record in units
-            if record.travels and registry.units.get(record.id) is record
-        ]
-        for record in units:
-            record.hashes = list(map(hex_of, record.hashes))
+        for unit_id in question.patches:
+            question.units[unit_id].witness.has_news = False
+        # A witness only saves time later, so the capture is complete without it.
+        with contextlib.suppress(PutOff):
+            for record, dump in run.unwitnessed:
+                record.witness = None
+                record.witness = witness_of(run, record, dump)
         if changed or dropped:
             registry.forget_old_blobs()
         registry.remarks = run.remarks
@@ -182,6 +181,33 @@ def capture(user_ns, reached, registry, tracker, limits):
         'pinned': [],
         'stateBytes': registry.index.nbytes,
     }
+
+
+def record_units(run: Pass, question: Question, dumps: list, limits: dict) -> tuple[list, list]:
+    """Updates the registry and writes the blobs. Returns the changed units and the dropped ids."""
+    registry = run.registry
+    units, taken = [], set(question.unchanged)
+    for group in join(run, dumps):
+        record, changed = settle(run, question, group, taken)
+        taken.add(record.id)
+        if changed:
+            units.append(record)
+    units += [take_patch(run, *each) for each in question.patches.items()]
+    dropped = [
+        unit_id for unit_id in question.units
+        if unit_id not in taken and remove_unit(registry, unit_id)
+    ]
+    dropped += drop_unreachable_classes(registry)
+    dropped += keep_limits(registry, units, limits)
+    travelling = [each for each in units if each.travels and registry.units.get(each.id) is each]
+    if Unrecorded.paths:
+        # Before writing, so that saves which are put off again and again do not fill the disk.
+        Unrecorded.keep_only({hex_of(each) for record in travelling
+                              for each in (record.digest, *record.hashes)})
+    changed = [unit_of(run, record) for record in travelling]
+    for record in units:
+        record.hashes = list(map(hex_of, record.hashes))
+    return changed, dropped
 
 
 def settle(run, question, group, taken):
@@ -204,8 +230,8 @@ def settle(run, question, group, taken):
         known.is_restless = False
         if dump.findings.converts:
             registry.rechecks.add(known.id)
-        if known.witness is None:
-            known.witness = witness_of(run, known, dump)
+        if known.witness is None or (type(known.witness) is Witness and known.witness.is_outdated):
+            run.unwitnessed.append((known, dump))
         return known, False
     record = UnitRecord(unit_id or 'u' + os.urandom(6).hex(), registry.clock, roots)
     record.travels = known is not None and known.travels
@@ -224,7 +250,7 @@ def settle(run, question, group, taken):
     if known is not None:
         record.is_restless = known.is_restless or known.witness is not None
         if not record.is_restless:
-            record.witness = witness_of(run, record, dump)
+            run.unwitnessed.append((record, dump))
     return record, True
 
 
@@ -242,12 +268,12 @@ def value_hash(part: Any) -> str:
 
 def take_patch(run, unit_id, patch):
     """The record of a unit that changed a little."""
-    record = run.registry.units[unit_id]
+    record = copy.copy(run.registry.units[unit_id])
     dump = run.dump_of[unit_id] = PatchedDump(record.pickled, patch)
     record.version, record.values = run.registry.clock, {}
     record.digest, record.hashes = dump.digest, dump.hashes
     record.nbytes = record.pickled['bytes'] + len(dump.skeleton)
-    run.registry.index.update(record)
+    replace_unit(run.registry, record)
     run.registry.blobs[record.pickled['hash']] = record.pickled
     return record
 

@@ -17,7 +17,8 @@ capture(user_ns, reached, registry, tracker, limits) -> delta
     `limits`: {'quotaBytes': 0 for none, 'outBytes': of one Out
     entry, 'unitSeconds': of one call of user code while pickling, 'excluded': names that stay out
     with the reason shown, 'pieces': most buffers of all units, 'copies': the Copies of gpu/,
-    'aliases': names that travel by other means}; each may be left out. Raises PutOff of gpu/.
+    'aliases': names that travel by other means, 'limit': the Limit of budget.py}; each may be left
+    out. Raises PutOff, and has then changed no unit.
 
 apply_state(user_ns, update, registry, read_blob) -> {'failed': [{unit, names, message}],
                                                        'recovered': [ids], 'waiting': [ids]}
@@ -30,9 +31,12 @@ apply_state(user_ns, update, registry, read_blob) -> {'failed': [{unit, names, m
 unreplicated_names(registry) -> [{name, reason, isGone?}]
 """
 
+import contextlib
 import os
 import weakref
+from collections.abc import Iterator
 
+from ..budget import BUDGET, PutOff
 from ..naming import the_shell
 from .derived_keys import DerivedKeys
 from .unit_index import UnitIndex
@@ -147,6 +151,8 @@ class Registry:
         self.remarks = {}
         # units whose pickle the last capture found unchanged, although their objects may differ
         self.rechecks = set()
+        # whether a capture that was put off had found a reason to look at all names
+        self.owes_all = False
         # classes of the objects in units that wait for cards: nothing else may hold them
         self.held_classes = []
         # see `hold_until_next_cell`
@@ -193,6 +199,17 @@ class Registry:
         if dead:
             self.class_ids = {k: v for k, v in self.class_ids.items() if v in self.class_refs}
         return dead
+
+    @contextlib.contextmanager
+    def undone_if_put_off(self) -> Iterator[None]:
+        """Inside, replace the record of a unit. Do not change it."""
+        tables = () if BUDGET.limit is None else ('units', 'unit_of', 'index', 'blobs')
+        before = {name: getattr(self, name).copy() for name in tables}
+        try:
+            yield
+        except PutOff:
+            vars(self).update(before)
+            raise
 
     def forget_old_blobs(self) -> None:
         """The agent deletes the file of a blob that no unit uses, so it must be written again."""

@@ -31,6 +31,12 @@ class UnitIndex:
         if record.reasons or record.cards or record.hashes or not record.has_names:
             self.notable[record.id] = record
 
+    def copy(self) -> UnitIndex:
+        other = UnitIndex()
+        other.nbytes, other.pieces = self.nbytes, self.pieces
+        other.counted, other.notable = self.counted.copy(), self.notable.copy()
+        return other
+
     def remove(self, unit_id: str) -> None:
         nbytes, pieces = self.counted.pop(unit_id, (0, 0))
         self.nbytes -= nbytes

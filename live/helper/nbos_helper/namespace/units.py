@@ -11,17 +11,18 @@ root outside shares nothing with one inside, unless through something that is no
 cache in a module); that is found when all are looked at, between cells.
 """
 
-import gc
 import hashlib
 import itertools
 import operator
 import pickle
 import types
+from collections.abc import Iterator
 from typing import Any
 
+from ..budget import BUDGET
 from ..internals import address_of_buffer
 from ..pickling.classes import declared_class
-from ..buffers.hashing import hex_of
+from ..buffers.hashing import hash_bytes, hex_of
 from ..buffers.packs import Pack, pack
 from ..naming import is_importable, is_made_by_hand, type_name
 from ..pickling.pickler import dump_roots
@@ -35,8 +36,6 @@ PATCHED_FORMAT = 2
 PACKED_FORMAT = 3
 OUT_BYTES = 1024 * 1024
 REASONS_SHOWN = 3
-# Objects; older Pythons do not show the memo to the collector, and then it is copied.
-LARGE_MEMO = 10_000
 # Types that do not join what shares them; instances of subclasses as well.
 UNCHANGING = (
     str, bytes, tuple, frozenset, int, float, complex, range, slice, type,
@@ -138,11 +137,10 @@ class Question:
         if not self.unchanged or not dumps:
             return []
         met = set().union(*(dump.findings.also for dump in dumps))
-        met.update(key for dump in dumps for key, (_, obj) in dump.memo().items() if joins(obj))
-        shared = [
-            unit_id for unit_id, groups in self.unchanged.items()
-            if not all(met.isdisjoint(map(id, group)) for group in groups)
-        ]
+        for dump in dumps:
+            for objects in dump.memo().objects():
+                met.update(map(id, filter(joins, objects)))
+        shared = [unit_id for unit_id, groups in self.unchanged.items() if meets(met, groups)]
         for unit_id in shared:
             del self.unchanged[unit_id]
             self.patches.pop(unit_id, None)
@@ -160,6 +158,14 @@ class Question:
         if kind == 'n':
             return [kind, key, self.names[key]]
         return [kind, key, ClassContent(key, self.run.registry.class_of(key))]
+
+
+def meets(ids: set[int], groups: list[list]) -> bool:
+    for group in groups:
+        BUDGET.check()
+        if not ids.isdisjoint(map(id, group)):
+            return True
+    return False
 
 
 def question_of(run, reached):
@@ -195,6 +201,8 @@ def dump_all(question):
     while True:
         waiting = [unit_id for unit_id in question.units if unit_id not in done]
         done.update(waiting)
+        # Large state on a GPU has its own rule for saving later, so it must be met first.
+        waiting.sort(key=lambda unit_id: not question.units[unit_id].cards)
         waiting = [unit_id for unit_id in waiting if not question.find_unchanged(unit_id)]
         fresh = sorted(question.fresh - done)
         if not waiting and not fresh:
@@ -271,7 +279,7 @@ def finish_dump(run, dump, reasons):
         ],
         'body': dump.body,
     }, 5)
-    dump.digest = hashlib.sha256(dump.skeleton).hexdigest()
+    dump.digest = hash_bytes(dump.skeleton)
     if run.copies.is_put_off:
         dump.hashes = []
         return
@@ -340,35 +348,28 @@ def join(run, dumps):
     return list(joined.values())
 
 
-def shared_objects(run, dumps):
+def shared_objects(run: Any, dumps: list) -> Iterator[tuple[int, int]]:
     """(index of a dump, id of an object) for mutable objects that more than one dump met."""
     if len(dumps) < 2:
-        return []
-    *order, last = sorted(range(len(dumps)), key=lambda at: len(dumps[at].skeleton))
-    seen, shared = {}, {}
-    for at in order:
-        memo = dumps[at].memo()
-        for key in memo.keys() & seen.keys():
-            shared[key] = memo[key][1]
-        seen.update(memo)
-    met = [(at, key) for at, dump in enumerate(dumps) for key in dump.findings.also]
-    also = {key for _, key in met}
-    in_last = ids_met(dumps[last], seen.keys() | also)
-    shared.update((key, seen[key][1]) for key in in_last if key in seen)
-    keys = {key for key, obj in shared.items() if key not in run.frozen and joins(obj)} | also
-    for at in order:
-        met.extend((at, key) for key in keys & dumps[at].memo().keys())
-    met.extend((last, key) for key in keys & in_last)
-    return met
-
-
-def ids_met(dump, keys):
-    """Those of `keys` that are in a dump's memo; a large memo is not copied where that can be."""
-    if dump.ids is None and not isinstance(dump.pickler.memo, dict):
-        referents = gc.get_referents(dump.pickler)
-        if len(referents) > LARGE_MEMO:
-            return keys.intersection(map(id, referents))
-    return keys & dump.memo().keys()
+        return
+    largest = max(dumps, key=lambda dump: len(dump.skeleton))
+    seen, shared = set(), set()
+    for dump in sorted(dumps, key=lambda dump: dump is largest):
+        for ids in dump.memo().ids():
+            shared.update(seen.intersection(ids))
+            if dump is not largest:
+                seen.update(ids)
+    # id -> whether the object joins; most are classes and functions, which many dumps meet
+    verdicts = {key: True for dump in dumps for key in dump.findings.also}
+    shared.difference_update(run.frozen)
+    shared.update(verdicts)
+    for at, dump in enumerate(dumps):
+        yield from ((at, key) for key in dump.findings.also)
+        for key, obj in dump.memo().among(shared) if shared else ():
+            if key not in verdicts:
+                verdicts[key] = joins(obj)
+            if verdicts[key]:
+                yield at, key
 
 
 def joins(obj):

@@ -22,6 +22,7 @@ import types
 import weakref
 from operator import attrgetter
 
+from ..budget import BUDGET
 from ..internals import addresses, member_addresses
 from ..pickling.made_again import Plain
 from ..naming import MADE_BY_HAND, share_freely
@@ -55,6 +56,9 @@ ATTRIBUTES = attrgetter('__dict__')
 MANY = 1000
 # Objects that are looked at together.
 PIECE = 1000
+# For the budget: the bytes pickled in the time of the first look at an object, and of a later one.
+FIRST_LOOK_BYTES = 100
+LOOK_BYTES = 10
 
 
 class Unsuitable(Exception):
@@ -108,7 +112,7 @@ class Piece:
         self.picked = 0
         self.leaves = []
         # of the objects in the pickle
-        self.places = array.array('i', [memo.get(id(each), (-1,))[0] for each in group])
+        self.places = array.array('i', map(memo.index_of, group))
 
     def are_in_order(self, group):
         """Whether the collector finds the values of these dicts in their order; it is faster."""
@@ -201,6 +205,8 @@ class Builder:
                     raise Unsuitable(each)
                 continue
             seen.add(key)
+            if len(seen) % PIECE == 0:
+                BUDGET.spend_on_objects(PIECE * FIRST_LOOK_BYTES)
             if kind == 'object':
                 objects.append(each)
             else:
@@ -259,13 +265,14 @@ class Witness:
     """What a unit consisted of, level by level."""
 
     def __init__(self, run, values, memo):
-        """`memo`: of the pickle, id → (place, object). Raises Unsuitable."""
+        """`memo`: of the pickle. Raises Unsuitable and PutOff."""
         builder = Builder(run)
         self.levels = []
         groups = {'names': list(values)}
         while groups:
             level, later = [], {}
             for kind, group in pieces_of(groups):
+                BUDGET.check()
                 piece = Piece(kind, group, memo)
                 held, piece.content = piece.held_by(group)
                 builder.choose(piece, held)
@@ -284,22 +291,37 @@ class Witness:
         self.classes = [weakref.ref(each) for each in {id(each): each for each in classes}.values()]
         # Pieces that are others than in the pickle.
         self.changed = set()
+        # Whether a look has seen changes that no record has, as when its capture was put off.
+        self.has_news = False
+        # Whether a look has failed. The pieces may then describe a state that was never saved.
+        self.has_failed = False
+        self.objects = len(builder.seen)
+
+    @property
+    def is_outdated(self) -> bool:
+        return self.has_news or self.has_failed
 
     def look(self, values):
         """A Look, None when the unit has to be pickled again."""
-        if any(each() is None for each in self.classes):
+        if self.has_failed or any(each() is None for each in self.classes):
             return None
+        BUDGET.spend_on_objects(self.objects * LOOK_BYTES)
         try:
-            return self.look_through(values)
+            look = self.look_through(values)
         except Exception:
             # An empty cell, or a function whose annotations cannot be told.
-            return None
+            look = None
+        if look is None:
+            BUDGET.raise_if_over()
+            self.has_failed = True
+        return look
 
     def look_through(self, values):
-        groups, all_pieces, is_same = {'names': list(values)}, [], True
+        groups, all_pieces = {'names': list(values)}, []
         for level in self.levels:
             later = {}
             for piece, (_, group) in zip(level, pieces_of(groups)):
+                BUDGET.check()
                 if addresses(list(map(type, group))) != piece.types:
                     return None
                 held, content = piece.held_by(group)
@@ -307,13 +329,13 @@ class Witness:
                     held = piece.take_change(group)
                     if held is None:
                         return None
-                    is_same = False
+                    self.has_news = True
                     self.changed.add(piece)
                 for kind, objects in piece.pick(held):
                     later.setdefault(kind, []).extend(objects)
                 all_pieces.append((piece, group))
             groups = later
-        patch = b'' if is_same else patch_of(self.changed, all_pieces)
+        patch = patch_of(self.changed, all_pieces) if self.has_news else b''
         return Look([group for _, group in all_pieces], patch)
 
 
@@ -327,4 +349,5 @@ def find_witness(run, values, nbytes, memo):
     try:
         return Witness(run, values, memo())
     except Exception:
+        BUDGET.raise_if_over()
         return None

@@ -17,6 +17,8 @@ import time
 import types
 
 from .made_again import leave_in_library, plain_reduction
+from .memo import Memo
+from ..budget import BUDGET
 from ..buffers.memory import PICKLE_PROTOCOL
 from ..naming import type_name
 from .set_order import FROZENSET_IN_PICKLE, SET_IN_PICKLE, orders_of_sets
@@ -32,6 +34,11 @@ CHANGED_TRIES = 3
 UNIT_SECONDS = 2.0
 # The start of the stored reason for an object that has no description of its own.
 UNPICKLABLE = 'object of type '
+# The budget is checked after so many objects that need a reducer. They count as so many bytes.
+REDUCED_A_CHECK = 64
+REDUCED_BYTES = 64 * REDUCED_A_CHECK
+# The C pickler writes frames of about this size. A larger piece is one long string.
+FRAME_BYTES = 64 * 1024
 OWN_PACKAGE = __name__.partition('.')[0]
 PLAIN_TYPES = frozenset(pickle._Pickler.dispatch) - {types.FunctionType, type}
 
@@ -76,12 +83,30 @@ class Findings:
         self.near_namespace = False
 
 
+class CountedFile(io.BytesIO):
+    """Lets the budget end a pickle of plain containers, about which the pickler never asks."""
+
+    unspent = 0
+
+    def write(self, content) -> int:
+        written = super().write(content)
+        self.unspent += min(written, FRAME_BYTES)
+        if self.unspent >= FRAME_BYTES:
+            self.unspent = 0
+            BUDGET.spend_on_objects(FRAME_BYTES)
+        return written
+
+
 class ReducerOverride:
     """The part that the C pickler and the Python one have in common."""
 
     careful = False
+    reduced = 0
 
     def reducer_override(self, obj):
+        self.reduced += 1
+        if self.reduced % REDUCED_A_CHECK == 0:
+            BUDGET.spend_on_objects(REDUCED_BYTES)
         try:
             handler = self.run.handlers[type(obj)]
         except KeyError:
@@ -128,6 +153,7 @@ class ReducerOverride:
             return plain or self.refused(obj, error)
 
     def refused(self, obj, error):
+        BUDGET.raise_if_over()
         reason = error if isinstance(error, str) else f'{type(error).__name__}: {error}'
         return self.placeholder(UNPICKLABLE + type_name(type(obj)), reason[:300])
 
@@ -183,6 +209,7 @@ class PatientPickler(ReducerOverride, pickle._Pickler):
         except SharedLate:
             raise
         except BaseException as error:
+            BUDGET.raise_if_over()
             self.file.seek(at)
             self.file.truncate()
             while len(self.memo) > memoized:
@@ -192,7 +219,7 @@ class PatientPickler(ReducerOverride, pickle._Pickler):
 
 
 class Dump:
-    """Roots as pickle: `body`, what the pickler found, and the memo (id -> (index, object))."""
+    """Roots as pickle: `body`, what the pickler found, and the objects that it met."""
 
     __slots__ = (
         'roots', 'body', 'findings', 'pickler', 'careful', 'skeleton', 'digest', 'hashes', 'views',
@@ -207,15 +234,14 @@ class Dump:
         self.careful = pickler.careful
         self.ids = None
 
-    def memo(self):
+    def memo(self) -> Memo:
         if self.ids is None:
-            memo = self.pickler.memo
-            self.ids = memo if isinstance(memo, dict) else memo.copy()
+            self.ids = Memo(self.pickler)
         return self.ids
 
 
 def dump_roots(run, roots, items, careful):
-    """Pickles `items`; `careful` when the plain way is known to fail. Never raises for an item."""
+    """Pickles `items`; `careful` when the plain way is known to fail. Raises only PutOff."""
     hopeless = run.registry.hopeless
     error = None
     for kind, key, value in items:
@@ -229,6 +255,7 @@ def dump_roots(run, roots, items, careful):
             body, pickler = try_again(step, run, items)
             break
         except BaseException as raised:
+            BUDGET.raise_if_over()
             error = f'{type(raised).__name__}: {raised}'[:300]
     else:
         if len(roots) == 1:
@@ -236,6 +263,7 @@ def dump_roots(run, roots, items, careful):
         items = [(kind, key, Placeholder('value of ' + key, error)) for kind, key, _ in items]
         body, pickler = pickle_with(StatePickler, run, items, True)
         pickler.findings.has_refused = True
+    BUDGET.check()
     result = Dump(roots, body, pickler)
     run.dumps.append((result, items))
     return result
@@ -265,16 +293,14 @@ def is_changing(error):
 
 
 def pickle_with(kind, run, items, careful):
-    file = io.BytesIO()
+    file = io.BytesIO() if BUDGET.limit is None else CountedFile()
     pickler = kind(run, file, careful)
     before, run.watch.working = run.watch.working, True
     try:
         pickler.dump(items)
         written = file.getvalue()
         if SET_IN_PICKLE in written or FROZENSET_IN_PICKLE in written:
-            memo = pickler.memo
-            memo = memo if isinstance(memo, dict) else memo.copy()
-            orders = orders_of_sets(memo, pickler.findings.remarks)
+            orders = orders_of_sets(Memo(pickler), pickler.findings.remarks)
             if orders:
                 # A second pickle, which knows the objects of the first.
                 pickler.dump(orders)
@@ -282,7 +308,7 @@ def pickle_with(kind, run, items, careful):
         run.watch.working = before
     # Plain dicts are not asked about; what only the namespace holds shows that it is inside.
     if pickler.findings.near_namespace and kind is StatePickler:
-        if id(run.user_ns) in pickler.memo.copy():
+        if Memo(pickler).index_of(run.user_ns) >= 0:
             raise ValueError('the namespace itself is inside')
     return file.getvalue(), pickler
 

@@ -8,6 +8,7 @@ an order of filling that gives the right one.
 import itertools
 import operator
 
+from ..budget import BUDGET
 from ..internals import reorder_frozenset, set_table
 
 # An empty set as pickles have it: opcodes EMPTY_SET, MEMOIZE, MARK.
@@ -31,8 +32,9 @@ REMOVED_HASH = 2**64 - 1
 def orders_of_sets(memo, remarks):
     """(set, order of filling, size of its table) for the sets of a pickler's memo that need it."""
     found = []
-    for index, obj in memo.values():
-        if type(obj) in (set, frozenset) and 1 < len(obj) <= MOST_ELEMENTS:
+    for index, obj in memo.of_types((set, frozenset)):
+        if 1 < len(obj) <= MOST_ELEMENTS:
+            BUDGET.check()
             elements = list(obj)
             if type(elements[0]).__hash__ is object.__hash__ and elements[0] is not None:
                 # Their order follows from their addresses, which are others in each process.
@@ -84,6 +86,7 @@ def order_of_filling(obj, elements, entries):
             removed.append(keep(slot))
     order = removed.copy()
     while waiting:
+        BUDGET.check()
         later = []
         for element, slot in waiting:
             if finds(hash(element), slot, taken):

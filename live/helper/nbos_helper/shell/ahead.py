@@ -12,6 +12,7 @@ from ..process.ambient import AMBIENT, Imports, ambient_unit
 from ..kernel import HELPER, RECORD_FORMAT
 from ..naming import loaded, module_names
 from ..packages import PACKAGE_FOLDERS
+from .backlog import BACKLOG
 from .records import pin_fields, put_record
 from .user_module import tell_agent
 
@@ -32,7 +33,7 @@ def tell_imports(code):
 def put_imports(names):
     """Writes a record that has standbys import these; its name."""
     delta = {'units': [ambient_unit('imports', names)], 'dropped': [],
-             'unreplicated': HELPER.unreplicated, **pin_fields(HELPER.pins),
+             'unreplicated': HELPER.unreplicated, **pin_fields(BACKLOG.lag() + HELPER.pins),
              'stateBytes': HELPER.state_bytes}
     record = {'v': RECORD_FORMAT, 'delta': delta, 'captureMs': 0}
     name = 'ahead-%x' % time.time_ns()

@@ -1,8 +1,12 @@
-"""When the state on the cards is saved.
+"""Which cells are not saved yet, and when they are.
 
-A small state is saved with its cell. A large one is only copied to host memory while the cell has
-its lease, and a later `collect` hashes and writes it. Where that takes too large a share of the
-time, the cell is not saved at all. The saved state is then that of an earlier cell, whole.
+A small state is saved with its cell. Otherwise the cell is *put off*, and the saved state is that
+of an earlier cell, whole. There are two causes:
+
+* Large state on a card. It is copied to host memory while the cell has its lease, and a later
+  `collect` hashes and writes it. Where that takes too large a share of the time, it is not copied.
+* The capture has exceeded the budget that the agent gave the cell. A `collect` in the next pause
+  repeats it, and gives way when the user needs the kernel.
 """
 
 from __future__ import annotations
@@ -11,22 +15,50 @@ import sys
 import time
 from typing import Any
 
+from ..budget import Limit, PutOff
 from ..gpu.cards import CARDS
-from ..gpu.copies import Copies, PutOff
+from ..gpu.copies import Copies
 from ..kernel import HELPER
 from ..need.reach import names_in, units_reached
 
 # Keep this wording: agents and gateways of 0.2 recognize the pin by it.
 LAG = 'the saved state lags: '
+# A capture in a pause may take so long although a cell waits, so that a small state is saved.
+GRACE_SECONDS = 0.05
 SCALARS = (int, float, str, bool, bytes, type(None))
 
 
+class Pauses:
+    """The agent numbers the pauses in which it asks for a `collect`."""
+
+    # The last pause that has ended. It may end before the shell has read its request.
+    ended = 0
+
+    @staticmethod
+    def limit(pause: dict | None) -> Limit | None:
+        if pause is None:
+            return None
+        seconds = max(pause['insistMs'] / 1000, GRACE_SECONDS)
+        return Limit(seconds, is_awaited=lambda: Pauses.ended >= pause['number'])
+
+    @staticmethod
+    def end(content: dict) -> dict:
+        Pauses.ended = max(Pauses.ended, content['number'])
+        return {}
+
+
 class Backlog:
-    """What the cards may hold that no record has. There is one, `BACKLOG`."""
+    """What the process may hold that no record has. There is one, `BACKLOG`."""
 
     def __init__(self) -> None:
         # Execution counts of the first and the last cell that is not saved; empty for none.
         self.cells: tuple[int, ...] = ()
+        # Whether large state on a card is a cause of that, and whether one of them had a lease.
+        self.is_on_cards = self.had_lease = False
+        # The largest budget, in seconds, that did not suffice for them.
+        self.failed_seconds = 0.0
+        # After an error, cells have no budget until a capture succeeds, so that they report it.
+        self.has_failed = False
         # Ids of the units that those cells, and the running one, can have touched.
         self.reached: set[str] = set()
         # Ids of units that no cell has named, but that a library or a thread may have changed.
@@ -51,16 +83,25 @@ class Backlog:
         if has_threads or 'import' in code or any(type(each) not in SCALARS for each in values):
             self.unchecked |= {key for key in on_cards if not registry.units[key].is_waiting}
 
-    def for_cell(self, cell: dict) -> Copies:
+    def for_cell(self, cell: dict) -> tuple[Copies, Limit | None]:
         """Raises PutOff when the cell is too short to pay for saving those before it."""
-        is_due = (time.monotonic() - self.began) * 1000 >= cell.get('saveAfterMs', 0)
-        if self.cells and not (is_due and CARDS.lease):
+        ran_seconds = time.monotonic() - self.began
+        is_due = ran_seconds * 1000 >= cell.get('saveAfterMs', 0)
+        if self.is_on_cards and not (is_due and CARDS.lease):
             raise PutOff
-        return Copies(self.reached, cell.get('syncBytes', sys.maxsize), may_stage=is_due)
+        copies = Copies(self.reached, cell.get('syncBytes', sys.maxsize), may_stage=is_due)
+        budget = cell.get('budget')
+        if budget is None or self.is_on_cards or self.has_failed:
+            return copies, None
+        seconds = max(budget['leastMs'] / 1000, budget['share'] * ran_seconds)
+        if seconds < 2 * self.failed_seconds:
+            raise PutOff
+        self.failed_seconds = seconds
+        return copies, Limit(seconds)
 
     def for_collect(self, is_flush: bool) -> Copies:
-        """Raises PutOff when cells are not saved, and their turn has not come."""
-        if self.cells and self.copies is None and not is_flush:
+        """Raises PutOff when large state on a card is not saved, and its turn has not come."""
+        if self.is_on_cards and self.copies is None and not is_flush:
             raise PutOff
         wanted = self.reached | self.unchecked if is_flush else self.reached
         return Copies(wanted, staged=self.copies and self.copies.staged)
@@ -69,22 +110,39 @@ class Backlog:
         """`goes_on`: the cell still runs, and may touch any unit again."""
         self.unchecked = set() if copies.wanted is None else self.unchecked - copies.wanted
         self.reached = set(registry.units) if goes_on and CARDS.lease else set()
-        self.cells, self.copies = (), None
+        self.cells, self.copies, self.failed_seconds = (), None, 0.0
+        self.is_on_cards = self.had_lease = self.has_failed = False
 
     def put_off(self, count: int, copies: Copies | None) -> None:
+        """`copies` is None if no capture was tried."""
         self.cells = (self.cells[0] if self.cells else count, count)
-        if copies is not None and copies.error:
+        self.had_lease |= bool(CARDS.lease)
+        if copies is None or not copies.is_put_off:
+            return
+        self.is_on_cards = True
+        if copies.error:
             CARDS.notes.append(f'the values on the GPU could not be saved ({copies.error}).')
-        elif copies is not None and copies.may_stage:
+        elif copies.may_stage:
             self.copies = copies
+
+    def cards_failed(self) -> None:
+        """A `collect` could not read the cards."""
+        self.copies, self.is_on_cards = None, bool(self.cells)
+
+    def may_need_cards(self, registry: Any) -> bool:
+        """Whether the cells that are not saved may have made something that leads to a card."""
+        return self.is_on_cards or bool(self.cells) and (
+            CARDS.has_started or any(each.cards for each in registry.index.notable.values()))
 
     def need(self) -> str:
         """See `unsaved` of `CudaFacts` in live/agent/kernel/cuda.ts."""
-        if self.cells and self.copies is None:
-            return 'cells'
         if self.copies is not None:
             is_all = self.copies.is_complete and self.unchecked <= self.reached
             return 'copied' if is_all else 'partly-copied'
+        if self.is_on_cards:
+            return 'cells'
+        if self.cells and CARDS.has_started:
+            return 'until-pause'
         return 'unchecked' if self.unchecked else 'nothing'
 
     def lag(self) -> list[tuple[str, str]]:

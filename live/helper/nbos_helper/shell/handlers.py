@@ -18,6 +18,7 @@ from ..process_tree import mark_descendants
 from ..support import ON_TAKEOVER
 from .activity import Background
 from .ahead import Loaded, loaded_record, tell_imports
+from .backlog import Pauses
 from ..buffers.blobs import room_fields
 from ..process.ambient import remember_start
 from ..process.directories import NotebookFolder
@@ -139,9 +140,11 @@ def handle_collect(content):
     if content.get('all'):
         forget_captured()
     started, progress = recording_seconds(), Background.seen
-    record = collect_record(bool(content.get('flush')))
+    limit = Pauses.limit(content.get('pause'))
+    record = collect_record(bool(content.get('flush')), limit)
     return {'record': record, 'gpu': cuda_facts(), 'isQuiet': Background.seen == progress,
-            'cpuMs': (recording_seconds() - started) * 1000}
+            'cpuMs': (recording_seconds() - started) * 1000,
+            'gaveWay': limit is not None and limit.has_ended_capture}
 
 
 def handle_apply(update: dict) -> dict:
@@ -342,6 +345,7 @@ def install():
     for handlers in (shell, control):
         handlers['nbos_status_request'] = answering(handle_status)
         handlers['nbos_ping_request'] = answering(handle_ping)
+    control['nbos_give_way_request'] = answering(Pauses.end)
     control['nbos_loaded_request'] = answering(handle_loaded)
     control['nbos_progress_request'] = answering(lambda content: load_progress())
     add_gpu_requests(answering)

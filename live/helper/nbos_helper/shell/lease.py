@@ -94,8 +94,7 @@ def end_on_cards(reply: dict) -> None:
 def handle_needs(content: dict) -> dict:
     code = code_without_hints(content['code'])
     if not content.get('onDemand'):
-        # What unsaved cells have made is not known.
-        return {'cards': max(cards_needed(REGISTRY, code), int(bool(BACKLOG.cells)))}
+        return {'cards': max(cards_needed(REGISTRY, code), int(BACKLOG.may_need_cards(REGISTRY)))}
     if GUARD.has_missed(code):
         reason = 'it looked for one when it last ran'
     else:

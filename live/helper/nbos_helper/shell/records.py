@@ -1,5 +1,7 @@
 """Records: what changed, written whole to the spool before the agent hears of it."""
 
+from __future__ import annotations
+
 import contextlib
 import gc
 import json
@@ -7,6 +9,7 @@ import os
 import time
 from collections.abc import Iterator
 
+from ..budget import Limit, PutOff
 from ..cell_names import ALL_NAMES
 from ..need.reach import LastOutputs, names_in, units_reached
 from ..problems import Problems, noting
@@ -39,7 +42,7 @@ from ..process.streams import put_streams
 from ..process.torch_contexts import contexts_aside
 from ..process.untested import find_untested, untested_libraries
 from ..gpu.cards import CARDS
-from ..gpu.copies import Copies, PutOff
+from ..gpu.copies import Copies
 from ..gpu.parking import Parking, why_not_park
 from .told import NAMES_SHOWN, Told, note_pins
 from ..buffers.tracker import BufferTracker
@@ -62,7 +65,7 @@ def marked_as_recording() -> Iterator[None]:
 
 
 @marked_as_recording()
-def capture_delta(reached, copies, goes_on=False):
+def capture_delta(reached, copies, goes_on=False, limit=None):
     """The Delta of log/entries.ts since the last one; `reached`: names to look at, None for all."""
     HELPER.inline_left = RECORD_INLINE_BYTES
     reached = ALL_NAMES if BACKLOG.cells else reached
@@ -72,15 +75,21 @@ def capture_delta(reached, copies, goes_on=False):
         # Threads and callbacks reach anything, whatever the cell names.
         reached = ALL_NAMES
     # Before the capture, so that the mark of a callback that ends meanwhile stays.
+    was_foreign = HELPER.foreign
     HELPER.verified, HELPER.foreign = reached is ALL_NAMES, False
     REGISTRY.loaded_places.clear()
     limits = {'quotaBytes': HELPER.quota_bytes, 'excluded': HELPER.excluded,
-              'copies': copies, 'aliases': LastOutputs.take()}
+              'copies': copies, 'aliases': LastOutputs.take(), 'limit': limit}
     idle_workers = len(REGISTRY.idle_workers)
     # A GPU writes into registered host memory without marking its pages.
-    TRACKER.trusts_pages = not (CARDS.has_started and (CARDS.lease or BACKLOG.cells))
-    with no_warnings():
-        delta = capture(HELPER.shell.user_ns, reached, REGISTRY, TRACKER, limits)
+    TRACKER.trusts_pages = not (CARDS.has_started and (CARDS.lease or BACKLOG.had_lease))
+    try:
+        with no_warnings():
+            delta = capture(HELPER.shell.user_ns, reached, REGISTRY, TRACKER, limits)
+    except PutOff:
+        HELPER.verified = False
+        HELPER.foreign |= was_foreign and not copies.is_put_off
+        raise
     BACKLOG.saved(REGISTRY, copies, goes_on)
     if len(REGISTRY.idle_workers) > idle_workers:
         running = activity(REGISTRY.idle_workers)
@@ -95,11 +104,7 @@ def capture_delta(reached, copies, goes_on=False):
     note_pins(pins, REGISTRY.remarks)
     failures = remaining_failures(HELPER.shell.user_ns, REGISTRY)
     if HELPER.cell is not None:
-        # Name the cell to return to: a bare %undo would be wrong once the user runs another cell.
-        count = HELPER.cell.get('count')
-        undo = f'%undo {count - 1}' if count else '%undo'
-        Told.waiting += take_notes(HELPER.shell.user_ns, REGISTRY, undo)[:NAMES_SHOWN]
-        Told.waiting += Problems.take_notes(undo)
+        note_problems(HELPER.cell)
     ambient += capture_ambient(notes=True)
     delta['units'] = capture_history() + ambient + capture_set_up() + delta['units']
     HELPER.pins = [
@@ -115,6 +120,14 @@ def capture_delta(reached, copies, goes_on=False):
     HELPER.state_bytes = delta['stateBytes']
     LOADED_PACKAGES.look()
     return delta
+
+
+def note_problems(cell: dict) -> None:
+    # Name the cell to return to: a bare %undo would be wrong once the user runs another cell.
+    count = cell.get('count')
+    undo = f'%undo {count - 1}' if count else '%undo'
+    Told.waiting += take_notes(HELPER.shell.user_ns, REGISTRY, undo)[:NAMES_SHOWN]
+    Told.waiting += Problems.take_notes(undo)
 
 
 def pin_fields(found: list[tuple[str, str]]) -> dict[str, list[str]]:
@@ -179,10 +192,11 @@ def delta_after_cell(reached):
     copies = None
     if not CARDS.error:
         try:
-            copies = BACKLOG.for_cell(HELPER.cell)
-            return with_unsent(capture_delta(reached, copies))
+            copies, limit = BACKLOG.for_cell(HELPER.cell)
+            return with_unsent(capture_delta(reached, copies, limit=limit))
         except PutOff:
             BACKLOG.put_off(HELPER.cell.get('count', 0), copies)
+            note_problems(HELPER.cell)
     pinned = pin_fields([] if CARDS.error else BACKLOG.lag() + HELPER.pins)
     gone = {'isGone': True} if CARDS.error else {}
     return {'units': [], 'dropped': [], **pinned, 'stateBytes': HELPER.state_bytes,
@@ -210,13 +224,16 @@ def make_record(take_delta):
         forget_captured()
     if CARDS.state() != 'off':
         record['gpu'] = cuda_facts()
-    rechecks = REGISTRY.rechecks | failed_units(REGISTRY)
-    if rechecks:
-        record['rechecks'] = sorted(rechecks)
+    record.update(recheck_fields())
     if untested_libraries():
         record['hasUntested'] = True
     record['captureMs'] = (time.perf_counter() - started) * 1000
     return record
+
+
+def recheck_fields() -> dict[str, list[str]]:
+    rechecks = REGISTRY.rechecks | failed_units(REGISTRY)
+    return {'rechecks': sorted(rechecks)} if rechecks else {}
 
 
 def put_record(name, record, text):
@@ -250,14 +267,16 @@ def forget_captured():
     HistoryRecord.length = 1
     forget_set_up()
     HELPER.unsent = {'units': [], 'dropped': HELPER.dropped}
+    BACKLOG.has_failed = True
     HELPER.verified, HELPER.foreign = False, True
 
 
-def collect_record(is_flush=False):
+def collect_record(is_flush: bool = False, limit: Limit | None = None) -> str | None:
     """The name of a record of what changed while nothing ran, None for nothing.
 
     Free when the last record looked at everything and nothing has run since. Only with
-    `is_flush` does it look at units on cards that no cell has named, and at cells that lag.
+    `is_flush` does it look at units on cards that no cell has named, and at large state on cards
+    that lags. If `limit` ends the capture, there is no record.
     """
     Background.look(REGISTRY.idle_workers)
     CARDS.look(may_have_tried=HELPER.foreign)
@@ -272,10 +291,16 @@ def collect_record(is_flush=False):
     told = BACKLOG.lag() + HELPER.pins, HELPER.unreplicated
     with HELPER.lock, no_interrupts(), contexts_aside():
         started = time.perf_counter()
+        copies, has_lagged = None, bool(BACKLOG.cells)
         try:
-            delta = with_unsent(capture_delta(ALL_NAMES, BACKLOG.for_collect(is_flush)))
+            copies = BACKLOG.for_collect(is_flush)
+            delta = with_unsent(capture_delta(ALL_NAMES, copies, limit=limit))
         except PutOff:
-            HELPER.verified, BACKLOG.copies = False, None
+            if limit is not None and copies is not None and not copies.is_put_off:
+                limit.has_ended_capture = True
+                return None
+            HELPER.verified = False
+            BACKLOG.cards_failed()
             if is_flush:
                 raise RuntimeError('the values on the GPU cannot be read now') from None
             return None
@@ -288,6 +313,8 @@ def collect_record(is_flush=False):
         name = 'collect-%x' % time.time_ns()
         took = (time.perf_counter() - started) * 1000
         record = {'v': RECORD_FORMAT, 'delta': delta, 'captureMs': took}
+        if has_lagged:
+            record.update(recheck_fields())
         put_record(name, record, json.dumps(record))
     return name
 

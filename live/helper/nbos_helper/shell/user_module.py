@@ -123,8 +123,8 @@ def user_status():
 
     `unreplicated` maps the names that cannot be saved to the reason, `pinned` lists why the
     kernel stays on its host, `state_bytes` is the size of what is saved, `excluded` the names
-    that `nbos.exclude` keeps out. `unsaved_cells` has the numbers of the cells whose large state on
-    a GPU is not saved yet. As of the end of the last cell.
+    that `nbos.exclude` keeps out. `unsaved_cells` has the numbers of the cells whose changes are
+    not saved yet, because that takes long. As of the end of the last cell.
     """
     first, last = BACKLOG.cells or (1, 0)
     told = ask_gateway() or {}

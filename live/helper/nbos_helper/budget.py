@@ -1,0 +1,90 @@
+"""How long a capture may go on, where saving may lag behind the cells.
+
+Code that can run for long reports its work here, and `PutOff` ends the capture at that point.
+"""
+
+from __future__ import annotations
+
+import math
+import time
+from collections.abc import Callable
+
+# A capture that has done less work is limited by its CPU time alone. A busy machine or a slow disk
+# then does not keep a small state from being saved with its cell.
+SMALL_BYTES = 1 << 20
+# Limits of a cell's capture, for each second of its budget. Objects get about a quarter of that
+# time, because every cell that names a variable pays for them, even if it only reads.
+MAX_OBJECT_BYTES_A_SECOND = 8 << 20
+MAX_BUFFER_BYTES_A_SECOND = 400 << 20
+
+
+class PutOff(Exception):
+    """The capture has changed nothing, and must be made again later."""
+
+
+class Limit:
+    """A capture gives up after `seconds`. One in a pause goes on until `is_awaited` says so too."""
+
+    def __init__(self, seconds: float, is_awaited: Callable[[], bool] | None = None) -> None:
+        self.seconds = seconds
+        self.is_awaited = is_awaited
+        self.has_ended_capture = False
+        known_seconds = math.inf if is_awaited else seconds
+        self.object_bytes = known_seconds * MAX_OBJECT_BYTES_A_SECOND
+        self.buffer_bytes = known_seconds * MAX_BUFFER_BYTES_A_SECOND
+
+
+class Budget:
+    """What the running capture has used of its limit. There is one, `BUDGET`."""
+
+    def __init__(self) -> None:
+        self.begin(None)
+
+    def begin(self, limit: Limit | None) -> None:
+        self.limit = limit
+        # Stays true, because the user's pickling code may swallow the exception.
+        self.is_over = False
+        self.object_bytes = self.buffer_bytes = 0
+        if limit is not None:
+            self.began, self.cpu_began = time.monotonic(), time.thread_time()
+
+    def __enter__(self) -> None:
+        """A limit that begins inside the `with` block ends with it."""
+
+    def __exit__(self, *raised: object) -> None:
+        self.begin(None)
+
+    def lift(self) -> None:
+        """Lets the running capture take as long as it needs."""
+        self.limit = None
+
+    def spend_on_objects(self, nbytes: int) -> None:
+        """Counts work on Python objects, as the bytes that are pickled in the same time."""
+        self.object_bytes += nbytes
+        self.check()
+
+    def spend_on_buffers(self, nbytes: int) -> None:
+        """Call before the bytes are read, so that a hopeless capture does not begin with them."""
+        self.buffer_bytes += nbytes
+        self.check()
+
+    def check(self) -> None:
+        """Raises PutOff if the capture must end now."""
+        if self.limit is not None and not self.is_over:
+            self.is_over = self.exceeds(self.limit)
+        self.raise_if_over()
+
+    def raise_if_over(self) -> None:
+        if self.is_over:
+            raise PutOff
+
+    def exceeds(self, limit: Limit) -> bool:
+        if limit.is_awaited is not None and not limit.is_awaited():
+            return False
+        if self.object_bytes + self.buffer_bytes <= SMALL_BYTES:
+            return time.thread_time() - self.cpu_began > limit.seconds
+        return (self.object_bytes > limit.object_bytes or self.buffer_bytes > limit.buffer_bytes
+                or time.monotonic() - self.began > limit.seconds)
+
+
+BUDGET = Budget()
