@@ -21,7 +21,7 @@ import { inFolder } from './nbos.ts';
 
 /** The journals of these releases hold events, but not what the scheduler decided. */
 const WITHOUT_DECISIONS = ['0d53d31', '9af94fa'];
-const RELEASES = [...WITHOUT_DECISIONS, 'accab8b4', '916ed3fd'];
+const RELEASES = [...WITHOUT_DECISIONS, 'accab8b4', '916ed3fd', '1d5c794e'];
 const OTHERWISE =
   /^From the record alone, because this version's scheduler does not reproduce the run\./m;
 

@@ -3,14 +3,27 @@ import { execFileSync } from 'node:child_process';
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { Following } from '../../live/agent/links/following.ts';
+import { storedLogin } from '../../live/client/login.ts';
+import { Homes, homesFile } from '../../live/gateway/kernel-control/homes.ts';
+import { PreferenceFiles } from '../../live/gateway/lab/preferences.ts';
 import { NotebookClient } from '../live/e2e/notebook-client.ts';
 import { missingKernel } from '../live/e2e/parts.ts';
 import { LONG_HOST_TIMEOUT, System } from '../live/e2e/system.ts';
 import { PROJECT_ROOT, testWithPart } from '../skip.ts';
-import { CHECK, FILE_TEXT, SECRET, type SiteFacts, surfaceOf, VOTER_STATE } from './live-site.ts';
+import {
+  CHECK,
+  FILE_TEXT,
+  LAB_SETTING,
+  LAB_WORKSPACE,
+  SECRET,
+  type SiteFacts,
+  surfaceOf,
+  VOTER_STATE,
+} from './live-site.ts';
 import { assertOnlyGrows } from './snapshot.ts';
 
 const RELEASES = join(PROJECT_ROOT, 'test', 'data', 'releases');
@@ -67,6 +80,32 @@ async function assertFormatsOfJobs(site: Site) {
   assert.is(text, `41 ${SECRET}\n`);
 }
 
+/** Checks the formats that came with JupyterLab, which need not be installed for that. */
+async function assertPreferences({ system, folder, token }: Site) {
+  const files = new PreferenceFiles(join(system.data, 'gateway', 'lab'));
+  const { settings, workspaces } = await files.read('ann');
+  assert.equal([...settings.values()], [LAB_SETTING.raw]);
+  assert.equal(workspaces.get(LAB_WORKSPACE.metadata.id)?.data, LAB_WORKSPACE.data);
+  assert.is(storedLogin({ XDG_STATE_HOME: join(folder, 'state') })?.token, token);
+}
+
+/** Checks a site of one host, whose gateway lists the host of each kernel. */
+async function assertSingleHost(site: Site, kernel: string) {
+  const system = System.on(join(site.folder, 'single'));
+  const log = pino({ level: 'silent' });
+  const homes = new Homes(homesFile(join(system.data, 'gateway'), log), log);
+  assert.equal(
+    homes.standIns().map(([host, report]) => [host, report.kernel]),
+    [['h1', kernel]],
+  );
+  try {
+    await system.start(upWords(site));
+    await assertVariables({ ...site, system }, system.token, kernel);
+  } finally {
+    await system.stop();
+  }
+}
+
 for (const release of readdirSync(RELEASES).filter((each) =>
   existsSync(join(RELEASES, each, 'live')),
 )) {
@@ -98,6 +137,10 @@ for (const release of readdirSync(RELEASES).filter((each) =>
       const voter = await Following.open(join(site.folder, 'voter'));
       assert.equal(voter.kept(), VOTER_STATE);
       if (site.job !== undefined) await assertFormatsOfJobs(site);
+      if (site.single === undefined) return;
+
+      await assertPreferences(site);
+      await assertSingleHost(site, site.single);
     }),
   );
 

@@ -12,12 +12,22 @@ export interface SiteFacts {
   readonly hasUpkeep: boolean;
   /** A job of ann's. Releases with jobs also store a secret, a named state and an invitation. */
   readonly job?: string;
+  /**
+   * The kernel of a second site with one host, in `single/`. Releases with JupyterLab also store
+   * ann's settings and workspace in it, and her login in `state/`.
+   */
+  readonly single?: string;
 }
 
 export const FILE_TEXT = 'written by ann\n';
 export const SECRET = 'only test data';
 /** Tokens, jobs and invitations must outlive the test that uses them. */
 export const LIFE_DAYS = 36_500;
+export const LAB_SETTING = {
+  path: '/lab/api/settings/@jupyterlab/apputils-extension:themes',
+  raw: '{ "theme": "JupyterLab Dark" } // of ann',
+};
+export const LAB_WORKSPACE = { data: { open: 'ann.ipynb' }, metadata: { id: 'thesis' } };
 export const VOTER_STATE = { term: 3, change: 5, sealed: 'sealed state' };
 
 /** Later releases store `pieces` in packs and the changes of `rows` as patches. */

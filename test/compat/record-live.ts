@@ -1,7 +1,16 @@
 // Has a release run a small site, and packs all that it stored for live-data.slow.test.ts.
 // Usage: node dist/test/compat/record-live.js BUILT_CHECKOUT COMMIT
 import { execFileSync } from 'node:child_process';
-import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { once } from 'node:events';
+import {
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
@@ -13,6 +22,8 @@ import { PROJECT_ROOT } from '../skip.ts';
 import {
   CELLS,
   FILE_TEXT,
+  LAB_SETTING,
+  LAB_WORKSPACE,
   LIFE_DAYS,
   SECRET,
   type SiteFacts,
@@ -24,8 +35,14 @@ const [checkout = '', commit = ''] = process.argv.slice(2);
 if (commit === '') throw new Error('usage: record-live.js BUILT_CHECKOUT COMMIT');
 const site = mkdtempSync(join(tmpdir(), 'nbos-site-'));
 const system = System.on(join(site, 'data'));
+// A link, so that the stored settings name no path of this checkout.
+const JUPYTERLAB = join(site, 'jupyterlab');
+symlinkSync(join(PROJECT_ROOT, '.cache', 'jupyter'), JUPYTERLAB);
 const manifest = JSON.parse(readFileSync(join(checkout, 'package.json'), 'utf8'));
 system.program = join(checkout, manifest.bin.nbos);
+
+// Kernels remember their interpreter, so it must exist on every machine that runs the test.
+const PYTHON = ['--python', '/usr/bin/python3'];
 
 async function nbos(...words: string[]): Promise<string> {
   const { status, stdout, stderr } = await system.nbos(words, 240_000);
@@ -37,7 +54,7 @@ async function send<T>(token: string, method: string, path: string, body: object
   const headers = { authorization: `token ${token}`, 'content-type': 'application/json' };
   const response = await fetch(system.url + path, { method, headers, body: JSON.stringify(body) });
   if (!response.ok) throw new Error(`${path}: ${response.status} ${await response.text()}`);
-  return (await response.json()) as T;
+  return (response.status === 204 ? undefined : await response.json()) as T;
 }
 
 /** Opens a notebook, runs the cells and waits until the store has the variables. */
@@ -98,9 +115,47 @@ async function runJob(token: string): Promise<string> {
   return id;
 }
 
+/** Has ann change her settings in JupyterLab, and run `nbos login`. */
+async function personalize(token: string): Promise<void> {
+  await send(token, 'PUT', LAB_SETTING.path, { raw: LAB_SETTING.raw });
+  await send(token, 'PUT', `/lab/api/workspaces/${LAB_WORKSPACE.metadata.id}`, LAB_WORKSPACE);
+  const env = { ...process.env, XDG_STATE_HOME: join(site, 'state') };
+  execFileSync(process.execPath, [system.program, 'login', system.url], { env, input: token });
+}
+
+/** Runs a site of one host, whose gateway lists the host of each kernel. Returns its kernel. */
+async function runSingleHost(): Promise<string> {
+  const single = System.on(join(site, 'single'));
+  single.program = system.program;
+  const place = ['--port', '0', '--workspace', join(site, 'workspace')];
+  const gateway = await single.start([
+    'up',
+    ...place,
+    '--hosts',
+    '1',
+    '--store',
+    'none',
+    ...PYTHON,
+  ]);
+  try {
+    const { id, client } = await single.notebook();
+    for (const cell of CELLS) await client.run(cell);
+    client.close(true);
+    const list = join(single.data, 'gateway', 'kernel-hosts.json');
+    await single.untilAvailable('its host is listed', async () =>
+      readFileSync(list, 'utf8').includes(id),
+    );
+    return id;
+  } finally {
+    gateway.kill('SIGTERM');
+    await once(gateway, 'exit');
+  }
+}
+
 try {
   const help = await nbos('--help');
   const [hasUpkeep, hasJobs] = [help.includes('nbos backup'), help.includes('nbos jobs')];
+  const hasLab = help.includes('nbos login');
   mkdirSync(join(site, 'workspace'));
   const settings = ['forgetAfterDays=0.00005', `mostTokenDays=${LIFE_DAYS}`];
   if (hasJobs) settings.push(`jobDays=${LIFE_DAYS}`);
@@ -111,8 +166,8 @@ try {
   ];
   const gateway = await system.start([
     ...['up', '--port', '0', '--hosts', '4', '--workspace', join(site, 'workspace')],
-    // Kernels remember their interpreter, so it must exist on every machine that runs the test.
-    ...['--python', '/usr/bin/python3'],
+    ...PYTHON,
+    ...(hasLab ? ['--jupyterlab', JUPYTERLAB] : []),
     ...(hasUpkeep ? later : []),
   ]);
   const wish = { name: 'ann', ...(hasUpkeep ? { days: LIFE_DAYS } : {}) };
@@ -128,16 +183,21 @@ try {
   const surface = await surfaceOf(system, admin);
   const job = hasJobs ? { job: await runJob(token) } : {};
   const kernels = { admin, ann, ...(hasUpkeep ? { archived: await keepUp() } : {}) };
-  const facts: SiteFacts = { token, file, kernels, hasUpkeep, ...job };
+  if (hasLab) await personalize(token);
+  const single = hasLab ? { single: await runSingleHost() } : {};
+  const facts: SiteFacts = { token, file, kernels, hasUpkeep, ...job, ...single };
   writeFileSync(join(site, 'facts.json'), JSON.stringify(facts));
   gateway.kill('SIGTERM');
-  await new Promise((ended) => gateway.once('exit', ended));
+  await once(gateway, 'exit');
 
   const out = join(PROJECT_ROOT, 'test', 'data', 'releases', commit, 'live');
   mkdirSync(out, { recursive: true });
   writeFileSync(join(out, 'surface.txt'), `${[...new Set(surface)].sort().join('\n')}\n`);
   // Diagnostics and virtual environments name the paths of the machine that ran this.
-  const left = ['logs', 'LOG', 'LOG.old', '.nbos'].map((name) => `--exclude=${name}`);
+  // A host's ballast is a megabyte of random bytes, which it writes anew.
+  const left = ['logs', 'LOG', 'LOG.old', '.nbos', 'jupyterlab', 'ballast'].map(
+    (name) => `--exclude=${name}`,
+  );
   execFileSync('tar', ['-czf', join(out, 'site.tar.gz'), ...left, '-C', site, '.']);
 } finally {
   await system.stop();

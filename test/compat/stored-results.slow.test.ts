@@ -35,6 +35,13 @@ const RELEASES = {
     atEnd: 59.85,
     compared: [15.37, 21.37],
   },
+  '1d5c794e': {
+    cells: 24,
+    provisioned: 50.38,
+    bound: 11.49,
+    atEnd: 50.09,
+    compared: [15.37, 21.37],
+  },
 };
 
 /** A copy of what `record-simulator.ts` had a release write. */
@@ -123,9 +130,10 @@ for (const [release, expected] of Object.entries(RELEASES)) {
       assert.ok(experiment.includes(svg.slice(-400)), name);
     }
     for (const { title } of tables) assert.ok(experiment.includes(title), title);
-    // 916ed3fd has the corrections that the warning is about.
+    // From 916ed3fd on, releases have the corrections that the warning is about.
+    const isCorrected = ['916ed3fd', '1d5c794e'].includes(release);
     for (const page of [run, comparison, experiment])
-      assert.is(page.includes('An earlier release'), release !== '916ed3fd');
+      assert.is(page.includes('An earlier release'), !isCorrected);
     assert.not.match(run + comparison + experiment, /undefined|NaN/);
     assert.equal(
       stored.map((name) => textOf(cwd, name)),
@@ -163,7 +171,8 @@ for (const [release, expected] of Object.entries(RELEASES)) {
     const line = 'experiment run experiment-file.json --out experiment';
     // Until the simulator's code changes, the last release does not count as another version.
     const mark = jsonOf(cwd, 'experiment', 'experiment.json');
-    if (mark.code === codeVersion())
+    const isSameCode = mark.code === codeVersion();
+    if (isSameCode)
       put(join(cwd, 'experiment', 'experiment.json'), JSON.stringify({ ...mark, code: 'other' }));
     await refuses(
       `${line} --resume`.split(' '),
@@ -171,7 +180,7 @@ for (const [release, expected] of Object.entries(RELEASES)) {
       cwd,
     );
     const rows = rowsIn(join(cwd, 'experiment', 'results.csv'));
-    assert.is(JSON.parse(await nbos(`${line} --json`, cwd)).performed, 4);
+    assert.is(JSON.parse(await nbos(`${line} --json`, cwd)).performed, isSameCode ? 0 : 4);
     assert.not.match(await pageOf('experiment', cwd), 'An earlier release');
     const store = new FolderStore(join(cwd, 'experiment'));
     assert.equal(
@@ -210,7 +219,7 @@ test('0d53d31: a run is read under the present names', async () => {
   assert.equal((await read('run', 'timeline.csv', 'allocated_gpus')).slice(0, 3), [9, 0, 9]);
 });
 
-for (const release of ['9af94fa', 'accab8b4', '916ed3fd'])
+for (const release of ['9af94fa', 'accab8b4', '916ed3fd', '1d5c794e'])
   test(`${release}: the columns of every CSV file keep their positions`, async () => {
     const cwd = storedBy(release);
     await nbos('simulate --trace trace --config config.json --events --out new/run', cwd);

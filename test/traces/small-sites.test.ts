@@ -2,7 +2,7 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { type LoadedTrace, loadTrace } from '../../traces/formats/load.ts';
-import { put, refuses, scratchFolder } from './scratch.ts';
+import { dataFile, put, refuses, scratchFolder } from './scratch.ts';
 
 const SCRATCH = scratchFolder();
 const T0 = 1_709_510_400;
@@ -94,6 +94,18 @@ test("the recorder's heartbeats and repeated files count once", async () => {
   assert.is(codesOf(loaded), 'gpu-use-assumed,kernels-without-gpus');
   const later = file('later.jsonl', [...rows, { ...rows[0], nbos_cells: 2 }]);
   await refuses(() => loadTrace(later), 'trace-bad-value', /later.jsonl:5.*version 1/);
+});
+
+test("the logs of each release's recorder are read", async () => {
+  const loaded = await loadTrace(dataFile('releases/1d5c794e/recorder/cells.jsonl'));
+  assert.is(
+    cellsOf(loaded)
+      .map((cell) => cell.map(Math.round))
+      .join(' '),
+    '0,0 2,1 1,1',
+  );
+  assert.is(loaded.site?.modelMb, 500);
+  assert.is(codesOf(loaded), 'gpu-use-assumed');
 });
 
 test('lines that are cut off are dropped and counted on request, wherever they are', async () => {
