@@ -147,6 +147,12 @@ function Facts({ row }: { row: NotebookRow }) {
           <dd>{size}</dd>
         </>
       )}
+      {kernel?.slept !== undefined && (
+        <>
+          <dt>Hibernated because</dt>
+          <dd>{kernel.slept.reason}</dd>
+        </>
+      )}
       {saving !== undefined && (
         <>
           <dt>Saving</dt>

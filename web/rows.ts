@@ -1,5 +1,6 @@
 import { gpusText } from '../core/text.ts';
 import type { HostStatus, KernelStatus, SystemStatus } from '../live/api/admin-types.ts';
+import { heldReasons } from '../live/log/pins.ts';
 import type { GpuView, HostView, NotebookView, View } from './model/view.ts';
 import { nameOf } from './words.ts';
 
@@ -159,12 +160,9 @@ function sleepsOr(
 }
 
 function ofKernel(kernel: KernelStatus | undefined) {
-  const { stateBytes = 0, idleMs = 0, unreplicated = [], pinned = [] } = kernel ?? {};
-  const named = unreplicated
-    .filter(({ isGone }) => !isGone)
-    .map(({ name, reason }) => `${name}: ${reason}`);
+  const { stateBytes = 0, idleMs = 0 } = kernel ?? {};
   // A hibernated kernel has already lost the values that could not be saved.
-  const held = kernel?.state === 'asleep' ? [] : [...new Set([...named, ...pinned])];
+  const held = kernel === undefined || kernel.state === 'asleep' ? [] : heldReasons(kernel);
   return { bytes: stateBytes, idleMs, held };
 }
 

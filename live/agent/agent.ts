@@ -166,6 +166,7 @@ class RunningAgent implements Agent {
       storeLosses: () => saver?.losses ?? 0,
       unguarded: () => this.#unguarded(),
       standbyEndpoint: () => this.#link?.standbyEndpoint,
+      hasContainers: this.#options.runtimes.hasContainers === true,
     });
     this.#watchesFrom = performance.now() + this.#limits.hostGoneMs;
     this.#ticker = new Ticker({
@@ -371,6 +372,7 @@ class RunningAgent implements Agent {
       positions,
       ...(timeLimitMs > 0 ? { timeLimitMs } : {}),
       ...this.#vitals?.next(),
+      ...this.#vitals?.nextMemory(),
       ...this.#gpuHealth?.next(),
       ...(this.#isLeaving ? { leaves: true } : {}),
     });

@@ -59,7 +59,7 @@ export class Dispatcher {
       this.#deps.processes.keepFor(request.pooled, this.#deps.replicas.start(request)),
     'stop-replica': ({ kernel, member, closed, isUnknown, recovered }) =>
       this.#deps.replicas.stop(kernel, member, closed === true, { isUnknown, recovered }),
-    'rest-replica': ({ kernel, member, force }) => this.#deps.replicas.rest(kernel, member, force),
+    'rest-replica': (request) => this.#deps.replicas.rest(request),
     'save-replica': ({ kernel, member }) => this.#deps.replicas.get(kernel, member).save(),
     'flush-replica': ({ kernel, member }) => this.#deps.replicas.get(kernel, member).flush(),
     'fork-replica': (request) => this.#deps.replicas.fork(request),

@@ -159,9 +159,10 @@ export interface Replica {
   wake(): void;
   /**
    * Ends the process and starts none by itself; resolves once it has ended. Without `force`,
-   * rejects and keeps the process when its last changes cannot be logged and verified.
+   * rejects and keeps the process when its last changes cannot be logged and verified. If they
+   * reveal a pin above `keepLevel`, keeps the process and resolves with a report.
    */
-  rest(force?: boolean): Promise<void>;
+  rest(force?: boolean, keepLevel?: number): Promise<StateReport | undefined>;
   /**
    * If this replica ran the latest cell, commits all of its process's variables to the log,
    * including those on GPUs, and checks that another process can load them.

@@ -1,7 +1,8 @@
 import { statfs } from 'node:fs/promises';
 import type { Logger } from 'pino';
-import type { HostVitals } from '../wire/messages.ts';
+import type { HostMemory, HostVitals } from '../wire/messages.ts';
 import { gatewayAnswers } from './links/standby-probe.ts';
+import { memoryRoom } from './memory-room.ts';
 
 export interface VitalsDependencies {
   /** Directory of the host's logs and blobs. */
@@ -13,6 +14,7 @@ export interface VitalsDependencies {
   readonly storeLosses: () => number;
   readonly unguarded: () => Pick<HostVitals, 'unguardedGpus'>;
   readonly standbyEndpoint: () => string | undefined;
+  readonly hasContainers: boolean;
   readonly log: Logger;
   /** Event loop delays above this are logged. */
   readonly slowTurnMs: number;
@@ -20,6 +22,7 @@ export interface VitalsDependencies {
 
 const SLOW_LOOP_WARNING_EVERY_MS = 30_000;
 const POLL_MS = 5_000;
+const MEMORY_POLL_MS = 1_000;
 
 /** Measures the health of this agent and its machine, for monitoring. */
 export class Vitals {
@@ -28,6 +31,7 @@ export class Vitals {
   #latestMs = 0;
   #quietUntil = 0;
   #polledAt = Number.NEGATIVE_INFINITY;
+  #memoryPolledAt = Number.NEGATIVE_INFINITY;
   #diskFreeBytes = -1;
   #reachesStandby: boolean | undefined;
 
@@ -64,6 +68,15 @@ export class Vitals {
     };
     this.#latestMs = 0;
     return { vitals };
+  }
+
+  /** The host's memory for a heartbeat. Empty if it was sent less than `MEMORY_POLL_MS` ago. */
+  nextMemory(): { memory?: HostMemory } {
+    const now = performance.now();
+    if (now - this.#memoryPolledAt < MEMORY_POLL_MS) return {};
+    this.#memoryPolledAt = now;
+    const memory = memoryRoom(this.#deps.hasContainers);
+    return memory === undefined ? {} : { memory };
   }
 
   async #probeStandby(): Promise<void> {

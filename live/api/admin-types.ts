@@ -115,6 +115,8 @@ export interface KernelStatus {
   keptDays?: number;
   /** why the kernel cannot hibernate now; omitted if it can */
   noSleep?: string;
+  /** why the kernel has hibernated; omitted if it is awake, or an earlier gateway hibernated it */
+  slept?: SleepReason;
   /** device numbers of the GPUs that the running cell holds on its host */
   devices: number[];
   /** waiting and running cells, oldest first */
@@ -134,6 +136,14 @@ export interface KernelStatus {
     more?: string;
     sinceMs: number;
   }[];
+}
+
+/** Why a kernel has hibernated. */
+export interface SleepReason {
+  /** `asked`: by a user, an operator or the policy. `closed`: its notebook was shut down. */
+  readonly cause: 'memory' | 'idle' | 'asked' | 'closed';
+  /** for people, such as "h1 was short of memory" */
+  readonly reason: string;
 }
 
 /** How far a kernel's copy in the object store lags behind the kernel's current state. */

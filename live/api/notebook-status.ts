@@ -1,4 +1,5 @@
 import type { ForkAnswer, ForkRequest } from '../wire/fork.ts';
+import type { SleepReason } from './admin-types.ts';
 import type { SavingStatus } from './saving-status.ts';
 
 /** What the gateway tells a notebook about its own kernel; see docs/reference/clients.md. */
@@ -78,6 +79,8 @@ export interface NotebookStatus {
   state: 'starting' | 'idle' | 'waiting' | 'running' | 'suspended' | 'hibernated';
   /** why the first cell in the kernel's queue is waiting or suspended; '' if it is neither */
   reason: string;
+  /** why the kernel has hibernated, if it has and the gateway knows */
+  slept?: SleepReason;
   /** present while the kernel waits for the host that has its only copy */
   waitsForHost?: true;
   /** host of the process that runs cells; '' when there is none */
@@ -114,6 +117,8 @@ export interface NotebookStatus {
     unsaved: string[];
     /** why the kernel can neither migrate nor hibernate without loss; '' if it can */
     pin: string;
+    /** why a new process might differ although all is saved; omitted if there is no such reason */
+    caveats?: string[];
     /** whether the variables are safely saved; omitted by gateways of version 0.2 */
     saving?: SavingStatus;
   };

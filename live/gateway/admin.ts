@@ -161,6 +161,7 @@ export class Admin {
       ...this.#shortage(kernel),
       gpus: (dynamicRequests ? usualNeed(meta) : meta.need).gpuMillis / 1000,
       idleMs: kernel.cells.size > 0 ? 0 : Math.max(0, Date.now() - kernel.activity.lastActivityMs),
+      ...(kernel.isAsleep && kernel.life.slept && { slept: kernel.life.slept }),
       ...(noSleep === '' ? {} : { noSleep }),
       ...(keepDeletedDays > 0 && isWorthKeeping(kernel) ? { keptDays: keepDeletedDays } : {}),
       devices: [...(kernel.running?.devices ?? [])],

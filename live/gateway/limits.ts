@@ -14,6 +14,11 @@ const MIB = 1024 * 1024;
 
 const SLEEP = {
   hibernateAfterMin: [60, 'idle time until a kernel hibernates; 0: never', OR_ZERO],
+  keepAwakeDays: [
+    0,
+    'on fixed hosts, replaces hibernateAfterMin: a kernel hibernates when its host is short of memory, or after this idle time; 0: off',
+    { type: 'number', min: 0 },
+  ],
   hibernatePinnedAfterMin: [
     0,
     'idle time until a kernel hibernates even if it loses values; 0: never',

@@ -45,7 +45,7 @@ export class Notices {
       case 'want-grant':
         return; // handled in gateway.ts
       case 'agent-beat': {
-        hosts.heartbeat(host, notice.positions, notice.vitals);
+        hosts.heartbeat(host, notice.positions, notice.vitals, notice.memory);
         const known = hosts.get(host);
         if (known !== undefined) excludeUnfit(this.#options, known, notice.unfitGpus ?? []);
         return;

@@ -88,6 +88,7 @@ agents:
     limits: {}
   # With `kernels: containers`: of the engine and all kernels of the node. Request most of the node, or
   # Kubernetes gives it to other pods too. Reaching a memory limit here can end all kernels of the node.
+  # Agents cannot see that limit, so with one also give the gateway --set=hibernateAfterMin=60.
   kernelResources:
     requests: {cpu: "1", memory: 2Gi}
     limits: {}

@@ -1,6 +1,6 @@
 import { isUnnamed } from './delta.ts';
 import type { Delta } from './entries.ts';
-import { graphHolders, heldReasons, lagOf, type PinFields } from './pins.ts';
+import { graphHolders, heldReasons, isExcluded, lagOf, type PinFields, pinFields } from './pins.ts';
 
 /** Messages that tell users what is lost when a kernel's process ends. */
 
@@ -36,6 +36,14 @@ export function lossesOf(state: Held): string[] {
 export function allHeldBy(state: Held): string {
   // Shorten "socket of type socket".
   return firstFew(heldReasons(state), '; ').replace(/\b(\w+) of type \1\b/g, '$1');
+}
+
+/** As `allHeldBy`, without the variables whose loss the user has accepted with `nbos.exclude`. */
+export function lostWithProcess(state: Held): string {
+  return allHeldBy({
+    ...pinFields(state),
+    unreplicated: state.unreplicated.filter((each) => !isExcluded(each) && !isUnnamed(each.name)),
+  });
 }
 
 /** Sentences on what a kernel lacks after hibernation. */

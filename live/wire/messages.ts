@@ -52,7 +52,7 @@ export type GatewayRequest =
       pooled: string;
     }
   /** Ends the replica's kernel process, but keeps its Raft log; see `Replica.rest`. */
-  | { t: 'rest-replica'; kernel: string; member: number; force?: boolean }
+  | { t: 'rest-replica'; kernel: string; member: number; force?: boolean; keepLevel?: number }
   /**
    * Saves the log's current state to the store. Answered once the log records the
    * save. Fails with the store's error, or if the host has no store.
@@ -134,6 +134,8 @@ interface Answers {
   'save-replica': SaveAnswer | undefined;
   /** undefined from agents of version 0.2 */
   'flush-replica': StateReport | undefined;
+  /** a report if the process stays because of `keepLevel` */
+  'rest-replica': StateReport | undefined;
   'fork-replica': ForkedState;
   'restore-replica': RestoreAnswer;
   /** undefined if the store lacks the kernel */
@@ -320,6 +322,15 @@ export interface ManyNotices {
  */
 export type OutputMark = { t: 'output-mark'; bytes: number };
 
+/** The memory that a host's kernels draw on: the machine's, or a cgroup's if that has less left. */
+export interface HostMemory {
+  /** Equal for hosts that share this memory. */
+  pool: string;
+  totalMb: number;
+  /** Includes caches that the operating system can reclaim. */
+  availableMb: number;
+}
+
 /** Health metrics of an agent and its machine. */
 export interface HostVitals {
   /** Free space on the disk with the logs and blobs, or -1 if unknown. */
@@ -352,6 +363,8 @@ export type AgentNotice =
       at: number;
       positions: readonly KernelPosition[];
       vitals?: HostVitals;
+      /** Sent about once a second, on Linux, from version 0.5.0 on. */
+      memory?: HostMemory;
       /** The host's GPUs that should get no new cells. Absent when all GPUs are healthy. */
       unfitGpus?: readonly UnfitGpu[];
       /** The agent is shutting down and wants its kernels moved to other hosts. */
@@ -492,6 +505,10 @@ export interface KernelPosition {
    */
   process: ProcessState;
   pid: number;
+  /** The memory that ending the process would free. Absent if the agent cannot measure it. */
+  memoryMb?: number;
+  /** The kernel's variables are being verified now, possibly in a second process on this host. */
+  isVerifying?: true;
   /** Text for users on what the process is doing during a slow load of variables. */
   loading?: string;
   /**

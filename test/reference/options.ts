@@ -37,6 +37,7 @@ const FOR_OPERATORS: Readonly<Record<string, readonly string[]>> = {
   'Limit cells': ['maxCellMs', 'unattendedMs', 'idleGpuMs', 'maxOutputMb'],
   'Share GPUs': ['timeSliceMs', 'userWeights', 'userPriorities', 'parking', 'parkedMb'],
   'Save memory and disk': [
+    'keepAwakeDays',
     'hibernateAfterMin',
     'hibernatePinnedAfterMin',
     'forgetAfterDays',

@@ -4,6 +4,8 @@ import { needsAttention, SAVING_LABELS } from '../../live/api/saving-status.ts';
 
 /** This file builds the texts of the toolbar button, its tooltip and its menu. */
 
+const BRIEF_CHARS = 32;
+
 function sizeText(mb: number): string {
   if (mb < 1) return 'under 1 MB';
   return mb < 1000 ? `${Math.round(mb)} MB` : `${(mb / 1000).toFixed(1)} GB`;
@@ -34,7 +36,19 @@ function stateText({ state, waitsForHost, gpus: { held, asked, each } }: Noteboo
   return state === 'running' || each === 0 ? 'No GPU' : `${gpusText(each)} on demand`;
 }
 
-function savedText({ variables: { replicated, unsaved, pin, saving } }: NotebookStatus): string {
+/** The start of a pin's reason, such as "sock: socket". The tooltip and the menu have all of it. */
+function briefly(reason: string): string {
+  const start = reason
+    .split(': ', 2)
+    .join(': ')
+    .replace(/ of type \S+$/, '');
+  return start.length > BRIEF_CHARS ? `${start.slice(0, BRIEF_CHARS - 1).trimEnd()}…` : start;
+}
+
+function savedText({ state, variables }: NotebookStatus): string {
+  const { replicated, unsaved, pin, saving, caveats } = variables;
+  if (saving?.state === 'pinned') return state === 'hibernated' ? '' : `Pinned (${briefly(pin)})`;
+  if (caveats && saving && !needsAttention(saving)) return SAVING_LABELS.caveats;
   // A lag ends by itself.
   if (saving?.state === 'lagging') return '';
   if (saving !== undefined) return needsAttention(saving) ? SAVING_LABELS[saving.state] : '';
@@ -71,9 +85,10 @@ export function detailsOf(status: NotebookStatus): string[] {
   ];
 }
 
-function stateSentence({ state, reason, host, gpus }: NotebookStatus): string {
+function stateSentence({ state, reason, host, gpus, slept }: NotebookStatus): string {
   if (reason !== '') return reason.charAt(0).toUpperCase() + reason.slice(1);
-  if (state === 'hibernated') return 'The next cell wakes this kernel with its variables.';
+  const why = slept === undefined ? '' : `Hibernated because ${slept.reason}. `;
+  if (state === 'hibernated') return `${why}The next cell wakes this kernel with its variables.`;
   if (state === 'starting') return 'The kernel is starting.';
   const on = host === '' ? '' : ` on ${host}`;
   if (gpus.held > 0) return `This notebook holds ${gpusText(gpus.held)}${on}.`;
@@ -82,7 +97,7 @@ function stateSentence({ state, reason, host, gpus }: NotebookStatus): string {
 }
 
 function savedSentences({ state, variables }: NotebookStatus): string[] {
-  const { replicated, bytes, unsaved, pin, saving } = variables;
+  const { replicated, bytes, unsaved, pin, saving, caveats } = variables;
   if (!replicated) return ['Only the variables of Python kernels are saved.'];
   const when =
     state === 'running' || state === 'suspended' ? ', as they were before this cell' : '';
@@ -92,7 +107,16 @@ function savedSentences({ state, variables }: NotebookStatus): string[] {
       ? [`Not verified: ${saving.reason}.`]
       : []),
     ...(saving?.state === 'incomplete' ? [`Could not be loaded: ${saving.reason}.`] : []),
-    ...(pin === '' ? [] : [`Pinned to its host: ${pin}.`]),
+    ...(pin === '' ? [] : pinSentences(pin, state)),
+    ...(caveats ? [`A new process may differ: ${caveats.join('; ')}.`] : []),
     ...unsaved.filter((each) => each !== pin).map((each) => `Not saved: ${each}.`),
+  ];
+}
+
+function pinSentences(pin: string, state: NotebookStatus['state']): string[] {
+  if (state === 'hibernated') return [`Lost in hibernation: ${pin}.`];
+  return [
+    `Pinned to its host: ${pin}.`,
+    'This works as usual, and keeps the kernel awake. It is lost if the kernel must move.',
   ];
 }

@@ -7,7 +7,7 @@ import type {
 } from '../../../live/api/admin-types.ts';
 import { fullDiskText } from '../../../live/api/disks.ts';
 import { plainPath } from '../../../live/api/session-path.ts';
-import { lagOf, pinsOf } from '../../../live/log/pins.ts';
+import { caveatsOf, lagOf, pinsCosting, withoutCaveats } from '../../../live/log/pins.ts';
 import { shortNumber, textTable } from '../../../traces/files/text-table.ts';
 
 const SHORT_ID = 8;
@@ -57,7 +57,7 @@ export function kernelsText(kernels: readonly KernelStatus[]): string {
     kernel.id.slice(0, SHORT_ID),
     plainPath(kernel.path) || kernel.spec,
     kernel.user,
-    kernel.state,
+    kernel.slept ? `${kernel.state} (${kernel.slept.cause})` : kernel.state,
     placesOf(kernel),
     `${shortNumber(kernel.stateBytes / BYTES_PER_MB)} MB`,
     kernel.savedMs === 0 ? '-' : formatDuration(kernel.savedMs),
@@ -128,17 +128,21 @@ function keptText({ state, cards, keptMb }: NonNullable<ReplicaStatus['kept']>):
 }
 
 function unreplicatedRows(status: KernelStatus): string[][] {
-  const { id, state, unreplicated } = status;
+  const { id, state, unreplicated } = withoutCaveats(status);
   const lag = lagOf(status);
-  const pinned = pinsOf(status).flatMap(({ kind, reason }) => (kind === 'lag' ? [] : [reason]));
+  const pinned = pinsCosting(status, 'loss').map(({ reason }) => reason);
+  const caveats = caveatsOf(status);
   const kernel = id.slice(0, SHORT_ID);
   const rows = unreplicated.map(({ name, reason }) => [kernel, name, reason]);
   if (lag !== '') rows.push([kernel, '(lags)', `not saved yet: ${lag}`]);
-  if (pinned.length > 0) {
-    const shown = pinned.slice(0, MOST_NAMES).join('; ');
-    const more = pinned.length > MOST_NAMES ? `; ${pinned.length - MOST_NAMES} more` : '';
-    const effect = state === 'asleep' ? 'ended by sleep' : 'stays awake on its executor';
-    rows.push([kernel, '(pinned)', `${effect}: ${shown}${more}`]);
-  }
+  const effect = state === 'asleep' ? 'ended by sleep' : 'stays awake on its executor';
+  if (pinned.length > 0) rows.push([kernel, '(pinned)', `${effect}: ${firstFew(pinned)}`]);
+  if (caveats.length > 0)
+    rows.push([kernel, '(caveats)', `saved, but a new process may differ: ${firstFew(caveats)}`]);
   return rows;
+}
+
+function firstFew(reasons: readonly string[]): string {
+  const more = reasons.length > MOST_NAMES ? `; ${reasons.length - MOST_NAMES} more` : '';
+  return reasons.slice(0, MOST_NAMES).join('; ') + more;
 }

@@ -39,9 +39,12 @@ const DEFAULT_HOSTS = 4;
 const REPLICAS = 3;
 /** Default limit on the number of hosts that join; --hosts overrides it. */
 const MOST_HOSTS = 16;
-/** Stored in a new data directory only. Autograd graphs then do not delay hibernation. */
+/** Stored in a new data directory only. */
 export const NEW_SITE_LIMITS: Record<string, number> = {
+  // Autograd graphs do not delay hibernation.
   hibernateGraphAfterMin: 0.001,
+  // Kernels on fixed hosts hibernate for memory.
+  keepAwakeDays: 3,
   // Large state of a kernel with one replica is saved in pauses.
   saveWithCellMs: 500,
 };
@@ -233,8 +236,24 @@ export function describedOptions(given: Settings): { config: PartialConfig; limi
   const ofAgents = entries.filter((each) => isLimit(each) || Object.hasOwn(GPU_LIMITS, each[0]));
   return {
     config: Object.fromEntries(entries.filter((each) => !isLimit(each))),
-    limits: Object.fromEntries(ofAgents.map(([name, value]) => [name, Number(value)])),
+    limits: withOneTimer(
+      Object.fromEntries(ofAgents.map(([name, value]) => [name, Number(value)])),
+    ),
   };
+}
+
+/**
+ * An operator who sets `hibernateAfterMin` gets it, whatever `keepAwakeDays` the site had before.
+ * @throws NbosError config-bad-value
+ */
+function withOneTimer(given: GivenLimits): GivenLimits {
+  if (!('hibernateAfterMin' in given)) return given;
+  if (!given['keepAwakeDays']) return { ...given, keepAwakeDays: 0 };
+  throw new NbosError(
+    'config-bad-value',
+    'keepAwakeDays replaces hibernateAfterMin, but both are set',
+    'Remove one of them from the flags or the site file.',
+  );
 }
 
 /**

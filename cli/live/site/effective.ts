@@ -231,6 +231,8 @@ function warnIfUnused(
   warnIfNeverUsed(name, value, warn);
   if (name in FAIR_SHARE_OPTIONS && config.queueOrder !== 'fair' && !isDefaultOf(name, value))
     warn(name, 'has no effect without the policy fair');
+  if (value && name === 'keepAwakeDays' && cluster.elastic !== undefined)
+    warn(name, 'has no effect on a site that releases hosts');
   if (value && cluster.store === NONE && ['forgetAfterDays', 'keepDeletedDays'].includes(name))
     warn(name, 'has no effect without a store');
 }

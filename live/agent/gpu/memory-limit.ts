@@ -4,16 +4,22 @@ import { join } from 'node:path';
 import { KERNEL_FILES } from './devices-cgroup.ts';
 
 /**
- * The memory that this process and its children may use, in MB. Slurm and systemd often set the
- * limit on an ancestor of the process's cgroup, where `process.constrainedMemory` does not look.
+ * This process's memory cgroup and its ancestors. Slurm and systemd often set the limit on an
+ * ancestor, where `process.constrainedMemory` does not look.
  */
-export function memoryLimitMb({ proc, cgroups } = KERNEL_FILES): number {
-  const limits = [totalmem()];
+export function* memoryCgroups({ proc, cgroups } = KERNEL_FILES) {
   const own = textOf(join(proc, 'self/cgroup')).matchAll(/^\d+:(memory|):(.*)$/gm);
-  for (const [, controller = '', path = ''] of own) {
-    const file = controller === '' ? 'memory.max' : 'memory.limit_in_bytes';
+  for (const [, controller = '', path = ''] of own)
     for (const parts = path.split('/'); parts.length > 0; parts.pop())
-      limits.push(Number(textOf(join(cgroups, controller, ...parts, file))));
+      yield { folder: join(cgroups, controller, ...parts), version: controller ? 1 : 2 } as const;
+}
+
+/** The memory that this process and its children may use, in MB. */
+export function memoryLimitMb(files = KERNEL_FILES): number {
+  const limits = [totalmem()];
+  for (const { folder, version } of memoryCgroups(files)) {
+    const file = version === 2 ? 'memory.max' : 'memory.limit_in_bytes';
+    limits.push(Number(textOf(join(folder, file))));
   }
   return Math.min(...limits.filter((bytes) => bytes > 0)) / 2 ** 20;
 }
@@ -24,7 +30,8 @@ export function machineSize(hasContainers: boolean): { cpus: number; memoryMb: n
   return { cpus: availableParallelism(), memoryMb };
 }
 
-function textOf(path: string): string {
+/** A file's text, or '' if it cannot be read. */
+export function textOf(path: string): string {
   try {
     return readFileSync(path, 'utf8');
   } catch {

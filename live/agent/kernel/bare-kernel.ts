@@ -19,6 +19,7 @@ import type { KernelLimits } from './limits.ts';
 import type { KernelPlace, Launch, Log, StartedProcess } from './place.ts';
 import { removeTree } from './remove-tree.ts';
 import { StartedFrom } from './started-from.ts';
+import { residentMb } from './tree/resident.ts';
 
 /**
  * Options for starting a kernel process. `argv` still contains the placeholder {connection_file}.
@@ -95,6 +96,10 @@ export class BareKernel {
     this.#owner = owner;
     this.#options = options;
     this.directory = options.directory;
+  }
+
+  memoryMb(): number | undefined {
+    return residentMb(this.#process?.members() ?? []);
   }
 
   get pid(): number {

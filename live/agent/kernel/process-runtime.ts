@@ -155,6 +155,10 @@ export class ProcessRuntime implements KernelRuntime {
     return this.#kernel?.pid ?? 0;
   }
 
+  memoryMb(): number | undefined {
+    return this.#kernel?.memoryMb();
+  }
+
   get state(): KernelRuntime['state'] {
     return this.#running !== undefined ? 'busy' : this.#state;
   }

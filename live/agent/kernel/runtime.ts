@@ -34,6 +34,8 @@ export interface KernelRuntime {
   readonly state: 'starting' | 'ready' | 'busy' | 'dead';
   /** The process's GPU operations. Undefined if the Python helper is not loaded in the process. */
   readonly cards?: KernelCuda | undefined;
+  /** Measures the memory of the process and its children. Undefined if the agent cannot. */
+  memoryMb?(): number | undefined;
   /** Resolves once kernel_info is answered and the helper is loaded. Rejects `kernel-failed`. */
   start(): Promise<void>;
   /** Runs one cell. Resolves once its reply, idle status and changed variables have arrived. */

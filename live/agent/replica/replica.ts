@@ -9,7 +9,7 @@ import { filesOf } from '../../log/delta.ts';
 import type { AbortEntry, Delta, EndEntry, KernelMeta, LogEntry, Unit } from '../../log/entries.ts';
 import type { Applied, KernelLog } from '../../log/kernel-log.ts';
 import { allHeldBy } from '../../log/losses.ts';
-import { heldBy, lagOf } from '../../log/pins.ts';
+import { heldBy, keepLevelOf, lagOf } from '../../log/pins.ts';
 import { framesOf } from '../../wire/codec.ts';
 import type {
   AgentFault,
@@ -525,7 +525,10 @@ export class KernelReplica implements Replica, GroupMachine {
     this.#supervisor.send({ kind: 'wake' });
   }
 
-  async rest(force = false): Promise<void> {
+  async rest(
+    force = false,
+    keepLevel = Number.POSITIVE_INFINITY,
+  ): Promise<StateReport | undefined> {
     const keeps = this.#isExecutor && !this.#meta.visits;
     if (keeps && this.#cell === undefined) {
       const { nextAttempt } = this.#log;
@@ -536,8 +539,10 @@ export class KernelReplica implements Replica, GroupMachine {
       // Keep the process if the gateway has given up waiting and started another cell meanwhile.
       if (this.#log.nextAttempt !== nextAttempt)
         throw new NbosError('change-refused', 'a cell has started meanwhile');
+      if (keepLevelOf(this.#log) > keepLevel) return this.#reporter.state();
     }
     await this.#supervisor.rest();
+    return undefined;
   }
 
   /**

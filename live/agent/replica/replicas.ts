@@ -9,6 +9,7 @@ import type {
   GatewayRequest,
   KernelPosition,
   KernelReport,
+  RequestOf,
   RestoreAnswer,
   StoredKernel,
 } from '../../wire/messages.ts';
@@ -150,17 +151,22 @@ export class Replicas {
    * Hibernates a replica: ends its process and keeps its log. Does nothing if this host's replica
    * now has a different Raft member id.
    */
-  rest(kernel: string, member: number, force = false): Promise<void> {
+  rest({ kernel, member, force, keepLevel }: RequestOf<'rest-replica'>) {
     return this.#work.run(kernel, async () => {
       const replica = this.#replicas.get(kernel);
-      if (replica?.member !== member) return;
+      if (replica?.member !== member) return undefined;
       await this.#resting.add(kernel);
-      await replica.rest(force).catch(async (error: unknown) => {
+      const stayAwake = async (): Promise<void> => {
         await this.#resting.remove(kernel);
         // Forget the status last sent, so that the next heartbeat reports the process as ready.
         this.#told.delete(kernel);
+      };
+      const kept = await replica.rest(force, keepLevel).catch(async (error: unknown) => {
+        await stayAwake();
         throw error;
       });
+      if (kept !== undefined) await stayAwake();
+      return kept;
     });
   }
 
@@ -317,7 +323,8 @@ export class Replicas {
     this.each((replica) => {
       const position = replica.position();
       const { member, role, applied, process, pid, store, startFailure } = position;
-      const said = `${member} ${role} ${applied} ${process} ${pid} ${store?.since} ${startFailure}`;
+      const facts = [store?.since, startFailure, position.memoryMb, position.isVerifying];
+      const said = [member, role, applied, process, pid, ...facts].join(' ');
       const awaitsGpus = (position.lateGpus?.length ?? 0) > 0;
       if (!whole && !awaitsGpus && this.#told.get(replica.kernel) === said) return;
       this.#told.set(replica.kernel, said);

@@ -22,10 +22,14 @@ export interface ReporterDependencies {
   readonly verifier: Verifier;
   readonly outputs: ReplicaOutputs;
   readonly tell: Tell;
+  now(): number;
 }
 
 /** Smallest change in the duration of a cell's save that is worth a new report to the gateway. */
 const SAVED_STEP_MS = 10;
+/** How often a process's memory is measured, and how often while its log does not change. */
+const MEASURE_MS = 2_000;
+const MEASURE_IDLE_MS = 30_000;
 const NAMES_SHOWN = 5;
 const MESSAGE_CHARS = 200;
 const FAILURE_CHARS = 600;
@@ -35,6 +39,7 @@ export class Reporter {
   readonly #deps: ReporterDependencies;
   #told = '';
   #toldSavedMs = 0;
+  #measured: { mb: number | undefined; at: number; pid: number; when: string } | undefined;
 
   constructor(deps: ReporterDependencies) {
     this.#deps = deps;
@@ -52,7 +57,20 @@ export class Reporter {
       ...(slowLoad !== '' && { loading: slowLoad }),
       ...(startFailure !== '' && { startFailure: startFailure.slice(0, FAILURE_CHARS) }),
     };
-    return { kernel, member, role, applied, process: state, pid, ...delay, ...saving.standing() };
+    const facts = { ...delay, ...this.#memory(), ...saving.standing() };
+    return { kernel, member, role, applied, process: state, pid, ...facts };
+  }
+
+  #memory(): Pick<KernelPosition, 'memoryMb' | 'isVerifying'> {
+    const { group, process, verifier, now } = this.#deps;
+    const { pid } = process;
+    const when = `${group.applied} ${process.state}`;
+    const last = this.#measured;
+    const everyMs = last?.when === when ? MEASURE_IDLE_MS : MEASURE_MS;
+    if (last?.pid !== pid || now() - last.at >= everyMs)
+      this.#measured = { mb: process.memoryMb(), at: now(), pid, when };
+    const { mb } = this.#measured!;
+    return { ...(mb && { memoryMb: mb }), ...(verifier.isBusy && { isVerifying: true }) };
   }
 
   /** Builds the full report for the gateway: the kernel's members, cells, outputs and variables. */

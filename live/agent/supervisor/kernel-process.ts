@@ -115,6 +115,10 @@ export class KernelProcess {
     return this.#life?.runtime.pid ?? 0;
   }
 
+  memoryMb(): number | undefined {
+    return this.#life?.runtime.memoryMb?.();
+  }
+
   get state(): ProcessState {
     const { process, mode } = this.#supervised;
     if (process === undefined) return mode === 'resting' ? 'resting' : 'dead';

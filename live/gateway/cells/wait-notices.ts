@@ -1,9 +1,14 @@
+import { awaitsPinned } from '../../../core/cells/election.ts';
 import { awaitsOwnGpu, shutOut } from '../../../core/gpus/own-gpu.ts';
 import type { Core } from '../../../core/scheduler.ts';
+import type { Execution } from '../../../core/state/execution.ts';
+import type { Session } from '../../../core/state/session.ts';
+import type { State } from '../../../core/state/state.ts';
 import { gpusText } from '../../../core/text.ts';
 import { HOST_SHORTAGE_HINT } from '../../api/host-shortage.ts';
 import { streamNote } from '../../jupyter/headers.ts';
 import { type WaitKind, withKind } from '../../jupyter/notes.ts';
+import type { AbortReason } from '../../log/entries.ts';
 import { lossesInSleep } from '../../log/losses.ts';
 import { notice } from '../delivery/answers.ts';
 import type { Delivery } from '../delivery/delivery.ts';
@@ -21,8 +26,10 @@ import type { Forecast } from './forecast.ts';
 import { outlookOf } from './outlook.ts';
 
 const POLL_MS = 500;
+const PROCESS_LOST: readonly AbortReason[] = ['executor-died', 'host-lost', 'fenced'];
 const CUT_OFF = 'NotebookOS: this cell may still be running, but is out of reach.';
 const BACK = "NotebookOS: this cell's host was out of reach for a while.";
+const WAITS_FOR_PIN = 'It cannot use other GPUs, because a new process would lack ';
 
 /** Why a cell waits. `lead` makes a sentence of it where nothing else says that the cell waits. */
 interface Wait {
@@ -143,6 +150,9 @@ export class WaitNotices {
 
   /** Call before a cell's reply. Takes back the notice about a silent host, if the cell has one. */
   ended(kernel: LiveKernel, cell: Cell): void {
+    // The error of a cell that has ended with its process names the losses.
+    if (cell.decision?.type === 'abort' && PROCESS_LOST.includes(cell.decision.entry.reason))
+      kernel.notices.forgetHeld();
     if (kernel.cells.values().next().value === cell)
       this.#answeredAt.set(kernel, performance.now());
     if (this.#said.get(cell)?.kind === 'cut-off') this.#send(kernel, cell, BACK);
@@ -165,6 +175,8 @@ export class WaitNotices {
       // The notice for a reopened notebook already says what state the kernel has, so skip the
       // separate notice about waking from hibernation.
       if (notices.has('reopened') && !kernel.holds && !kernel.report.unloaded) notices.slept(false);
+      const isLossTold = notices.hasSlept && kernel.holds !== '';
+      notices.cellStarts(kernel.members.get(cell.executor), isLossTold);
       const all = notices.take().filter((each) => !kernel.isJob || concernsJobs(each));
       for (const each of all.filter((each) => !isWarning(each))) {
         const id = `nbos-${each.kind}-${cell.cell}`;
@@ -179,7 +191,9 @@ export class WaitNotices {
       const lost = ['', ...lossesInSleep(kernel.report)].join(' ');
       const except =
         kernel.report.unloaded === undefined ? '' : ` except for ${kernel.report.unloaded}`;
-      const text = `NotebookOS: the kernel woke from hibernation in ${this.#secondsOf(kernel, cell)} s, with its variables${except}.${lost}`;
+      const { slept } = kernel.life;
+      const why = slept === undefined ? '' : ` It had hibernated because ${slept.reason}.`;
+      const text = `NotebookOS: the kernel woke from hibernation in ${this.#secondsOf(kernel, cell)} s, with its variables${except}.${lost}${why}`;
       this.#send(kernel, cell, text);
       this.#woke.set(cell, text);
     } else if (cell.noticed) this.#sayStarted(kernel, cell);
@@ -264,8 +278,10 @@ export class WaitNotices {
       const last = session!.replicas[session!.lastReplica];
       const own =
         last?.state === 'ready' ? shutOut(state, last, execution.need.gpuMillis) : undefined;
+      const isInTheWay = own?.canRestart === false || isKeptFromGpus(state, session!, execution);
+      const pin = isInTheWay && kernel.holds ? `${WAITS_FOR_PIN}${kernel.holds}.` : undefined;
       if (own?.canRestart === false || awaitsOwnGpu(state, session!, execution))
-        return because("another notebook's cell runs on the GPUs of this kernel's process.");
+        return because("another notebook's cell runs on the GPUs of this kernel's process.", pin);
       let position = 1;
       for (const other of state.queue.inOrder()) {
         if (other === execution) break;
@@ -274,6 +290,7 @@ export class WaitNotices {
       return {
         lead: 'waiting ',
         why: `for ${gpusText(execution.need.gpuMillis / 1000)}, number ${position} in line.`,
+        hint: pin,
       };
     }
     if (execution?.state === 'container-wait')
@@ -282,6 +299,13 @@ export class WaitNotices {
       return { lead: 'waiting ', why: 'for the kernel to start.' };
     return { lead: 'waiting ', why: 'for the kernel.' };
   }
+}
+
+/** Whether the cell waits for its pinned process while another host has enough idle GPUs. */
+function isKeptFromGpus(state: State, session: Session, execution: Execution): boolean {
+  const hasRoom = (host: number): boolean =>
+    state.hosts[host]!.idle.gpuMillis >= execution.need.gpuMillis;
+  return awaitsPinned(state, session, execution) && state.up.some(hasRoom);
 }
 
 /** The progress text of a process that is slow to load the variables for a cell, or ''. */

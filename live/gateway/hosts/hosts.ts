@@ -1,7 +1,7 @@
 import type { Logger } from 'pino';
 import { backoffMs } from '../../../core/backoff.ts';
 import { Periodic } from '../../async/periodic.ts';
-import type { AgentHello, HostVitals, KernelPosition } from '../../wire/messages.ts';
+import type { AgentHello, HostMemory, HostVitals, KernelPosition } from '../../wire/messages.ts';
 import type { UnfitGpu } from '../../wire/unfit-gpu.ts';
 import type { CoreLoop } from '../core-loop.ts';
 import type { GatewayLimits } from '../limits.ts';
@@ -67,6 +67,8 @@ export interface LiveHost {
   startFailure?: string;
   /** health figures, such as free disk space, from the host's latest heartbeat */
   vitals: HostVitals | undefined;
+  /** the host's memory as last reported, and when, on the monotonic clock */
+  memory?: HostMemory & { at: number };
   /** forecast of when the host's disk will be full */
   readonly disk: DiskForecast;
   /** the host's unusable GPUs, by the host's own GPU numbers */
@@ -237,9 +239,15 @@ export class Hosts {
     if (host.number === -1) this.#options.events.idle(host, hello);
   }
 
-  heartbeat(id: string, positions: readonly KernelPosition[], vitals?: HostVitals): void {
+  heartbeat(
+    id: string,
+    positions: readonly KernelPosition[],
+    vitals?: HostVitals,
+    memory?: HostMemory,
+  ): void {
     const host = this.#hosts.get(id);
     if (host === undefined || host.hello === undefined) return;
+    if (memory !== undefined) host.memory = { ...memory, at: this.#options.monotone() };
     host.vitals = vitals ?? host.vitals;
     if (vitals !== undefined) host.disk.add(this.#options.monotone(), vitals.diskFreeBytes);
     host.lastHeartbeatAt = this.#options.monotone();

@@ -4,6 +4,7 @@ import { devicesIn } from '../../../core/state/keeper.ts';
 import type { HostState, HostStatus } from '../../api/admin-types.ts';
 import type { ControlPlane } from '../control-plane.ts';
 import type { LiveHost } from './hosts.ts';
+import { isShort } from './memory-plan.ts';
 import { noteText } from './note.ts';
 import { unfitNote } from './unfit-gpus.ts';
 
@@ -36,6 +37,7 @@ export function hostStatus(
       state === 'failing' && failureNote(controlPlane, host, showsErrors),
       unfitNote(host),
       diskNote(controlPlane, host),
+      number !== -1 && memoryNote(host),
     ]
       .filter(Boolean)
       .join('; '),
@@ -59,6 +61,11 @@ function diskNote({ limits }: ControlPlane, { disk }: LiveHost): string {
   if (days > limits.diskWarnDays) return '';
   const left = days < 1 ? `${Math.ceil(days * 24)} hours` : `${Math.ceil(days)} days`;
   return `its disk will be full in about ${left}, at the current rate`;
+}
+
+function memoryNote({ memory }: LiveHost): string {
+  if (memory === undefined || !isShort(memory)) return '';
+  return `short of memory: ${memory.availableMb} of ${memory.totalMb} MB are available`;
 }
 
 function stateOf({ loop, hosts, drains }: ControlPlane, { id, number }: LiveHost): HostState {

@@ -12,11 +12,12 @@ import type { LiveKernel } from '../kernels/kernel.ts';
 import type { Member } from '../kernels/life.ts';
 import type { View } from '../kernels/lifecycle/context.ts';
 import type { LifeEffect, LifeEvent, Outcome } from '../kernels/lifecycle/events.ts';
+import { sleepObstacles } from '../kernels/lifecycle/sleep-cause.ts';
 import { whyAwake } from '../kernels/lifecycle/status.ts';
 import { step } from '../kernels/lifecycle/step.ts';
-import { sleepObstacles } from '../kernels/lifecycle/wanted.ts';
 import type { Uses } from '../shared.ts';
 import type { Forgotten } from './forgotten.ts';
+import { reliefEvents } from './memory-relief.ts';
 import type { Router } from './router.ts';
 
 export interface LifecycleRunnerOptions
@@ -75,7 +76,11 @@ export class LifecycleRunner {
   }
 
   tick(): void {
-    for (const kernel of this.#options.table) {
+    const { table, hosts } = this.#options;
+    const moment = { view: this.#view, dateMs: Date.now(), now: performance.now() };
+    for (const [kernel, event] of reliefEvents([...table], hosts.all(), moment))
+      this.step(kernel, event);
+    for (const kernel of table) {
       if (kernel.line.needsReport && kernel.hasLog(this.#view.isUp))
         this.#options.reconciler.requestReport(kernel);
       this.step(kernel, { kind: 'tick' });

@@ -12,7 +12,7 @@ import { parseObject, readField } from '../../jupyter/fields.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import { withoutSender } from '../../jupyter/notes.ts';
 import { usualNeed } from '../../log/entries.ts';
-import { lagOf } from '../../log/pins.ts';
+import { caveatsOf, lagOf, withoutCaveats } from '../../log/pins.ts';
 import { framesOf } from '../../wire/codec.ts';
 import type { ForkAnswer, ForkRequest } from '../../wire/fork.ts';
 import type { Allowance } from '../cells/allowance.ts';
@@ -58,6 +58,7 @@ type Request = z.infer<typeof REQUEST>;
 /** Least interval between status replies to a kernel, which may call `nbos.status()` in a loop. */
 const ANSWER_MS = 10;
 const UNSAVED_NAMED = 20;
+const CAVEATS_NAMED = 3;
 
 /**
  * Answers the status requests of the toolbar and of `nbos.status()`. The gateway answers from its
@@ -173,6 +174,7 @@ export class NotebookRequests {
     return {
       state,
       reason: withoutSender(reason),
+      ...(state === 'hibernated' && kernel.life.slept && { slept: kernel.life.slept }),
       ...(kernel.life.awaited !== undefined && { waitsForHost: true }),
       host: kernel.front()?.host ?? '',
       gpus: this.#gpus(kernel),
@@ -259,15 +261,19 @@ function gpuMemoryOf(kernel: LiveKernel): NotebookStatus['gpuMemory'] {
 }
 
 function variablesOf(kernel: LiveKernel): NotebookStatus['variables'] {
-  const names = kernel.currentReport.unreplicated.filter(({ isGone }) => !isGone);
+  const names = withoutCaveats(kernel.report).unreplicated.filter(({ isGone }) => !isGone);
   const unsaved = names.slice(0, UNSAVED_NAMED).map(({ name, reason }) => `${name}: ${reason}`);
   if (names.length > UNSAVED_NAMED) unsaved.push(`and ${names.length - UNSAVED_NAMED} more`);
   const lag = lagOf(kernel.report);
+  const all = caveatsOf(kernel.currentReport);
+  const caveats = all.slice(0, CAVEATS_NAMED);
+  if (all.length > CAVEATS_NAMED) caveats.push(`and ${all.length - CAVEATS_NAMED} more`);
   return {
     replicated: kernel.meta.language === 'python',
     bytes: kernel.report.stateBytes,
     unsaved: lag === '' ? unsaved : [`the changes of ${lag}`, ...unsaved],
     pin: kernel.holds,
+    ...(caveats.length > 0 && { caveats }),
     saving: kernel.saving,
   };
 }

@@ -1,5 +1,6 @@
 import type { Execute } from '../../../core/effects.ts';
 import type { NbosError } from '../../../core/errors.ts';
+import type { SleepReason } from '../../api/admin-types.ts';
 import type { KernelMeta } from '../../log/entries.ts';
 import type {
   KernelPosition,
@@ -32,6 +33,8 @@ export interface Member {
   /** Raft log index that the replica must have applied before a heartbeat can mark it as ready */
   readyFrom: number;
   readonly rest: Rest;
+  /** the latest process that the host has announced to this gateway as ready */
+  announcedPid?: number;
   position: KernelPosition | undefined;
   /**
    * The initial members of the Raft group. Set only if this replica is one of them, and until its
@@ -53,6 +56,10 @@ export interface Rest {
    * Meanwhile, heartbeats may still report the process as ready.
    */
   endingSince?: number | undefined;
+  /** the memory that the process had when its host was asked to stop it */
+  freesMb?: number | undefined;
+  /** when the last request to stop the process ended */
+  endedAt?: number;
   /** why the last request to stop the replica's process failed */
   refusal?: NbosError | undefined;
   /** when the replica was last woken from hibernation, in ms on the monotonic clock */
@@ -177,6 +184,10 @@ export class Life {
   isAnnotatedHere = false;
   /** Whether the user has asked for hibernation; `forced`: even if that loses values. */
   sleep: 'when-idle' | 'asked' | 'forced' = 'when-idle';
+  /** `host` needs the kernel's memory, unless the kernel has a pin above `keepLevel`. */
+  relief: { readonly host: string; readonly keepLevel: number } | undefined;
+  /** why this gateway last hibernated the kernel */
+  slept: SleepReason | undefined;
   /** earliest time to retry a failed hibernation, in ms on the monotonic clock */
   sleepAgainAt = 0;
   /** earliest time to retry a failed archiving, in ms on the monotonic clock */

@@ -16,7 +16,21 @@ export type KernelNotice =
   | { kind: 'site-ended'; isPython: boolean }
   | { kind: 'process-died'; exit: string }
   | { kind: 'new-process'; host: string }
+  /** A pin has kept the kernel from hibernating: for the memory of `host`, or else by the timer. */
+  | { kind: 'stayed-awake'; pin: string; host: string | undefined }
+  /** The cell runs in another process than the one that had these values. */
+  | { kind: 'left-behind'; lost: string; hasMoved: boolean }
   | HostsLost;
+
+/** Identifies one process of a kernel. */
+interface Process {
+  readonly member: number;
+  readonly announcedPid?: number | undefined;
+}
+
+function isSame(a: Process, b: Process): boolean {
+  return a.member === b.member && a.announcedPid === b.announcedPid;
+}
 
 interface HostsLost {
   kind: 'hosts-lost';
@@ -31,6 +45,10 @@ interface HostsLost {
 export class PendingNotices {
   #all: KernelNotice[] = [];
   #hasSlept = false;
+  /** The process that has values which are not saved, and their description. */
+  #holder: (Process & { lost: string }) | undefined;
+  /** The last notice about a pin that kept the kernel awake. */
+  #toldAwake = '';
 
   /** Whether the kernel has hibernated since its last cell. */
   get hasSlept(): boolean {
@@ -54,6 +72,38 @@ export class PendingNotices {
     if (notice !== undefined) this.#all = [notice];
   }
 
+  /** Adds a notice that a pin has prevented hibernation, unless that was the last such notice. */
+  stayedAwake(pin: string, host?: string): void {
+    const told = `${host === undefined} ${pin}`;
+    if (told === this.#toldAwake) return;
+    this.#toldAwake = told;
+    this.#all = this.#all.filter(({ kind }) => kind !== 'stayed-awake');
+    this.add({ kind: 'stayed-awake', pin, host });
+  }
+
+  /** Records what only this process has. A later process cannot take back its predecessor's loss. */
+  heldBy(process: Process | undefined, lost: string): void {
+    if (process === undefined || (this.#holder && !isSame(this.#holder, process))) return;
+    const { member, announcedPid } = process;
+    this.#holder = lost === '' ? undefined : { member, announcedPid, lost };
+  }
+
+  /** Call when the user has given the unsaved values up, or is told of their loss otherwise. */
+  forgetHeld(): void {
+    this.#holder = undefined;
+  }
+
+  /** Updates the notices about pins. `isLossTold`: the notice of a wake names the losses. */
+  cellStarts(process: Process | undefined, isLossTold: boolean): void {
+    const holder = this.#holder;
+    if (holder !== undefined && process !== undefined && !isSame(holder, process)) {
+      this.forgetHeld();
+      const hasMoved = holder.member !== process.member;
+      if (!isLossTold) this.add({ kind: 'left-behind', lost: holder.lost, hasMoved });
+    }
+    if (this.#hasSlept) this.#all = this.#all.filter(({ kind }) => kind !== 'stayed-awake');
+  }
+
   take(): KernelNotice[] {
     return this.#all.splice(0);
   }
@@ -66,7 +116,7 @@ const CELLS_NAMED = 8;
 /** Whether something is lost or wrong. Only such notices go to stderr, which clients show in red. */
 export function isWarning(notice: KernelNotice): boolean {
   if (notice.kind === 'reopened') return Boolean(notice.loss);
-  return !['forked', 'guessed-folder', 'moved'].includes(notice.kind);
+  return !['forked', 'guessed-folder', 'moved', 'stayed-awake'].includes(notice.kind);
 }
 
 /** Whether a job's log gets the notice. The other kinds are about variables, which no job has. */
@@ -110,6 +160,14 @@ function sentencesOf(notice: Exclude<KernelNotice, { text: string }>): string {
       );
     case 'new-process':
       return `this kernel had to leave its host, and has a new process on ${notice.host}. Its variables ${ONLY_PYTHON}`;
+    case 'stayed-awake': {
+      const when = notice.host ? `${notice.host} was short of memory` : 'it was idle';
+      return `this kernel could not hibernate while ${when}, because it would have lost ${notice.pin}. Close or delete that when you no longer need it.`;
+    }
+    case 'left-behind': {
+      const what = notice.hasMoved ? 'has moved to another host' : 'has a new process';
+      return `this kernel ${what}. Lost with the old process: ${notice.lost}.`;
+    }
     case 'hosts-lost': {
       const hosts = notice.isPerCell
         ? 'the host that had this kernel is'

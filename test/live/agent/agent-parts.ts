@@ -129,7 +129,7 @@ export class PaperReplica implements Replica {
   wake(): void {
     this.said.push('wake');
   }
-  async rest(): Promise<void> {
+  async rest(): Promise<undefined> {
     this.said.push('rest');
   }
   fork(): never {

@@ -8,6 +8,7 @@ import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
 import type { JupyterMessage } from '../../../live/jupyter/message.ts';
 import type { AbortReason, LogEntry, StartEntry } from '../../../live/log/entries.ts';
 import { KernelLog } from '../../../live/log/kernel-log.ts';
+import { keepLevelOf } from '../../../live/log/pins.ts';
 import type { SavedTable } from '../../../live/stores/kernel-store.ts';
 import { framesOf } from '../../../live/wire/codec.ts';
 import type {
@@ -16,6 +17,7 @@ import type {
   GatewayNotice,
   GatewayRequest,
   RestoreAnswer,
+  StateReport,
 } from '../../../live/wire/messages.ts';
 import { FakeCommand, type Say } from './fake-command.ts';
 import {
@@ -78,6 +80,10 @@ export class FakeAgents {
   readonly #restores = new Map<string, Promise<unknown>>();
   /** by 'HOST KERNEL': what heartbeats say that a process keeps of the host's GPUs */
   readonly kept = new Map<string, KeptGpus>();
+  /** the one machine that all hosts run on; without it, hosts report no memory */
+  memory: { totalMb: number; otherMb: number; processMb: number } | undefined;
+  /** by kernel, what the check before its process ends will find */
+  readonly lastChecks = new Map<string, StateReport>();
   /** what heartbeats say of processes that are starting; '' for nothing */
   startFailure = '';
   /** by kernel, how many restores have claimed it in the store */
@@ -230,10 +236,22 @@ export class FakeAgents {
           const { startFailure } = this;
           if (startFailure !== '' && report.process === 'starting')
             return { ...report, process: 'dead' as const, startFailure };
-          return kept === undefined ? report : { ...report, kept };
+          const isMeasured = this.memory !== undefined && report.process === 'ready';
+          const size = isMeasured && { memoryMb: this.memory!.processMb };
+          return { ...report, ...size, ...(kept && { kept }) };
         });
-        this.controlPlane?.notice(host, { t: 'agent-beat', at: Date.now(), positions }, []);
+        const memory = this.memory && {
+          memory: { pool: '', totalMb: this.memory.totalMb, availableMb: this.availableMb() },
+        };
+        const beat = { t: 'agent-beat' as const, at: Date.now(), positions, ...memory };
+        this.controlPlane?.notice(host, beat, []);
       });
+  }
+
+  availableMb(): number {
+    const { totalMb, otherMb, processMb } = this.memory!;
+    const all = [...this.groups.values()].flatMap(({ members }) => [...members.values()]);
+    return totalMb - otherMb - processMb * all.filter(({ process }) => process === 'ready').length;
   }
 
   #helloOf(host: string): AgentHello {
@@ -285,9 +303,12 @@ export class FakeAgents {
           if (members.get(request.member)?.host === host) members.delete(request.member);
         if (request.closed) this.saved.delete(request.kernel);
         return undefined;
-      case 'rest-replica':
+      case 'rest-replica': {
+        const found = this.lastChecks.get(request.kernel);
+        if (found && keepLevelOf(found) > (request.keepLevel ?? Infinity)) return found;
         this.#rest(request.kernel, request.member);
         return undefined;
+      }
       case 'fork-replica':
         return forkedState(this.groups.get(request.kernel)!.log, request);
       case 'save-replica':

@@ -59,4 +59,18 @@ test('only in a new data directory do autograd graphs not delay hibernation', ()
     assert.equal((await describedCluster({}, data)).limits, {});
   }));
 
+test('a new site hibernates for memory, unless its operator names a time', () =>
+  inFolder(async (data) => {
+    const daysWith = async (...set: string[]) =>
+      (await describedCluster({ set }, data)).limits['keepAwakeDays'];
+    writeFileSync(join(data, 'cluster.json'), JSON.stringify(await describedCluster({}, data)));
+    assert.is(await daysWith(), 3);
+    assert.is(await daysWith('hibernateAfterMin=60'), 0);
+    assert.is(await daysWith('hibernateAfterMin=0'), 0);
+    assert.match(
+      await refusal(daysWith('hibernateAfterMin=60', 'keepAwakeDays=1')),
+      'both are set',
+    );
+  }));
+
 test.run();

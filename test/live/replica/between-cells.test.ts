@@ -58,6 +58,20 @@ test('a last check that finds what cannot be saved keeps the process', async () 
   assert.is(executor().replica!.position().process, 'ready');
 });
 
+test('a caveat that the last check finds keeps the process above the agreed level', async () => {
+  await world.run(3_000);
+  const python = executor().python!;
+  const pins = { pinned: ['model.py has changed'], pinKinds: ['changed'] };
+  python.collect = async () => ({ ...python.delta(), ...pins });
+  const restAt = async (keepLevel: number) => {
+    const answer = executor().replica!.rest(false, keepLevel);
+    await world.run(30_000);
+    return [(await answer)?.pinKinds, executor().replica!.position().process];
+  };
+  assert.equal(await restAt(1), [['changed'], 'ready']);
+  assert.equal(await restAt(2), [undefined, 'resting']);
+});
+
 test('a slow last check does not end a cell that has started meanwhile', async () => {
   await world.run(3_000);
   executor().python!.collect = () => new Promise((done) => world.after(35_000, () => done(null)));

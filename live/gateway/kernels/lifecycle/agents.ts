@@ -25,6 +25,7 @@ export function noticed(context: Context, notice: ReplicaNotice): void {
   switch (notice.t) {
     case 'replica-ready':
       if (replica.position !== undefined) replica.position.pid = notice.pid;
+      replica.announcedPid = notice.pid;
       ready(context, replica);
       break;
     case 'replica-failed':

@@ -22,7 +22,8 @@ export type ReplicaNotice = Extract<
 
 /** The result of an effect. The runner adds the error, or the host's answer. */
 export type Outcome = { error?: NbosError } & (
-  | { kind: 'founded' | 'started' | 'rest-ended'; replica: Member }
+  | { kind: 'founded' | 'started'; replica: Member }
+  | { kind: 'rest-ended'; replica: Member; answer?: AnswerTo<'rest-replica'> }
   | { kind: 'store-checked'; replica: Member; answer?: AnswerTo<'stored-kernel'> }
   | { kind: 'woken'; replica: Member; container: number }
   | { kind: 'changed' | 'change-due'; change: Change }
@@ -47,6 +48,10 @@ export type LifeEvent =
   /** A cell or a message waits for a process. */
   | { kind: 'needed' }
   | { kind: 'sleep-asked'; force: boolean }
+  /** The host is short of memory, and needs that of this kernel; see `Life.relief`. */
+  | { kind: 'memory-needed'; host: string; keepLevel: number }
+  /** The host would need this kernel's memory, but a pin keeps the kernel awake. */
+  | { kind: 'memory-withheld'; host: string }
   | { kind: 'shut-down'; isFinal: boolean; loss?: string }
   /** The kernel's metadata changed. With `removedAt: 0`, its notebook has reclaimed it. */
   | { kind: 'annotated'; fields: Annotation }

@@ -1,10 +1,12 @@
+import { caveatsOf } from '../../../log/pins.ts';
 import type { Member } from '../life.ts';
 import { startRequest } from '../wake-request.ts';
 import { isMove } from './changes.ts';
 import { ask, type Context, tellCore } from './context.ts';
 import type { Of } from './events.ts';
 import { leave, rest } from './replica.ts';
-import { askToVerify } from './verification.ts';
+import { outstaysTimer, sleepCause } from './sleep-cause.ts';
+import { askToVerify, takeStateReport } from './verification.ts';
 import { wanted } from './wanted.ts';
 
 /** How long a process that is starting or ending may hold up others, in case it hangs. */
@@ -19,6 +21,8 @@ export function reconcile(context: Context): void {
   for (const replica of wakeable(context)) if (isMove(context, replica)) wake(context, replica);
   if (delaysDrain(context)) verifyNow(context);
   const goal = wanted(context);
+  if (goal !== 'no-process' && !kernel.isNeeded && outstaysTimer(context))
+    kernel.notices.stayedAwake(kernel.holds);
   if (goal === 'all') wakeOthers(context);
   else if (goal === 'front') restAll(context, kernel.front());
   else if (goal === 'no-process') hibernate(context);
@@ -127,22 +131,35 @@ function restAll(context: Context, except?: Member): void {
     view.endingOn(host, now - GRACE_MS) < view.limits.sleepsAtOnce;
   if (!isAsked && !warm.every(hasRoom)) return;
   const force = isKept || kernel.holds !== '' || life.sleep === 'forced';
+  const why = except === undefined ? sleepCause(context) : undefined;
+  if (why !== undefined && warm.length > 0) {
+    life.slept = { cause: why.cause, reason: why.reason };
+    context.effects.push({
+      kind: 'log',
+      level: 'info',
+      text: `a kernel begins to hibernate, because ${why.reason}`,
+    });
+  }
   for (const replica of warm) {
     if (replica.rest.endingSince !== undefined) continue;
     replica.rest.isCold = true;
-    rest(context, replica, force);
+    rest(context, replica, force, why?.keepLevel);
   }
 }
 
 /** Handles the result of a request to stop a replica's process. */
-export function restEnded(
-  { kernel, view, now }: Context,
-  { replica, error }: Of<'rest-ended'>,
-): void {
+export function restEnded(context: Context, { replica, error, answer }: Of<'rest-ended'>): void {
+  const { kernel, view, now, effects } = context;
   const { life } = kernel;
   replica.rest.endingSince = undefined;
+  replica.rest.endedAt = now;
   replica.rest.refusal = error;
-  if (error !== undefined) replica.rest.isCold = false;
+  if (error !== undefined || answer) replica.rest.isCold = false;
+  if (answer) {
+    takeStateReport(context, answer);
+    const text = `a kernel stays awake after all: ${caveatsOf(answer)[0]}`;
+    effects.push({ kind: 'log', level: 'info', text });
+  }
   // After a lost link, the host may or may not have ended the process.
   if (error === undefined || error.code === 'link-lost') return;
   if (life.sleep === 'asked') life.sleep = 'when-idle';

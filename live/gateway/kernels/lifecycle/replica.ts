@@ -82,14 +82,16 @@ export function died(context: Context, replica: Member): void {
  * Stops the replica's process and keeps its Raft log. The scheduler still counts the replica as a
  * member of the group, but runs no cell on it.
  */
-export function rest(context: Context, replica: Member, force = false): void {
+export function rest(context: Context, replica: Member, force = false, keepLevel?: number): void {
   const { member, host, givenUp } = replica;
   replica.ready = false;
   if (replica.rest.endingSince !== undefined || givenUp || !context.view.isUp(host)) return;
   replica.rest.endingSince = context.now;
+  replica.rest.freesMb = replica.position?.memoryMb;
   announce(context, replica);
   const request = { t: 'rest-replica' as const, kernel: context.kernel.id, member, force };
-  ask(context, host, request, { kind: 'rest-ended', replica });
+  const limit = keepLevel === undefined ? {} : { keepLevel };
+  ask(context, host, { ...request, ...limit }, { kind: 'rest-ended', replica });
 }
 
 /**

@@ -22,6 +22,10 @@ const HANDLERS: { [Kind in LifeEvent['kind']]: (context: Context, event: Of<Kind
     context.kernel.life.sleepAgainAt = 0;
     reconcile(context);
   },
+  'memory-needed': ({ kernel }, { host, keepLevel }) => {
+    kernel.life.relief = { host, keepLevel };
+  },
+  'memory-withheld': ({ kernel }, { host }) => kernel.notices.stayedAwake(kernel.holds, host),
   'rest-ended': restEnded,
   verified: (context, event) => {
     verified(context, event);
@@ -93,6 +97,7 @@ const HANDLERS: { [Kind in LifeEvent['kind']]: (context: Context, event: Of<Kind
     const { life } = kernel;
     if (entry.type === 'reset') {
       life.report = { ...life.report, stateBytes: 0 };
+      kernel.notices.forgetHeld();
       resetApplied(context, index, entry.epoch);
     }
     if (entry.type !== 'create' || life.annotation !== 'logged') return;
@@ -211,6 +216,7 @@ function needed(context: Context): void {
   const { kernel } = context;
   const { life, session } = kernel;
   life.sleep = 'when-idle';
+  life.relief = undefined;
   kernel.activity.used(context.dateMs);
   // Cancel archiving: the saved copy would miss what the kernel does next.
   if (life.log.is === 'archiving') life.log = { is: 'on-hosts' };

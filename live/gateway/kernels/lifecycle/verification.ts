@@ -1,3 +1,4 @@
+import { lostWithProcess } from '../../../log/losses.ts';
 import { caveatsOf, isPinned } from '../../../log/pins.ts';
 import type { StateReport } from '../../../wire/messages.ts';
 import type { Occurrence } from '../../core-loop.ts';
@@ -17,6 +18,7 @@ export function takeStateReport(context: Context, report: StateReport): void {
   const { kernel } = context;
   const before = JSON.stringify(pinEventOf(kernel));
   kernel.life.report = report;
+  kernel.notices.heldBy(kernel.members.get(kernel.executor), lostWithProcess(report));
   if (JSON.stringify(pinEventOf(kernel)) !== before) tellCore(context, pinEventOf(kernel));
 }
 
@@ -46,7 +48,9 @@ export function askToVerify(context: Context, { host, member }: Member, joining?
 export function verified(context: Context, { member, joining, answer }: Of<'verified'>): void {
   const { kernel, view, now } = context;
   if (answer !== undefined && member === kernel.executor) takeStateReport(context, answer);
-  if (joining === undefined)
+  if (joining === undefined) {
     kernel.life.sleepAgainAt = kernel.isUnverified ? now + view.limits.sleepAgainMs : 0;
-  else if (joining.catchUp !== undefined) joining.catchUp.verification = 'answered';
+    // Let another kernel give its memory meanwhile.
+    if (kernel.isUnverified) kernel.life.relief = undefined;
+  } else if (joining.catchUp !== undefined) joining.catchUp.verification = 'answered';
 }

@@ -1,0 +1,106 @@
+import { keepLevelOf } from '../../log/pins.ts';
+import type { LiveHost } from '../hosts/hosts.ts';
+import { type Candidate, chooseToEnd, type MemoryState } from '../hosts/memory-plan.ts';
+import type { LiveKernel } from '../kernels/kernel.ts';
+import type { Member } from '../kernels/life.ts';
+import type { View } from '../kernels/lifecycle/context.ts';
+import type { LifeEvent } from '../kernels/lifecycle/events.ts';
+import { STANDBYS_ONLY, siteFollowsMemory } from '../kernels/lifecycle/sleep-cause.ts';
+import { cannotSleep } from '../kernels/lifecycle/status.ts';
+
+/** How long after a process has ended its host's heartbeats may still show its memory as used. */
+const SETTLE_MS = 3_000;
+/** The level of kernels that cannot hibernate, in the question whether they are in the way. */
+const PINNED = Number.MAX_SAFE_INTEGER;
+
+interface Processes extends Candidate {
+  readonly kernel: LiveKernel;
+  readonly host: string;
+}
+
+/** The memory that one or more hosts draw on, and the kernels' processes in it. */
+interface Pool extends MemoryState {
+  availableMb: number;
+  readonly verifyMb: number[];
+  readonly candidates: Processes[];
+}
+
+interface Moment {
+  readonly view: View;
+  readonly dateMs: number;
+  readonly now: number;
+}
+
+/**
+ * Tells kernels whose memory their hosts need, and takes that back where it is no longer needed.
+ * Decides anew at each call, so that a kernel that was used or got a pin meanwhile is replaced.
+ */
+export function reliefEvents(
+  kernels: readonly LiveKernel[],
+  hosts: readonly LiveHost[],
+  moment: Moment,
+): [LiveKernel, LifeEvent][] {
+  const events: [LiveKernel, LifeEvent][] = [];
+  const chosen = new Map<LiveKernel, Processes>();
+  for (const pool of siteFollowsMemory(moment.view) ? poolsOf(kernels, hosts, moment) : []) {
+    const movable = pool.candidates.filter(({ keepLevel }) => keepLevel !== PINNED);
+    for (const each of chooseToEnd(pool, movable))
+      if (each.keepLevel >= (chosen.get(each.kernel)?.keepLevel ?? STANDBYS_ONLY))
+        chosen.set(each.kernel, each);
+    for (const { kernel, host, keepLevel } of chooseToEnd(pool, pool.candidates))
+      if (keepLevel === PINNED) events.push([kernel, { kind: 'memory-withheld', host }]);
+  }
+  for (const kernel of kernels) {
+    const { relief } = kernel.life;
+    // Standbys stay ended until the kernel is used, or they would cause the next shortage.
+    const spared = relief && kernel.front() && { ...relief, keepLevel: STANDBYS_ONLY };
+    const next = chosen.get(kernel) ?? spared;
+    if (next !== undefined && next.keepLevel !== relief?.keepLevel)
+      events.push([kernel, { kind: 'memory-needed', host: next.host, keepLevel: next.keepLevel }]);
+  }
+  return events;
+}
+
+function poolsOf(kernels: readonly LiveKernel[], hosts: readonly LiveHost[], moment: Moment) {
+  const pools = new Map<string, Pool>();
+  const poolOf = new Map<string, Pool>();
+  // Agents on one machine report the same memory, which must be freed only once.
+  const measured = hosts.filter(({ id, memory }) => memory && moment.view.isHeard(id));
+  for (const { id, memory } of measured.sort((a, b) => b.memory!.at - a.memory!.at)) {
+    const pool = pools.get(memory!.pool) ?? { ...memory!, verifyMb: [], candidates: [] };
+    pools.set(memory!.pool, pool);
+    poolOf.set(id, pool);
+  }
+  for (const kernel of kernels)
+    for (const replica of kernel.members.values()) {
+      const pool = poolOf.get(replica.host);
+      if (pool !== undefined) addProcess(pool, kernel, replica, moment);
+    }
+  return [...pools.values()];
+}
+
+function addProcess(pool: Pool, kernel: LiveKernel, replica: Member, moment: Moment): void {
+  const { host, position, rest, ready } = replica;
+  const { now, dateMs, view } = moment;
+  if (rest.isCold && (rest.endingSince !== undefined || now - (rest.endedAt ?? 0) < SETTLE_MS))
+    pool.availableMb += rest.freesMb ?? 0;
+  const mb = position?.memoryMb;
+  if (mb === undefined || !ready || kernel.isKept || cannotSleep(kernel)) return;
+
+  const isFront = replica === kernel.front();
+  const isPending = kernel.isUnverified && kernel.report.verification === 'pending';
+  const hasStandby = [...kernel.members.values()].some((each) => each !== replica && each.ready);
+  // A second process that already runs is part of the host's figures.
+  const awaitsRoom = isFront && isPending && !hasStandby && !position!.isVerifying;
+  if (awaitsRoom && !kernel.isNeeded) pool.verifyMb.push(mb);
+
+  // Verification needs either the standbys, or room for a second process.
+  if (isPending && (!isFront || (awaitsRoom && mb > pool.availableMb))) return;
+  const isBeingVerified = isPending && (kernel.life.relief?.keepLevel ?? STANDBYS_ONLY) >= 0;
+  const hasRefused = now < kernel.life.sleepAgainAt && !isBeingVerified;
+  const isMoving = (view.core.sessions[kernel.session]?.migrations.length ?? 0) > 0;
+  if (kernel.isNeeded || hasRefused || isMoving) return;
+  const ownLevel = kernel.holds === '' ? keepLevelOf(kernel.report) : PINNED;
+  const idleMs = dateMs - kernel.activity.lastActivityMs;
+  pool.candidates.push({ kernel, host, mb, idleMs, keepLevel: isFront ? ownLevel : STANDBYS_ONLY });
+}

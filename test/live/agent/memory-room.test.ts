@@ -1,0 +1,38 @@
+import { join } from 'node:path';
+import { test } from 'uvu';
+import * as assert from 'uvu/assert';
+import { memoryRoom } from '../../../live/agent/memory-room.ts';
+import { put, scratchFolder } from '../../traces/scratch.ts';
+
+const MB = 2 ** 20;
+const LAYOUTS = [
+  ['4:memory:', 'memory', 'memory.limit_in_bytes', 'memory.usage_in_bytes', 'total_inactive_file'],
+  ['0::', '', 'memory.max', 'memory.current', 'inactive_file'],
+  ['0::', '', 'memory.high', 'memory.current', 'active_file'],
+] as const;
+
+for (const [line, mount, limit, usage, cache] of LAYOUTS)
+  test(`the nearer of the machine's end and an ancestor's ${limit} counts`, () => {
+    const root = scratchFolder();
+    const files = { proc: join(root, 'proc'), cgroups: join(root, 'cgroups') };
+    assert.is(memoryRoom(false, files), undefined);
+    const machineHas = (mb: number) =>
+      put(join(files.proc, 'meminfo'), `MemTotal:  8192000 kB\nMemAvailable: ${mb * 1024} kB\n`);
+    const service = join(files.cgroups, mount, 'service');
+    put(join(files.proc, 'self/cgroup'), `${line}/service/agent\n`);
+    put(join(service, 'agent', limit), 'max\n');
+    put(join(service, limit), `${2_000 * MB}\n`);
+    put(join(service, usage), `${1_900 * MB}\n`);
+    put(join(service, 'memory.stat'), `shmem ${50 * MB}\n${cache} ${400 * MB}\n`);
+
+    machineHas(3_000);
+    const { pool, ...ofService } = memoryRoom(false, files)!;
+    assert.equal(ofService, { totalMb: 2_000, availableMb: 500 });
+    assert.is(memoryRoom(true, files)!.availableMb, 3_000, 'containers are outside the service');
+    machineHas(300);
+    const ofMachine = memoryRoom(false, files)!;
+    assert.equal([ofMachine.totalMb, ofMachine.availableMb], [8_000, 300]);
+    assert.is.not(ofMachine.pool, pool);
+  });
+
+test.run();

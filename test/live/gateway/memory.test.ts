@@ -1,0 +1,248 @@
+import { test } from 'uvu';
+import * as assert from 'uvu/assert';
+import { chooseToEnd } from '../../../live/gateway/hosts/memory-plan.ts';
+import { hostStatus } from '../../../live/gateway/hosts/status.ts';
+import type { StateReport } from '../../../live/wire/messages.ts';
+import { inVirtualTime } from '../../virtual-time.ts';
+import {
+  Client,
+  create,
+  type Kit,
+  type KitOptions,
+  pause,
+  startKit,
+  stopKit,
+  until,
+} from './control-plane-kit.ts';
+
+const MINUTE_MS = 60_000;
+const DAY_MINUTES = 24 * 60;
+const NEW_SITE = { keepAwakeDays: 3, hibernateGraphAfterMin: 0.001, standbyWarmMin: 0 };
+const SOCKET = { pinned: ['s: socket'], pinKinds: ['value'] };
+const caveat = (kind: string) => ({ pinned: [`x: ${kind}`], pinKinds: [kind] });
+
+/** The places of the chosen among candidates of [MB, idle minutes, keep level], of 10,000 MB. */
+function chosen(availableMb: number, rows: number[][], verifyMb: number[] = []): number[] {
+  const candidates = rows.map(([mb = 0, minutes = 0, keepLevel = 0], at) => ({
+    at,
+    mb,
+    keepLevel,
+    idleMs: minutes * MINUTE_MS,
+  }));
+  return chooseToEnd({ totalMb: 10_000, availableMb, verifyMb }, candidates).map(({ at }) => at);
+}
+
+test('a shortage ends the longest idle kernels, and no more than it needs', () => {
+  const three = [20, 40, 30].map((minutes) => [300, minutes]);
+  assert.equal(chosen(1_000, three), []);
+  assert.equal(chosen(900, three), [1]);
+  assert.equal(chosen(500, three), [1, 2]);
+  assert.equal(chosen(0, three), [1, 2, 0]);
+  const small = [50, 90];
+  assert.equal(chosen(500, [small, [2_000, 5]]), [1], 'the large one has to end anyway');
+  assert.equal(chosen(0, [[2_000, 0.5]]), [], 'it is in use');
+});
+
+test('no kernel ends for a shortage that it would hardly ease', () => {
+  assert.equal(chosen(600, [[80, 90]]), []);
+  assert.equal(chosen(100, [[80, 90]]), [0]);
+  assert.equal(chosen(950, [[80, 90]]), [0]);
+});
+
+test('room for a verification is made early, and only if it can be made', () => {
+  const two = [30, 20].map((minutes) => [1_000, minutes]);
+  assert.equal(chosen(3_000, two, [2_000]), []);
+  assert.equal(chosen(3_000, two, [2_500]), [0]);
+  assert.equal(chosen(3_000, two, [4_500]), [0, 1]);
+  assert.equal(chosen(3_000, two, [6_000]), []);
+  assert.equal(chosen(3_000, two, [6_000, 2_500]), [0]);
+  assert.equal(chosen(3_000, [[1_000, 3]], [2_500]), [], 'its user only pauses');
+});
+
+let kit: Kit;
+
+/** Each process takes 300 MB of one machine's 10,000. */
+function scenario(name: string, options: KitOptions, body: () => Promise<void>): void {
+  test(name, () =>
+    inVirtualTime(async () => {
+      const limits = { ...NEW_SITE, ...options.limits };
+      kit = startKit({ hosts: 1, config: { replicas: 1 }, ...options, limits });
+      kit.agents.memory = { totalMb: 10_000, otherMb: 0, processMb: 300 };
+      await body();
+      kit.controlPlane.loop.core.check();
+      stopKit(kit);
+    }),
+  );
+}
+
+async function notebook(idleMinutes: number, report: Partial<StateReport> = {}) {
+  const id = await create(kit);
+  const kernel = kit.controlPlane.table.get(id)!;
+  const client = new Client('s').attach(kit.controlPlane, id);
+  /** Runs a cell, and returns all that was shown under it. */
+  const run = async (): Promise<string> => {
+    const cell = client.run('print 1', { cellId: 'x' });
+    await client.reply(cell);
+    const types = ['stream', 'display_data', 'update_display_data'];
+    return JSON.stringify(types.map((type) => client.of(cell, type)));
+  };
+  const tell = (state: Partial<StateReport>): void => {
+    const notice = { t: 'kernel-state' as const, kernel: id, savedMs: 0, stateBytes: 1 };
+    const host = kernel.members.get(kernel.executor)!.host;
+    kit.controlPlane.notice(host, { ...notice, unreplicated: [], pinned: [], ...state }, []);
+  };
+  await run();
+  await pause(100);
+  tell(report);
+  const idle = (minutes: number) => kernel.own.activity.used(Date.now() - minutes * MINUTE_MS);
+  idle(idleMinutes);
+  return { id, kernel, run, tell, idle };
+}
+
+/** Lets other programs take all memory but `mb`, and waits for the gateway to act. */
+async function leave(mb: number): Promise<void> {
+  kit.agents.memory!.otherMb += kit.agents.availableMb() - mb;
+  await pause(10_000);
+}
+
+const asleep = (): string =>
+  [...kit.controlPlane.table].map(({ isAsleep }) => Number(isAsleep)).join('');
+
+scenario('with memory to spare, a kernel hibernates after three days', {}, async () => {
+  const { run } = await notebook(3 * DAY_MINUTES + 1);
+  await notebook(2 * DAY_MINUTES);
+  for (const kind of ['graph', 'opaque', 'changed']) await notebook(9 * DAY_MINUTES, caveat(kind));
+  const pinned = await notebook(9 * DAY_MINUTES, SOCKET);
+  await pause(10_000);
+  assert.is(asleep(), '100000');
+  assert.match(await run(), 'It had hibernated because it was idle for 3 days.');
+  assert.not.match(await pinned.run(), 'NotebookOS');
+});
+
+scenario('memory is taken in the order of pins, and pinned users are told', {}, async () => {
+  const pinned = await notebook(90, SOCKET);
+  await notebook(80, caveat('changed'));
+  await notebook(70, caveat('opaque'));
+  await notebook(60, caveat('graph'));
+  await notebook(5);
+  const oldest = await notebook(50);
+  for (const expected of ['000001', '000011', '001011', '001111', '011111']) {
+    await leave(900);
+    assert.is(asleep(), expected);
+  }
+  assert.is(oldest.kernel.life.slept?.cause, 'memory');
+  assert.not.match(await pinned.run(), 'NotebookOS');
+
+  pinned.idle(90);
+  await leave(900);
+  assert.is(asleep(), '011111');
+  const { controlPlane } = kit;
+  assert.match(hostStatus(controlPlane, controlPlane.hosts.get('h1')!).note, '900 of 10000 MB');
+  assert.match(await pinned.run(), /could not hibernate while h1 was short of memory.* s: socket/);
+  pinned.idle(90);
+  await pause(10_000);
+  assert.not.match(await pinned.run(), 'NotebookOS');
+  assert.match(await oldest.run(), 'It had hibernated because h1 was short of memory.');
+});
+
+scenario('a change that the last check finds makes the gateway choose again', {}, async () => {
+  const edited = await notebook(90);
+  const old = await notebook(60);
+  await notebook(30);
+  const found = { unreplicated: [], stateBytes: 1, ...caveat('changed') };
+  for (const { id } of [edited, old]) kit.agents.lastChecks.set(id, found);
+  old.idle(4 * DAY_MINUTES);
+  await leave(900);
+  assert.is(asleep(), '001');
+  await leave(900);
+  assert.is(asleep(), '011');
+  await kit.controlPlane.lifecycle.hibernate(edited.kernel, false);
+  assert.match(await edited.run(), 'It had hibernated because it was asked to.');
+});
+
+scenario('hosts on one machine free their memory once', { hosts: 3 }, async () => {
+  for (const minutes of [30, 20, 10]) await notebook(minutes);
+  assert.is(new Set([...kit.controlPlane.table].map((each) => each.front()!.host)).size, 3);
+  await leave(900);
+  assert.is(asleep(), '100');
+});
+
+scenario('standbys end before any kernel does', { hosts: 3, config: {} }, async () => {
+  const { kernel } = await notebook(90);
+  await notebook(5);
+  await leave(100);
+  assert.is(asleep(), '00');
+  assert.is(kit.agents.availableMb(), 1_300);
+  await leave(5_000);
+  assert.is([...kernel.members.values()].filter(({ ready }) => ready).length, 1);
+});
+
+scenario('a kernel that awaits verification gets room for a second process', {}, async () => {
+  kit.agents.memory!.processMb = 2_000;
+  await notebook(60);
+  const active = await notebook(0, { verification: 'passed' });
+  await leave(2_500);
+  assert.is(asleep(), '00');
+  active.tell({ verification: 'pending' });
+  await until(() => asleep() === '10', 'the idle one makes room');
+});
+
+scenario('a host that cannot measure its memory keeps the hour', {}, async () => {
+  kit.agents.memory = undefined;
+  const { run } = await notebook(61, caveat('changed'));
+  await until(() => asleep() === '1', 'it sleeps');
+  assert.match(await run(), 'because it was idle for 1 hour.');
+});
+
+scenario('an earlier site keeps the hour', { limits: { keepAwakeDays: 0 } }, async () => {
+  await notebook(61, caveat('opaque'));
+  await notebook(59);
+  const pinned = await notebook(61, SOCKET);
+  await leave(100);
+  assert.is(asleep(), '100');
+  assert.match(await pinned.run(), /could not hibernate while it was idle.* s: socket/);
+});
+
+scenario('a site that releases hosts keeps the hour', {}, async () => {
+  Object.assign(kit.controlPlane.loop.core.state, {
+    config: { ...kit.controlPlane.loop.core.state.config, fixed: false },
+  });
+  await notebook(61);
+  await until(() => asleep() === '1', 'it sleeps');
+});
+
+scenario('the first cell in a new process names what the old one had', {}, async () => {
+  const { id, kernel, run, tell } = await notebook(0, SOCKET);
+  const replace = (pid: number): void => {
+    const ready = { t: 'replica-ready' as const, kernel: id, member: kernel.executor, pid };
+    kit.controlPlane.notice('h1', ready, []);
+    tell({});
+  };
+  assert.not.match(await run(), 'NotebookOS');
+  replace(7);
+  assert.match(await run(), 'has a new process. Lost with the old process: s: socket.');
+  tell(SOCKET);
+  tell(caveat('opaque'));
+  replace(8);
+  assert.not.match(await run(), 'NotebookOS');
+});
+
+const TWO_HOSTS = { hosts: 2, config: { replicas: 1, pinWaitMs: 10_000 } };
+
+for (const report of [SOCKET, caveat('graph')])
+  scenario(`a cell of a kernel with ${report.pinned} finds its GPUs busy`, TWO_HOSTS, async () => {
+    const { kernel, run } = await notebook(0, report);
+    const { host } = kernel.front()!;
+    for (let rival = await notebook(0); ; rival = await notebook(0)) {
+      if (rival.kernel.front()!.host !== host) continue;
+      new Client('r').attach(kit.controlPlane, rival.id).run('# nbos: gpus=2\nhang');
+      await until(() => rival.kernel.running !== undefined, 'the rival runs');
+      break;
+    }
+    const shown = await run();
+    assert.is.not(kernel.front()!.host, host);
+    for (const text of ['a new process would lack s: socket', 'moved to another host. Lost with'])
+      assert.is(shown.includes(text), report === SOCKET, shown);
+  });
+
+test.run();
