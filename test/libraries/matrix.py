@@ -118,8 +118,8 @@ def run_moving(zygote: Zygote, case: Case, expected: list[dict], has_standbys: b
                 raise Differs(
                     f'cell {at + 1}:\n{code}\n-- plain:\n{expected[at]["text"]}'
                     f'-- moved:\n{result["text"]}{result["error"]}\n-- notes:\n{log.notes}')
-            if (was_pinned or log.is_pinned) and case.pins not in log.notes:
-                raise Differs(f'cell {at + 1} has no note on {case.pins}:\n{log.notes}')
+            if (was_pinned or log.is_pinned) and not any(case.pins in pin for pin in log.pins):
+                raise Differs(f'cell {at + 1} has no pin on {case.pins}:\n{log.pins}')
             for standby in unused[:len(case.cells) - at] if has_standbys else ():
                 log.bring_up(standby)
             if not log.is_pinned:
@@ -130,8 +130,8 @@ def run_moving(zygote: Zygote, case: Case, expected: list[dict], has_standbys: b
                 executor.stop()
                 executor = unused.pop(0)
             was_pinned |= log.is_pinned
-    if was_pinned and case.pins not in log.notes:
-        raise Differs(f'no note is about {case.pins}:\n{log.notes}')
+    if was_pinned and not any(case.pins in pin for pin in log.pins):
+        raise Differs(f'no pin is about {case.pins}:\n{log.pins}')
     named = {name for names in UNTESTED_NOTE.findall(log.notes) for name in names.split(', ')}
     if not named <= libraries_with_cases():
         raise Differs(f'the case uses {named - libraries_with_cases()}, which no case lists')
@@ -194,7 +194,7 @@ def run(cases, options):
     classes = {name for case in cases for name in case.classes}
     libraries = {name for case in cases for name in case.libraries}
     print(f'{len(cases)} cases with {len(classes)} classes of {len(libraries)} libraries: '
-          f'{outcomes["equal"]} equal, {outcomes["pinned"]} pinned with a note, '
+          f'{outcomes["equal"]} equal, {outcomes["pinned"]} pinned with a reason, '
           f'{outcomes["known failure"]} known failures, {outcomes["FAILED"]} failed')
     return outcomes['FAILED']
 

@@ -60,9 +60,9 @@ export function librariesPage(cases: readonly LibraryCase[]): string {
   return page('Libraries whose state is tested', [
     'Each [test case](../../test/libraries/README.md) creates objects, changes them and uses them ' +
       'again, with a move to a new process before every cell. The results equal those of a plain ' +
-      'kernel, or the kernel stays on its host (it is *pinned*) and a note says why. The cases ' +
+      'kernel, or the kernel stays on its host (it is *pinned*) and its status says why. The cases ' +
       'run on CPUs, and cover only the classes and the state that are listed here.',
-    table(['Import name', 'Moves', 'Pins with a note'], rows),
+    table(['Import name', 'Moves', 'Pins'], rows),
     '## Other libraries',
     'Objects of other libraries move too, but state that such a library keeps outside its objects ' +
       'may be reset. When a kernel that uses one continues in a new process, a line under the next ' +

@@ -5,7 +5,7 @@
 
 Prints one line for each program, and exits with 1 if one of them differs. The kernel that stays and
 the one that moves must show exactly what the plain one shows. The killed one may raise
-NotCarriedError where a note had announced it. After a generated program, the kernel that stays
+NotCarriedError where a pin had announced it. After a generated program, the kernel that stays
 undoes to a random cell, and must show the same again from there.
 """
 
@@ -40,6 +40,8 @@ class Log:
         self.units, self.count, self.known = {}, 0, {}
         self.is_pinned = False
         self.notes, self.moves = '', 0
+        # The reason of every pin so far.
+        self.pins: tuple[str, ...] = ()
         self.deltas, self.undo = (), 'no undo'
 
     def branch(self) -> 'Log':
@@ -65,6 +67,7 @@ class Log:
         self.known[kernel] = dict(self.units)
         held = [each for each in delta['unreplicated'] if not each.get('isGone')]
         self.is_pinned = bool(delta['pinned'] or held)
+        self.pins += tuple(each for each in delta['pinned'] if each not in self.pins)
 
     def bring_up(self, kernel):
         known = self.known.get(kernel, {})
@@ -107,7 +110,7 @@ def check(zygote: Zygote, cells: list[str], plain: list[dict], way: str,
                 has_lost |= log.is_pinned
             result = log.run(kernels[0], code)
             if result['text'] != plain[at]['text']:
-                if has_lost and log.notes and result['text'].endswith('raised NotCarriedError\n'):
+                if has_lost and log.pins and result['text'].endswith('raised NotCarriedError\n'):
                     break
                 raise Differs(
                     f'cell {at + 1} on a kernel that {way}:\n{code}\n'
@@ -171,11 +174,12 @@ def compare(programs, libraries, unwatched=frozenset()):
                 until_killed = None if is_file else stayed[kills[0]]
                 check(zygote, cells, plain, 'is killed', kills, until_killed)
                 moved = check(zygote, cells, plain, 'moves')[-1]
-                named = re.findall(r'^NotebookOS: .*?`(.+?)`', moved.notes, re.M)
+                named = dict.fromkeys(each.partition(': ')[0] for each in moved.pins)
+                notes = re.findall(r'^NotebookOS: .*?`(.+?)`', moved.notes, re.M)
                 undo = '' if is_file else f'{stayed[-1].undo}, '
                 print(f'{name}: {undo}{len(cells)} cells, {len(errors)} raise, '
                       f'{moved.moves} moves, '
-                      f'notes on {" ".join(named) or "none"}', flush=True)
+                      f'pins or notes on {" ".join([*named, *notes]) or "none"}', flush=True)
             except (Differs, KernelDied) as difference:
                 failures += 1
                 print(f'{name} DIFFERS: {difference}', flush=True)

@@ -15,17 +15,17 @@ testWithPart(
       readdirSync(join(PROJECT_ROOT, 'test', folder)).map((file) => join(folder, file)),
     );
     assert.equal((await compare(files)).sort(), [
-      'jax-flax-optax: 4 cells, 0 raise, 3 moves, notes on none',
-      'jax-settings-and-classes: 5 cells, 0 raise, 4 moves, notes on none',
-      'lightning-fit: 5 cells, 0 raise, 4 moves, notes on none',
-      'python-and-libraries: 13 cells, 0 raise, 12 moves, notes on none',
-      'torch-everyday: 6 cells, 0 raise, 5 moves, notes on loader',
-      'torch-hooks-and-graphs: 15 cells, 0 raise, 11 moves, notes on loss',
-      'torch-operators-and-contexts: 7 cells, 0 raise, 4 moves, notes on open contexts of torch operators of torch.library',
-      'torch-rare-state: 2 cells, 0 raise, 1 moves, notes on hogwild',
-      'torch-settings: 3 cells, 0 raise, 2 moves, notes on none',
-      'transformers-tuning: 5 cells, 0 raise, 4 moves, notes on none',
-      'types: 4 cells, 0 raise, 3 moves, notes on none',
+      'jax-flax-optax: 4 cells, 0 raise, 3 moves, pins or notes on none',
+      'jax-settings-and-classes: 5 cells, 0 raise, 4 moves, pins or notes on none',
+      'lightning-fit: 5 cells, 0 raise, 4 moves, pins or notes on none',
+      'python-and-libraries: 13 cells, 0 raise, 12 moves, pins or notes on none',
+      'torch-everyday: 6 cells, 0 raise, 5 moves, pins or notes on loader',
+      'torch-hooks-and-graphs: 15 cells, 0 raise, 11 moves, pins or notes on loss',
+      'torch-operators-and-contexts: 7 cells, 0 raise, 4 moves, pins or notes on open contexts of torch operators of torch.library',
+      'torch-rare-state: 2 cells, 0 raise, 1 moves, pins or notes on hogwild',
+      'torch-settings: 3 cells, 0 raise, 2 moves, pins or notes on none',
+      'transformers-tuning: 5 cells, 0 raise, 4 moves, pins or notes on none',
+      'types: 4 cells, 0 raise, 3 moves, pins or notes on none',
     ]);
   },
 );

@@ -25,7 +25,7 @@ export function compare(words: readonly string[], python = PYTHON): Promise<stri
   return new Promise((resolve, reject) => {
     execFile(python, ['training/compare.py', ...words], options, (error, out, said) => {
       const lines = out.trimEnd().split('\n');
-      const wrong = lines.filter((line) => !/ moves, notes on /.test(line));
+      const wrong = lines.filter((line) => !/ moves, pins or notes on /.test(line));
       if (error === null) resolve(lines);
       else reject(new Error(`${wrong.join('\n')}\n${said}`));
     });

@@ -15,7 +15,7 @@ print(librosa.power_to_db(bands @ abs(spectrum) ** 2).mean())
 
 # case: sound file read in blocks
 # classes: soundfile.SoundFile
-# pins: `file`
+# pins: file:
 import soundfile
 soundfile.write('a.wav', sound, 8000)
 file = soundfile.SoundFile('a.wav')

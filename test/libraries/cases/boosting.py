@@ -26,7 +26,7 @@ print(a.predict_proba(x[:2]), b.fit(x, y, xgb_model=booster).predict(x[:2]))
 
 # case: XGBoost training matrix
 # classes: xgboost.DMatrix
-# pins: `matrix`
+# pins: matrix:
 import xgboost
 matrix = xgboost.DMatrix(x, y, nthread=1)
 # %%

@@ -34,7 +34,7 @@ print(np.asarray(photo).sum(), np.asarray(small).sum(), drawing.info)
 # case: animation read frame by frame
 # runs: nightly
 # classes: PIL.GifImagePlugin.GifImageFile
-# pins: `animation`
+# pins: animation:
 from PIL import Image
 Image.new('L', (4, 4), 1).save('a.gif', append_images=[Image.new('L', (4, 4), 90 * at) for at in (1, 2)], save_all=True)
 animation = Image.open('a.gif')
@@ -46,7 +46,7 @@ animation.seek(2)
 print(np.asarray(animation).sum())
 
 # case: drawing on an image
-# pins: `draw`
+# pins: draw:
 # runs: nightly
 # classes: PIL.ImageDraw.ImageDraw
 from PIL import Image, ImageDraw

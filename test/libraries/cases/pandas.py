@@ -51,7 +51,7 @@ styled = styled.format('{:.1f}').highlight_max()
 print(styled.to_html())
 
 # case: CSV file read in chunks
-# pins: `reader`
+# pins: reader:
 # runs: nightly
 # classes: pandas.io.parsers.TextFileReader
 pd.DataFrame({'x': range(6)}).to_csv('rows.csv', index=False)

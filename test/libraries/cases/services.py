@@ -2,7 +2,7 @@
 
 # case: a logger starts no run, and a finished run moves
 # classes: lightning.pytorch.loggers.WandbLogger wandb.Run
-# pins: until you end that run
+# pins: active run
 # loaded: wandb lightning
 import lightning, torch, wandb
 logger = lightning.pytorch.loggers.WandbLogger(project='trial', offline=True)

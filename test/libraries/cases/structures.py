@@ -24,7 +24,7 @@ print(matrix.diff(x), poly.all_coeffs(), square(3), expression - f(x) == x)
 
 # case: open HDF5 file
 # classes: h5py.File h5py.Dataset h5py.Group
-# pins: `file`
+# pins: file:
 import h5py
 file = h5py.File('a.h5', 'w')
 group = file.create_group('train')

@@ -89,7 +89,7 @@ for each in reader, asker:
 
 # case: DuckDB connection
 # classes: duckdb.DuckDBPyConnection duckdb.DuckDBPyRelation
-# pins: `connection` (duckdb.DuckDBPyConnection)
+# pins: duckdb.DuckDBPyConnection
 import duckdb
 connection = duckdb.connect()
 connection.sql('create table t as select 1 as x')

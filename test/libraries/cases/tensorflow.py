@@ -27,7 +27,7 @@ print(tf.random.normal([2]))
 print(tf.random.normal([2]))
 
 # case: traced function
-# pins: `step`
+# pins: step:
 # classes: tensorflow.types.experimental.PolymorphicFunction
 weight = tf.Variable(3.0)
 @tf.function
@@ -43,7 +43,7 @@ print(weight.numpy())
 
 # case: input pipeline
 # classes: tensorflow.data.Dataset
-# pins: `rows`
+# pins: rows:
 rows = tf.data.Dataset.range(6)
 # %%
 rows = rows.map(lambda value: value * 2).batch(2)

@@ -18,7 +18,7 @@ print(doc.ents, nlp('A fox').ents, [(vocab.strings[key], at) for key, at, _ in m
 
 # case: spaCy span
 # classes: spacy.tokens.Span
-# pins: `span`
+# pins: span:
 import spacy
 doc = spacy.blank('en')('The red fox')
 span = doc[1:]

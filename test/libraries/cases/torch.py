@@ -62,7 +62,7 @@ print(list(loader))
 
 # case: unfinished iterator of a data loader
 # libraries: torch
-# pins: `batches`
+# pins: batches:
 batches = iter(torch.utils.data.DataLoader(torch.arange(6), 2, shuffle=True))
 # %%
 print(next(batches))

@@ -25,7 +25,7 @@ print(cv2.randu(np.zeros(2), 0, 1), cv2.getNumThreads())
 
 # case: native algorithms of OpenCV
 # classes: cv2.CLAHE cv2.BackgroundSubtractorMOG2 cv2.KalmanFilter
-# pins: `background`
+# pins: background:
 import cv2
 contrast, background, kalman = cv2.createCLAHE(), cv2.createBackgroundSubtractorMOG2(), cv2.KalmanFilter(2, 1)
 # %%

@@ -1,4 +1,4 @@
-"""The one rule for what ties a kernel to its process. Pins, notes and the status follow from it.
+"""The one rule for what ties a kernel to its process. Pins and the status follow from it.
 
 A name ties the kernel if this process has a part of its value that no other process would get.
 """

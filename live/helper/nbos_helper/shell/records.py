@@ -44,7 +44,7 @@ from ..process.untested import find_untested, untested_libraries
 from ..gpu.cards import CARDS
 from ..gpu.copies import Copies
 from ..gpu.parking import Parking, why_not_park
-from .told import NAMES_SHOWN, Told, note_pins
+from .told import NAMES_SHOWN, Told, note_remarks
 from ..buffers.tracker import BufferTracker
 from ..verify.failures import failed_units, remaining_failures, take_notes
 
@@ -101,7 +101,7 @@ def capture_delta(reached, copies, goes_on=False, limit=None):
     # The cause may pass, so the next idle check must try again.
     HELPER.verified &= not Problems.unsaved
     pins = find_pins(delta['unreplicated'], running)
-    note_pins(pins, REGISTRY.remarks)
+    note_remarks(REGISTRY.remarks)
     failures = remaining_failures(HELPER.shell.user_ns, REGISTRY)
     if HELPER.cell is not None:
         note_problems(HELPER.cell)
