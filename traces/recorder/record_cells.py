@@ -21,6 +21,8 @@ def _nbos_record_cells() -> None:
     HEARTBEAT_S = 300
     # A longer cell may use a GPU without allocating, as when it replays a CUDA graph.
     SHORT_CELL_S = 10
+    # A CUDA context without tensors takes less than this.
+    CONTEXT_BYTES = 1 << 30
     MOST_BYTES = 100_000_000
     QUERY = ["--query-compute-apps=pid,gpu_uuid,used_memory", "--format=csv,noheader,nounits"]
 
@@ -41,19 +43,33 @@ def _nbos_record_cells() -> None:
             return False
         return pid == os.getpid()
 
+    def gpus_in_use(listed: "dict[bytes, int | None]") -> "dict[bytes, int]":
+        """Of the GPUs on which the driver lists one process, those that the process works on.
+
+        Libraries leave empty contexts on other GPUs, and some drivers list a process on every GPU
+        with 0 MiB. A size is None where the driver cannot measure it.
+        """
+        sizes = {gpu: size or 0 for gpu, size in listed.items() if size != 0}
+        fullest = max(sizes, key=sizes.__getitem__, default=None)
+        return {gpu: size for gpu, size in sizes.items() if gpu == fullest or size > CONTEXT_BYTES}
+
     def driver_memory() -> "tuple[list[int], bool]":
         """The bytes on each GPU of the kernel and its children, and whether a child has any."""
         try:
             answer = subprocess.run(["nvidia-smi", *QUERY], capture_output=True, timeout=SAMPLE_S)
         except (OSError, subprocess.TimeoutExpired):
             return [], False
-        sizes, has_child = {}, False
+        processes: dict[int, dict[bytes, int | None]] = {}
         for row in (line.split(b", ") for line in answer.stdout.splitlines()):
             if len(row) == 3 and row[0].isdigit() and belongs_to_kernel(int(row[0])):
-                sizes[row[1]] = sizes.get(row[1], 0) + (
-                    int(row[2]) << 20 if row[2].isdigit() else 0
-                )
-                has_child = has_child or int(row[0]) != os.getpid()
+                size = int(row[2]) << 20 if row[2].isdigit() else None
+                processes.setdefault(int(row[0]), {})[row[1]] = size
+        sizes: dict[bytes, int] = {}
+        has_child = False
+        for pid, listed in processes.items():
+            for gpu, size in gpus_in_use(listed).items():
+                sizes[gpu] = sizes.get(gpu, 0) + size
+                has_child = has_child or pid != os.getpid()
         return list(sizes.values()), has_child
 
     class Cell:
