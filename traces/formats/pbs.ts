@@ -7,6 +7,8 @@ import type { JobFormat } from './jobs/known.ts';
 /** A line of the log: its time, the type of record, the job's id, and attributes. */
 const RECORD = /^\d\d\/\d\d\/\d{4} \d\d:\d\d:\d\d(?:\.\d+)?;(\w);([^;]*);(.*)/;
 const ATTRIBUTE = /(?:^| )([\w.]+)=("[^"]*"|'[^']*'|\S*)/g;
+const IMPLIED =
+  'jobs without exec_gpus are taken to have Resource_List.gpus for each of their Resource_List.procs';
 
 /**
  * Sums the GPUs of requests such as 2:ncpus=4:ngpus=1+1:ncpus=8, or Torque's 2:ppn=4:gpus=1. A part
@@ -21,6 +23,33 @@ function gpusIn(request: unknown): number {
     }, 0);
 }
 
+/** Counts the distinct GPUs in Torque's list of assigned GPUs, such as n1-gpu/0+n2-gpu/0-1,3. */
+function assignedGpus(list: unknown): number {
+  const parts = new Set(String(list ?? '').match(/[^+]+-gpu\/[\d,-]+/g));
+  const ranges = [...parts].flatMap((part) => part.slice(part.lastIndexOf('/') + 1).split(','));
+  return ranges.reduce((sum, range) => {
+    const [first = 0, last = first] = range.split('-').map(Number);
+    return sum + last - first + 1;
+  }, 0);
+}
+
+/** The GPUs that the record states in full: PBS's total, Torque's assignment, or a sum of chunks. */
+function statedGpus(job: Json): unknown {
+  const chunks = job['Resource_List.select'] ?? job['Resource_List.nodes'];
+  return job['Resource_List.ngpus'] ?? (assignedGpus(job['exec_gpus']) || gpusIn(chunks));
+}
+
+/**
+ * Torque's request -l procs=8,gpus=1:shared asks for a GPU for each processor. Returns the request
+ * as text if it is no number, for the table reader to refuse.
+ */
+function impliedGpus(job: Json): number | string {
+  const each = String(job['Resource_List.gpus'] ?? 0).split(':')[0]!;
+  const procs = String(job['Resource_List.procs'] ?? 1);
+  const gpus = Number(each) === 0 ? 0 : Number(each) * Number(procs);
+  return Number.isNaN(gpus) ? `procs=${procs},gpus=${each}` : gpus;
+}
+
 const COLUMNS: Readonly<Record<string, (job: Json) => unknown>> = {
   id: (job) => job['id'],
   user: (job) => job['user'],
@@ -28,8 +57,7 @@ const COLUMNS: Readonly<Record<string, (job: Json) => unknown>> = {
   start: (job) => job['start'],
   end: (job) => job['end'],
   ncpus: (job) => job['Resource_List.ncpus'],
-  ngpus: (job) =>
-    job['Resource_List.ngpus'] ?? gpusIn(job['Resource_List.select'] ?? job['Resource_List.nodes']),
+  ngpus: (job) => statedGpus(job) || impliedGpus(job),
 };
 
 const JOBS: JobFormat = {
@@ -62,7 +90,9 @@ async function read(context: ImportContext): Promise<Imported> {
     if (type !== 'E' && type !== 'R') return undefined;
     running.delete(id);
     const pairs = Array.from(text.matchAll(ATTRIBUTE), ([, name, value]) => [name, value]);
-    return { ...Object.fromEntries(pairs), id };
+    const job = { ...Object.fromEntries(pairs), id };
+    if (!statedGpus(job) && impliedGpus(job) !== 0) notes.add('gpus-implied', IMPLIED, where);
+    return job;
   };
   const members = Object.values(COLUMNS);
   const imported = await importJobs(context, JOBS, {
