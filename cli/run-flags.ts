@@ -3,7 +3,7 @@ import { suggestion } from '../core/config/suggest.ts';
 import { NbosError } from '../core/errors.ts';
 import { DEFAULT_REPORTS, REPORTS, type ReportName } from '../core/record/columns.ts';
 import { IDEAL } from '../sim/chance/ideal.ts';
-import { modelsOf, SCENARIOS, type ScenarioName } from '../sim/scenarios.ts';
+import { modelsOf, SCENARIOS, type ScenarioName, withSizesAsGiven } from '../sim/scenarios.ts';
 import {
   type Arguments,
   amount,
@@ -34,7 +34,7 @@ export const RUN_FLAGS: OptionTable = {
     'paper: the defaults; cloud: 5 min to boot, 5 GB models; lab: fixed hosts, 5 GB models',
     { choices: Object.keys(SCENARIOS) },
   ),
-  'model-gb': amount('model-gb', 0.001, "size of every notebook's model, GB"),
+  'model-gb': amount('model-gb', 0.001, "size of every notebook's model, GB, whatever the trace says"),
   config: word('JSON file of options'),
   set: { type: 'array', string: true, requiresArg: true, describe: 'options as key=value …' },
   reports: word('reports to write, such as summary,sessions; default all but events'),
@@ -68,7 +68,7 @@ export async function configLayers(given: Arguments): Promise<PartialConfig[]> {
     ...(file === undefined ? [] : [readConfigFile(file)]),
     parseSettings(wordsOf(given, 'set')),
     parseConfig(flags, 'the command line'),
-  ];
+  ].map(withSizesAsGiven);
 }
 
 /**

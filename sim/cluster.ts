@@ -80,7 +80,7 @@ export class SimCluster {
     this.heap = heap;
     this.latencies = latencies;
     this.faults = faults;
-    this.traits = new SessionTraits(trace, latencies);
+    this.traits = new SessionTraits(trace, latencies, config);
     this.cards = new GpuCosts(config, trace.sessions.count, latencies, this.traits);
     this.workDone = new Float64Array(trace.sessions.count);
     this.lastCell = new Int32Array(trace.sessions.count).fill(-1);
@@ -158,7 +158,7 @@ export class SimCluster {
   private reclaimAt(session: number, idleAt: number): number {
     if (!this.config.reclaimKeepsState || this.isUnsaved[session] === 0) return idleAt;
     const cell = this.lastCell[session]!;
-    const copiedAt = idleAt + this.latencies.deviceUnloadMs(this.traits.model(session, cell));
+    const copiedAt = idleAt + this.latencies.deviceUnloadMs(this.traits.modelMb(session, cell));
     const writtenAt = copiedAt + this.writeMs({ session, cell, attempt: 0 }, copiedAt);
     this.checkpointedAt[session] = writtenAt;
     return writtenAt;
@@ -166,7 +166,11 @@ export class SimCluster {
 
   private provision({ host }: ProvisionHost, now: number): void {
     const fails = this.faults.scaleOutFails(host, now);
-    const at = now + this.latencies.hostStartMs(host);
+    // A fixed cluster is up when the trace begins. If its hosts booted one after another, the first
+    // would get every notebook that is open by then.
+    const { fixed, schedulerRevision } = this.config;
+    const isUp = fixed && now === 0 && schedulerRevision >= 3;
+    const at = isUp ? now : now + this.latencies.hostStartMs(host);
     this.push(at, fails ? KIND.hostFailed : KIND.hostUp, host);
   }
 
@@ -280,11 +284,11 @@ export class SimCluster {
       run.deviceUnloadMs = this.cards.unloadMs(run);
       return;
     }
-    const model = this.traits.model(effect.session, effect.cell);
+    const modelMb = this.traits.modelMb(effect.session, effect.cell);
     run.deviceLoadMs =
-      effect.loadDevice && effect.gpuMillis > 0 ? this.latencies.deviceLoadMs(model) : 0;
+      effect.loadDevice && effect.gpuMillis > 0 ? this.latencies.deviceLoadMs(modelMb) : 0;
     run.deviceUnloadMs =
-      effect.unloadDevice && effect.gpuMillis > 0 ? this.latencies.deviceUnloadMs(model) : 0;
+      effect.unloadDevice && effect.gpuMillis > 0 ? this.latencies.deviceUnloadMs(modelMb) : 0;
   }
 
   private yields(effect: Execute): boolean {

@@ -60,10 +60,10 @@ export class GpuCosts {
     if (start === 'restored' && isCurrent) return Math.round(ms);
     let ownMs = this.untilSavedMs(session, now);
     if (start === 'rebuilt') ownMs += config.processEndMs + config.rebuildMs;
-    const model = this.#traits.model(session, cell);
+    const modelMb = this.#traits.modelMb(session, cell);
     const startedMs = start === 'kept' || start === 'restored' ? config.deviceStartMs : 0;
     const readMs = (1000 * this.#modelMb(session)) / config.stateLoadMbPerS;
-    const loadMs = readMs + this.#latencies.deviceLoadMs(model) - startedMs;
+    const loadMs = readMs + this.#latencies.deviceLoadMs(modelMb) - startedMs;
     return Math.round(Math.max(ms, ownMs) + Math.max(0, loadMs));
   }
 
@@ -82,7 +82,7 @@ export class GpuCosts {
 
   /** GPU memory that a running cell uses: the size of its model, excluding CUDA contexts. */
   runningMb({ session, cell }: Run): number {
-    return this.#latencies.modelMb(this.#traits.model(session, cell));
+    return this.#traits.modelMb(session, cell);
   }
 
   suspendMs(run: Run): number {
@@ -119,7 +119,7 @@ export class GpuCosts {
    * Time to copy the model off the GPU after a cell, in order to save it; 0 if saving is put off.
    */
   unloadMs({ session, cell, workMs }: Run): number {
-    const copyMs = this.#latencies.deviceUnloadMs(this.#traits.model(session, cell));
+    const copyMs = this.#latencies.deviceUnloadMs(this.#traits.modelMb(session, cell));
     return this.#savesAfter(session, cell, workMs, copyMs) ? copyMs : 0;
   }
 
@@ -150,7 +150,7 @@ export class GpuCosts {
 
   #modelMb(session: number): number {
     const cell = this.#cell[session]!;
-    return cell === -1 ? 0 : this.#latencies.modelMb(this.#traits.model(session, cell));
+    return cell === -1 ? 0 : this.#traits.modelMb(session, cell);
   }
 
   #copyMs(session: number): number {

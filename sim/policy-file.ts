@@ -13,6 +13,7 @@ import { type Policy, SHAPES } from '../core/policies/policy.ts';
 import { checkConfig, parseConfig } from '../traces/files/config.ts';
 import { noteForesight } from './foresight.ts';
 import { guardPolicy } from './policy-guard.ts';
+import { withSizesAsGiven } from './scenarios.ts';
 import { throwSite } from './policy-stack.ts';
 
 /** A loaded policy, with the path and hash of its source file if it is not built in. */
@@ -63,10 +64,11 @@ function isPath(word: string): boolean {
 
 /**
  * Builds and validates a run's configuration. The policy's defaults override the global defaults,
- * and `layers` override both. On fewer hosts than the policy's replicas, the default is one
+ * and the `given` layers override both. On fewer hosts than the policy's replicas, the default is one
  * replica, as in a live system.
  */
-export function configFor(policy: Policy, ...layers: readonly PartialConfig[]): Config {
+export function configFor(policy: Policy, ...given: readonly PartialConfig[]): Config {
+  const layers = given.map(withSizesAsGiven);
   const usual = resolveConfig(policy.defaults, ...layers);
   const isCramped = policy.container === 'session' && usual.replicas > usual.hosts;
   const config = isCramped ? resolveConfig(policy.defaults, { replicas: 1 }, ...layers) : usual;

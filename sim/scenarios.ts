@@ -3,15 +3,26 @@ import type { PartialConfig } from '../core/config/options.ts';
 /** Options that give every notebook a model of `gb` gigabytes, and no other large state. */
 export function modelsOf(gb: number): PartialConfig {
   const mb = 1000 * gb;
-  return { modelSizesMb: { model: mb }, stateMedianMb: mb, stateSigma: 0 };
+  return { modelSizesMb: { model: mb }, stateMedianMb: mb, stateSigma: 0, modelSizesFrom: 'options' };
+}
+
+/** The same as `modelsOf`, but only for notebooks whose size the trace does not give. */
+export function assumedModelsOf(gb: number): PartialConfig {
+  return { ...modelsOf(gb), modelSizesFrom: 'trace' };
+}
+
+/** Lets model sizes in a user's options override those of the trace, unless they say otherwise. */
+export function withSizesAsGiven(layer: PartialConfig): PartialConfig {
+  if (layer.modelSizesMb === undefined || layer.modelSizesFrom !== undefined) return layer;
+  return { ...layer, modelSizesFrom: 'options' };
 }
 
 /** Named sets of the assumptions on which a comparison of policies depends most. */
 export const SCENARIOS = {
   /** the options' defaults: hosts boot in 15 s, and models are small */
   paper: {},
-  cloud: { hostStartMeanMs: 300_000, hostStartSdMs: 30_000, ...modelsOf(5) },
-  lab: { fixed: true, ...modelsOf(5) },
+  cloud: { hostStartMeanMs: 300_000, hostStartSdMs: 30_000, ...assumedModelsOf(5) },
+  lab: { fixed: true, ...assumedModelsOf(5) },
 } as const satisfies Record<string, PartialConfig>;
 
 export type ScenarioName = keyof typeof SCENARIOS;

@@ -43,7 +43,7 @@ import { configLayers, reportsAsked } from '../run-flags.ts';
 import { briefText, comparisonText, cullingHint, demoText } from '../text/compare.ts';
 import { startProgress } from '../text/progress.ts';
 import { printImportNotes, withReadingBar } from '../trace/actions.ts';
-import { warnOfModelSize } from '../trace/model-size.ts';
+import { noteModelSizes, warnOfModelSize } from '../trace/model-size.ts';
 import { ampleHosts, siteConfig, siteNote } from '../trace/site.ts';
 import { loadSource, sourceOf } from '../trace/source.ts';
 import { runDemo } from './demo.ts';
@@ -63,7 +63,8 @@ export async function comparePolicies(given: Arguments): Promise<void> {
   const chosen: PartialConfig = Object.assign({}, recordedOn, ...layers);
   const config = { ...siteConfig(site, chosen) };
   if (site !== undefined && !chosen.hostTypes) Object.assign(config, ampleHosts(config, trace));
-  if (site !== undefined) printNote(given, `note: ${siteNote(site, chosen)}`);
+  if (site !== undefined) printNote(given, `note: ${siteNote(site)}`);
+  noteModelSizes(given, layers, { trace, site });
   warnOfModelSize(given, layers, site);
   const replicas = chosen.replicas ?? Math.max(...(await Promise.all(policies.map(replicasOf))));
   if (site !== undefined && chosen.hosts === undefined && config.hosts! < replicas) {

@@ -25,7 +25,7 @@ import { configLayers, reportsAsked } from '../run-flags.ts';
 import { startProgress } from '../text/progress.ts';
 import { summaryText } from '../text/summary.ts';
 import { printImportNotes } from '../trace/actions.ts';
-import { warnOfModelSize } from '../trace/model-size.ts';
+import { medianModels, noteModelSizes, warnOfModelSize } from '../trace/model-size.ts';
 import { loadSource, sourceOf } from '../trace/source.ts';
 import { explainRun } from './explain.ts';
 import type { Explanation } from './explanation.ts';
@@ -38,6 +38,7 @@ export async function simulateOne(given: Arguments): Promise<void> {
   configFor(named, ...layers);
   const source = sourceOf(given, demandedText(given, 'trace'));
   const { trace, notes, recordedOn, site } = await loadSource(given, source);
+  noteModelSizes(given, layers, { trace, site });
   warnOfModelSize(given, layers, site);
   // Print only the trace importer's general notes here. Notes with a `share` (the fraction of the
   // trace's work that they affect) are printed later, above the summary table.
@@ -48,7 +49,7 @@ export async function simulateOne(given: Arguments): Promise<void> {
   const policy = name === AUTO.name ? autoPolicy(recordedOn, ...layers) : named;
   if (name === AUTO.name) printNote(given, `note: ${autoText(policy.name)}`);
   // Default to the hosts on which the trace was recorded.
-  const config = configFor(policy, recordedOn, ...layers);
+  const config = configFor(policy, recordedOn, medianModels(site), ...layers);
   const repeated: RunSource = {
     trace: source,
     seed: config.seed,

@@ -19,7 +19,6 @@ import { fitToCluster } from '../../sim/fit.ts';
 import { resolvePolicy } from '../../sim/policy-file.ts';
 import { SCENARIOS } from '../../sim/scenarios.ts';
 import { makeFolder, writeWholeFile } from '../../traces/files/output.ts';
-import { shortNumber } from '../../traces/files/text-table.ts';
 import type { Site } from '../../traces/formats/site.ts';
 import { NoteList, noteText, workOf } from '../../traces/native/notes.ts';
 import type { Trace } from '../../traces/native/trace.ts';
@@ -35,7 +34,7 @@ import {
 } from '../arguments.ts';
 import { configLayers } from '../run-flags.ts';
 import { startProgress } from '../text/progress.ts';
-import { modelSizeWarning } from '../trace/model-size.ts';
+import { modelSizeText, modelSizeWarning } from '../trace/model-size.ts';
 import { ampleHosts, serversText, siteConfig } from '../trace/site.ts';
 import { loadSource, type SourcedTrace, sourceOf } from '../trace/source.ts';
 
@@ -132,7 +131,7 @@ function demandHosts({ hosts, gpusPerHost, hostTypes }: PartialConfig): number {
   throw new NbosError(
     'usage',
     'plan: the files do not say how many servers and GPUs the site has',
-    'Add --hosts and --gpus-per-host, or --gpu-metrics with the labels Hostname and gpu.',
+    'Add --hosts and --gpus-per-host, or --gpu-metrics with the labels Hostname (or hostname) and gpu.',
   );
 }
 
@@ -189,8 +188,6 @@ function assumptionsOf(
     : ' Their cores and memory are taken to suffice for any work that fits their GPUs.';
   const floor =
     config.replicas > 1 ? ` A kernel's ${config.replicas} replicas need as many servers.` : '';
-  const sizes = Object.values(config.modelSizesMb).map((mb) => shortNumber(mb / 1000));
-  const measured = site?.modelMb === undefined ? 'a guess' : 'the median of peak GPU memory';
   const sampling =
     site?.intervalMs &&
     ` A cell is a run of busy samples, taken every ${formatDuration(site.intervalMs)}; shorter cells are missed or merged.`;
@@ -198,7 +195,7 @@ function assumptionsOf(
     `The target: ${goal} (--target), in each of ${counted(seeds, 'simulation')}. ${LOCK_OUT_TEXT} The tables show the worst values.`,
     `You have ${serversText(servers)}, ${origin}.${mixed}${cores} No server is set aside for failures.${floor}`,
     `The record is taken to be typical: ${counted(trace.sessions.count, 'session')} with ${counted(trace.cells.count, 'cell')}.${sampling || ''}`,
-    `Models take ${sizes.join(', ')} GB (${chosen.modelSizesMb ? 'as given' : measured}). Storage reads ${config.storeReadMbPerS} MB/s and writes ${config.storeWriteMbPerS} MB/s. The times to free a GPU are estimates.`,
+    `Models take ${modelSizeText(trace, config, site)}. Storage reads ${config.storeReadMbPerS} MB/s and writes ${config.storeWriteMbPerS} MB/s. The times to free a GPU are estimates.`,
     `Where idle notebooks are stopped, that happens after ${formatDuration(config.reclaimAfterMs)}. The time to compute lost variables again is not counted.`,
     'Further users work like the recorded ones, on the same days and up to two hours earlier or later. They may add two hours a week to the wait of the worst-off user.',
   ];
@@ -222,9 +219,11 @@ function doubtsOf(
     doubts.push(
       'the time for which GPUs were busy is assumed, not measured. A real site can measure it with --gpu-metrics or nbos trace recorder.',
     );
-  if (site?.modelMb === undefined && chosen.modelSizesMb === undefined)
+  if (trace.sessions.gpuMemoryMb === undefined && chosen.modelSizesMb === undefined)
     doubts.push(
-      'the size of your models is a guess. Give it with --model-gb, or append a query for DCGM_FI_DEV_FB_USED to the metrics.',
+      site?.modelMb === undefined
+        ? 'the size of your models is a guess. Give it with --model-gb, or measure it with nbos trace recorder or a query for DCGM_FI_DEV_FB_USED in the metrics.'
+        : 'every notebook is given the median model, so a few large ones are missed. If an earlier release imported this trace, import it again.',
     );
   if (site?.hasUnassigned === false && chosen.hosts === undefined)
     doubts.push(

@@ -14,6 +14,7 @@ import type { RunSource } from '../../experiments/run/execute.ts';
 import { Engine } from '../../sim/engine.ts';
 import { fitToCluster } from '../../sim/fit.ts';
 import { configFor, resolvePolicy } from '../../sim/policy-file.ts';
+import { withoutGpuMemory } from '../../traces/native/gpu-memory.ts';
 import { NoteList } from '../../traces/native/notes.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import { readRun } from '../../traces/runs/run-folder.ts';
@@ -48,8 +49,10 @@ export async function repeatable(
     if (hash !== source.policyHash) return `${source.policy} has changed since the run`;
     const config = configFor(policy, BEFORE_THESE_OPTIONS, record['config'] as PartialConfig);
     what = 'trace cannot be read';
-    const { trace: whole } = await loadSource(given, spec, source);
-    if (whole.hash !== (record['trace'] as { hash?: string } | undefined)?.hash)
+    const { trace: loaded } = await loadSource(given, spec, source);
+    const traceHash = (record['trace'] as { hash?: string } | undefined)?.hash;
+    const whole = loaded.hash === traceHash ? loaded : withoutGpuMemory(loaded);
+    if (whole.hash !== traceHash)
       return `${'path' in spec ? spec.path : 'the synthetic trace'} is not the trace of the run`;
     // Drop or resize sessions that are too large for the cluster, as the original run did, so that
     // session indices match those of that run.

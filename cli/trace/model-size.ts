@@ -1,9 +1,44 @@
-import type { PartialConfig } from '../../core/config/options.ts';
+import { resolveConfig } from '../../core/config/config.ts';
+import type { Config, PartialConfig } from '../../core/config/options.ts';
+import { assumedModelsOf } from '../../sim/scenarios.ts';
+import { shortNumber } from '../../traces/files/text-table.ts';
 import type { Site } from '../../traces/formats/site.ts';
+import { gpuMemoryText, knownGpuMemory } from '../../traces/native/gpu-memory.ts';
+import type { Trace } from '../../traces/native/trace.ts';
 import { type Arguments, printNote } from '../arguments.ts';
 
 /** GPU memory assumed when neither metrics nor options give it: that of an A100 or H100. */
 const ASSUMED_GB = 80;
+
+/** Options that give the site's median size to the sessions whose own size was not measured. */
+export function medianModels(site: Site | undefined): PartialConfig {
+  return site?.modelMb === undefined ? {} : assumedModelsOf(site.modelMb / 1000);
+}
+
+/** Says which model sizes a run with `config` uses, and where they come from. */
+export function modelSizeText(trace: Trace, config: Config, site: Site | undefined): string {
+  const sizes = Object.values(config.modelSizesMb).map((mb) => shortNumber(mb / 1000));
+  const others = `${sizes.join(', ') || 0} GB`;
+  const traced = gpuMemoryText(trace);
+  if (config.modelSizesFrom === 'options')
+    return `${others} (as given${traced && `; the trace has ${traced}`})`;
+  const isMedian = sizes.join() === shortNumber((site?.modelMb ?? Number.NaN) / 1000);
+  const assumed = `${others} (${isMedian ? 'the median of peak GPU memory' : 'a guess'})`;
+  if (traced === '') return assumed;
+  const isComplete = knownGpuMemory(trace).length === trace.sessions.count;
+  return `${traced} (each session's own peak GPU memory)${isComplete ? '' : `, and ${assumed} in the others`}`;
+}
+
+/** Tells the user which model sizes are simulated, if the trace has any. */
+export function noteModelSizes(
+  given: Arguments,
+  layers: readonly PartialConfig[],
+  { trace, site }: { readonly trace: Trace; readonly site: Site | undefined },
+): void {
+  if (trace.sessions.gpuMemoryMb === undefined && site?.modelMb === undefined) return;
+  const config = resolveConfig(medianModels(site), ...layers);
+  printNote(given, `note: models take ${modelSizeText(trace, config, site)}`);
+}
 
 /**
  * Returns a warning if the configured model size exceeds a GPU's memory, else ''. The simulator

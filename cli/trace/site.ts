@@ -3,20 +3,20 @@ import { hostTypesOf, resolveConfig } from '../../core/config/config.ts';
 import type { PartialConfig } from '../../core/config/options.ts';
 import { counted } from '../../core/text.ts';
 import { serverOptions } from '../../experiments/capacity/site-plan.ts';
-import { modelsOf } from '../../sim/scenarios.ts';
 import type { Site } from '../../traces/formats/site.ts';
 import type { Trace } from '../../traces/native/trace.ts';
+import { medianModels } from './model-size.ts';
 
 /**
  * Simulator options derived from a site's GPU metrics, overridden by the user's options (`chosen`).
  */
 export function siteConfig(site: Site | undefined, chosen: PartialConfig): PartialConfig {
-  const { servers = [], modelMb } = site ?? {};
+  const { servers = [] } = site ?? {};
   const hasServers = servers.length > 0 && chosen.hostTypes === undefined;
   return {
     ...(servers.length > 0 && { hosts: servers.length }),
     ...(hasServers && chosen.gpusPerHost === undefined && serverOptions(servers, chosen)),
-    ...(modelMb !== undefined && modelsOf(modelMb / 1000)),
+    ...medianModels(site),
     ...chosen,
   };
 }
@@ -50,16 +50,7 @@ export function serversText(servers: readonly number[]): string {
   }).join(' and ');
 }
 
-/**
- * A note for the user on the servers and model sizes found in the site's GPU metrics, and on the
- * flags that override them.
- */
-export function siteNote({ servers, modelMb }: Site, chosen: PartialConfig): string {
-  const hosts = serversText(servers) || 'no server names';
-  const models = modelMb === undefined ? 'no model sizes' : `models of ${modelMb} MB`;
-  const unused =
-    modelMb !== undefined && chosen.modelSizesMb
-      ? ". This run uses your flags' or scenario's model size instead"
-      : '';
-  return `the metrics show ${hosts}, and ${models} (--hosts, --gpus-per-host and --model-gb set them)${unused}`;
+/** A note for the user on the servers found in the site's GPU metrics. */
+export function siteNote({ servers }: Site): string {
+  return `the metrics show ${serversText(servers) || 'no server names'} (--hosts and --gpus-per-host set them)`;
 }

@@ -29,6 +29,7 @@ export function resolveConfig(...layers: readonly PartialConfig[]): Config {
 export const BEFORE_THESE_OPTIONS: PartialConfig = {
   gpuMemory: 'reloaded',
   idleBufferHosts: 0,
+  modelSizesFrom: 'options',
   sharedLinks: false,
   schedulerRevision: 1,
 };

@@ -137,12 +137,12 @@ export const OPTIONS = {
       meaning: "options of the policy's own, one by one with `--set policyOptions.NAME=VALUE`",
     },
     schedulerRevision: {
-      default: 2,
+      default: 3,
       min: 1,
-      max: 2,
+      max: 3,
       source: 'code',
       meaning:
-        'rules by which cells choose replicas and GPUs; 1: those of 0.3.0, to repeat its runs',
+        'rules by which hosts start and cells choose replicas and GPUs; to repeat earlier runs, 1: those of 0.3.0, 2: those of 0.4.0',
     },
     seed: {
       default: 1,
@@ -699,6 +699,13 @@ export const OPTIONS = {
       unit: 'MB',
       source: 'guess',
       meaning: 'parameters of each model',
+    },
+    modelSizesFrom: {
+      default: 'trace',
+      choices: ['trace', 'options'],
+      source: 'code',
+      meaning:
+        "trace: a session's `gpu_memory_mb`, where the trace has it, is the size of its model and its large state; options: `modelSizesMb` and `stateMedianMb` hold for every session, which is the default where `modelSizesMb` is given",
     },
     datasetSizesMb: {
       default: {

@@ -35,7 +35,7 @@ export function findStudy(nameOrFile: string, options: StudyOptions = {}): Study
     throw new NbosError(
       'usage',
       `${nameOrFile}: --scenario belongs to the experiment frontier`,
-      'Leave it out.',
+      'Leave it out. An experiment file takes "scenario" as a field.',
     );
   const make = Object.hasOwn(STUDIES, nameOrFile) ? STUDIES[nameOrFile] : undefined;
   if (make !== undefined) {

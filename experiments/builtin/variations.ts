@@ -67,7 +67,9 @@ function variation(
   const plain =
     typeof value === 'boolean' ? (value ? 'on' : 'off') : side === 'low' ? '÷ 2' : '× 2';
   const setting = typeof value === 'number' ? grouped(value) : plain;
-  const config = { [option]: value } as PartialConfig;
+  // Vary only the assumed model sizes: those that a trace has measured are not in doubt.
+  const kept = option === 'modelSizesMb' && { modelSizesFrom: 'trace' };
+  const config = { [option]: value, ...kept } as PartialConfig;
   return [{ option, side, setting, config, label: `${option} ${plain}` }];
 }
 

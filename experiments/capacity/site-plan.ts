@@ -4,6 +4,7 @@ import type { Policy } from '../../core/policies/policy.ts';
 import { configFor } from '../../sim/policy-file.ts';
 import type { Summary } from '../../sim/record/summary.ts';
 import { simulate } from '../../sim/simulate.ts';
+import { scaleGpuMemory } from '../../traces/native/gpu-memory.ts';
 import { sessionsByUser, withMoreUsers } from '../../traces/native/population.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import { fewest } from './plan.ts';
@@ -138,13 +139,16 @@ function variationsOf(trial: Trial, users: number): [name: string, trial: Trial]
     ...trial,
     config: { ...trial.config, ...config },
   });
-  const models = (factor: number): Trial =>
-    changed({
+  const models = (factor: number): Trial => ({
+    ...changed({
+      modelSizesFrom: usual.modelSizesFrom,
       stateMedianMb: factor * usual.stateMedianMb,
       modelSizesMb: Object.fromEntries(
         Object.entries(usual.modelSizesMb).map(([name, mb]) => [name, factor * mb]),
       ),
-    });
+    }),
+    trace: scaleGpuMemory(trial.trace, factor),
+  });
   const slowStore = changed({
     storeReadMbPerS: usual.storeReadMbPerS / 4,
     storeWriteMbPerS: usual.storeWriteMbPerS / 4,

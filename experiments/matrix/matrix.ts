@@ -4,9 +4,10 @@ import { NbosError } from '../../core/errors.ts';
 import type { Policy } from '../../core/policies/policy.ts';
 import type { ReportName } from '../../core/record/columns.ts';
 import { IDEAL } from '../../sim/chance/ideal.ts';
+import { SCENARIOS, withSizesAsGiven } from '../../sim/scenarios.ts';
 import { parseConfig, readJson } from '../../traces/files/config.ts';
 import { MOST_RUNS } from './limits.ts';
-import { parseExperimentShape } from './schema.ts';
+import { type ExperimentShape, parseExperimentShape, parseScenario } from './schema.ts';
 import type { TraceSpec } from './trace-source.ts';
 
 /**
@@ -94,6 +95,8 @@ export function readExperiment(path: string): Matrix {
  */
 export function parseExperiment(value: unknown, where: string, base: string): Matrix {
   const shape = parseExperimentShape(value, where, base);
+  refuseMixedScenarios(shape, where);
+  const everywhere = shape.scenario && { scenario: shape.scenario };
   const seeds =
     typeof shape.seeds === 'number'
       ? Array.from({ length: shape.seeds }, (_, i) => i + 1)
@@ -109,7 +112,9 @@ export function parseExperiment(value: unknown, where: string, base: string): Ma
       `${where}: policies`,
     ),
     clusters: distinct(
-      shape.clusters.map((set, i) => optionSet(set, `${where}: clusters[${i}]`, true)),
+      shape.clusters.map((set, i) =>
+        optionSet({ ...everywhere, ...set }, `${where}: clusters[${i}]`, true),
+      ),
       `${where}: clusters`,
     ),
     options: distinct(
@@ -122,6 +127,22 @@ export function parseExperiment(value: unknown, where: string, base: string): Ma
   };
   pointCount([matrix]);
   return matrix;
+}
+
+/** A scenario sets only some options, so a second one on top of it would give a blend of both. */
+function refuseMixedScenarios(shape: ExperimentShape, where: string): void {
+  const names = (set: string | object): boolean => typeof set === 'object' && 'scenario' in set;
+  const places = [
+    shape.clusters.some(names) ? 'in clusters' : shape.scenario && 'for the whole file',
+    shape.policies.some(names) && 'in policies',
+    shape.options.some(names) && 'in options',
+  ].filter(Boolean);
+  if (places.length > 1)
+    throw new NbosError(
+      'experiment-invalid',
+      `${where}: scenario is given ${places.join(' and ')}, but a run has only one`,
+      'Give it in one of these places.',
+    );
 }
 
 /** Counts the runs of these experiment matrices. Throws `experiment-invalid` above MOST_RUNS. */
@@ -182,12 +203,15 @@ function policyEntry(entry: string | Record<string, unknown>, where: string): Po
 }
 
 /**
- * Validates a set of options. `"ideal": true` is short for the options that turn all latencies off.
+ * Validates a set of options. `"ideal": true` is short for the options that turn all latencies off,
+ * and `scenario` for those of a scenario. The set's other options override both.
  */
-function optionsOf({ ideal, ...rest }: Record<string, unknown>, where: string): PartialConfig {
+function optionsOf(set: Record<string, unknown>, where: string): PartialConfig {
+  const { ideal, scenario, ...rest } = set;
   if (ideal !== undefined && typeof ideal !== 'boolean')
     throw new NbosError('config-bad-value', `${where}: ideal: expected true or false`);
-  return { ...(ideal ? IDEAL : {}), ...parseConfig(rest, where) };
+  const assumed = SCENARIOS[parseScenario(scenario, where) ?? 'paper'];
+  return { ...assumed, ...(ideal ? IDEAL : {}), ...withSizesAsGiven(parseConfig(rest, where)) };
 }
 
 /** The label in reports of a policy given by name or path. */

@@ -3,6 +3,7 @@ import { z } from 'zod';
 import { parseDuration } from '../../core/config/duration.ts';
 import { nearestWord, suggestion } from '../../core/config/suggest.ts';
 import { NbosError } from '../../core/errors.ts';
+import { SCENARIOS, type ScenarioName } from '../../sim/scenarios.ts';
 import {
   IMPORT_OPTIONS,
   type ImportOption,
@@ -92,10 +93,14 @@ const POLICY = z.union([text, set.refine((s) => typeof s['policy'] === 'string')
   error: 'expected the name or the path of a policy, or { "policy": …, options … }',
 });
 
+const SCENARIO_NAMES = Object.keys(SCENARIOS) as ScenarioName[];
+const SCENARIO = z.enum(SCENARIO_NAMES, choices(SCENARIO_NAMES)).optional();
+
 const EXPERIMENT = z.strictObject({
   $schema: z.string().optional(),
   name: text.regex(/^[\w.-]+$/, 'expected letters, digits, dots, dashes and underscores'),
   description: text.optional(),
+  scenario: SCENARIO,
   traces: z.array(z.unknown(), 'expected a list of traces').min(1, 'expected at least one trace'),
   policies: z.array(POLICY, 'expected a list of policies').min(1, 'expected at least one policy'),
   clusters: z.array(set, 'expected a list of clusters').min(1).default([{}]),
@@ -130,6 +135,11 @@ export function parseExperimentShape(value: unknown, where: string, base: string
   if (Array.isArray(seeds) && new Set(seeds).size < seeds.length)
     throw new NbosError('experiment-invalid', `${where}: seeds: one is listed twice`);
   return { ...shape, policies, traces: traces as ExperimentShape['traces'] };
+}
+
+/** Validates the member `scenario` of a set of options. */
+export function parseScenario(value: unknown, where: string): ScenarioName | undefined {
+  return check(SCENARIO, value, `${where}: scenario`);
 }
 
 function traceSpec(trace: unknown, where: string, base: string): object {

@@ -28,5 +28,6 @@ export const IDEAL: PartialConfig = {
   gpuMemory: 'reloaded',
   deviceStartMs: 0,
   modelSizesMb: {},
+  modelSizesFrom: 'options',
   datasetSizesMb: {},
 };

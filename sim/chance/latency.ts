@@ -36,7 +36,7 @@ const CATEGORIES: readonly Category[] = [
  * ordinal, 0). For a host or session it is the ordinal.
  */
 export class Latencies {
-  /** Model names. `modelOf` returns an index into this list, and `deviceLoadMs` takes one. */
+  /** Model names. `modelOf` returns an index into this list, and `modelMb` takes one. */
   readonly models: readonly string[];
   /** Data set names. `datasetOf` returns an index into this list. */
   readonly datasets: readonly string[];
@@ -317,19 +317,13 @@ export class Latencies {
     return model < 0 ? 0 : this.#modelMb[model]!;
   }
 
-  /**
-   * Time to start CUDA and copy the model's parameters to the GPU. A `model` of -1 means no model.
-   */
-  deviceLoadMs(model: number): number {
-    const mb = this.modelMb(model);
+  /** Time to start CUDA and copy a model of `mb` to the GPU. */
+  deviceLoadMs(mb: number): number {
     return Math.round(this.#options.deviceStartMs + mb / this.#options.hostToDeviceGbPerS);
   }
 
-  /**
-   * Time to copy the model's parameters from the GPU to the host; 0 if `model` is -1, meaning none.
-   */
-  deviceUnloadMs(model: number): number {
-    const mb = this.modelMb(model);
+  /** Time to copy a model of `mb` from the GPU to the host. */
+  deviceUnloadMs(mb: number): number {
     return Math.round(mb / this.#options.deviceToHostGbPerS);
   }
 }

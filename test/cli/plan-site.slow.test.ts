@@ -52,7 +52,7 @@ test('the plan takes servers and models from the metrics, and writes its page on
   const page = readFileSync(join(folder, 'plan', 'report.html'), 'utf8');
   assert.match(page, 'NotebookOS needs at least 3 servers instead of 4: a user waits');
   assert.match(page, 'Servers and waits are lower bounds');
-  assert.match(page, 'Models take 1 GB (the median');
+  assert.match(page, /Models take 1 GB in 1 of 4 sessions .*, and 1 GB \(the median/);
   await refuses(['plan', ...words], /--replace/);
 });
 

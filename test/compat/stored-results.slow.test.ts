@@ -6,6 +6,7 @@ import { REPORTS, type ReportName } from '../../core/record/columns.ts';
 import { loadTrace, readExperiment, readReport } from '../../experiments/index.ts';
 import { codeVersion } from '../../experiments/matrix/code-version.ts';
 import { FolderStore } from '../../experiments/store/store.ts';
+import { NATIVE_VERSION } from '../../traces/native/header.ts';
 import { readRun } from '../../traces/runs/run-folder.ts';
 import { refuses, works } from '../cli/here.ts';
 import { filesBelow } from '../cli/nbos.ts';
@@ -278,8 +279,9 @@ test('a file of a newer release is refused, whatever its format', async () => {
   for (const [file, line] of readers) {
     const text = textOf(cwd, file);
     const stored = JSON.parse(text);
-    writeFileSync(join(cwd, file), JSON.stringify({ ...stored, version: stored.version + 1 }));
-    const said = new RegExp(`^format-version: .*${file}: version ${stored.version + 1}; .*Update`);
+    const version = (file === 'trace/trace.json' ? NATIVE_VERSION : stored.version) + 1;
+    writeFileSync(join(cwd, file), JSON.stringify({ ...stored, version }));
+    const said = new RegExp(`^format-version: .*${file}: version ${version}; .*Update`);
     await refuses(line.split(' '), said, cwd);
     if (file === 'run/run.json')
       await rejects(() => readReport(join(cwd, 'run'), 'cells.csv'), 'format-version', /version 3/);

@@ -170,16 +170,16 @@ test('models and data sets of one’s own make a category of their own', () => {
   assert.is(l.datasetNamed('Pile'), 0);
   const bare = latencies({ modelSizesMb: {}, datasetSizesMb: {} });
   assert.equal([bare.modelOf(1), bare.datasetOf(1)], [-1, -1]);
-  assert.is(bare.deviceLoadMs(-1), 174);
-  assert.equal([bare.deviceUnloadMs(-1), bare.datasetDownloadMs(-1, 1, 1)], [0, 0]);
+  assert.is(bare.deviceLoadMs(bare.modelMb(-1)), 174);
+  assert.equal([bare.deviceUnloadMs(bare.modelMb(-1)), bare.datasetDownloadMs(-1, 1, 1)], [0, 0]);
   assert.is(latencies({ datasetSizesMb: {} }).datasetOf(3), -1);
 });
 
 test('device load is CUDA’s start and the parameters; data sets come at the store’s rate', () => {
   const l = latencies({ storeVariationPct: 0 });
-  assert.is(l.deviceLoadMs(l.modelNamed('ResNet-18')), 178);
-  assert.is(l.deviceLoadMs(l.modelNamed('GPT-2')), 223);
-  assert.is(l.deviceUnloadMs(l.modelNamed('GPT-2')), 44);
+  assert.is(l.deviceLoadMs(l.modelMb(l.modelNamed('ResNet-18'))), 178);
+  assert.is(l.deviceLoadMs(l.modelMb(l.modelNamed('GPT-2'))), 223);
+  assert.is(l.deviceUnloadMs(l.modelMb(l.modelNamed('GPT-2'))), 44);
   assert.is(l.datasetDownloadMs(l.datasetNamed('LibriSpeech'), 1, 1), 25_200);
 });
 
@@ -198,8 +198,8 @@ test('every time is a whole number of ms, and two instances agree', () => {
     x.stateReadMs(123_456_789, i, 1, 0),
     x.stateWriteMs(123_456_789, i, 1, 0),
     x.datasetDownloadMs(0, i, 1),
-    x.deviceLoadMs(i % 6),
-    x.deviceUnloadMs(i % 6),
+    x.deviceLoadMs(x.modelMb(i % 6)),
+    x.deviceUnloadMs(x.modelMb(i % 6)),
   ];
   const mine = Array.from({ length: 500 }, (_, i) => all(l, i));
   const theirs = Array.from({ length: 500 }, (_, i) => all(other, 499 - i)).reverse();
@@ -231,7 +231,7 @@ test('with every latency option at 0 nothing takes time', () => {
     l.prewarmedStartMs(1, 0, 0),
     l.hostStartMs(4),
     l.stateReadMs(l.stateBytes(1), 1, 2, 0),
-    l.deviceLoadMs(l.modelOf(1)),
+    l.deviceLoadMs(l.modelMb(l.modelOf(1))),
   ];
   assert.equal(times, Array(times.length).fill(0));
 });

@@ -263,9 +263,9 @@ test('trace.json that is not ours, newer or wrong is refused', async () => {
     ['3', 'file-corrupt', /is not an object/],
     ['{"format":"x"}', 'trace-bad-value', /"format" is "x"/],
     [
-      '{"format":"nbos-trace","version":2}',
+      '{"format":"nbos-trace","version":3}',
       'format-version',
-      /version 2; this program reads up to 1/,
+      /version 3; this program reads up to 2/,
     ],
     [
       '{"format":"nbos-trace","version":1,"time_unit":"s"}',

@@ -37,6 +37,23 @@ test('PBS: every run counts once, with the GPUs of all its chunks', async () => 
   assert.match(loaded.notes.find(({ code }) => code === 'jobs-unfinished')!.first, /20240304:9$/);
 });
 
+test('Torque: the assigned GPUs count, and failing those a GPU for each processor', async () => {
+  const requests = [
+    'procs=2 Resource_List.gpus=1 exec_gpus=n1-gpu/0+n1-gpu/1',
+    'nodes=1:gpus=1 exec_gpus=gpu-1-11-gpu/0-2,5+n2-gpu/0+n2-gpu/0',
+    'procs=8 Resource_List.gpus=1:shared',
+    'nodes=1:ppn=4 Resource_List.gpus=3',
+    'procs=4',
+  ];
+  const lines = requests.map((request, at) => record('E', `${at}`, 100 * (at + 1), request));
+  const loaded = await loadTrace(file('torque', lines));
+  assert.is(cellsOf(loaded).join(' '), '100,2 200,5 300,8 400,3 500,0');
+  const { count, first } = loaded.notes.find(({ code }) => code === 'gpus-implied')!;
+  assert.equal([count, first.endsWith('torque:3')], [2, true]);
+  const odd = file('odd', [record('E', '1', 100, 'gpus=many')]);
+  await refuses(() => loadTrace(odd), 'trace-bad-value', /odd:1/);
+});
+
 test('PBS: a line that is no record is refused with its place, or dropped', async () => {
   const path = file('torn', [record('E', '1', 100, 'ngpus=1'), '03/04/20']);
   await refuses(() => loadTrace(path), 'trace-bad-value', /torn:2: expected a PBS record/);
@@ -74,6 +91,36 @@ test('DCGM without pods: long pauses or free memory end a session, with or witho
   const memory = response('FB_USED', (minute) => (minute < 500 ? 1_000 : 2));
   const held = await loadTrace(file('both.json', [response('GPU_UTIL', busy), memory]));
   assert.equal([minutesOpen(held), held.site?.modelMb], [[500], 1_049]);
+});
+
+test('DCGM: each session has its own peak of GPU memory, with or without a log', async () => {
+  const mib = (minute: number) => (minute < 100 ? 9_000 : minute > 300 ? 1_000 : 2);
+  const metrics = (labels: object) =>
+    file('peaks.json', [response('GPU_UTIL', busy, labels), response('FB_USED', mib, labels)]);
+  const sizesOf = async (path: string, options = {}) =>
+    (await loadTrace(path, options)).trace.sessions.gpuMemoryMb;
+  assert.equal(await sizesOf(metrics({})), [9_437, 1_049]);
+  const events = ['00', '02', '06', '09'].map((hour, at) => ({
+    __timestamp__: `2024-03-04T${hour}:00:00Z`,
+    action: at % 2 === 0 ? 'start' : 'stop',
+    username: 'ann',
+  }));
+  const gpuMetrics = metrics({ pod: 'jupyter-ann' });
+  assert.equal(await sizesOf(file('twice.jsonl', events), { gpuMetrics }), [9_437, 1_049]);
+  const jobs = file('jobs.txt', [
+    'JobID|User|Submit|Start|End|Elapsed|AllocTRES',
+    '7|ann|2024-03-04T00:00:00|2024-03-04T00:00:00|2024-03-04T10:00:00|10:00:00|gres/gpu=2',
+  ]);
+  assert.equal(await sizesOf(jobs, { gpuMetrics: metrics({ hpc_job: '7' }) }), [9_437]);
+});
+
+test('DCGM: servers are told apart under each name of the host label', async () => {
+  for (const name of ['Hostname', 'hostname', 'exported_hostname']) {
+    const of = (host: string) =>
+      response('GPU_UTIL', busy, { Hostname: undefined, hostname: 'prometheus', [name]: host });
+    const { site, trace } = await loadTrace(file('hosts.json', [of('a'), of('b')]));
+    assert.equal([site?.servers, trace.cells.count], [[2, 2], 6], name);
+  }
 });
 
 test('DCGM with pods needs no log', async () => {

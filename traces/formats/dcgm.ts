@@ -1,13 +1,15 @@
 import { createHash } from 'node:crypto';
 import { NbosError } from '../../core/errors.ts';
+import { MAX_GPU_MEMORY_MB } from '../native/gpu-memory.ts';
 import { NameList } from '../native/interning.ts';
 import { type Json, memberAt } from '../tables/json.ts';
 import { streamJsonLists } from '../tables/json-stream.ts';
 import { badMember, MS_PER_S } from './fields.ts';
 import { migShare, noteGpuName } from './gpu-names.ts';
 import type { ImportContext } from './importer.ts';
+import { MemorySamples } from './memory-samples.ts';
 import { intervalOf, Samples } from './samples.ts';
-import { type Labels, type Site, SiteSurvey } from './site.ts';
+import { HOST_LABELS, hostnameOf, type Labels, type Site, SiteSurvey } from './site.ts';
 
 /** Reads GPU utilisation from the results of Prometheus range queries for DCGM's metrics. */
 
@@ -16,8 +18,8 @@ const METRIC = 'DCGM_FI_DEV_GPU_UTIL';
 const MIG_METRIC = 'DCGM_FI_PROF_GR_ENGINE_ACTIVE';
 /** GPU memory in use, in MiB. */
 const MEMORY_METRIC = 'DCGM_FI_DEV_FB_USED';
-const MOST_MIB = 1e7;
 const MB_PER_MIB = 1.048576;
+const MOST_MIB = Math.floor(MAX_GPU_MEMORY_MB / MB_PER_MIB);
 /**
  * A gap of more than this many sampling intervals between two GPU samples suggests a lost query or
  * an outage of the DCGM exporter.
@@ -35,6 +37,7 @@ const GPU_LABELS = ['gpu', 'vgpu', 'GPU_I_ID', 'GPU_I_PROFILE'];
 /** GPU utilisation samples from NVIDIA's DCGM exporter, grouped by pod, user or job. */
 export interface Utilisation {
   readonly samples: Samples;
+  readonly memory: MemorySamples;
   /**
    * Names of the pods, users or jobs that held GPUs. `samples.pod` holds indexes into this list;
    * index 0 stands for a GPU that nobody held.
@@ -72,7 +75,6 @@ interface Device {
 export async function readUtilisation(
   context: ImportContext,
   ownerOf = podOf,
-  onMemory?: (owner: string, timeMs: number, mb: number) => void,
 ): Promise<Utilisation> {
   const { notes, options } = context;
   const path = options.gpuMetrics;
@@ -81,6 +83,7 @@ export async function readUtilisation(
   const gpus = new NameList('GPUs', MOST_NAMES);
   const devices = new Map<number, Device>();
   const survey = new SiteSurvey();
+  const memory = new MemorySamples();
   const onElement = (series: Json, position: number): void => {
     const label = (name: string): string => String(memberAt(series, ['metric', name]) ?? '');
     const where = `${path}: ${seriesName(label) || `series ${position + 1}`}`;
@@ -89,7 +92,7 @@ export async function readUtilisation(
       readValues(context, series['values'], where, MOST_MIB, (timeMs, mib) => {
         const mb = Math.round(mib * MB_PER_MIB);
         survey.addMemory(isUnassigned(name) ? '' : name, mb);
-        onMemory?.(name, timeMs, mb);
+        memory.add(name, timeMs, mb);
       });
       return;
     }
@@ -104,13 +107,13 @@ export async function readUtilisation(
       if (/gpu|(^|_)(mig|mps)(_|$)/i.test(name) && !GPU_LABELS.includes(name))
         noteGpuName(notes, 'label-ignored', name, where);
     const owner = owners.numberOf(ownerOf(label));
-    // `Hostname` may be the exporter's pod, whose name changes with each restart.
-    const identity = label('UUID') ? ['UUID'] : ['Hostname', 'gpu'];
-    const gpu = gpus.numberOf([...identity, 'GPU_I_ID', 'GPU_I_PROFILE'].map(label).join('/'));
+    // The host name may be the exporter's pod, whose name changes with each restart.
+    const identity = label('UUID') || `${hostnameOf(label)}/${label('gpu')}`;
+    const gpu = gpus.numberOf([identity, label('GPU_I_ID'), label('GPU_I_PROFILE')].join('/'));
     const slice = label('GPU_I_PROFILE') || (label('GPU_I_ID') && 'GPU_I_ID');
     const size = migShare(slice);
     if (slice !== '') noteGpuName(notes, size ? 'gpu-mig' : 'gpu-share-unknown', slice, where);
-    const isIdentified = Boolean(label('UUID') || (label('Hostname') && label('gpu')));
+    const isIdentified = Boolean(label('UUID') || (hostnameOf(label) && label('gpu')));
     const device = devices.get(gpu) ?? { size: size ?? 1, isIdentified, where, isMeasured: !slice };
     devices.set(gpu, device);
     const isRatio = label('__name__') === MIG_METRIC;
@@ -144,6 +147,7 @@ export async function readUtilisation(
     fromMs,
     site: { ...survey.facts(), hasUnassigned, spanMs, intervalMs },
     samples,
+    memory,
     owners: owners.names,
     orders,
     shares: sharesOf(context, samples, orders, devices),
@@ -157,7 +161,8 @@ export function podOf(label: Labels): string {
 
 /** A selector that finds the series in Prometheus; '' if it has no identifying label. */
 function seriesName(label: Labels): string {
-  const pairs = ['Hostname', label('gpu') ? 'gpu' : 'UUID', 'GPU_I_ID', 'hpc_job', ...OWNER_LABELS]
+  const gpu = label('gpu') ? 'gpu' : 'UUID';
+  const pairs = [...HOST_LABELS, gpu, 'GPU_I_ID', 'hpc_job', ...OWNER_LABELS]
     .filter((name) => label(name) !== '')
     .map((name) => `${name}=${JSON.stringify(label(name).slice(0, 80))}`);
   const metric = /^\w{0,80}/.exec(label('__name__'))![0];

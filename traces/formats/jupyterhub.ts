@@ -184,7 +184,7 @@ function addMeasured(
   use: Utilisation,
 ): Site {
   const { notes, options } = context;
-  const { samples, owners, orders, shares, fromMs, site } = use;
+  const { samples, memory, owners, orders, shares, fromMs, site } = use;
   const { intervalMs } = site;
   const time = samples.timeMs.data.subarray(0, samples.timeMs.length);
   const toMs = fromMs + site.spanMs;
@@ -200,7 +200,8 @@ function addMeasured(
         place,
       );
     if (startMs >= endMs) continue;
-    const order = orders[ownerOf(serverRun.user, serverRun.server) ?? -1] ?? new Uint32Array();
+    const owner = ownerOf(serverRun.user, serverRun.server) ?? -1;
+    const order = orders[owner] ?? new Uint32Array();
     const own = samples.between(order, startMs, endMs).filter((i) => isUsed[i] === 0);
     for (const i of own) isUsed[i] = 1;
     if (own.length === 0) {
@@ -221,7 +222,8 @@ function addMeasured(
         'servers with a gap in their samples, which is taken as idle',
         place,
       );
-    addSampledSession(builder, options, { samples, own, intervalMs, shares }, span);
+    const gpuMemoryMb = memory.peakMb(owners[owner]!, span);
+    addSampledSession(builder, options, { samples, own, intervalMs, shares }, { ...span, gpuMemoryMb });
   }
   if (builder.sessionCount === 0)
     throw new NbosError(

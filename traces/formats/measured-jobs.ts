@@ -44,7 +44,7 @@ export async function measureJobs(
 ): Promise<Imported> {
   const { notes, options, name, source, licence } = context;
   const use = await readUtilisation(context, idOf);
-  const { samples, owners, orders, shares, site } = use;
+  const { samples, memory, owners, orders, shares, site } = use;
   if (owners.every(isUnassigned)) return readWithoutLog(context, expected);
   const { intervalMs } = site;
   const time = samples.timeMs.data;
@@ -55,7 +55,8 @@ export async function measureJobs(
   for (const [job, id] of jobs.sessions.ids.entries()) {
     // Strip the attempt suffix (#2, #3 …): all attempts of a requeued job have one id in the
     // metrics.
-    const order = orderOf.get(id.replace(/#\d+$/, '')) ?? new Uint32Array();
+    const owner = id.replace(/#\d+$/, '');
+    const order = orderOf.get(owner) ?? new Uint32Array();
     const { gpuMillis } = jobs.shapes[jobs.sessions.shape[job]!]!;
     if (order.length === 0 && gpuMillis > 0) {
       notes.add('jobs-unmeasured', 'jobs without samples, weighed as if always busy', `"${id}"`);
@@ -71,7 +72,8 @@ export async function measureJobs(
         notes.add('metrics-gap', "gaps in a job's samples, taken as restarts", `"${id}"`);
       const [startMs, endMs] = [time[own[0]!]!, time[own.at(-1)!]! + intervalMs];
       const span = { id: part === 0 ? id : `${id}#${part + 1}`, user, startMs, endMs };
-      addSampledSession(builder, options, { samples, own, intervalMs, shares }, span);
+      const gpuMemoryMb = memory.peakMb(owner, span);
+      addSampledSession(builder, options, { samples, own, intervalMs, shares }, { ...span, gpuMemoryMb });
     }
     for (const i of order) isUsed[i] = 1;
   }

@@ -3,7 +3,7 @@ import { TraceBuilder } from '../native/build.ts';
 import { GAP_SAMPLES, isUnassigned, podOf, readUtilisation } from './dcgm.ts';
 import type { ImportContext, Imported, Importer } from './importer.ts';
 import { addSampledSession, splitAtGaps } from './samples.ts';
-import { type Labels, SiteSurvey } from './site.ts';
+import { hostnameOf, type Labels, SiteSurvey } from './site.ts';
 
 /** Prefix of the stand-in user for a GPU without labels. The space keeps it apart from pod names. */
 const NAMELESS = 'GPU ';
@@ -14,7 +14,7 @@ const LONGEST_PAUSE_MS = 2 * 3_600_000;
 
 function holderOf(label: Labels): string {
   if (!isUnassigned(podOf(label))) return podOf(label);
-  const gpu = label('UUID') || `${label('Hostname') || label('instance')}/${label('gpu')}`;
+  const gpu = label('UUID') || `${hostnameOf(label) || label('instance')}/${label('gpu')}`;
   return `${NAMELESS}${gpu} ${label('GPU_I_ID')}`.trimEnd();
 }
 
@@ -25,28 +25,24 @@ function holderOf(label: Labels): string {
 async function read(context: ImportContext): Promise<Imported> {
   const { path, notes, name, source, licence } = context;
   const options = { ...context.options, gpuMetrics: path };
-  const heldAt = new Map<string, Set<number>>();
   const inUse = new SiteSurvey();
-  const onMemory = (holder: string, timeMs: number, mb: number): void => {
-    if (!heldAt.has(holder)) heldAt.set(holder, new Set());
-    if (mb <= HELD_MB) return;
-    heldAt.get(holder)!.add(timeMs);
-    inUse.addMemory(holder, mb);
-  };
-  const use = await readUtilisation({ ...context, options }, holderOf, onMemory);
-  const { samples, owners, orders, shares, site } = use;
+  const use = await readUtilisation({ ...context, options }, holderOf);
+  const { samples, memory, owners, orders, shares, site } = use;
   const { intervalMs } = site;
   const time = samples.timeMs.data;
   const builder = new TraceBuilder();
   for (const [at, user] of owners.entries()) {
-    const [isNameless, held] = [user.startsWith(NAMELESS), heldAt.get(user)];
+    const isNameless = user.startsWith(NAMELESS);
+    const held = memory.timesAbove(user, HELD_MB);
+    if (held?.size) inUse.addMemory(user, memory.peakMb(user)!);
     const order = orders[at]!.filter(
       (i) => !isNameless || held?.has(time[i]!) || samples.value.data[i]! > options.rawThresholdPct,
     );
     const gapMs = Math.max(isNameless && !held ? LONGEST_PAUSE_MS : 0, GAP_SAMPLES * intervalMs);
     for (const [part, own] of splitAtGaps(order, time, gapMs).entries()) {
       const [startMs, endMs] = [time[own[0]!]!, time[own.at(-1)!]! + intervalMs];
-      const span = { id: `${user}#${part + 1}`, user, startMs, endMs };
+      const gpuMemoryMb = memory.peakMb(user, { startMs, endMs });
+      const span = { id: `${user}#${part + 1}`, user, startMs, endMs, gpuMemoryMb };
       addSampledSession(builder, options, { samples, own, intervalMs, shares }, span);
       if (isNameless) notes.add('sessions-assumed', assumption(held !== undefined), `"${span.id}"`);
     }

@@ -6,11 +6,13 @@ import { type Unescape, unescapeFor } from '../files/csv.ts';
 import { joinProgress, type OnProgress, readBytes } from '../files/input.ts';
 import { TraceBuilder } from '../native/build.ts';
 import { readColumnsFile } from '../native/columns.ts';
+import { MAX_GPU_MEMORY_MB } from '../native/gpu-memory.ts';
 import {
   CELLS_FILE,
   COLUMNS_FILE,
   DUE_COLUMN,
   type FileSum,
+  GPU_MEMORY_COLUMN,
   HEADER_FILE,
   JOB_COLUMN,
   NATIVE_CELL_COLUMNS,
@@ -122,7 +124,7 @@ export async function readNativeTables(
   const sums = [createHash('sha256'), createHash('sha256')] as const;
   const sessions = await readTable(
     sessionsPath,
-    { required: NATIVE_SESSION_COLUMNS },
+    { required: NATIVE_SESSION_COLUMNS, optional: [GPU_MEMORY_COLUMN] },
     (row) => readSession(row, builder, context.notes, plain),
     { onProgress: progress(sessionsPath), onBytes: (bytes) => sums[0].update(bytes), faults },
   );
@@ -176,7 +178,8 @@ function readSession(row: TableRow, builder: TraceBuilder, notes: NoteList, plai
   const shape = row.isEmpty(5) ? undefined : rowShape(row, 3, notes);
   const gpuType = plain(row.text(7));
   const user = plain(row.text(8));
-  builder.addSession({ id, startMs, endMs, gpuType, user, ...(shape ? { shape } : {}) });
+  const gpuMemoryMb = isGiven(row, 9) ? row.integer(9, 0, MAX_GPU_MEMORY_MB) : undefined;
+  builder.addSession({ id, startMs, endMs, gpuType, user, gpuMemoryMb, ...(shape ? { shape } : {}) });
 }
 
 /**

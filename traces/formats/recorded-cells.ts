@@ -1,6 +1,7 @@
 import { NbosError } from '../../core/errors.ts';
 import { vectorForGpus } from '../../core/state/resources.ts';
 import { TraceBuilder } from '../native/build.ts';
+import { MAX_GPU_MEMORY_MB } from '../native/gpu-memory.ts';
 import { readTable, type TableRow } from '../tables/table.ts';
 import { MOST_GPUS, MS_PER_S } from './fields.ts';
 import type { ImportContext, Imported, Importer } from './importer.ts';
@@ -10,7 +11,6 @@ import { SiteSurvey } from './site.ts';
 const VERSION = 1;
 const COLUMNS = 'nbos_cells user kernel cell start end gpu_use gpus gpu_mb'.split(' ');
 const MOST_SECONDS = 1e11;
-const MOST_MB = 1e7;
 
 interface Cell {
   readonly startMs: number;
@@ -41,7 +41,7 @@ async function readKernels(
     const endMs = Math.round(row.number(5, start, MOST_SECONDS) * MS_PER_S);
     if (!['yes', 'no', 'maybe'].includes(use)) row.fail(6, 'yes, no or maybe');
     const gpus = use === 'no' ? 0 : row.integer(7, 1, MOST_GPUS);
-    survey.addMemory(id, row.number(8, 0, MOST_MB));
+    survey.addMemory(id, row.number(8, 0, MAX_GPU_MEMORY_MB));
     const kernel = kernels.get(id) ?? { user, startMs, endMs, cells: new Map<number, Cell>() };
     kernels.set(id, kernel);
     kernel.startMs = Math.min(kernel.startMs, startMs);
@@ -65,7 +65,7 @@ async function read(context: ImportContext): Promise<Imported> {
       notes.add('kernels-without-gpus', 'left out: kernels that were seen on no GPU', `"${id}"`);
       continue;
     }
-    const session = builder.addSession({ id, ...span });
+    const session = builder.addSession({ id, ...span, gpuMemoryMb: survey.peakMbOf(id) });
     for (const { startMs, endMs, gpus, isUncertain } of cells.values()) {
       const [durationMs, shape] = [endMs - startMs, vectorForGpus(gpus * 1_000)];
       builder.addCell({ session, submitMs: startMs, durationMs, shape });

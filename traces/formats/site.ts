@@ -5,6 +5,16 @@ export type { Site };
 /** Looks up a label of one Prometheus time series by name; returns '' if the label is absent. */
 export type Labels = (name: string) => string;
 
+/**
+ * Labels that name a series' server, in order of preference. Newer DCGM exporters write `hostname`,
+ * which Prometheus renames to `exported_hostname` if it adds a label of that name itself.
+ */
+export const HOST_LABELS = ['Hostname', 'exported_hostname', 'hostname'];
+
+export function hostnameOf(label: Labels): string {
+  return HOST_LABELS.map(label).find(Boolean) ?? '';
+}
+
 /** Collects a cluster's server sizes, GPU models and GPU memory use from DCGM time series. */
 export class SiteSurvey {
   /**
@@ -16,7 +26,7 @@ export class SiteSurvey {
   readonly #peakMb = new Map<string, number>();
 
   addGpu(label: Labels): void {
-    const server = label('UUID') || label('gpu') ? label('Hostname') || label('instance') : '';
+    const server = label('UUID') || label('gpu') ? hostnameOf(label) || label('instance') : '';
     const gpu = label('UUID') || `${server}/${label('gpu')}`;
     // A server may appear under several names. Keep the name that sorts last, so that all its GPUs
     // get the same name whatever the order of the time series.
@@ -26,6 +36,12 @@ export class SiteSurvey {
 
   addMemory(owner: string, mb: number): void {
     if (owner !== '' && mb > (this.#peakMb.get(owner) ?? 0)) this.#peakMb.set(owner, mb);
+  }
+
+  /** The most memory that `owner` used on one GPU, in whole MB; undefined if none was measured. */
+  peakMbOf(owner: string): number | undefined {
+    const mb = this.#peakMb.get(owner);
+    return mb === undefined ? undefined : Math.ceil(mb);
   }
 
   facts(): Pick<Site, 'servers' | 'gpuModels' | 'modelMb'> {

@@ -1,3 +1,4 @@
+import { knownGpuMemory } from '../native/gpu-memory.ts';
 import {
   busyShares,
   dispersionOf,
@@ -99,6 +100,7 @@ export function describe(trace: Trace, cluster?: ClusterSize): Description {
     (_, s) => sessions.firstCell[s + 1]! - sessions.firstCell[s]!,
   );
   const lives = sessions.endMs.map((end, s) => end - sessions.startMs[s]!);
+  const memory = Float64Array.from(knownGpuMemory(trace));
   const over = [
     overTime('open sessions', 'sessions', open, 1, endMs),
     overTime('reserved GPUs', 'GPUs', reserved, 1000, endMs),
@@ -122,6 +124,7 @@ export function describe(trace: Trace, cluster?: ClusterSize): Description {
       ofValues('life of a session', 'h', lives, HOUR_MS),
       ofValues('busy share of a session', '', busyShares(trace), 1),
       ...over,
+      ...(memory.length > 0 ? [ofValues('GPU memory of a session', 'GB', memory, 1000)] : []),
     ],
     gpuShares: sharesOf(gpus),
     gpuChangeShare: gpuChangeShare(trace),

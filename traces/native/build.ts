@@ -3,7 +3,7 @@ import { maxOf, type ResourceVector, vectorForGpus } from '../../core/state/reso
 import { bytes, floats, RareColumn, shorts, words } from '../files/growable.ts';
 import { traceHash } from './columns.ts';
 import { NameList, Renumbering, SeenOnce, ShapeList } from './interning.ts';
-import type { Trace } from './trace.ts';
+import { type Trace, UNKNOWN_MB } from './trace.ts';
 import { validate } from './validate.ts';
 
 /** One notebook session, as passed to `TraceBuilder.addSession`. */
@@ -17,6 +17,8 @@ export interface SessionInput {
   readonly shape?: Readonly<ResourceVector>;
   readonly gpuType?: string;
   readonly user?: string;
+  /** the most memory that the session uses on one GPU, in whole MB */
+  readonly gpuMemoryMb?: number | undefined;
 }
 
 /** One execution of a notebook cell, as passed to `TraceBuilder.addCell`. */
@@ -104,6 +106,7 @@ export class TraceBuilder {
   readonly #sessionShape = words();
   readonly #gpuType = shorts();
   readonly #user = words();
+  readonly #gpuMemory = new RareColumn<number>(UNKNOWN_MB);
 
   readonly #session = words();
   readonly #submit = floats();
@@ -149,6 +152,7 @@ export class TraceBuilder {
     this.#sessionShape.push(s.shape ? this.#shapes.numberOf(s.shape) : UNKNOWN_SHAPE);
     this.#gpuType.push(this.#gpuTypes.numberOf(s.gpuType ?? ''));
     this.#user.push(this.#users.numberOf(s.user ?? ''));
+    this.#gpuMemory.set(handle, s.gpuMemoryMb);
     return handle;
   }
 
@@ -257,6 +261,7 @@ export class TraceBuilder {
       gpuType: this.#gpuType.take(order),
       user: this.#user.take(order),
       firstCell,
+      gpuMemoryMb: this.#gpuMemory.take(this.#ids.length, order),
     };
     const count = this.#submit.length;
     if (this.#state.length > 0) this.#fillState(count);

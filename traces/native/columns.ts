@@ -28,6 +28,7 @@ interface Header {
   readonly jobs?: readonly string[] | undefined;
   readonly priority?: readonly number[] | undefined;
   readonly dueInMs?: readonly number[] | undefined;
+  readonly gpuMemoryMb?: readonly number[] | undefined;
 }
 
 type Hashed = Omit<Trace, 'hash' | 'originMs'>;
@@ -46,6 +47,7 @@ function headerBytes(trace: Hashed): Buffer {
     jobs: trace.cells.jobs,
     priority: trace.cells.priority,
     dueInMs: trace.cells.dueInMs,
+    gpuMemoryMb: trace.sessions.gpuMemoryMb,
   };
   const text = Buffer.from(JSON.stringify(header));
   // Pad to a multiple of 8, so that Float64Array views can use the buffer without copying.
@@ -172,7 +174,7 @@ function view(path: string, buffer: ArrayBuffer): Omit<TraceColumns, 'hash'> {
     users: header.users,
     models: header.models,
     datasets: header.datasets,
-    sessions: { count: s, ids: header.ids, startMs, endMs, shape, gpuType, user, firstCell },
+    sessions: { count: s, ids: header.ids, startMs, endMs, shape, gpuType, user, firstCell, gpuMemoryMb: header.gpuMemoryMb },
     cells: {
       count: c,
       submitMs,

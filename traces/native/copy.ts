@@ -73,6 +73,7 @@ export class TraceCopy {
       endMs: change.endMs ?? sessions.endMs[s]!,
       gpuType: this.#trace.gpuTypes[sessions.gpuType[s]!]!,
       user: change.user ?? this.#trace.users[sessions.user[s]!]!,
+      gpuMemoryMb: sessions.gpuMemoryMb?.[s],
       ...((change.keepShape ?? all) ? { shape } : {}),
     });
     for (let c = from; c < to; c++) {

@@ -6,7 +6,11 @@ import { isSite, type Site } from './site.ts';
 import type { ImportNote } from './trace.ts';
 
 export const NATIVE_FORMAT = 'nbos-trace';
-export const NATIVE_VERSION = 1;
+/**
+ * Version 2 added GPU_MEMORY_COLUMN. A trace without that column is still written as version 1, so
+ * that earlier releases can read it.
+ */
+export const NATIVE_VERSION = 2;
 export const HEADER_FILE = 'trace.json';
 export const SESSIONS_FILE = 'sessions.csv';
 export const CELLS_FILE = 'cells.csv';
@@ -39,6 +43,8 @@ export const NATIVE_CELL_COLUMNS = [
   'state_bytes',
 ] as const;
 
+/** An optional column of sessions.csv: the most memory that the session uses on one GPU. */
+export const GPU_MEMORY_COLUMN = 'gpu_memory_mb';
 /** An optional column of cells.csv, present only if jobs have their own names. */
 export const JOB_COLUMN = 'job_id';
 /** An optional column of cells.csv, present only if some cell has a priority. */

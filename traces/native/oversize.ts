@@ -160,6 +160,7 @@ function copySession(trace: Trace, builder: TraceBuilder, { s, kept, clipped, sh
     endMs: sessions.endMs[s]!,
     gpuType: trace.gpuTypes[sessions.gpuType[s]!]!,
     user: trace.users[sessions.user[s]!]!,
+    gpuMemoryMb: sessions.gpuMemoryMb?.[s],
     ...(shape ? { shape } : {}),
   });
   for (const c of kept)

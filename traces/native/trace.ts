@@ -33,6 +33,9 @@ export interface Trace {
   readonly cells: CellColumns;
 }
 
+/** Stands in `SessionColumns.gpuMemoryMb` for a session whose GPU memory is unknown. */
+export const UNKNOWN_MB = -1;
+
 /** A trace's notebook sessions as parallel arrays, with one entry per session. */
 export interface SessionColumns {
   readonly count: number;
@@ -48,6 +51,11 @@ export interface SessionColumns {
   readonly user: Uint32Array;
   /** index of each session's first cell, plus a final entry with the total number of cells */
   readonly firstCell: Uint32Array;
+  /**
+   * The most memory, in MB, that each session uses on one GPU, or UNKNOWN_MB. Unlike the request's
+   * `vramMb`, it is what the session really takes. Undefined if it is unknown for every session.
+   */
+  readonly gpuMemoryMb?: readonly number[] | undefined;
 }
 
 /** A trace's cell executions as parallel arrays, with one entry per cell. */

@@ -16,6 +16,7 @@ import {
   COLUMNS_FILE,
   DUE_COLUMN,
   type FileSum,
+  GPU_MEMORY_COLUMN,
   HEADER_FILE,
   JOB_COLUMN,
   NATIVE_CELL_COLUMNS,
@@ -28,7 +29,7 @@ import {
 } from './header.ts';
 import { sortByTime } from './order.ts';
 import type { Site } from './site.ts';
-import type { ImportNote, Trace } from './trace.ts';
+import { type ImportNote, type Trace, UNKNOWN_MB } from './trace.ts';
 
 const MILLIS_PER_GPU = 1_000;
 const NO_UTILIZATION = 255;
@@ -55,10 +56,11 @@ export function writeNativeTrace(trace: Trace, path: string, options: WriteOptio
   const folder = temporaryName(target);
   try {
     makeFolder(folder);
+    const hasGpuMemory = trace.sessions.gpuMemoryMb !== undefined;
     const [sessions, inSessions] = writeTable(
       folder,
       SESSIONS_FILE,
-      NATIVE_SESSION_COLUMNS,
+      [...NATIVE_SESSION_COLUMNS, ...(hasGpuMemory ? [GPU_MEMORY_COLUMN] : [])],
       (csv) => writeSessions(trace, csv),
     );
     const { jobs, priority, dueInMs } = trace.cells;
@@ -71,7 +73,7 @@ export function writeNativeTrace(trace: Trace, path: string, options: WriteOptio
     writeColumns(trace, join(folder, COLUMNS_FILE));
     const header: NativeHeader = {
       format: NATIVE_FORMAT,
-      version: NATIVE_VERSION,
+      version: hasGpuMemory ? NATIVE_VERSION : 1,
       name: trace.name,
       source: trace.source,
       licence: trace.licence,
@@ -164,7 +166,7 @@ function writeTable(
 function writeSessions({ sessions, shapes, gpuTypes, users }: Trace, csv: CsvWriter): void {
   for (let s = 0; s < sessions.count; s++) {
     const shape = shapes[sessions.shape[s]!]!;
-    csv.row([
+    const row = [
       sessions.ids[s]!,
       sessions.startMs[s]!,
       sessions.endMs[s]!,
@@ -174,7 +176,10 @@ function writeSessions({ sessions, shapes, gpuTypes, users }: Trace, csv: CsvWri
       shape.vramMb,
       gpuTypes[sessions.gpuType[s]!]!,
       users[sessions.user[s]!]!,
-    ]);
+    ];
+    const mb = sessions.gpuMemoryMb?.[s];
+    if (mb !== undefined) row.push(mb === UNKNOWN_MB ? '' : mb);
+    csv.row(row);
   }
 }
 

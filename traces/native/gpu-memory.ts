@@ -1,0 +1,38 @@
+import { counted } from '../../core/text.ts';
+import { shortNumber } from '../files/text-table.ts';
+import { traceHash } from './columns.ts';
+import { type Trace, UNKNOWN_MB } from './trace.ts';
+
+/** Far more than any GPU has. A larger value in a file is probably in bytes. */
+export const MAX_GPU_MEMORY_MB = 1e7;
+
+/** The GPU memory of the sessions for which the trace gives it, in MB, smallest first. */
+export function knownGpuMemory({ sessions }: Trace): number[] {
+  return (sessions.gpuMemoryMb ?? []).filter((mb) => mb !== UNKNOWN_MB).sort((a, b) => a - b);
+}
+
+/** Describes the sizes that a trace gives: "0.5 to 14 GB in 17 sessions"; '' if it gives none. */
+export function gpuMemoryText(trace: Trace): string {
+  const known = knownGpuMemory(trace);
+  if (known.length === 0) return '';
+  const ends = new Set([known[0]!, known.at(-1)!].map((mb) => shortNumber(mb / 1000)));
+  const of = known.length < trace.sessions.count ? `${shortNumber(known.length)} of ` : '';
+  return `${[...ends].join(' to ')} GB in ${of}${counted(trace.sessions.count, 'session')}`;
+}
+
+/** The trace with each session's known GPU memory multiplied by `factor`. */
+export function scaleGpuMemory(trace: Trace, factor: number): Trace {
+  const scaled = (mb: number): number => (mb === UNKNOWN_MB ? mb : Math.round(factor * mb));
+  return withGpuMemory(trace, trace.sessions.gpuMemoryMb?.map(scaled));
+}
+
+/** The trace as releases up to 0.4.0 imported it, without any session's GPU memory. */
+export function withoutGpuMemory(trace: Trace): Trace {
+  return withGpuMemory(trace, undefined);
+}
+
+function withGpuMemory(trace: Trace, gpuMemoryMb: readonly number[] | undefined): Trace {
+  if (trace.sessions.gpuMemoryMb === undefined) return trace;
+  const changed = { ...trace, sessions: { ...trace.sessions, gpuMemoryMb } };
+  return { ...changed, hash: traceHash(changed) };
+}
