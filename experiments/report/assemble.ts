@@ -11,6 +11,7 @@ import type { StudyFindings, Table } from './findings.ts';
 import type { Page } from './page.ts';
 import { removeListed, writeReportIndex } from './report-index.ts';
 import type { Study } from './study.ts';
+import { sweptOptions, withSweptOptions } from './swept-options.ts';
 
 /**
  * Writes results.csv (one row per run, in matrix order), the experiment's tables as CSV, the
@@ -27,7 +28,7 @@ export function writeAssembled(
   const { tables, figures, verdicts = [], remarks, finding } = findings;
   const files = [writeResults(join(out, 'results.csv'), rows)];
   for (const table of tables.filter(({ isForPeople }) => !isForPeople)) {
-    const inFile = withDeprecatedCells(table, rows);
+    const inFile = withSweptOptions(withDeprecatedCells(table, rows), rows);
     files.push(writeCsv(join(out, `${table.name}.csv`), inFile.columns, inFile.rows));
   }
   const page: Page = {
@@ -57,9 +58,15 @@ function writeResults(path: string, rows: readonly ResultRow[]): string {
   const columns = columnsInFile('summary.csv')
     .map(({ name }) => name)
     .filter((name) => name !== 'seed');
+  const swept = sweptOptions(rows);
   return writeCsv(
     path,
-    ['run', ...PARAMETER_COLUMNS, ...columns],
-    rows.map((row) => [row.key, ...parametersOf(row), ...columns.map((name) => row.summary[name])]),
+    ['run', ...PARAMETER_COLUMNS, ...columns, ...swept.map(({ column }) => column)],
+    rows.map((row) => [
+      row.key,
+      ...parametersOf(row),
+      ...columns.map((name) => row.summary[name]),
+      ...swept.map((option) => option.valueIn(row)),
+    ]),
   );
 }
