@@ -121,7 +121,9 @@ function addStep(program: Program): void {
 }
 
 const SITE_FLAGS = {
-  trace: word("a site's log, from which to write one page on the servers that it needs"),
+  trace: word(
+    "a site's log or a folder of notebooks, from which to write one page on the servers that it needs",
+  ),
   out: word('with --trace: folder for report.html and plan.json'),
   replace: flag('overwrite an earlier report in that folder'),
   ...TRACE_FLAGS,

@@ -111,7 +111,7 @@ function textIn(path: string): string {
   throw new NbosError(
     'file-not-found',
     `${path} has neither a journal nor a run`,
-    'Name DATA/gateway/journal of a gateway, a run folder, or a file of GET /nbos/journal.',
+    'Name DATA/gateway/journal of a gateway, a run folder, or a file of GET /nbos/journal. For a trace or a folder of notebooks, use --trace.',
   );
 }
 

@@ -1,10 +1,11 @@
 import { createHash } from 'node:crypto';
 import { createReadStream, existsSync, readdirSync, statSync } from 'node:fs';
-import { join } from 'node:path';
+import { join, relative } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
 import type { OnProgress } from '../../traces/files/input.ts';
 import type { ImportOptions, TraceFormat } from '../../traces/formats/import-options.ts';
 import { type LoadedTrace, loadTrace } from '../../traces/formats/load.ts';
+import { findNotebooks, isNotebookName } from '../../traces/formats/notebooks/folder.ts';
 import {
   padSessions,
   resample,
@@ -145,16 +146,27 @@ const files = new Recent<LoadedTrace>(({ trace }) => trace);
 const changedTraces = new Recent<Trace>((trace) => trace);
 
 /**
- * Returns a fingerprint (inode, size, modification time) of a trace file, or of each file in a
- * trace folder. It is part of the cache key, so that an edited trace is loaded again.
+ * The files that an import of `path` may read: the file itself, or a folder's own CSV and JSON
+ * files and all notebooks below it.
+ */
+function inputsOf(path: string): string[] {
+  if (!statSync(path).isDirectory()) return [path];
+  const tables = readdirSync(path).filter((name) => /\.(csv|json)(\.gz)?$/.test(name));
+  return [...tables.sort().map((name) => join(path, name)), ...findNotebooks(path).paths];
+}
+
+/**
+ * Returns a fingerprint (inode, owner, size, modification time) of each file of a trace. It is part
+ * of the cache key, so that an edited trace is loaded again.
  */
 function stampOf(path: string): string {
   try {
-    const names = statSync(path).isDirectory() ? readdirSync(path) : [''];
-    const found = names.map((name) => statSync(join(path, name)));
+    const found = inputsOf(path).map((file) => statSync(file));
     // Fingerprint only regular files. A pipe's modification time changes while it is in use, which
     // would cause a cache miss, and a pipe cannot be read a second time.
-    return found.map((each) => each.isFile() && `${each.ino} ${each.size} ${each.mtimeMs}`).join();
+    return found
+      .map((each) => each.isFile() && `${each.ino} ${each.uid} ${each.size} ${each.mtimeMs}`)
+      .join();
   } catch {
     // Ignore a missing or unreadable path here: `loadTrace` reports that error afterwards.
     return '';
@@ -216,7 +228,8 @@ export async function traceIdentity(spec: TraceSpec): Promise<string> {
     identities.set(path, { stamp, content: contentHash(path) });
   const { content } = identities.get(path)!;
   const metrics = rest.import?.gpuMetrics ? await contentHash(rest.import.gpuMetrics) : undefined;
-  return canonicalJson({ content: await content, metrics, ...rest });
+  const nodes = rest.import?.nodes ? await contentHash(rest.import.nodes) : undefined;
+  return canonicalJson({ content: await content, metrics, nodes, ...rest });
 }
 
 function withoutLabel(spec: TraceSpec): TraceSpec {
@@ -224,9 +237,7 @@ function withoutLabel(spec: TraceSpec): TraceSpec {
   return rest;
 }
 
-/**
- * SHA-256 of a file, or of the names and contents of a folder's CSV and JSON files in name order.
- */
+/** SHA-256 of a file, or of the names and contents of a folder's files (see `inputsOf`). */
 async function contentHash(path: string): Promise<string> {
   if (!existsSync(path))
     throw new NbosError('file-not-found', `${path}: no such trace`, 'Check the path.');
@@ -235,10 +246,19 @@ async function contentHash(path: string): Promise<string> {
     await addFile(hash, path);
     return hash.digest('hex');
   }
-  const names = readdirSync(path).filter((name) => /\.(csv|json)(\.gz)?$/.test(name));
-  for (const name of names.sort()) {
-    hash.update(`${name}\0`);
-    await addFile(hash, join(path, name));
+  const owners: number[] = [];
+  for (const file of inputsOf(path)) {
+    hash.update(`${relative(path, file)}\0`);
+    if (!isNotebookName(file)) {
+      await addFile(hash, file);
+      continue;
+    }
+    // The importer tells users apart by the owners of their notebooks, and reports a file that
+    // cannot be read.
+    const { uid } = statSync(file);
+    if (!owners.includes(uid)) owners.push(uid);
+    hash.update(`${owners.indexOf(uid)}\0`);
+    await addFile(hash, file).catch(() => hash.update('unreadable'));
   }
   return hash.digest('hex');
 }

@@ -6,11 +6,13 @@ import { TRACE_FORMATS, type TraceFormat } from './import-options.ts';
 import { IMPORTERS } from './index.ts';
 import { isRow, proposeColumns } from './jobs/guess.ts';
 import { headOf, widest } from './jobs/headers.ts';
+import { findNotebooks, isNotebookName } from './notebooks/folder.ts';
 
 const LONGEST_SHOWN = 160;
 
 /**
- * Detects the format of a file or folder from its content, never from its name.
+ * Detects the format of a file or folder from its content. Only notebooks are also known by their
+ * names, so that a damaged one is reported as a notebook.
  * @throws NbosError format-unknown with the columns that the file has; file-not-found, file-corrupt
  */
 export async function detectFormat(path: string, jsonList = ''): Promise<TraceFormat> {
@@ -21,8 +23,10 @@ export async function detectFormat(path: string, jsonList = ''): Promise<TraceFo
       return existsSync(join(path, name)) || existsSync(join(path, `${name}.gz`));
     });
     if (found !== undefined) return found.format;
+    if (!hasTables(path) && findNotebooks(path).paths.length > 0) return 'notebooks';
     throw unknownFolder(path);
   }
+  if (isNotebookName(path)) return 'notebooks';
   const head = await headOf(path, { list: jsonList });
   const header = widest(head.headers);
   if (header === undefined)
@@ -44,8 +48,12 @@ export async function detectFormat(path: string, jsonList = ''): Promise<TraceFo
   );
 }
 
+function hasTables(folder: string): boolean {
+  return existsSync(join(folder, 'cells.csv')) && existsSync(join(folder, 'sessions.csv'));
+}
+
 function unknownFolder(path: string): NbosError {
-  if (existsSync(join(path, 'cells.csv')) && existsSync(join(path, 'sessions.csv')))
+  if (hasTables(path))
     return new NbosError(
       'format-unknown',
       `${path} holds cells.csv and sessions.csv, but neither trace.json nor run.json`,
@@ -53,7 +61,7 @@ function unknownFolder(path: string): NbosError {
     );
   return new NbosError(
     'format-unknown',
-    `${path}: a folder without trace.json, run.json or gpu.csv is not a trace`,
+    `${path}: a folder without trace.json, run.json, gpu.csv or notebooks is not a trace`,
     'Name a file in it.',
   );
 }

@@ -10,6 +10,7 @@ const OTHER_FORMATS = [
   'kubernetes',
   'jupyterhub',
   'recorder',
+  'notebooks',
   'dcgm',
   'pbs',
 ] as const;
@@ -123,6 +124,15 @@ export const IMPORT_OPTIONS = {
     of: 'jupyterhub without --gpu-metrics',
     meaning: "share of a server's time in which cells run; 0.25 is the median of AdobeTrace",
   },
+  gpuNotebooks: {
+    flag: 'gpu-notebooks',
+    type: 'choice',
+    default: 'auto',
+    choices: ['auto', 'all'],
+    of: 'notebooks',
+    meaning:
+      'which notebooks use a GPU; auto leaves out those whose settings and code show no sign of one',
+  },
   startPadMs: {
     flag: 'start-pad',
     type: 'integer',
@@ -130,7 +140,7 @@ export const IMPORT_OPTIONS = {
     default: 120_000,
     min: 0,
     max: YEAR_MS,
-    of: 'joined jobs, runs, cut sessions',
+    of: 'joined jobs, runs, notebooks, cut sessions',
     meaning: 'how long before its first cell a session opens, if the source does not say',
   },
   endPadMs: {
@@ -140,7 +150,7 @@ export const IMPORT_OPTIONS = {
     default: 0,
     min: 0,
     max: YEAR_MS,
-    of: 'joined jobs, runs, cut sessions',
+    of: 'joined jobs, runs, notebooks, cut sessions',
     meaning: 'how long after its last cell ends a session closes, if the source does not say',
   },
   splitGapHours: {
@@ -150,7 +160,8 @@ export const IMPORT_OPTIONS = {
     default: 0,
     min: 0,
     max: 1e6,
-    meaning: 'cut sessions where they are idle for longer than this; 0 never cuts',
+    meaning:
+      'cut sessions where they are idle for longer than this; 0 never cuts, except notebooks at 8 h',
   },
   splitOnGpuChange: {
     flag: 'split-on-gpu-change',

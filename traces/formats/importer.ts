@@ -38,6 +38,8 @@ export interface Importer<F extends TraceFormat = TraceFormat> {
   readonly format: F;
   /** one-line description of the trace format, for help and error messages */
   readonly title: string;
+  /** true if the trace must not be named after its file or folder, which may name a person */
+  readonly isAnonymous?: boolean;
   /** for format detection: the name of a file whose presence marks a folder as this format */
   readonly tellingFile?: string;
   /** for format detection: returns true if the first lines of a file match this format */

@@ -5,6 +5,7 @@ import { jupyterhub } from './jupyterhub.ts';
 import { kubernetes } from './kubernetes.ts';
 import { dcgm } from './metrics-alone.ts';
 import { native } from './native.ts';
+import { notebooks } from './notebooks/importer.ts';
 import { openb } from './openb.ts';
 import { pbs } from './pbs.ts';
 import { philly } from './philly.ts';
@@ -23,6 +24,7 @@ export const IMPORTERS: Readonly<Record<TraceFormat, Importer>> = {
   kubernetes,
   jupyterhub,
   recorder,
+  notebooks,
   dcgm,
   pbs,
   ...JOB_IMPORTERS,

@@ -86,7 +86,7 @@ export async function loadTrace(path: string, options: LoadOptions = {}): Promis
       `--gpu-metrics: expected JupyterHub's event log, Slurm's jobs or Kubernetes' pods, and ${path} has the format ${told}`,
     );
   const notes = new NoteList();
-  const file = basename(path);
+  const file = IMPORTERS[told].isAnonymous ? told : basename(path);
   const context: ImportContext = {
     path,
     name: name ?? file.replace(/(\.(csv|tsv|txt|jsonl?|parquet|swf))?(\.(gz|zip|xz|zst))?$/, ''),

@@ -1,6 +1,8 @@
 import { type ErrorCode, NbosError } from '../../core/errors.ts';
 
-/** An error that affects only one row of a table, or one element of a JSON list. */
+const ROW_HINT = 'Correct it, or leave such rows out with --bad-rows drop.';
+
+/** An error that affects only one row of a table, element of a JSON list or file of a folder. */
 export class RowFault extends NbosError {
   /** location of the error, as file:line:column */
   readonly where: string;
@@ -8,8 +10,8 @@ export class RowFault extends NbosError {
   /** the error's message without the offending value, so that similar errors count as one kind */
   readonly sort: string;
 
-  constructor(code: ErrorCode, where: string, what: string, sort = what) {
-    super(code, `${where}: ${what}`, 'Correct it, or leave such rows out with --bad-rows drop.');
+  constructor(code: ErrorCode, where: string, what: string, sort = what, hint = ROW_HINT) {
+    super(code, `${where}: ${what}`, hint);
     this.where = where;
     this.what = what;
     this.sort = sort;
