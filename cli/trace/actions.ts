@@ -156,7 +156,7 @@ export function synthesizeOne(given: Arguments): Promise<void> {
     );
   const users = numberOf(given, 'users');
   if (users !== undefined && !isPeopleName(profile))
-    throw new NbosError('usage', '--users needs the profile lab or class', 'Use --sessions.');
+    throw new NbosError('usage', '--users needs a profile of a lab or class', 'Use --sessions.');
   const seed = numberOf(given, 'seed')!;
   const trace = synthesize({
     profile,

@@ -77,7 +77,10 @@ export function addTraceCommands(program: Program): void {
       'synthesize',
       'generate a workload like a published one, or the cells of a lab or a class',
       {
-        profile: word('adobe-15s, adobe-60s, lab or class', { default: 'adobe-15s' }),
+        profile: word(
+          'adobe-15s, adobe-60s, lab or class; with measured cells and Run All: lab-run-all, class-run-all; with mixed model sizes too: lab-mixed, class-mixed',
+          { default: 'adobe-15s' },
+        ),
         sessions: count('sessions', 1, 'sessions', { default: '50' }),
         users: count('users', 1, 'people of a lab or class (default: --sessions)'),
         hours: amount('hours', 0, 'length of the trace; whole days for lab and class', {

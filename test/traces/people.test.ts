@@ -1,7 +1,9 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
+import { withoutGpuMemory } from '../../traces/native/gpu-memory.ts';
 import { gapsOf } from '../../traces/native/measures.ts';
 import { synthesize } from '../../traces/synthesize/index.ts';
+import { PEOPLE_NAMES } from '../../traces/synthesize/people.ts';
 
 const LAB = { profile: 'lab', sessions: 40, hours: 72, seed: 1 } as const;
 const sum = (values: Float64Array): number => values.reduce((a, b) => a + b, 0);
@@ -24,6 +26,49 @@ test('a lab has absences, breaks and long trainings, and follows its seed', () =
   assert.ok(gapsOf(trace).thinkMs.filter((ms) => ms > 1_200_000).length > 50);
   assert.is(synthesize(LAB).hash, trace.hash);
   assert.is.not(synthesize({ ...LAB, seed: 2 }).hash, trace.hash);
+});
+
+test('with Run All, most pauses are under a second, and 35 % of the cells need no GPU', () => {
+  for (const profile of ['lab-run-all', 'class-run-all'] as const) {
+    const trace = synthesize({ profile, sessions: 100, hours: 240, seed: 1 });
+    const { cells, shapes, sessions } = trace;
+    const { thinkMs } = gapsOf(trace);
+    const queued = thinkMs.filter((ms) => ms < 1_000).length / thinkMs.length;
+    assert.ok(Math.abs(queued - 0.63) < 0.03, `${queued}`);
+    const without = cells.shape.filter((shape) => shapes[shape]!.gpuMillis === 0);
+    assert.ok(Math.abs(without.length / cells.count - 0.35) < 0.015);
+    assert.is(sessions.gpuMemoryMb, undefined);
+  }
+});
+
+test('a mixed profile adds a size to each session, and changes nothing else', () => {
+  const request = { ...LAB, sessions: 100, hours: 240 };
+  const mixed = synthesize({ ...request, profile: 'lab-mixed' });
+  assert.is(withoutGpuMemory(mixed).hash, synthesize({ ...request, profile: 'lab-run-all' }).hash);
+  assert.equal(mixed.sessions.startMs, synthesize(request).sessions.startMs);
+  const sizes = mixed.sessions.gpuMemoryMb!;
+  for (const [mb, share] of [
+    [1_000, 0.4],
+    [5_000, 0.35],
+    [14_000, 0.15],
+    [30_000, 0.1],
+  ])
+    assert.ok(Math.abs(sizes.filter((each) => each === mb).length / sizes.length - share!) < 0.05);
+});
+
+test('no profile changes, because published results depend on them', () => {
+  const hashes = PEOPLE_NAMES.map((profile) => [
+    profile,
+    synthesize({ profile, sessions: 20, hours: 120, seed: 1 }).hash.slice(0, 16),
+  ]);
+  assert.equal(Object.fromEntries(hashes), {
+    lab: '621ae62d9b12fa6f',
+    class: 'cf1aee3d1835b409',
+    'lab-run-all': '4739207d3a51f797',
+    'class-run-all': 'c71e05382e1d8cdd',
+    'lab-mixed': 'c0659b06ee1991bb',
+    'class-mixed': '37348d883feacda2',
+  });
 });
 
 test('options that a profile would ignore are refused', () => {

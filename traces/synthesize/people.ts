@@ -2,6 +2,7 @@ import { type ResourceVector, vector, vectorForGpus } from '../../core/state/res
 import { normalQuantile, streamOf, type Uniform } from '../draws.ts';
 import { TraceBuilder } from '../native/build.ts';
 import type { Trace } from '../native/trace.ts';
+import { drawBatchMs, drawPauseMs } from './measured-cells.ts';
 
 /**
  * Generates people who work in notebooks, cell by cell. "JuNE" is the study of Titov et al. (arXiv
@@ -24,6 +25,18 @@ const PAUSE: LogNormal = [15_000, 1.4];
 const SHORT_MS = 10_000;
 /** Makes 61 % of all cells need no GPU. In 50 public notebooks, 62 % showed no sign of one. */
 const SHORT_WITHOUT_GPU_SHARE = 2 / 3;
+/**
+ * Makes 35 % of the cells of the profiles with Run All need no GPU. The helper's check let that
+ * share of 1,061 cells of public notebooks run without one.
+ */
+const RUN_ALL_SHORT_WITHOUT_GPU_SHARE = 0.44;
+/** Sizes of models, each with the share of the sessions whose model is at most that large. */
+const MIXED_MODELS = [
+  [40, 1_000],
+  [75, 5_000],
+  [90, 14_000],
+  [100, 30_000],
+] as const;
 const BEFORE_FIRST_CELL: Range = [MINUTE_MS, 5 * MINUTE_MS];
 const BREAK: Range = [20 * MINUTE_MS, 90 * MINUTE_MS];
 const TRAINING: Range = [HOUR_MS, 8 * HOUR_MS];
@@ -48,8 +61,7 @@ interface Habits {
   readonly leftOpenShare: number;
 }
 
-/** The profiles of people at work, by name. */
-export const PEOPLE = {
+const HABITS = {
   lab: {
     attendance: 0.6,
     arrival: [0, 7 * HOUR_MS],
@@ -70,7 +82,37 @@ export const PEOPLE = {
   },
 } as const satisfies Record<string, Habits>;
 
-export type PeopleName = keyof typeof PEOPLE;
+/** Generates the cells that a user submits from `fromMs` until leaving at `leavesMs`. */
+type Work = (request: PeopleRequest, fromMs: number, leavesMs: number, uniform: Uniform) => Cell[];
+
+interface PeopleProfile {
+  /** Profiles at the same place have the same visits under the same seed. */
+  readonly place: keyof typeof HABITS;
+  readonly work: Work;
+  /** whether the trace gives each session its own GPU memory */
+  readonly hasSizes: boolean;
+}
+
+export const PEOPLE_NAMES = [
+  'lab',
+  'class',
+  'lab-run-all',
+  'class-run-all',
+  'lab-mixed',
+  'class-mixed',
+] as const;
+
+export type PeopleName = (typeof PEOPLE_NAMES)[number];
+
+/** The profiles of people at work, by name. */
+const PEOPLE: Readonly<Record<PeopleName, PeopleProfile>> = {
+  lab: { place: 'lab', work: cellByCell, hasSizes: false },
+  class: { place: 'class', work: cellByCell, hasSizes: false },
+  'lab-run-all': { place: 'lab', work: withRunAll, hasSizes: false },
+  'class-run-all': { place: 'class', work: withRunAll, hasSizes: false },
+  'lab-mixed': { place: 'lab', work: withRunAll, hasSizes: true },
+  'class-mixed': { place: 'class', work: withRunAll, hasSizes: true },
+};
 
 export function isPeopleName(name: string): name is PeopleName {
   return Object.hasOwn(PEOPLE, name);
@@ -94,19 +136,28 @@ interface Cell {
 /** Each visit has its own random stream, so more users or days leave the other visits unchanged. */
 export function synthesizePeople(request: PeopleRequest): Trace {
   const { profile, users, days, seed } = request;
-  const habits: Habits = PEOPLE[profile];
+  const { place, hasSizes } = PEOPLE[profile];
+  const habits: Habits = HABITS[place];
   const builder = new TraceBuilder();
   for (let user = 1; user <= users; user++)
     for (let day = 1; day <= days; day++) {
       const id = `u${user}-${day}`;
-      const uniform = streamOf(seed, `${profile}/${id}`);
+      const uniform = streamOf(seed, `${place}/${id}`);
       // The first visit always takes place, so that no trace is empty.
       if (uniform() >= habits.attendance && (user > 1 || day > 1)) continue;
       const startMs = (day - 1) * DAY_MS + within(habits.arrival, uniform);
       const openMs = uniform() < habits.leftOpenShare ? LEFT_OPEN_MS : CLOSED_AFTER_MS;
       const cells = cellsOfVisit(request, startMs, uniform);
       const endMs = endOf(cells) + openMs;
-      const session = builder.addSession({ id, user: `u${user}`, startMs, endMs, shape: WITH_GPU });
+      const gpuMemoryMb = hasSizes ? drawModelMb(streamOf(seed, `model/${id}`)) : undefined;
+      const session = builder.addSession({
+        id,
+        user: `u${user}`,
+        startMs,
+        endMs,
+        shape: WITH_GPU,
+        gpuMemoryMb,
+      });
       for (const cell of cells) builder.addCell({ session, ...cell });
     }
   return builder.build({
@@ -116,23 +167,69 @@ export function synthesizePeople(request: PeopleRequest): Trace {
 }
 
 function cellsOfVisit(request: PeopleRequest, startMs: number, uniform: Uniform): Cell[] {
-  const habits: Habits = PEOPLE[request.profile];
+  const { place, work } = PEOPLE[request.profile];
+  const habits: Habits = HABITS[place];
   const leavesMs = startMs + within(habits.visit, uniform);
   const trainingMs = uniform() < habits.trainingShare ? within(TRAINING, uniform) : 0;
-  const cells: Cell[] = [];
-  for (let submitMs = startMs + within(BEFORE_FIRST_CELL, uniform); submitMs < leavesMs; ) {
-    const drawnMs = logNormal(RUN, uniform);
-    const needsGpu = uniform() >= SHORT_WITHOUT_GPU_SHARE || drawnMs > SHORT_MS;
-    const runMs = needsGpu ? request.runFactor * drawnMs : drawnMs;
-    const durationMs = Math.ceil(Math.min(runMs, habits.longestCellMs));
-    cells.push({ submitMs, durationMs, shape: needsGpu ? WITH_GPU : WITHOUT_GPU });
-    const pauseMs = Math.round(request.gapFactor * logNormal(PAUSE, uniform));
-    const takesBreak = uniform() < (habits.breaksPerHour * pauseMs) / HOUR_MS;
-    submitMs += durationMs + pauseMs + (takesBreak ? within(BREAK, uniform) : 0);
-  }
+  const cells = work(request, startMs + within(BEFORE_FIRST_CELL, uniform), leavesMs, uniform);
   if (trainingMs > 0)
     cells.push({ submitMs: endOf(cells) + MINUTE_MS, durationMs: trainingMs, shape: WITH_GPU });
   return cells;
+}
+
+/** The user runs one cell at a time, and pauses after each. */
+function cellByCell(
+  request: PeopleRequest,
+  fromMs: number,
+  leavesMs: number,
+  uniform: Uniform,
+): Cell[] {
+  const { breaksPerHour } = HABITS[PEOPLE[request.profile].place];
+  const cells: Cell[] = [];
+  for (let submitMs = fromMs; submitMs < leavesMs; ) {
+    const drawnMs = logNormal(RUN, uniform);
+    cells.push(cellOf(request, submitMs, drawnMs, uniform() < SHORT_WITHOUT_GPU_SHARE));
+    const pauseMs = Math.round(request.gapFactor * logNormal(PAUSE, uniform));
+    const takesBreak = uniform() < (breaksPerHour * pauseMs) / HOUR_MS;
+    submitMs = endOf(cells) + pauseMs + (takesBreak ? within(BREAK, uniform) : 0);
+  }
+  return cells;
+}
+
+/** The user runs batches of cells. The measured pauses between batches already include breaks. */
+function withRunAll(
+  request: PeopleRequest,
+  fromMs: number,
+  leavesMs: number,
+  uniform: Uniform,
+): Cell[] {
+  const cells: Cell[] = [];
+  for (let submitMs = fromMs; submitMs < leavesMs; ) {
+    for (const drawnMs of drawBatchMs(uniform)) {
+      cells.push(cellOf(request, submitMs, drawnMs, uniform() < RUN_ALL_SHORT_WITHOUT_GPU_SHARE));
+      submitMs = endOf(cells);
+    }
+    submitMs += Math.round(request.gapFactor * drawPauseMs(uniform));
+  }
+  return cells;
+}
+
+function cellOf(
+  request: PeopleRequest,
+  submitMs: number,
+  drawnMs: number,
+  mayLackGpu: boolean,
+): Cell {
+  const { longestCellMs } = HABITS[PEOPLE[request.profile].place];
+  const needsGpu = !mayLackGpu || drawnMs > SHORT_MS;
+  const runMs = needsGpu ? request.runFactor * drawnMs : drawnMs;
+  const durationMs = Math.ceil(Math.min(runMs, longestCellMs));
+  return { submitMs, durationMs, shape: needsGpu ? WITH_GPU : WITHOUT_GPU };
+}
+
+function drawModelMb(uniform: Uniform): number {
+  const percent = 100 * uniform();
+  return MIXED_MODELS.find(([upToPercent]) => percent < upToPercent)![1];
 }
 
 function endOf(cells: readonly Cell[]): number {

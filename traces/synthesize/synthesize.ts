@@ -1,11 +1,11 @@
 import { NbosError } from '../../core/errors.ts';
 import type { Trace } from '../native/trace.ts';
-import { isPeopleName, type PeopleName, synthesizePeople } from './people.ts';
+import { isPeopleName, PEOPLE_NAMES, type PeopleName, synthesizePeople } from './people.ts';
 import { FILE_HOURS, synthesizePopulation } from './population.ts';
 import { PROFILES, type ProfileName } from './profiles.ts';
 import { synthesizeWindow } from './short.ts';
 
-export const PROFILE_NAMES = ['adobe-15s', 'adobe-60s', 'lab', 'class'] as const;
+export const PROFILE_NAMES = ['adobe-15s', 'adobe-60s', ...PEOPLE_NAMES] as const;
 
 /** Options of `synthesize`: the profile, size and random seed of the trace to generate. */
 export interface SynthesisRequest {
@@ -45,7 +45,7 @@ const MOST_USER_DAYS = 100_000;
  * window of a 720-hour trace in which notebooks close some hours after their last use, as they do
  * in two days of production data.
  *
- * The profiles `lab` and `class` instead model people at the grain of single cells.
+ * The profiles `lab` and `class`, and their variants, instead model people at the grain of single cells.
  *
  * @throws NbosError usage for a request that contradicts itself; trace-unreachable when no seed
  * derived from the given one meets `peakGpus` and `busyShare`, or sessions cannot fit
@@ -55,7 +55,7 @@ export function synthesize(request: SynthesisRequest): Trace {
   if (!PROFILE_NAMES.includes(request.profile))
     throw new NbosError(
       'usage',
-      `--profile: expected ${PROFILE_NAMES.join(' or ')}, found "${request.profile}"`,
+      `--profile: expected one of ${PROFILE_NAMES.join(', ')}, found "${request.profile}"`,
     );
   requireRange('--sessions', sessions, 1, MOST_SESSIONS, true);
   requireRange('--hours', hours, 1, MOST_HOURS, false);
@@ -63,7 +63,7 @@ export function synthesize(request: SynthesisRequest): Trace {
   requireRange('gap factor', gapFactor, 0, 1000, false);
   if (isPeopleName(request.profile)) return people(request.profile, request);
   if (request.runFactor !== undefined)
-    throw new NbosError('usage', '--run-factor needs the profile lab or class', 'Leave it out.');
+    throw new NbosError('usage', '--run-factor needs a profile of a lab or class', 'Leave it out.');
   const profile = PROFILES[request.profile];
   if (cells !== undefined) requireRange('--cells', cells, sessions, MOST_CELLS, true);
   const { peakGpus, busyShare } = request;
