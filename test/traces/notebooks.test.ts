@@ -178,6 +178,7 @@ test('a damaged notebook is refused with its name and the cause, or dropped on r
     'Git LFS pointer': 'version https://git-lfs.github.com/spec/v1\n',
     'a web page': '\n<!DOCTYPE html><html>',
     'no list of cells': 'null',
+    'cell_type of cell 1': ONE_RUN.replace('"code"', '"Code"'),
     'binary data': '\0\0\0\0',
   };
   for (const [cause, content] of Object.entries(causes)) {

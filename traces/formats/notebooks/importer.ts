@@ -77,10 +77,11 @@ function selectFiles({ path, notes, options }: ImportContext, files: readonly No
     if (count > 0) notes.assume(code, `left out: ${counted(count, noun)} ${why}`);
   };
   const timed = files.filter(({ runs }) => runs.length > 0);
+  const which = files.some(({ incomplete }) => incomplete > 0) ? 'complete, possible' : 'recorded';
   if (timed.length === 0)
     throw new NbosError(
       'trace-empty',
-      `${path}: no cell has recorded times, in ${counted(files.length, 'notebook')}`,
+      `${path}: no cell has ${which} times, in ${counted(files.length, 'notebook')}`,
       'Colab and papermill record them, and JupyterLab does with its setting recordTiming. Or use nbos trace recorder.',
     );
   const wanted = timed.filter(({ showsGpu }) => showsGpu || options.gpuNotebooks === 'all');

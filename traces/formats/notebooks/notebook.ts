@@ -9,6 +9,7 @@ import { type CellRun, lastRunOf } from './cell-times.ts';
 const MAX_NOTEBOOK_BYTES = 256 << 20;
 /** Python writes these words for numbers that JSON does not have, and Jupyter reads them. */
 const NOT_A_NUMBER = /-?\b(NaN|Infinity)\b/g;
+const CELL_TYPES: readonly unknown[] = ['code', 'markdown', 'raw', 'heading'];
 const GPU_LIBRARIES =
   'torch\\w*|tensorflow\\w*|keras\\w*|jax|flax|cupy|cudf|cuml|transformers|sentence_transformers|diffusers|' +
   'accelerate|vllm|unsloth|fastai|lightning|pytorch_lightning|ultralytics|mxnet|paddle|pycuda';
@@ -39,7 +40,7 @@ export interface Notebook {
  */
 export async function readNotebook(path: string, onProgress?: OnProgress): Promise<Notebook> {
   const notebook = parse(path, await textOf(path, onProgress));
-  const cells = cellsOf(path, notebook).filter((cell) => memberAt(cell, ['cell_type']) === 'code');
+  const cells = cellsOf(path, notebook).filter((cell) => cell['cell_type'] === 'code');
   const runs: NumberedRun[] = [];
   let incomplete = 0;
   for (const cell of cells) {
@@ -92,6 +93,9 @@ function jsonIn(text: string): unknown {
 function cellsOf(path: string, notebook: unknown): Json[] {
   const cells = memberAt(notebook, ['cells']) ?? memberAt(notebook, ['worksheets', '0', 'cells']);
   if (!Array.isArray(cells)) throw unreadable(path, 'it has no list of cells');
+  const odd = cells.findIndex((cell) => !CELL_TYPES.includes(memberAt(cell, ['cell_type'])));
+  if (odd !== -1)
+    throw unreadable(path, `the cell_type of cell ${odd + 1} is none of ${CELL_TYPES.join(', ')}`);
   return cells;
 }
 
