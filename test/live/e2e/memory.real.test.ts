@@ -12,6 +12,7 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { memoryCgroups } from '../../../live/agent/gpu/memory-limit.ts';
+import { pidsIn } from '../../../live/agent/kernel/tree/descendants.ts';
 import { orElse } from '../../../live/agent/kernel/tree/tree.ts';
 import { testWithPart } from '../../skip.ts';
 import { missingKernel } from './parts.ts';
@@ -43,6 +44,13 @@ function usedBytes(): number {
   return bytes;
 }
 
+/** The status of a pinned kernel does not show that its verification still takes memory. */
+function hasVerifyingProcess(): boolean {
+  const scoreOf = (pid: number) =>
+    orElse(() => readFileSync(`/proc/${pid}/oom_score_adj`, 'utf8'), '');
+  return pidsIn(join(SERVICE, 'cgroup.procs')).some((pid) => Number(scoreOf(pid)) === 1000);
+}
+
 testWithPart(
   test,
   missingKernel || missingCgroup,
@@ -66,7 +74,7 @@ testWithPart(
       const isSettled = async () =>
         (await system.status()).kernels.every(
           ({ idleMs, saving }) => idleMs! > 60_000 && saving!.state !== 'verifying',
-        );
+        ) && !hasVerifyingProcess();
       await system.until('all could hibernate', isSettled, LIMIT_MS);
       assert.is(await states(), 'idle,idle,idle');
 
