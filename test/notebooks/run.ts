@@ -13,13 +13,15 @@ import { type Shown, shownBy } from './shown.ts';
  * `npm run test:notebooks [-- WORDS]`: runs notebooks on a plain ipykernel and on a system that
  * runs each cell on another host than the one before, and says which cells show something else.
  * `--training` takes the notebooks of training/, and `--from=DIR` the .ipynb files of a folder.
- * With `--stay` no kernel moves, for comparing times.
+ * With `--stay` no kernel moves, for comparing times. With `--hibernate` the system has one host,
+ * and each kernel hibernates after every cell that allows it.
  */
 
 const WORDS = process.argv.slice(2);
 const IS_TRAINING = WORDS.includes('--training');
 const FROM = WORDS.find((word) => word.startsWith('--from='))?.slice('--from='.length);
-const MOVES = !WORDS.includes('--stay');
+const HIBERNATES = WORDS.includes('--hibernate');
+const MOVES = !HIBERNATES && !WORDS.includes('--stay');
 const ENVIRONMENT = IS_TRAINING ? 'training' : 'notebooks';
 const PYTHON =
   process.env['NBOS_NOTEBOOKS_PYTHON'] ?? join(PROJECT_ROOT, '.cache', ENVIRONMENT, 'bin/python');
@@ -101,6 +103,44 @@ async function openMoving(system: System, moves: Moves): Promise<Kernel> {
   return { client, close, ran };
 }
 
+/** What came of the attempts to hibernate one notebook, one after each cell. */
+interface Sleeps {
+  /** The reason of each refusal, or '' if the kernel hibernated. */
+  readonly refusals: string[];
+  /** Whether a new site would have ended its last process only for memory. */
+  hasCaveat: boolean;
+}
+
+async function openHibernating(system: System, sleeps: Sleeps): Promise<Kernel> {
+  const { client, id } = await system.notebook();
+  const ran = async (): Promise<void> => {
+    sleeps.hasCaveat = (await system.kernel(id)).pinned.length > 0;
+    const signal = AbortSignal.timeout(CELL_MS);
+    const request = { method: 'POST', body: '{}', signal };
+    const answer = await system.fetch(`/nbos/kernels/${id}/sleep`, request);
+    sleeps.refusals.push(answer.ok ? '' : await answer.text());
+  };
+  const close = async (): Promise<void> => {
+    client.close();
+    await system.fetch(`/api/kernels/${id}`, { method: 'DELETE' });
+  };
+  return { client, close, ran };
+}
+
+function sleepsText(all: readonly Sleeps[]): string {
+  const cells = all.flatMap(({ refusals }) => refusals);
+  const atEnd = all.filter(({ refusals }) => refusals.at(-1) === '');
+  const always = all.filter(({ refusals }) => refusals.every((each) => each === ''));
+  const share = ((100 * atEnd.length) / all.length).toFixed(0);
+  const forMemory = atEnd.filter(({ hasCaveat }) => hasCaveat).length;
+  const slept = cells.filter((each) => each === '').length;
+  return [
+    `${atEnd.length} of ${all.length} notebooks (${share} %) can hibernate at their end`,
+    `${forMemory} of those only for memory; ${always.length} can after every cell`,
+    `the kernels hibernated after ${slept} of ${cells.length} cells`,
+  ].join('\n');
+}
+
 function told(difference: Difference): string {
   const { cell, note, reason } = difference;
   const why = note !== '' ? `announced: ${note}` : reason !== '' ? `known: ${reason}` : 'SILENT';
@@ -111,6 +151,7 @@ interface Result {
   readonly found: readonly Difference[];
   readonly notes: readonly string[];
   readonly moves: Moves;
+  readonly sleeps: readonly Sleeps[];
   /** on plain kernels, and on those that move */
   readonly seconds: readonly [number, number];
 }
@@ -118,22 +159,30 @@ interface Result {
 async function compared(all: readonly Notebook[], known: readonly Known[]): Promise<Result> {
   const workspace = mkdtempSync(join(tmpdir(), 'nbos-notebooks-'));
   const server = await StockServer.start(PYTHON, workspace);
-  const words = ['--hosts', '3', '--replicas', '3', '--store', 'none'];
+  const words = HIBERNATES
+    ? ['--hosts', '1']
+    : ['--hosts', '3', '--replicas', '3', '--store', 'none'];
   if (MOVES) words.push('--move-every-cell');
   const system = await System.up([...words, '--python', PYTHON, '--workspace', workspace]);
   const moves: Moves = { moved: 0, pinned: 0 };
   const plain = new Side(workspace, () => openPlain(server));
-  const moving = new Side(workspace, () => openMoving(system, moves));
+  const sleeps: Sleeps[] = [];
+  const moving = new Side(workspace, () =>
+    HIBERNATES ? openHibernating(system, sleeps.at(-1)!) : openMoving(system, moves),
+  );
   const found: Difference[] = [];
   const notes: string[] = [];
   try {
     for (const notebook of all) {
+      sleeps.push({ refusals: [], hasCaveat: false });
       const [expected, shown] = [await plain.run(notebook), await moving.run(notebook)];
       notes.push(...shown.flatMap((each) => each.notes));
       const different = differences(notebook, expected, shown, known);
       const { length } = notebook.cells;
       console.log(`${notebook.name}: ${length - different.length} of ${length} cells`);
       for (const difference of different) console.log(told(difference));
+      for (const refusal of new Set(sleeps.at(-1)!.refusals))
+        if (refusal !== '') console.log(`  stayed awake: ${refusal}`);
       found.push(...different);
     }
   } finally {
@@ -141,7 +190,7 @@ async function compared(all: readonly Notebook[], known: readonly Known[]): Prom
     await system.stop();
     rmSync(workspace, { recursive: true, force: true });
   }
-  return { found, notes, moves, seconds: [plain.seconds, moving.seconds] };
+  return { found, notes, moves, sleeps, seconds: [plain.seconds, moving.seconds] };
 }
 
 async function run(words: readonly string[]): Promise<boolean> {
@@ -151,7 +200,7 @@ async function run(words: readonly string[]): Promise<boolean> {
   }
   const all = notebooks(words, FROM ? resolve(FROM) : IS_TRAINING ? 'training' : 'cells');
   const known = knownIn(readFileSync(join(FOLDER, 'README.md'), 'utf8'));
-  const { found, notes, moves, seconds } = await compared(all, known);
+  const { found, notes, moves, sleeps, seconds } = await compared(all, known);
   const cells = all.reduce((sum, each) => sum + each.cells.length, 0);
   const silent = found.filter(({ note }) => note === '');
   const unknown = silent.filter(({ reason }) => reason === '');
@@ -166,12 +215,15 @@ async function run(words: readonly string[]): Promise<boolean> {
   const share = ((100 * (cells - found.length)) / cells).toFixed(1);
   const quiet = `${silent.length} in silence (${unknown.length} of them unknown)`;
   const [still, moved] = seconds.map((each) => `${each.toFixed(0)} s`);
+  const movesText = `${moves.moved} ran on another host than the one before, ${moves.pinned} stayed with what cannot move`;
+  const ratio = (seconds[1] / seconds[0]).toFixed(2);
+  const other = HIBERNATES ? 'hibernate' : MOVES ? 'move' : 'stay';
   console.log(`
 ${all.length} notebooks, ${cells} cells
-${moves.moved} ran on another host than the one before, ${moves.pinned} stayed with what cannot move
+${HIBERNATES ? sleepsText(sleeps) : movesText}
 ${share} % of the cells show the same as on a plain ipykernel
 ${found.length - silent.length} differ as announced, ${quiet}
-${still} on plain kernels, ${moved} on kernels that ${MOVES ? 'move' : 'stay'}: ${(seconds[1] / seconds[0]).toFixed(2)} times as long`);
+${still} on plain kernels, ${moved} on kernels that ${other}: ${ratio} times as long`);
   return unknown.length === 0 && (!MOVES || (moves.moved > 0 && over.length === 0));
 }
 
