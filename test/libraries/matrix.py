@@ -7,9 +7,7 @@ is marked as a known failure passes.
 import argparse
 import collections
 import contextlib
-import functools
 import os
-import re
 import sys
 import time
 
@@ -29,7 +27,6 @@ ENVIRONMENT = {
     'WANDB_ERROR_REPORTING': 'false', 'WANDB_SILENT': 'true', 'WANDB_X_DISABLE_STATS': 'true',
     'WANDB_X_DISABLE_META': 'true', 'WANDB_X_DISABLE_MACHINE_INFO': 'true',
 }
-UNTESTED_NOTE = re.compile(r'is not tested and may have been reset: (.*)\.$', re.M)
 # An extra last cell of the plain kernel. It prints the listed classes that no variable has.
 ABSENT_CLASSES = '''
 import pkgutil as _pkgutil
@@ -83,17 +80,17 @@ class VerifiedLog(Log):
         if delta is not None:
             self.append(source, delta)
 
-    def verify(self, source: Kernel, target: Kernel) -> None:
+    def verify(self, source: Kernel, target: Kernel, may_skip: bool = False) -> None:
         self.collect(source)
         self.bring_up(target)
         left = {key: unit['version'] for key, unit in self.units.items() if unit['kind'] == 'names'}
         while left:
             outcomes = source.ask('compare', target.ask('describe', list(left)), left)
-            if set(outcomes.values()) != {'checked'}:
+            if set(outcomes.values()) - {'checked', may_skip and 'skipped'}:
                 raise Differs(f'a unit was not verified: {outcomes}')
             left = {key: version for key, version in left.items() if key not in outcomes}
         self.collect(source)
-        if self.load_errors and not self.is_pinned:
+        if self.load_errors and not (self.is_pinned or may_skip):
             raise Differs(f'a failed load does not pin the kernel: {self.load_errors}')
         self.load_errors.clear()
 
@@ -124,6 +121,12 @@ def run_moving(zygote: Zygote, case: Case, expected: list[dict], has_standbys: b
                 log.bring_up(standby)
             if not log.is_pinned:
                 log.verify(executor, unused[0])
+            if not (log.is_pinned or has_standbys) and at == len(case.cells) - 1:
+                # As on one server. A library that must write to load a value leaves it unverified.
+                confined = zygote.kernel()
+                cleanup.callback(confined.stop)
+                confined.ask('confine')
+                log.verify(executor, confined, may_skip=True)
             if log.is_pinned and not case.pins:
                 raise Differs(f'cell {at + 1} pins the kernel: ' + '\n  '.join(log.reasons))
             if not log.is_pinned:
@@ -132,15 +135,7 @@ def run_moving(zygote: Zygote, case: Case, expected: list[dict], has_standbys: b
             was_pinned |= log.is_pinned
     if was_pinned and not any(case.pins in pin for pin in log.pins):
         raise Differs(f'no pin is about {case.pins}:\n{log.pins}')
-    named = {name for names in UNTESTED_NOTE.findall(log.notes) for name in names.split(', ')}
-    if not named <= libraries_with_cases():
-        raise Differs(f'the case uses {named - libraries_with_cases()}, which no case lists')
     return was_pinned
-
-
-@functools.cache
-def libraries_with_cases() -> set[str]:
-    return {name for case in read_cases() for name in case.libraries}
 
 
 def check(plain_zygote, zygote, case, with_standbys):

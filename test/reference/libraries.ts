@@ -64,12 +64,13 @@ export function librariesPage(cases: readonly LibraryCase[]): string {
       'run on CPUs, and cover only the classes and the state that are listed here.',
     table(['Import name', 'Moves', 'Pins'], rows),
     '## Other libraries',
-    'Objects of other libraries move too, but state that such a library keeps outside its objects ' +
-      'may be reset. When a kernel that uses one continues in a new process, a line under the next ' +
-      'cell names the library, once in the life of the kernel. A kernel uses a library if a cell ' +
-      'imports it, a module beside the notebook imports it at its top level, or a variable holds ' +
-      'one of its objects. The standard library, your own modules and the dependencies that a ' +
-      'library loads are not named.',
+    'Objects of other libraries move too. If the library pickles an object with its own code, the ' +
+      'kernel [keeps its process where it can](../new-process.md#a-library-is-not-tested), and a ' +
+      'new process names the variable. State that such a library keeps outside its objects may be ' +
+      'reset without a note.',
+    'A kernel uses a library if a cell imports it, a module beside the notebook imports it at its ' +
+      'top level, or a variable holds one of its objects. The standard library, your own modules ' +
+      'and the dependencies that a library loads do not count.',
     failures.length > 0 ? '## Known failures' : '',
     failures.length > 0 ? 'A library with a known failure does not count as tested.' : '',
     table(['Import name', 'Case', 'What goes wrong'], failures),

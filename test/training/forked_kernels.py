@@ -237,6 +237,9 @@ class WithHelper(Plain):
         assert record['delta'] is not None, record
         return record['delta']
 
+    def confine(self) -> None:
+        self.handlers.confine(os.path.join(self.folder, 'scratch'))
+
     def apply(self, update):
         return self.records.apply_update(update)['failed']
 

@@ -198,10 +198,7 @@ export interface CellResult {
 }
 
 /** A unit (group of saved variables) whose loading has crashed or hung a kernel process. */
-export interface LostUnit {
-  readonly id: string;
-  readonly version: number;
-  readonly names: readonly string[];
+export interface LostUnit extends Unit {
   readonly message: string;
 }
 

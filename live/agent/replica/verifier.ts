@@ -74,8 +74,10 @@ interface Run {
  */
 const MOST_ROUNDS = 3;
 /** Ids of the helper's own bookkeeping, which changes too often to start a verification. */
-const UNVERIFIED =
-  /^ambient:(history-\d+|imports|import-folders|last-outputs|told|un(tested|repeated)|verification)$/;
+const UNVERIFIED = new RegExp(
+  '^ambient:(history-\\d+|imports|import-folders|last-outputs|told|un(tested|repeated)|' +
+    'verification|start-path|versions|caveats)$',
+);
 const UNITS_PER_REQUEST = 200;
 const MOST_DOUBLINGS = 4;
 /** How long a standby waits for its log to reach the changes that it is asked about. */

@@ -268,7 +268,7 @@ export class KernelProcess {
 
   /** Records a change that this process made itself, and so need not load. */
   markApplied(delta: Delta): void {
-    this.#units.markApplied(delta);
+    this.#units.markRecorded(delta);
   }
 
   /** Resolves once the process has the log's variables. Rejects `kernel-failed`, `kernel-died`. */
@@ -303,7 +303,7 @@ export class KernelProcess {
     });
   }
 
-  /** Queues work that needs exclusive use of the process, and ends a pause. Rejects ProcessEnded. */
+  /** Ends a pause, and queues work that needs the process to itself. Rejects ProcessEnded. */
   use<Result>(work: (runtime: KernelRuntime) => Promise<Result>): Promise<Result> {
     this.endPause();
     return this.useInTurn(work);

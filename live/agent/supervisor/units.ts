@@ -24,6 +24,11 @@ export class ProcessUnits {
   readonly #have = new Map<string, number>();
   readonly #failed = new Map<string, FailedUnit>();
   /**
+   * The names that held placeholders at the process's last record, if it has made one since the
+   * last load. The process itself retries failed units, and the user may assign their names.
+   */
+  #absent: ReadonlySet<string> | undefined;
+  /**
    * Error messages of the units (groups of variables) whose loading crashed a process, by
    * `id@version`. Later processes skip these units.
    */
@@ -50,6 +55,7 @@ export class ProcessUnits {
     this.#have.clear();
     this.#imports = undefined;
     this.#failed.clear();
+    this.#absent = undefined;
     this.#waiting.clear();
     this.#comparedAt = -1;
   }
@@ -60,7 +66,11 @@ export class ProcessUnits {
   }
 
   get failed(): Iterable<FailedUnit> {
-    return this.#failed.values();
+    const absent = this.#absent;
+    return [...this.#failed.values()].flatMap(({ names, message }) => {
+      const left = names.filter((name) => absent?.has(name) ?? true);
+      return left.length > 0 || names.length === 0 ? [{ names: left, message }] : [];
+    });
   }
 
   get hasWaiting(): boolean {
@@ -117,10 +127,18 @@ export class ProcessUnits {
       this.#have.set(unit.id, unit.version);
       this.#comparedAt = -1;
       this.#failed.set(unit.id, { names: unit.names, message });
-      lost.push({ id: unit.id, version: unit.version, names: unit.names, message });
+      lost.push({ ...unit, message });
       return false;
     });
     return { units: inLoadingOrder(wanted), dropped, lost };
+  }
+
+  /** Records the process's own changes. It may save a failed unit again without loading it. */
+  markRecorded(delta: Delta): void {
+    const failed = [...this.#failed].filter(([id]) => !delta.dropped.includes(id));
+    this.markApplied(delta);
+    for (const [id, unit] of failed) if (unit.names.length > 0) this.#failed.set(id, unit);
+    this.#absent = new Set(delta.unreplicated.flatMap(({ name, isGone }) => (isGone ? name : [])));
   }
 
   /** Records that the process has these changes to variables, whether it loaded or made them. */
@@ -142,6 +160,7 @@ export class ProcessUnits {
   /** Records which variables a load has failed on, has recovered, or has left waiting for GPUs. */
   note({ failed, recovered = [], waiting = [] }: ApplyResult): void {
     for (const unit of waiting) if (this.#have.has(unit)) this.#waiting.add(unit);
+    if (failed.length > 0) this.#absent = undefined;
     for (const unit of recovered) this.#failed.delete(unit);
     for (const { unit, names, message } of failed) this.#failed.set(unit, { names, message });
   }

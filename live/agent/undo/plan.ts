@@ -27,9 +27,11 @@ export interface UndoPlan {
 
 /**
  * Ids of saved state that `%undo` leaves alone: the input history, so that cells keep their
- * numbers, and the notes already shown to the user, so that they are not repeated.
+ * numbers, the notes already shown to the user, so that they are not repeated, and the versions of
+ * modules and packages, which no undo takes back.
  */
-const NEVER_UNDONE = /^ambient:(history-\d+|told|untested|unrepeated)$/;
+const NEVER_UNDONE =
+  /^ambient:(history-\d+|told|untested|unrepeated|start-path|versions|own-modules|caveats)$/;
 /**
  * Ids of saved interpreter settings that can be undone in a live process, because loading an old
  * version fully overwrites a newer one. Loading any other setting only adds to what is there.

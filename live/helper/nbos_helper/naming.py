@@ -115,6 +115,14 @@ def is_installed(file):
     return file.startswith(INSTALLED) or any(folder in file for folder in PACKAGE_FOLDERS)
 
 
+def is_of_package(name: str) -> bool:
+    """Whether a loaded module is installed, and not part of the standard library."""
+    names = module_names(sys.modules.get(name) or sys.modules.get(name.partition('.')[0]))
+    # A namespace package has directories but no file.
+    paths = [names['__file__']] if names.get('__file__') else names.get('__path__', ())
+    return any(folder in str(path) for path in paths for folder in PACKAGE_FOLDERS)
+
+
 def is_of_library(cls: type) -> bool:
     """Whether a class comes from an installed package, and not from the notebook or beside it."""
     return not is_users_module(type_name(cls, '__module__'))

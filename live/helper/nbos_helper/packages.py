@@ -3,10 +3,12 @@
 import contextlib
 import fcntl
 import os
+import re
 import sys
 import time
 
 PACKAGE_FOLDERS = ('site-packages', 'dist-packages')
+INSTALLED_AS = re.compile(r'([^-]+)-([^-]+)(?:-.*)?\.(?:dist|egg)-info')
 # Held by a pip to its end; see kernel/environment/packages.ts.
 PIP_LOCK = os.path.join(sys.prefix, '.lock')
 PIP_PATIENCE_S = 20
@@ -45,9 +47,11 @@ class LoadedPackages:
     """
 
     def __init__(self):
-        # folder -> (its time of change, top-level name -> entry)
+        # folder -> (its time of change, top-level name -> entry, distribution -> version)
         self.listed = {}
         self.found = {}
+        # top-level name -> its version when it was loaded
+        self.versions = {}
         self.modules = 0
         # Loaded packages that are others on disk now; it only grows.
         self.outdated = set()
@@ -68,6 +72,18 @@ class LoadedPackages:
         for name in {module.partition('.')[0] for module in list(sys.modules)}:
             if name not in self.found:
                 self.found[name] = self.find(name)
+                if self.found[name] is not None and (version := self.version_of(name)):
+                    self.versions[name] = version
+
+    def version_of(self, name):
+        """Asks the loaded module first, because the running cell may have upgraded its files."""
+        module = sys.modules.get(name)
+        is_module = issubclass(type(module), type(sys))
+        names = object.__getattribute__(module, '__dict__') if is_module else {}
+        if issubclass(type(names.get('__version__')), str):
+            return str.__str__(names['__version__'])
+        folder = os.path.dirname(self.found[name][0])
+        return self.listed[folder][2].get(name.lower(), '') if folder in self.listed else ''
 
     def list_folders(self):
         """Whether anything was installed or removed since the last look."""
@@ -80,12 +96,14 @@ class LoadedPackages:
             if folder in self.listed and self.listed[folder][0] == time_of_change:
                 continue
             is_new = True
-            entries = {}
+            entries, versions = {}, {}
             with contextlib.suppress(OSError):
                 # A package comes before what goes with it: numpy, numpy.libs.
                 for entry in sorted(os.listdir(folder)):
                     entries.setdefault(entry.partition('.')[0], entry)
-            self.listed[folder] = (time_of_change, entries)
+                    if installed := INSTALLED_AS.fullmatch(entry):
+                        versions[installed[1].lower()] = installed[2]
+            self.listed[folder] = (time_of_change, entries, versions)
         return is_new
 
     def find(self, name):

@@ -5,14 +5,19 @@ Use these in place of a handler that catches every exception.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-
 ERROR_CHARS = 200
 MAY_LOSE_SETTINGS = 'a change to a library could not be followed, and may be lost in a move'
 UNRESTORED = (
-    '%s could not be restored whole in this process (%s). Remove the cause and run `%s`, '
-    'or run the cells that set it up again.'
+    '%s could not be restored whole in this process (%s). Run the cells that set it up again.'
 )
+
+
+class ImportRefused(Exception):
+    """See process/import_guard.py. No ImportError, which an importing module might handle."""
+
+    def __init__(self, message: str, kind: str, module: str) -> None:
+        super().__init__(message)
+        self.kind, self.module = kind, module
 
 
 class Problems:
@@ -24,22 +29,16 @@ class Problems:
     others: dict[str, str] = {}
 
     @staticmethod
-    def take_notes(undo: str) -> list[str]:
-        notes = [UNRESTORED % (*each, undo) for each in Problems.unrestored.items()]
+    def take_notes() -> list[str]:
+        notes = [UNRESTORED % each for each in Problems.unrestored.items()]
         notes += [f'{what} ({error}).' for what, error in Problems.others.items() if error]
         Problems.unrestored, Problems.others = {}, dict.fromkeys(Problems.others, '')
         return notes
 
 
-def restored_in_part(places: Iterable[str]) -> bool:
-    """Whether state outside variables, such as a module's values, was restored only in part.
-
-    The next capture then saves only that part, so the rest exists only in the undo history.
-    """
-    return not Problems.unrestored.keys().isdisjoint(places)
-
-
 def error_text(error: BaseException) -> str:
+    if isinstance(error, ImportRefused):
+        return str(error)
     return f'{type(error).__name__}: {error}'.partition('\n')[0][:ERROR_CHARS]
 
 

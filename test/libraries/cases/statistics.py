@@ -55,6 +55,16 @@ result, fitted = model.fit(), series.fit()
 # %%
 print(result.predict(frame[:2]), result.bse, general.fit().params, fitted.forecast(2))
 
+# case: formula whose frame changes after the fit
+# classes: statsmodels.regression.linear_model.RegressionResultsWrapper
+import statsmodels.formula.api as smf
+def halved(values): return values / 2
+fit = smf.ols('y ~ center(x) + halved(np.sqrt(x)) + C(k, Sum)', frame).fit()
+# %%
+frame['x'], frame['k'] = frame.x * 100, 'c'
+# %%
+print(fit.predict(pd.DataFrame({'x': [3.0], 'k': ['b']})), fit.t_test('center(x) = 0').tvalue)
+
 # case: labelled arrays
 # classes: xarray.DataArray xarray.Dataset xarray.DataTree
 import xarray as xr

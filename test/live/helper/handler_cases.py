@@ -168,8 +168,11 @@ def hung_import(kernel):
         'dropped': [], 'count': 7, 'hungImports': ['wave']})
     failed = [[each['names'], 'importing wave timed out twice' in each['message']]
               for each in answer['failed']]
-    text = text_of(*kernel.execute('import wave; print(other)', store_history=False))
-    return [failed, text, is_told_unloaded(kernel, 'sound')]
+    is_told = is_told_unloaded(kernel, 'sound')
+    code = 'import wave; print(other if sound is wave else sound)'
+    text = text_of(*kernel.execute(code, {'record': 'back'}, store_history=False))
+    kernel.record('back')
+    return [failed, text, is_told]
 
 
 def devices(kernel):

@@ -9,7 +9,11 @@ each scenario with what it gave. A scenario is blocks of a command, its code, `-
   check             runs on the standby, leaves no trace there
   look              the same on the executor
   collect           what changed between cells, applied; prints the names in it
-  verify            the executor compares the standby's copies; prints the pins that result
+  verify [temporary]
+                    the executor compares the copies of the standby, or of a new process in a
+                    sandbox; prints the pins that result, and the names that were skipped
+  outside           runs in this program, in the kernels' directory, as an editor or a shell would
+  wake [PYTHON]     a new process loads the table and becomes the executor; loads may fail from now
   swap              the standby becomes the executor
   again [unloadable]
                     the standby's process is started again, from the table of units
@@ -28,6 +32,7 @@ import os
 import queue
 import re
 import shutil
+import subprocess
 import sys
 import tempfile
 import threading
@@ -39,8 +44,17 @@ HELPER = os.path.join(os.path.dirname(__file__), '..', '..', '..', 'live', 'help
 CACHE = os.path.abspath(os.path.join(HELPER, '..', '..', 'dist', 'test', 'compiled-helper'))
 KEY = '07' * 32
 LIMIT_S = 120
-# Removed in scenarios with real libraries: the cases in test/libraries decide which it names.
-UNTESTED_NOTE = re.compile(r'\n?NotebookOS: this kernel now runs in a new process\..*')
+OUTSIDE = """
+import os, shutil
+def write(path, text):
+    os.makedirs(os.path.dirname(path) or '.', exist_ok=True)
+    # Python takes its compiled copy of a module for current while the time and size are the same.
+    later = os.path.getmtime(path) + 2 if os.path.exists(path) else None
+    with open(path, 'w') as file:
+        file.write(text)
+    if later:
+        os.utime(path, (later, later))
+"""
 
 
 def injection(folder):
@@ -64,7 +78,7 @@ def injection(folder):
 class Kernel:
     """One ipykernel with the helper in it."""
 
-    def __init__(self, home, blobs, work):
+    def __init__(self, home, blobs, work, python=None):
         self.home = home
         self.directory = os.path.join(home, 'k')
         self.blobs = blobs
@@ -74,22 +88,25 @@ class Kernel:
         self.manager = KernelManager(kernel_name='python3', transport='ipc',
                                      ip=os.path.join(home, 'z'))
         self.manager.kernel_spec_manager.ensure_native_kernel = True
+        if python:
+            self.manager.kernel_spec.argv[0] = python
         self.manager.start_kernel(env=env, cwd=work)
         self.client = self.manager.client()
         self.client.start_channels()
 
-    def ready(self):
+    def ready(self, is_temporary=False):
         """Waits until it answers, then puts the helper in."""
         self.client.wait_for_ready(timeout=LIMIT_S)
         reply = self.execute(injection(self.home), silent=True, store_history=False)[0]
         assert reply['status'] == 'ok', '\n'.join(reply['traceback'])
-        self.setup = self.set_up()
+        self.setup = self.set_up(is_temporary=is_temporary)
         return self
 
-    def set_up(self, quota_bytes=0):
+    def set_up(self, quota_bytes=0, is_temporary=False):
         return self.ask('nbos_setup_request', {
             'key': KEY, 'directory': self.directory, 'blobs': self.blobs, 'cwd': self.work,
             'env': {}, 'hashSeed': 7, 'quotaBytes': quota_bytes, 'excluded': [],
+            'isTemporary': is_temporary,
         })
 
     def ask(self, kind, content, channel='shell'):
@@ -174,17 +191,19 @@ class Pair:
         self.blobs, self.work = blobs, work
         # unit id -> unit, as the log has it.
         self.table = {}
+        self.python = None
         self.kernels = [self.start('a'), self.start('b')]
         for kernel in self.kernels:
             kernel.ready()
         self.count = 0
         self.cells = 0
         self.saved = []
+        self.may_fail = False
 
     def start(self, name):
         folder = os.path.join(self.home, name)
         os.makedirs(folder)
-        return Kernel(folder, self.blobs, self.work)
+        return Kernel(folder, self.blobs, self.work, self.python)
 
     def run(self, command, code):
         word, *rest = command.split(' ')
@@ -198,7 +217,15 @@ class Pair:
         if word == 'collect':
             return self.collect()
         if word == 'verify':
-            return self.verify()
+            return self.verify_in_sandbox() if 'temporary' in rest else self.verify(standby)
+        if word == 'outside':
+            return subprocess.run([sys.executable, '-c', OUTSIDE + code], cwd=self.work, check=True,
+                                  stdout=subprocess.PIPE, text=True).stdout.rstrip()
+        if word == 'wake':
+            self.may_fail, self.python = True, next(iter(rest), None)
+            self.restore(in_new_process=True)
+            self.kernels.reverse()
+            return ''
         if word == 'swap':
             self.kernels.reverse()
             return ''
@@ -247,16 +274,31 @@ class Pair:
         names = [name for unit in delta['units'] for name in unit['names'] or [unit['id']]]
         return ' '.join(sorted(names) + ['-' + unit for unit in delta['dropped']])
 
-    def verify(self):
-        executor, standby = self.kernels
-        left = {id: unit['version'] for id, unit in self.table.items() if unit['kind'] == 'names'}
+    def verify(self, other):
+        executor, skipped = self.kernels[0], []
+        self.collect()
+        left = {id: unit['version'] for id, unit in self.table.items()
+                if unit['kind'] in ('names', 'modules') or id == 'ambient:own-modules'}
         while left:
-            copies = standby.ask('nbos_describe_request', {'ids': [*left], 'units': []})['copies']
+            copies = other.ask('nbos_describe_request', {'ids': [*left], 'units': []})['copies']
             compared = executor.ask('nbos_compare_request', {'copies': copies, 'versions': left})
             assert compared['outcomes']
+            skipped += [name for id, outcome in compared['outcomes'].items() if outcome == 'skipped'
+                        for name in self.table[id]['names']]
             left = {id: version for id, version in left.items() if id not in compared['outcomes']}
         self.collect()
-        return '\n'.join(executor.ask('nbos_status_request', {})['pinned'])
+        pins = executor.ask('nbos_status_request', {})['pinned']
+        return '\n'.join(pins + ['skipped ' + ' '.join(sorted(skipped))] * bool(skipped))
+
+    def verify_in_sandbox(self):
+        other = self.start('temporary')
+        try:
+            update = {'reset': True, 'units': list(self.table.values()), 'dropped': []}
+            other.ready(is_temporary=True).ask('nbos_apply_request', dict(update, count=self.count))
+            return self.verify(other)
+        finally:
+            other.stop()
+            shutil.rmtree(other.home)
 
     def restore(self, in_new_process, may_fail=False):
         if in_new_process:
@@ -278,7 +320,7 @@ class Pair:
 
     def bring_up(self, update, may_fail=False):
         result = self.kernels[1].ask('nbos_apply_request', dict(update, count=self.count))
-        assert may_fail or result['failed'] == [], result['failed']
+        assert may_fail or self.may_fail or result['failed'] == [], result['failed']
         if result.get('outdated'):
             self.restore(in_new_process=True)
 
@@ -321,8 +363,6 @@ def run_scenario(path):
             head = re.split(r'\n----(?:\n|$)', block)[0]
             command, _, code = head.partition('\n')
             output = pair.run(command, code).replace(os.path.realpath(pair.home), 'HOME')
-            if blocks[0].startswith('# needs '):
-                output = UNTESTED_NOTE.sub('', output)
             done.append((head + '\n----\n' + (output or 'nothing')).rstrip())
     finally:
         pair.stop()

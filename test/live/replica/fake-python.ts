@@ -159,7 +159,9 @@ export class FakePython implements KernelRuntime {
       dropped.push(name);
     }
     const pinned = this.#pinned ? ['a thread'] : [];
-    return { units, dropped, unreplicated: [], pinned, stateBytes: this.vars.size };
+    const absent = this.lost.filter((name) => !this.vars.has(name));
+    const unreplicated = absent.map((name) => ({ name, reason: 'not loaded', isGone: true }));
+    return { units, dropped, unreplicated, pinned, stateBytes: this.vars.size };
   }
 
   async apply({ units, dropped, lost = [], hungImports = [] }: StateUpdate): Promise<ApplyResult> {

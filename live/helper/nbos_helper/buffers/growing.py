@@ -24,12 +24,14 @@ class Fields(NamedTuple):
     allocator: int
 
 
-def let_grow(tensor: Any) -> None:
+def let_grow(tensor: Any) -> bool:
+    """False if that is not possible, as without NumPy."""
     fields = find_fields()
     if fields is not None:
         address = untyped_storage(tensor)._cdata
         write_bytes(address + fields.allocator_at, fields.allocator.to_bytes(8, sys.byteorder))
         write_bytes(address + fields.resizable_at, b'\1')
+    return fields is not None
 
 
 @functools.cache

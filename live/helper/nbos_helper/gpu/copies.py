@@ -55,8 +55,7 @@ class Copies:
         """Ids of units that this capture must not look at, unless a name of theirs was rebound."""
         return {
             record.id for record in registry.index.notable.values()
-            if record.cards
-            and (record.is_waiting or (self.wanted is not None and record.id not in self.wanted))
+            if record.cards and self.wanted is not None and record.id not in self.wanted
             and all(kind == 'c' or (key in names and id(names[key]) == registry.bound.get(key))
                     for kind, key in record.roots)
         }

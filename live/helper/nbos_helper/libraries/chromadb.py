@@ -34,6 +34,7 @@ def reduce_server(pickler: Any, server: Any) -> tuple:
             return pickler.placeholder('database in memory', 'it cannot be saved')
         return pickler.placeholder('database', f'{database_of(server)} is not found from here')
     pickler.findings.writes.add(database_of(server))
+    pickler.findings.load_writes = True
     client = Call(sys.modules['chromadb'].AdminClient, server.get_settings())
     # On a host without the file, the load must fail before Chroma creates an empty database.
     steps = (Call(os.stat, database_of(server)), Call(getattr, client, '_server'))

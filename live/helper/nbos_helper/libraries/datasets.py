@@ -3,6 +3,7 @@
 import os
 from typing import Any
 
+from ..file_identity import identity_of_mapped
 from ..support import reduces
 from ..wire import NAMED_FILES, make_mapped_table
 
@@ -13,7 +14,9 @@ TEMPORARY_CACHE = os.sep + 'hf_datasets-'
 @reduces('datasets.table.MemoryMappedTable')
 def reduce_mapped_table(pickler: Any, table: Any) -> tuple:
     """A table of `datasets` travels as the name of its file, as long as that file will exist."""
-    if TEMPORARY_CACHE in table.path or not os.path.exists(table.path):
+    identity = identity_of_mapped(table, table.path)
+    if TEMPORARY_CACHE in table.path or identity is None:
         return type(table), (table.table, table.path, table.replays)
+    pickler.findings.files[table.path] = identity
     NAMED_FILES.add(table.path)
     return make_mapped_table, (type(table), table.__getstate__())

@@ -8,7 +8,7 @@ import types
 from collections.abc import Callable
 from typing import Any
 
-from ..buffers.memory import PICKLE_PROTOCOL
+from ..buffers.memory import PICKLE_PROTOCOL, storage_bytes
 from ..gpu.torch_settings import DefaultDevice, give_old_states
 from ..library_tables import LIBRARIES
 from ..naming import is_plain, loaded, type_name
@@ -110,7 +110,7 @@ class TorchRandom:
         torch = loaded('torch')
         if torch is None or not hasattr(torch, 'get_rng_state'):
             return ABSENT
-        return (bytes(torch.get_rng_state().numpy()), [])
+        return (bytes(storage_bytes(torch.get_rng_state())), [])
 
     @staticmethod
     def give(value):

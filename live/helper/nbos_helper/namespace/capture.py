@@ -14,6 +14,7 @@ from ..budget import BUDGET, PutOff
 from ..gpu.copies import Copies, calls_cuda, watching_cards
 from ..naming import EXPORTS
 from ..pickling.made_again import leave_in_library
+from ..pickling.opaque import noting_opaque
 from ..pickling.own_dicts import find_shared
 from ..buffers.blobs import Unrecorded
 from ..buffers.hashing import hex_of
@@ -95,7 +96,7 @@ class Pass:
     def handler_of(self, cls):
         """How objects of a type are taken apart, None for pickle's own way."""
         if cls not in self.handlers:
-            self.handlers[cls] = watching_cards(cls, classify(cls))
+            self.handlers[cls] = watching_cards(cls, noting_opaque(cls, classify(cls)))
         return self.handlers[cls]
 
     def __enter__(self):
@@ -141,6 +142,7 @@ def capture(user_ns, reached, registry, tracker, limits):
     with BUDGET, Pass(user_ns, registry, limits.get('unitSeconds', UNIT_SECONDS)) as run:
         run.tracker = tracker
         run.copies, run.aliases = limits.get('copies', run.copies), limits.get('aliases', ())
+        shrink_unloaded(user_ns, registry)
         question = question_of(run, reached)
         question.add_users_of(collected)
         run.names = question.names
@@ -163,6 +165,7 @@ def capture(user_ns, reached, registry, tracker, limits):
         registry.bound.update((name, id(question.names[name])) for name in question.rebound)
         for name in question.deleted:
             del registry.bound[name]
+            registry.opaque.pop(name, None)
         for unit_id in question.patches:
             question.units[unit_id].witness.has_news = False
         # A witness only saves time later, so the capture is complete without it.
@@ -197,6 +200,8 @@ def record_units(run: Pass, question: Question, dumps: list, limits: dict) -> tu
         unit_id for unit_id in question.units
         if unit_id not in taken and remove_unit(registry, unit_id)
     ]
+    dropped += [record.id for record in registry.unloaded()
+                if not (record.roots or record.has_names) and remove_unit(registry, record.id)]
     dropped += drop_unreachable_classes(registry)
     dropped += keep_limits(registry, units, limits)
     travelling = [each for each in units if each.travels and registry.units.get(each.id) is each]
@@ -204,10 +209,36 @@ def record_units(run: Pass, question: Question, dumps: list, limits: dict) -> tu
         # Before writing, so that saves which are put off again and again do not fill the disk.
         Unrecorded.keep_only({hex_of(each) for record in travelling
                               for each in (record.digest, *record.hashes)})
-    changed = [unit_of(run, record) for record in travelling]
+    changed = [unit_of(run, record) for record in travelling] + remainders(run)
     for record in units:
         record.hashes = list(map(hex_of, record.hashes))
     return changed, dropped
+
+
+def shrink_unloaded(user_ns: dict, registry: Registry) -> None:
+    """Takes the names that were assigned or deleted out of the units that are not loaded."""
+    for record in registry.unloaded():
+        record.unloaded.give_up_assigned(user_ns)
+        for root in record.roots if record.unloaded.has_shrunk else ():
+            if root[0] == 'n' and root[1] not in record.unloaded.placeholders:
+                registry.bound.pop(root[1], None)
+                if registry.unit_of.get(root) == record.id:
+                    del registry.unit_of[root]
+        record.roots = tuple(root for root in record.roots
+                             if registry.unit_of.get(root) == record.id)
+        record.has_names = bool(record.unloaded.names())
+        record.reasons = {name: reason for name, reason in record.reasons.items()
+                          if name in record.unloaded.names()}
+
+
+def remainders(run: Pass) -> list[dict]:
+    """Call last, because a capture that is put off later would not take this back."""
+    clock = run.registry.clock
+    shrunk = [record for record in run.registry.unloaded() if record.unloaded.has_shrunk]
+    units = [record.unloaded.remainder(clock, run.tracker.write_blob) for record in shrunk]
+    for record in shrunk:
+        record.version, record.unloaded.has_shrunk, record.unloaded.is_resaved = clock, False, True
+    return units
 
 
 def settle(run, question, group, taken):
@@ -242,7 +273,7 @@ def settle(run, question, group, taken):
     record.globals = frozenset(dump.findings.globals)
     record.careful = dump.careful
     record.has_refused = dump.findings.has_refused
-    record.reasons = dump.reasons
+    record.reasons, record.files = dump.reasons, dump.findings.files
     record.cards, record.calls_cuda = dump.findings.cards, calls_cuda(dump.body)
     record.nbytes = len(dump.skeleton) + sum(view.nbytes for view in dump.views)
     replace_unit(registry, record)
@@ -280,7 +311,7 @@ def take_patch(run, unit_id, patch):
 
 def witness_of(run, record, dump):
     """For a unit that was pickled more than once, so that this is not done each time."""
-    is_plain = not (dump.careful or record.hashes or record.reasons or record.cards)
+    is_plain = not (dump.careful or record.hashes or record.reasons or record.cards or record.files)
     if not is_plain or any(kind == 'c' for kind, _ in record.roots):
         return False
     return find_witness(run, values_of(run.names, record), record.nbytes, dump.memo) or False

@@ -25,7 +25,7 @@ apply_state(user_ns, update, registry, read_blob) -> {'failed': [{unit, names, m
     `update` is a StateUpdate of live/agent/kernel/runtime.ts; units of kind 'ambient' are passed
     over. `read_blob(blob)` gives a verified buffer; writable and private for large ones. A unit
     that fails because a class is not there yet is loaded once the class comes: `recovered`.
-    `lost` of the update lists units that ended processes: {id, version, names, message}. A unit
+    `lost` of the update lists units that ended processes, each with a `message`. A unit
     that needs more cards than the update's `devices` is `waiting`, and must be given again.
 
 unreplicated_names(registry) -> [{name, reason, isGone?}]
@@ -72,7 +72,7 @@ class UnitRecord:
     __slots__ = (
         'id', 'version', 'roots', 'digest', 'hashes', 'classes', 'globals', 'careful', 'reasons',
         'nbytes', 'travels', 'witness', 'pickled', 'is_restless', 'has_refused', 'cards',
-        'is_waiting', 'calls_cuda', 'has_names', 'values',
+        'is_waiting', 'calls_cuda', 'has_names', 'values', 'unloaded', 'files',
     )
 
     def __init__(self, unit_id, version, roots):
@@ -108,6 +108,10 @@ class UnitRecord:
         self.calls_cuda = False
         # name -> short hash of its value when pickled alone, where that is known
         self.values = {}
+        # of unloaded.py, if this process has not loaded the unit
+        self.unloaded = None
+        # path -> FileIdentity, of the files that it has open or mapped
+        self.files = {}
 
 
 class Registry:
@@ -126,8 +130,12 @@ class Registry:
         self.to_attach = {}
         # name -> value of the places as they were loaded, for verification; a capture clears it
         self.loaded_places = {}
-        # unit id -> (unit, id of the class that it waits for)
-        self.waiting = {}
+        # (place, entries) of remainders, to be added to what the places have
+        self.to_merge = []
+        # ids of the units that were loaded since the last cell began
+        self.newly_loaded = set()
+        # name -> the `opaque` of its last pickle's findings, if there were any
+        self.opaque = {}
         self.units = {}
         self.index = UnitIndex()
         # root -> unit id
@@ -153,7 +161,7 @@ class Registry:
         self.rechecks = set()
         # whether a capture that was put off had found a reason to look at all names
         self.owes_all = False
-        # classes of the objects in units that wait for cards: nothing else may hold them
+        # classes of the objects in units that are not loaded: nothing else may hold them
         self.held_classes = []
         # see `hold_until_next_cell`
         self.saved_classes = []
@@ -219,10 +227,13 @@ class Registry:
         used = {each for record in records if record.travels for each in record.hashes}
         self.blobs = {key: blob for key, blob in self.blobs.items() if key in used}
 
+    def unloaded(self) -> list:
+        """The records of the units that this process has not loaded."""
+        return list(self.index.unloaded.values())
+
     def needed_by_waiting(self) -> dict:
-        """The records of the units that wait for cards, and of their classes, by id."""
-        found = {}
-        records = [record for record in self.units.values() if record.is_waiting]
+        """The records of the units that are not loaded, and of their classes, by id."""
+        found, records = {}, self.unloaded()
         while records:
             record = records.pop()
             if record is not None and record.id not in found:
@@ -256,6 +267,8 @@ class Registry:
             self.index.update(record)
             self.unit_of.update(dict.fromkeys(record.roots, record.id))
             record.digest = record.witness = None
+            if record.unloaded:
+                record.unloaded.has_shrunk |= record.unloaded.is_resaved
         if kept:
             for name in ('bound', 'class_refs', 'class_ids', 'held_classes', 'waiting_classes'):
                 setattr(self, name, before[name])

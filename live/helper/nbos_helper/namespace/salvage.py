@@ -1,23 +1,25 @@
 """Loads the intact entries of a place whose pickle fails as a whole.
 
 A place, such as the patches of libraries, has many unrelated entries in one pickle. Here an object
-that fails to load becomes `Broken`, and only the entries that lead to it are dropped.
+that fails to load becomes `Broken`, and only the entries that lead to it stay unloaded.
 """
 
 from __future__ import annotations
 
 import contextlib
+import enum
 import gc
 import io
+import logging
 import pickle
 import sys
+import types
 from collections.abc import Callable
 from typing import Any
 
 from ..naming import is_of_library, module_names
 
-# The patches of libraries are dicts of dicts. Deeper dicts are values, and stay whole or go.
-NESTED_PLACES: set[str] = set()
+FUNCTIONS = (types.FunctionType, types.BuiltinFunctionType)
 
 
 class Broken(dict):
@@ -29,10 +31,10 @@ class Broken(dict):
     def __init__(self, operands: list) -> None:
         self.operands = operands
 
-    def ignore(self, value: object) -> None:
-        pass
+    def hold(self, value: object) -> None:
+        self.operands.append(value)
 
-    append = extend = add = __setstate__ = ignore
+    append = extend = add = __setstate__ = hold
 
 
 def tolerating(opcode: bytes, count: int) -> Callable:
@@ -49,7 +51,7 @@ def tolerating(opcode: bytes, count: int) -> Callable:
                 return load(self)
         if opcode == pickle.BUILD:
             self.incomplete.append(operands[0])
-        self.stack[at:] = [Broken(list(arguments))]
+        self.stack[at:] = [Broken(operands if opcode == pickle.BUILD else list(arguments))]
 
     return load_or_break
 
@@ -60,11 +62,14 @@ class Salvager(pickle._Unpickler):
         self.find_class = find_class
         # Objects that were created, but did not get their state.
         self.incomplete: list = []
+        # The failed calls of state setters, each with the object and its state.
+        self.lost_states: list[Broken] = []
 
     def pop_result(self) -> None:
         """Pickle pops the result of a state setter, whose first argument is the object."""
         if self.stack and type(self.stack[-1]) is Broken:
             self.incomplete += self.stack[-1].operands[:1]
+            self.lost_states.append(self.stack[-1])
         self.load_pop()
 
     dispatch = {
@@ -74,28 +79,40 @@ class Salvager(pickle._Unpickler):
            for opcode in (pickle.STACK_GLOBAL, pickle.REDUCE, pickle.NEWOBJ, pickle.BUILD)},
     }
 
-    def is_intact(self, value: object) -> bool:
-        incomplete = set(map(id, self.incomplete))
-        # The search does not leave the pickle through the global variables of functions.
-        seen = {id(module_names(each)) for each in list(sys.modules.values())}
-        waiting = [value]
+    def reach(self, value: object, boundary: set[int]) -> dict[int, object]:
+        """The objects that a value holds, by id."""
+        states = {id(each.operands[0]): each for each in self.lost_states if each.operands}
+        found, waiting = {}, [value]
         while waiting:
             each = waiting.pop()
-            if type(each) is Broken or id(each) in incomplete:
-                return False
             is_imported = issubclass(type(each), type) and is_of_library(each)
-            if id(each) not in seen and not is_imported:
-                seen.add(id(each))
-                waiting += gc.get_referents(each)
-        return True
+            if id(each) not in found and id(each) not in boundary and not is_imported:
+                found[id(each)] = each
+                waiting += [*gc.get_referents(each), states.get(id(each))]
+        return found
 
-    def drop_broken(self, name: str, entries: dict) -> list[str]:
-        """Removes the broken entries of a place, and returns their names."""
-        tables = entries.items() if name in NESTED_PLACES else [((), entries)]
-        dropped = []
-        for address, table in tables:
-            for key in [each[0] for each in (table or {}).items() if not self.is_intact(each)]:
-                del table[key]
-                last = key[-1] if type(key) is tuple else key
-                dropped.append('.'.join((*address, str(last))))
-        return dropped
+    def unloadable(self, values: dict[Any, object]) -> set[Any]:
+        """The keys of the broken values, and of those that share a mutable object with them.
+
+        Loaded at different times, two such values would each get their own copy of that object.
+        """
+        # The search does not leave the pickle through the global variables of functions.
+        boundary = {id(module_names(each)) for each in list(sys.modules.values())}
+        reached = {key: self.reach(each, boundary) for key, each in values.items()}
+        incomplete = set(map(id, self.incomplete))
+        mutable = {id(each) for each in self.memo.values() if can_change(each)}
+        found = {key for key, objects in reached.items()
+                 if not incomplete.isdisjoint(objects) or Broken in map(type, objects.values())}
+        added = found
+        while added:
+            shared = mutable.intersection(at for key in added for at in reached[key])
+            added = {key for key in reached.keys() - found if not shared.isdisjoint(reached[key])}
+            found = found | added
+        return found
+
+
+def can_change(obj: object) -> bool:
+    """False for what an import gives to each process, and for values that compare by content."""
+    is_shared = issubclass(type(obj), (type, types.ModuleType, enum.Enum, logging.Logger, Broken))
+    is_hashed_by_content = type(obj).__hash__ not in (None, object.__hash__)
+    return not (is_shared or is_hashed_by_content or type(obj) in FUNCTIONS)

@@ -17,8 +17,10 @@ class UnitIndex:
         self.pieces = 0
         # unit id -> what it adds to those sums
         self.counted: dict[str, tuple[int, int]] = {}
-        # unit id -> record, of the units with reasons, cards or buffers, or without names
+        # unit id -> record, of the units with any of the fields that `update` tests
         self.notable: dict[str, Any] = {}
+        # unit id -> record, of the units that this process has not loaded
+        self.unloaded: dict[str, Any] = {}
 
     def update(self, record: Any) -> None:
         """Call for a new record, and after changing any field that this method reads."""
@@ -28,13 +30,17 @@ class UnitIndex:
             self.counted[record.id] = record.nbytes, pieces
             self.nbytes += record.nbytes
             self.pieces += pieces
-        if record.reasons or record.cards or record.hashes or not record.has_names:
+        if (record.reasons or record.cards or record.hashes or record.files or record.unloaded
+                or not record.has_names):
             self.notable[record.id] = record
+        if record.unloaded:
+            self.unloaded[record.id] = record
 
     def copy(self) -> UnitIndex:
         other = UnitIndex()
         other.nbytes, other.pieces = self.nbytes, self.pieces
         other.counted, other.notable = self.counted.copy(), self.notable.copy()
+        other.unloaded = self.unloaded.copy()
         return other
 
     def remove(self, unit_id: str) -> None:
@@ -42,3 +48,4 @@ class UnitIndex:
         self.nbytes -= nbytes
         self.pieces -= pieces
         self.notable.pop(unit_id, None)
+        self.unloaded.pop(unit_id, None)

@@ -87,6 +87,7 @@ class Question:
         self.rebound, self.deleted = changed_names(run.registry.bound, names)
         self.used_all = False
         self.left_alone = run.copies.left_alone(run.registry, names)
+        self.left_alone.update(record.id for record in run.registry.unloaded())
         # unit id -> its objects, of units that need not be pickled to know what changed
         self.unchanged = {}
         # unit id -> patch for the last pickle, of those among them that did change
@@ -193,6 +194,7 @@ def dump_all(question):
             reasons = reasons_of(run, result)
             run.remarks.update((shown_name(run, roots[0]), remark)
                                for remark in result.findings.remarks)
+        note_opaque(run.registry, result)
         finish_dump(run, result, reasons)
         dumps.append(result)
         question.add_links(result.findings.classes, result.findings.globals)
@@ -223,6 +225,16 @@ def dump_all(question):
         for root in fresh:
             done.add(root)
             dump((root,))
+
+
+def note_opaque(registry: Any, dump: Any) -> None:
+    """A dump of several names cannot tell which of them holds what, so earlier answers stand."""
+    names, found = [key for kind, key in dump.roots if kind == 'n'], dump.findings.opaque
+    if not found:
+        for name in names if registry.opaque else ():
+            registry.opaque.pop(name, None)
+    elif len(names) == 1 or registry.opaque.keys().isdisjoint(names):
+        registry.opaque.update(dict.fromkeys(names, found))
 
 
 def values_of(names, record):
@@ -269,6 +281,8 @@ def finish_dump(run, dump, reasons):
         **({'v': PACKED_FORMAT, 'layout': layout} if layout else {'v': SKELETON_FORMAT}),
         **({'cards': findings.cards} if findings.cards else {}),
         **({'needsGpu': True} if findings.needs_gpu else {}),
+        **({'files': findings.files} if findings.files else {}),
+        **({'loadWrites': True} if findings.load_writes else {}),
         'names': names,
         'classes': classes,
         'refers': (sorted(findings.classes), sorted(findings.globals)),

@@ -11,7 +11,9 @@ import sys
 from ..buffers.memory import (
     OUT_OF_BAND_BYTES, PICKLE_PROTOCOL, address_of, memory_source, owner_of, untyped_storage,
 )
+from ..file_identity import identity_of_mapped
 from ..internals import address_of_buffer
+from .calls import Call
 from .pickler import SharedLate
 from ..wire import make_array_owner, make_array_view, make_memmap, set_array_state
 
@@ -31,9 +33,7 @@ def reduce_array(pickler, array):
         return reduce_array_view(numpy, array, owner, cls)
     if cls is not numpy.ndarray:
         if cls is numpy.memmap and array.filename is not None and owner is array:
-            if array.mode in ('r+', 'w+'):
-                pickler.findings.writes.add(str(array.filename))
-            return reduce_memmap(array)
+            return reduce_memmap(pickler, array)
         if '__reduce__' in own_methods(numpy, cls) or '__setstate__' in own_methods(numpy, cls):
             # One that only says that it does not support pickling is taken as any other.
             with contextlib.suppress(NotImplementedError):
@@ -127,12 +127,19 @@ def reduce_array_view(numpy, array, owner, cls):
     )
     if cls is numpy.ndarray:
         return make_array_view, made
-    return make_array_view, (*made, cls), vars_of(array), None, None, set_array_state
+    state = vars_of(array)
+    if cls is numpy.memmap and array._mmap is not None:
+        state['_mmap'] = Call(getattr, owner, '_mmap', None)
+    return make_array_view, (*made, cls), state, None, None, set_array_state
 
 
-def reduce_memmap(array):
-    mode = {'w+': 'r+'}.get(array.mode, array.mode)
-    return make_memmap, (
-        str(array.filename), mode, array.offset, array.shape, array.dtype,
-        'C' if array.flags.c_contiguous else 'F',
-    )
+def reduce_memmap(pickler, array):
+    path, mode = str(array.filename), {'w+': 'r+'}.get(array.mode, array.mode)
+    identity = identity_of_mapped(array, path)
+    if identity is None:
+        return pickler.placeholder(f'memory map of {path}', 'its file was deleted or replaced')
+    pickler.findings.files[path] = identity
+    if mode == 'r+':
+        pickler.findings.writes.add(path)
+    order = 'C' if array.flags.c_contiguous else 'F'
+    return make_memmap, (path, mode, array.offset, array.shape, array.dtype, order)

@@ -8,15 +8,19 @@ anything. On a standby a class that exists is changed in place: its instances fo
 
 import abc
 import enum
+import functools
+import operator
 import sys
 import types
+from typing import Any
 
 from ..class_making import ENUM_INTERNALS, HEAP_TYPE, IMMUTABLE_TYPE, NOT_ATTRIBUTES, slot_names
 from .functions import NAMED_TYPES
 from ..naming import is_importable, place_of_export, type_name
 from .pickler import StatePickler, pickle_with
 from ..wire import (
-    class_by_id, class_methods, class_registered, class_rest, library_object, named_type,
+    Placeholder, class_by_id, class_methods, class_registered, class_rest, library_object,
+    named_type,
 )
 from .pytrees import pytree_registration
 
@@ -48,6 +52,21 @@ def reduce_class(pickler, cls):
         return pickler.placeholder(f'class {type_name(cls)}', refused[cls])
     pickler.findings.classes.add(class_id)
     return class_by_id, (class_id,)
+
+
+def reduce_member(pickler: Any, member: Any) -> Any:
+    """By name: `enum.auto()` gives other values once a member is added to an edited module."""
+    pickler.run.frozen.add(id(member))
+    cls = type(member)
+    # A class that cannot be saved is refused with its members.
+    if not is_importable(cls) and reduce_class(pickler, cls)[0] is Placeholder:
+        return NotImplemented
+    if cls._member_map_.get(member._name_) is member:
+        return operator.getitem, (cls, member._name_)
+    flags = [each for each in cls if each & member == each] if isinstance(member, enum.Flag) else []
+    if flags and functools.reduce(operator.or_, flags) == member:
+        return functools.reduce, (operator.or_, flags)
+    return NotImplemented
 
 
 def declared_class(run, class_id):

@@ -2,7 +2,6 @@
 
 import gc
 import linecache
-import marshal
 import sys
 import types
 
@@ -17,6 +16,7 @@ from ..wire import (
     ORIGINALS, ModuleSpace, import_named, list_module, load_code, make_cell, make_function,
     original_function, set_cell, set_class_cell, set_function, the_shell, user_module,
 )
+from ..wire.code import dump_code
 
 NAMED_TYPES = {
     value: name for name, value in vars(types).items()
@@ -117,13 +117,9 @@ def names_source(pickler, filename):
 
 
 def reduce_code(pickler, code):
-    """Version 2 of marshal writes the same bytes each time: it does not look at references."""
     pickler.run.frozen.add(id(code))
     names_source(pickler, code.co_filename)
-    try:
-        return load_code, (marshal.dumps(code, 2),)
-    except ValueError:
-        return load_code, (marshal.dumps(code),)
+    return load_code, (dump_code(code),)
 
 
 def reduce_cell(pickler, cell):

@@ -12,11 +12,13 @@ import sys
 from typing import Any
 
 from ..buffers.memory import PICKLE_PROTOCOL
+from ..file_identity import DELETED, identity_at
 from ..naming import full_name
 from ..wire import (
     ended_future, ended_generator, idle_pool, make_bare, make_context_variable, make_local,
     make_lock, make_thread, open_again, set_context_variable, set_loose, set_plain,
 )
+from ..wire.files import is_write_only
 from ..wire.idle import THREAD_STATE
 from .sqlite import cursor_again, database_again, written_database
 
@@ -121,7 +123,11 @@ def file_again(file):
         if full_name(type(raw)) != '_io.FileIO' or not isinstance(name, (str, os.PathLike)):
             return None
         status = os.fstat(file.fileno())
-        if not stat.S_ISREG(status.st_mode) or not os.path.samestat(status, os.stat(name)):
+        if not stat.S_ISREG(status.st_mode):
+            return None
+        # Nobody can read what is written to a deleted log, so no file is needed to save it.
+        is_lost = status.st_nlink == 0 and is_write_only(file.mode)
+        if not is_lost and not os.path.samestat(status, os.stat(name)):
             return None
         if file.writable():
             file.flush()
@@ -140,7 +146,7 @@ def file_again(file):
 def goes_on_in_text(file, name, size):
     """Whether the place in a text is known. After `next(file)` the file does not tell it."""
     # `readable()` would not do: a restored file of mode `w` was opened with `r+`.
-    if set(file.mode).isdisjoint('r+'):
+    if is_write_only(file.mode):
         return True
     if size > TEXT_BYTES:
         return False
@@ -204,9 +210,14 @@ def made_again(obj):
     return None
 
 
-def written_paths(reduction: tuple) -> list:
-    """The file that a result of `made_again` opens for writing, if any."""
+def note_file(findings: Any, obj: Any, reduction: tuple) -> None:
+    """Notes the file that a result of `made_again` opens, if any."""
     make, arguments = reduction[:2]
-    writes = make is open_again and arguments[1].strip('bt') != 'r'
-    path = arguments[0] if writes else written_database(reduction)
-    return [os.fsdecode(path)] if path else []
+    is_file = make is open_again
+    path = os.fsdecode(arguments[0]) if is_file else written_database(reduction)
+    if not path:
+        return
+    is_deleted = is_file and os.fstat(obj.fileno()).st_nlink == 0
+    findings.files[path] = DELETED if is_deleted else identity_at(path) or DELETED
+    if not is_deleted and (not is_file or arguments[1].strip('bt') != 'r'):
+        findings.writes.add(path)

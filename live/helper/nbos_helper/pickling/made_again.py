@@ -139,7 +139,8 @@ def leave_in_library(run: Any, name: str, value: object) -> None:
     place = place_in_library(name, value)
     if place is None or (place[0], '', place[1]) in MODULE_VARIABLES:
         return
-    if run.handler_of(type(value)) in (*run.general_handlers, reduce_library_object):
+    handler = run.handler_of(type(value))
+    if getattr(handler, 'wraps', handler) in (*run.general_handlers, reduce_library_object):
         run.library_objects[id(value)] = place
         run.handlers[type(value)] = reduce_library_object
 

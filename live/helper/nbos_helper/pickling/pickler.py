@@ -63,6 +63,12 @@ class Findings:
         self.remarks = []
         # paths that a process opens for writing when it loads what was met
         self.writes = set()
+        # met an object that its library cannot open in a sandbox, without writing
+        self.load_writes = False
+        # path -> FileIdentity, of the files that were met open or mapped
+        self.files = {}
+        # classes of untested libraries whose own code has pickled their objects
+        self.opaque = set()
         # ids of classes referred to, names that functions use, file name -> source of a cell
         self.classes = set()
         self.globals = set()

@@ -13,7 +13,7 @@ from ..support import ENDED, REDUCERS, entry_for
 from .arrays import reduce_array
 from .caches import reduce_lru_cache
 from .calls import Call, reduce_call
-from .classes import reduce_class, reduce_class_content
+from .classes import reduce_class, reduce_class_content, reduce_member
 from .ended import unless_ended
 from .errors import reduce_error
 from .functions import (
@@ -57,7 +57,7 @@ def reducer_of(cls: type) -> 'Callable | None':
     if issubclass(cls, type):
         return reduce_class
     if issubclass(cls, enum.Enum):
-        return share_freely
+        return reduce_member
     # A library's file may know how to save one subclass of a refused class.
     if refusal_of(cls) is not None and (full_name(cls) not in REDUCERS or full_name(cls) in ENDED):
         return reduce_refused

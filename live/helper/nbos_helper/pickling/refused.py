@@ -9,7 +9,7 @@ import sys
 from typing import Any
 
 from .calls import Call
-from .idle_parts import made_again, written_paths
+from .idle_parts import made_again, note_file
 from .sqlite import database_obstacle
 from ..naming import full_name, type_name
 from ..wire import STREAMS, closed_file, set_plain, standard_stream
@@ -156,7 +156,7 @@ def reduce_refused(pickler, obj):
         return reduce_closed_file(obj)
     reduced = made_again(obj)
     if reduced is not None:
-        pickler.findings.writes.update(written_paths(reduced))
+        note_file(pickler.findings, obj, reduced)
         return reduced
     what = refusal_of(type(obj))
     name = type_name(type(obj))

@@ -24,8 +24,9 @@ from ..problems import Problems, error_text, restoring, saving
 from ..support import ABSENT, ADAPTERS, PROCESS_VARIABLES, SETTINGS, adapter
 from .directories import Identity, NotebookFolder, found_again, identity_of, inode_at
 from .figures import close_figures_except, figure_managers
-from .import_folders import IMPORT_FOLDERS, IMPORT_WATCH, add_finder, importing_from_same_folders
-from .repeated_imports import import_again
+from .import_folders import IMPORT_FOLDERS, IMPORT_WATCH, add_finder
+from .import_guard import IMPORT_GUARD
+from .repeated_imports import NOT_IMPORTED, import_again, not_imported
 from .secrets import with_secrets, without_secrets
 
 # Keys of the environment that belong to a process or its host.
@@ -37,8 +38,9 @@ KERNEL_PACKAGES = frozenset(
     ' prompt_toolkit nbos_helper tensorboard tensorboardX ipyparallel jedi parso traitlets'
     ' encodings comm pexpect ptyprocess nbos'.split()
 )
-# These adapters are captured last, because a failure of another adapter leads to a note.
-ABOUT_NOTES = ('told', 'verification')
+# These adapters are captured last, because they depend on the pins, which depend on the others.
+ABOUT_NOTES = ('told', 'verification', 'caveats')
+ABOUT_IMPORTS = ('imports', 'import-folders', 'start-path', 'versions', 'own-modules')
 AMBIENT_KIND = 'ambient'
 
 
@@ -52,7 +54,7 @@ class AmbientRecord:
 
 AMBIENT = AmbientRecord()
 # Of the start, so that only changes are sent.
-START = {'environment': {}, 'path': [], 'modules': frozenset()}
+START = {'environment': {}, 'path': [], 'modules': frozenset(), 'is_set_up': False}
 
 
 def remember_start():
@@ -68,6 +70,7 @@ def remember_start():
     for name, take, give, early in ADAPTERS:
         with saving(state_name(name)):
             AMBIENT.values[name] = take()
+    START['is_set_up'] = True
 
 
 def state_name(adapter_name: str) -> str:
@@ -141,6 +144,21 @@ def reset_ambient():
                 AMBIENT.values[name] = take()
 
 
+@adapter('start-path', early=True)
+class StartPath:
+    """`sys.path` as Python had it at its start, which tells its entries from the user's."""
+
+    saved: list[str] = []
+
+    @staticmethod
+    def take() -> 'list[str] | None':
+        return START['path'] if sys.path != START['path'] or StartPath.saved else ABSENT
+
+    @staticmethod
+    def give(value: list[str]) -> None:
+        StartPath.saved = value
+
+
 @adapter('path', early=True)
 class SearchPath:
     @staticmethod
@@ -151,7 +169,13 @@ class SearchPath:
     def give(value):
         import importlib
 
-        sys.path[:] = value
+        # The standard library and the packages of another Python would break every import.
+        others = [each for each in StartPath.saved if each not in START['path']]
+        own = [each for each in START['path'] if each not in StartPath.saved]
+        first = next((at for at, each in enumerate(value) if each in others), None)
+        sys.path[:] = [each for each in value if each not in others]
+        if first is not None:
+            sys.path[first:first] = [each for each in own if each not in value]
         importlib.invalidate_caches()
 
 
@@ -265,13 +289,19 @@ class ImportsThatLooked:
 
 def import_waiting() -> None:
     """Makes the imports that waited for a lease. Seeds and settings stay as cells left them."""
-    if not (GPU_IMPORTS.waiting and CARDS.lease):
-        return
+    if GPU_IMPORTS.waiting and CARDS.lease:
+        with keeping_settings():
+            Imports.give(list(GPU_IMPORTS.waiting))
+
+
+@contextlib.contextmanager
+def keeping_settings() -> Iterator[None]:
+    """Takes back what the enclosed imports do to seeds and settings."""
     before = []
     for name, take, give, _ in ADAPTERS:
         with restoring(state_name(name)):
-            before += [] if name in ('imports', 'import-folders') else [(name, take(), take, give)]
-    Imports.give(list(GPU_IMPORTS.waiting))
+            before += [] if name in ABOUT_IMPORTS else [(name, take(), take, give)]
+    yield
     for name, value, take, give in before:
         with restoring(state_name(name)):
             if value is not ABSENT and take() != value:
@@ -338,7 +368,7 @@ class Imports:
     @staticmethod
     def take():
         if len(sys.modules) != Imports.seen[0]:
-            names = dict.fromkeys((*Imports.loaded(), *GPU_IMPORTS.waiting))
+            names = dict.fromkeys((*Imports.loaded(), *GPU_IMPORTS.waiting, *not_imported()))
             Imports.seen = [len(sys.modules), tuple(names)]
         return Imports.seen[1] or ABSENT
 
@@ -360,9 +390,11 @@ class Imports:
         if not missing:
             return
         with packages_at_rest(), few_collections(), GPU_IMPORTS.refused(), \
-                LIBRARIES.repeating_imports(), importing_from_same_folders(), \
+                LIBRARIES.repeating_imports(), IMPORT_GUARD.importing_unasked(), \
                 without_repeated_effects():
+            IMPORT_GUARD.expect(missing)
             for name in missing:
+                NOT_IMPORTED.pop(name, None)
                 # A unit that needs a missing module reports it when the unit is loaded.
                 with contextlib.suppress(BaseException):
                     import_again(name)

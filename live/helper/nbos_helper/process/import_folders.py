@@ -11,10 +11,7 @@ from os import getcwd  # A cell may replace that of the module.
 
 from ..gpu.imports import modules_in_import
 from ..naming import is_installed, is_users_module, module_names
-from ..problems import Problems
 from .directories import Identity, beside_notebook, found_again, identity_of
-
-NOT_IMPORTED = 'the module %s could not be imported again'
 
 
 class ImportWatch:
@@ -48,6 +45,12 @@ class ImportFolders:
         self.tops: list[str] = []
         self.files: list | None = None
 
+    def folders_of(self, top: str) -> list[str]:
+        """Where one of the user's top-level modules may be, in the order of the search."""
+        identity = (self.loaded or {}).get(top)
+        # Look beside the notebook too: a workspace from a backup has other paths and inodes.
+        return [found_again(identity), beside_notebook(identity)] if identity else []
+
     def find_spec(self, name: str, path: object, *_: object) -> ModuleSpec | None:
         if path is not None or self.loaded is None:
             return None
@@ -55,8 +58,7 @@ class ImportFolders:
         identity = self.loaded.get(name)
         if identity is None:
             return PathFinder.find_spec(name, installed)
-        # Look beside the notebook too: a workspace from a backup has other paths and inodes.
-        for folder in (found_again(identity), beside_notebook(identity)):
+        for folder in self.folders_of(name):
             if PathFinder.find_spec(name, [folder]) is not None:
                 # A namespace package can have installed parts too.
                 return PathFinder.find_spec(name, [folder, *installed])
@@ -64,7 +66,6 @@ class ImportFolders:
         if importers and importers[0].partition('.')[0] not in self.loaded:
             # A library may have generated the module anew, in another temporary directory.
             return None
-        Problems.others[NOT_IMPORTED % name] = f'it is no longer in {identity[0]}'
         raise ModuleNotFoundError(f'the module {name} is no longer in {identity[0]}', name=name)
 
     def look(self, names: tuple[str, ...]) -> dict[str, Identity]:

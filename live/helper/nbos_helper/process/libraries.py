@@ -13,7 +13,7 @@ from typing import Any
 from ..library_tables import (
     CACHE_NAME, LIBRARIES, MOST_ENTRIES, SETTINGS_NAME, SHARED_STATE, Table, namespace_of,
 )
-from ..namespace.salvage import NESTED_PLACES
+from ..namespace.unloaded import NESTED_PLACES
 from ..naming import is_importable, is_of_library, is_users_module
 from ..problems import Problems, error_text, restoring, saving
 from ..support import adapter, place

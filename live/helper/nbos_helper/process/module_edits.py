@@ -27,6 +27,8 @@ EDITED = 'the variables of the module %s do not have its latest edits'
 RAN: dict[str, tuple[object, float | None, tuple[int | None, bytes]]] = {}
 # The modules that have just got saved variables, each with the text that was saved too.
 LOADED: dict[str, tuple[int | None, bytes]] = {}
+# The modules whose edits world.py names. Up to release 0.4.0, states have no hashes.
+LOADED_WITH_HASH: set[str] = set()
 DEFINITIONS = (ast.FunctionDef, ast.AsyncFunctionDef, ast.Import, ast.ImportFrom)
 
 
@@ -141,6 +143,6 @@ def follow_edits() -> None:
             reloader.modules_mtimes[name] = 0
             if sources is not None:
                 sources[name] = common_source(zlib.decompress(source).decode(), source_of(name))
-        else:
+        elif name not in LOADED_WITH_HASH:
             Problems.others.setdefault(EDITED % name, 'importlib.reload applies them')
         RAN[name] = *last_run(name), (checksum, source)

@@ -80,7 +80,14 @@ def members_of(name: str) -> Iterator[tuple[str, str, object]]:
     for key, value in list(module_names(sys.modules.get(name)).items()):
         yield '', key, value
         if issubclass(type(value), type) and type_name(value, '__module__') == name:
-            yield from ((key, own, each) for own, each in list(vars(value).items()))
+            yield from ((key, own, each) for own, each in list(vars(value).items())
+                        if not is_of_enum(value, own))
+
+
+def is_of_enum(cls: object, name: str) -> bool:
+    """Saved tables of members would undo an edit of the enum, but only in part."""
+    return isinstance(cls, enum.EnumMeta) and (
+        name[:1] == name[-1:] == '_' or name in cls.__members__)
 
 
 class Imported:

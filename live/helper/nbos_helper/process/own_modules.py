@@ -12,8 +12,11 @@ from ..gpu.imports import GPU_IMPORTS
 from .attached import ModuleValues
 from .module_edits import LOADED, text_of_run
 from .module_holders import held_by, ids_within, put_held
-from .module_variables import IMPORTED, loses_cached_objects, members_of, note_imports
-from .repeated_imports import is_unavailable, keeping_files
+from .module_variables import (
+    IMPORTED, is_of_enum, loses_cached_objects, members_of, note_imports,
+)
+from .portable import module_of
+from .repeated_imports import is_unavailable
 from .set_up import last_own_call
 from .settings import Autoreload
 
@@ -97,9 +100,11 @@ def put_value(name: str, cls: str, key: str, value: Any, shared: set[int]) -> No
         for each in value:
             Problems.others.setdefault(UNCACHED % (name, each), ONLY_IN_VARIABLES)
         return
-    # No cell can have set an attribute that is read-only, such as an enum's member.
+    # No cell can have set an attribute that is read-only.
     with contextlib.suppress(AttributeError, TypeError):
         owner = getattr(owner, cls) if cls else owner
+        if is_of_enum(owner, key):
+            return
         if part:
             put_held(vars(owner).get(key), part, value, shared)
         else:
@@ -122,10 +127,20 @@ def update_modules() -> None:
     """Call before saved values are given: a reload or an import would undo them."""
     reloader = Autoreload.reloader()
     if reloader is not None and reloader.enabled:
-        with noting('%autoreload failed in this process'), keeping_files():
+        with noting('%autoreload failed in this process'):
             reloader.check()
     # This process has imported one by one what the cell imported at once.
     note_imports(is_renewed=True)
+    place_waiting_values()
+
+
+def place_waiting_values() -> None:
+    """Gives their saved values to the modules that could be imported only now."""
     for each in (OwnValues, ModuleValues):
         if each.unplaced:
             each.give(each.unplaced)
+
+
+def modules_with_waiting_values() -> set[str]:
+    return {*(key[0] for key in OwnValues.unplaced),
+            *(module_of(target[0]) for target in ModuleValues.unplaced)}

@@ -23,7 +23,7 @@ from ..kernel import HELPER
 from ..naming import is_users_module
 from .module_variables import is_saved_with_module
 from .portable import MOST_CHARACTERS, library_of, module_of, portable
-from .repeated_imports import keeping_files
+from .repeated_imports import not_imported
 from .set_up_search import Found, callee, is_worth_reading, search_cell, watch_targets
 
 # Adapters that are sent again with new calls. A standby applies them after the calls, so a setting
@@ -192,7 +192,22 @@ def load_set_up(units: list[dict]) -> list[str]:
         SetUp.last = max([SetUp.last] + [number for number, _ in SetUp.calls])
     reloads = [text for text in left if text.startswith(RELOAD) and is_of_own_module(text)]
     failed = make_calls(reloads)
-    return [text for text in left if text not in reloads or text in failed]
+    return [text for text in left if (text not in reloads or text in failed) and may_repeat(text)]
+
+
+def may_repeat(text: str) -> bool:
+    """The user's own functions may write files. Up to release 0.4.0, their calls were saved."""
+    module = module_of(text.removeprefix(RELOAD))
+    if module in not_imported():
+        return False
+    if text.startswith(RELOAD) or not is_saved_with_module(text):
+        return True
+    Unrepeated.moved.append(f'{module}.{name_of_call(text)}')
+    return False
+
+
+def name_of_call(text: str) -> str:
+    return ast.unparse(callee(ast.parse(text, mode='eval').body)).rpartition('.')[2]
 
 
 def is_of_own_module(text: str) -> bool:
@@ -207,7 +222,7 @@ def last_own_call() -> int:
 
 def note_failed_calls(failed: dict[str, str]) -> None:
     for text, error in failed.items():
-        name = ast.unparse(callee(ast.parse(text, mode='eval').body)).rpartition('.')[2]
+        name = name_of_call(text)
         Problems.others.setdefault(f'the call of {name}() failed in this new process', error)
 
 
@@ -216,8 +231,7 @@ def make_calls(texts: Iterable[str]) -> dict[str, str]:
     failed = {}
     for text in texts:
         try:
-            with keeping_files() if is_of_own_module(text) else contextlib.nullcontext():
-                eval(text, HELPER.shell.user_ns)
+            eval(text, HELPER.shell.user_ns)
         except Exception as error:
             failed[text] = error_text(error)
     if texts:

@@ -212,6 +212,9 @@ def sets_up(call: ast.Call, names: Mapping) -> bool:
         return library is not None
     if library is None or package_of_library(library) in LEFT_ALONE:
         return False
+    # The name of a user's function says nothing about its effects, so its source is searched.
+    if is_saved_with_module(portable(function, names) + '('):
+        return False
     if not isinstance(function, ast.Attribute):
         return bool(SETS_UP.match(getattr(library, '__name__', '')))
     name = function.attr

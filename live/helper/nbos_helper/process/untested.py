@@ -1,7 +1,7 @@
-"""Names the libraries that a kernel uses and whose state no test covers, once after a move.
+"""The untested libraries that a kernel uses, and the variables that may not be saved whole.
 
-Such a library may keep state that no pickle contains. A library counts when the user's code imports
-it or a variable holds one of its objects. `sys.modules` would also list every dependency.
+A library counts when the user's code imports it or a variable holds one of its objects.
+`sys.modules` would also list every dependency.
 """
 
 from __future__ import annotations
@@ -18,15 +18,22 @@ from ..cell_names import READ_CHARACTERS, no_syntax_warnings
 from ..kernel import HELPER
 from ..library_tables import namespace_of
 from ..namespace.units import is_output
-from ..naming import is_users_module, type_name
-from ..packages import PACKAGE_FOLDERS
+from ..naming import is_of_package, is_users_module, type_name
 from ..support import ABSENT, adapter
 from ..tested_libraries import TESTED
+from .ambient import AMBIENT
 from .module_variables import OwnModules
+from .recorded import REGISTRY
+from .world import listed
 
+OPAQUE = "its library's own code saves it, and is not tested"
 NOTE = (
-    'this kernel now runs in a new process. Your variables were restored, but the internal state '
-    'of these libraries is not tested and may have been reset: %s.'
+    'this kernel has a new process. The code that saved %s belongs to an untested library, and may '
+    'have left something out.'
+)
+WITHOUT_GRAPH = (
+    'this kernel has a new process. The values in %s are restored without their autograd graph, so '
+    'backward() through them raises an error.'
 )
 KERNEL_LIBRARIES = frozenset(
     'IPython ipykernel debugpy matplotlib_inline autoreload storemagic'.split()
@@ -44,24 +51,46 @@ class Untested:
     """Each set holds top-level import names."""
 
     used: set[str] = set()
-    told: set[str] = set()
     # Named by an import statement that has not run yet, such as one inside a function.
     expected: set[str] = set()
-    # Used in an earlier process of the kernel. This set is not saved.
-    moved: set[str] = set()
     # The user's modules whose globals this process has searched.
     searched: set[str] = set()
 
     @staticmethod
     def take() -> tuple[list[str], ...] | None:
-        value = tuple(map(sorted, (Untested.used, Untested.told, Untested.expected)))
+        # Release 0.4.0 expects the libraries that a note has named in the middle.
+        value = tuple(map(sorted, (Untested.used, (), Untested.expected)))
         return value if any(value) else ABSENT
 
     @staticmethod
     def give(value: tuple[list[str], ...]) -> None:
         # An earlier version of the helper may have tested fewer libraries.
-        Untested.used, Untested.told, Untested.expected = (set(each) - TESTED for each in value)
-        Untested.moved = set(Untested.used)
+        Untested.used, _, Untested.expected = (set(each) - TESTED for each in value)
+
+
+@adapter('caveats')
+class Caveats:
+    """({variable: its opaque classes}, the variables with autograd graphs)"""
+
+    with_graphs: list[str] = []
+
+    @staticmethod
+    def take() -> tuple[dict[str, list], list[str]] | None:
+        opaque = {name: sorted(classes) for name, classes in REGISTRY.opaque.items()}
+        is_needed = opaque or Caveats.with_graphs or AMBIENT.values.get('caveats')
+        return (opaque, Caveats.with_graphs) if is_needed else ABSENT
+
+    @staticmethod
+    def give(value: tuple[dict[str, list], list[str]]) -> None:
+        REGISTRY.opaque = {name: set(classes) for name, classes in value[0].items()}
+        Caveats.with_graphs = value[1]
+
+
+def opaque_variables() -> dict[str, str]:
+    """Name → class. The dependencies of a tested library are tested with it."""
+    found = {name: [cls for package, cls in sorted(classes) if package in Untested.used]
+             for name, classes in sorted(REGISTRY.opaque.items()) if not is_output(name)}
+    return {name: classes[0] for name, classes in found.items() if classes}
 
 
 def untested_libraries() -> list[str]:
@@ -69,13 +98,14 @@ def untested_libraries() -> list[str]:
     return sorted(Untested.used)
 
 
-def take_untested_notes() -> list[str]:
-    """The note for the cell that begins, if the kernel has moved with a library not yet named."""
-    names = Untested.moved - Untested.told
-    if not names or not HELPER.is_watched:
-        return []
-    Untested.told |= names
-    return [NOTE % ', '.join(sorted(names, key=str.lower))]
+def take_caveat_notes() -> list[str]:
+    """For the cell that begins: the variables that were just loaded, and may not be whole."""
+    records = filter(None, map(REGISTRY.units.get, REGISTRY.newly_loaded))
+    loaded = {name for record in records for _, name in record.roots}
+    opaque = [f'`{name}` ({cls})' for name, cls in opaque_variables().items() if name in loaded]
+    graphs = [f'`{name}`' for name in Caveats.with_graphs if name in loaded]
+    return [note % listed(names, ', ') for note, names in ((NOTE, opaque), (WITHOUT_GRAPH, graphs))
+            if names]
 
 
 def expect_imports(code: str) -> None:
@@ -106,7 +136,7 @@ def find_untested(units: list[dict]) -> None:
     imported = {name for name in Untested.expected if name in sys.modules}
     Untested.expected -= imported
     found = untested_packages([*modules, *imported, *HELPER.shell.extension_manager.loaded])
-    Untested.used.update(filter(is_third_party, found - Untested.used))
+    Untested.used.update(filter(is_of_package, found - Untested.used))
 
 
 def modules_of(value: Any, depth: int) -> Iterator[Any]:
@@ -142,10 +172,3 @@ def untested_packages(modules: Iterable[Any]) -> set[str]:
     packages = {name.partition('.')[0] for name in modules if type(name) is str}
     # A private package such as `_duckdb` is the native part of another package.
     return {name for name in packages if name[:1] != '_'} - TESTED - KERNEL_LIBRARIES
-
-
-def is_third_party(package: str) -> bool:
-    names = namespace_of(sys.modules.get(package))
-    # A namespace package has directories but no file.
-    paths = [names['__file__']] if names.get('__file__') else names.get('__path__', ())
-    return any(folder in str(path) for path in paths for folder in PACKAGE_FOLDERS)

@@ -39,14 +39,16 @@ from .publishing import keep_all_output, leave_out_huge_output
 from .records import TRACKER, add_record, apply_update, collect_record, cuda_facts, forget_captured
 from ..process.libraries import Changes
 from ..process.set_up import Unrepeated, look_before, note_set_up
-from ..process.untested import expect_imports, take_untested_notes
+from ..process.untested import expect_imports, take_caveat_notes
+from ..process.world import has_uncompared, take_change_notes
+from ..sandbox import confine
 from .shortcuts import can_skip_announcement, take_shortcuts
 from .lease import (
     add_gpu_requests, begin_on_cards, end_lease, end_on_cards, lent_for, prepare_cards,
 )
 from .told import Told, waiting_note
 from .user_module import add_user_module, say
-from ..verify.failures import remember_unloaded
+from .unloaded import after_update, retry_before_cell, take_unloaded_notes
 from .verification import handle_compare, handle_describe
 
 CHANGING_DEBUG_COMMANDS = ('evaluate', 'setVariable', 'setExpression', 'copyToGlobals')
@@ -102,6 +104,8 @@ def handle_setup(content):
         search_user_site()
         add_startup_folder()
         mark_descendants(content.get('tree') or {})
+        if content.get('isTemporary'):
+            confine(HELPER.directory)
         remember_start()
         remember_before()
     return {
@@ -150,7 +154,7 @@ def handle_collect(content):
 def handle_apply(update: dict) -> dict:
     with lent_for(update):
         result = apply_update(update)
-    remember_unloaded(result['failed'])
+    after_update(update)
     return {**result, 'gpu': cuda_facts()}
 
 
@@ -231,6 +235,22 @@ def begin_cell(record):
         os._exit(1)
 
 
+def take_over() -> None:
+    """Before a cell's code runs, which may change what the notes are about."""
+    retry_before_cell()
+    note_new_process()
+
+
+def note_new_process() -> None:
+    """Names what may differ from the last process. This waits for a cell that a person watches."""
+    if not HELPER.is_watched:
+        return
+    with noting('the saved state could not be compared with this process'):
+        if REGISTRY.newly_loaded or has_uncompared():
+            Told.waiting += take_change_notes() + take_caveat_notes()
+        REGISTRY.newly_loaded.clear()
+
+
 def wrap_do_execute(original):
     """Writes the cell's record once it has run, before ipykernel sends the reply."""
 
@@ -247,7 +267,7 @@ def wrap_do_execute(original):
             with noting(MAY_LOSE_SETTINGS):
                 expect_imports(code)
                 look_before(code)
-            Told.waiting += take_untested_notes() + Unrepeated.take_notes()
+            Told.waiting += Unrepeated.take_notes()
             REGISTRY.release_classes()
             begin_cell(cell['record'])
             with contextlib.suppress(Exception):
@@ -256,7 +276,7 @@ def wrap_do_execute(original):
         if cell is None:
             reply = await finished(original(*args, **kwargs))
         else:
-            reply = await run_interruptibly(lambda: original(*args, **kwargs))
+            reply = await run_interruptibly(lambda: take_over() or original(*args, **kwargs))
         Changes.is_put_off = True
         if is_recorded:
             Changes.is_due |= any(mark in code for mark in '(.@')
@@ -264,12 +284,14 @@ def wrap_do_execute(original):
                 note_set_up(code, reply['status'] == 'error')
             with noting('the GPU could not be checked after this cell'):
                 end_on_cards(reply)
+            note_new_process()
             with contextlib.suppress(OSError):
                 add_record(reply, cell['record'], reached)
             with contextlib.suppress(Exception):
                 if HELPER.kernel.nbos_limits is not None:
                     CARDS.notes += HELPER.kernel.nbos_limits.notes(reply.get('evalue'))
             with noting('a note could not be shown'):
+                Told.waiting += take_unloaded_notes() if HELPER.is_watched else []
                 note = waiting_note()
                 say(CARDS.take_notes() + (note if HELPER.is_watched else ''))
         return reply

@@ -18,9 +18,12 @@ from ..pickling.refused import refusal_of
 from ..pickling.tensors import LIVE_GRAPH
 from ..process.module_variables import CODE
 from ..process.own_modules import OWN_VALUES, OwnValues, variable_name
+from ..process.untested import OPAQUE, Caveats, opaque_variables
+from ..process.world import Drift
 from ..wire import Placeholder
 
 NAMES_INNER_CLASS = re.compile(r"TypeError: cannot pickle '[^']*' object")
+MAX_OPAQUE_PINS = 20
 SEARCH_DEPTH, SEARCH_WIDTH = 3, 50
 
 
@@ -60,9 +63,16 @@ def find_pins(unreplicated: list[dict], running: list[str]) -> list[Pin]:
         if not entry.get('isGone') and name not in HELPER.excluded:
             values.append(pin_of(name, entry['reason'], user_ns.get(name)))
             entry['reason'] = values[-1].text()
+    Caveats.with_graphs = [pin.name for pin in values if pin.kind == 'graph']
     has_values = any(pin.kind == 'value' for pin in values)
     return [*(Pin('activity', '', reason) for reason in running), *values,
             *(Pin('widget', '', reason) for reason in ([] if has_values else open_controls()))]
+
+
+def caveat_pins() -> list[tuple[str, str]]:
+    """(kind, reason) for what is saved, but may be different in a new process."""
+    opaque = [('opaque', f'{name}: {cls}: {OPAQUE}') for name, cls in opaque_variables().items()]
+    return [*opaque[:MAX_OPAQUE_PINS], *(('changed', reason) for reason in Drift.reasons)]
 
 
 def pin_of(name: str, reason: str, value: object) -> Pin:

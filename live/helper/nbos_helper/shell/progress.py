@@ -43,8 +43,8 @@ class HungImports:
     def find_spec(self, name: str, *_: object) -> None:
         if name in self.names:
             raise ImportError(
-                f'importing {name} timed out twice (loadMs). The value is still saved: '
-                'to try again, run `nbos sleep` and then a cell', name=name)
+                f'importing {name} timed out twice (loadMs); to try again, import it in a cell',
+                name=name)
 
 
 @contextlib.contextmanager

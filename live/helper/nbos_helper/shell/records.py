@@ -6,6 +6,7 @@ import contextlib
 import gc
 import json
 import os
+import sys
 import time
 from collections.abc import Iterator
 
@@ -19,6 +20,7 @@ from ..process.ambient import (
     AMBIENT, AMBIENT_KIND, apply_ambient, capture_ambient, import_waiting, reset_ambient,
 )
 from ..process.attached import attach
+from ..namespace.unloaded import with_entries
 from ..namespace.apply import apply_state
 from ..buffers.blobs import room_fields, write_whole
 from ..namespace.capture import capture
@@ -28,12 +30,13 @@ from ..kernel import (
     no_warnings,
 )
 from ..process.libraries import Changes
-from ..process.import_folders import IMPORT_FOLDERS, importing_from_same_folders
+from ..process.import_folders import IMPORT_FOLDERS
+from ..process.import_guard import IMPORT_GUARD
 from ..process.module_edits import follow_edits
 from ..process.own_modules import update_modules
 from ..packages import LOADED_PACKAGES
 from .backlog import BACKLOG
-from .pins import Pin, find_pins
+from .pins import Pin, caveat_pins, find_pins
 from .progress import refusing_imports
 from ..process.set_up import (
     capture_set_up, forget_set_up, load_set_up, make_calls, note_failed_calls,
@@ -41,12 +44,14 @@ from ..process.set_up import (
 from ..process.streams import put_streams
 from ..process.torch_contexts import contexts_aside
 from ..process.untested import find_untested, untested_libraries
+from ..process.world import Drift
+from ..support import PLACES
 from ..gpu.cards import CARDS
 from ..gpu.copies import Copies
 from ..gpu.parking import Parking, why_not_park
 from .told import NAMES_SHOWN, Told, note_remarks
 from ..buffers.tracker import BufferTracker
-from ..verify.failures import failed_units, remaining_failures, take_notes
+from ..verify.failures import failed_units, import_pins, remaining_failures, take_notes
 
 TRACKER = BufferTracker()
 
@@ -104,12 +109,13 @@ def capture_delta(reached, copies, goes_on=False, limit=None):
     note_remarks(REGISTRY.remarks)
     failures = remaining_failures(HELPER.shell.user_ns, REGISTRY)
     if HELPER.cell is not None:
-        note_problems(HELPER.cell)
+        note_problems()
     ambient += capture_ambient(notes=True)
     delta['units'] = capture_history() + ambient + capture_set_up() + delta['units']
     HELPER.pins = [
         *(('unverified', '%s: %s' % each) for each in failures.items()),
         *map(Pin.fields, pins),
+        *import_pins(), *caveat_pins(),
     ]
     delta.update(pin_fields(HELPER.pins))
     delta['unreplicated'] = [
@@ -122,12 +128,8 @@ def capture_delta(reached, copies, goes_on=False, limit=None):
     return delta
 
 
-def note_problems(cell: dict) -> None:
-    # Name the cell to return to: a bare %undo would be wrong once the user runs another cell.
-    count = cell.get('count')
-    undo = f'%undo {count - 1}' if count else '%undo'
-    Told.waiting += take_notes(HELPER.shell.user_ns, REGISTRY, undo)[:NAMES_SHOWN]
-    Told.waiting += Problems.take_notes(undo)
+def note_problems() -> None:
+    Told.waiting += take_notes(REGISTRY)[:NAMES_SHOWN] + Problems.take_notes()
 
 
 def pin_fields(found: list[tuple[str, str]]) -> dict[str, list[str]]:
@@ -196,7 +198,7 @@ def delta_after_cell(reached):
             return with_unsent(capture_delta(reached, copies, limit=limit))
         except PutOff:
             BACKLOG.put_off(HELPER.cell.get('count', 0), copies)
-            note_problems(HELPER.cell)
+            note_problems()
     pinned = pin_fields([] if CARDS.error else BACKLOG.lag() + HELPER.pins)
     gone = {'isGone': True} if CARDS.error else {}
     return {'units': [], 'dropped': [], **pinned, 'stateBytes': HELPER.state_bytes,
@@ -280,6 +282,10 @@ def collect_record(is_flush: bool = False, limit: Limit | None = None) -> str | 
     """
     Background.look(REGISTRY.idle_workers)
     CARDS.look(may_have_tried=HELPER.foreign)
+    has_drifted = False
+    with noting('changes to modules and packages could not be looked for'):
+        has_drifted = Drift.look()
+    HELPER.verified &= not has_drifted
     is_known = HELPER.verified and not HELPER.foreign and HELPER.unsent is None
     is_behind = bool(BACKLOG.cells or (is_flush and BACKLOG.unchecked))
     if is_known and not is_behind:
@@ -313,7 +319,7 @@ def collect_record(is_flush: bool = False, limit: Limit | None = None) -> str | 
         name = 'collect-%x' % time.time_ns()
         took = (time.perf_counter() - started) * 1000
         record = {'v': RECORD_FORMAT, 'delta': delta, 'captureMs': took}
-        if has_lagged:
+        if has_lagged or has_drifted:
             record.update(recheck_fields())
         put_record(name, record, json.dumps(record))
     return name
@@ -340,13 +346,14 @@ def apply_update(update):
     # Libraries look for `get_ipython` when they are imported, as in a cell.
     with HELPER.lock, no_interrupts(), no_output(), HELPER.shell.builtin_trap, \
             contexts_aside(), refusing_imports(update.get('hungImports', ())), \
-            importing_from_same_folders():
+            IMPORT_GUARD.importing_unasked():
         if update['reset']:
             Problems.unrestored.clear()
             reset_ambient()
             forget_set_up()
             forget_users_names()
         IMPORT_FOLDERS.replaced = []
+        known_stale = IMPORT_GUARD.refused.keys() & sys.modules.keys()
         failed = apply_ambient(units, early=True)
         # An undo leaves modules as they are, rather than end the process.
         if IMPORT_FOLDERS.replaced and not update.get('keepsExcluded'):
@@ -354,6 +361,10 @@ def apply_update(update):
         import_waiting()
         due = load_set_up(units)
         update_modules()
+        # A module that is loaded, and may not be loaded again, has other code than the executor's.
+        stale = sorted(IMPORT_GUARD.refused.keys() & sys.modules.keys() - known_stale)
+        if stale and not update.get('keepsExcluded'):
+            return {'failed': [], 'outdated': stale}
         result = apply_state(HELPER.shell.user_ns, update, REGISTRY, TRACKER.read_blob)
         calls = make_calls(due)
         attach_loaded()
@@ -384,6 +395,11 @@ def attach_loaded() -> None:
         name, value = REGISTRY.to_attach.popitem()
         REGISTRY.loaded_places[name] = value
         attach(name, value)
+    while REGISTRY.to_merge:
+        name, entries = REGISTRY.to_merge.pop(0)
+        attach(name, with_entries(PLACES[name].take(), entries))
+        # The next capture must drop the remainder, whose entries the place now has.
+        HELPER.verified, HELPER.foreign = False, True
 
 
 def is_only_for_cards(update: dict) -> bool:
@@ -395,7 +411,8 @@ def is_only_for_cards(update: dict) -> bool:
 def apply_waiting(update: dict) -> dict:
     """Cells without a GPU may have run in this process, so nothing else of it is renewed."""
     with HELPER.lock, no_interrupts(), no_output(), HELPER.shell.builtin_trap, \
-            contexts_aside(), refusing_imports(update.get('hungImports', ())):
+            contexts_aside(), refusing_imports(update.get('hungImports', ())), \
+            IMPORT_GUARD.importing_unasked():
         import_waiting()
         aliases = LastOutputs.take()
         result = apply_state(HELPER.shell.user_ns, update, REGISTRY, TRACKER.read_blob)

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import sys
 from typing import Any, NamedTuple
 
-from ..problems import Problems, restored_in_part
+from ..namespace.unloaded import NOT_LOADED
+from ..problems import Problems
+from ..process.world import Drift
 from ..support import adapter
-from ..wire import Placeholder
 
 PINNED = (
     '`%s` is not saved correctly (%s). The kernel stays on this host and does not hibernate while '
@@ -20,9 +22,8 @@ PINNED_BY_STATE = (
 DAMAGED = (
     '`%s` was not saved correctly (%s), and the process that had the original has ended. %s'
 )
-UNLOADED = '`%s` could not be loaded in this process (%s). It is still saved: %s.'
-LOAD_AGAIN = 'remove the cause, run `nbos sleep`, and then a cell'
-UNDO = 'remove the cause and run `%s`'
+# Rechecking this unit starts a verification, which tries the user's modules again.
+MODULES_UNIT = 'ambient:own-modules'
 
 
 class Failure(NamedTuple):
@@ -30,6 +31,8 @@ class Failure(NamedTuple):
     # A failure lasts while the variable has the same object, or the same saved content.
     object_id: int
     unit: tuple[str, int]
+    # False if the other process could not load it at all.
+    differs: bool
 
 
 @adapter('verification')
@@ -41,8 +44,8 @@ class Failures:
     elsewhere: dict[str, str] = {}
     inherited: dict[str, str] = {}
     told: set[str] = set()
-    # The first variable of each unit that this process could not load, with the error.
-    unloaded: dict[str, str] = {}
+    # The user's modules that write or connect at their import, with what they do.
+    imports: dict[str, str] = {}
 
     @staticmethod
     def own() -> dict[str, str]:
@@ -51,11 +54,14 @@ class Failures:
 
     @staticmethod
     def take() -> dict[str, str]:
-        return {**Failures.inherited, **Failures.own()}
+        """A value that did not load is not damaged: a later process loads it, or says why not."""
+        differing = {name: each.reason for name, each in Failures.found.items() if each.differs}
+        return {**Failures.inherited, **differing}
 
     @staticmethod
     def give(reasons: dict[str, str]) -> None:
         Failures.found, Failures.elsewhere, Failures.inherited = {}, {}, dict(reasons)
+        Failures.imports = {}
 
 
 def remaining_failures(user_ns: dict, registry: Any) -> dict[str, str]:
@@ -73,32 +79,34 @@ def remaining_failures(user_ns: dict, registry: Any) -> dict[str, str]:
     return Failures.own()
 
 
+def import_pins() -> list[tuple[str, str]]:
+    Failures.imports = {name: why for name, why in Failures.imports.items() if name in sys.modules}
+    return [('import', f'{why}, so no other process may import it unasked')
+            for why in sorted(set(Failures.imports.values()))]
+
+
 def failed_units(registry: Any) -> set[str]:
-    return {registry.unit_of[root] for name in Failures.own()
-            if (root := ('n', name)) in registry.unit_of}
-
-
-def remember_unloaded(failed: list[dict]) -> None:
-    for each in failed:
-        names = [name for name in each['names'] if name.isidentifier() and name[:1] != '_']
-        if names:
-            Failures.unloaded[names[0]] = each['message'].partition('\n')[0]
+    units = {registry.unit_of[root] for name in Failures.own()
+             if (root := ('n', name)) in registry.unit_of}
+    return units | ({MODULES_UNIT} if Failures.imports else set())
 
 
 def remedy_for(name: str) -> str:
     return 'Create the variable again.' if name.isidentifier() else 'Set that value again.'
 
 
-def take_notes(user_ns: dict, registry: Any, undo: str) -> list[str]:
+def take_notes(registry: Any) -> list[str]:
     """One note for each failure that the user has not been told of."""
     inherited, Failures.inherited = Failures.inherited, {}
-    fresh = {name: reason for name, reason in Failures.own().items() if name not in Failures.told}
-    Failures.told = set(Failures.own())
-    unloaded, Failures.unloaded = Failures.unloaded, {}
-    remedy = UNDO % undo if restored_in_part(registry.places) else LOAD_AGAIN
+    # Another note is about these, and they are not damaged.
+    unloaded = {name.removesuffix(NOT_LOADED) for record in registry.unloaded()
+                for name in record.unloaded.names()}
+    # While a module is being edited, failures are to be expected. They pin without a note.
+    own = {} if Drift.reasons else Failures.own()
+    fresh = {name: reason for name, reason in own.items() if name not in Failures.told}
+    Failures.told = set(own)
     return [*(DAMAGED % (name, reason, remedy_for(name)) for name, reason in inherited.items()
-              if name not in Problems.unrestored),
-            *(UNLOADED % (name, error, remedy) for name, error in unloaded.items()
-              if name not in inherited and type(user_ns.get(name)) is Placeholder),
+              if name not in Problems.unrestored and name not in unloaded
+              and (name in registry.bound or not name.isidentifier())),
             *((PINNED if name.isidentifier() else PINNED_BY_STATE) % (name, reason)
               for name, reason in fresh.items())]

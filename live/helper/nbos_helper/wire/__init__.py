@@ -9,7 +9,6 @@ import functools
 import gc
 import importlib
 import io
-import marshal
 import os
 import sys
 import types
@@ -18,16 +17,17 @@ import weakref
 from ..class_making import fill_class, set_attribute
 from ..naming import WIRE_MODULE
 from .arrays import (  # noqa: F401 Pickles look for them here.
-    make_array_owner, make_array_view, make_memmap, make_storage,
-    set_array_state, storage_on_array,
+    make_array_owner, make_array_view, make_storage, set_array_state, storage_on_array,
 )
 from .caches import make_remembering, set_remembered  # noqa: F401 Pickles look for them here.
-from .cards import WAITS_FOR_GPU, NeedsCards
+from .cards import NeedsCards
+from .code import load_code  # noqa: F401 Pickles look for it here.
 from .csv import LinesLeft, csv_reader, csv_writer  # noqa: F401 Pickles look for them here.
 from .elements import (  # noqa: F401 Pickles look for them here.
     element_at, parse_element, tree_of,
 )
 from .errors import make_error, set_error  # noqa: F401 Pickles look for them here.
+from .files import make_memmap, open_again  # noqa: F401 Pickles look for them here.
 from .libraries import (  # noqa: F401 Pickles look for them here.
     NAMED_FILES, make_dispatcher, make_mapped_table, register_generic_model, set_dispatcher,
     set_each_plain,
@@ -46,6 +46,7 @@ from .objects import (  # noqa: F401 Pickles look for them here.
 from .operators import (  # noqa: F401 Pickles look for them here.
     make_operator, operator_named, set_operator,
 )
+from .placeholders import NotCarriedError, Placeholder, refuse_use
 from .training import (  # noqa: F401 Pickles look for them here.
     GRAPH_LEFT_BEHIND, IdleWorkers, call, in_inference_mode, set_scheduled, set_tensor,
     without_graph,
@@ -56,73 +57,6 @@ from .training import (  # noqa: F401 Pickles look for them here.
 MODULE_NAME = WIRE_MODULE
 # The Load of apply.py that is under way.
 LOADING = None
-
-
-class NotCarriedError(RuntimeError):
-    """Something was used that stayed behind when the kernel moved to another process."""
-
-
-NotCarriedError.__module__ = 'nbos'
-
-
-class Placeholder:
-    """In the place of an object that could not be carried; says so in repr and when used."""
-
-    __slots__ = ('_nbos_what', '_nbos_reason', '_nbos_advice', '__weakref__')
-
-    def __init__(self, what, reason, advice='Make it again.'):
-        object.__setattr__(self, '_nbos_advice', advice)
-        object.__setattr__(self, '_nbos_what', what)
-        object.__setattr__(self, '_nbos_reason', reason)
-
-    def __repr__(self):
-        return f'<not carried over: {self._nbos_what}>'
-
-    def __reduce_ex__(self, protocol):
-        return Placeholder, (self._nbos_what, self._nbos_reason)
-
-    def __getattr__(self, name):
-        __tracebackhide__ = True
-        if name[:1] == '_':
-            raise AttributeError(name)
-        refuse_use(self)
-
-    def __setattr__(self, name, value):
-        refuse_use(self)
-
-
-def described(placeholder: Placeholder) -> str:
-    """What a placeholder replaces, with its name if a caller has it as a global variable."""
-    what = placeholder._nbos_what
-    if 'value of ' in what:
-        return what
-    frame = sys._getframe()
-    while frame := frame.f_back:
-        for name, value in list(frame.f_globals.items()):
-            # `_` and `_3` are IPython's names for earlier results.
-            if value is placeholder and str(name).strip('_0123456789'):
-                return what if what == name else f'`{name}` ({what})'
-    return what
-
-
-def refuse_use(placeholder, *rest, **named):
-    # IPython leaves such frames out of the traceback.
-    __tracebackhide__ = True
-    if placeholder._nbos_reason == WAITS_FOR_GPU:
-        raise NotCarriedError(
-            f'{placeholder._nbos_what} is saved, but was not loaded onto a GPU for this cell. '
-            'Use it in a cell that has enough GPUs, with room for it.')
-    raise NotCarriedError(
-        f'{described(placeholder)} did not come along when the kernel moved to another process '
-        f'({placeholder._nbos_reason}). {placeholder._nbos_advice}'
-    )
-
-
-for _method in (
-    'call iter next len getitem setitem delitem contains enter exit bool int float index add sub '
-    'mul truediv lt le gt ge aenter aexit aiter anext await array'
-).split():
-    setattr(Placeholder, f'__{_method}__', refuse_use)
 
 
 class Absent:
@@ -168,10 +102,6 @@ def set_function(function, state):
             setattr(function, f'__{key}__', sys.intern(value))
         else:
             setattr(function, f'__{key}__', value)
-
-
-def load_code(content):
-    return marshal.loads(content)
 
 
 def make_cell():
@@ -405,17 +335,6 @@ def make_result(made, leaves, gradients):
 
 def library_object(module, name):
     return getattr(importlib.import_module(module), name)
-
-
-def open_again(name, mode, again, place, options):
-    try:
-        file = open(name, again, **options)
-        file.seek(place)
-    except (OSError, ValueError) as error:
-        return Placeholder(f'open file {name!r}', f'it cannot be opened on this host: {error}')
-    if 'encoding' in options:
-        file.mode = mode
-    return file
 
 
 for _each in list(vars().values()):

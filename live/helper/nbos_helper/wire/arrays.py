@@ -6,10 +6,11 @@ import sys
 
 from ..buffers.growing import let_grow
 from ..buffers.memory import as_shape, flat_memory, storage_bytes
+from .placeholders import Placeholder
 
 
 def set_array_state(array, state):
-    if state:
+    if state and type(array) is not Placeholder:
         vars(array).update(state)
 
 
@@ -40,6 +41,8 @@ def make_array_owner(content, dtype, shape, order, writeable, cls=None):
 
 
 def make_array_view(owner, offset, dtype, shape, strides, writeable, cls=None):
+    if type(owner) is Placeholder:
+        return owner
     numpy = sys.modules.get('numpy') or importlib.import_module('numpy')
     dtype = numpy.dtype(dtype)
     if dtype.hasobject:
@@ -63,11 +66,6 @@ def make_array_view(owner, offset, dtype, shape, strides, writeable, cls=None):
     return array
 
 
-def make_memmap(filename, mode, offset, shape, dtype, order):
-    numpy = importlib.import_module('numpy')
-    return numpy.memmap(filename, dtype, mode, offset, shape, order)
-
-
 def make_storage(content):
     """A tensor of bytes whose storage the real ones share."""
     torch = importlib.import_module('torch')
@@ -76,8 +74,7 @@ def make_storage(content):
     if isinstance(content, bytes) or memoryview(content).readonly:
         return torch.frombuffer(bytearray(content), dtype=torch.uint8).clone()
     tensor = torch.frombuffer(content, dtype=torch.uint8)
-    let_grow(tensor)
-    return tensor
+    return tensor if let_grow(tensor) else tensor.clone()
 
 
 def storage_on_array(array):

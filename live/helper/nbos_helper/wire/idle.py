@@ -8,6 +8,8 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 from urllib.parse import quote
 
+from ..sandbox import Sandbox
+
 # What a thread has of its own, beside what its class or the user put into it.
 THREAD_STATE = frozenset(vars(threading.Thread(name='none')))
 
@@ -71,7 +73,8 @@ def set_context_variable(variable, state):
 def connect_again(path, isolation, content):
     sqlite3 = importlib.import_module('sqlite3')
     # `mode=rw`: a file that is not on this host shall not be made, and be empty.
-    target = ':memory:' if content is not None else 'file:%s?mode=rw' % quote(path)
+    mode = 'ro' if Sandbox.scratch else 'rw'
+    target = ':memory:' if content is not None else f'file:{quote(path)}?mode={mode}'
     connection = sqlite3.connect(
         target, isolation_level=isolation, check_same_thread=False, uri=content is None)
     if content:

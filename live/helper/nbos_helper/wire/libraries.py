@@ -3,6 +3,10 @@
 import importlib
 from typing import Any
 
+from ..file_identity import identity_of_mapped
+from .files import REPLACED, is_replaced
+from .placeholders import Placeholder
+
 # Files that recorded values refer to by name. When one is removed, its values are recorded again.
 NAMED_FILES: set = set()
 
@@ -13,8 +17,11 @@ def set_each_plain(first: object, states: list) -> None:
 
 
 def make_mapped_table(cls: type, state: dict) -> Any:
+    if is_replaced(state['path']):
+        return Placeholder(f'table in {state["path"]}', REPLACED)
     table: Any = object.__new__(cls)
     table.__setstate__(state)
+    identity_of_mapped(table, table.path)
     NAMED_FILES.add(table.path)
     return table
 

@@ -1,0 +1,43 @@
+"""Finds objects that an untested library pickles with code of its own.
+
+That code decides what is kept: an RDKit molecule drops its properties. No comparison can show the
+loss, because the state may lie in native memory.
+"""
+
+from __future__ import annotations
+
+import copyreg
+import enum
+from collections.abc import Callable
+from typing import Any
+
+from ..naming import class_name, is_of_package, type_name
+from ..support import REDUCERS, entry_for
+from ..tested_libraries import TESTED
+from .side_effects import PICKLING_METHODS
+
+
+def deciding_package(cls: type) -> str:
+    """The untested package whose code pickles the objects of a class, or ''."""
+    if issubclass(cls, (type, enum.Enum)) or entry_for(REDUCERS, cls) is not None:
+        return ''
+    modules = [type_name(base, '__module__') for base in cls.__mro__[:-1]
+               if not vars(base).keys().isdisjoint(PICKLING_METHODS)
+               or base is cls and cls in copyreg.dispatch_table]
+    packages = [name.partition('.')[0].lstrip('_') for name in modules if is_of_package(name)]
+    return next((name for name in packages if name not in TESTED), '')
+
+
+def noting_opaque(cls: type, handler: Callable | None) -> Callable | None:
+    """The handler of a type, which also notes its objects if they are not known to be whole."""
+    package = deciding_package(cls)
+    if not package:
+        return handler
+    found = package, class_name(cls)
+
+    def noting(pickler: Any, obj: object) -> Any:
+        pickler.findings.opaque.add(found)
+        return NotImplemented if handler is None else handler(pickler, obj)
+
+    vars(noting)['wraps'] = handler
+    return noting

@@ -1,0 +1,214 @@
+"""Keeps the helper from importing a module of the user's whose top level writes or connects.
+
+That code has had its effects in the first process. Repeated, it would empty the log that it opens,
+or drop the table that it prepares. So a trial in a sandbox comes before each import that no cell
+has asked for. A module that does not pass it waits until the user imports it.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+from collections.abc import Iterable, Iterator, Sequence
+from importlib.machinery import PathFinder
+from os import getcwd  # A cell may replace that of the module.
+from threading import get_ident
+from typing import NamedTuple
+
+from .. import sandbox
+from ..gpu.children import source_of
+from ..gpu.imports import modules_in_import
+from ..kernel import HELPER
+from ..naming import is_installed, module_names
+from ..packages import PACKAGE_FOLDERS, stat_of
+from ..problems import ERROR_CHARS, ImportRefused
+from . import trial_import
+from .directories import found_again
+from .import_folders import IMPORT_FOLDERS, importing_from_same_folders
+
+MAX_TRIAL_SECONDS = 1200
+UNTRIED = 'the import of %s cannot be tried in a sandbox first, because %s'
+FAILS = 'the import of %s fails in a sandbox without writes, connections or GPUs (%s)'
+
+
+class Refusal(NamedTuple):
+    # `acts`: it writes or connects, or may. `broken`: it cannot be imported anywhere. `untried`: no
+    # trial could tell, through no fault of the module's.
+    kind: str
+    # Names the module whose top level is the cause, which may be one that the refused one imports.
+    message: str
+    # Files whose creation may remove the cause.
+    paths: Sequence[str] = ()
+
+
+def refusal_in(report: dict) -> Refusal | None:
+    name, error = report['name'], report['error'][:ERROR_CHARS].rstrip(': ')
+    attempts = [sandbox.Attempt(*each) for each in report['attempts']]
+    for attempt in attempts:
+        if attempt.is_users:
+            return Refusal('acts', f'the import of {attempt.module or name} {attempt.what}')
+    if not error:
+        return None
+    if report['isBroken']:
+        return Refusal('broken', f'importing {name} fails with {error}', report['paths'])
+    if attempts:
+        return Refusal('untried', UNTRIED % (name, f'a library {attempts[-1].what}'))
+    # The error may come from a write in native code, which only Landlock has seen.
+    return Refusal('acts', FAILS % (name, error), report['paths'])
+
+
+class Trial:
+    """A process that imports modules in a sandbox, while this one imports their libraries."""
+
+    def __init__(self, names: Sequence[str]) -> None:
+        self.names = names
+        self.scratch = tempfile.mkdtemp(prefix='trial-', dir=HELPER.directory or None)
+        ran_in = IMPORT_FOLDERS.ran_in
+        orders = {
+            'sandbox': source_of(sandbox), 'scratch': self.scratch,
+            'path': list(map(str, sys.path)), 'argv': list(map(str, sys.argv)),
+            'folders': {top: IMPORT_FOLDERS.folders_of(top) for top in IMPORT_FOLDERS.loaded or ()},
+            'modules': [(name, found_again(ran_in[name]) if name in ran_in else getcwd())
+                        for name in names],
+        }
+        # A name that the helper's files have, so that the sandbox does not blame the program.
+        program = f'exec(compile({source_of(trial_import)!r}, "nbos_helper/trial", "exec"))'
+        environment = {**os.environ, 'CUDA_VISIBLE_DEVICES': '', 'MPLBACKEND': 'agg'}
+        with tempfile.TemporaryFile('w+', dir=self.scratch) as given, \
+                open(os.path.join(self.scratch, 'reports'), 'wb') as reports:
+            json.dump(orders, given)
+            given.seek(0)
+            # It starts in the scratch directory, so that no file of the user's replaces `json`.
+            self.child = subprocess.Popen(
+                [sys.executable, '-c', program], stdin=given, stdout=reports, cwd=self.scratch,
+                stderr=subprocess.DEVNULL, env=environment)
+
+    def finish(self) -> dict[str, Refusal | None]:
+        """If the process ends early, the modules after the one that ended it have no result."""
+        try:
+            with contextlib.suppress(subprocess.TimeoutExpired):
+                self.child.wait(MAX_TRIAL_SECONDS)
+            with open(os.path.join(self.scratch, 'reports')) as file:
+                reports = [json.loads(line) for line in file if line.endswith('\n')]
+            results = {each['name']: refusal_in(each) for each in reports}
+            status = self.child.returncode
+        finally:
+            self.stop()
+        for name in self.names[len(reports):][:1]:
+            why = 'timeout' if status is None else f'its process ended with status {status}'
+            results[name] = Refusal('acts', FAILS % (name, why))
+        return results
+
+    def stop(self) -> None:
+        self.child.send_signal(signal.SIGKILL)
+        self.child.wait()
+        shutil.rmtree(self.scratch, ignore_errors=True)
+
+
+class ImportGuard:
+    """A finder for `sys.meta_path` that finds nothing, or raises. There is one, `IMPORT_GUARD`."""
+
+    def __init__(self) -> None:
+        # The thread that loads state, and so imports unasked.
+        self.thread: int | None = None
+        self.trial: Trial | None = None
+        # The modules that have passed since the load began, and those that are still to be tried.
+        self.passed: set[str] = set()
+        self.expected: list[str] = []
+        # Refusals hold until `surroundings` gives another result than `refused_in`.
+        self.refused: dict[str, Refusal] = {}
+        self.refused_in: object = None
+
+    def expect(self, names: Iterable[str]) -> None:
+        """Begins one trial for those of these modules that are the user's."""
+        self.expected = [name for name in names
+                         if name in IMPORT_FOLDERS.ran_in and not self.is_decided(name)]
+        if self.expected and self.trial is None and sandbox.landlock_version():
+            self.trial = Trial(self.expected)
+
+    def is_decided(self, name: str) -> bool:
+        return name in self.passed or name in self.refused
+
+    def find_spec(self, name: str, path: Sequence[str] | None = None, *_: object) -> None:
+        if get_ident() == self.thread and is_users(name, path):
+            self.check(name)
+
+    def check(self, name: str) -> None:
+        # The trial of a module has covered all that the module imports.
+        if name not in self.refused and not self.passed.isdisjoint(modules_in_import()):
+            return
+        if not sandbox.landlock_version():
+            self.refused[name] = Refusal('untried', UNTRIED % (name, 'this system lacks Landlock'))
+        while not self.is_decided(name):
+            rest = [each for each in self.expected if each != name and not self.is_decided(each)]
+            trial, self.trial = self.trial or Trial([name, *rest]), None
+            for tried, refusal in trial.finish().items():
+                if refusal is None:
+                    self.passed.add(tried)
+                else:
+                    self.refused[tried] = refusal
+        if name in self.refused:
+            raise ImportRefused(self.refused[name].message, self.refused[name].kind, name)
+
+    def surroundings(self) -> object:
+        """Changes when an import that has failed may succeed."""
+        stems = [os.path.join(folder, *name.split('.')) for name in IMPORT_FOLDERS.ran_in
+                 for folder in IMPORT_FOLDERS.folders_of(name.partition('.')[0])]
+        paths = [*(stem + end for stem in stems for end in ('.py', '/__init__.py')),
+                 *(each for each in sys.path if os.path.basename(each) in PACKAGE_FOLDERS),
+                 *(path for each in self.refused.values() for path in each.paths)]
+        # Each lease changes some variables.
+        environment = {key: text for key, text in os.environ.items()
+                       if not key.startswith(('CUDA_', 'NBOS_'))}
+        return {path: stamp_at(path) for path in paths}, list(sys.path), environment
+
+    @contextlib.contextmanager
+    def importing_unasked(self) -> Iterator[None]:
+        """Inside, modules come from where they were before, and the user's need a trial."""
+        if self.thread is not None:
+            yield
+            return
+        if self.refused and self.surroundings() != self.refused_in:
+            self.refused.clear()
+        self.thread = get_ident()
+        sys.meta_path.insert(0, self)
+        try:
+            with importing_from_same_folders():
+                yield
+        finally:
+            if self in sys.meta_path:
+                sys.meta_path.remove(self)
+            if self.trial is not None:
+                self.trial.stop()
+            self.thread, self.trial, self.passed, self.expected = None, None, set(), []
+            self.refused_in = self.surroundings() if self.refused else None
+
+
+IMPORT_GUARD = ImportGuard()
+
+
+def stamp_at(path: str) -> tuple | None:
+    status = stat_of(path)
+    return status and (status.st_ino, status.st_size, status.st_mtime_ns)
+
+
+def is_users(name: str, path: Sequence[str] | None) -> bool:
+    """False also for a module that a library generates and imports."""
+    importer = sys.modules.get(next(iter(modules_in_import()), ''))
+    if is_installed(module_names(importer).get('__file__') or ''):
+        return False
+    top = name.partition('.')[0]
+    if path is None and top in (IMPORT_FOLDERS.loaded or ()):
+        spec = PathFinder.find_spec(name, IMPORT_FOLDERS.folders_of(top))
+    elif path is None and IMPORT_FOLDERS.loaded is not None:
+        spec = IMPORT_FOLDERS.find_spec(name, None) or PathFinder.find_spec(name)
+    else:
+        spec = PathFinder.find_spec(name, path)
+    is_standard = name in sys.builtin_module_names
+    return bool(spec and spec.origin) and not is_standard and not is_installed(spec.origin)

@@ -1,0 +1,193 @@
+"""The versions of Python, of packages and of the user's modules with which the state was made.
+
+A process that loads the state compares them with its own, and one note names the differences. A
+process whose modules have changed on disk is the only faithful copy of its state, and says so.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+import platform
+from collections.abc import Iterable
+from typing import Any, NamedTuple
+
+from ..file_identity import changed_files
+from ..library_tables import LIBRARIES
+from ..packages import LOADED_PACKAGES
+from ..support import ABSENT, adapter
+from .ambient import KERNEL_PACKAGES, START
+from .import_guard import stamp_at
+from .module_edits import LOADED_WITH_HASH, file_of, last_run
+from .module_variables import IMPORTED
+from .recorded import REGISTRY
+from .settings import Autoreload
+
+NOTE = 'this kernel has a new process, and not everything is as it was for the last one: %s.%s'
+EDITS_APPLY = (
+    ' Functions and classes of an edited module now have the new code, while its variables keep '
+    'their saved values.'
+)
+MAX_NAMED = 10
+
+
+def is_autoreloaded(name: str) -> bool:
+    """A plain kernel would then apply the module's edits too."""
+    reloader = Autoreload.reloader()
+    return Autoreload.is_on() and name not in reloader.skip_modules and (
+        reloader.check_all or name in reloader.modules)
+
+
+@adapter('versions', early=True)
+class Versions:
+    """{'python': its version, 'packages': {top-level name: version}}"""
+
+    # The last process's value, until the first cell has told of the differences.
+    saved: dict[str, Any] = {}
+    # The saved versions that no note has covered yet. They stay saved until then.
+    uncompared: dict[str, str] = {}
+    # The number of packages at the last look, and what it gave.
+    seen: tuple[int, dict[str, str]] = (-1, {})
+
+    @staticmethod
+    def of_packages() -> dict[str, str]:
+        LOADED_PACKAGES.look()
+        versions = LOADED_PACKAGES.versions
+        if len(versions) != Versions.seen[0]:
+            Versions.seen = len(versions), {
+                name: version for name, version in versions.items()
+                if name not in START['modules'] and name not in KERNEL_PACKAGES}
+        return Versions.seen[1]
+
+    @staticmethod
+    def take() -> dict[str, Any] | None:
+        if not START['is_set_up']:
+            return ABSENT
+        return {'python': Versions.saved.get('python') or platform.python_version(),
+                'packages': {**Versions.of_packages(), **Versions.uncompared}}
+
+    @staticmethod
+    def give(value: dict[str, Any]) -> None:
+        Versions.saved, Versions.uncompared = value, dict(value['packages'])
+
+    @staticmethod
+    def take_differences() -> list[str]:
+        python, Versions.saved = Versions.saved.get('python'), {}
+        here = platform.python_version()
+        found = [] if python in (None, here) else [f'Python was {python} and is {here}']
+        loaded = Versions.of_packages()
+        for name in sorted(Versions.uncompared, key=lambda name: (name[:1] == '_', name)):
+            if name in loaded or (python and LOADED_PACKAGES.find(name) is None):
+                before, now = Versions.uncompared.pop(name), loaded.get(name, 'no longer installed')
+                found += [] if before == now else [f'{name} was {before} and is {now}']
+        return found
+
+
+class Source(NamedTuple):
+    """A module's file, as this process has run it."""
+
+    run: tuple
+    stamp: tuple | None
+    digest: str
+
+
+def digest_of(path: str) -> str:
+    with contextlib.suppress(OSError), open(path, 'rb') as file:
+        return hashlib.sha256(file.read()).hexdigest()[:16]
+    return ''
+
+
+@adapter('own-modules', early=True)
+class Sources:
+    """Each of the user's modules → the hash of its file."""
+
+    here: dict[str, Source] = {}
+    # The saved hashes that no note has covered yet. They stay saved until then.
+    saved: dict[str, str] = {}
+
+    @staticmethod
+    def look() -> None:
+        """Call right after an import, because the same cell may go on to edit the file."""
+        here = {}
+        for name in IMPORTED:
+            known, (spec, at) = Sources.here.get(name), last_run(name)
+            # %autoreload begins to watch a module without running it.
+            is_same = known and known.run[0] is spec and known.run[1] in (at, None)
+            here[name] = known._replace(run=(spec, at)) if known and is_same else Source(
+                (spec, at), stamp_at(file_of(name)), digest_of(file_of(name)))
+        Sources.here = here
+
+    @staticmethod
+    def take() -> dict[str, str] | None:
+        Sources.look()
+        here = {name: each.digest for name, each in Sources.here.items()}
+        return {**here, **Sources.saved} or ABSENT
+
+    @staticmethod
+    def give(value: dict[str, str]) -> None:
+        Sources.saved = dict(value)
+        LOADED_WITH_HASH.update(value)
+
+    @staticmethod
+    def take_edited() -> list[str]:
+        Sources.look()
+        saved = {name: Sources.saved.pop(name) for name in Sources.here if name in Sources.saved}
+        return [name for name, digest in saved.items()
+                if digest != Sources.here[name].digest and not is_autoreloaded(name)]
+
+    @staticmethod
+    def edited_on_disk() -> list[str]:
+        return [name for name, each in Sources.here.items()
+                if stamp_at(file_of(name)) != each.stamp
+                and digest_of(file_of(name)) != each.digest]
+
+
+LIBRARIES.after_import_or_reload.append(Sources.look)
+
+
+def changed_under(records: Iterable[Any]) -> dict[str, str]:
+    return {path: change for record in records
+            for path, change in changed_files(record.files).items()}
+
+
+class Drift:
+    """What has changed on disk since this process loaded it."""
+
+    reasons: list[str] = []
+    files: dict[str, str] = {}
+
+    @staticmethod
+    def look() -> bool:
+        """Whether the result is new. Reads the status of many files, so no cell waits for it."""
+        LOADED_PACKAGES.look()
+        packages = sorted(LOADED_PACKAGES.outdated & Versions.of_packages().keys())
+        modules = [name for name in Sources.edited_on_disk() if not is_autoreloaded(name)]
+        reasons = [
+            f'the {kind}{"s" * (len(names) > 1)} {listed(names, ", ")} changed on disk after the '
+            'import, so only this process has the old code'
+            for kind, names in (('module', modules), ('package', packages)) if names]
+        # The capture that follows refuses the values whose file is gone.
+        files = changed_under(list(REGISTRY.index.notable.values()))
+        is_new = (reasons, files) != (Drift.reasons, Drift.files)
+        Drift.reasons, Drift.files = reasons, files
+        return is_new
+
+
+def listed(items: list[str], separator: str) -> str:
+    more = len(items) - MAX_NAMED
+    return separator.join(items[:MAX_NAMED]) + (f'{separator}and {more} more' if more > 0 else '')
+
+
+def has_uncompared() -> bool:
+    return bool(Versions.saved or Versions.uncompared or Sources.saved)
+
+
+def take_change_notes() -> list[str]:
+    """Call before a cell, and after modules that had to wait were imported."""
+    edited = Sources.take_edited()
+    records = filter(None, map(REGISTRY.units.get, REGISTRY.newly_loaded))
+    files = sorted(changed_under(records).items())
+    changes = [*(f'the module {name} was edited' for name in edited),
+               *(f'the file {path} was {how}' for path, how in files),
+               *Versions.take_differences()]
+    return [NOTE % (listed(changes, '; '), EDITS_APPLY * bool(edited))] if changes else []

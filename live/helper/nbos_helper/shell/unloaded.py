@@ -1,0 +1,228 @@
+"""Tells the user which saved values this process lacks, and loads them once the cause is gone."""
+
+from __future__ import annotations
+
+import contextlib
+import importlib
+import sys
+import types
+from collections.abc import Collection, Iterator
+from typing import Any
+
+from ..buffers.blobs import BlobRefused
+from ..gpu.cards import CARDS
+from ..kernel import HELPER, no_output
+from ..library_tables import LIBRARIES
+from ..namespace.apply import apply_state, unit_to_retry
+from ..namespace.units import is_output
+from ..naming import module_names
+from ..problems import ImportRefused, error_text, noting
+from ..process.ambient import Imports, keeping_settings, without_repeated_effects
+from ..process.import_guard import IMPORT_GUARD, stamp_at
+from ..process.module_edits import follow_edits
+from ..process.own_modules import (
+    OWN_VALUES, OwnValues, modules_with_waiting_values, place_waiting_values, variable_name,
+)
+from ..process.recorded import REGISTRY
+from ..process.repeated_imports import not_imported
+from ..process.streams import put_streams
+from ..process.torch_contexts import contexts_aside
+from ..process.world import Sources, listed
+from .progress import refusing_imports
+from .records import TRACKER, attach_loaded
+
+FAILED = '%s could not be loaded in this process (%s). %s'
+WAITS = '%s will be loaded when you run `import %s`. That is left to you, because %s.'
+RETURNS = 'Nothing is lost: remove the cause, and the next cell has the saved values.'
+AFTER_SLEEP = 'Nothing is lost: remove the cause, run `nbos sleep`, and then a cell.'
+VARIABLES_OF = 'the variables of the module %s'
+NOT_RETRIED = 'the values that are not loaded could not be tried again'
+
+
+class Retry:
+    # The result of `surroundings` at the last attempt, and the wanted modules that did not help.
+    seen: object = None
+    imported: set = set()
+    # The modules whose import the agent has given up.
+    hung_imports: Collection[str] = ()
+    # The units whose next attempt waits for a cell with enough GPUs.
+    awaiting_lease: set[str] = set()
+    # Why saved values are missing, as far as this process has said it.
+    told: set[str] = set()
+
+
+def failed_records() -> list[Any]:
+    return [each for each in REGISTRY.unloaded() if each.unloaded.error is not None]
+
+
+def has_work() -> bool:
+    return bool(failed_records() or modules_with_waiting_values())
+
+
+def surroundings() -> object:
+    """Changes when a load that has failed may succeed."""
+    errors = [each.unloaded.error for each in failed_records()]
+    files = [each.filename for each in errors if isinstance(each, OSError)]
+    missing = [each.name for each in errors if isinstance(each, ImportError) and each.name]
+    files += [name.replace('.', '/') + end for name in missing for end in ('', '.py')]
+    return IMPORT_GUARD.surroundings(), [stamp_at(each) for each in files if type(each) is str]
+
+
+def wanted_modules() -> set[str | None]:
+    errors = [each.unloaded.error for each in failed_records()]
+    return {*modules_with_waiting_values(),
+            *(each.module for each in errors if isinstance(each, ImportRefused)),
+            *(each.name for each in errors if isinstance(each, ImportError))}
+
+
+def has_new_module() -> bool:
+    return not sys.modules.keys().isdisjoint(wanted_modules() - Retry.imported)
+
+
+def after_update(update: dict) -> None:
+    Retry.hung_imports = update.get('hungImports', ())
+    after_load()
+
+
+def after_load() -> None:
+    for record in REGISTRY.unloaded():
+        record.unloaded.accept_stand_ins()
+    if has_work() and Retry.seen is None:
+        Retry.seen = surroundings()
+    Retry.imported = wanted_modules() & sys.modules.keys()
+
+
+@contextlib.contextmanager
+def loading() -> Iterator[None]:
+    with noting(NOT_RETRIED), HELPER.lock, no_output(), HELPER.shell.builtin_trap, \
+            contexts_aside(is_inside_cell=True), IMPORT_GUARD.importing_unasked(), \
+            refusing_imports(Retry.hung_imports):
+        yield
+        follow_edits()
+    put_streams()
+    Retry.seen = None
+    after_load()
+
+
+def retry_before_cell() -> None:
+    """An interrupt may end this. The values then stay saved, and wait for the next cell."""
+    # The agent retries a unit that waits for a GPU, unless this process has saved its remainder.
+    on_cards = [each for each in REGISTRY.unloaded() if 0 < each.cards <= len(CARDS.lease) and (
+        each.unloaded.is_resaved if each.is_waiting else each.id in Retry.awaiting_lease)]
+    is_due = has_work() and (surroundings() != Retry.seen or has_new_module())
+    if not (is_due or on_cards):
+        return
+    with loading():
+        for record in REGISTRY.unloaded():
+            record.unloaded.give_up_assigned(HELPER.shell.user_ns)
+        if is_due:
+            importlib.invalidate_caches()
+            with keeping_settings():
+                Imports.give(list(not_imported()))
+                reload_repaired()
+        load_again({*on_cards, *(failed_records() if is_due else ())})
+
+
+def retry_after_import() -> None:
+    """The rest of the cell finds the saved variables in a module that the cell has imported."""
+    if HELPER.cell is None or IMPORT_GUARD.thread is not None or not has_work():
+        return
+    if has_new_module():
+        with loading():
+            load_again(set(failed_records()))
+
+
+LIBRARIES.after_import_or_reload.append(retry_after_import)
+
+
+def load_again(records: set[Any]) -> None:
+    place_waiting_values()
+    for record in records:
+        record.unloaded.accept_stand_ins()
+        record.unloaded.give_up_assigned(HELPER.shell.user_ns)
+    units = [unit_to_retry(each) for each in records if each.cards <= len(CARDS.lease)]
+    Retry.awaiting_lease |= {each.id for each in records}
+    Retry.awaiting_lease -= {unit['id'] for unit in units}
+    update = {'reset': False, 'units': units, 'dropped': [], 'devices': CARDS.lease,
+              'salvages': True}
+    apply_state(HELPER.shell.user_ns, update, REGISTRY, TRACKER.read_blob)
+    attach_loaded()
+    for unit in units:
+        record = REGISTRY.units[unit['id']]
+        if record.is_waiting:
+            record.unloaded.is_resaved = True
+    HELPER.verified, HELPER.foreign = False, True
+
+
+def reload_repaired() -> None:
+    """For a module that imports, but whose class was missing or could not load its objects.
+
+    Only new names, and the definitions that the waiting values name, come from the edited file. All
+    else stays as the cells have left it.
+    """
+    edited = Sources.edited_on_disk()
+    skeletons = [bytes(TRACKER.read_blob(each.unloaded.unit['skeleton']))
+                 for each in failed_records()
+                 if edited and not isinstance(each.unloaded.error, (OSError, BlobRefused))]
+    for name in edited:
+        pickles = [each for each in skeletons if name.encode() in each]
+        if not pickles:
+            continue
+        names = module_names(sys.modules[name])
+        before = dict(names)
+        kept = {key: value for key, value in before.items() if key[:2] != '__' and not (
+            isinstance(value, (type, types.FunctionType))
+            and any(key.encode() in each for each in pickles))}
+        saved = OwnValues.take()
+        # The next note then names the edit.
+        Sources.saved[name] = Sources.here[name].digest
+        with noting(f'the edits of the module {name} could not be applied'), \
+                without_repeated_effects():
+            try:
+                importlib.reload(sys.modules[name])
+            except BaseException:
+                names.update(before)
+                raise
+        names.update(kept)
+        OwnValues.give(saved)
+
+
+def names_of(unloaded: Any) -> list[str]:
+    """What a unit lacks, as its user would write it."""
+    names = [f'`{name}`' for name in unloaded.placeholders if not is_output(name)]
+    for place, keys in unloaded.entries.items():
+        if place == OWN_VALUES and keys:
+            names += [f'`{variable_name(key)}`' if key[0] in sys.modules else VARIABLES_OF % key[0]
+                      for key, in keys.values() if key[2][:2] != '__']
+        else:
+            names += [f'`{each}`' for each in unloaded.labels(place)] or [place]
+    return names
+
+
+def take_unloaded_notes() -> list[str]:
+    """One note for each cause, once in each process."""
+    # cause → its errors, and the names that are missing for it
+    missing: dict[str, tuple[list, set[str]]] = {}
+
+    def add(cause: str, error: BaseException | None, names: list[str]) -> None:
+        if names:
+            errors, known = missing.setdefault(cause, ([], set()))
+            errors.append(error)
+            known.update(names)
+
+    for record in REGISTRY.unloaded():
+        if not record.is_waiting:
+            add(record.unloaded.message, record.unloaded.error, names_of(record.unloaded))
+    for module in modules_with_waiting_values() & not_imported().keys():
+        add(error_text(not_imported()[module]), not_imported()[module], [VARIABLES_OF % module])
+    fresh, Retry.told = missing.keys() - Retry.told, set(missing)
+    return [note_for(cause, *missing[cause]) for cause in sorted(fresh)]
+
+
+def note_for(cause: str, errors: list, names: set[str]) -> str:
+    shown, cause = listed(sorted(names), ', '), cause.partition('\n')[0]
+    modules = {each.module for each in errors
+               if isinstance(each, ImportRefused) and each.kind != 'broken'}
+    if modules:
+        return WAITS % (shown, ', '.join(sorted(modules)), cause)
+    return FAILED % (shown, cause, AFTER_SLEEP if errors[0] is None else RETURNS)

@@ -1,0 +1,79 @@
+"""The part of wire/ that opens files again. It never creates, truncates or extends one."""
+
+from __future__ import annotations
+
+import importlib
+import math
+import os
+import tempfile
+from typing import Any
+
+from ..file_identity import FileIdentity, identity_at, identity_of_mapped, is_same_file
+from ..problems import Problems
+from ..sandbox import Sandbox
+from .placeholders import Placeholder
+
+# Path → identity, of the files behind the units that are being loaded. Up to release 0.4.0, units
+# have no identities.
+SAVED_FILES: dict[str, FileIdentity] = {}
+REPLACED = 'another file has taken its place'
+NOT_KEPT = 'what you write to it is not kept'
+
+
+def is_replaced(path: str) -> bool:
+    found = identity_at(path)
+    return found is not None and path in SAVED_FILES and not is_same_file(SAVED_FILES[path], found)
+
+
+def open_existing(path: str, mode: str) -> int:
+    """A verifying process only reads, whatever mode the file object shows."""
+    if Sandbox.scratch or set(mode).isdisjoint('a+'):
+        return os.open(path, os.O_RDONLY)
+    return os.open(path, (os.O_RDWR if '+' in mode else os.O_WRONLY) | os.O_APPEND * ('a' in mode))
+
+
+def open_nameless() -> int:
+    with tempfile.TemporaryFile() as file:
+        return os.dup(file.fileno())
+
+
+def is_write_only(mode: str) -> bool:
+    return set(mode).isdisjoint('r+')
+
+
+def open_again(name: Any, mode: str, again: str, place: int, options: dict) -> Any:
+    """Writes to a deleted or replaced file succeed and are lost, as in the process before."""
+    path = os.fsdecode(name)
+    is_gone = is_replaced(path) or not os.path.exists(path)
+    if is_replaced(path) and not is_write_only(mode):
+        return Placeholder(f'open file {name!r}', REPLACED)
+    is_nameless = is_gone and is_write_only(mode)
+    if is_nameless and path not in SAVED_FILES:
+        Problems.others.setdefault(f'the open file {path} no longer exists', NOT_KEPT)
+    try:
+        file = open(open_nameless() if is_nameless else open_existing(path, again), again,
+                    **options)
+        file.seek(place)
+    except (OSError, ValueError) as error:
+        return Placeholder(f'open file {name!r}', f'it cannot be opened on this host: {error}')
+    buffer = getattr(file, 'buffer', file)
+    getattr(buffer, 'raw', buffer).name = name
+    if 'encoding' in options:
+        file.mode = mode
+    return file
+
+
+def make_memmap(filename: str, mode: str, offset: int, shape: tuple, dtype: Any, order: str) -> Any:
+    """Raises if the file is missing, so that the value stays saved until the file is back."""
+    numpy = importlib.import_module('numpy')
+    is_short = os.path.getsize(filename) < offset + math.prod(shape) * dtype.itemsize
+    if is_replaced(filename) or is_short:
+        reason = REPLACED if is_replaced(filename) else 'the file has become shorter'
+        if not is_replaced(filename):
+            Problems.others.setdefault(f'the file {filename} is no longer mapped', reason)
+        return Placeholder(f'memory map of {filename}', reason)
+    is_private = Sandbox.scratch and mode == 'r+'
+    array = numpy.memmap(filename, dtype, 'c' if is_private else mode, offset, shape, order)
+    array.mode = mode
+    identity_of_mapped(array, filename)
+    return array
