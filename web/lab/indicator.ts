@@ -3,6 +3,7 @@ import {
   type NotebookRequest,
   type NotebookStatus,
 } from '../../live/api/notebook-status.ts';
+import { SAVING_LABELS } from '../../live/api/saving-status.ts';
 import { ask, CHANGE_MS } from './ask.ts';
 import type { Application, Kernel, Lab, NotebookPanel, Widget } from './jupyterlab.ts';
 import { openMenu } from './menu.ts';
@@ -114,6 +115,8 @@ class Indicator {
     button.replaceChildren(
       ...parts.map((text) => Object.assign(document.createElement('span'), { textContent: text })),
     );
+    const pinned = parts.indexOf(SAVING_LABELS.pinned);
+    if (pinned >= 0) button.children[pinned + 1]?.classList.add('nbos-Reason');
   }
 
   #open(): void {

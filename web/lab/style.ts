@@ -34,6 +34,8 @@ export const STYLE = `
 }
 /* A span that is replaced between mousedown and mouseup would swallow the click. */
 .nbos-Indicator span { overflow: hidden; text-overflow: ellipsis; pointer-events: none; }
+/* A pin's reason is shortened before it is hidden. */
+.nbos-Indicator .nbos-Reason { flex: 1 1 4em; max-width: max-content; }
 .nbos-Indicator button:hover { background: var(--jp-layout-color2); }
 .nbos-Indicator span:first-child::before {
   content: '';

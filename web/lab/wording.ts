@@ -47,7 +47,7 @@ function briefly(reason: string): string {
 
 function savedText({ state, variables }: NotebookStatus): string {
   const { replicated, unsaved, pin, saving, caveats } = variables;
-  if (saving?.state === 'pinned') return state === 'hibernated' ? '' : `Pinned (${briefly(pin)})`;
+  if (saving?.state === 'pinned') return state === 'hibernated' ? '' : SAVING_LABELS.pinned;
   if (caveats && saving && !needsAttention(saving)) return SAVING_LABELS.caveats;
   // A lag ends by itself.
   if (saving?.state === 'lagging') return '';
@@ -61,11 +61,14 @@ function savedText({ state, variables }: NotebookStatus): string {
 /** The text segments of the toolbar button, most important first. */
 export function summaryOf(status: NotebookStatus): string[] {
   const { gpuMemory, hours } = status;
+  const saved = status.loss ? 'Cell lost' : savedText(status);
   const most = hours.left === null ? '' : ` of ${hoursText(hours.used + hours.left)}`;
   return [
     stateText(status),
     ...(gpuMemory === null ? [] : [memoryText(gpuMemory)]),
-    status.loss ? 'Cell lost' : savedText(status),
+    saved,
+    // A segment of its own, so that a narrow toolbar hides only the reason.
+    saved === SAVING_LABELS.pinned ? briefly(status.variables.pin) : '',
     hours.left === 0 ? 'No GPU-hours left' : `${hoursText(hours.used)}${most} h`,
   ].filter(Boolean);
 }

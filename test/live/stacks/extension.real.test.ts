@@ -174,7 +174,9 @@ testWithPart(
     await says('Holding 2 GPUs');
     writeFileSync(join(folder, 'trained'), '');
     await run(1);
-    await says('Pinned (listener: socket)');
+    await says('Pinned');
+    await says('listener: socket');
+    await picture('pinned button');
     assert.is(await cell(1).locator('.jp-OutputArea-output').count(), 0, 'a pin gets no note');
     await button().click();
     await picture('pinned');
