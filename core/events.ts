@@ -329,10 +329,11 @@ export interface SessionPinned {
   pinned: boolean;
   /**
    * Restricts migration of the replica that ran the latest cell. `preferred`: the policy does not
-   * move the replica, but a waiting cell or an operator may. `required`: nothing moves the replica,
-   * and cells wait for it without the limit `pinWaitMs`.
+   * move the replica, but a waiting cell or an operator may. `sticky`: the same, and cells run on
+   * the replica whenever it has room. `required`: nothing moves the replica, and cells wait for it
+   * without the limit `pinWaitMs`.
    */
-  stays?: 'preferred' | 'required';
+  stays?: 'preferred' | 'sticky' | 'required';
 }
 /** Reports what a replica's process keeps on its host's GPUs, to correct the scheduler's state. */
 export interface GpusKept {

@@ -78,7 +78,7 @@ export interface Session {
    * how firmly the replica that ran the latest cell must stay on its host (see `SessionPinned`);
    * only the live system sets this
    */
-  stays?: 'preferred' | 'required' | undefined;
+  stays?: 'preferred' | 'sticky' | 'required' | undefined;
   /** the kernel must not be placed (see `KernelAway`); only the live system sets this */
   isAway?: boolean;
   /** see `SessionOpened`; only the live system sets this */

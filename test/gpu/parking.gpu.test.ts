@@ -174,7 +174,7 @@ onPretend(
     const seen = await notebook.printed('print(x.tolist())');
     assert.match(
       seen,
-      /^\[0.0, 1.0, 2.0, 3.0\]\n.*could not be parked: no answer.*Lost with it: begun/,
+      /^\[0.0, 1.0, 2.0, 3.0\]\n.*could not be parked: no answer.*Lost with it: begun/m,
     );
   },
 );

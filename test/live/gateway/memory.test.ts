@@ -227,6 +227,17 @@ scenario('the first cell in a new process names what the old one had', {}, async
   assert.not.match(await run(), 'NotebookOS');
 });
 
+scenario('a kernel with a caveat does not move by choice', { hosts: 3, config: {} }, async () => {
+  const { kernel, run, tell } = await notebook(0, caveat('graph'));
+  const first = kernel.executor;
+  kit.controlPlane.moveEveryCell = true;
+  await run();
+  assert.is(kernel.executor, first);
+  tell({});
+  await run();
+  assert.is.not(kernel.executor, first);
+});
+
 const TWO_HOSTS = { hosts: 2, config: { replicas: 1, pinWaitMs: 10_000 } };
 
 for (const report of [SOCKET, caveat('graph')])

@@ -30,8 +30,9 @@ export function pinEventOf(kernel: LiveKernel): Occurrence {
   const { session } = kernel;
   const { verification, hasUntested } = kernel.report;
   const pinned = isPinned(kernel.report) || isBoundToProcess(kernel);
-  const prefersToStay = hasUntested || caveatsOf(kernel.report).length > 0;
-  const stays = verification === 'failed' ? 'required' : prefersToStay ? 'preferred' : undefined;
+  const hasCaveats = caveatsOf(kernel.report).length > 0;
+  const wish = hasCaveats ? 'sticky' : hasUntested ? 'preferred' : undefined;
+  const stays = verification === 'failed' ? 'required' : wish;
   return { kind: 'session-pinned', session, pinned, ...(stays && { stays }) };
 }
 
