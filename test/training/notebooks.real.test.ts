@@ -20,7 +20,7 @@ testWithPart(
       'lightning-fit: 5 cells, 0 raise, 4 moves, pins or notes on none',
       'python-and-libraries: 13 cells, 0 raise, 12 moves, pins or notes on none',
       'torch-everyday: 6 cells, 0 raise, 5 moves, pins or notes on loader',
-      'torch-hooks-and-graphs: 15 cells, 0 raise, 11 moves, pins or notes on loss',
+      'torch-hooks-and-graphs: 15 cells, 0 raise, 11 moves, pins or notes on loss hidden y',
       'torch-operators-and-contexts: 7 cells, 0 raise, 4 moves, pins or notes on open contexts of torch operators of torch.library',
       'torch-rare-state: 2 cells, 0 raise, 1 moves, pins or notes on hogwild',
       'torch-settings: 3 cells, 0 raise, 2 moves, pins or notes on none',
