@@ -14,13 +14,16 @@ import { type Shown, shownBy } from './shown.ts';
  * runs each cell on another host than the one before, and says which cells show something else.
  * `--training` takes the notebooks of training/, and `--from=DIR` the .ipynb files of a folder.
  * With `--stay` no kernel moves, for comparing times. With `--hibernate` the system has one host,
- * and each kernel hibernates after every cell that allows it.
+ * and each kernel tries to hibernate after every cell, or with `--hibernate=N` after every Nth cell
+ * and the last.
  */
 
 const WORDS = process.argv.slice(2);
 const IS_TRAINING = WORDS.includes('--training');
 const FROM = WORDS.find((word) => word.startsWith('--from='))?.slice('--from='.length);
-const HIBERNATES = WORDS.includes('--hibernate');
+const HIBERNATE = WORDS.find((word) => /^--hibernate(=[1-9]\d*)?$/.test(word));
+const HIBERNATES = HIBERNATE !== undefined;
+const SLEEP_EVERY = Number(HIBERNATE?.split('=')[1] ?? 1);
 const MOVES = !HIBERNATES && !WORDS.includes('--stay');
 const ENVIRONMENT = IS_TRAINING ? 'training' : 'notebooks';
 const PYTHON =
@@ -31,7 +34,7 @@ const CELL_MS = 120_000;
 interface Kernel {
   readonly client: NotebookClient;
   /** after each cell */
-  ran(): Promise<void>;
+  ran(count: number, isLast: boolean): Promise<void>;
   close(): Promise<void>;
 }
 
@@ -59,7 +62,7 @@ class Side {
         metadata: { cellId: 'a' },
       });
       shown.push(shownBy(outputs, reply));
-      await kernel.ran();
+      await kernel.ran(shown.length, shown.length === cells.length);
     }
     this.seconds += (performance.now() - from) / 1000;
     await kernel.close();
@@ -103,7 +106,7 @@ async function openMoving(system: System, moves: Moves): Promise<Kernel> {
   return { client, close, ran };
 }
 
-/** What came of the attempts to hibernate one notebook, one after each cell. */
+/** What came of the attempts to hibernate one notebook. */
 interface Sleeps {
   /** The reason of each refusal, or '' if the kernel hibernated. */
   readonly refusals: string[];
@@ -113,7 +116,8 @@ interface Sleeps {
 
 async function openHibernating(system: System, sleeps: Sleeps): Promise<Kernel> {
   const { client, id } = await system.notebook();
-  const ran = async (): Promise<void> => {
+  const ran = async (count: number, isLast: boolean): Promise<void> => {
+    if (count % SLEEP_EVERY !== 0 && !isLast) return;
     sleeps.hasCaveat = (await system.kernel(id)).pinned.length > 0;
     const signal = AbortSignal.timeout(CELL_MS);
     const request = { method: 'POST', body: '{}', signal };
@@ -136,8 +140,8 @@ function sleepsText(all: readonly Sleeps[]): string {
   const slept = cells.filter((each) => each === '').length;
   return [
     `${atEnd.length} of ${all.length} notebooks (${share} %) can hibernate at their end`,
-    `${forMemory} of those only for memory; ${always.length} can after every cell`,
-    `the kernels hibernated after ${slept} of ${cells.length} cells`,
+    `${forMemory} of those only for memory; ${always.length} could at every attempt`,
+    `${slept} of ${cells.length} attempts to hibernate succeeded`,
   ].join('\n');
 }
 
