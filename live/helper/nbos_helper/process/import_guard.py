@@ -33,7 +33,7 @@ from .directories import found_again
 from .import_folders import IMPORT_FOLDERS, importing_from_same_folders
 
 MAX_TRIAL_SECONDS = 1200
-UNTRIED = 'the import of %s cannot be tried in a sandbox first, because %s'
+UNTRIED = 'the import of %s cannot be tried in a sandbox first (%s)'
 FAILS = 'the import of %s fails in a sandbox without writes, connections or GPUs (%s)'
 
 
