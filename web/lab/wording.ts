@@ -102,8 +102,8 @@ function stateSentence({ state, reason, host, gpus, slept }: NotebookStatus): st
 function savedSentences({ state, variables }: NotebookStatus): string[] {
   const { replicated, bytes, unsaved, pin, saving, caveats } = variables;
   if (!replicated) return ['Only the variables of Python kernels are saved.'];
-  const when =
-    state === 'running' || state === 'suspended' ? ', as they were before this cell' : '';
+  const isInCell = state === 'running' || state === 'suspended';
+  const when = isInCell && saving?.state !== 'lagging' ? ', as they were before this cell' : '';
   return [
     `Saved variables: ${sizeText(bytes / 1e6)}${when}.`,
     ...(saving?.state === 'verifying' || saving?.state === 'unverified'

@@ -36,9 +36,9 @@ import { Supervisor, type SupervisorDependencies } from '../supervisor/runner.ts
 import { type Cell, isCellInProcess } from '../supervisor/state.ts';
 import { runCommand } from '../undo/commands.ts';
 import { forkedState } from '../undo/fork.ts';
+import { Backlog } from './backlog.ts';
 import { Changes } from './changes.ts';
 import { Decider } from './decider.ts';
-import { GpuSaving } from './gpu-saving.ts';
 import type { ReplicaOptions } from './options.ts';
 import { OutputGate } from './output-gate.ts';
 import { Reporter } from './report.ts';
@@ -75,7 +75,7 @@ export class KernelReplica implements Replica, GroupMachine {
   readonly #outputs: OutputGate;
   readonly #changes: Changes;
   readonly #verifier: Verifier;
-  readonly #gpuSaving: GpuSaving;
+  readonly #backlog: Backlog;
   readonly #decider: Decider;
   readonly #saving: ReplicaSaving;
   readonly #reporter: Reporter;
@@ -127,7 +127,7 @@ export class KernelReplica implements Replica, GroupMachine {
       onChange: () => this.#dead || this.#reporter.tellState(),
     });
     this.#verifier = verifier;
-    this.#gpuSaving = new GpuSaving({ ...deps, devices, verifier, changes: this.#changes });
+    this.#backlog = new Backlog({ ...deps, devices, verifier, changes: this.#changes });
     this.#decider = new Decider({ ...deps, peers, changes: this.#changes, outputs: this.#outputs });
     const saving = new ReplicaSaving({ ...deps, saver, blobs, changes: this.#changes });
     this.#saving = saving;
@@ -146,20 +146,20 @@ export class KernelReplica implements Replica, GroupMachine {
       table,
       replica: {
         log: () => table.log,
-        held: () => this.#gpuSaving.held,
+        held: () => this.#backlog.held,
         isSaved: () => !this.#changes.isAhead && lagOf(table.log) === '',
         survivors: () => table.survivors(),
         silentMs: () => silenceOf(this.#group.voterHosts, peers, now()),
         gatewaySilentMs: () => peers.gatewaySilentMs(),
       },
-      saving: () => this.#gpuSaving,
+      saving: () => this.#backlog,
       ensure: async (units) => {
         await ensure(units);
         await this.#saving.fetchHistory();
       },
       runCommand: (command) =>
         runCommand(
-          { table, saving: this.#gpuSaving, whyOff: table.whyNoHistory, usesGpus, ensure },
+          { table, saving: this.#backlog, whyOff: table.whyNoHistory, usesGpus, ensure },
           command,
         ),
       make: (first, events) =>
@@ -359,7 +359,7 @@ export class KernelReplica implements Replica, GroupMachine {
     else if (isCommitted) this.#recorded(entry.delta, true, this.#process.rechecks);
     const ranIn = hasRun ? this.#process.generation : undefined;
     if (isCommitted && isOwn) this.#changes.afterCell(entry.n ?? 0, ranIn);
-    if (isCommitted && hasRun) this.#gpuSaving.afterCell(entry.timings);
+    if (isCommitted && hasRun) this.#backlog.afterCell(entry.timings);
     if (isOwn) this.#supervisor.send({ kind: 'cell-decided', isCommitted });
     if (isCommitted && entry.command?.is === 'undo') {
       if (entry.command.replacesProcesses) this.#supervisor.send({ kind: 'outdated' });
@@ -442,7 +442,7 @@ export class KernelReplica implements Replica, GroupMachine {
     this.#hurryForCells();
     const isIdle = this.#cell === undefined;
     if (isIdle && this.#group.node.leader !== NOBODY) this.#decider.abandonOld();
-    this.#changes.tick(isIdle && this.#isExecutor, () => this.#gpuSaving.saveInPause());
+    this.#changes.tick(isIdle && this.#isExecutor, () => this.#backlog.saveInPause());
     this.#verifier.tick();
     this.#saving.tick();
   }
@@ -571,7 +571,7 @@ export class KernelReplica implements Replica, GroupMachine {
   async #flush(verifies: boolean): Promise<void> {
     await this.#supervisor.idle();
     if (!this.#isExecutor || this.#cell !== undefined) return;
-    await (verifies ? this.#gpuSaving.flushAndVerify() : this.#gpuSaving.flush());
+    await (verifies ? this.#backlog.flushAndVerify() : this.#backlog.flush());
   }
 
   async fork(source: ForkSource): Promise<ForkedState> {

@@ -224,7 +224,7 @@ export class KernelProcess {
    * Rejects the work queued for the ending process. Callers of `inStep` wait for its replacement.
    */
   detach(why: string): void {
-    this.endPause();
+    this.#endPause();
     this.#life?.lane.end(new ProcessEnded(this.#deps.kernel, why));
     this.#life = undefined;
   }
@@ -305,7 +305,7 @@ export class KernelProcess {
 
   /** Ends a pause, and queues work that needs the process to itself. Rejects ProcessEnded. */
   use<Result>(work: (runtime: KernelRuntime) => Promise<Result>): Promise<Result> {
-    this.endPause();
+    this.#endPause();
     return this.useInTurn(work);
   }
 
@@ -315,7 +315,7 @@ export class KernelProcess {
     return this.#pause.signal;
   }
 
-  endPause(): void {
+  #endPause(): void {
     this.#pause?.abort();
     this.#pause = undefined;
   }
@@ -450,7 +450,8 @@ export class KernelProcess {
   }
 
   send(channel: ClientChannel, message: JupyterMessage): void {
-    this.endPause();
+    // The control channel answers beside a save, and some clients poll it all the time.
+    if (channel === 'shell') this.#endPause();
     if (this.#up !== undefined) this.#up.send(channel, message);
     else if (isFull(this.#queued, this.#deps.limits)) {
       const [on, refusal] = refusalOf(channel, message, this.#deps.kernel);

@@ -158,7 +158,6 @@ export class Supervisor {
         this.#runtime?.resume();
         break;
       case 'interrupt':
-        this.process.endPause();
         if (this.#runtime !== undefined && this.state.process?.is !== 'starting')
           inBackground(log, 'a cell was not interrupted', this.#runtime.interrupt(), { kernel });
         break;

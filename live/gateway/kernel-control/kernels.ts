@@ -5,6 +5,7 @@ import { couldEverFit } from '../../../core/hosts/admission.ts';
 import { JOB_SESSION } from '../../api/job-types.ts';
 import type { Annotation, KernelMeta } from '../../log/entries.ts';
 import { POOLED_HASH_SEED, UNFINISHED_FORK } from '../../log/entries.ts';
+import { lagOf } from '../../log/pins.ts';
 import type { Cells } from '../cells/cells.ts';
 import { statusMessage } from '../delivery/answers.ts';
 import type { Delivery } from '../delivery/delivery.ts';
@@ -89,6 +90,8 @@ const MOST_INHERITANCES = 1_000;
 const CLAIM_MS = 60_000;
 /** How long a shutdown or reopening waits to be committed to the kernel's Raft log. */
 const NOTE_MS = 2_000;
+/** How long a shutdown waits for an interrupted cell, if earlier cells are not saved yet. */
+const MAX_INTERRUPT_MS = 10_000;
 
 /** Implements KernelService: creates, lists, restarts and shuts down kernels for the API. */
 export class Kernels implements KernelService {
@@ -401,7 +404,22 @@ export class Kernels implements KernelService {
       return this.#restartForRelay(kernel);
     if (successor !== '') this.#bequeath(kernel.meta, successor);
     if (isFinal) this.#delete(formerKernels(this.#options.table, kernel));
-    await this.#note(kernel, { kind: 'shut-down', isFinal, loss: lossAtShutdown(kernel) });
+    const mayLoseMore = !isFinal && lagOf(kernel.report) !== '' && kernel.cells.size > 0;
+    const loss = mayLoseMore ? await this.#interruptCells(kernel) : lossAtShutdown(kernel);
+    if (kernel.isOver || kernel.isKept) return;
+    await this.#note(kernel, { kind: 'shut-down', isFinal, loss });
+  }
+
+  /**
+   * Aborting a cell ends its process, and with it the earlier cells that are not saved yet. So the
+   * cell is interrupted first. Returns the text that tells the user which cells were ended.
+   */
+  async #interruptCells(kernel: LiveKernel): Promise<string> {
+    const { cells, lifecycle } = this.#options;
+    const loss = lossAtShutdown(kernel, true);
+    cells.interrupt(kernel);
+    await lifecycle.until(kernel, () => kernel.cells.size === 0, MAX_INTERRUPT_MS);
+    return kernel.cells.size === 0 ? loss : lossAtShutdown(kernel);
   }
 
   /**

@@ -25,12 +25,14 @@ export function cellTitle({ count, submit }: Cell): string {
 }
 
 /** Tells the user which cells a shutdown would end now; '' if none is open. */
-export function lossAtShutdown(kernel: LiveKernel): string {
+export function lossAtShutdown(kernel: LiveKernel, isInterrupted = false): string {
   const { running } = kernel;
   const queued = kernel.waiting().length;
   const sentences = [
     running?.state === 'running' &&
-      `The shutdown stopped the cell "${cellTitle(running)}", and its changes to variables are lost.`,
+      (isInterrupted
+        ? `The shutdown interrupted the cell "${cellTitle(running)}".`
+        : `The shutdown stopped the cell "${cellTitle(running)}", and its changes to variables are lost.`),
     queued > 0 && `${queued} queued ${queued === 1 ? 'cell' : 'cells'} did not run.`,
   ];
   return sentences.filter(Boolean).join(' ');

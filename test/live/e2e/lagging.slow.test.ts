@@ -1,5 +1,5 @@
-// time-limit: 600 s
-import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+// time-limit: 900 s
+import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { suite } from 'uvu';
@@ -7,19 +7,21 @@ import * as assert from 'uvu/assert';
 import { testWithPart } from '../../skip.ts';
 import { ownCache } from '../own-cache.ts';
 import { missingKernel } from './parts.ts';
-import { LONG_HOST_TIMEOUT, NO_POOL, System } from './system.ts';
+import { isAlive, LONG_HOST_TIMEOUT, NO_POOL, System } from './system.ts';
 
 /** Its pickle has 5 MB, which is more than a cell's budget allows on any machine. */
 const LARGE = "rows = [f'{n:0100}' for n in range(50_000)]";
-/** While the file `hold` exists, saving this takes a quarter of an hour, and creates `saving`. */
+/** While the file `hold` exists, saving this takes a quarter of an hour, and leaves marks. */
 const HELD = `import os, time
 class Slow:
     def __reduce__(self):
         if os.path.exists('hold'):
+            if self is rows[-1][0]:
+                with open('saves', 'a') as file: file.write('.')
             open('saving', 'w').close()
             time.sleep(0.005)
         return Slow, ()
-rows.append([Slow() for _ in range(200_000 if os.path.exists('hold') else 0)])`;
+rows.append([Slow() for _ in range(200_000)])`;
 const NO_PAUSES = ['--set', 'collectAfterMs=3600000', '--set', 'saveShare=0'];
 const NOTEBOOK = JSON.stringify({ nbformat: 4, nbformat_minor: 5, metadata: {}, cells: [] });
 
@@ -84,6 +86,8 @@ function onSite(what: string, words: string[], body: (site: Site) => Promise<voi
     try {
       await body({ system, workspace, open });
     } finally {
+      // A site that stops waits for its last save.
+      rmSync(join(workspace, 'hold'), { force: true });
       left = await system.stop();
       rmSync(workspace, { recursive: true, force: true });
     }
@@ -162,23 +166,28 @@ onSite('whatever ends a process saves first', ['--hosts', '2', ...NO_PAUSES], as
   await system.untilAvailable('it has moved', async () => !(await host()).includes(before));
   assert.is(await first(), 'drained');
 
-  await notebook.change('closed');
-  await system.json(`/api/kernels/${id}`, { method: 'DELETE' });
-  notebook = await open();
-  assert.is(await first(), 'closed');
-
-  for (const [value, code] of [
-    ['stopped', 'print("ready")'],
-    ['interrupted', 'print("ready", flush=True); import time; time.sleep(900)'],
-  ] as const) {
-    await notebook.change(value);
-    notebook.client.execute(code);
-    await notebook.client.printed('ready');
+  const close = async (): Promise<Notebook> => {
+    await system.json(`/api/kernels/${id}`, { method: 'DELETE' });
+    return open();
+  };
+  const stopSite = async (): Promise<Notebook> => {
     await system.again([]);
-    const client = await system.untilAvailable('its kernel', () => system.client(notebook.id));
-    notebook = new Notebook(system, { id: notebook.id, client });
-    assert.is(await first(), value);
-  }
+    const client = await system.untilAvailable('its kernel', () => system.client(id));
+    return new Notebook(system, { id, client });
+  };
+  for (const end of [close, stopSite])
+    for (const isInCell of [false, true]) {
+      const value = `${end.name} ${isInCell}`;
+      const { pid } = (await system.kernel(id)).replicas[0]!;
+      await notebook.change(value);
+      if (isInCell) {
+        notebook.client.execute('print("ready", flush=True); import time; time.sleep(900)');
+        await notebook.client.printed('ready');
+      }
+      notebook = await end();
+      await system.until('its process has ended', async () => !isAlive(pid));
+      assert.is(await first(), value);
+    }
 });
 
 onSite('a save in a pause gives way to the user', ONE_HOST, async ({ workspace, open }) => {
@@ -189,7 +198,8 @@ onSite('a save in a pause gives way to the user', ONE_HOST, async ({ workspace, 
     await notebook.system.until('a save has begun', async () => existsSync(saving));
   };
   writeFileSync(hold, '');
-  await notebook.run(`${LARGE}\n${HELD}`);
+  // Jedi takes seconds of CPU for its first completion.
+  await notebook.run(`get_ipython().Completer.use_jedi = False\n${LARGE}\n${HELD}`);
   await untilSaving();
   assert.is(await notebook.run('step = 2; print(step)'), '2');
   await untilSaving();
@@ -198,6 +208,13 @@ onSite('a save in a pause gives way to the user', ONE_HOST, async ({ workspace, 
   assert.equal(content['matches'], ['step']);
   await untilSaving();
   await notebook.until(/^lagging: the changes of cells 1 to 2 /);
+  // Only a new save begins with the first of the slow objects.
+  const saves = (): number => readFileSync(join(workspace, 'saves'), 'utf8').length;
+  const before = saves();
+  notebook.client.send('shell', 'comm_msg', { comm_id: 'none', data: {} });
+  await notebook.system.until('the save has begun again', async () => saves() > before);
+  const interrupted = await notebook.client.ask('control', 'interrupt_request');
+  assert.is(interrupted.content['status'], 'ok');
 
   rmSync(hold);
   await notebook.until(/^(saved|verifying)/);

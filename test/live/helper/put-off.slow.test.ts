@@ -18,6 +18,7 @@ for (const seed of SEEDS)
     try {
       const counts = JSON.parse(await runPython(python!.path, [CASES, folder, String(seed)]));
       assert.ok(counts.putOff >= 40, `NBOS_SEED=${seed}: ${counts.putOff} captures were put off`);
+      assert.ok(counts.readsLargeMemos, "the layout of this Python's pickler is not known");
       // Only where Linux tracks written pages does a save go on from where it stopped.
       const { pauses = 2, spooledArrays = 1 } = counts;
       assert.ok(pauses > 1 && pauses <= 12, `an array took ${pauses} short pauses`);

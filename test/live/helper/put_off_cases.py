@@ -6,9 +6,12 @@ Usage: put_off_cases.py FOLDER SEED. Prints one JSON object of counts.
 from __future__ import annotations
 
 import gc
+import io
 import itertools
 import json
+import math
 import os
+import pickle
 import random
 import sys
 from unittest import mock
@@ -20,11 +23,14 @@ from nbos_helper.buffers import blobs, hashing
 from nbos_helper.buffers.tracker import BufferTracker
 from nbos_helper.kernel import HELPER
 from nbos_helper.namespace.capture import capture
+from nbos_helper.pickling.memo import Memo
 
 # Small steps, so that small buffers have many points at which a capture can end.
 hashing.CHUNK_BYTES = blobs.CHUNK_BYTES = blobs.MOST_UNSYNCED_BYTES = blobs.DELETED_BYTES = 1 << 16
 # Other threads would make the points differ from run to run.
 hashing.MOST_THREADS = 0
+# One for the process: Linux lets only one tracker watch a range of memory.
+TRACKER = BufferTracker()
 ROUNDS = 40
 FIRST = """
 import numpy as np
@@ -60,7 +66,7 @@ class Kernel:
         self.spool = os.path.join(folder, 'spool')
         for each in (self.spool, HELPER.blobs):
             os.makedirs(each)
-        self.side, self.tracker, self.table = Side(HELPER.blobs), BufferTracker(), {}
+        self.side, self.tracker, self.table = Side(HELPER.blobs), TRACKER, {}
 
     def run(self, code: str) -> None:
         error = self.side.run(code)
@@ -126,6 +132,32 @@ def random_changes(folder: str, draw: random.Random) -> int:
     return put_off
 
 
+def changes_seen_by_witness(folder: str) -> None:
+    """A witness takes note of a change at once, also if the capture is then put off."""
+    kernel = Kernel(folder)
+    kernel.run('rows = [dict(id=n, tokens=[n]) for n in range(2000)]')
+    for change in ('rows[5]["id"] = -N', 'rows[5]["tokens"] = [N]'):
+        for checks in itertools.count():
+            assert kernel.save(math.inf) and kernel.save(math.inf)
+            assert all(each.witness for each in kernel.side.registry.units.values())
+            kernel.run(change.replace('N', str(checks + 1)))
+            is_saved = kernel.save(checks)
+            assert kernel.save(math.inf)
+            kernel.check_loaded_copy('rows')
+            if is_saved:
+                break
+
+
+def reads_large_memos() -> bool:
+    """Without this, a large state is still saved, but a capture is slow to give way."""
+    pickler = pickle.Pickler(io.BytesIO())
+    pickler.dump([[{n}] for n in range(20_000)])
+    memo, expected = Memo(pickler), pickler.memo.copy()
+    assert {id(obj): (index, obj) for index, obj in memo.of_types((list, set))} == expected
+    assert memo.index_of(pickler) == -1
+    return memo.table is not None
+
+
 def short_pauses(folder: str) -> dict:
     """An array that no pause has time for: 64 steps of hashing, and 64 of writing."""
     kernel = Kernel(folder)
@@ -148,6 +180,7 @@ def short_pauses(folder: str) -> dict:
 
 if __name__ == '__main__':
     root, seed = sys.argv[1:]
+    changes_seen_by_witness(os.path.join(root, 'witness'))
     counts = {'putOff': random_changes(os.path.join(root, 'random'), random.Random(int(seed))),
-              **short_pauses(os.path.join(root, 'pauses'))}
+              'readsLargeMemos': reads_large_memos(), **short_pauses(os.path.join(root, 'pauses'))}
     print(json.dumps(counts))

@@ -172,6 +172,7 @@ def pieces_of(groups):
 
 def text_bytes(held):
     """About how much memory is kept with these, if some of them are texts."""
+    BUDGET.check()
     if {str, bytes}.isdisjoint(map(type, held)):
         return 0
     return sum(len(each) for each in held if type(each) in (str, bytes))

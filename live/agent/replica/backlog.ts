@@ -11,7 +11,7 @@ import type { ReplicaLimits } from './options.ts';
 import type { KernelTable } from './state-table.ts';
 import type { Verifier } from './verifier.ts';
 
-export interface GpuSavingDependencies {
+export interface BacklogDependencies {
   readonly kernel: string;
   readonly process: KernelProcess;
   readonly table: KernelTable;
@@ -29,8 +29,8 @@ const MB = 2 ** 20;
  * Decides when to save the variables that take too long to be saved with their cell: large state on
  * GPUs, and any large state of a kernel with one replica. Until then the saved state lags.
  */
-export class GpuSaving {
-  readonly #deps: GpuSavingDependencies;
+export class Backlog {
+  readonly #deps: BacklogDependencies;
   /** Duration of the last save of a large GPU state. */
   #saveMs = 0;
   /** Total running time of cells since the last save of a large GPU state began. */
@@ -42,7 +42,7 @@ export class GpuSaving {
   /** How long the next save of such cells is allowed to hold up a cell, at least. */
   #neededMs = 0;
 
-  constructor(deps: GpuSavingDependencies) {
+  constructor(deps: BacklogDependencies) {
     this.#deps = deps;
   }
 
