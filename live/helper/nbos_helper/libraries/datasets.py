@@ -1,9 +1,10 @@
-"""Hugging Face Datasets: tables that map a file."""
+"""Hugging Face Datasets: tables that map a file, and streams."""
 
 import os
 from typing import Any
 
 from ..file_identity import identity_of_mapped
+from ..pickling.whole import reduce_whole
 from ..support import reduces
 from ..wire import NAMED_FILES, make_mapped_table
 
@@ -20,3 +21,10 @@ def reduce_mapped_table(pickler: Any, table: Any) -> tuple:
     pickler.findings.files[table.path] = identity
     NAMED_FILES.add(table.path)
     return make_mapped_table, (type(table), table.__getstate__())
+
+
+@reduces('datasets.iterable_dataset.IterableDataset')
+def reduce_stream(pickler: Any, stream: Any) -> Any:
+    """Loading puts its epoch into shared memory, which a sandbox does not allow."""
+    pickler.findings.load_writes = True
+    return reduce_whole(pickler, stream)

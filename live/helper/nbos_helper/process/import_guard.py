@@ -27,7 +27,7 @@ from ..gpu.imports import modules_in_import
 from ..kernel import HELPER
 from ..naming import is_installed, module_names
 from ..packages import PACKAGE_FOLDERS, stat_of
-from ..problems import ERROR_CHARS, ImportRefused
+from ..problems import ERROR_CHARS, ImportRefused, error_text
 from . import trial_import
 from .directories import found_again
 from .import_folders import IMPORT_FOLDERS, importing_from_same_folders
@@ -68,7 +68,8 @@ class Trial:
 
     def __init__(self, names: Sequence[str]) -> None:
         self.names = names
-        self.scratch = tempfile.mkdtemp(prefix='trial-', dir=HELPER.directory or None)
+        folder = sandbox.Sandbox.scratch or HELPER.directory or None
+        self.scratch = tempfile.mkdtemp(prefix='trial-', dir=folder)
         ran_in = IMPORT_FOLDERS.ran_in
         orders = {
             'sandbox': source_of(sandbox), 'scratch': self.scratch,
@@ -130,7 +131,9 @@ class ImportGuard:
         self.expected = [name for name in names
                          if name in IMPORT_FOLDERS.ran_in and not self.is_decided(name)]
         if self.expected and self.trial is None and sandbox.landlock_version():
-            self.trial = Trial(self.expected)
+            # `check` tries again, and reports the error.
+            with contextlib.suppress(OSError):
+                self.trial = Trial(self.expected)
 
     def is_decided(self, name: str) -> bool:
         return name in self.passed or name in self.refused
@@ -147,8 +150,12 @@ class ImportGuard:
             self.refused[name] = Refusal('untried', UNTRIED % (name, 'this system lacks Landlock'))
         while not self.is_decided(name):
             rest = [each for each in self.expected if each != name and not self.is_decided(each)]
-            trial, self.trial = self.trial or Trial([name, *rest]), None
-            for tried, refusal in trial.finish().items():
+            try:
+                trial, self.trial = self.trial or Trial([name, *rest]), None
+                results = trial.finish()
+            except OSError as error:
+                results = {name: Refusal('untried', UNTRIED % (name, error_text(error)))}
+            for tried, refusal in results.items():
                 if refusal is None:
                     self.passed.add(tried)
                 else:
