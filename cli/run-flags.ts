@@ -34,7 +34,11 @@ export const RUN_FLAGS: OptionTable = {
     'paper: the defaults; cloud: 5 min to boot, 5 GB models; lab: fixed hosts, 5 GB models',
     { choices: Object.keys(SCENARIOS) },
   ),
-  'model-gb': amount('model-gb', 0.001, "size of every notebook's model, GB, whatever the trace says"),
+  'model-gb': amount(
+    'model-gb',
+    0.001,
+    "size of every notebook's model, GB, whatever the trace says",
+  ),
   config: word('JSON file of options'),
   set: { type: 'array', string: true, requiresArg: true, describe: 'options as key=value …' },
   reports: word('reports to write, such as summary,sessions; default all but events'),

@@ -13,8 +13,8 @@ import { type Policy, SHAPES } from '../core/policies/policy.ts';
 import { checkConfig, parseConfig } from '../traces/files/config.ts';
 import { noteForesight } from './foresight.ts';
 import { guardPolicy } from './policy-guard.ts';
-import { withSizesAsGiven } from './scenarios.ts';
 import { throwSite } from './policy-stack.ts';
+import { withSizesAsGiven } from './scenarios.ts';
 
 /** A loaded policy, with the path and hash of its source file if it is not built in. */
 export interface ResolvedPolicy {

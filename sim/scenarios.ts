@@ -3,7 +3,12 @@ import type { PartialConfig } from '../core/config/options.ts';
 /** Options that give every notebook a model of `gb` gigabytes, and no other large state. */
 export function modelsOf(gb: number): PartialConfig {
   const mb = 1000 * gb;
-  return { modelSizesMb: { model: mb }, stateMedianMb: mb, stateSigma: 0, modelSizesFrom: 'options' };
+  return {
+    modelSizesMb: { model: mb },
+    stateMedianMb: mb,
+    stateSigma: 0,
+    modelSizesFrom: 'options',
+  };
 }
 
 /** The same as `modelsOf`, but only for notebooks whose size the trace does not give. */

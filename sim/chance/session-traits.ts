@@ -41,7 +41,8 @@ export class SessionTraits {
       this.drawnModel[session] = latencies.modelOf(session);
       this.drawnDataset[session] = latencies.datasetOf(session);
       const mb = this.tracedMb?.[session] ?? UNKNOWN_MB;
-      this.usualBytes[session] = mb === UNKNOWN_MB ? latencies.stateBytes(session) : mb * BYTES_PER_MB;
+      this.usualBytes[session] =
+        mb === UNKNOWN_MB ? latencies.stateBytes(session) : mb * BYTES_PER_MB;
     }
   }
 

@@ -20,12 +20,17 @@ function runMatrix(): Promise<{ hasPassed: boolean; output: string; errors: stri
   });
 }
 
-testWithPart(test, missing, 'objects of libraries move unchanged, or pin with a reason', async () => {
-  const { hasPassed, output, errors } = await runMatrix();
-  const report = output.replaceAll(/^(equal|pinned): .*\n/gm, '');
-  assert.ok(hasPassed, `${errors.slice(-4000)}\n${report}`);
-  assert.match(report, / 0 failed\n$/);
-  process.stdout.write(report);
-});
+testWithPart(
+  test,
+  missing,
+  'objects of libraries move unchanged, or pin with a reason',
+  async () => {
+    const { hasPassed, output, errors } = await runMatrix();
+    const report = output.replaceAll(/^(equal|pinned): .*\n/gm, '');
+    assert.ok(hasPassed, `${errors.slice(-4000)}\n${report}`);
+    assert.match(report, / 0 failed\n$/);
+    process.stdout.write(report);
+  },
+);
 
 test.run();

@@ -223,7 +223,12 @@ function addMeasured(
         place,
       );
     const gpuMemoryMb = memory.peakMb(owners[owner]!, span);
-    addSampledSession(builder, options, { samples, own, intervalMs, shares }, { ...span, gpuMemoryMb });
+    addSampledSession(
+      builder,
+      options,
+      { samples, own, intervalMs, shares },
+      { ...span, gpuMemoryMb },
+    );
   }
   if (builder.sessionCount === 0)
     throw new NbosError(

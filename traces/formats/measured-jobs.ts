@@ -73,7 +73,12 @@ export async function measureJobs(
       const [startMs, endMs] = [time[own[0]!]!, time[own.at(-1)!]! + intervalMs];
       const span = { id: part === 0 ? id : `${id}#${part + 1}`, user, startMs, endMs };
       const gpuMemoryMb = memory.peakMb(owner, span);
-      addSampledSession(builder, options, { samples, own, intervalMs, shares }, { ...span, gpuMemoryMb });
+      addSampledSession(
+        builder,
+        options,
+        { samples, own, intervalMs, shares },
+        { ...span, gpuMemoryMb },
+      );
     }
     for (const i of order) isUsed[i] = 1;
   }

@@ -179,7 +179,15 @@ function readSession(row: TableRow, builder: TraceBuilder, notes: NoteList, plai
   const gpuType = plain(row.text(7));
   const user = plain(row.text(8));
   const gpuMemoryMb = isGiven(row, 9) ? row.integer(9, 0, MAX_GPU_MEMORY_MB) : undefined;
-  builder.addSession({ id, startMs, endMs, gpuType, user, gpuMemoryMb, ...(shape ? { shape } : {}) });
+  builder.addSession({
+    id,
+    startMs,
+    endMs,
+    gpuType,
+    user,
+    gpuMemoryMb,
+    ...(shape ? { shape } : {}),
+  });
 }
 
 /**

@@ -174,7 +174,17 @@ function view(path: string, buffer: ArrayBuffer): Omit<TraceColumns, 'hash'> {
     users: header.users,
     models: header.models,
     datasets: header.datasets,
-    sessions: { count: s, ids: header.ids, startMs, endMs, shape, gpuType, user, firstCell, gpuMemoryMb: header.gpuMemoryMb },
+    sessions: {
+      count: s,
+      ids: header.ids,
+      startMs,
+      endMs,
+      shape,
+      gpuType,
+      user,
+      firstCell,
+      gpuMemoryMb: header.gpuMemoryMb,
+    },
     cells: {
       count: c,
       submitMs,

@@ -45,7 +45,8 @@ const MOST_USER_DAYS = 100_000;
  * window of a 720-hour trace in which notebooks close some hours after their last use, as they do
  * in two days of production data.
  *
- * The profiles `lab` and `class`, and their variants, instead model people at the grain of single cells.
+ * The profiles `lab` and `class`, and their variants, instead model people at the grain of single
+ * cells.
  *
  * @throws NbosError usage for a request that contradicts itself; trace-unreachable when no seed
  * derived from the given one meets `peakGpus` and `busyShare`, or sessions cannot fit
