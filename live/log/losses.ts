@@ -1,6 +1,15 @@
 import { isUnnamed } from './delta.ts';
 import type { Delta } from './entries.ts';
-import { graphHolders, heldReasons, isExcluded, lagOf, type PinFields, pinFields } from './pins.ts';
+import {
+  graphHolders,
+  heldReasons,
+  isExcluded,
+  lagOf,
+  type PinFields,
+  pinFieldsOf,
+  pinReason,
+  pinsOf,
+} from './pins.ts';
 
 /** Messages that tell users what is lost when a kernel's process ends. */
 
@@ -38,12 +47,22 @@ export function allHeldBy(state: Held): string {
   return firstFew(heldReasons(state), '; ').replace(/\b(\w+) of type \1\b/g, '$1');
 }
 
-/** As `allHeldBy`, without the variables whose loss the user has accepted with `nbos.exclude`. */
+/**
+ * Sentences for the first cell after the process has ended, or ''. Values behind an import and
+ * values that failed verification are saved, and the new process says which of them do not load.
+ * The user has accepted the loss of what `nbos.exclude` names.
+ */
 export function lostWithProcess(state: Held): string {
-  return allHeldBy({
-    ...pinFields(state),
+  const lost = allHeldBy({
+    ...pinFieldsOf(pinsOf(state).filter(({ kind }) => kind !== 'import' && kind !== 'unverified')),
     unreplicated: state.unreplicated.filter((each) => !isExcluded(each) && !isUnnamed(each.name)),
   });
+  const doubt = pinReason(state, 'unverified');
+  const sentences = [
+    lost && `Lost with the old process: ${lost}.`,
+    doubt && `The saved state had failed verification: ${doubt}.`,
+  ];
+  return sentences.filter(Boolean).join(' ');
 }
 
 /** Sentences on what a kernel lacks after hibernation. */

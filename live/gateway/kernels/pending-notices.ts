@@ -166,7 +166,7 @@ function sentencesOf(notice: Exclude<KernelNotice, { text: string }>): string {
     }
     case 'left-behind': {
       const what = notice.hasMoved ? 'has moved to another host' : 'has a new process';
-      return `this kernel ${what}. Lost with the old process: ${notice.lost}.`;
+      return `this kernel ${what}. ${notice.lost}`;
     }
     case 'hosts-lost': {
       const hosts = notice.isPerCell

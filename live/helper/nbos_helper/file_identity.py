@@ -22,6 +22,8 @@ SECOND_NS = 10**9
 ROUNDING_NS = 10**6
 # id of an object that maps a file → that file's identity when the object was first seen.
 MAPPED: dict[int, FileIdentity | None] = {}
+# Open files that were not saved, because their name no longer led to them.
+ASTRAY: weakref.WeakSet[Any] = weakref.WeakSet()
 
 
 def created_ns(path: str, status: os.stat_result) -> int:
@@ -60,6 +62,19 @@ def identity_of_mapped(holder: Any, path: str) -> FileIdentity | None:
         MAPPED[id(holder)] = found
         weakref.finalize(holder, MAPPED.pop, id(holder), None)
     return found if is_same_file(MAPPED[id(holder)], found) else None
+
+
+def is_at_its_name(file: Any) -> bool:
+    with contextlib.suppress(OSError, ValueError):
+        return os.path.samestat(os.fstat(file.fileno()), os.stat(file.name))
+    return False
+
+
+def has_file_returned() -> bool:
+    """Whether a file in `ASTRAY` is back, so that it can be saved again. True once for each."""
+    returned = [file for file in ASTRAY if is_at_its_name(file)]
+    ASTRAY.difference_update(returned)
+    return bool(returned)
 
 
 def changed_files(files: dict[str, FileIdentity]) -> dict[str, str]:

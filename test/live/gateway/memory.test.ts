@@ -225,6 +225,15 @@ scenario('the first cell in a new process names what the old one had', {}, async
   tell(caveat('opaque'));
   replace(8);
   assert.not.match(await run(), 'NotebookOS');
+  tell({ pinned: ['the import of setup writes to a.log'], pinKinds: ['import'] });
+  replace(9);
+  assert.not.match(await run(), 'NotebookOS');
+  tell({ pinned: ['n: SyntaxError'], pinKinds: ['unverified'] });
+  replace(10);
+  assert.match(
+    await run(),
+    'new process. The saved state had failed verification: n: SyntaxError.',
+  );
 });
 
 scenario('a kernel with a caveat does not move by choice', { hosts: 3, config: {} }, async () => {

@@ -26,6 +26,12 @@ def reduce_ufunc(pickler: Any, function: Any) -> Any:
     return NotImplemented
 
 
+@reduces('numpy.lib.npyio.BagObj', 'numpy.lib._npyio_impl.BagObj')
+def reduce_archive_members(pickler: Any, members: Any) -> Any:
+    """The attribute `f` of an open `.npz` file, which has only a weak proxy of that file."""
+    return type(members), (object.__getattribute__(members, '_obj').keys.__self__,)
+
+
 @adapter('numpy-random')
 class NumpyRandom:
     """The legacy generator behind numpy.random.rand and its like."""

@@ -12,7 +12,7 @@ import sys
 from typing import Any
 
 from ..buffers.memory import PICKLE_PROTOCOL
-from ..file_identity import DELETED, identity_at
+from ..file_identity import ASTRAY, DELETED, identity_at, is_at_its_name
 from ..naming import full_name
 from ..wire import (
     ended_future, ended_generator, idle_pool, make_bare, make_context_variable, make_local,
@@ -127,7 +127,8 @@ def file_again(file):
             return None
         # Nobody can read what is written to a deleted log, so no file is needed to save it.
         is_lost = status.st_nlink == 0 and is_write_only(file.mode)
-        if not is_lost and not os.path.samestat(status, os.stat(name)):
+        if not is_lost and not is_at_its_name(file):
+            ASTRAY.add(file)
             return None
         if file.writable():
             file.flush()

@@ -12,7 +12,7 @@ import platform
 from collections.abc import Iterable
 from typing import Any, NamedTuple
 
-from ..file_identity import changed_files
+from ..file_identity import changed_files, has_file_returned
 from ..library_tables import LIBRARIES
 from ..packages import LOADED_PACKAGES
 from ..support import ABSENT, adapter
@@ -170,7 +170,7 @@ class Drift:
         files = changed_under(list(REGISTRY.index.notable.values()))
         is_new = (reasons, files) != (Drift.reasons, Drift.files)
         Drift.reasons, Drift.files = reasons, files
-        return is_new
+        return has_file_returned() or is_new
 
 
 def listed(items: list[str], separator: str) -> str:

@@ -6,11 +6,13 @@ import importlib
 import math
 import os
 import tempfile
+import weakref
 from typing import Any
 
 from ..file_identity import FileIdentity, identity_at, identity_of_mapped, is_same_file
 from ..problems import Problems
 from ..sandbox import Sandbox
+from ..support import ON_TAKEOVER
 from .placeholders import Placeholder
 
 # Path → identity, of the files behind the units that are being loaded. Up to release 0.4.0, units
@@ -18,6 +20,9 @@ from .placeholders import Placeholder
 SAVED_FILES: dict[str, FileIdentity] = {}
 REPLACED = 'another file has taken its place'
 NOT_KEPT = 'what you write to it is not kept'
+GOES_ON = 'writing goes on at its end'
+# Restored files that their process had written up to their end → that position.
+AT_END: weakref.WeakKeyDictionary[Any, int] = weakref.WeakKeyDictionary()
 
 
 def is_replaced(path: str) -> bool:
@@ -60,7 +65,25 @@ def open_again(name: Any, mode: str, again: str, place: int, options: dict) -> A
     getattr(buffer, 'raw', buffer).name = name
     if 'encoding' in options:
         file.mode = mode
+    is_at_end = not is_gone and SAVED_FILES.get(path, ())[2:3] == (place,)
+    if is_at_end and not set(mode).isdisjoint('wx'):
+        AT_END[file] = place
     return file
+
+
+def skip_later_writes() -> None:
+    """Keeps what a cell wrote before its process died, which the saved position would overwrite.
+
+    Not at the load, because a standby or a verifying process loads while later cells write.
+    """
+    for file, place in list(AT_END.items()):
+        if not file.closed and file.tell() == place < os.fstat(file.fileno()).st_size:
+            file.seek(0, os.SEEK_END)
+            Problems.others[f'the file {os.fsdecode(file.name)} grew after the last save'] = GOES_ON
+    AT_END.clear()
+
+
+ON_TAKEOVER.append(skip_later_writes)
 
 
 def make_memmap(filename: str, mode: str, offset: int, shape: tuple, dtype: Any, order: str) -> Any:
