@@ -8,7 +8,7 @@ test('keys that lie in a checkout do not get into its package', () => {
   const folder = packedCheckout();
   try {
     const run = (command: string): string =>
-      execFileSync('sh', ['-c', command], { cwd: folder, encoding: 'utf8' });
+      execFileSync('sh', ['-c', command], { cwd: folder, encoding: 'utf8', maxBuffer: 2 ** 26 });
     const names = run('tar -tzf notebookos-*.tgz');
     assert.match(names, /^package\/live\/swarm\/Dockerfile$/m);
     assert.match(names, /^package\/live\/helper\/nbos_helper\/install\.py$/m);
