@@ -24,6 +24,7 @@ import {
   SHARED_FLAGS,
   SITE_FLAG,
 } from './settings/flags.ts';
+import { UP_FLAGS } from './up-flags.ts';
 import { addUpkeepCommands } from './upkeep-commands.ts';
 
 /** Simulator and experiment functions that are injected into the live commands. */
@@ -92,13 +93,7 @@ function addServing(program: Program, load: LoadPolicy): void {
     program,
     'up',
     "serve notebooks with this machine's GPUs, or with simulated ones if it has none",
-    {
-      ...GATEWAY_FLAGS,
-      ...SHARED_FLAGS,
-      ...DOCKER_FLAGS,
-      split: flag('gateway and each host as a process of its own'),
-      'restart-gateway': flag('run the gateway as a process of its own, and restart it if it ends'),
-    },
+    UP_FLAGS,
     async (given) => (await import('./serve/up-actions.ts')).serveAll(given, load),
   );
   addCommand(

@@ -74,7 +74,7 @@ export function commandsPage(): string {
 
 function commandSection({ usage, summary, flags, positionals }: Declared): string[] {
   const shared = Object.entries(SHARED).filter(([, group]) =>
-    Object.entries(group).every(([name, flag]) => flags[name] === flag),
+    Object.entries(group).every(([name, flag]) => flags[name]?.describe === flag.describe),
   );
   const own = Object.entries(flags).filter(([name]) => !shared.some(([, group]) => name in group));
   const links = shared.map(([name]) => `[${name.toLowerCase()}](#${name.toLowerCase()}-flags)`);

@@ -13,7 +13,7 @@ from .activity import command_of, is_benign_child
 # A note names so many variables, and counts the rest.
 NAMES_SHOWN = 5
 JOB = (
-    'the background job `%s` (process %d) ends with this kernel. '
+    'the detached process `%s` (process %d) ends with this kernel. '
     'Stop it with `!kill %d` when you no longer need it.'
 )
 JOB_ON_GPU = (
@@ -29,7 +29,7 @@ class Told:
     names = frozenset()
     # What the next cell that ends has to say.
     waiting = []
-    # Process ids of the background jobs that were told of.
+    # Process ids of the detached processes that were told of.
     jobs = set()
 
     @staticmethod
