@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import hashlib
+import os
 import platform
 from collections.abc import Iterable
 from typing import Any, NamedTuple
@@ -150,11 +151,17 @@ def changed_under(records: Iterable[Any]) -> dict[str, str]:
             for path, change in changed_files(record.files).items()}
 
 
+def changed_under_loaded() -> dict[str, str]:
+    return changed_under(filter(None, map(REGISTRY.units.get, REGISTRY.newly_loaded)))
+
+
 class Drift:
     """What has changed on disk since this process loaded it."""
 
     reasons: list[str] = []
     files: dict[str, str] = {}
+    # For the note under the first cell: a save before it forgets the files of placeholders.
+    untold: dict[str, str] = {}
 
     @staticmethod
     def look() -> bool:
@@ -166,6 +173,7 @@ class Drift:
             f'the {kind}{"s" * (len(names) > 1)} {listed(names, ", ")} changed on disk after the '
             'import, so only this process has the old code'
             for kind, names in (('module', modules), ('package', packages)) if names]
+        Drift.untold.update(changed_under_loaded())
         # The capture that follows refuses the values whose file is gone.
         files = changed_under(list(REGISTRY.index.notable.values()))
         is_new = (reasons, files) != (Drift.reasons, Drift.files)
@@ -185,8 +193,10 @@ def has_uncompared() -> bool:
 def take_change_notes() -> list[str]:
     """Call before a cell, and after modules that had to wait were imported."""
     edited = Sources.take_edited()
-    records = filter(None, map(REGISTRY.units.get, REGISTRY.newly_loaded))
-    files = sorted(changed_under(records).items())
+    # A file that was missing only for a while is no news.
+    untold = {path: how for path, how in Drift.untold.items()
+              if how == 'replaced' or not os.path.exists(path)}
+    files, Drift.untold = sorted({**untold, **changed_under_loaded()}.items()), {}
     changes = [*(f'the module {name} was edited' for name in edited),
                *(f'the file {path} was {how}' for path, how in files),
                *Versions.take_differences()]
