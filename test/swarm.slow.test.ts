@@ -165,6 +165,9 @@ for (const [kind, draw, play, count] of [
 test('cells that wait for days for a host without a faulty GPU are answered', () =>
   run(randomRun(301167)));
 
+test('a kernel that was refused for a full queue asks for a host again', () =>
+  run(randomRun(400057)));
+
 test('a parked process moves rather than park a neighbour whose cell runs', () =>
   runWithAgents(randomGpuRun(100190)));
 

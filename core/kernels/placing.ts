@@ -3,7 +3,7 @@ import { isRevised } from '../config/config.ts';
 import { admitsReplica, chooseHost, couldHold } from '../hosts/admission.ts';
 import { hasBusyGpus, isBufferAtStake } from '../hosts/buffer.ts';
 import { placeContainer, startContainer } from '../hosts/containers.ts';
-import { askForHosts, nominate } from '../hosts/demand.ts';
+import { askForHosts, endNomination, nominate } from '../hosts/demand.ts';
 import { obtainContainer } from '../hosts/pool.ts';
 import { mostReserved, reserveForSession } from '../hosts/reservations.ts';
 import { isOverLimit, mostClaimed } from '../hosts/subscription.ts';
@@ -66,6 +66,8 @@ function place(state: State, session: Session): void {
   const isFull = state.placementQueue.length >= state.config.placementQueueLimit;
   const hasNone = session.replicas.every((replica) => replica.state === 'missing');
   if (isFull && hasNone && session.migrations.length === 0) {
+    // A booting host releases only kernels in the queue, so this one would wait for it forever.
+    if (state.config.schedulerRevision >= 3) endNomination(state, session);
     giveUp(state, session, 'rejected-queue-full');
     return;
   }
