@@ -106,8 +106,16 @@ live('after an upgrade no replica goes on with what it had loaded', async () => 
         replica === executor || (process === 'ready' && !before.includes(pid)),
     );
   });
-  const text = await moved(id, client, 'print(nbosdemo.__version__, thing.x, thing.made_by)');
-  assert.is(text, '2.0 7 2.0\n');
+  // Only the executor has the old code, so the kernel does not move by choice.
+  await system.until(
+    'the upgrade is noticed',
+    async () => (await system.kernel(id)).saving?.state === 'caveats',
+  );
+  await killExecutor(id);
+  const code = 'print(nbosdemo.__version__, thing.x, thing.made_by)';
+  const { text } = await client.run(code, { limitMs: 60_000, metadata: { cellId: 'a' } });
+  assert.match(text, /^2\.0 7 2\.0$/m);
+  assert.match(text, /nbosdemo.*1\.0.*2\.0/);
 });
 
 live("a kernel starts in its notebook's folder", async () => {
