@@ -100,7 +100,8 @@ def restrict(scratch: str, version: int) -> None:
 
 def confine(scratch: str) -> None:
     """Without Landlock, only what Python code does is refused."""
-    Sandbox.scratch = os.path.realpath(scratch)
+    # Not resolved: a kernel with an account of its own reaches it only through a descriptor.
+    Sandbox.scratch = os.path.abspath(scratch)
     temporary = os.path.join(Sandbox.scratch, 'tmp')
     os.makedirs(temporary, exist_ok=True)
     tempfile.tempdir = os.environ['TMPDIR'] = temporary
@@ -119,7 +120,7 @@ def is_below(path: str, folder: str) -> bool:
 
 def is_outside(path: str) -> bool:
     path = os.path.realpath(path)
-    return path != os.devnull and not is_below(path, Sandbox.scratch)
+    return path != os.devnull and not is_below(path, os.path.realpath(Sandbox.scratch))
 
 
 def changed_path(event: str, arguments: tuple) -> str:

@@ -105,7 +105,9 @@ testWithPart(test, missing, 'a kernel is its user, before and after it sleeps', 
   for (const path of closed)
     assert.match(await kernel.run(`os.listdir("${path}")`), /^PermissionError/, path);
   assert.is(await kernel.value('os.environ["DATASET_LAB_DATA"]'), join(site.folder, 'sets'));
+  await kernel.run('open("own.py", "w").write("class A: size = 3"); import own; a = own.A()');
   await kernel.sleep();
+  assert.is(await kernel.value('a.size'), 3);
   assert.equal(await kernel.value(`[${who}, len(large)]`), [expected, 5_120_000]);
 });
 

@@ -197,11 +197,12 @@ picky = Picky()
     assert standby.apply(update)['failed'] == []
     assert standby.run('assert picky.x == 1') == ''
     # A unit that ended processes is not even sent.
-    lost = [{'id': 'u1', 'version': 9, 'names': ['bomb'], 'message': 'it ended a process'}]
+    lost = [{**units[0], 'id': 'u1', 'version': 9, 'names': ['bomb'],
+             'message': 'it ended a process'}]
     standby.apply({'reset': False, 'units': [], 'dropped': [], 'count': 0, 'lost': lost})
     assert 'it ended a process' in standby.run('bomb + 1')
     delta = standby.cell('bomb = 5', {'bomb'}, {})['delta']
-    assert [(unit['id'], unit['names']) for unit in delta['units']] == [('u1', ['bomb'])]
+    assert [unit['names'] for unit in delta['units']] == [['bomb']] and delta['dropped'] == ['u1']
 
 
 def test_what_was_made_again_after_a_move_takes_the_place_of_the_old(tmp_path):

@@ -63,12 +63,19 @@ def refusal_in(report: dict) -> Refusal | None:
     return Refusal('acts', FAILS % (name, error), report['paths'])
 
 
+def descriptors_in(path: str) -> list[int]:
+    """The descriptor that a child must inherit to reach `path`, if any."""
+    return [int(path.split('/')[4])] if path.startswith('/proc/self/fd/') else []
+
+
 class Trial:
     """A process that imports modules in a sandbox, while this one imports their libraries."""
 
     def __init__(self, names: Sequence[str]) -> None:
         self.names = names
-        folder = sandbox.Sandbox.scratch or HELPER.directory or None
+        # In a container or an account of its own, the kernel can write only to the spool.
+        spool = HELPER.directory and os.path.join(HELPER.directory, 'spool')
+        folder = sandbox.Sandbox.scratch or spool or None
         self.scratch = tempfile.mkdtemp(prefix='trial-', dir=folder)
         ran_in = IMPORT_FOLDERS.ran_in
         orders = {
@@ -88,7 +95,7 @@ class Trial:
             # It starts in the scratch directory, so that no file of the user's replaces `json`.
             self.child = subprocess.Popen(
                 [sys.executable, '-c', program], stdin=given, stdout=reports, cwd=self.scratch,
-                stderr=subprocess.DEVNULL, env=environment)
+                stderr=subprocess.DEVNULL, env=environment, pass_fds=descriptors_in(self.scratch))
 
     def finish(self) -> dict[str, Refusal | None]:
         """If the process ends early, the modules after the one that ended it have no result."""

@@ -105,7 +105,7 @@ def handle_setup(content):
         add_startup_folder()
         mark_descendants(content.get('tree') or {})
         if content.get('isTemporary'):
-            confine(HELPER.directory)
+            confine(os.path.join(HELPER.directory, 'spool'))
         remember_start()
         remember_before()
     return {
