@@ -57,7 +57,7 @@ export function lostWithProcess(state: Held): string {
     ...pinFieldsOf(pinsOf(state).filter(({ kind }) => kind !== 'import' && kind !== 'unverified')),
     unreplicated: state.unreplicated.filter((each) => !isExcluded(each) && !isUnnamed(each.name)),
   });
-  const doubt = pinReason(state, 'unverified');
+  const doubt = pinReason(state, 'unverified').replace(/\.$/, '');
   const sentences = [
     lost && `Lost with the old process: ${lost}.`,
     doubt && `The saved state had failed verification: ${doubt}.`,

@@ -255,12 +255,12 @@ testWithPart(test, missing, 'a kernel outlives the removal of its environment', 
     site.ask('bob', 'POST', `/nbos/kernels/${ofOther.id}/sleep`, body);
   assert.match(JSON.stringify((await sleep({})).body), /not be verified.*is not offered any more/);
   assert.is((await sleep({ force: true })).status, 204);
-  const kept = ofOther.value('kept');
+  const kept = ofOther.run('print(kept)');
   await site.system.until('the cell is told why it waits', async () =>
     JSON.stringify(await site.system.kernel(ofOther.id)).includes('is not offered any more'),
   );
   site.describe(settings);
-  assert.is(await kept, 7);
+  assert.match(await kept, /^NotebookOS: .* had failed verification: .*[^.]\.\n7\n$/);
 });
 
 test.run();
