@@ -16,7 +16,10 @@ export function assumedModelsOf(gb: number): PartialConfig {
   return { ...modelsOf(gb), modelSizesFrom: 'trace' };
 }
 
-/** Lets model sizes in a user's options override those of the trace, unless they say otherwise. */
+/**
+ * If a user sets `modelSizesMb` but not `modelSizesFrom`, makes those sizes override the model
+ * sizes in the trace.
+ */
 export function withSizesAsGiven(layer: PartialConfig): PartialConfig {
   if (layer.modelSizesMb === undefined || layer.modelSizesFrom !== undefined) return layer;
   return { ...layer, modelSizesFrom: 'options' };

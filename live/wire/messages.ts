@@ -324,7 +324,7 @@ export type OutputMark = { t: 'output-mark'; bytes: number };
 
 /** The memory that a host's kernels draw on: the machine's, or a cgroup's if that has less left. */
 export interface HostMemory {
-  /** Equal for hosts that share this memory. */
+  /** Identifies the machine or cgroup. Hosts that share its memory report the same value. */
   pool: string;
   totalMb: number;
   /** Includes caches that the operating system can reclaim. */

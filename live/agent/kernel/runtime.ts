@@ -180,7 +180,7 @@ export interface CellRun {
 export interface Pause {
   /** Aborted when the pause ends. */
   readonly signal: AbortSignal;
-  /** For so long, the process goes on saving even if the pause has ended. */
+  /** How long the process keeps saving variables even if `signal` asks it to stop. */
   readonly insistMs: number;
 }
 

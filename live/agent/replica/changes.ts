@@ -193,7 +193,10 @@ export class Changes {
     return !gaveWay;
   }
 
-  /** A new process knows nothing of lost cells. Their pin stays until a cell has told the user. */
+  /**
+   * Keeps the log's list of unsaved cells in `delta` after a crash, until the user has been told
+   * that their changes are lost. The new process does not know of them, and would clear the list.
+   */
   #withLostCells(delta: Delta): Delta {
     if (this.lostCells === '') return delta;
     const lag = pinsOf(this.#deps.table.log).filter(({ kind }) => kind === 'lag');

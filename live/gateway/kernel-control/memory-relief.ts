@@ -32,8 +32,9 @@ interface Moment {
 }
 
 /**
- * Tells kernels whose memory their hosts need, and takes that back where it is no longer needed.
- * Decides anew at each call, so that a kernel that was used or got a pin meanwhile is replaced.
+ * Returns events that ask idle kernels to free memory on hosts that are short of it, and events
+ * that cancel requests which are no longer needed. Each call chooses the kernels again, so one that
+ * has since run a cell or become unable to hibernate is replaced by another.
  */
 export function reliefEvents(
   kernels: readonly LiveKernel[],

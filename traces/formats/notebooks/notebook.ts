@@ -24,7 +24,7 @@ export interface NumberedRun extends CellRun {
   readonly count: number | undefined;
 }
 
-/** All that is kept of a notebook file. */
+/** What the trace importer extracts from an `.ipynb` file, such as when its cells ran. */
 export interface Notebook {
   /** in the order of the cells */
   readonly runs: readonly NumberedRun[];

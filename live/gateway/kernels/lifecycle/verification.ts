@@ -51,7 +51,7 @@ export function verified(context: Context, { member, joining, answer }: Of<'veri
   if (answer !== undefined && member === kernel.executor) takeStateReport(context, answer);
   if (joining === undefined) {
     kernel.life.sleepAgainAt = kernel.isUnverified ? now + view.limits.sleepAgainMs : 0;
-    // Let another kernel give its memory meanwhile.
+    // An unverified kernel cannot hibernate, so another one must be chosen to free memory.
     if (kernel.isUnverified) kernel.life.relief = undefined;
   } else if (joining.catchUp !== undefined) joining.catchUp.verification = 'answered';
 }
