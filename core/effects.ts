@@ -1,4 +1,5 @@
 import type { TimerKind } from './events.ts';
+import type { Step } from './gpus/handover.ts';
 import type { Reason } from './reasons.ts';
 import type { Execution } from './state/execution.ts';
 
@@ -131,10 +132,8 @@ export interface GpuPlan {
    * variables.
    */
   readonly start: 'new' | 'kept' | 'restored' | 'rebuilt' | 'reloaded';
-  /** sessions whose idle processes are parked (moved to host memory) to free the GPUs */
-  readonly parked: readonly number[];
-  /** sessions whose idle processes are restarted to free the GPUs or host memory */
-  readonly restarted: readonly number[];
+  /** the steps of `planHandover`, each with the session whose process takes it */
+  readonly steps: readonly Step<number>[];
 }
 /** Tells the driver the new speed (work per unit of wall time) of a running execution. */
 export interface SetRate {

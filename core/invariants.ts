@@ -4,6 +4,7 @@ import { assert } from './errors.ts';
 import { isFailing } from './kernels/kernel.ts';
 import { Contenders } from './state/contenders.ts';
 import { type Execution, isUnderWay, partsOf } from './state/execution.ts';
+import { isOnGpu } from './state/gpu.ts';
 import { countBits, excludedGpuMillis, type Host } from './state/host.ts';
 import {
   addInto,
@@ -34,7 +35,7 @@ export function checkInvariants(state: State): void {
   sumSessions(state, on);
   sumExecutions(state, on);
   for (const host of hosts) {
-    sumKeepers(state, host, on);
+    sumProcesses(state, host, on);
     checkHost(state, host, on(host.id));
   }
   checkContainers(state, hosts);
@@ -134,16 +135,16 @@ function checkSuspended(state: State, execution: Execution): void {
   assert(failed === 0, `execution ${id}: waits for a GPU that is excluded`);
 }
 
-function sumKeepers(state: State, host: Host, on: SumsOn): void {
+function sumProcesses(state: State, host: Host, on: SumsOn): void {
   on(host.id).allocated.gpuMillis += 1000 * countBits(host.heldDevices);
   claimDevices(on, host.id, host.heldDevices, -1);
-  for (const keeper of host.keepers) {
-    const { container, held, isKnown, isParked, canPark, canRestart } = keeper;
-    const place = `host ${host.id}: the keeper in container ${container}`;
+  for (const proc of host.processes) {
+    const { container, held, canPark, canRestart } = proc;
+    const place = `host ${host.id}: the process in container ${container}`;
     assert(state.containers.get(container)?.host === host.id, `${place} is astray`);
     assert((held & ~host.heldDevices) === 0, `${place} holds what is not allocated`);
-    const isFixed = isKnown && !isParked && (keeper.isBusy || !(canPark || canRestart));
-    assert(!isFixed || (keeper.devices & host.freeDevices) === 0, `${place} is on a free GPU`);
+    const isFixed = isOnGpu(proc) && (proc.isBusy || !(canPark || canRestart));
+    assert(!isFixed || (proc.devices & host.freeDevices) === 0, `${place} is on a free GPU`);
   }
 }
 

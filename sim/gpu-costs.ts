@@ -53,7 +53,7 @@ export class GpuCosts {
   loadMs({ session, cell, container }: Execute, plan: GpuPlan, now: number): number {
     const config = this.#config;
     const isCurrent = this.#container[session] === container;
-    let ms = this.#clearMs(plan, now);
+    let ms = this.#clearMs(session, plan, now);
     const { start } = plan;
     if (start === 'kept' && isCurrent) return Math.round(ms);
     if (start === 'restored') ms += config.unparkMs + this.#modelMb(session) / config.unparkGbPerS;
@@ -68,11 +68,13 @@ export class GpuCosts {
   }
 
   /** Time until the other processes have freed the GPUs. They do so in parallel. */
-  #clearMs({ parked, restarted }: GpuPlan, now: number): number {
+  #clearMs(session: number, { steps }: GpuPlan, now: number): number {
     let ms = 0;
-    for (const other of parked) ms = Math.max(ms, this.#parkMs(other, now));
-    for (const other of restarted)
-      ms = Math.max(ms, this.untilSavedMs(other, now) + this.#config.processEndMs);
+    for (const { kind, of } of steps) {
+      if (kind === 'park') ms = Math.max(ms, this.#parkMs(of, now));
+      if (kind === 'end' && of !== session)
+        ms = Math.max(ms, this.untilSavedMs(of, now) + this.#config.processEndMs);
+    }
     return ms;
   }
 
@@ -91,7 +93,7 @@ export class GpuCosts {
 
   resumeMs(run: Run, plan: GpuPlan | undefined, now: number): number {
     const { unparkMs, unparkGbPerS } = this.#config;
-    const clearMs = plan === undefined ? 0 : this.#clearMs(plan, now);
+    const clearMs = plan === undefined ? 0 : this.#clearMs(run.session, plan, now);
     return Math.round(clearMs + unparkMs + this.runningMb(run) / unparkGbPerS);
   }
 
@@ -167,8 +169,11 @@ export class GpuCosts {
  * Converts the scheduler's plan for a cell's GPUs to the report that a real host would send.
  * Undefined if no process is parked, restarted, restored or rebuilt.
  */
-export function workOf({ start, parked, restarted }: GpuPlan): GpuWork | undefined {
+export function workOf({ start, steps }: GpuPlan): GpuWork | undefined {
+  if (steps.length === 0) return undefined;
+  const parkings = steps.filter(({ kind }) => kind === 'park').length;
+  const restarts = steps.filter(({ kind }) => kind === 'end').length - Number(start === 'rebuilt');
   const process = start === 'reloaded' ? 'rebuilt' : start === 'new' ? 'kept' : start;
-  if (process === 'kept' && parked.length + restarted.length === 0) return undefined;
-  return { process, parkings: parked.length, restarts: restarted.length };
+  if (process === 'kept' && parkings + restarts === 0) return undefined;
+  return { process, parkings, restarts };
 }

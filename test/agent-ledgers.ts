@@ -2,10 +2,11 @@ import * as assert from 'uvu/assert';
 import type { Config } from '../core/config/options.ts';
 import type { Effect, Execute } from '../core/effects.ts';
 import type { Event, ExecutionReleased } from '../core/events.ts';
-import { devicesIn } from '../core/state/keeper.ts';
+import { devicesIn } from '../core/state/gpu.ts';
 import type { State } from '../core/state/state.ts';
 import { HostGpus } from '../live/agent/gpu/host-gpus.ts';
 import type { Observer } from '../sim/engine.ts';
+import { workOf } from '../sim/gpu-costs.ts';
 
 /**
  * Gives every run of a simulation to the ledger that a host's agent keeps. That ledger must grant
@@ -67,7 +68,8 @@ export class AgentLedgers implements Observer {
     if (allocated.length > 0 && gpus.keptBy(kernel)?.state === 'parked')
       gpus.restored(kernel, taken);
     const { parkings, restarts } = gpus.workFor(kernel);
-    const assumed = [run.cards!.parked.length, run.cards!.restarted.length];
+    const work = workOf(run.cards!);
+    const assumed = [work?.parkings ?? 0, work?.restarts ?? 0];
     assert.equal([parkings, restarts], assumed, `${name}: parkings and restarts`);
     gpus.bind(kernel, taken);
     this.#runs.set(run.execution, run);

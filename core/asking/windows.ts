@@ -3,8 +3,8 @@ import { warmGpuMillis } from '../gpus/between-cells.ts';
 import { usedMbOf } from '../gpus/keeping.ts';
 import { ratioWith } from '../hosts/subscription.ts';
 import type { ExecutorView, NotebookView } from '../policies/views.ts';
+import { processIn, type TrackedProcess } from '../state/gpu.ts';
 import { freeShares, type Host } from '../state/host.ts';
-import { keeperOf, type TrackedKeeper } from '../state/keeper.ts';
 import { ZERO } from '../state/resources.ts';
 import type { Session } from '../state/session.ts';
 import type { State } from '../state/state.ts';
@@ -131,11 +131,11 @@ export class NotebookWindow implements NotebookView {
     return this.record.lastGpuMillis;
   }
   get modelMb(): number {
-    const { keeper } = this;
-    return keeper === undefined ? 0 : usedMbOf(this.schedulerState, keeper);
+    const { proc } = this;
+    return proc === undefined ? 0 : usedMbOf(this.schedulerState, proc);
   }
   get isPinned(): boolean {
-    return this.record.pinned || this.keeper?.canRestart === false;
+    return this.record.pinned || this.proc?.canRestart === false;
   }
   get isMoving(): boolean {
     return this.record.migrations.length > 0;
@@ -152,11 +152,11 @@ export class NotebookWindow implements NotebookView {
     const { lastReplica, replicas } = this.record;
     return lastReplica === -1 ? -1 : (replicas[lastReplica]?.host ?? -1);
   }
-  private get keeper(): TrackedKeeper | undefined {
+  private get proc(): TrackedProcess | undefined {
     const { executor, schedulerState, record } = this;
     return executor === -1
       ? undefined
-      : keeperOf(schedulerState.hosts[executor]!, record.lastContainer);
+      : processIn(schedulerState.hosts[executor]!, record.lastContainer);
   }
 }
 

@@ -5,7 +5,7 @@ import { hasRoomFor, shutOut } from '../gpus/own-gpu.ts';
 import { hasBusyGpus, isBufferAtStake } from '../hosts/buffer.ts';
 import { ratioWith } from '../hosts/subscription.ts';
 import type { Execution } from '../state/execution.ts';
-import { keeperOf } from '../state/keeper.ts';
+import { hasCuda, processIn } from '../state/gpu.ts';
 import { mustStay } from '../state/must-stay.ts';
 import { fitsIn, ZERO } from '../state/resources.ts';
 import { isBeingMoved, type Replica, type Session } from '../state/session.ts';
@@ -74,14 +74,14 @@ export function chooseExecutor(state: State, session: Session, execution: Execut
 function staysWithModel(state: State, session: Session, { need, moves }: Execution): boolean {
   if (need.gpuMillis > 0 || moves || !isRevised(state.config)) return false;
   const { host, container } = session.replicas[session.lastReplica]!;
-  return keeperOf(state.hosts[host]!, container)?.isKnown === true;
+  return hasCuda(processIn(state.hosts[host]!, container));
 }
 
 function policyExecutor(state: State, session: Session, execution: Execution): number | undefined {
   const { replicas, lastReplica, lastContainer } = session;
   const able = [...replicas.keys()].filter((index) => canLead(state, session, index, execution));
   const host = able.includes(lastReplica) ? state.hosts[replicas[lastReplica]!.host] : undefined;
-  const isPinned = host !== undefined && keeperOf(host, lastContainer)?.canRestart === false;
+  const isPinned = host !== undefined && processIn(host, lastContainer)?.canRestart === false;
   return isPinned ? lastReplica : askExecutor(state, session, execution, able);
 }
 

@@ -99,9 +99,9 @@ export function deviceExcluded(state: State, { host: id, device, reason }: Devic
   for (const each of state.executions.slots)
     if (each.state === 'suspended' && each.ranOn === id && (gpusToResume(state, each) & bit) !== 0)
       runAgain(state, each);
-  for (const keeper of host.keepers) {
-    if ((keeper.devices & bit) === 0) continue;
-    endProcess(keeper);
+  for (const proc of host.processes) {
+    if ((proc.devices & bit) === 0) continue;
+    endProcess(proc);
     markHost(state, id);
   }
   // Exclude the device first, so that the leases ended below do not return it to the free set.

@@ -4,8 +4,8 @@ import { stopContainer, unplaceContainer } from '../hosts/containers.ts';
 import { noteHeld, returnToPool } from '../hosts/pool.ts';
 import type { Container } from '../state/container.ts';
 import { type Execution, enterStep, partsOf, STEP } from '../state/execution.ts';
+import { processIn } from '../state/gpu.ts';
 import { devicesOf, type Host } from '../state/host.ts';
-import { keeperOf } from '../state/keeper.ts';
 import { release, unbind } from '../state/ledger.ts';
 import { markHost } from '../state/marks.ts';
 import type { Session } from '../state/session.ts';
@@ -108,8 +108,8 @@ function pushExecute(
 export function endRun(state: State, session: Session, execution: Execution): Host {
   const host = state.hosts[execution.ranOn]!;
   state.runs?.remove(execution);
-  const keeper = keeperOf(host, execution.container);
-  if (keeper !== undefined) leaveGpus(state, keeper, execution);
+  const proc = processIn(host, execution.container);
+  if (proc !== undefined) leaveGpus(state, proc, execution);
   if (state.policy.replicated) state.totals.standbyReplicas++;
   session.lastActiveAt = state.now;
   if (execution.turn !== undefined) leaveFairShare(state, execution);

@@ -1,8 +1,8 @@
 import type { ExecutionParked, ExecutionResumed, SuspensionRefused } from '../events.ts';
 import { parkSuspended, takeGpus } from '../gpus/keeping.ts';
 import { type Execution, isLeasedLate } from '../state/execution.ts';
+import { hasCuda, processIn } from '../state/gpu.ts';
 import { devicesAreFree, devicesOf, type Host } from '../state/host.ts';
-import { keeperOf } from '../state/keeper.ts';
 import { allocate, holdDevices, release } from '../state/ledger.ts';
 import { markHost } from '../state/marks.ts';
 import { fitsIn } from '../state/resources.ts';
@@ -148,8 +148,8 @@ export function awaitGpusInRun(
   giveBack(state, execution);
   execution.need = need;
   awaitTurn(state, execution, devices, { isLate: true });
-  const keeper = keeperOf(state.hosts[ranOn]!, container);
-  if (keeper !== undefined) keeper.isBusy = true;
+  const proc = processIn(state.hosts[ranOn]!, container);
+  if (proc !== undefined) proc.isBusy = true;
   markHost(state, ranOn);
   fact(state, 'wait', -1, session, cell, need.gpuMillis, 'needed-gpus');
 }
@@ -187,8 +187,8 @@ function countRunning(state: State, host: Host, { need }: Execution, sign: 1 | -
  * and any others that its process uses.
  */
 export function gpusToResume(state: State, { turn, ranOn, container }: Execution): number {
-  const keeper = keeperOf(state.hosts[ranOn]!, container);
-  return keeper?.isKnown ? keeper.devices | turn!.devices : turn!.devices;
+  const proc = processIn(state.hosts[ranOn]!, container);
+  return hasCuda(proc) ? proc!.devices | turn!.devices : turn!.devices;
 }
 
 /** Gives a suspended cell its GPUs back if they are free, also on a host that is being drained. */
@@ -198,11 +198,11 @@ export function resume(state: State, execution: Execution): Served {
   const host = state.hosts[execution.ranOn]!;
   if (state.now < turn.refusedUntil || execution.isOverQuota) return 'blocked-self';
   if (host.isSuspect || (host.reservedFor !== -1 && host.reservedFor !== id)) return 'blocked-self';
-  const keeper = keeperOf(host, container);
-  if (keeper !== undefined && keeper.held !== 0) {
+  const proc = processIn(host, container);
+  if (proc !== undefined && proc.held !== 0) {
     // GPUs are still booked for the paused process, because a heartbeat reported it on them. Free
     // them, so that they can be allocated to the cell below.
-    holdDevices(state, host, host.heldDevices & ~keeper.held);
+    holdDevices(state, host, host.heldDevices & ~proc.held);
     markHost(state, host.id);
   }
   const lacks =

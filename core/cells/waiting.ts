@@ -136,9 +136,9 @@ function couldSuit(state: State, host: Host, execution: Execution): boolean {
   const session = state.sessions[execution.session]!;
   const stuck = stuckGpus(host, session.id);
   if (stuck > 0) {
-    const own = host.keepers.find((keeper) => keeper.session === session.id);
+    const own = host.processes.find((proc) => proc.session === session.id);
     const isShutOut =
-      own?.canRestart === false && own.isParked && (own.devices & host.heldDevices) !== 0;
+      own?.canRestart === false && own.state === 'parked' && (own.devices & host.heldDevices) !== 0;
     if (isShutOut || execution.need.gpuMillis > host.spec.gpuMillis - 1000 * stuck) return false;
   }
   if (holdsReplica(session, host.id)) return true;

@@ -5,6 +5,7 @@ import { couldHold } from '../hosts/admission.ts';
 import { endExecutionReservations, reserveForExecution } from '../hosts/reservations.ts';
 import { exceedsLimit } from '../hosts/subscription.ts';
 import type { Execution } from '../state/execution.ts';
+import { hasCuda, isOnGpu, processIn } from '../state/gpu.ts';
 import {
   type Allocations,
   countBits,
@@ -13,7 +14,6 @@ import {
   type Host,
   releaseOn,
 } from '../state/host.ts';
-import { keeperOf } from '../state/keeper.ts';
 import { markHost } from '../state/marks.ts';
 import { copyVector, fitsIn } from '../state/resources.ts';
 import { isBeingMoved, isUsable } from '../state/session.ts';
@@ -140,16 +140,15 @@ function ownPlaces(state: State, execution: Execution): { places: Place[]; mayMi
     const hasYielded = (execution.yielded & (1 << index)) !== 0;
     if (at !== 'ready' || hasYielded || isBeingMoved(session, index)) continue;
     const host = state.hosts[id]!;
-    const keeper = keeperOf(host, container);
+    const proc = processIn(host, container);
     const isLast = index === session.lastReplica;
-    const isBound =
-      suits(keeper, gpuMillis) && keeper.isKnown && !isMovable(state, keeper, gpuMillis);
-    const home: Place = { host, cards: isBound ? keeper.devices : 0, effort: isLast ? 0 : 1 };
-    const isPinned = session.pinned || (isBound && !keeper.canRestart);
+    const isBound = suits(proc, gpuMillis) && hasCuda(proc) && !isMovable(state, proc, gpuMillis);
+    const home: Place = { host, cards: isBound ? proc.devices : 0, effort: isLast ? 0 : 1 };
+    const isPinned = session.pinned || (isBound && !proc.canRestart);
     if (isLast && isOpen(host) && (isPinned || awaitsOwnGpu(state, session, execution)))
       return { places: [home], mayMigrate: false };
     places.push(home);
-    if (isBound && keeper.canRestart) places.push({ host, cards: 0, effort: 1 });
+    if (isBound && proc.canRestart) places.push({ host, cards: 0, effort: 1 });
   }
   const isWhole = session.replicas.every(({ state: at }) => at !== 'recovering');
   const mayMigrate = state.policy.migrates === true && session.migrations.length === 0 && isWhole;
@@ -310,8 +309,8 @@ function verdictFor(state: State, victim: Execution, claimant: Execution, least:
   // cell is background work or the waiting cell is starving.
   const { lastReplica, lastContainer, replicas } = state.sessions[claimant.session]!;
   const host = state.hosts[replicas[lastReplica]?.host ?? -1];
-  const own = claimant.state === 'suspended' ? undefined : host && keeperOf(host, lastContainer);
-  const isUnparkable = own?.isKnown === true && !own.isParked && !own.canPark;
+  const own = claimant.state === 'suspended' ? undefined : host && processIn(host, lastContainer);
+  const isUnparkable = own !== undefined && isOnGpu(own) && !own.canPark;
   const isTolerated = victim.turn!.isBackground || claimant.turn!.urgency === URGENCY.starved;
   const canWait = !givesWayAtOnce(victim) && awaitsNewHost(state, claimant);
   return (isUnparkable || canWait) && !isTolerated ? 'never' : verdict;
@@ -346,12 +345,12 @@ function fitsWithout(claimant: Execution, { host, cards }: Place, victims: reado
   };
   for (const { need: theirs, devices, sharedDevice } of victims)
     releaseOn(left, theirs, { devices, sharedDevice }, true);
-  for (const keeper of host.keepers) {
-    if (keeper.held === 0) continue;
-    if (keeper.session !== session && !victims.some((each) => each.session === keeper.session))
+  for (const proc of host.processes) {
+    if (proc.held === 0) continue;
+    if (proc.session !== session && !victims.some((each) => each.session === proc.session))
       continue;
-    left.idle.gpuMillis += 1000 * countBits(keeper.held & ~left.freeDevices);
-    left.freeDevices |= keeper.held;
+    left.idle.gpuMillis += 1000 * countBits(proc.held & ~left.freeDevices);
+    left.freeDevices |= proc.held;
   }
   if (!fitsIn(need, left.idle)) return false;
   return cards === 0

@@ -1,7 +1,7 @@
 import { stoodStillMs } from '../cells/suspension.ts';
 import { gpusFor, roomToSuspendMb } from '../gpus/keeping.ts';
 import type { Execution } from '../state/execution.ts';
-import { keeperOf } from '../state/keeper.ts';
+import { processIn } from '../state/gpu.ts';
 import { URGENCY } from '../state/share.ts';
 import type { State } from '../state/state.ts';
 import { haveSameUser, isJobInLine } from './jobs.ts';
@@ -93,7 +93,7 @@ function worthMb(state: State, victim: Execution): number {
  */
 function roomMb(state: State, victim: Execution, claimant: Execution): number {
   const host = state.hosts[victim.host]!;
-  const own = claimant.state === 'suspended' ? keeperOf(host, claimant.container) : undefined;
+  const own = claimant.state === 'suspended' ? processIn(host, claimant.container) : undefined;
   const contextsMb = gpusFor(victim.need.gpuMillis) * state.config.gpuContextMb;
   // Return at least 1 MB, so that a cell of unknown size is still offered for suspension: only its
   // host knows whether the cell uses any GPU memory.

@@ -1,7 +1,7 @@
 import { isRevised } from '../config/config.ts';
 import type { Execution } from '../state/execution.ts';
+import type { TrackedProcess } from '../state/gpu.ts';
 import type { Host } from '../state/host.ts';
-import type { TrackedKeeper } from '../state/keeper.ts';
 import type { State } from '../state/state.ts';
 import { usedMbOf } from './keeping.ts';
 
@@ -16,42 +16,42 @@ const WARM_SWAPS = 100;
 const RUN_WEIGHT = 3;
 
 /** Records the end of a run in the process, and predicts when its host saves the result. */
-export function leaveGpus(state: State, keeper: TrackedKeeper, execution: Execution): void {
-  keeper.isBusy = false;
+export function leaveGpus(state: State, proc: TrackedProcess, execution: Execution): void {
+  proc.isBusy = false;
   if (execution.need.gpuMillis === 0) return;
   const { now, config } = state;
-  keeper.usedAt = now;
-  keeper.ranMs = now - execution.executedAt;
-  const isLarge = usedMbOf(state, keeper) > config.largeStateMb;
-  const isPutOff = isLarge && config.saveShare * keeper.ranMs < saveMs(state, keeper);
-  keeper.savingAt = isPutOff ? now + config.saveIdleMs : now;
+  proc.usedAt = now;
+  proc.ranMs = now - execution.executedAt;
+  const isLarge = usedMbOf(state, proc) > config.largeStateMb;
+  const isPutOff = isLarge && config.saveShare * proc.ranMs < saveMs(state, proc);
+  proc.savingAt = isPutOff ? now + config.saveIdleMs : now;
 }
 
-function saveMs(state: State, keeper: TrackedKeeper): number {
-  return (1000 * usedMbOf(state, keeper)) / state.config.storeWriteMbPerS;
+function saveMs(state: State, proc: TrackedProcess): number {
+  return (1000 * usedMbOf(state, proc)) / state.config.storeWriteMbPerS;
 }
 
 /** Estimated time from `at` until the process's state is saved, and another process can load it. */
-export function untilSavedMs(state: State, keeper: TrackedKeeper, at: number): number {
-  const { savingAt = -1 } = keeper;
+export function untilSavedMs(state: State, proc: TrackedProcess, at: number): number {
+  const { savingAt = -1 } = proc;
   if (savingAt === -1 || !isRevised(state.config)) return 0;
-  return Math.max(0, Math.round(saveMs(state, keeper) - Math.max(0, at - savingAt)));
+  return Math.max(0, Math.round(saveMs(state, proc) - Math.max(0, at - savingAt)));
 }
 
 /**
  * The GPUs, in thousandths, that the host's recently used models will soon need again.
  * @param runWeight 0 also counts the models of long cells, for a choice that costs no host
  */
-export function warmGpuMillis(state: State, { keepers }: Host, runWeight = RUN_WEIGHT): number {
+export function warmGpuMillis(state: State, { processes }: Host, runWeight = RUN_WEIGHT): number {
   const { config, now } = state;
-  if (keepers.length === 0 || !isRevised(config)) return 0;
+  if (processes.length === 0 || !isRevised(config)) return 0;
   const msPerMb = Math.round(WARM_SWAPS / config.parkGbPerS + WARM_SWAPS / config.unparkGbPerS);
   let gpus = 0;
-  for (let at = 0; at < keepers.length; at++) {
-    const keeper = keepers[at]!;
-    const { usedAt = -1, ranMs = 0, cards } = keeper;
+  for (let at = 0; at < processes.length; at++) {
+    const proc = processes[at]!;
+    const { usedAt = -1, ranMs = 0, cards } = proc;
     if (usedAt === -1 || cards.length === 0) continue;
-    const warmMs = msPerMb * usedMbOf(state, keeper) - runWeight * ranMs;
+    const warmMs = msPerMb * usedMbOf(state, proc) - runWeight * ranMs;
     if (now - usedAt < warmMs) gpus += cards.length;
   }
   return 1000 * gpus;

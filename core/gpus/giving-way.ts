@@ -1,4 +1,4 @@
-import type { Keeper } from '../state/keeper.ts';
+import type { GpuProcess } from '../state/gpu.ts';
 
 /**
  * Decides which idle process gives up its GPUs to a cell, and how. The scheduler and the host's
@@ -13,23 +13,23 @@ export const EFFORT = { none: 0, park: 1, restart: 2, impossible: 3 } as const;
 
 /**
  * Chooses the parked processes (those whose GPU state is in host memory) that must end so that the
- * process `keeper` can be parked within `budgetMb`. Takes those idle longest first. Returns
+ * process `proc` can be parked within `budgetMb`. Takes those idle longest first. Returns
  * undefined if not enough memory can be freed.
  * @param parked the other processes that are parked, or about to be
  */
-export function displacedBy<K extends Keeper>(
-  keeper: Keeper,
+export function displacedBy<K extends GpuProcess>(
+  proc: GpuProcess,
   parked: readonly K[],
   budgetMb: number,
   mayEnd: (other: K) => boolean,
 ): K[] | undefined {
-  let excess = keeper.keptMb - budgetMb;
+  let excess = proc.keptMb - budgetMb;
   for (const each of parked) excess += each.keptMb;
   const displaced: K[] = [];
   if (excess <= 0) return displaced;
   for (const each of [...parked].sort((a, b) => a.turn - b.turn)) {
     // A restartable process does not evict one that was used more recently.
-    const yields = each.canRestart && (!keeper.canRestart || each.turn < keeper.turn);
+    const yields = each.canRestart && (!proc.canRestart || each.turn < proc.turn);
     if (excess <= 0 || !yields || !mayEnd(each)) continue;
     displaced.push(each);
     excess -= each.keptMb;
@@ -41,9 +41,9 @@ export function displacedBy<K extends Keeper>(
  * How the process can free its GPUs: by moving its GPU state to host memory ('park'), by
  * restarting, or not at all (undefined). `fits` says whether host memory has room for that state.
  */
-export function wayOut(keeper: Keeper, fits: boolean): WayOut | undefined {
-  if (keeper.canPark && fits) return 'park';
-  return keeper.canRestart ? 'restart' : undefined;
+export function wayOut(proc: GpuProcess, fits: boolean): WayOut | undefined {
+  if (proc.canPark && fits) return 'park';
+  return proc.canRestart ? 'restart' : undefined;
 }
 
 /**
@@ -60,21 +60,21 @@ export interface Survey {
  * costs no effort, but counts as recently used, so that a wholly unused GPU is preferred.
  * @param wayOf how a process would free the GPU; 'stays' if it need not
  */
-export function survey<K extends Keeper>(
+export function survey<K extends GpuProcess>(
   gpus: number,
-  keepers: Iterable<K>,
-  wayOf: (keeper: K, gpu: number) => WayOut | 'stays' | undefined,
+  processes: Iterable<K>,
+  wayOf: (proc: K, gpu: number) => WayOut | 'stays' | undefined,
 ): Survey {
   const effort: number[] = new Array(gpus).fill(EFFORT.none);
   const turn: number[] = new Array(gpus).fill(0);
-  for (const keeper of keepers)
-    for (const gpu of keeper.cards) {
-      const way = keeper.isParked ? 'stays' : wayOf(keeper, gpu);
+  for (const proc of processes)
+    for (const gpu of proc.cards) {
+      const way = proc.state === 'parked' ? 'stays' : wayOf(proc, gpu);
       const own = way === 'stays' ? EFFORT.none : EFFORT[way ?? 'impossible'];
       const wasEmpty = effort[gpu] === EFFORT.none;
       if (own === EFFORT.none && !wasEmpty) continue;
       const isFirstInTheWay = own !== EFFORT.none && wasEmpty;
-      turn[gpu] = isFirstInTheWay ? keeper.turn : Math.max(turn[gpu]!, keeper.turn);
+      turn[gpu] = isFirstInTheWay ? proc.turn : Math.max(turn[gpu]!, proc.turn);
       effort[gpu] = Math.max(effort[gpu]!, own);
     }
   return { effort, turn };

@@ -1,12 +1,20 @@
 import type { GpuPlan } from '../effects.ts';
 import { type Execution, isUnderWay } from '../state/execution.ts';
+import {
+  bitsOf,
+  devicesIn,
+  hasCuda,
+  isOnGpu,
+  processIn,
+  type TrackedProcess,
+} from '../state/gpu.ts';
 import { countBits, devicesOf, type Host } from '../state/host.ts';
-import { bitsOf, devicesIn, keeperOf, type TrackedKeeper } from '../state/keeper.ts';
 import { holdDevices } from '../state/ledger.ts';
 import { markCell, markHost } from '../state/marks.ts';
 import type { Session } from '../state/session.ts';
 import type { State } from '../state/state.ts';
 import { displacedBy, survey, wayOut } from './giving-way.ts';
+import { type GpuHost, type Handover, planHandover, type Step } from './handover.ts';
 import type { KeptGpus, ProcessFacts } from './kept.ts';
 
 /**
@@ -14,15 +22,15 @@ import type { KeptGpus, ProcessFacts } from './kept.ts';
  */
 
 const NOBODY: readonly number[] = [];
-const AS_IT_IS: GpuPlan = { start: 'kept', parked: NOBODY, restarted: NOBODY };
+const AS_IT_IS: GpuPlan = { start: 'kept', steps: [] };
 
 function parkedBudgetMb({ config }: State, host: Host): number {
   return config.parkedMb === -1 ? host.spec.memoryMb / 4 : config.parkedMb;
 }
 
-function displaced(state: State, host: Host, keeper: TrackedKeeper): TrackedKeeper[] | undefined {
-  const parked = host.keepers.filter((each) => each.isParked && each !== keeper);
-  return displacedBy(keeper, parked, parkedBudgetMb(state, host), ({ isBusy }) => !isBusy);
+function displaced(state: State, host: Host, proc: TrackedProcess): TrackedProcess[] | undefined {
+  const parked = host.processes.filter((each) => each.state === 'parked' && each !== proc);
+  return displacedBy(proc, parked, parkedBudgetMb(state, host), ({ isBusy }) => !isBusy);
 }
 
 /** The number of GPUs that a cell needs. A fraction of a GPU counts as one. */
@@ -31,7 +39,7 @@ export function gpusFor(gpuMillis: number): number {
 }
 
 /** The process's GPU memory for tensors and caches, without its CUDA contexts. */
-export function usedMbOf({ config }: State, { keptMb, cards }: TrackedKeeper): number {
+export function usedMbOf({ config }: State, { keptMb, cards }: TrackedProcess): number {
   return Math.max(0, keptMb - cards.length * config.gpuContextMb);
 }
 
@@ -39,32 +47,29 @@ export function usedMbOf({ config }: State, { keptMb, cards }: TrackedKeeper): n
  * Whether the process already uses at least as many GPUs as the cell needs. A process cannot get
  * more GPUs once it has started CUDA.
  */
-export function suits(
-  keeper: TrackedKeeper | undefined,
-  gpuMillis: number,
-): keeper is TrackedKeeper {
-  return keeper !== undefined && gpuMillis > 0 && keeper.cards.length >= gpusFor(gpuMillis);
+export function suits(proc: TrackedProcess | undefined, gpuMillis: number): proc is TrackedProcess {
+  return proc !== undefined && gpuMillis > 0 && proc.cards.length >= gpusFor(gpuMillis);
 }
 
 /**
  * Bit set of the process's GPUs that a cell of this size needs, but that are unavailable now. The
  * caller must have checked with `suits` that the process has enough GPUs.
  */
-export function takenGpus(host: Host, keeper: TrackedKeeper, gpuMillis: number): number {
+export function takenGpus(host: Host, proc: TrackedProcess, gpuMillis: number): number {
   const usable = host.freeDevices | host.heldDevices;
   // A process whose GPU state is in host memory must be restored to all its former GPUs, even if
   // the cell asks for fewer.
-  const needed = keeper.isParked ? keeper.devices : bitsOf(keeper.cards, gpusFor(gpuMillis));
-  const used = gpuMillis < 1000 ? (host.sharedMillis[keeper.cards[0]!] ?? 0) : 0;
-  const sharable = used > 0 && used + gpuMillis <= 1000 ? 1 << keeper.cards[0]! : 0;
+  const needed = proc.state === 'parked' ? proc.devices : bitsOf(proc.cards, gpusFor(gpuMillis));
+  const used = gpuMillis < 1000 ? (host.sharedMillis[proc.cards[0]!] ?? 0) : 0;
+  const sharable = used > 0 && used + gpuMillis <= 1000 ? 1 << proc.cards[0]! : 0;
   return needed & ~(usable | sharable);
 }
 
 /**
  * Whether the process's GPU state is in host memory, and may be restored to other GPUs of the host.
  */
-export function isMovable({ config }: State, keeper: TrackedKeeper, gpuMillis: number): boolean {
-  return config.parkedMoves && keeper.isParked && keeper.cards.length === gpusFor(gpuMillis);
+export function isMovable({ config }: State, proc: TrackedProcess, gpuMillis: number): boolean {
+  return config.parkedMoves && proc.state === 'parked' && proc.cards.length === gpusFor(gpuMillis);
 }
 
 /**
@@ -74,7 +79,7 @@ export function isMovable({ config }: State, keeper: TrackedKeeper, gpuMillis: n
  */
 export function chooseGpus(state: State, host: Host, container: number, gpuMillis: number) {
   if (!state.keepsGpus || gpuMillis === 0) return 0;
-  const own = keeperOf(host, container);
+  const own = processIn(host, container);
   if (own !== undefined && own.held !== 0) {
     // Free the GPUs booked for this process, including any that are booked for another immovable
     // process on the same GPU.
@@ -85,14 +90,14 @@ export function chooseGpus(state: State, host: Host, container: number, gpuMilli
   const count = gpusFor(gpuMillis);
   if (suits(own, gpuMillis) && takenGpus(host, own, gpuMillis) === 0) {
     const gpus = bitsOf(own.cards, count);
-    if (((own.isParked ? own.devices : gpus) & host.heldDevices) === 0) return gpus;
+    if (((own.state === 'parked' ? own.devices : gpus) & host.heldDevices) === 0) return gpus;
   }
   if (gpuMillis < 1000 && host.sharedMillis.some((used) => used > 0 && used + gpuMillis <= 1000))
     return 0;
   if (countBits(host.freeDevices) === count) return host.freeDevices;
-  const { effort, turn } = survey(host.spec.gpuMillis / 1000, host.keepers, (keeper) => {
-    if (keeper === own || !keeper.isKnown) return 'stays';
-    return keeper.isBusy ? undefined : wayOut(keeper, displaced(state, host, keeper) !== undefined);
+  const { effort, turn } = survey(host.spec.gpuMillis / 1000, host.processes, (proc) => {
+    if (proc === own || !hasCuda(proc)) return 'stays';
+    return proc.isBusy ? undefined : wayOut(proc, displaced(state, host, proc) !== undefined);
   });
   const free = devicesIn(host.freeDevices);
   const awaited = state.isFairShare ? awaitedGpus(state, host) : 0;
@@ -107,7 +112,7 @@ export function chooseGpus(state: State, host: Host, container: number, gpuMilli
 /** The host's GPUs that suspended cells wait for, as a bit set. */
 export function awaitedGpus(state: State, host: Host): number {
   let awaited = 0;
-  for (const { isBusy, session } of host.keepers) {
+  for (const { isBusy, session } of host.processes) {
     const active = isBusy ? state.executions.slots[state.sessions[session]!.active] : undefined;
     if (active?.state === 'suspended') awaited |= active.turn!.devices;
   }
@@ -120,8 +125,8 @@ export function awaitedGpus(state: State, host: Host): number {
  */
 export function roomToSuspendMb(state: State, host: Host): number {
   let roomMb = parkedBudgetMb(state, host);
-  for (const { isParked, isBusy, canRestart, keptMb } of host.keepers)
-    if (isParked && (isBusy || !canRestart)) roomMb -= keptMb;
+  for (const { state: at, isBusy, canRestart, keptMb } of host.processes)
+    if (at === 'parked' && (isBusy || !canRestart)) roomMb -= keptMb;
   return roomMb;
 }
 
@@ -130,17 +135,16 @@ export function roomToSuspendMb(state: State, host: Host): number {
  * records the end of idle processes that also keep their GPU state there.
  */
 export function parkSuspended(state: State, host: Host, execution: Execution, usedMb: number) {
-  const keeper = keeperOf(host, execution.container);
-  if (keeper === undefined) return;
+  const proc = processIn(host, execution.container);
+  if (proc === undefined) return;
   const { devices } = execution.turn!;
-  if ((keeper.devices & devices) !== devices) setGpus(keeper, devicesIn(devices));
-  noteProcess(state, host, keeper.container, { usedMb, canPark: true, canRestart: false });
-  for (const each of displaced(state, host, keeper) ?? []) {
-    endProcess(each);
-    each.hasEnded = true;
+  if ((proc.devices & devices) !== devices) setGpus(proc, devicesIn(devices));
+  noteProcess(state, host, proc.container, { usedMb, canPark: true, canRestart: false });
+  for (const each of displaced(state, host, proc) ?? []) {
+    endProcess(each, 'ended');
     state.totals.restarts++;
   }
-  keeper.isParked = true;
+  proc.state = 'parked';
   state.totals.parkings++;
 }
 
@@ -154,9 +158,9 @@ export function chooseAgain(state: State, host: Host, execution: Execution): boo
   execution.devices = chooseGpus(state, host, execution.container, execution.need.gpuMillis);
   host.freeDevices &= ~execution.devices;
   markHost(state, host.id);
-  return !host.keepers.some(
-    ({ devices, isParked, isBusy, isStuck }) =>
-      (devices & execution.devices) !== 0 && !isParked && (isBusy || isStuck),
+  return !host.processes.some(
+    ({ devices, state: at, isBusy }) =>
+      (devices & execution.devices) !== 0 && at !== 'parked' && (isBusy || at === 'stuck'),
   );
 }
 
@@ -165,12 +169,12 @@ export function chooseAgain(state: State, host: Host, execution: Execution): boo
  * whether the cell's kernel still has its data on them or must load it again.
  */
 export function takeGpus(state: State, host: Host, execution: Execution): GpuPlan {
-  const own = keeperOf(host, execution.container);
+  const own = processIn(host, execution.container);
   const hasMore = own !== undefined && own.devices !== devicesOf(execution);
   const plan = enterRun(state, host, own, execution);
   // Recompute now which GPUs processes cannot give up, because the next cell may start in the same
   // pass. Parking has used host memory, so another process may no longer be parkable.
-  if (hasMore || plan.parked !== NOBODY) {
+  if (hasMore || plan.steps.some(({ of }) => of !== execution.session)) {
     holdGpus(state, host);
     markHost(state, host.id);
   }
@@ -180,7 +184,7 @@ export function takeGpus(state: State, host: Host, execution: Execution): GpuPla
 function enterRun(
   state: State,
   host: Host,
-  known: TrackedKeeper | undefined,
+  known: TrackedProcess | undefined,
   execution: Execution,
 ): GpuPlan {
   const { container, session, need } = execution;
@@ -189,65 +193,73 @@ function enterRun(
   if (own !== undefined) own.isBusy = true;
   if (leased === 0) return AS_IT_IS;
   if (own === undefined) {
-    own = newKeeper(container, session);
+    own = newProcess(container, session);
     own.isBusy = true;
-    host.keepers.push(own);
+    host.processes.push(own);
   }
   const isHome = bitsOf(own.cards, gpusFor(need.gpuMillis)) === leased;
-  const stays = isHome && (!own.isParked || (own.devices & ~leased & ~host.freeDevices) === 0);
-  let start: GpuPlan['start'] = own.isParked ? 'restored' : 'kept';
-  if (!own.isKnown) start = own.hasEnded ? 'reloaded' : 'new';
-  else if (!stays && !isMovable(state, own, need.gpuMillis)) start = 'rebuilt';
-  if (start === 'rebuilt') endProcess(own);
-  if (!stays || start === 'new') setGpus(own, devicesIn(leased));
-  own.hasEnded = false;
-  own.usedAt = -1;
-  own.turn = ++host.turns;
+  const stays =
+    isHome && (own.state !== 'parked' || (own.devices & ~leased & ~host.freeDevices) === 0);
+  const cards = devicesIn(stays && hasCuda(own) ? own.devices : leased);
+  const view = gpuHostOf(state, host);
   // A cell that needs a fraction of a GPU displaces no process here. The host's agent checks
   // whether the cell's memory fits beside the others.
-  const plan = need.gpuMillis < 1000 ? undefined : clearGpus(state, host, own);
-  own.isParked = false;
-  if (plan !== undefined) return { start, ...plan };
-  return start === 'kept' ? AS_IT_IS : { start, parked: NOBODY, restarted: NOBODY };
+  const handover = planHandover(
+    need.gpuMillis < 1000 ? { ...view, processes: [] } : view,
+    own,
+    cards,
+  );
+  return assumeHandover(state, host, own, cards, handover);
 }
 
-/**
- * Records that the other processes on the GPUs of the process `own` move to host memory or end.
- * Returns their session ids, or undefined if no process is in the way.
- */
-function clearGpus(state: State, host: Host, own: TrackedKeeper) {
-  let inTheWay: TrackedKeeper[] | undefined;
-  for (const other of host.keepers)
-    if ((other.devices & own.devices) !== 0 && other !== own && other.isKnown && !other.isParked)
-      (inTheWay ??= []).push(other);
-  if (inTheWay === undefined) return undefined;
-  const plan = { parked: [] as number[], restarted: [] as number[] };
-  const firstGpu = ({ devices }: TrackedKeeper) => devicesIn(devices & own.devices)[0]!;
-  for (const other of inTheWay.sort((a, b) => firstGpu(a) - firstGpu(b))) {
-    if (other.savingAt !== undefined) other.savingAt = Math.min(other.savingAt, state.now);
-    const ending = displaced(state, host, other);
-    other.isParked = wayOut(other, ending !== undefined) === 'park';
-    if (other.isParked) plan.parked.push(other.session);
-    for (const each of other.isParked ? ending! : [other]) {
-      endProcess(each);
-      each.hasEnded = true;
-      plan.restarted.push(each.session);
-    }
+/** The host as `planHandover` needs it. */
+export function gpuHostOf(state: State, host: Host): GpuHost<TrackedProcess> {
+  const { processes } = host;
+  const { parkedMoves } = state.config;
+  return { gpus: [], processes, parkedBudgetMb: parkedBudgetMb(state, host), parkedMoves };
+}
+
+/** Changes the records of the host's processes as the handover will change the processes. */
+function assumeHandover(
+  state: State,
+  host: Host,
+  own: TrackedProcess,
+  cards: readonly number[],
+  { steps, blockers }: Handover<TrackedProcess>,
+): GpuPlan {
+  own.usedAt = -1;
+  own.turn = ++host.turns;
+  if (steps.length + blockers.length === 0) return AS_IT_IS;
+  const start = startOf(own, steps);
+  // The cell has its lease, so a blocker's record is outdated. The host's next report renews it.
+  const all = [...blockers.map((of) => ({ kind: 'end' as const, of })), ...steps];
+  for (const { kind, of } of all) {
+    if (kind === 'park') of.state = 'parked';
+    else if (kind === 'end') endProcess(of, 'ended');
+    else if (kind === 'restore') of.state = 'resident';
+    else if (kind === 'load') of.state = 'unbound';
+    else if (of !== own && of.savingAt !== undefined)
+      of.savingAt = Math.min(of.savingAt, state.now);
   }
-  return plan;
+  if (own.devices !== bitsOf(cards)) setGpus(own, cards);
+  return { start, steps: all.map(({ kind, of }) => ({ kind, of: of.session })) };
 }
 
-function newKeeper(container: number, session: number): TrackedKeeper {
+function startOf(own: TrackedProcess, steps: readonly Step<TrackedProcess>[]): GpuPlan['start'] {
+  if (!hasCuda(own)) return own.state === 'ended' ? 'reloaded' : 'new';
+  if (steps.some(({ kind }) => kind === 'load')) return 'rebuilt';
+  return own.state === 'parked' ? 'restored' : 'kept';
+}
+
+function newProcess(container: number, session: number): TrackedProcess {
   return {
     container,
     session,
     cards: NOBODY,
     devices: 0,
-    isKnown: false,
-    isParked: false,
-    isStuck: false,
+    state: 'unbound',
     isBusy: false,
-    hasEnded: false,
+    claim: undefined,
     keptMb: 0,
     canPark: false,
     canRestart: true,
@@ -259,28 +271,26 @@ function newKeeper(container: number, session: number): TrackedKeeper {
   };
 }
 
-function setGpus(keeper: TrackedKeeper, gpus: readonly number[]): void {
-  keeper.cards = gpus;
-  keeper.devices = bitsOf(gpus);
+function setGpus(proc: TrackedProcess, gpus: readonly number[]): void {
+  proc.cards = gpus;
+  proc.devices = bitsOf(gpus);
 }
 
-export function endProcess(keeper: TrackedKeeper): void {
-  keeper.keptMb = 0;
-  setGpus(keeper, NOBODY);
-  keeper.isKnown = false;
-  keeper.isParked = false;
-  keeper.isStuck = false;
-  keeper.canRestart = true;
+export function endProcess(proc: TrackedProcess, next: 'unbound' | 'ended' = 'unbound'): void {
+  proc.keptMb = 0;
+  setGpus(proc, NOBODY);
+  if (proc.state !== 'ended') proc.state = next;
+  proc.canRestart = true;
 }
 
 /** Records that CUDA has started in the process, on the GPUs that the scheduler assigned. */
 export function noteProcess(state: State, host: Host, container: number, facts: ProcessFacts) {
-  const keeper = keeperOf(host, container);
-  if (keeper === undefined || keeper.devices === 0) return;
-  keeper.isKnown = true;
-  keeper.keptMb = facts.usedMb + keeper.cards.length * state.config.gpuContextMb;
-  keeper.canPark = facts.canPark;
-  keeper.canRestart = facts.canRestart;
+  const proc = processIn(host, container);
+  if (proc === undefined || proc.devices === 0) return;
+  if (!hasCuda(proc)) proc.state = 'resident';
+  proc.keptMb = facts.usedMb + proc.cards.length * state.config.gpuContextMb;
+  proc.canPark = facts.canPark;
+  proc.canRestart = facts.canRestart;
 }
 
 /** Applies a host's report on a process's GPUs. `kept` is undefined if CUDA has not started. */
@@ -288,37 +298,35 @@ export function noteKept(state: State, container: number, kept: KeptGpus | undef
   if (agreesWithState(state, container, kept)) return;
   const { host: id, session } = state.containers.get(container)!;
   const host = state.hosts[id]!;
-  let keeper = keeperOf(host, container);
-  if (keeper === undefined) {
-    keeper = newKeeper(container, session);
+  let proc = processIn(host, container);
+  if (proc === undefined) {
+    proc = newProcess(container, session);
     const active = state.executions.slots[state.sessions[session]!.active];
-    keeper.isBusy = active !== undefined && isUnderWay(active) && active.container === container;
-    host.keepers.push(keeper);
+    proc.isBusy = active !== undefined && isUnderWay(active) && active.container === container;
+    host.processes.push(proc);
   }
   markHost(state, id);
   if (kept === undefined) {
-    endProcess(keeper);
+    endProcess(proc);
     return;
   }
-  setGpus(keeper, kept.cards);
-  keeper.isKnown = true;
-  keeper.isParked = kept.state === 'parked';
-  keeper.isStuck = kept.state === 'stuck';
-  keeper.keptMb = kept.keptMb;
-  keeper.canPark = kept.canPark;
-  keeper.canRestart = kept.canRestart;
-  keeper.isBusy = isBusyAfter(state, keeper, kept);
+  setGpus(proc, kept.cards);
+  proc.state = kept.state;
+  proc.keptMb = kept.keptMb;
+  proc.canPark = kept.canPark;
+  proc.canRestart = kept.canRestart;
+  proc.isBusy = isBusyAfter(state, proc, kept);
 }
 
 /**
  * A cell without GPUs does not hold its process's GPUs once the host offers to park that process,
  * which it does by reporting parking as the only way out.
  */
-function isBusyAfter(state: State, keeper: TrackedKeeper, kept: KeptGpus): boolean {
-  const cell = state.executions.slots[state.sessions[keeper.session]!.active];
+function isBusyAfter(state: State, proc: TrackedProcess, kept: KeptGpus): boolean {
+  const cell = state.executions.slots[state.sessions[proc.session]!.active];
   const hasNoGpus =
-    cell?.state === 'running' && cell.container === keeper.container && cell.need.gpuMillis === 0;
-  return hasNoGpus ? !kept.canPark || kept.canRestart || kept.state === 'stuck' : keeper.isBusy;
+    cell?.state === 'running' && cell.container === proc.container && cell.need.gpuMillis === 0;
+  return hasNoGpus ? !kept.canPark || kept.canRestart || kept.state === 'stuck' : proc.isBusy;
 }
 
 /**
@@ -330,28 +338,26 @@ export function agreesWithState(state: State, container: number, kept: KeptGpus 
   const known = state.containers.get(container);
   if (!state.keepsGpus || known?.role !== 'replica') return true;
   const host = state.hosts[known.host]!;
-  const keeper = keeperOf(host, container);
-  if (kept === undefined) return keeper?.isKnown !== true;
+  const proc = processIn(host, container);
+  if (kept === undefined) return !hasCuda(proc);
   if (kept.cards.some((gpu) => !(gpu >= 0 && gpu * 1000 < host.spec.gpuMillis))) return true;
   return (
-    keeper?.isKnown === true &&
-    keeper.isParked === (kept.state === 'parked') &&
-    keeper.isStuck === (kept.state === 'stuck') &&
-    keeper.keptMb === kept.keptMb &&
-    keeper.isBusy === isBusyAfter(state, keeper, kept) &&
-    keeper.canPark === kept.canPark &&
-    keeper.canRestart === kept.canRestart &&
-    keeper.cards.length === kept.cards.length &&
-    keeper.cards.every((gpu, at) => gpu === kept.cards[at])
+    proc?.state === kept.state &&
+    proc.keptMb === kept.keptMb &&
+    proc.isBusy === isBusyAfter(state, proc, kept) &&
+    proc.canPark === kept.canPark &&
+    proc.canRestart === kept.canRestart &&
+    proc.cards.length === kept.cards.length &&
+    proc.cards.every((gpu, at) => gpu === kept.cards[at])
   );
 }
 
 /** Removes the record of a process whose replica has gone, or which has died. */
-export function forgetKeeper(state: State, host: Host, container: number): void {
-  const keeper = keeperOf(host, container);
-  if (keeper === undefined) return;
-  host.keepers.splice(host.keepers.indexOf(keeper), 1);
-  holdDevices(state, host, host.heldDevices & ~keeper.held);
+export function forgetProcess(state: State, host: Host, container: number): void {
+  const proc = processIn(host, container);
+  if (proc === undefined) return;
+  host.processes.splice(host.processes.indexOf(proc), 1);
+  holdDevices(state, host, host.heldDevices & ~proc.held);
   markHost(state, host.id);
 }
 
@@ -363,9 +369,9 @@ export function forgetKeeper(state: State, host: Host, container: number): void 
 export function restartLastExecutor(state: State, { replicas, lastReplica }: Session): void {
   const replica = replicas[lastReplica];
   const host = state.hosts[replica?.host ?? -1];
-  const keeper = host && keeperOf(host, replica!.container);
-  if (keeper?.isKnown !== true) return;
-  endProcess(keeper);
+  const proc = host && processIn(host, replica!.container);
+  if (proc === undefined || !hasCuda(proc)) return;
+  endProcess(proc);
   markHost(state, host!.id);
 }
 
@@ -381,26 +387,26 @@ export function holdGpus(state: State, host: Host): void {
   // Sum the host memory needed to park the processes that cannot be restarted. They get that memory
   // before other processes, but may not all fit.
   let pinnedMb = 0;
-  for (const keeper of host.keepers)
-    if (keeper.isParked && !keeper.canRestart) pinnedMb += keeper.keptMb;
-  for (const keeper of host.keepers) {
-    keeper.held = 0;
-    if (!keeper.isKnown || keeper.isParked) continue;
-    let isStuck = keeper.isStuck;
-    if (!isStuck && !keeper.canRestart) {
-      const fits = pinnedMb + keeper.keptMb <= parkedBudgetMb(state, host);
-      isStuck = wayOut(keeper, fits) === undefined;
-      if (!isStuck) pinnedMb += keeper.keptMb;
+  for (const proc of host.processes)
+    if (proc.state === 'parked' && !proc.canRestart) pinnedMb += proc.keptMb;
+  for (const proc of host.processes) {
+    proc.held = 0;
+    if (!isOnGpu(proc)) continue;
+    let isStuck = proc.state === 'stuck';
+    if (!isStuck && !proc.canRestart) {
+      const fits = pinnedMb + proc.keptMb <= parkedBudgetMb(state, host);
+      isStuck = wayOut(proc, fits) === undefined;
+      if (!isStuck) pinnedMb += proc.keptMb;
     }
-    if (!isStuck && !keeper.isBusy) continue;
-    keeper.held = keeper.devices & usable;
-    held |= keeper.held;
-    if (keeper.isBusy) continue;
-    for (const gpu of devicesIn(keeper.devices & ~usable & ~host.excludedDevices))
+    if (!isStuck && !proc.isBusy) continue;
+    proc.held = proc.devices & usable;
+    held |= proc.held;
+    if (proc.isBusy) continue;
+    for (const gpu of devicesIn(proc.devices & ~usable & ~host.excludedDevices))
       if ((host.sharedMillis[gpu] ?? 0) === 0) misbooked++;
     // Retry this process's waiting cell explicitly. The cell can use the GPUs booked for its
     // process, but the queue looks only at idle GPUs and would skip it.
-    const active = state.executions.slots[state.sessions[keeper.session]!.active];
+    const active = state.executions.slots[state.sessions[proc.session]!.active];
     if (active?.state === 'gpu-wait') markCell(state, active.slot);
   }
   // If the scheduler gave a cell a GPU that an immovable process occupies, the host's agent used
@@ -409,10 +415,10 @@ export function holdGpus(state: State, host: Host): void {
   holdDevices(state, host, held);
 }
 
-function mayHold({ keepers, freeDevices }: Host): boolean {
-  for (let at = 0; at < keepers.length; at++) {
-    const { isStuck, canRestart, isBusy, devices } = keepers[at]!;
-    if (isStuck || !canRestart || (isBusy && (devices & freeDevices) !== 0)) return true;
+function mayHold({ processes, freeDevices }: Host): boolean {
+  for (let at = 0; at < processes.length; at++) {
+    const { state, canRestart, isBusy, devices } = processes[at]!;
+    if (state === 'stuck' || !canRestart || (isBusy && (devices & freeDevices) !== 0)) return true;
   }
   return false;
 }
@@ -420,8 +426,8 @@ function mayHold({ keepers, freeDevices }: Host): boolean {
 /** The number of the host's GPUs that other sessions' idle processes occupy and cannot free. */
 export function stuckGpus(host: Host, session: number): number {
   let held = 0;
-  for (const keeper of host.keepers)
-    if (keeper.session !== session && !keeper.isBusy) held |= keeper.held;
+  for (const proc of host.processes)
+    if (proc.session !== session && !proc.isBusy) held |= proc.held;
   return countBits(held);
 }
 
@@ -433,8 +439,9 @@ export function heldGpus(state: State, session: Session): number {
   const hasNoGpus = state.executions.slots[session.active]?.need.gpuMillis === 0;
   let held = 0;
   for (const { host, container } of session.replicas) {
-    const keeper = host === -1 ? undefined : keeperOf(state.hosts[host]!, container);
-    if (keeper && (keeper.isStuck || !(keeper.isBusy && hasNoGpus))) held += countBits(keeper.held);
+    const proc = host === -1 ? undefined : processIn(state.hosts[host]!, container);
+    if (proc && (proc.state === 'stuck' || !(proc.isBusy && hasNoGpus)))
+      held += countBits(proc.held);
   }
   return held;
 }

@@ -1,6 +1,6 @@
 import type { Execution } from '../state/execution.ts';
+import { hasCuda, isOnGpu, processIn, type TrackedProcess } from '../state/gpu.ts';
 import { countBits, devicesOf, type Host } from '../state/host.ts';
-import { keeperOf, type TrackedKeeper } from '../state/keeper.ts';
 import { canAllocate } from '../state/ledger.ts';
 import { mustStay } from '../state/must-stay.ts';
 import { fitsIn } from '../state/resources.ts';
@@ -19,9 +19,9 @@ export function hasRoomFor(state: State, replica: Replica, execution: Execution)
   const { need, id } = execution;
   const host = state.hosts[replica.host]!;
   const isOpen = host.state === 'up' || blocksDrain(state, execution, replica);
-  const keeper = host.heldDevices === 0 ? undefined : keeperOf(host, replica.container);
-  if (keeper === undefined || keeper.held === 0) return canAllocate(state, host, need, id, isOpen);
-  const lacking = Math.max(0, gpusFor(need.gpuMillis) - countBits(keeper.held));
+  const proc = host.heldDevices === 0 ? undefined : processIn(host, replica.container);
+  if (proc === undefined || proc.held === 0) return canAllocate(state, host, need, id, isOpen);
+  const lacking = Math.max(0, gpusFor(need.gpuMillis) - countBits(proc.held));
   const rest = { ...need, gpuMillis: 1000 * lacking };
   if (lacking > 0) return canAllocate(state, host, rest, id, isOpen);
   // Ignore reservations: the cell that reserved the host may be waiting for this kernel to finish.
@@ -52,12 +52,12 @@ export function homeOf(state: State, session: Session, execution: Execution) {
   if (replica.state !== 'ready' || migrations.length > 0) return;
   if (execution.moves || execution.yielded !== 0) return;
   const host = state.hosts[replica.host]!;
-  const keeper = keeperOf(host, replica.container);
+  const proc = processIn(host, replica.container);
   const { need, id } = execution;
-  if (keeper === undefined || need.gpuMillis === 0) return;
-  const isFree = (host.freeDevices & keeper.devices) === keeper.devices;
-  const fits = isFree && keeper.cards.length * 1000 === need.gpuMillis;
-  return fits && canAllocate(state, host, need, id) ? keeper : undefined;
+  if (proc === undefined || need.gpuMillis === 0) return;
+  const isFree = (host.freeDevices & proc.devices) === proc.devices;
+  const fits = isFree && proc.cards.length * 1000 === need.gpuMillis;
+  return fits && canAllocate(state, host, need, id) ? proc : undefined;
 }
 
 /**
@@ -66,14 +66,14 @@ export function homeOf(state: State, session: Session, execution: Execution) {
  */
 export function shutOut(state: State, replica: Replica, gpuMillis: number) {
   const host = state.hosts[replica.host]!;
-  const keeper = keeperOf(host, replica.container);
-  if (!suits(keeper, gpuMillis) || !keeper.isKnown || isMovable(state, keeper, gpuMillis)) return;
-  const taken = takenGpus(host, keeper, gpuMillis) | (keeper.held === 0 ? held(host, keeper) : 0);
-  return taken === 0 ? undefined : keeper;
+  const proc = processIn(host, replica.container);
+  if (!suits(proc, gpuMillis) || !hasCuda(proc) || isMovable(state, proc, gpuMillis)) return;
+  const taken = takenGpus(host, proc, gpuMillis) | (proc.held === 0 ? held(host, proc) : 0);
+  return taken === 0 ? undefined : proc;
 }
 
-function held(host: Host, keeper: TrackedKeeper): number {
-  return host.heldDevices & keeper.devices;
+function held(host: Host, proc: TrackedProcess): number {
+  return host.heldDevices & proc.devices;
 }
 
 function loadEstimateMs({ config }: State, usedMb: number): number {
@@ -87,20 +87,21 @@ export function startEstimateMs(state: State, session: Session, index: number, g
   const { config } = state;
   const replica = session.replicas[index]!;
   const host = state.hosts[replica.host]!;
-  const own = keeperOf(host, replica.container);
+  const own = processIn(host, replica.container);
   const lastHost = state.hosts[session.replicas[session.lastReplica]?.host ?? -1];
-  const last = lastHost && keeperOf(lastHost, session.lastContainer);
-  const isBound = own?.isKnown === true;
+  const last = lastHost && processIn(lastHost, session.lastContainer);
+  const isBound = own !== undefined && hasCuda(own);
   const isHome = isBound && suits(own, gpuMillis) && !shutOut(state, replica, gpuMillis);
   let ms = isHome && own === last ? 0 : loadEstimateMs(state, last ? usedMbOf(state, last) : 0);
   if (last && !(isHome && own === last)) ms += untilSavedMs(state, last, state.now);
   if (isBound && !isHome) ms += config.processEndMs + config.rebuildMs;
-  if (isHome && own.isParked) ms += config.unparkMs + usedMbOf(state, own) / config.unparkGbPerS;
+  if (isHome && own.state === 'parked')
+    ms += config.unparkMs + usedMbOf(state, own) / config.unparkGbPerS;
   let kept = 0;
   let parkMs = 0;
-  for (const other of host.keepers) {
+  for (const other of host.processes) {
     const wanted = other.devices & (isHome ? own.devices : host.freeDevices);
-    if (other === own || !other.isKnown || other.isParked || wanted === 0) continue;
+    if (other === own || !isOnGpu(other) || wanted === 0) continue;
     kept |= wanted;
     parkMs = Math.max(parkMs, config.parkMs + usedMbOf(state, other) / config.parkGbPerS);
   }
@@ -112,13 +113,13 @@ export function startEstimateMs(state: State, session: Session, index: number, g
  * Estimates the time saved by running the cell in the process that ran the previous cell, compared
  * with restarting that process on other GPUs or loading the kernel's state into another replica.
  */
-function savedMs(state: State, session: Session, execution: Execution, keeper: TrackedKeeper) {
+function savedMs(state: State, session: Session, execution: Execution, proc: TrackedProcess) {
   const { config } = state;
-  const usedMb = usedMbOf(state, keeper);
+  const usedMb = usedMbOf(state, proc);
   const loadMs = loadEstimateMs(state, usedMb);
   const hasStandby = session.replicas.some(
     (replica) =>
-      replica.container !== keeper.container &&
+      replica.container !== proc.container &&
       replica.state === 'ready' &&
       hasRoomFor(state, replica, execution) &&
       shutOut(state, replica, execution.need.gpuMillis) === undefined,
@@ -133,25 +134,25 @@ function savedMs(state: State, session: Session, execution: Execution, keeper: T
 export function ownGpuWaitMs(state: State, session: Session, execution: Execution): number {
   const replica = session.replicas[session.lastReplica];
   if (!state.keepsGpus || replica?.state !== 'ready') return 0;
-  const keeper = shutOut(state, replica, execution.need.gpuMillis);
+  const proc = shutOut(state, replica, execution.need.gpuMillis);
   const host = state.hosts[replica.host]!;
-  if (keeper === undefined || host.state !== 'up' || host.isSuspect) return 0;
+  if (proc === undefined || host.state !== 'up' || host.isSuspect) return 0;
   if ((execution.yielded & (1 << session.lastReplica)) !== 0) return 0;
   const { config } = state;
-  if (!keeper.canRestart) return config.pinnedCardWaitMs;
+  if (!proc.canRestart) return config.pinnedCardWaitMs;
   if (execution.moves) return 0;
   const since = execution.waitingSince === -1 ? state.now : execution.waitingSince;
   // No other process can run the cell before the state is saved, so waiting that long is free.
   const isEstimated = config.ownCardWaitMs === -1;
-  const freeMs = isEstimated ? untilSavedMs(state, keeper, since) : 0;
+  const freeMs = isEstimated ? untilSavedMs(state, proc, since) : 0;
   const mostMs = isEstimated
-    ? freeMs + savedMs(state, session, execution, keeper)
+    ? freeMs + savedMs(state, session, execution, proc)
     : config.ownCardWaitMs;
-  const usualMs = isTakenForLong(state, host, keeper, since - mostMs) ? freeMs : mostMs;
+  const usualMs = isTakenForLong(state, host, proc, since - mostMs) ? freeMs : mostMs;
   // Wait to preempt the cell on this process's GPUs only if no host has room. A suspended cell
   // cannot move to idle GPUs, whereas this cell can.
   const claimsOwn = state.isFairShare && !state.index.mayFit(execution.need);
-  return claimsOwn ? Math.max(usualMs, unsavedMs(state, execution, keeper)) : usualMs;
+  return claimsOwn ? Math.max(usualMs, unsavedMs(state, execution, proc)) : usualMs;
 }
 
 /**
@@ -159,9 +160,9 @@ export function ownGpuWaitMs(state: State, session: Session, execution: Executio
  * new cell earlier. Returns 0 unless that is over three times the estimated time to get the
  * kernel's own GPUs back by suspending another cell.
  */
-function unsavedMs(state: State, { idleMs }: Execution, keeper: TrackedKeeper): number {
+function unsavedMs(state: State, { idleMs }: Execution, proc: TrackedProcess): number {
   const { storeWriteMbPerS, parkMs, unparkMs, parkGbPerS, unparkGbPerS } = state.config;
-  const usedMb = usedMbOf(state, keeper);
+  const usedMb = usedMbOf(state, proc);
   const leftMs = Math.round((1000 * usedMb) / storeWriteMbPerS - Math.max(0, idleMs));
   const swapMs = parkMs + unparkMs + usedMb / parkGbPerS + usedMb / unparkGbPerS;
   return leftMs > 3 * swapMs ? leftMs : 0;
@@ -171,8 +172,8 @@ function unsavedMs(state: State, { idleMs }: Execution, keeper: TrackedKeeper): 
  * Whether the process's GPUs are unlikely to be free soon: a stuck process holds them, or a cell
  * that began before `since`. The longer a cell has run, the longer it is expected to go on.
  */
-function isTakenForLong(state: State, host: Host, own: TrackedKeeper, since: number): boolean {
-  for (const other of host.keepers) {
+function isTakenForLong(state: State, host: Host, own: TrackedProcess, since: number): boolean {
+  for (const other of host.processes) {
     if (other === own || (other.devices & own.devices) === 0) continue;
     if (!other.isBusy && other.held !== 0) return true;
     const running = other.isBusy && state.executions.slots[state.sessions[other.session]!.active];

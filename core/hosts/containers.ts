@@ -1,4 +1,4 @@
-import { forgetKeeper } from '../gpus/keeping.ts';
+import { forgetProcess } from '../gpus/keeping.ts';
 import { type Container, newContainer } from '../state/container.ts';
 import type { Execution } from '../state/execution.ts';
 import type { Host } from '../state/host.ts';
@@ -64,7 +64,7 @@ export function stopOtherParts(state: State, { parts = [] }: Execution, gone: nu
 /** Takes a container out of the state, whether stopped or lost. */
 export function forgetContainer(state: State, container: Container): void {
   state.containers.delete(container.id);
-  forgetKeeper(state, state.hosts[container.host]!, container.id);
+  forgetProcess(state, state.hosts[container.host]!, container.id);
   unplaceContainer(state, container);
 }
 

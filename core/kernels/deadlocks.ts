@@ -1,6 +1,6 @@
 import { endProcess } from '../gpus/keeping.ts';
 import type { Execution } from '../state/execution.ts';
-import { keeperOf } from '../state/keeper.ts';
+import { processIn } from '../state/gpu.ts';
 import { markCell, markClaims, markHost } from '../state/marks.ts';
 import type { State } from '../state/state.ts';
 import { activeCell } from './kernel.ts';
@@ -47,13 +47,13 @@ export function freeStuckGpus(state: State): void {
   for (const { session, need, waitingSince, slot } of state.queue.inOrder()) {
     if (state.now - waitingSince < state.config.pinnedCardWaitMs) continue;
     for (const { host, container } of state.sessions[session]!.replicas) {
-      const keeper = host === -1 ? undefined : keeperOf(state.hosts[host]!, container);
-      if (keeper === undefined || keeper.held === 0) continue;
+      const proc = host === -1 ? undefined : processIn(state.hosts[host]!, container);
+      if (proc === undefined || proc.held === 0) continue;
       // Retry the cell explicitly. Its process may already hold enough GPUs, but the queue looks
       // only at idle GPUs and would skip it.
       markCell(state, slot);
-      if (keeper.cards.length * 1000 >= need.gpuMillis) continue;
-      endProcess(keeper);
+      if (proc.cards.length * 1000 >= need.gpuMillis) continue;
+      endProcess(proc);
       markHost(state, host);
       return;
     }

@@ -29,7 +29,7 @@ export function drainForPolicy(state: State, host: Host): void {
     return session?.lastContainer === id && (session.pinned || session.stays !== undefined);
   });
   if (host.state !== 'up' || state.up.length <= state.bounds.min || isPinned) return;
-  if (host.keepers.every(({ canRestart }) => canRestart)) startDrain(state, host);
+  if (host.processes.every(({ canRestart }) => canRestart)) startDrain(state, host);
 }
 
 /**

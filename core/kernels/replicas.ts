@@ -1,5 +1,5 @@
 import { backoffMs } from '../backoff.ts';
-import { forgetKeeper } from '../gpus/keeping.ts';
+import { forgetProcess } from '../gpus/keeping.ts';
 import type { Container } from '../state/container.ts';
 import { markClaims, markKernel } from '../state/marks.ts';
 import { isUsable, type Replica, readyReplicas, type Session } from '../state/session.ts';
@@ -58,7 +58,7 @@ export function replicaRecovering(state: State, session: Session, container: Con
   if (replica.state !== 'starting' && replica.state !== 'ready') return;
   replica.state = 'recovering';
   container.state = 'starting';
-  forgetKeeper(state, state.hosts[container.host]!, container.id);
+  forgetProcess(state, state.hosts[container.host]!, container.id);
   session.deviceLoaded = false;
   markActive(state, session);
 }

@@ -188,7 +188,7 @@ function mayBeReleased(state: State, host: Host): boolean {
     host.running === 0 &&
     host.poolTaken === 0 &&
     warmGpuMillis(state, host) === 0 &&
-    host.keepers.every(({ canRestart }) => canRestart) &&
+    host.processes.every(({ canRestart }) => canRestart) &&
     host.containers.length <= state.config.maxStandbyPerReleasedHost
   );
 }

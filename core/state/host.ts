@@ -1,6 +1,6 @@
 import type { HostType } from '../config/options.ts';
 import { assert } from '../errors.ts';
-import type { TrackedKeeper } from './keeper.ts';
+import type { TrackedProcess } from './gpu.ts';
 import { addInto, copyVector, type ResourceVector, subtractFrom, vector } from './resources.ts';
 
 /**
@@ -57,10 +57,10 @@ export interface Host {
   /** bit set of the GPUs that no cell leases, but that a process occupies and cannot free */
   heldDevices: number;
   /** records of the replica processes that have used this host's GPUs */
-  readonly keepers: TrackedKeeper[];
+  readonly processes: TrackedProcess[];
   /**
    * Number of cell runs that have taken GPUs on this host so far. Each run stamps its process with
-   * this number (`Keeper.turn`), to order the processes by their last use of a GPU.
+   * this number (`GpuProcess.turn`), to order the processes by their last use of a GPU.
    */
   turns: number;
   /**
@@ -126,7 +126,7 @@ export function newHost(id: number, typeIndex: number, type: HostType, at: numbe
     freeDevices: type.gpus > MAX_DEVICES ? 0 : ~(-1 << type.gpus),
     excludedDevices: 0,
     heldDevices: 0,
-    keepers: [],
+    processes: [],
     turns: 0,
     sharedMillis: [],
     containers: [],

@@ -186,7 +186,7 @@ export function holdDevices(state: State, host: Host, devices: number): void {
   const gpuMillis = 1000 * (countBits(devices) - countBits(host.heldDevices));
   host.freeDevices = (host.freeDevices | host.heldDevices) & ~devices & ~host.excludedDevices;
   host.heldDevices = devices;
-  for (const keeper of host.keepers) keeper.held &= devices;
+  for (const proc of host.processes) proc.held &= devices;
   if (gpuMillis === 0) return;
   host.idle.gpuMillis -= gpuMillis;
   host.allocated.gpuMillis += gpuMillis;

@@ -2,6 +2,7 @@ import { NbosError } from '../errors.ts';
 import type { PolicyState } from '../policies/policy.ts';
 import type { Container } from './container.ts';
 import { type Execution, isUnderWay } from './execution.ts';
+import type { TrackedProcess } from './gpu.ts';
 import type { Host } from './host.ts';
 import type { Marks } from './marks.ts';
 import type { Session } from './session.ts';
@@ -10,10 +11,10 @@ import type { PoolEstimate, Scaling, State } from './state.ts';
 import type { Totals } from './totals.ts';
 
 /**
- * Version of the snapshot format; newer snapshots are refused. Version 3 added `Host.keepers`, the
- * processes that keep GPU memory.
+ * Version of the snapshot format; newer snapshots are refused. Version 3 added the processes that
+ * keep GPU memory. Version 4 gave each process a state, and each GPU its memory.
  */
-export const SNAPSHOT_VERSION = 3;
+export const SNAPSHOT_VERSION = 4;
 const OLDEST_VERSION = 2;
 
 /** The scheduler's whole state as plain JSON data, from which a scheduler can be restored. */
@@ -98,6 +99,7 @@ export function restoreState(state: State, source: Snapshot): void {
   }
   const copy = JSON.parse(JSON.stringify(source)) as Snapshot;
   if (copy.version === 2) upgradeFrom2(copy);
+  if (copy.version <= 3) upgradeFrom3(copy);
   state.now = copy.now;
   state.hosts.push(...copy.hosts);
   state.up.push(...copy.up);
@@ -153,4 +155,26 @@ function upgradeFrom2({ hosts, sessions, executions, totals }: Snapshot): void {
   for (const host of hosts) Object.assign(host, { heldDevices: 0, keepers: [], turns: 0 });
   for (const execution of executions.slots)
     Object.assign(execution, { awaitedOwnCard: false, isOverLimit: false, idleMs: 0 });
+}
+
+/** A process as version 3 stored it in `Host.keepers`. */
+type Keeper = TrackedProcess & Record<'isKnown' | 'isParked' | 'isStuck' | 'hasEnded', boolean>;
+
+function upgradeFrom3({ hosts }: Snapshot): void {
+  for (const host of hosts as readonly (Host & { keepers?: Keeper[] })[]) {
+    Object.assign(host, { processes: host.keepers!.map(processOfKeeper) });
+    delete host.keepers;
+  }
+}
+
+function processOfKeeper({
+  isKnown,
+  isParked,
+  isStuck,
+  hasEnded,
+  ...rest
+}: Keeper): TrackedProcess {
+  if (!isKnown) return { ...rest, state: hasEnded ? 'ended' : 'unbound' };
+  if (isParked) return { ...rest, state: 'parked' };
+  return { ...rest, state: isStuck ? 'stuck' : 'resident' };
 }

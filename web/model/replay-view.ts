@@ -1,6 +1,6 @@
 import { type Execution, partsOf } from '../../core/state/execution.ts';
+import { devicesIn } from '../../core/state/gpu.ts';
 import { type Host, installedGpuMillis } from '../../core/state/host.ts';
-import { devicesIn } from '../../core/state/keeper.ts';
 import { isUsable, type Session } from '../../core/state/session.ts';
 import { type CellRow, refusalsIn, rowOf, stepsIn } from './cell-rows.ts';
 import type { RawHappening, Replay } from './replay.ts';
@@ -83,8 +83,8 @@ class ReplayViewBuilder {
           this.#hold(replica.host, replica, session, running ? 'cell' : 'reserved');
     }
     if (reserves) return;
-    for (const { id, keepers } of this.#state.hosts)
-      for (const { held, session } of keepers)
+    for (const { id, processes } of this.#state.hosts)
+      for (const { held, session } of processes)
         if (held !== 0)
           this.#hold(id, { devices: held, sharedDevice: -1 }, sessions[session]!, 'reserved');
     const holders = executions.slots.filter(({ host, state }) => host !== -1 && state !== 'done');

@@ -1,6 +1,6 @@
 import { displacedBy, EFFORT, survey, type WayOut, wayOut } from '../../../core/gpus/giving-way.ts';
 import type { GpuWork, KeptGpus, ProcessFacts } from '../../../core/gpus/kept.ts';
-import type { Keeper } from '../../../core/state/keeper.ts';
+import type { GpuProcess } from '../../../core/state/gpu.ts';
 
 /** A cell's lease on GPUs of this host. */
 interface Lease {
@@ -16,7 +16,7 @@ interface Lease {
   readonly vramMb: number;
 }
 
-interface KernelKeeper extends Keeper {
+interface KernelKeeper extends GpuProcess {
   readonly kernel: string;
   /** MB that the process's tensors and caches take on all its GPUs, excluding CUDA contexts. */
   usedMb: number;
@@ -127,7 +127,8 @@ export class HostGpus {
     if (typeof devices === 'string') return devices;
     const keeper = this.#keepers.get(kernel);
     // Restoring a parked process needs as many GPUs as it had, even if this cell asks for fewer.
-    const needed = keeper?.isParked && devices.length > 0 ? this.#target(keeper, devices) : devices;
+    const needed =
+      keeper?.state === 'parked' && devices.length > 0 ? this.#target(keeper, devices) : devices;
     const inTheWay = new Set(needed.flatMap((id) => this.#inTheWay(id, kernel, asked)));
     for (const other of inTheWay) this.#ask(other, kernel);
     if (inTheWay.size > 0 || !needed.every((id) => this.#hasRoom(id, kernel, asked))) return 'busy';
@@ -137,7 +138,7 @@ export class HostGpus {
     return devices;
   }
 
-  #target({ cards }: Keeper, devices: readonly number[]): readonly number[] {
+  #target({ cards }: GpuProcess, devices: readonly number[]): readonly number[] {
     return devices[0] === cards[0] && cards.length > devices.length ? cards : devices;
   }
 
@@ -151,14 +152,15 @@ export class HostGpus {
     if (keeper === undefined) return others;
     // CUDA numbers the visible GPUs from 0, so a cell with n GPUs must get the process's first n.
     const own = keeper.cards.slice(0, keeper.visible).slice(0, allocated.length);
-    const needed = keeper.isParked ? keeper.cards : own;
+    const needed = keeper.state === 'parked' ? keeper.cards : own;
     const fits = own.length === allocated.length;
-    const canMove = this.#memory.moves && keeper.isParked && fits && needed.length === own.length;
+    const canMove =
+      this.#memory.moves && keeper.state === 'parked' && fits && needed.length === own.length;
     // Avoid GPUs on which another kernel has memory while it runs a cell: freeing them would move
     // that memory to the host in mid-cell. Rather move or restart the requesting kernel's process.
     const isInUse = (id: number): boolean => this.#interrupts(id, kernel, allocated, asked);
     if (fits && needed.every((id) => allowed.includes(id))) {
-      if (!keeper.isParked || !needed.some(isInUse)) return own;
+      if (keeper.state !== 'parked' || !needed.some(isInUse)) return own;
       if (canMove) return others;
       return keeper.canRestart ? 'restart-process' : own;
     }
@@ -252,16 +254,16 @@ export class HostGpus {
     return needed <= memoryMb;
   }
 
-  #displaced(keeper: Keeper, own = keeper): KernelKeeper[] | undefined {
+  #displaced(keeper: GpuProcess, own = keeper): KernelKeeper[] | undefined {
     const parked = [...this.#keepers.values()].filter(
-      (each) => each !== own && (each.isParked || this.wayOut(each.kernel) === 'park'),
+      (each) => each !== own && (each.state === 'parked' || this.wayOut(each.kernel) === 'park'),
     );
-    const mayEnd = ({ kernel, isParked }: KernelKeeper) =>
-      isParked && !this.#isLeasing(kernel) && !this.isSuspended(kernel);
+    const mayEnd = ({ kernel, state }: KernelKeeper) =>
+      state === 'parked' && !this.#isLeasing(kernel) && !this.isSuspended(kernel);
     return displacedBy(keeper, parked, this.#memory.parkedMb ?? -1, mayEnd);
   }
 
-  #wayOf(keeper: Keeper): WayOut | undefined {
+  #wayOf(keeper: GpuProcess): WayOut | undefined {
     return wayOut(keeper, this.#displaced(keeper) !== undefined);
   }
 
@@ -283,7 +285,7 @@ export class HostGpus {
    */
   occupiedBy(kernel: string): readonly number[] {
     const keeper = this.#keepers.get(kernel);
-    if (!keeper?.isParked) return keeper?.cards ?? [];
+    if (keeper?.state !== 'parked') return keeper?.cards ?? [];
     const leased = this.leasedTo(kernel);
     return leased.length === 0 ? [] : this.#target(keeper, leased);
   }
@@ -364,12 +366,12 @@ export class HostGpus {
     let leavingMb = 0;
     for (const {
       kernel: other,
-      isParked,
+      state,
       canRestart,
       keptMb,
       cards: theirs,
     } of this.#keepers.values()) {
-      if (isParked && (!canRestart || this.isSuspended(other))) roomMb -= keptMb;
+      if (state === 'parked' && (!canRestart || this.isSuspended(other))) roomMb -= keptMb;
       if (this.isSuspended(other) && theirs.some((id) => gpus?.includes(id)))
         leavingMb = Math.max(leavingMb, keptMb);
     }
@@ -394,7 +396,7 @@ export class HostGpus {
     const keeper = this.#keepers.get(kernel)!;
     for (const other of this.#displaced({ ...keeper, canRestart: false }, keeper) ?? [])
       this.#wanted.set(other.kernel, { way: 'restart', by: '' });
-    keeper.isParked = true;
+    keeper.state = 'parked';
     return lease.devices;
   }
 
@@ -462,7 +464,15 @@ export class HostGpus {
         Object.assign(known, { cards: [...new Set([...devices, ...known.cards])], visible });
       return;
     }
-    const facts = { isParked: false, usedMb: 0, keptMb: 0, canPark: false, canRestart: true };
+    const facts = {
+      state: 'resident',
+      isBusy: false,
+      claim: undefined,
+      usedMb: 0,
+      keptMb: 0,
+      canPark: false,
+      canRestart: true,
+    } as const;
     const turn = ++this.#leaseCount;
     this.#keepers.set(kernel, { kernel, cards: [...devices], ...facts, turn, visible });
     this.describe(kernel, {});
@@ -481,7 +491,7 @@ export class HostGpus {
   /** The process has moved its GPU state into host memory. */
   parked(kernel: string): void {
     const keeper = this.#keepers.get(kernel);
-    if (keeper !== undefined) keeper.isParked = true;
+    if (keeper !== undefined) keeper.state = 'parked';
     this.#gaveWay(kernel, 'parkings');
   }
 
@@ -492,7 +502,7 @@ export class HostGpus {
     const keeper = this.#keepers.get(kernel);
     if (keeper === undefined) return;
     keeper.cards = this.#target(keeper, devices);
-    keeper.isParked = false;
+    keeper.state = 'resident';
     this.#note(kernel, { process: 'restored' });
   }
 
@@ -500,7 +510,7 @@ export class HostGpus {
   vacated(kernel: string): void {
     // Keep the record of a process whose GPU state is in host memory. The driver does not list such
     // a process, but it will need its GPUs again.
-    if (this.#keepers.get(kernel)?.isParked) return;
+    if (this.#keepers.get(kernel)?.state === 'parked') return;
     this.#keepers.delete(kernel);
     this.#wanted.delete(kernel);
   }
@@ -538,11 +548,11 @@ export class HostGpus {
     if (!this.#keepers.has(kernel)) this.bind(kernel, isLatest ? latest : fair, true);
     const keeper = this.#keepers.get(kernel);
     // A child process may still be on a device of an earlier lease.
-    if (keeper?.isParked === false)
+    if (keeper?.state === 'resident')
       keeper.cards = [...new Set([...keeper.cards.slice(0, keeper.visible), ...fair])];
     // The GPUs of a parked kernel count as free for others. So if a background job of that kernel
     // starts to use one, report the GPU as `taken`, which forces the job off it.
-    if (keeper?.isParked && this.leasedTo(kernel).length === 0) {
+    if (keeper?.state === 'parked' && this.leasedTo(kernel).length === 0) {
       keeper.cards = [...new Set([...keeper.cards, ...fair])];
       return { never, taken: fair };
     }
@@ -559,9 +569,9 @@ export class HostGpus {
   keptBy(kernel: string): KeptGpus | undefined {
     const keeper = this.#keepers.get(kernel);
     if (keeper === undefined) return undefined;
-    const { cards, isParked, keptMb, canPark, canRestart } = keeper;
+    const { cards, keptMb, canPark, canRestart } = keeper;
     const onGpus = this.#wayOf(keeper) === undefined ? 'stuck' : 'resident';
-    const state = isParked ? 'parked' : onGpus;
+    const state = keeper.state === 'parked' ? 'parked' : onGpus;
     return { state, cards, keptMb, canPark, canRestart };
   }
 

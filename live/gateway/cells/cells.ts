@@ -1,6 +1,6 @@
 import type { Abort, Execute, Reply } from '../../../core/effects.ts';
 import { REASONS } from '../../../core/reasons.ts';
-import { devicesIn } from '../../../core/state/keeper.ts';
+import { devicesIn } from '../../../core/state/gpu.ts';
 import { hasRoomToAdopt } from '../../../core/state/room-to-adopt.ts';
 import { inBackground } from '../../async/background.ts';
 import type { StartEntry } from '../../log/entries.ts';

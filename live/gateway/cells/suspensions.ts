@@ -1,5 +1,5 @@
 import type { ParkExecution, ResumeExecution } from '../../../core/effects.ts';
-import { bitsOf } from '../../../core/state/keeper.ts';
+import { bitsOf } from '../../../core/state/gpu.ts';
 import { streamNote } from '../../jupyter/headers.ts';
 import type { AnswerTo } from '../../wire/messages.ts';
 import { notice } from '../delivery/answers.ts';

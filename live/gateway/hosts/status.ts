@@ -1,6 +1,6 @@
 import { failsToStart } from '../../../core/hosts/failing.ts';
+import { devicesIn } from '../../../core/state/gpu.ts';
 import type { Host } from '../../../core/state/host.ts';
-import { devicesIn } from '../../../core/state/keeper.ts';
 import type { HostState, HostStatus } from '../../api/admin-types.ts';
 import type { ControlPlane } from '../control-plane.ts';
 import type { LiveHost } from './hosts.ts';

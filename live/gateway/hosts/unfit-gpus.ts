@@ -1,5 +1,5 @@
 import { awaitedGpus } from '../../../core/gpus/keeping.ts';
-import { devicesIn } from '../../../core/state/keeper.ts';
+import { devicesIn } from '../../../core/state/gpu.ts';
 import type { UnfitGpu } from '../../wire/unfit-gpu.ts';
 import type { Uses } from '../shared.ts';
 import type { LiveHost } from './hosts.ts';

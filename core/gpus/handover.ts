@@ -1,0 +1,199 @@
+import {
+  type Claim,
+  type GpuMemory,
+  type GpuProcess,
+  hasCuda,
+  isOnGpu,
+  isShareable,
+} from '../state/gpu.ts';
+import { displacedBy, wayOut } from './giving-way.ts';
+
+/**
+ * Plans the handover of GPUs to a cell. The scheduler calls `planHandover` with its own records and
+ * assumes the result, the simulator prices the steps, and a host's agent calls it with what the
+ * driver shows and performs the steps.
+ */
+
+/**
+ * - `copy`: copy unsaved values from the GPU to host memory
+ * - `park`: move the process's whole GPU state to host memory
+ * - `save`: write the copied values to disk
+ * - `end`: end the process
+ * - `restore`: move a parked process back onto GPUs
+ * - `load`: load the kernel's saved GPU values, if it has any, into a process without CUDA
+ *
+ * `copy` and `save` do nothing for a process whose state is saved.
+ */
+export type StepKind = 'copy' | 'park' | 'save' | 'end' | 'restore' | 'load';
+
+export interface Step<P> {
+  readonly kind: StepKind;
+  readonly of: P;
+}
+
+/** A parked process writes last, so that no neighbour waits for the disk. */
+const TO_PARK: readonly StepKind[] = ['copy', 'park', 'save'];
+const TO_END: readonly StepKind[] = ['copy', 'save', 'end'];
+
+/** A process whose need is unknown does not start with less than this part of a GPU's memory. */
+const MIN_UNKNOWN_SHARE = 0.1;
+
+/** A host's GPUs and the kernel processes on them. */
+export interface GpuHost<P> {
+  readonly gpus: readonly GpuMemory[];
+  readonly processes: readonly P[];
+  /** host memory that parked processes may fill; -1 if the host cannot park */
+  readonly parkedBudgetMb: number;
+  /** whether a parked process can be restored on other GPUs */
+  readonly parkedMoves: boolean;
+}
+
+export interface Handover<P> {
+  /**
+   * Each process takes its steps in order, and different processes work in parallel. `restore` and
+   * `load` wait until every `park` and `end` is done.
+   */
+  readonly steps: readonly Step<P>[];
+  /** the processes that keep the cell from starting; if there are any, perform no step */
+  readonly blockers: readonly P[];
+}
+
+/**
+ * Returns the steps that let a cell of the process `own` start on the GPUs `cards`. Without a
+ * `claim`, all other processes must leave those GPUs. With one, the cell shares the first GPU, and
+ * idle processes leave only until the claim fits, the longest idle first.
+ */
+export function planHandover<P extends GpuProcess>(
+  host: GpuHost<P>,
+  own: P,
+  cards: readonly number[],
+  claim?: Claim,
+): Handover<P> {
+  const plan = new Plan(host, own);
+  const isSameCount = own.cards.length === cards.length;
+  const isHome = isSameCount && cards.every((gpu) => own.cards.includes(gpu));
+  const canMove = isSameCount && own.state === 'parked' && host.parkedMoves;
+  const survives = hasCuda(own) && (isHome || canMove);
+  if (hasCuda(own) && !survives) plan.end(own);
+  if (claim !== undefined && isShareable(host.gpus[cards[0]!])) plan.makeRoom(cards[0]!, claim);
+  else for (const gpu of cards) plan.clear(gpu);
+  if (!survives) plan.steps.push({ kind: 'load', of: own });
+  else if (own.state === 'parked') plan.steps.push({ kind: 'restore', of: own });
+  return { steps: plan.steps, blockers: plan.blockers };
+}
+
+/** Whether the process has memory on the GPU, or a running cell that may put some there. */
+export function occupies(proc: GpuProcess, gpu: number): boolean {
+  return (isOnGpu(proc) || proc.claim !== undefined) && proc.cards.includes(gpu);
+}
+
+/** The memory that the process uses or was promised on each GPU that it occupies. */
+export function occupiedMb({ keptMb, cards, claim }: GpuProcess): number {
+  return Math.max(Math.ceil(keptMb / cards.length), claim?.needMb ?? 0);
+}
+
+/**
+ * The GPU's memory that the process `own` can use without taking any from other processes. A host
+ * caps a shared cell at this amount. It is negative if the promises exceed the GPU's size.
+ */
+export function roomMb(
+  { gpus, processes }: Pick<GpuHost<GpuProcess>, 'gpus' | 'processes'>,
+  gpu: number,
+  own?: GpuProcess,
+): number {
+  let mb = gpus[gpu]!.memoryMb - gpus[gpu]!.outsideMb;
+  for (const other of processes) if (other !== own && occupies(other, gpu)) mb -= occupiedMb(other);
+  return mb;
+}
+
+/** A handover while it is planned. It changes no process. */
+class Plan<P extends GpuProcess> {
+  readonly steps: Step<P>[] = [];
+  readonly blockers: P[] = [];
+  readonly #host: GpuHost<P>;
+  readonly #own: P;
+
+  constructor(host: GpuHost<P>, own: P) {
+    this.#host = host;
+    this.#own = own;
+  }
+
+  end(proc: P): void {
+    for (const kind of TO_END) this.steps.push({ kind, of: proc });
+  }
+
+  clear(gpu: number): void {
+    for (const other of this.#remainingOn(gpu))
+      if (!this.#evict(other, this.#host.parkedBudgetMb, true)) this.blockers.push(other);
+  }
+
+  makeRoom(gpu: number, claim: Claim): void {
+    const { memoryMb } = this.#host.gpus[gpu]!;
+    const others = this.#remainingOn(gpu).sort((a, b) => a.turn - b.turn);
+    const neededMb = claim.needMb || MIN_UNKNOWN_SHARE * memoryMb;
+    // Cells rarely grow at the same moment, so they share one reserve.
+    const spareMb = Math.max(claim.spareMb, ...others.map((each) => each.claim?.spareMb ?? 0));
+    const wantedMb = Math.max(neededMb, claim.needMb + spareMb);
+    let freeMb = roomMb(this.#host, gpu, this.#own);
+    if (freeMb >= wantedMb) return;
+    const budgetMb = this.#host.parkedBudgetMb - this.#swapReserveMb();
+    for (const other of others)
+      if (freeMb < wantedMb && this.#evict(other, budgetMb, false)) freeMb += occupiedMb(other);
+    // A healthy process ends only for memory that the cell is known to need.
+    for (const other of others)
+      if (freeMb < neededMb && !this.#leaves(other) && this.#evict(other, budgetMb, true))
+        freeMb += occupiedMb(other);
+    // A cell that is alone takes what there is: waiting frees no memory of outside programs.
+    if (freeMb < neededMb)
+      this.blockers.push(...this.#remainingOn(gpu).filter((each) => occupiedMb(each) > 0));
+  }
+
+  /**
+   * While two processes swap, both are in host memory. Newcomers leave room for that, or else
+   * every later swap would have to end a process.
+   */
+  #swapReserveMb(): number {
+    const parked = this.#parked();
+    if (parked.includes(this.#own)) return 0;
+    return Math.max(0, ...parked.map((each) => (each.canRestart ? each.keptMb : 0)));
+  }
+
+  /** Adds the steps that take a process off its GPUs. Returns false if it has to stay. */
+  #evict(proc: P, budgetMb: number, mayEnd: boolean): boolean {
+    if (proc.claim !== undefined) return false;
+    const isEndable = (each: P): boolean => mayEnd && !each.isBusy && each !== this.#own;
+    const displaced = displacedBy(proc, this.#parked(), budgetMb, isEndable);
+    const way = wayOut(proc, displaced !== undefined);
+    if (way === 'park') {
+      for (const each of displaced!) this.end(each);
+      for (const kind of TO_PARK) this.steps.push({ kind, of: proc });
+    } else if (way === 'restart' && isEndable(proc)) this.end(proc);
+    else return false;
+    return true;
+  }
+
+  #remainingOn(gpu: number): P[] {
+    return this.#host.processes.filter(
+      (each) =>
+        each !== this.#own &&
+        occupies(each, gpu) &&
+        !this.#leaves(each) &&
+        !this.blockers.includes(each),
+    );
+  }
+
+  /** The processes that are in host memory after the steps so far. */
+  #parked(): P[] {
+    return this.#host.processes.filter(
+      (each) => (each.state === 'parked' || this.#has('park', each)) && !this.#has('end', each),
+    );
+  }
+
+  #leaves(proc: P): boolean {
+    return this.#has('park', proc) || this.#has('end', proc);
+  }
+
+  #has(kind: StepKind, proc: P): boolean {
+    return this.steps.some((step) => step.of === proc && step.kind === kind);
+  }
+}

@@ -1,0 +1,108 @@
+/** The memory of one GPU. */
+export interface GpuMemory {
+  /** 0 if unknown */
+  memoryMb: number;
+  /** the memory that programs outside NotebookOS hold */
+  outsideMb: number;
+  /**
+   * true if cells must not share the GPU, because of its compute mode, or because the driver does
+   * not report memory by process
+   */
+  isExclusive: boolean;
+}
+
+export function isShareable(gpu: GpuMemory | undefined): boolean {
+  return gpu !== undefined && gpu.memoryMb > 0 && !gpu.isExclusive;
+}
+
+/** The memory that a cell gets on a GPU that it shares. */
+export interface Claim {
+  /** promised to the process, with its CUDA context and a margin; 0 while its need is unknown */
+  readonly needMb: number;
+  /** room to grow beyond that. Idle neighbours are parked for it, but no cell waits for it. */
+  readonly spareMb: number;
+}
+
+/**
+ * - `unbound`: CUDA is not known to have started; `cards` lists the GPUs of the latest lease
+ * - `ended`: it was ended to free memory, so its successor must load the saved state
+ * - `resident`: its memory is on its GPUs
+ * - `stuck`: resident, and its host reports that it can be neither parked nor restarted
+ * - `parked`: its GPU state is in host memory
+ */
+export type ProcessState = 'unbound' | 'ended' | 'resident' | 'stuck' | 'parked';
+
+/** A kernel's process that uses GPUs, and keeps their memory between cells. */
+export interface GpuProcess {
+  state: ProcessState;
+  /** the process's GPUs, in the order in which it sees them */
+  cards: readonly number[];
+  /** a cell is in progress in the process, which therefore must not be ended */
+  isBusy: boolean;
+  /** set while its cell runs on a shared GPU */
+  claim: Claim | undefined;
+  /** the process's memory on all its GPUs, including CUDA contexts */
+  keptMb: number;
+  canPark: boolean;
+  canRestart: boolean;
+  /**
+   * sequence number, per host, of the process's latest use of GPUs; the process with the lowest
+   * number has been idle longest
+   */
+  turn: number;
+}
+
+export function isOnGpu({ state }: GpuProcess): boolean {
+  return state === 'resident' || state === 'stuck';
+}
+
+/** Whether CUDA has started in the process, which binds the process to its GPUs. */
+export function hasCuda(proc: GpuProcess | undefined): boolean {
+  return proc !== undefined && proc.state !== 'unbound' && proc.state !== 'ended';
+}
+
+/**
+ * The scheduler's record of a replica's process that has used GPUs. The scheduler predicts what the
+ * host's agent will do, and the agent's heartbeats correct the record. Plain data.
+ */
+export interface TrackedProcess extends GpuProcess {
+  readonly container: number;
+  readonly session: number;
+  /** the ids of the process's GPUs (`cards`), as a bit set */
+  devices: number;
+  /**
+   * bit set of the GPUs that no cell has leased, but that count as allocated because this process
+   * occupies them and cannot free them now
+   */
+  held: number;
+  /** when the saving of its latest GPU cell's result presumably began, or will; -1 or absent if unknown */
+  savingAt?: number;
+  /** when its latest finished GPU cell ended; -1 during a GPU cell; absent in older snapshots */
+  usedAt?: number;
+  /** how long that cell ran */
+  ranMs?: number;
+}
+
+/** Ids in a bit set of devices. */
+export function devicesIn(bits: number): number[] {
+  const devices: number[] = [];
+  for (let rest = bits; rest !== 0; rest &= rest - 1) devices.push(31 - Math.clz32(rest & -rest));
+  return devices;
+}
+
+/** The first `count` of these devices, as a bit set. */
+export function bitsOf(devices: readonly number[], count = devices.length): number {
+  let bits = 0;
+  for (let at = 0; at < count && at < devices.length; at++) bits |= 1 << devices[at]!;
+  return bits;
+}
+
+/** Finds the host's record of the GPU-using process in this container, if there is one. */
+export function processIn(
+  { processes }: { readonly processes: readonly TrackedProcess[] },
+  container: number,
+): TrackedProcess | undefined {
+  for (let at = 0; at < processes.length; at++)
+    if (processes[at]!.container === container) return processes[at];
+  return undefined;
+}
