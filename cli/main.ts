@@ -1,7 +1,9 @@
 #!/usr/bin/env node
 // The entry point of `nbos`. It loads the bundle of program.ts, which starts much faster than the
 // separate modules. Without a current bundle, as after a plain `tsc -b`, it loads those modules.
+// Ubuntu's Node 12 must be able to parse this file: use no `?.`, `??` or top-level `await`.
 import { statSync } from 'node:fs';
+import { isNodeTooOld } from '../core/node-version.ts';
 
 const BUNDLE = '../bundle/program.js';
 const BUNDLED_FOLDERS = ['core', 'traces', 'sim', 'live', 'experiments', 'cli'];
@@ -11,11 +13,25 @@ const BUNDLED_FOLDERS = ['core', 'traces', 'sim', 'live', 'experiments', 'cli'];
  * an installed package.
  */
 function modifiedAt(path: string): number {
-  return statSync(new URL(path, import.meta.url), { throwIfNoEntry: false })?.mtimeMs ?? 0;
+  const found = statSync(new URL(path, import.meta.url), { throwIfNoEntry: false });
+  return found === undefined ? 0 : found.mtimeMs;
+}
+
+if (isNodeTooOld(process.versions.node)) {
+  process.stderr.write(
+    `nbos: ${process.execPath} is Node ${process.versions.node}; NotebookOS needs 20.19, or 22.12 or later.\n` +
+      'Install Node 24 for all users, from https://nodejs.org/en/download or ' +
+      'https://github.com/nodesource/distributions, and then install NotebookOS again.\n',
+  );
+  process.exit(1);
 }
 
 const compiledAt = BUNDLED_FOLDERS.map((folder) => modifiedAt(`../${folder}/tsconfig.tsbuildinfo`));
 // Use the bundle unless it is missing or older than the last compilation. Some container images set
 // all file times to 0; there the unbundled modules are loaded, which work too.
-if (modifiedAt(BUNDLE) >= Math.max(1, ...compiledAt)) await import(BUNDLE);
-else await import('./program.ts');
+const isBundled = modifiedAt(BUNDLE) >= Math.max(1, ...compiledAt);
+// A command that never finishes must not exit with 0. Node uses 13 for an unsettled `await`.
+const unfinished = (): never => process.exit(13);
+process.on('beforeExit', unfinished);
+const command = isBundled ? import(BUNDLE) : import('./program.ts');
+void command.finally(() => process.off('beforeExit', unfinished));

@@ -35,9 +35,10 @@ function undoGlobalLink() {
   mkdirSync(installed);
 }
 
-/** An install from Git keeps only the package, so it needs neither the tests nor a type check. */
+/** A clone that only makes the package needs neither the tests nor a type check. */
 function build() {
-  if (!process.env._PACOTE_NO_PREPARE_) return run('npm run build --global=false');
+  const isFirstPack = process.env.npm_command === 'pack' && !existsSync('dist');
+  if (!process.env._PACOTE_NO_PREPARE_ && !isFirstPack) return run('npm run build --global=false');
   run('tsc -b cli web --noCheck && npm run page --global=false && node cli/bundle.mjs');
 }
 

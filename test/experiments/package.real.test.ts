@@ -1,4 +1,4 @@
-// time-limit: 900 s
+// time-limit: 1800 s
 // needs-registry
 import { execFileSync } from 'node:child_process';
 import {
@@ -8,13 +8,13 @@ import {
   mkdirSync,
   readdirSync,
   readFileSync,
+  rmSync,
   symlinkSync,
 } from 'node:fs';
-import { join } from 'node:path';
-import { pathToFileURL } from 'node:url';
+import { dirname, join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { PROJECT_ROOT } from '../skip.ts';
+import { PROJECT_ROOT, testWithPart } from '../skip.ts';
 import { dataFile, put, scratchFolder } from '../traces/scratch.ts';
 
 const SCRATCH = scratchFolder();
@@ -42,10 +42,40 @@ function repository(): string {
   return folder;
 }
 
-test('the package, installed globally from Git, serves a script, its types and the command', () => {
-  const options = ['--no-audit', '--no-fund', '--prefer-offline', '--loglevel=error'];
-  const address = `git+${pathToFileURL(repository()).href}`;
-  call('npm', ['install', '-g', '--prefix', PREFIX, ...options, address], SCRATCH);
+/** Runs the manual's commands as printed, but without sudo and into PREFIX. */
+function installWith(npm: string, node: string): void {
+  const manual = readFileSync(join(PROJECT_ROOT, 'docs/deploying.md'), 'utf8');
+  const printed = /```sh\n(.*?)```/s.exec(manual)![1]!;
+  for (const name of readdirSync(SCRATCH)) rmSync(join(SCRATCH, name), { recursive: true });
+  const script = `
+    export PATH=${PREFIX}/bin:${INSTALLERS}/npm@${npm}/node_modules/.bin:${node}:$PATH
+    export CC=/nonexistent CXX=/nonexistent npm_config_nodedir=/nonexistent
+    export npm_config_prefix=${PREFIX} npm_config_prefer_offline=true
+    export npm_config_audit=false npm_config_loglevel=error
+    npm --version
+    ${printed.replace('URL', repository()).replace('sudo ', '')}
+    nbos doctor --python /nonexistent --data ${SCRATCH}/data || true`;
+  const output = call('bash', ['-ec', script], SCRATCH);
+  assert.ok(output.startsWith(`${npm}.`), output);
+  assert.match(output, /ok +node +Node/, 'the native add-ons load');
+}
+
+const INSTALLERS = join(PROJECT_ROOT, '.cache/installers');
+const NODE_24 = join(PROJECT_ROOT, '.cache/node/node_modules/.bin');
+const missing = [INSTALLERS, NODE_24].every(existsSync) ? '' : '.ci/install installers node';
+
+for (const npm of ['10', '11', '12'])
+  testWithPart(
+    test,
+    missing,
+    `npm ${npm} installs a script's library, its types and the command`,
+    async () => {
+      installWith(npm, npm === '10' ? dirname(process.execPath) : NODE_24);
+      checkPackage();
+    },
+  );
+
+function checkPackage(): void {
   const installed = join(PREFIX, 'lib', 'node_modules', 'notebookos');
   const shipped = (readdirSync(installed, { recursive: true }) as string[]).filter(
     (path) => !path.startsWith('node_modules'),
@@ -95,7 +125,7 @@ test('the package, installed globally from Git, serves a script, its types and t
 
   checkTypes();
   checkWorkers();
-});
+}
 
 function checkTypes(): void {
   put(

@@ -1,6 +1,6 @@
 import { readFile } from 'node:fs/promises';
+import { isNodeTooOld } from '../../../core/node-version.ts';
 import { type Check, ok, problem, warning } from '../finding.ts';
-import { isOlder } from './engine.ts';
 
 /**
  * Warn if the open-file limit is below this. A kernel needs about 20 file descriptors, a host has
@@ -31,9 +31,7 @@ export const NODE: Check = {
  * package.json).
  */
 export function nodeTold(version: string) {
-  const isOld =
-    isOlder(version, '22.12') && !(version.startsWith('20.') && !isOlder(version, '20.19'));
-  if (isOld)
+  if (isNodeTooOld(version))
     return problem(`Node ${version} is too old`, 'Install Node 24. 20.19 and 22.12 work too.');
   const age = version.startsWith('20.')
     ? '; it gets no security fixes any more, so prefer Node 24'
