@@ -56,6 +56,8 @@ export interface KernelOwner {
 const LISTEN_MS = 10;
 const FIRST_NUDGE_MS = 30;
 const NUDGE_GROWTH = 1.3;
+/** Loading the helper may wait this many times as long for a CPU as the start before it. */
+const HELPER_WAIT_FACTOR = 3;
 const MAX_NUDGE_MS = 500;
 /** After a process dies, its outputs count as drained once none has arrived for this long. */
 const QUIET_MS = 20;
@@ -302,7 +304,11 @@ export class BareKernel {
     const { log } = this.#options;
     const program = await helperProgram();
     const file = await process.give('helper.json', program.archive);
-    const reply = await this.runSilently(injection(program, file.inside, await process.cache()));
+    const { answerMs, coreWaitMs } = this.#options.limits;
+    const code = injection(program, file.inside, await process.cache());
+    // A process that has waited long for a CPU so far will also be slow to load the helper.
+    const extraMs = Math.min(coreWaitMs, HELPER_WAIT_FACTOR * (await waitedForCoreMs(this.pid)));
+    const reply = await this.runSilently(code, answerMs + Math.round(extraMs));
     await rm(file.path, { force: true });
     if (reply['status'] === 'ok') return;
     this.#helperError = `${String(reply['ename'])}: ${String(reply['evalue'])}`;
@@ -310,15 +316,20 @@ export class BareKernel {
   }
 
   /** Runs code that clients and the history do not see. Rejects as `ask` does. */
-  runSilently(code: string): Promise<Record<string, unknown>> {
-    return this.ask('shell', 'execute_request', {
-      code,
-      silent: true,
-      store_history: false,
-      user_expressions: {},
-      allow_stdin: false,
-      stop_on_error: false,
-    });
+  runSilently(code: string, ms?: number): Promise<Record<string, unknown>> {
+    return this.ask(
+      'shell',
+      'execute_request',
+      {
+        code,
+        silent: true,
+        store_history: false,
+        user_expressions: {},
+        allow_stdin: false,
+        stop_on_error: false,
+      },
+      ms,
+    );
   }
 
   /** Sends a request and returns the reply's content. Rejects `kernel-died`, `kernel-timeout`. */

@@ -29,6 +29,7 @@ const POLL_MS = 500;
 const PROCESS_LOST: readonly AbortReason[] = ['executor-died', 'host-lost', 'fenced'];
 const CUT_OFF = 'NotebookOS: this cell may still be running, but is out of reach.';
 const BACK = "NotebookOS: this cell's host was out of reach for a while.";
+const SLOW_START = 'On a busy server, that can take some minutes.';
 const WAITS_FOR_PIN = 'It cannot use other GPUs, because a new process would lack ';
 
 /** Why a cell waits. `lead` makes a sentence of it where nothing else says that the cell waits. */
@@ -268,6 +269,8 @@ export class WaitNotices {
         `your cells may hold ${most} at once, and those of your other notebooks came first.`,
       );
     }
+    if (!kernel.life.everReady && kernel.line.count === 0 && !kernel.isJob && !kernel.isPerCell)
+      return { lead: 'waiting ', why: 'for the kernel to start.', hint: SLOW_START };
     const loading = loadingOf(kernel);
     if (loading !== '' && execution?.state !== 'gpu-wait') return because(`${loading}.`);
     if (kernel.notices.hasSlept && kernel.front() === undefined)

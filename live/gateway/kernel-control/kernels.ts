@@ -300,8 +300,21 @@ export class Kernels implements KernelService {
     await lifecycle.until(kernel, isSettled, Math.max(0, startMs - hostsMs), signal);
     if (signal?.aborted) throw unwanted(kernel);
     if (kernel.isOver) throw kernel.life.isDeleted ? shutDown(kernel) : gatewayEnded();
-    if (kernel.life.everReady) return;
+    if (kernel.life.everReady || this.#isStillStarting(kernel)) return;
     throw isSettled() ? failed(kernel) : late(kernel, startMs);
+  }
+
+  /**
+   * Whether nothing has failed, and a host still works on the process. The client then gets the
+   * kernel in the state `starting`, and its cells wait with a notice. The agent ends a start that
+   * makes no progress.
+   */
+  #isStillStarting({ life, members, startFailure, isFounded }: LiveKernel): boolean {
+    if (!isFounded || life.failedStarts > 0 || life.refusal !== '' || startFailure !== '')
+      return false;
+    return [...members.values()].some(
+      ({ host, position }) => position?.process === 'starting' && this.#options.hosts.isHeard(host),
+    );
   }
 
   async #metaOf(
