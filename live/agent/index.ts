@@ -2,6 +2,7 @@
 
 export { startAgent } from './agent.ts';
 export type { Agent, Capacity, Reach } from './agent-options.ts';
+export { findOrRecallGpus, RecalledGpuAccess } from './broken-driver.ts';
 export { lastLines, textOf } from './container/container-exit.ts';
 export { bindOf, creationOf } from './container/container-request.ts';
 export { containerFactory } from './container/containers.ts';

@@ -8,10 +8,12 @@ import {
   cellMemoryMb,
   type DockerSettings,
   findGpus,
+  findOrRecallGpus,
   type GpuAccess,
   type GpuSelection,
   HostGpuAccess,
   leftOutText,
+  RecalledGpuAccess,
 } from '../../../live/agent/index.ts';
 import type { Settings } from '../settings/settings.ts';
 
@@ -24,6 +26,7 @@ export interface HostGpus {
 
 /**
  * Detects the GPUs of this machine. Those of a remote Docker engine cannot be detected.
+ * With the host's data `folder`, a broken driver does not stop a host that has had GPUs before.
  * @throws NbosError usage, gpu-device-invalid, gpu-unusable
  */
 export async function gpusOf(
@@ -31,6 +34,7 @@ export async function gpusOf(
   docker: DockerSettings | undefined,
   log: Logger,
   { gpuContextMb = AGENT_LIMITS.gpuContextMb }: Partial<AgentLimits> = {},
+  folder?: string,
 ): Promise<HostGpus> {
   const isElsewhere = isEngineElsewhere(docker);
   if (isElsewhere && selection.devices.length > 0)
@@ -40,7 +44,11 @@ export async function gpusOf(
       'Run the agent on the machine of its engine, with --docker unix:///var/run/docker.sock.',
     );
   const { devices, count = isElsewhere ? 0 : undefined } = selection;
-  const inventory = await findGpus({ devices, count });
+  const { inventory, failure } =
+    folder === undefined
+      ? { inventory: await findGpus({ devices, count }), failure: undefined }
+      : await findOrRecallGpus({ devices, count }, folder, log);
+  if (failure !== undefined) log.error(`this host starts without its GPUs: ${failure}`);
   const { kind, gpus } = inventory;
   const models = gpus.map(({ name, memoryMb }) => `${name}, ${Math.round(memoryMb / 1024)} GB`);
   const capacity = {
@@ -52,7 +60,8 @@ export async function gpusOf(
     log.warn({ reason: leftOutText(gpu) }, 'a GPU is left out');
   const isReal = kind === 'nvidia' ? gpus.length > 0 : gpus.some(({ node }) => node !== undefined);
   if (!isReal) return { capacity, gpuAccess: undefined };
-  const gpuAccess = new HostGpuAccess(inventory, log, { contained: docker !== undefined });
+  const Access = failure === undefined ? HostGpuAccess : RecalledGpuAccess;
+  const gpuAccess = new Access(inventory, log, { contained: docker !== undefined });
   const { enforced, reason } = gpuAccess;
   const names = gpus.map(({ name }) => name);
   log.info({ kind, names, enforced, ...(reason === '' ? {} : { reason }) }, 'GPUs of this host');

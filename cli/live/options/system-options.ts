@@ -190,7 +190,12 @@ async function describedHosts(
 ): Promise<ClusterFile['hosts']> {
   const count = given.hosts ?? before?.hosts.length ?? DEFAULT_HOSTS;
   const gpus = given['gpus-per-host'];
-  const shared = await sharedDevices(given, count);
+  const shared = await sharedDevices(given, count).catch((error: NbosError) => {
+    // While the driver is broken, hosts keep the GPUs of the last start. Their agents report it.
+    const isKnown = before?.hosts.length === count && before.hosts.every(({ devices }) => devices);
+    if (error.code === 'gpu-unusable' && isKnown) return undefined;
+    throw error;
+  });
   return Array.from({ length: count }, (_, index) => {
     const known = before?.hosts[index];
     const id = known?.id ?? `h${index + 1}`;

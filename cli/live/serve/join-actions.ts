@@ -85,7 +85,7 @@ export async function joinSystem(
   const reach = await reachOf(given, gateways[0]!);
   const log = openLog(data, id, limits);
   const place = { id, data, keys, gateways, reach, workspace, log };
-  const gpus = await gpusOf(describedGpus(given), docker, log, limits);
+  const gpus = await gpusOf(describedGpus(given), docker, log, limits, resolve(data, 'hosts', id));
   const runtimes = await runtimesOf(given, place, gpus.gpuAccess).catch(async (error) => {
     // Build the default image here, so that an invited host joins with a single command.
     const lacksImage = error.code === 'image-missing' && docker?.image === DEFAULT_IMAGE;

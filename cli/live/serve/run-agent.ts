@@ -50,10 +50,11 @@ export async function runAgent(place: AgentPlace): Promise<Agent> {
   const endpoint = `tcp://127.0.0.1:${cluster.linkPort}`;
   const gateway = { endpoint, key: await publicKeyOf(keysFolder, 'gateway') };
   const { devices = [], gpus: count } = host;
-  const gpus = await gpusOf({ devices, count }, cluster.docker, log, cluster.limits);
+  const folder = join(data, 'hosts', host.id);
+  const gpus = await gpusOf({ devices, count }, cluster.docker, log, cluster.limits, folder);
   return startAgent({
     host: host.id,
-    folder: join(data, 'hosts', host.id),
+    folder,
     runtimeDir: runtimeFolder(data),
     gateway,
     keys,
