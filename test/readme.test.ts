@@ -90,7 +90,7 @@ test('the commands that pages show exist, with their options', async () => {
   for (const [page, text] of written)
     for (const [, words, rest] of text.matchAll(/\bnbos ((?:[a-z]+ ?)+)([^\n`#]*)/g)) {
       const command = words!.trim().split(' ');
-      const isGroup = /^(trace|policy|experiment|fault|token|secret|kernelspec|image)$/.test(
+      const isGroup = /^(trace|policy|experiment|fault|token|users|secret|kernelspec|image)$/.test(
         command[0]!,
       );
       const key = command.slice(0, isGroup ? 2 : 1).join(' ');

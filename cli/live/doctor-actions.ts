@@ -14,6 +14,7 @@ import type { Subject } from '../../live/doctor/subject.ts';
 import { unwritable } from '../../traces/files/output.ts';
 import { type Arguments, isSet, numberOf, printNote, printResult, textOf } from '../arguments.ts';
 import { trialRequest } from './doctor-system.ts';
+import { missingAdjustments } from './install/adjustments.ts';
 import { SITE_FILE, UNIT_FILE } from './install/layout.ts';
 import { dataFolder, servedFolder } from './options/cluster-file.ts';
 import { describedDocker } from './options/docker-options.ts';
@@ -173,6 +174,8 @@ function described(given: Arguments, host: Settings): Subject {
     env: process.env,
     certificate,
     grants: describedGrants(host),
+    installationLacks:
+      host.config === SITE_FILE && existsSync(UNIT_FILE) ? missingAdjustments() : undefined,
     unusedOptions: unusedOptionsOf(host),
   };
 }

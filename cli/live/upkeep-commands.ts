@@ -9,6 +9,7 @@ import {
   type Program,
   word,
 } from '../arguments.ts';
+import { addPeopleCommands } from './people/commands.ts';
 import { SITE_FLAG } from './settings/flags.ts';
 
 const DATA = word('data directory of the gateway (default ~/.local/share/nbos)');
@@ -79,7 +80,12 @@ function addSecretCommands(program: Program): void {
 function addUserCommands(program: Program): void {
   const users = (action: 'listUsers' | 'changeQuota' | 'showUsage') => async (given: Arguments) =>
     (await import('./user-actions.ts'))[action](given);
-  addCommand(program, 'users', 'list users with their usage and quotas', {}, users('listUsers'));
+  program.command(
+    'users',
+    'list users with their usage and quotas, or add and remove users',
+    addPeopleCommands,
+    users('listUsers'),
+  );
   addCommand(
     program,
     'usage',

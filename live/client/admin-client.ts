@@ -151,6 +151,12 @@ export class AdminClient {
     return this.json('/nbos/tokens', { method: 'POST', body: { name, admin, days, label } });
   }
 
+  /** Makes a token valid for `days` from now. */
+  renewToken(name: string, label: string, days: number): Promise<TokenRecord> {
+    const path = `/nbos/tokens/${encodeURIComponent(name)}/renew`;
+    return this.json(path, { method: 'POST', body: { label, days } });
+  }
+
   /**
    * Revokes the user's token with this `label`. Without `label`, removes the user altogether, and
    * also the user's kernels unless `keepsKernels` is set.

@@ -6,8 +6,9 @@ import { PORTS } from './checks/free-ports.ts';
 import { GATEWAY, SAME_WORKSPACE } from './checks/gateway.ts';
 import { GPU_TRIALS } from './checks/gpu-trials.ts';
 import { GPU_FEATURES, GPUS } from './checks/gpus.ts';
-import { ACCOUNTS, DATASETS, ENVIRONMENTS, HOMES } from './checks/grants.ts';
+import { ACCOUNTS, DATASETS, ENVIRONMENTS, HOMES, SECOND_HOMES } from './checks/grants.ts';
 import { IMAGE } from './checks/image.ts';
+import { INSTALLATION } from './checks/installation.ts';
 import { JOIN, KEYS } from './checks/join.ts';
 import { NODE, OPEN_FILES } from './checks/node.ts';
 import { UNUSED_OPTIONS } from './checks/options.ts';
@@ -24,6 +25,7 @@ import type { Subject } from './subject.ts';
 export const CHECKS: readonly Check[] = [
   NODE,
   UNUSED_OPTIONS,
+  INSTALLATION,
   OPEN_FILES,
   DISK,
   SHARED_MEMORY,
@@ -40,6 +42,7 @@ export const CHECKS: readonly Check[] = [
   IMAGE,
   ACCOUNTS,
   HOMES,
+  SECOND_HOMES,
   ENVIRONMENTS,
   DATASETS,
   RECORDING,

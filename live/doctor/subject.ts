@@ -37,6 +37,8 @@ export interface Subject {
   grants?: GrantSettings;
   /** for each option in the site file that no live site reads, its name and why */
   unusedOptions?: readonly string[];
+  /** on a server of `nbos install`, the missing changes to the machine and their consequences */
+  installationLacks?: readonly string[] | undefined;
   env: NodeJS.ProcessEnv;
   /** present with --gpu, which runs kernels on the idle GPUs */
   gpuTrial?: TrialRequest;

@@ -2,9 +2,14 @@ import { execFile } from 'node:child_process';
 import { NbosError } from '../../core/errors.ts';
 
 const ANSWER_MS = 10_000;
+const UNKNOWN_CACHE_MS = 1_000;
 const DAY_MS = 86_400_000;
 /** The exit status of getent for a name that it does not know. */
 const UNKNOWN = 2;
+/** The same status of id. */
+const UNKNOWN_TO_ID = 1;
+/** Names that getent takes for a uid or gid. */
+const NUMBER = /^\s*[+-]?\d+$/;
 
 /** A Unix account, as found in the operating system's user database. */
 export interface SystemUser {
@@ -30,12 +35,13 @@ export interface Directory {
 
 export const SYSTEM_DIRECTORY: Directory = {
   async user(wanted) {
-    const [name, , uid, gid, , home = '', shell = ''] = await entryOf('passwd', wanted);
+    const [name, , uid, gid, , home = '', shell = ''] = await passwdOf(wanted);
     if (name === undefined) return undefined;
     const groups = (await outputOf('id', ['-G', '--', name])).split(' ').map(Number);
     return { name, uid: Number(uid), gid: Number(gid), groups, home, shell };
   },
   async gidOf(group) {
+    if (NUMBER.test(group)) return undefined;
     const [, , gid] = await entryOf('group', group);
     return gid === undefined ? undefined : Number(gid);
   },
@@ -58,17 +64,25 @@ export function withExpiry(directory: Directory, expiry: typeof expiryOf): Direc
   return { ...directory, user };
 }
 
+/** Finds an account by its name, which may be a student number. */
+async function passwdOf(name: string): Promise<string[]> {
+  if (!NUMBER.test(name)) return entryOf('passwd', name);
+  // Unlike getent, id tries a number as a name first.
+  const uid = await outputOf('id', ['-u', '--', name], UNKNOWN_TO_ID);
+  const entry = uid === '' ? [] : await entryOf('passwd', uid);
+  // The user "1000" must not get the account with that uid.
+  return entry[0] === name ? entry : [];
+}
+
 async function entryOf(database: string, name: string): Promise<string[]> {
-  // getent treats a number as an id: the user "1000" must not get the account with that uid.
-  if (/^\s*[+-]?\d+$/.test(name)) return [];
   const line = await outputOf('getent', ['--', database, name]);
   return line === '' ? [] : line.split(':');
 }
 
-function outputOf(program: string, words: string[]): Promise<string> {
+function outputOf(program: string, words: string[], unknown = UNKNOWN): Promise<string> {
   return new Promise((resolve, reject) => {
     execFile(program, words, { timeout: ANSWER_MS, cwd: '/' }, (error, output) => {
-      if (error === null || error.code === UNKNOWN) return resolve(output.trim());
+      if (error === null || error.code === unknown) return resolve(output.trim());
       const why = error.killed ? `no answer in ${ANSWER_MS} ms` : error.message.trim();
       reject(
         new NbosError(
@@ -91,7 +105,10 @@ export function cached(directory: Directory, ms: number): Directory {
       const answer = ask(name);
       answers.set(name, answer);
       const forget = (): void => void answers.delete(name);
-      answer.then(() => setTimeout(forget, ms).unref(), forget);
+      // An operator who was told that an account is missing creates it, and tries again at once.
+      const keptMs = (found: T): number =>
+        found === undefined ? Math.min(ms, UNKNOWN_CACHE_MS) : ms;
+      answer.then((found) => setTimeout(forget, keptMs(found)).unref(), forget);
       return answer;
     };
   };

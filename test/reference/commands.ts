@@ -23,6 +23,7 @@ class Declared {
   readonly children: Declared[] = [];
   readonly usage: string;
   readonly summary: string;
+  #isGroup = false;
 
   constructor(usage: string, summary: string) {
     this.usage = usage;
@@ -47,12 +48,13 @@ class Declared {
   }
 
   demandCommand(): this {
+    this.#isGroup = true;
     return this;
   }
 
   /** The commands that can be run; a group such as `nbos trace` is not one. */
   runnable(): Declared[] {
-    return this.children.length === 0 ? [this] : this.children.flatMap((each) => each.runnable());
+    return [...(this.#isGroup ? [] : [this]), ...this.children.flatMap((each) => each.runnable())];
   }
 }
 
@@ -64,7 +66,7 @@ export function commandsPage(): string {
       'script for bash or zsh. A kernel is named by its id or a prefix of it, or by its ' +
       "notebook's path or a suffix of it.",
     flagTable(Object.entries(GLOBAL_FLAGS)),
-    ...program.runnable().flatMap(commandSection),
+    ...program.demandCommand().runnable().flatMap(commandSection),
     ...Object.entries(SHARED).flatMap(([name, flags]) => [
       `## ${name} flags`,
       flagTable(Object.entries(flags)),

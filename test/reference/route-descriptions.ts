@@ -3,7 +3,7 @@ import * as admin from '../../live/gateway/api/admin-routes.ts';
 import * as kernels from '../../live/gateway/api/kernel-routes.ts';
 import { SECRET } from '../../live/gateway/api/secret-routes.ts';
 import * as sessions from '../../live/gateway/api/sessions.ts';
-import { RELEASE, tokenRequest } from '../../live/gateway/api/token-routes.ts';
+import { RELEASE, renewRequest, tokenRequest } from '../../live/gateway/api/token-routes.ts';
 import * as usage from '../../live/gateway/api/usage-routes.ts';
 import * as contents from '../../live/gateway/contents/routes.ts';
 import { LAB_PAGE_ROUTES } from '../../live/gateway/http/lab-paths.ts';
@@ -197,6 +197,10 @@ const USERS: Descriptions = {
     summary: 'Revoke one token, or remove a user',
     status: 204,
     query: ['label', 'keepKernels'],
+  },
+  'POST /nbos/tokens/{name}/renew': {
+    summary: 'Extend a token',
+    body: renewRequest(HTTP_LIMITS),
   },
   'POST /nbos/tokens/{name}/release': {
     summary: 'Remove a user and free the name',

@@ -2,16 +2,22 @@
 // runs-last
 // The doctor has a time limit of its own, which it misses beside other tests.
 
+import { realpathSync } from 'node:fs';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { counted } from '../../core/text.ts';
 import type { Evidence } from '../../live/doctor/gpu/evidence.ts';
+import { CUDA } from '../gpu/pretend-machine.ts';
 import { missingServer, Server } from '../live/install/server.ts';
 import { testWithPart } from '../skip.ts';
 import { assertPrinted, readSteps } from './page.ts';
 
-/** The test's server has no network, and has this environment already. */
-const MAKES_PYTHON = /^sudo (python3 -m venv \/opt\/lab$|\/opt\/lab\/bin\/pip )/;
+/** The test's server has no network, so it links exactly the named packages instead. */
+function withoutNetwork(line: string): string {
+  const script = '/opt/notebookos/test/live/install/link_packages.py';
+  const link = `${realpathSync(CUDA)}/bin/python ${script} /opt/lab/lib/*/site-packages`;
+  return line.replace('/opt/lab/bin/pip install', link);
+}
 
 /** Runs the doctor beside the service, and checks its report. Returns what it printed. */
 async function runDoctor(server: Server, line: string, cards: number): Promise<string> {
@@ -38,16 +44,16 @@ for (const shape of [
   { cards: 8, driver: 580 },
 ])
   testWithPart(test, missingServer, `as printed, with ${JSON.stringify(shape)}`, () =>
-    Server.use(shape, async (server) => {
+    Server.use({ ...shape, lacksPython: true }, async (server) => {
       let all = '';
       for (const step of readSteps('first-gpu-server.md')) {
         if (step.kind !== 'command') throw new Error('expected only commands');
         const { line, shown } = step;
         if (line.startsWith('sudo nbos doctor '))
           assertPrinted(await runDoctor(server, line, shape.cards), shown);
-        else if (!MAKES_PYTHON.test(line)) {
+        else {
           const printed = line.startsWith('sudo ')
-            ? await server.run(line.slice('sudo '.length))
+            ? await server.run(withoutNetwork(line).slice('sudo '.length))
             : await server.run(line, 'ann');
           assertPrinted(printed, shown.replace('8 GPUs', counted(shape.cards, 'GPU')));
           all += printed;

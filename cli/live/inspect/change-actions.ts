@@ -148,24 +148,27 @@ export async function removeToken(given: Arguments): Promise<void> {
   const label = textOf(given, 'label');
   const keepsKernels = label !== undefined || isSet(given, 'keep-kernels');
   await connect().removeToken(name, label, keepsKernels);
-  // The status request fails if an administrator has just removed their own user, so ignore errors.
-  const status = keepsKernels
-    ? undefined
-    : await connect()
-        .status()
-        .catch(() => undefined);
-  const silent = status?.hosts.filter(({ up }) => !up).map(({ id }) => id) ?? [];
-  if (silent.length > 0)
-    printNote(
-      given,
-      `warning: processes of ${name} may run on ${silent.join(', ')} until the agent there connects again`,
-    );
+  if (!keepsKernels) await warnOfSilentHosts(given, name);
   const kernels = keepsKernels ? '' : ', and its kernels are shut down';
   const done =
     label === undefined
       ? `removed; its token is no longer valid${kernels}; its secrets are deleted`
       : `the token with the label "${label}" is no longer valid`;
   printResult(given, `${name}: ${done}`, { name });
+}
+
+/** Warns that hosts which are down may still run the processes of removed users. */
+export async function warnOfSilentHosts(given: Arguments, users: string): Promise<void> {
+  // The status request fails if an administrator has just removed their own user, so ignore errors.
+  const status = await connect()
+    .status()
+    .catch(() => undefined);
+  const silent = status?.hosts.filter(({ up }) => !up).map(({ id }) => id) ?? [];
+  if (silent.length > 0)
+    printNote(
+      given,
+      `warning: processes of ${users} may run on ${silent.join(', ')} until the agent there connects again`,
+    );
 }
 
 /** `nbos token release`: frees a user name, so that another person can get it. */

@@ -12,8 +12,9 @@ import { findingText } from '../../../live/doctor/findings-text.ts';
 import { type Arguments, isSet, printNote, printResult } from '../../arguments.ts';
 import { runChecks } from '../doctor-actions.ts';
 import { buildKernelImage } from '../image-actions.ts';
-import { dataFolder } from '../options/cluster-file.ts';
+import { dataFolder, readCluster } from '../options/cluster-file.ts';
 import { readSite } from '../settings/site-file.ts';
+import { adjustMachine, makeShared, revertMachine } from './adjustments.ts';
 import {
   CHECKSUMS,
   DATA,
@@ -79,7 +80,7 @@ export async function install(given: Arguments): Promise<void> {
   const isInstalled = existsSync(UNIT_FILE);
   let hasNewSite = !isInstalled && (await machine.write(SITE_FILE, text));
   const isSelfSigned =
-    url !== undefined && tlsCert === SELF_SIGNED.tlsCert && selfSign(machine, url);
+    url !== undefined && tlsCert === SELF_SIGNED.tlsCert && (await selfSign(machine, url));
   const wasRunning = holds(['systemctl', 'is-active', NAME]);
   if (machine.isDryRun) printNote(given, 'would run: nbos doctor');
   else {
@@ -91,6 +92,13 @@ export async function install(given: Arguments): Promise<void> {
     UNIT_FILE,
     unitText(program, [site.workspace ?? '/', data]),
   );
+  await adjustMachine(machine, program);
+  try {
+    if (!isInstalled && site.workspace) makeShared(machine, site.workspace);
+  } catch (error) {
+    // A file server may refuse root.
+    warn(`users have no shared folder: ${(error as Error).message}`);
+  }
   machine.run(['systemctl', 'daemon-reload']);
   machine.run(['systemctl', 'enable', '--now', NAME]);
   if (machine.isDryRun) return printResult(given, 'Nothing was changed.', { site });
@@ -115,8 +123,8 @@ export function uninstall(given: Arguments): void {
   const isInstalled = existsSync(UNIT_FILE);
   if (isInstalled) {
     machine.run(['systemctl', 'disable', '--now', NAME]);
-    const keep = ['mv', '--backup=numbered', UNIT_FILE, `${UNIT_FILE}.removed`];
-    machine.run(machine.isChanged(UNIT_FILE) ? keep : ['rm', UNIT_FILE]);
+    revertMachine(machine);
+    machine.remove(UNIT_FILE);
     machine.run(['systemctl', 'daemon-reload']);
   }
   const removed = isInstalled && !machine.isDryRun;
@@ -158,12 +166,25 @@ function wantedSite(machine: Machine, given: Arguments): SiteContent {
     );
   const before: SiteContent = JSON.parse(readFileSync(SITE_FILE, 'utf8'));
   const site = withFlags(before, given);
+  refuseLeavingData(before, site);
   if (!machine.isChanged(SITE_FILE) || isDeepStrictEqual(site, withFlags(before, {}))) return site;
   process.stderr.write(`${JSON.stringify(site, null, 2)}\n`);
   throw new NbosError(
     'file-exists',
     `${SITE_FILE} has your changes, so these flags were not applied`,
     'Edit it to read as above, and run sudo nbos install again.',
+  );
+}
+
+/** @throws NbosError change-refused if a new --data would leave the users and variables behind */
+function refuseLeavingData(before: SiteContent, site: SiteContent): void {
+  const from = String(before.gateway?.['data'] ?? DATA);
+  const to = String(site.gateway?.['data'] ?? DATA);
+  if (from === to || readCluster(from) === undefined || readCluster(to) !== undefined) return;
+  throw new NbosError(
+    'change-refused',
+    `--data: this server's users and variables are in ${from}, and not in ${to}`,
+    `Move them first, which ends running cells: sudo systemctl stop ${NAME} && sudo mv -T ${from} ${to}`,
   );
 }
 
@@ -228,7 +249,7 @@ const RESTART_TEXT = `The service still runs with its old settings. To restart i
 function readyText(url: string | undefined, gpus: number): string {
   return `NotebookOS serves ${counted(gpus, 'GPU')}${url === undefined ? '' : ` at ${url}`}
 Everybody with a Unix account here gets a sign-in link from: nbos login
-Make a token for yourself as administrator, and for each person who only has a browser:
+Make a token for yourself as administrator, and a link for each person who only has a browser:
   sudo nbos token add ${process.env['SUDO_USER'] ?? 'NAME'} --admin
-  sudo nbos token add NAME`;
+  sudo nbos users add NAME`;
 }

@@ -13,6 +13,7 @@ export function addInstallCommands(program: Program): void {
       'tls-cert': word('PEM file of the certificate (default: a self-signed one)'),
       'tls-key': word('PEM file of its key'),
       workspace: word("directory that holds the users' homes (default /home)"),
+      data: word('directory for saved variables, tokens and logs (default /var/lib/nbos)'),
       python: word('Python of kernels (default: the first with ipykernel, else a new environment)'),
       docker: flag('run kernels in containers; --no-docker ends that'),
       image: word('with --docker: image of kernels (default: one without PyTorch, built here)'),
@@ -24,7 +25,7 @@ export function addInstallCommands(program: Program): void {
   addCommand(
     program,
     'uninstall',
-    'stop and remove the service of nbos install, and keep all data',
+    'remove the service of nbos install and its changes to the machine, and keep all data',
     DRY_RUN,
     async (given) => (await import('./actions.ts')).uninstall(given),
   );

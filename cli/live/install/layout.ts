@@ -16,7 +16,7 @@ export const DATA = '/var/lib/nbos';
 /** The virtual environment that is made for kernels if no Python has ipykernel. */
 export const ENVIRONMENT = '/opt/nbos/python';
 const PORT = 8443;
-const FIRST_UNPRIVILEGED_PORT = 1024;
+const HTTPS_PORT = 443;
 
 /** The members of a site file that `nbos install` sets. */
 export interface SiteContent {
@@ -46,9 +46,14 @@ export function withFlags(before: SiteContent, given: Arguments): SiteContent {
     const text = textOf(given, name);
     return text && resolve(text);
   };
-  const [workspace, tlsCert, tlsKey] = ['workspace', 'tls-cert', 'tls-key'].map(path);
+  const [workspace, data, tlsCert, tlsKey] = ['workspace', 'data', 'tls-cert', 'tls-key'].map(path);
   describedTls({ 'tls-cert': tlsCert, 'tls-key': tlsKey });
-  const gateway = { ...before.gateway, ...addressOf(given), ...(tlsCert && { tlsCert, tlsKey }) };
+  const gateway = {
+    ...before.gateway,
+    ...addressOf(given),
+    ...(data && { data }),
+    ...(tlsCert && { tlsCert, tlsKey }),
+  };
   const site = { ...before, ...(workspace && { workspace }), gateway };
   const [python, image, network] = ['python', 'image', 'network'].map((name) =>
     textOf(given, name),
@@ -71,13 +76,8 @@ function addressOf(given: Arguments): { url?: string; port?: number } {
   const url = describedUrl({ url: textOf(given, 'url') });
   if (url === undefined) return {};
   const { protocol, port, hostname: name } = new URL(url);
-  if (protocol === 'https:' && Number(port) >= FIRST_UNPRIVILEGED_PORT)
-    return { url, port: Number(port) };
-  throw new NbosError(
-    'usage',
-    `--url: expected https and a port from ${FIRST_UNPRIVILEGED_PORT}, because the gateway does not run as root`,
-    `Write https://${name}:${PORT}. For port 443, see "Behind a proxy" in docs/deploying.md.`,
-  );
+  if (protocol === 'https:') return { url, port: Number(port || HTTPS_PORT) };
+  throw new NbosError('usage', '--url: expected https', `Write https://${name}:${PORT}.`);
 }
 
 /** The systemd unit. `program` is the command line of `nbos`, and `folders` must be mounted. */

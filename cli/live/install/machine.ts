@@ -62,6 +62,13 @@ export class Machine {
     return true;
   }
 
+  /** Deletes a file that `write` made. One that somebody has changed is renamed instead. */
+  remove(path: string): void {
+    if (!existsSync(path)) return;
+    const keep = ['mv', '--backup=numbered', path, `${path}.removed`];
+    this.run(this.isChanged(path) ? keep : ['rm', path]);
+  }
+
   #lines(): string[] {
     const text = existsSync(this.#checksums) ? readFileSync(this.#checksums, 'utf8') : '';
     return text.split('\n').filter(Boolean);

@@ -22,6 +22,10 @@ const RENEW_WITHIN_MS = 30 * 86_400_000;
 /** Only their static files are used. live/swarm/Dockerfile has the same. */
 export const LAB_PACKAGES = ['jupyterlab==4.6.6', 'jupyterlab_widgets==3.0.17'];
 const SUBJECT = 'CN=NotebookOS self-signed';
+/** Replaces the system's configuration, whose extensions OpenSSL 1.1.1 would add to ours. */
+const OPENSSL_CONFIG = '/etc/nbos/openssl.cnf';
+/** The identifier of the extension basicConstraints, as a certificate encodes it. */
+const CONSTRAINTS = Buffer.from('0603551d13', 'hex');
 
 /**
  * The command line with which the service starts this program.
@@ -69,7 +73,14 @@ export function provideJupyterLab(machine: Machine, python: string | undefined):
   if (findJupyterLab(prefixes.map((prefix) => join(prefix, 'share/jupyter')))) return '';
   try {
     machine.run(['/usr/bin/python3', '-m', 'venv', LAB_ENVIRONMENT]);
-    machine.run([join(LAB_ENVIRONMENT, 'bin/pip'), 'install', '--no-deps', ...LAB_PACKAGES]);
+    // None of their Python runs, so the system's Python may be older than they ask for.
+    machine.run([
+      join(LAB_ENVIRONMENT, 'bin/pip'),
+      'install',
+      '--no-deps',
+      '--ignore-requires-python',
+      ...LAB_PACKAGES,
+    ]);
     return '';
   } catch (error) {
     return (error as Error).message.split('\n').at(-1)!;
@@ -101,7 +112,7 @@ export async function checkName(url: string): Promise<void> {
  * Makes the self-signed certificate for `url`, and renews it when its name or its time requires.
  * Returns false, and changes nothing, if the operator has put another certificate in its place.
  */
-export function selfSign(machine: Machine, url: string): boolean {
+export async function selfSign(machine: Machine, url: string): Promise<boolean> {
   const { tlsCert, tlsKey } = SELF_SIGNED;
   const name = unbracketed(new URL(url).hostname);
   const names = new Set([`${isIP(name) ? 'IP' : 'DNS'}:${name}`]);
@@ -109,7 +120,10 @@ export function selfSign(machine: Machine, url: string): boolean {
     const certificate = certificateIn(tlsCert);
     if (certificate?.issuer !== SUBJECT) return false;
     const lasts = Date.parse(certificate.validTo) > Date.now() + RENEW_WITHIN_MS;
-    if (lasts && isCertificateFor(certificate, name) && existsSync(tlsKey)) {
+    // With OpenSSL 1.1.1, version 0.4.0 wrote this extension twice, which clients refuse.
+    const isValid =
+      certificate.raw.indexOf(CONSTRAINTS) === certificate.raw.lastIndexOf(CONSTRAINTS);
+    if (lasts && isValid && isCertificateFor(certificate, name) && existsSync(tlsKey)) {
       // A key from a backup has root's group.
       if (statSync(tlsKey).gid === 0) machine.run(['chown', `root:${NAME}`, tlsKey]);
       return true;
@@ -131,7 +145,8 @@ export function selfSign(machine: Machine, url: string): boolean {
     'extendedKeyUsage=serverAuth',
   ].flatMap((each) => ['-addext', each]);
   const request = `req -x509 -new -days ${CERTIFICATE_DAYS} -key ${tlsKey} -out ${tlsCert}`;
-  openssl(request, '-subj', `/${SUBJECT}`, ...extensions);
+  await machine.write(OPENSSL_CONFIG, '[req]\ndistinguished_name = name\n[name]\n');
+  openssl(request, '-config', OPENSSL_CONFIG, '-subj', `/${SUBJECT}`, ...extensions);
   return true;
 }
 

@@ -22,6 +22,7 @@ import {
   KeptGateway,
   type KernelSpecs,
   Leadership,
+  reservePort,
   type WorkloadParts,
   type WorkspaceSettings,
 } from '../../../live/gateway/index.ts';
@@ -56,7 +57,7 @@ import type { Settings } from '../settings/settings.ts';
 import { readSite, type Site } from '../settings/site-file.ts';
 import { effectiveSettings } from '../site/effective.ts';
 import { gatewayStart, outsideFiles } from '../site/remembered.ts';
-import { followFiles } from './changed-files.ts';
+import { followFiles, startCertificateWatcher } from './changed-files.ts';
 import { thisProgram } from './children.ts';
 import { lockData } from './data-lock.ts';
 import { freshSpecs } from './fresh-specs.ts';
@@ -135,6 +136,8 @@ export async function runGateway(
     warnOfSettings();
     const unix = await unixOf(data, described);
     const announceLogin = unix && grants.accounts?.localLogin ? offerLogin(unix.own) : undefined;
+    const watcher = unix && startCertificateWatcher(given);
+    if (leavesRoot(described) && described.second === undefined) await reservePort(http);
     const { write, reached } = await staying(data, described, log, unix?.own);
     const gateway = await KeptGateway.start({
       data: reached.data,
@@ -189,7 +192,7 @@ export async function runGateway(
       reloaded = { ...reloaded, ...now.limits };
       if (now.tls === undefined) warnOfSettings();
     };
-    followFiles(given, log, reload, refused);
+    followFiles(given, log, reload, refused, undefined, watcher);
     const joinsAt = joins === undefined ? '' : endpointOf({ ...joins, port: gateway.linkPort });
     return {
       ...{ ...system, cluster, log },
@@ -265,7 +268,9 @@ async function staying(
   }
   const write = holdCluster(data);
   const reached = await leaveRoot(data, cluster, own);
-  for (const path of outsideFiles(cluster).filter((each) => each !== cluster.access?.openid))
+  const { openid, 'tls-cert': cert, 'tls-key': key } = cluster.access ?? {};
+  const readByRoot = own ? [openid, cert, key] : [openid];
+  for (const path of outsideFiles(cluster).filter((each) => !readByRoot.includes(each)))
     if (!(await succeeds(access(path, constants.R_OK))))
       log.error(
         `the gateway runs as user ${process.getuid?.()}, who may not read ${path}: changes of ` +

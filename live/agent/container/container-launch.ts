@@ -7,6 +7,7 @@ import {
   userBase,
 } from '../kernel/environment/environment.ts';
 import { historyOf } from '../kernel/environment/launch.ts';
+import { machineVariables, withMachineVariables } from '../kernel/environment/machine-variables.ts';
 import type { Launch, LaunchOptions } from '../kernel/place.ts';
 import { placeOf } from '../kernel/user-place.ts';
 import { HOME } from './container-request.ts';
@@ -48,7 +49,8 @@ export async function launchInside(
   const programs = packages === '' ? [searched] : [searched, join(userBase(packages), 'bin')];
   const ownBin = reached[0] && argv[0]!.startsWith(reached[0] + sep) ? dirname(argv[0]!) : '';
   if (ownBin !== '') programs.unshift(ownBin);
-  const outer = containerVariables(all, named, reached);
+  const machine = account === undefined ? {} : await machineVariables();
+  const outer = containerVariables(withMachineVariables(all, named, machine), named, reached);
   const env = {
     HOME: account?.folder && workspace ? join(workspace, account.folder) : HOME,
     USER: account?.name ?? USER,

@@ -10,6 +10,7 @@ import { own, StateShare, takeBack } from '../container/state-share.ts';
 import { kernelsFolder } from '../kernel/connection/connection-file.ts';
 import { inheritedEnvironment, type PackagePlace } from '../kernel/environment/environment.ts';
 import { type LaunchHost, launchOf } from '../kernel/environment/launch.ts';
+import { machineVariables, withMachineVariables } from '../kernel/environment/machine-variables.ts';
 import type { packagePlace } from '../kernel/environment/packages.ts';
 import { localPlace } from '../kernel/local/local-place.ts';
 import { KernelProcess, type ProcessFiles } from '../kernel/local/os-process.ts';
@@ -48,14 +49,21 @@ export function accountPlace(host: LaunchHost, data: string): KernelPlace {
   };
   return {
     ...plain,
-    launch: (options) => {
+    launch: async (options) => {
       const account = options.rights?.account;
       if (account === undefined) return plain.launch(options);
-      const outer = variablesOf(account, host);
+      const machine = await machineVariables();
+      const all = withMachineVariables(host.outer, host.named ?? [], machine);
+      const named = [...(host.named ?? []), ...Object.keys(machine)];
+      const outer = variablesOf(account, { ...host, outer: all, named });
       // Start Python in /, because it imports from its working directory, which other users may be
       // able to write. The Python helper changes to the real directory later.
       const cwd = options.language === 'python' ? '/' : options.cwd;
-      return launchOf({ ...host, outer, userSite: '' }, { ...options, cwd }, packagesAs(account));
+      return launchOf(
+        { ...host, outer, named, userSite: '' },
+        { ...options, cwd },
+        packagesAs(account),
+      );
     },
     socketsOf: ({ account }) => account && SOCKETS,
     isolates: ({ account }) => account !== undefined,

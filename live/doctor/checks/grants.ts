@@ -3,7 +3,8 @@ import { join } from 'node:path';
 import { shellWord } from '../../../core/config/shell-word.ts';
 import { counted } from '../../../core/text.ts';
 import { datasetMountsOf, findPython, findSetpriv } from '../../agent/index.ts';
-import { SHARED_FOLDER } from '../../gateway/index.ts';
+import { isHomeElsewhere, SHARED_FOLDER } from '../../gateway/index.ts';
+import { SYSTEM_DIRECTORY } from '../../grants/directory.ts';
 import type { Dataset } from '../../grants/grant.ts';
 import type { EnvironmentSettings } from '../../grants/settings.ts';
 import { runProbe } from '../container-probe.ts';
@@ -50,6 +51,32 @@ export const HOMES: Check = {
         `Unless that is wanted, run: chmod o-rwx ${open.slice(0, HOMES_NAMED).join(' ')}`,
       ),
     ];
+  },
+};
+
+/** Finds the second directories that versions up to 0.4.0 made for homes outside /home. */
+export const SECOND_HOMES: Check = {
+  name: 'second homes',
+  after: 'workspace',
+  applies: ({ grants, workspace }) => grants?.accounts !== undefined && workspace === '/home',
+  async run({ workspace }) {
+    const told: Told[] = [];
+    for (const name of await readdir(workspace)) {
+      const path = join(workspace, name);
+      const home = (await SYSTEM_DIRECTORY.user(name))?.home ?? '';
+      if (!isHomeElsewhere(workspace, home)) continue;
+      const [used, real] = await Promise.all(
+        [path, home].map((each) => stat(each).catch(() => undefined)),
+      );
+      if (used?.ino === real?.ino && used?.dev === real?.dev) continue;
+      told.push(
+        warning(
+          `${name} works in ${path}, and not in the home ${home}`,
+          `Move the files to the home, delete ${path}, and run: ln -s ${shellWord(home)} ${shellWord(path)}`,
+        ),
+      );
+    }
+    return told;
   },
 };
 

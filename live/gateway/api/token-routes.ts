@@ -27,6 +27,11 @@ export function tokenRequest(limits: Pick<HttpLimits, 'mostTokenDays' | 'tokenDa
   });
 }
 
+/** The body of a request to extend a token. */
+export function renewRequest(limits: Parameters<typeof tokenRequest>[0]) {
+  return tokenRequest(limits).pick({ label: true, days: true });
+}
+
 interface TokenParts extends Omit<DepartureParts, 'whenKernelsKnown'> {
   files: UserFiles;
   accounts?: Accounts | undefined;
@@ -81,6 +86,15 @@ export function tokenRoutes(given: TokenParts): Route[] {
         if (label === undefined) await removeUser(parts, name, keepKernels !== undefined);
         else await users.remove(name, label).then(() => dropUser(name));
         return context.body(null, 204);
+      },
+    },
+    {
+      method: 'POST',
+      path: '/nbos/tokens/:name/renew',
+      admin: true,
+      handle: async (context) => {
+        const { label, days } = await readJson(context, renewRequest(limits), limits.bodyBytes);
+        return context.json(await users.renew(userIn(context), label, days));
       },
     },
     {

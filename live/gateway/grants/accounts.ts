@@ -43,6 +43,9 @@ export interface AccountsParts {
   file: StateFile<z.output<typeof CLAIMED>>;
 }
 
+/** The system's directory has answered that there is no such account. */
+class UnknownAccount extends NbosError {}
+
 /** Maps users to Unix accounts. */
 export class Accounts {
   readonly #parts: AccountsParts;
@@ -112,14 +115,18 @@ export class Accounts {
   }
 
   /**
-   * Refuses a user whose account has expired or has no login shell. A directory that fails or is
-   * slow refuses nobody here, so that its outage does not cut users off from running kernels.
+   * Refuses a user whose account is deleted, has expired or has no login shell. A directory that
+   * fails or is slow refuses nobody here, so that its outage does not cut users off from running
+   * kernels.
    * @throws NbosError account-refused
    */
   async refuseDisabled(user: string): Promise<void> {
     if (user === FIRST_USER) return;
-    const asked = this.#find(user).catch(() => undefined);
+    const asked = this.#find(user).catch((error) =>
+      error instanceof UnknownAccount ? error : undefined,
+    );
     const found = await within(asked, ADMISSION_MS, () => undefined);
+    if (found instanceof UnknownAccount) throw found;
     if (found !== undefined) this.#refuseDisabled(user, found);
   }
 
@@ -145,7 +152,11 @@ export class Accounts {
       const wanted = listed ?? name;
       const found = ACCOUNT_NAME.test(wanted) && (await this.#parts.directory.user(wanted));
       if (found) return found;
-      throw refused(`${user} has no Unix account: the system knows no user "${wanted}"`, IN_TABLE);
+      throw new UnknownAccount(
+        'account-refused',
+        `${user} has no Unix account: the system knows no user "${wanted}"`,
+        IN_TABLE,
+      );
     }
     const claimed = from === 'claims' ? this.#claimed.get(user) : undefined;
     if (claimed !== undefined) return { ...claimed, name, home: '' };

@@ -1,11 +1,31 @@
 import { once } from 'node:events';
-import type { Server } from 'node:http';
+import { createServer, type Server } from 'node:net';
 import { NbosError } from '../../../core/errors.ts';
+
+const FIRST_UNPRIVILEGED_PORT = 1024;
+
+/** Listening sockets that wait for their server, by port. */
+const reserved = new Map<number, Server>();
+
+/**
+ * Binds a port that only root may bind, such as 443, for the next `listen` to take over. Call
+ * before the gateway drops root. Throws as `listen`.
+ */
+export async function reservePort(at: { host: string; port: number }): Promise<void> {
+  if (at.port === 0 || at.port >= FIRST_UNPRIVILEGED_PORT) return;
+  const holder = createServer((early) => early.destroy());
+  await listen(holder, at);
+  reserved.set(at.port, holder.unref());
+}
 
 /** Makes the server listen at the given address. @throws NbosError port-taken, config-bad-value */
 export async function listen(server: Server, at: { host: string; port: number }): Promise<void> {
   const { host, port } = at;
-  await once(server.listen(port, host), 'listening').catch((error: NodeJS.ErrnoException) => {
+  const holder = reserved.get(port);
+  reserved.delete(port);
+  if (holder === undefined) server.listen(port, host);
+  else server.listen(holder.ref());
+  await once(server, 'listening').catch((error: NodeJS.ErrnoException) => {
     if (error.code === 'EADDRINUSE')
       throw new NbosError(
         'port-taken',

@@ -224,6 +224,22 @@ export class Users {
   }
 
   /**
+   * Makes a token valid for `days` from now, even if it has expired. Its holder needs no new one.
+   * @throws NbosError user-unknown, request-invalid for the first admin
+   */
+  async renew(name: string, label: string, days: number): Promise<TokenRecord> {
+    if (label === '') refuseFirstUser(name);
+    let renewed!: StoredToken;
+    await this.#change(({ tokens, people }) => {
+      const known = tokens.find((each) => isToken(each, name, label));
+      if (known === undefined || VOUCHERS.includes(label)) throw noToken(name, label);
+      renewed = { ...known, endsAt: endAfter(days) };
+      return { tokens: tokens.map((each) => (each === known ? renewed : each)), people };
+    });
+    return recordOf(renewed);
+  }
+
+  /**
    * Records a login authenticated by an external service, valid for at least half of `days`. It is
    * stored as a token that nobody holds, so that the user has quotas and cookies like any other.
    * Email addresses get reassigned, so a name stays bound to its first `subject`.

@@ -5,6 +5,7 @@ import { tmpdir } from 'node:os';
 import { basename, dirname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import * as assert from 'uvu/assert';
+import { shellWord } from '../../../core/config/shell-word.ts';
 import { buildDriver, CUDA, type MachineShape, missingMachine } from '../../gpu/pretend-machine.ts';
 import { PROJECT_ROOT } from '../../skip.ts';
 import { type Ended, runProgram } from '../stacks/python.ts';
@@ -16,11 +17,26 @@ const HIERARCHIES = ['systemd', 'unified', '.']
   .map((name) => join('/sys/fs/cgroup', name))
   .filter((path) => existsSync(join(path, 'cgroup.procs')));
 
+/** While this file exists, nvidia-smi fails as between a driver update and the reboot. */
+export const DRIVER_MISMATCH = '/etc/driver-mismatch';
+
 export const missingServer =
   missingMachine ||
   (spawnSync('systemd-nspawn', ['--version']).error
     ? 'there is no systemd-nspawn (Debian: systemd-container)'
     : '');
+
+interface ServerShape extends MachineShape {
+  cards: number;
+  /** Leaves /opt/lab for the test to make. */
+  lacksPython?: boolean;
+}
+
+/** Somebody with a browser, as a line of `nbos users add --json`. */
+export interface Person {
+  name: string;
+  link: string;
+}
 
 /**
  * A GPU server as its administrator finds it: a real systemd, the pretend driver, `nbos` on the
@@ -38,10 +54,7 @@ export class Server {
   #container: ChildProcess | undefined;
   #console = '';
 
-  static async use(
-    shape: MachineShape & { cards: number },
-    body: (server: Server) => Promise<void>,
-  ) {
+  static async use(shape: ServerShape, body: (server: Server) => Promise<void>) {
     const server = new Server();
     try {
       await server.#boot(shape);
@@ -55,21 +68,24 @@ export class Server {
     }
   }
 
-  async #boot(shape: MachineShape & { cards: number }): Promise<void> {
+  async #boot(shape: ServerShape): Promise<void> {
     buildDriver(this.#driver, shape);
     const cuda = realpathSync(CUDA);
+    const nvidiaSmi = `#!/bin/sh
+      [ -e ${DRIVER_MISMATCH} ] || exec ${this.#driver}/bin/nvidia-smi "$@"
+      echo 'Failed to initialize NVML: Driver/library version mismatch'; exit 18`;
     const setup = `
       for card in $(seq 0 ${shape.cards - 1}); do mknod -m 666 /dev/nvidia$card c 195 $card; done
-      ln -sf ${this.#driver}/bin/nvidia-smi /usr/local/bin/
+      echo ${shellWord(nvidiaSmi)} >/usr/local/bin/nvidia-smi
       printf '#!/bin/sh\\nexec /opt/node /opt/notebookos/dist/cli/main.js "$@"' >/usr/local/bin/nbos
       mkdir -p /opt/nbos && ln -s ${realpathSync(join(CUDA, '../jupyter'))} /opt/nbos/jupyterlab
-      chmod 755 /usr/local/bin/nbos
+      chmod 755 /usr/local/bin/{nbos,nvidia-smi}
       echo '127.0.0.1 localhost gpu gpu.example.org' >/etc/hosts
       echo 'DefaultEnvironment=${this.#variables.join(' ')}' >>/etc/systemd/system.conf`;
     const shown = [
       `${PROJECT_ROOT}:/opt/notebookos`,
       `${process.execPath}:/opt/node`,
-      `${cuda}:/opt/lab`,
+      ...(shape.lacksPython ? [] : [`${cuda}:/opt/lab`]),
       dirname(cuda),
     ];
     const binds = [`--bind=${this.#driver}`, ...shown.map((each) => `--bind-ro=${each}`)];
@@ -125,6 +141,24 @@ export class Server {
     return output;
   }
 
+  /** Runs `nbos users add`, which also creates missing accounts. */
+  async addPeople(words: string): Promise<Person[]> {
+    return JSON.parse(await this.run(`nbos users add ${words} --create-accounts --json --quiet`));
+  }
+
+  /** Runs a cell in a notebook, which stays open. /root/NAME.NOTEBOOK shows the output so far. */
+  cell({ name, link }: Person, code: string, notebook = 'a'): Promise<string> {
+    const words = [...link.split('/?token='), `${name}/${notebook}.ipynb`, code].map(shellWord);
+    const client = '/opt/nbos/jupyterlab/bin/python /opt/notebookos/test/live/install/cell.py';
+    return this.run(`${client} ${words.join(' ')} | tee ${name}.${notebook}`);
+  }
+
+  /** The body of the gateway's answer to a person's request, such as `GET /api/contents`. */
+  ask({ link }: Person, request: string): Promise<string> {
+    const [method, path] = request.split(' ');
+    return this.run(`curl -sSk -X ${method} '${link.replace('/?', `${path}?`)}'`);
+  }
+
   /** Writes a script that runs this machine's `program` in the server's network. */
   inNetwork(program: string): string {
     const path = join(this.#driver, basename(program));
@@ -134,7 +168,7 @@ export class Server {
   }
 
   async until(script: string): Promise<void> {
-    for (const end = Date.now() + LIMIT_MS / 4; Date.now() < end; await sleep(250))
+    for (const end = Date.now() + LIMIT_MS / 2; Date.now() < end; await sleep(250))
       if ((await this.try(script)).status === 0) return;
     await this.run(script);
   }

@@ -1,4 +1,4 @@
-import { chmod, chown, lstat, mkdir, readdir, stat } from 'node:fs/promises';
+import { lstat, mkdir, stat } from 'node:fs/promises';
 import { Socket } from 'node:net';
 import { basename, join, resolve } from 'node:path';
 import { succeeds } from '../../../async/succeeds.ts';
@@ -9,32 +9,12 @@ import { Refusal } from '../../http/responses.ts';
 import { locateIn } from '../../kernels/notebook.ts';
 import type { CreateKernel } from '../../kernels/service.ts';
 import { SHARED_FOLDER, type WorkspaceSettings } from '../../users/folders.ts';
-import { inFolder } from '../held-files.ts';
 import { findOwnSpecs } from '../own-specs.ts';
 import { Workspace } from '../workspace.ts';
 import { type BrokerSettings, type Call, type Outcome, receive, send } from './channel.ts';
+import { copySkeleton, provideHome } from './new-home.ts';
 
 /** The child process that performs file operations as one account, until its socket closes. */
-
-/**
- * Creates the account's home directory as root. That fails under NFS root squashing, and
- * `checkHome` then tries again with the account's own rights.
- */
-async function makeHome(folder: OpenFolder, account: Account): Promise<void> {
-  const { uid, gid } = account;
-  const [name = '', ...rest] = account.folder.split('/');
-  if (rest.length > 0)
-    return inFolder({ folder, name }, (next) =>
-      makeHome(next, { ...account, folder: rest.join('/') }),
-    );
-  await mkdir(folder.at(name), 0o700);
-  await inFolder({ folder, name }, async (made) => {
-    // Anyone who can write in the workspace could have swapped in another folder.
-    if ((await made.stat()).uid !== 0 || (await readdir(made.here)).length > 0) return;
-    await chmod(made.here, 0o700);
-    await chown(made.here, uid, gid);
-  });
-}
 
 /**
  * Makes the account's home if it is missing. Returns whether it is a plain directory at the top of
@@ -54,13 +34,15 @@ async function checkHome(
     const expected = `a link of root's to a directory that ${account.name} owns and can reach`;
     throw new Refusal(403, `${shown} is a link, and must be ${expected}`);
   }
-  if (!found?.isDirectory())
+  if (!found?.isDirectory()) {
     await mkdir(path, 0o700).catch(({ code }) => {
       throw new Refusal(
         403,
         `${shown} is not a directory and cannot be created for ${account.name}: ${code}`,
       );
     });
+    await copySkeleton(folder, account);
+  }
   return !account.folder.includes('/');
 }
 
@@ -104,8 +86,10 @@ async function serve(given: BrokerSettings, account: Account): Promise<void> {
   const top = await OpenFolder.open(given.workspace).catch(() => undefined);
   held.push(top);
   const canChown = top !== undefined && account.folder !== '';
-  if (canChown) await succeeds(makeHome(top, account));
+  // This fails under NFS root squashing, and `checkHome` then tries with the account's own rights.
+  const isNew = canChown && (await provideHome(top, given.workspace, account).catch(() => false));
   become(account);
+  if (isNew) await copySkeleton(given.workspace, account);
   const settings = { ...given, folder: given.workspace, reached: top?.here ?? given.workspace };
   const socket = new Socket({ fd: 3 });
   socket.on('error', () => {}).on('close', () => process.exit(0));

@@ -1,0 +1,98 @@
+import { NbosError } from '../../../core/errors.ts';
+import type { TokenRecord } from '../../../live/api/admin-types.ts';
+import { SYSTEM_DIRECTORY } from '../../../live/grants/directory.ts';
+import { type Arguments, isSet, numberOf, printNote, printResult } from '../../arguments.ts';
+import { warnOfSilentHosts } from '../inspect/change-actions.ts';
+import { connect } from '../inspect/inspect-actions.ts';
+import { CHECKSUMS } from '../install/layout.ts';
+import { Machine } from '../install/machine.ts';
+import { namesOf } from './list.ts';
+
+/** The label of the token in a sign-in link. */
+const LINK = 'link';
+
+/** `nbos users add`. Skips users who have a link, so that a longer list can be given again. */
+export async function addPeople(given: Arguments): Promise<void> {
+  const names = namesOf(given);
+  const createsAccounts = isSet(given, 'create-accounts');
+  if (createsAccounts && process.getuid?.() !== 0)
+    throw new NbosError('usage', '--create-accounts needs root', 'Run it with sudo on the server.');
+  const client = connect();
+  const links = (await client.tokens()).filter(
+    ({ label, endsAt = '' }) => label === LINK && Date.parse(endsAt) > Date.now(),
+  );
+  const known = names.filter((name) => links.some((link) => link.name === name));
+  if (known.length > 0) printNote(given, `these users keep their links: ${known.join(', ')}`);
+  const { settings } = await client.settings();
+  const url = String(settings.find(({ flag }) => flag === '--url')?.value || client.url);
+  const added = await forEach(
+    names.filter((name) => !known.includes(name)),
+    async (name) => {
+      if (createsAccounts) await createAccount(given, name);
+      const record = await client.addToken(name, false, numberOf(given, 'days'), LINK);
+      const link = `${url.replace(/\/$/, '')}/?token=${record.token}`;
+      return { name: record.name, link, until: lastDayOf(record) };
+    },
+  );
+  if (added.length > 0)
+    printNote(given, 'the links are shown only now; send each to its owner alone:');
+  const rows = added.map(({ name, link, until }) => `${name},${link},${until}`);
+  // Even --quiet prints the links, which cannot be shown again.
+  printResult({ ...given, quiet: false }, ['name,link,until', ...rows].join('\n'), added);
+}
+
+/** `nbos users renew` */
+export async function renewPeople(given: Arguments): Promise<void> {
+  const names = namesOf(given);
+  const client = connect();
+  const renewed = await forEach(names, async (name) => ({
+    name,
+    until: lastDayOf(await client.renewToken(name, LINK, numberOf(given, 'days')!)),
+  }));
+  const lines = renewed.map(({ name, until }) => `${name}: the link works until ${until}`);
+  printResult(given, lines.join('\n'), renewed);
+}
+
+/** `nbos users remove` */
+export async function removePeople(given: Arguments): Promise<void> {
+  const names = namesOf(given);
+  const client = connect();
+  const removed = await forEach(names, async (name) => {
+    await client.removeToken(name);
+    return { name };
+  });
+  if (removed.length > 0)
+    await warnOfSilentHosts(given, removed.map(({ name }) => name).join(', '));
+  printResult(given, removed.map(({ name }) => `${name}: removed`).join('\n'), removed);
+}
+
+/** Goes on after a name that fails, which it reports and turns into the exit status 1. */
+async function forEach<Result>(
+  names: readonly string[],
+  work: (name: string) => Promise<Result>,
+): Promise<Result[]> {
+  const results: Result[] = [];
+  for (const name of names)
+    try {
+      results.push(await work(name));
+    } catch (error) {
+      const { message, hint = '' } = error as NbosError;
+      process.stderr.write(`nbos: ${name}: ${message}. ${hint}\n`);
+      process.exitCode = 1;
+    }
+  return results;
+}
+
+/** Creates an account without a password, and with a home that is closed to others. */
+async function createAccount(given: Arguments, name: string): Promise<void> {
+  if (await SYSTEM_DIRECTORY.user(name)) return;
+  const machine = new Machine(CHECKSUMS, false, (text) => printNote(given, text));
+  // useradd refuses a student number unless it is told otherwise.
+  const lenient = /^\d+$/.test(name) ? ['--badname'] : [];
+  machine.run(['useradd', '--create-home', '--shell', '/bin/bash', ...lenient, name]);
+  machine.run(['chmod', '700', (await SYSTEM_DIRECTORY.user(name))!.home]);
+}
+
+function lastDayOf({ endsAt = '' }: TokenRecord): string {
+  return endsAt.split('T')[0]!;
+}

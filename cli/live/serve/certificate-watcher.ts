@@ -1,0 +1,39 @@
+import { readFile } from 'node:fs/promises';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { createSecureContext } from 'node:tls';
+
+/**
+ * A child process that stays root to read the gateway's certificate, which certbot keeps in a
+ * directory that only root may enter. It takes one order, while the gateway is still root.
+ */
+
+export interface WatchOrder {
+  cert: string;
+  key: string;
+  pollMs: number;
+}
+
+/** The content of the two files, or why they cannot be used. */
+export type Reading = { tls: { cert: string; key: string } } | { failure: string };
+
+async function read(paths: WatchOrder): Promise<Reading> {
+  try {
+    const tls = {
+      cert: await readFile(paths.cert, 'utf8'),
+      key: await readFile(paths.key, 'utf8'),
+    };
+    if (tls.cert === '' || tls.key === '') return { failure: 'one of the files is empty' };
+    // Pass on only a matching pair, so that a link cannot show the gateway other files of root's.
+    createSecureContext(tls);
+    return { tls };
+  } catch (error) {
+    return { failure: (error as Error).message };
+  }
+}
+
+// Exit only with the gateway, which may keep serving after a signal to the process group.
+for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => {});
+process.on('disconnect', () => process.exit(0));
+process.once('message', async (order: WatchOrder) => {
+  for (; ; await sleep(order.pollMs)) process.send!(await read(order));
+});

@@ -1,0 +1,13 @@
+import { type Check, ok, warning } from '../finding.ts';
+
+/** Checks that a server of `nbos install` has everything that the installer sets up today. */
+export const INSTALLATION: Check = {
+  name: 'installation',
+  applies: ({ installationLacks }) => installationLacks !== undefined,
+  async run({ installationLacks = [] }) {
+    if (installationLacks.length === 0) return [ok('the machine has all settings of nbos install')];
+    return installationLacks.map((lack) =>
+      warning(lack, 'Run sudo nbos install again. It keeps your settings, and ends no cell.'),
+    );
+  },
+};
