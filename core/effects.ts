@@ -2,6 +2,7 @@ import type { TimerKind } from './events.ts';
 import type { Step } from './gpus/handover.ts';
 import type { Reason } from './reasons.ts';
 import type { Execution } from './state/execution.ts';
+import type { Claim } from './state/gpu.ts';
 
 /**
  * An action that the scheduler asks its driver (simulator or gateway) to perform. `step` returns
@@ -25,6 +26,7 @@ export type Effect =
   | SetTimer
   | WriteCheckpoint
   | Hibernate
+  | VacateGpu
   | Reply
   | Fact;
 
@@ -134,6 +136,8 @@ export interface GpuPlan {
   readonly start: 'new' | 'kept' | 'restored' | 'rebuilt' | 'reloaded';
   /** the steps of `planHandover`, each with the session whose process takes it */
   readonly steps: readonly Step<number>[];
+  /** set if the cell shares its GPU */
+  readonly claim?: Claim;
 }
 /** Tells the driver the new speed (work per unit of wall time) of a running execution. */
 export interface SetRate {
@@ -208,6 +212,17 @@ export interface WriteCheckpoint {
 export interface Hibernate {
   kind: 'hibernate';
   session: number;
+}
+/**
+ * Asks an idle process to save its state and restart, so that its next cell can choose another GPU.
+ * The host declines if that could lose a value, and the kernel's next cell cancels the request.
+ * Only success is reported, with `gpu-vacated`.
+ */
+export interface VacateGpu {
+  kind: 'vacate-gpu';
+  session: number;
+  container: number;
+  host: number;
 }
 /** Answers a cell, whatever its status. `execution` is the scheduler's record, not a copy. */
 export interface Reply {

@@ -1,5 +1,6 @@
 import type { GpuWork, KeptGpus, ProcessFacts } from './gpus/kept.ts';
 import type { JobFacts } from './job-facts.ts';
+import type { GpuMemory } from './state/gpu.ts';
 import type { ResourceVector } from './state/resources.ts';
 
 /**
@@ -36,6 +37,9 @@ export type Event =
   | SessionPinned
   | SessionLimited
   | GpusKept
+  | GpusMeasured
+  | GpuVacated
+  | MemoryExhausted
   | KernelStored
   | KernelAway
   | ReplicaAdopted
@@ -192,6 +196,8 @@ export interface CellSubmitted {
    */
   isJob?: boolean;
   job?: JobFacts | undefined;
+  /** the cell must not share a GPU; jobs never do */
+  wholeGpus?: boolean | undefined;
 }
 export interface ContainerStarted {
   kind: 'container-started';
@@ -290,6 +296,8 @@ export interface ExecutionAdopted {
    * `devices` to resume
    */
   isSuspended?: boolean;
+  /** the cell shares its GPU or, if it has none yet, may do so */
+  isShared?: boolean;
 }
 /**
  * Reports that the process running a cell is gone. The cell has no result and must not run again.
@@ -342,6 +350,32 @@ export interface GpusKept {
   container: number;
   /** the GPUs and GPU memory that the process keeps; omitted if it has not initialized CUDA */
   kept?: KeptGpus | undefined;
+}
+/** Reports the memory of a host's GPUs, in the order of their ids. Only shared GPUs need it. */
+export interface GpusMeasured {
+  kind: 'gpus-measured';
+  at: number;
+  host: number;
+  gpus: readonly GpuMemory[];
+  /** the host memory that parked processes may fill, including what they fill now */
+  parkableMb?: number | undefined;
+}
+/** An idle process has ended as the effect `vacate-gpu` asked. */
+export interface GpuVacated {
+  kind: 'gpu-vacated';
+  at: number;
+  container: number;
+}
+/** The session's cell ran out of memory on a GPU that it shared. Its next run gets more room. */
+export interface MemoryExhausted {
+  kind: 'memory-exhausted';
+  at: number;
+  session: number;
+  /**
+   * Only the simulator sets this: the failed run ends, and its user repeats the cell. Under plain
+   * sharing, the user first waits until `neededMb` are free.
+   */
+  repeat?: { execution: number; ticket: number; neededMb: number };
 }
 /**
  * With `on`, reports that an idle kernel was saved to storage, so the scheduler stops its
@@ -425,6 +459,8 @@ export interface ExecutionReleased {
    * Only the simulator sets this; live hosts send a `cards-kept` event instead.
    */
   keeps?: ProcessFacts | undefined;
+  /** the part of `runMs` that neighbours on a shared GPU added; only the simulator knows it */
+  slowedMs?: number;
   /**
    * Only in journals of 0.3.0: the kernel's next cell, which its host had already started with the
    * same resources. The ended cell then completes without `execution-replied`.
@@ -555,5 +591,6 @@ export const TIMER_KINDS = [
   'turns',
   'resume',
   'host-retry',
+  'sharing',
 ] as const;
 export type TimerKind = (typeof TIMER_KINDS)[number];

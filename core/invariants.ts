@@ -36,6 +36,7 @@ export function checkInvariants(state: State): void {
   sumExecutions(state, on);
   for (const host of hosts) {
     sumProcesses(state, host, on);
+    sumSharedGpus(state, host, on);
     checkHost(state, host, on(host.id));
   }
   checkContainers(state, hosts);
@@ -114,7 +115,7 @@ function sumExecutions(state: State, on: SumsOn): void {
       const coming = session.waitingSince !== -1 || session.replicas.length > 0;
       assert(coming, `execution ${execution.id}: waits for a kernel that will not come`);
     }
-    if (execution.host === -1 || state.reserves) continue;
+    if (execution.host === -1 || state.reserves || execution.claim !== undefined) continue;
     let gpuMillis = 0;
     for (const part of partsOf(execution)) {
       gpuMillis += part.need.gpuMillis;
@@ -140,11 +141,27 @@ function sumProcesses(state: State, host: Host, on: SumsOn): void {
   claimDevices(on, host.id, host.heldDevices, -1);
   for (const proc of host.processes) {
     const { container, held, canPark, canRestart } = proc;
-    const place = `host ${host.id}: the process in container ${container}`;
+    const place = `host ${host.id}: the kernel in container ${container}`;
     assert(state.containers.get(container)?.host === host.id, `${place} is astray`);
     assert((held & ~host.heldDevices) === 0, `${place} holds what is not allocated`);
     const isFixed = isOnGpu(proc) && (proc.isBusy || !(canPark || canRestart));
     assert(!isFixed || (proc.devices & host.freeDevices) === 0, `${place} is on a free GPU`);
+  }
+}
+
+function sumSharedGpus(state: State, host: Host, on: SumsOn): void {
+  if (!state.sharesGpus) return;
+  const sharers = state.runs!.on(host.id).filter(({ claim }) => claim !== undefined);
+  for (const { claim, container } of host.processes) {
+    const runs = sharers.some((each) => each.container === container);
+    assert(runs || claim === undefined, `host ${host.id}: a claim has outlived its cell`);
+  }
+  for (const [gpu, { cells }] of host.gpus.entries()) {
+    const counted = sharers.filter(({ sharedDevice }) => sharedDevice === gpu).length;
+    assert(cells === counted, `host ${host.id}: count of the cells that share GPU ${gpu}`);
+    if (cells === 0) continue;
+    on(host.id).allocated.gpuMillis += 1000;
+    claimDevices(on, host.id, 1 << gpu, -1);
   }
 }
 

@@ -16,6 +16,7 @@ export const REASONS = {
   'kernel-busy': 'it waited for an earlier cell of the same notebook',
   'kernel-starting': 'it waited for its kernel to start',
   restarted: 'the host that ran it was lost, so it ran again from its start',
+  'out-of-memory': 'it ran out of memory on a shared GPU, and its user ran it again',
   'needed-gpus': 'it began without GPUs, and called CUDA',
   suspended: 'the policy stopped it for a while in favour of others',
   'rejected-queue-full': 'too many cells were waiting already',

@@ -1,6 +1,6 @@
 import { adoptExecution, adoptReturned, adoptSession } from './cells/adoption.ts';
 import { containerLost, deviceExcluded, deviceRestored, hostLost } from './cells/losses.ts';
-import { failed, released, replied, suspended, yielded } from './cells/outcomes.ts';
+import { exhausted, failed, released, replied, suspended, yielded } from './cells/outcomes.ts';
 import { setQuota } from './cells/quota.ts';
 import { cancel, submit } from './cells/submit.ts';
 import { hurry, parked, resumed, suspensionRefused } from './cells/suspension.ts';
@@ -41,6 +41,7 @@ import { PLACEMENTS } from './placements/index.ts';
 import type { Policy } from './policies/policy.ts';
 import { armPolicyTimer, runPolicyTimer } from './policy-timer.ts';
 import { settle } from './settle.ts';
+import { gpusMeasured, gpuVacated, observeKept } from './sharing/reports.ts';
 import { markHost } from './state/marks.ts';
 import { ZERO } from './state/resources.ts';
 import { newSession } from './state/session.ts';
@@ -128,7 +129,13 @@ const HANDLERS: Handlers = {
     if (known.stays !== stays) known.stays = stays;
   },
   'session-limited': (state, event) => setQuota(state, event),
-  'cards-kept': (state, { container, kept }) => noteKept(state, container, kept),
+  'cards-kept': (state, event) => {
+    noteKept(state, event.container, event.kept);
+    if (state.sharesGpus) observeKept(state, event);
+  },
+  'gpus-measured': (state, event) => gpusMeasured(state, event),
+  'gpu-vacated': (state, event) => gpuVacated(state, event),
+  'memory-exhausted': (state, event) => exhausted(state, event),
   'kernel-stored': (state, { session, on }) => {
     const known = state.sessions[session];
     if (known?.state !== 'open' || known.active !== -1 || !state.keepsKernels) return;
@@ -153,7 +160,7 @@ const HANDLERS: Handlers = {
     else if (timer === 'pin') markActive(state, state.sessions[key]!);
     else if (timer === 'retry') retryStart(state, key);
     else if (timer === 'turns') state.turnTimerArmed = false;
-    else if (timer === 'resume') markHost(state, key);
+    else if (timer === 'resume' || timer === 'sharing') markHost(state, key);
     else if (timer === 'host-retry') retryHost(state, state.hosts[key]!);
     else runPolicyTimer(state);
   },

@@ -7,6 +7,7 @@ import { fillPools } from './hosts/pool.ts';
 import { emptyHosts } from './kernels/drains.ts';
 import { placeReplicas } from './kernels/placing.ts';
 import { scale } from './kernels/scaling.ts';
+import { reviewSharedGpus } from './sharing/review.ts';
 import type { State } from './state/state.ts';
 
 /** Limit on the iterations of `settle`, to catch an endless loop. No real event comes near it. */
@@ -31,6 +32,8 @@ export function settle(state: State): void {
     startCells(state);
     // Suspend running cells for waiting cells that outrank them.
     if (state.isFairShare) makeWay(state);
+    // Charge the users of shared GPUs, and move idle notebooks away from long cells.
+    if (state.sharesGpus) reviewSharedGpus(state);
     // Prewarmed containers that were taken are replaced.
     fillPools(state);
     // Move replicas off draining hosts, and release the hosts that are empty.

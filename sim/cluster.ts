@@ -9,6 +9,7 @@ import type {
   StartContainer,
 } from '../core/effects.ts';
 import { TIMER_KINDS } from '../core/events.ts';
+import type { State } from '../core/state/state.ts';
 import type { Trace } from '../traces/native/trace.ts';
 import type { FaultPlan } from './chance/faults.ts';
 import { type Latencies, POOL } from './chance/latency.ts';
@@ -16,7 +17,9 @@ import { SessionTraits } from './chance/session-traits.ts';
 import { KIND, PRIORITY } from './event-kinds.ts';
 import { GpuCosts, workOf } from './gpu-costs.ts';
 import type { EventHeap } from './heap.ts';
-import { newRun, type Run } from './run.ts';
+import { newRun, progress, type Run } from './run.ts';
+import { SharedGpus } from './shared-gpus.ts';
+import { SharedRuns } from './shared-runs.ts';
 
 /**
  * The simulated hosts, containers and stores. Answers each effect with its outcome event after a
@@ -42,6 +45,8 @@ export class SimCluster {
   private readonly faults: FaultPlan;
   private readonly traits: SessionTraits;
   private readonly cards: GpuCosts;
+  /** undefined unless cells share GPUs */
+  readonly shared: SharedRuns | undefined;
   /**
    * by session: the work that its current cell did before being suspended, in ms at normal speed
    */
@@ -69,12 +74,13 @@ export class SimCluster {
   private readonly renews: boolean;
 
   constructor(
-    config: Config,
+    state: State,
     trace: Trace,
     heap: EventHeap,
     latencies: Latencies,
     faults: FaultPlan,
   ) {
+    const { config } = state;
     this.config = config;
     this.trace = trace;
     this.heap = heap;
@@ -82,6 +88,15 @@ export class SimCluster {
     this.faults = faults;
     this.traits = new SessionTraits(trace, latencies, config);
     this.cards = new GpuCosts(config, trace.sessions.count, latencies, this.traits);
+    this.shared = state.sharesGpus
+      ? new SharedRuns({
+          state,
+          heap,
+          gpus: new SharedGpus(state, trace.sessions.count, this.traits),
+          costs: this.cards,
+          scheduleEnd: (run) => this.scheduleEnd(run.execution, run),
+        })
+      : undefined;
     this.workDone = new Float64Array(trace.sessions.count);
     this.lastCell = new Int32Array(trace.sessions.count).fill(-1);
     this.lastExecutor = new Int32Array(trace.sessions.count).fill(-1);
@@ -136,7 +151,11 @@ export class SimCluster {
         this.push(savedAt, KIND.hibernated, effect.session);
         break;
       }
+      case 'vacate-gpu':
+        this.shared!.vacate(effect, now);
+        break;
       case 'abort':
+        this.shared?.stop(this.runs[effect.execution]!, now);
         this.runs[effect.execution]!.ticket = 0;
         this.workDone[this.runs[effect.execution]!.session] = 0;
         break;
@@ -242,7 +261,7 @@ export class SimCluster {
     const { session, cell, attempt, execution, ticket, host } = effect;
     let run = this.runs[execution];
     if (run === undefined) {
-      run = newRun();
+      run = newRun(execution);
       this.runs[execution] = run;
     }
     run.ticket = ticket;
@@ -271,8 +290,12 @@ export class SimCluster {
     run.startAt = now + run.stateReadMs + run.electionMs + run.deviceLoadMs;
     run.doneMs = 0;
     run.rate = effect.rate;
+    run.ownRate = effect.rate;
+    run.slowedMs = 0;
     run.rateSince = run.startAt;
-    this.scheduleEnd(execution, run);
+    run.sharedGpu = -1;
+    if (effect.cards?.claim === undefined) this.scheduleEnd(execution, run);
+    else this.shared!.awaitCode(run);
   }
 
   private chargeDevices(effect: Execute, run: Run, at: number): void {
@@ -352,6 +375,7 @@ export class SimCluster {
     this.lastCell[session] = cell;
     this.isUnsaved[session] = Number(run.writeState === 'none');
     run.keeps = run.staysOnGpus ? this.cards.released(run, now) : undefined;
+    this.shared?.released(run, now);
     if (this.renews) this.leftAt.set(run.container, now);
     run.commitMs = this.config.releaseAfter === 'commit' ? 0 : this.smallCommitMs(run);
     if (run.writeState === 'background' && this.config.replyAfter === 'write') {
@@ -367,17 +391,16 @@ export class SimCluster {
     // Ignore a stale run, or one whose code has ended: the rate affects only the speed of user
     // code.
     if (run.ticket !== ticket || now >= run.endAt) return;
-    if (now > run.rateSince) {
-      run.doneMs += (now - run.rateSince) * run.rate;
-      run.rateSince = now;
-    }
-    run.rate = rate;
-    this.scheduleEnd(execution, run);
+    progress(run, now);
+    run.rate = rate * (run.rate / run.ownRate);
+    run.ownRate = rate;
+    if (run.sharedGpu === -1 || run.releaseAt !== -1) this.scheduleEnd(execution, run);
   }
 
   private suspend(execution: number, ticket: number, now: number): void {
     const run = this.runs[execution]!;
     if (run.ticket !== ticket || now >= run.endAt) return; // the run is stale or ending
+    this.shared?.stop(run, now);
     if (now < run.startAt) {
       // The cell's code has not begun, so cut the times for reading state, choosing a replica and
       // loading the model to what has elapsed.
@@ -403,15 +426,16 @@ export class SimCluster {
    */
   private park({ execution, ticket, mostMb }: ParkExecution, now: number): void {
     const run = this.runs[execution]!;
-    const usedMb = this.cards.runningMb(run);
+    const usedMb = run.sharedGpu === -1 ? this.cards.runningMb(run) : this.shared!.usedMb(run);
     const kind = 'suspension-refused';
     let ms = 0;
-    if (now < run.startAt || now >= run.endAt) run.suspension = { kind, why: 'busy' };
+    if (now < run.startAt || now >= run.endAt || run.releaseAt === -1)
+      run.suspension = { kind, why: 'busy' };
     else if (!this.cards.canPark(run.session)) run.suspension = { kind, why: 'unparkable' };
     else if (usedMb > mostMb) run.suspension = { kind, why: 'large', usedMb };
     else {
-      run.doneMs += (now - run.rateSince) * run.rate;
-      run.rateSince = now;
+      progress(run, now);
+      this.shared?.stop(run, now);
       run.endAt = Number.POSITIVE_INFINITY;
       run.releaseAt = -1;
       run.suspension = { kind: 'execution-parked', usedMb };
@@ -423,10 +447,12 @@ export class SimCluster {
   private resume({ execution, ticket, rate, cards }: ResumeExecution, now: number): void {
     const run = this.runs[execution]!;
     run.rate = rate;
+    run.ownRate = rate;
     run.rateSince = now + this.cards.resumeMs(run, cards, now);
     run.suspension = { kind: 'execution-resumed', cards: cards && workOf(cards) };
     this.push(run.rateSince, KIND.suspension, execution, ticket);
-    this.scheduleEnd(execution, run);
+    if (cards?.claim === undefined) this.scheduleEnd(execution, run);
+    else this.shared!.awaitCode(run);
   }
 
   /** Forgets the downloaded data sets and network transfers of a host that is gone. */

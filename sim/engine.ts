@@ -5,7 +5,7 @@ import type { JobFacts } from '../core/job-facts.ts';
 import type { Policy } from '../core/policies/policy.ts';
 import { Core } from '../core/scheduler.ts';
 import { type CoreOptions, knowsUsers } from '../core/state/state.ts';
-import type { Trace } from '../traces/native/trace.ts';
+import { jobNames, type Trace } from '../traces/native/trace.ts';
 import { DEVICE_EXCLUDED_MS, FaultPlan } from './chance/faults.ts';
 import { Latencies } from './chance/latency.ts';
 import { SimCluster } from './cluster.ts';
@@ -55,6 +55,8 @@ export class Engine {
   private readonly randomFaults: boolean;
   /** whether the policy has a function that could read a job's model, user, priority or deadline */
   private readonly readsJobs: boolean;
+  /** set for a trace of batch jobs, which get whole GPUs as they do on a live site */
+  private readonly wholeGpus: true | undefined;
   /**
    * for each session: ids of its containers whose processes the policy ended while the kernel was
    * idle
@@ -78,9 +80,10 @@ export class Engine {
     this.core = Core.create(config, policy, { ...options, spreads: true });
     this.readsJobs =
       knowsUsers(this.core.state) || Boolean(policy.order ?? policy.rate ?? policy.place);
+    if (config.gpuSharing === 'managed' && jobNames(trace) !== undefined) this.wholeGpus = true;
     const latencies = new Latencies(config);
     this.faults = new FaultPlan(config);
-    this.cluster = new SimCluster(config, trace, this.heap, latencies, this.faults);
+    this.cluster = new SimCluster(this.core.state, trace, this.heap, latencies, this.faults);
     this.randomFaults =
       config.hostLossPerDay > 0 ||
       config.hostTypes.some(({ lossPerDay = 0 }) => lossPerDay > 0) ||
@@ -200,9 +203,28 @@ export class Engine {
       case KIND.hibernated:
         this.hibernate(a, at);
         break;
+      case KIND.codeStarted:
+      case KIND.observed:
+      case KIND.exhausted:
+      case KIND.vacated: {
+        const event = this.onSharedGpu(kind, a, b, at);
+        if (event !== undefined) this.dispatch(event);
+        break;
+      }
       default:
         this.handleRare(kind, a, b, at);
     }
+  }
+
+  private onSharedGpu(kind: number, a: number, b: number, at: number): Event | undefined {
+    const shared = this.cluster.shared!;
+    if (kind === KIND.vacated) return shared.vacated(a, b, at);
+    const run = this.cluster.runs[a]!;
+    if (run.ticket !== b) return undefined;
+    if (kind === KIND.observed) return shared.observed(run, at);
+    if (kind === KIND.exhausted) return shared.exhausted(run, at);
+    shared.codeStarted(run, at);
+    return undefined;
   }
 
   private cellArrives(session: number, cell: number, at: number): void {
@@ -221,6 +243,7 @@ export class Engine {
       need: shapes[cells.shape[index]!]!,
       expectedMs: cells.durationMs[index]!,
       job: this.readsJobs ? this.jobFacts(session, index) : undefined,
+      wholeGpus: this.wholeGpus,
     });
     this.workload.cellArrived(session, cell, at);
   }
@@ -261,6 +284,7 @@ export class Engine {
       stateCommitMs: run.writeMs,
       cards: run.cards,
       keeps: run.keeps,
+      slowedMs: Math.round(run.slowedMs),
     });
   }
 

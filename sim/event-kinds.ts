@@ -16,12 +16,16 @@ export const KIND = {
   cell: 13, // argument `a` is the session id, `b` the cell's number in the session
   hibernated: 14, // argument `a` is the session id
   suspension: 15, // argument `a` is the execution's slot, `b` the id (ticket) of its run
-  fault: 16, // argument `a` is an index into `FaultPlan.scheduled`
+  codeStarted: 16, // on a shared GPU; the arguments are those of `released`
+  observed: 17, // a host measures a running cell's memory; the arguments are those of `released`
+  exhausted: 18, // a user repeats a cell that ran out of memory; the same arguments
+  vacated: 19, // argument `a` is the session id, `b` the container id
+  fault: 20, // argument `a` is an index into `FaultPlan.scheduled`
   // Random faults and their recoveries must come last: the engine tests `kind > KIND.fault`.
-  hostLoss: 17, // argument `a` is the host id
-  deviceFault: 18, // argument `a` is the host id, `b` the host's count of earlier GPU faults
-  deviceBack: 19, // argument `a` is the host id, `b` the id of the GPU that recovers
-  crash: 20, // argument `a` is the session id, `b` the session's count of earlier crashes
+  hostLoss: 21, // argument `a` is the host id
+  deviceFault: 22, // argument `a` is the host id, `b` the host's count of earlier GPU faults
+  deviceBack: 23, // argument `a` is the host id, `b` the id of the GPU that recovers
+  crash: 24, // argument `a` is the session id, `b` the session's count of earlier crashes
 } as const;
 
 /**

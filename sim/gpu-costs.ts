@@ -3,14 +3,14 @@ import type { Execute, GpuPlan } from '../core/effects.ts';
 import type { GpuWork, ProcessFacts } from '../core/gpus/kept.ts';
 import type { Latencies } from './chance/latency.ts';
 import type { SessionTraits } from './chance/session-traits.ts';
+import { HostDisk } from './host-disk.ts';
 import type { Run } from './run.ts';
 
 const BYTES_PER_MB = 1e6;
 
 /**
- * Models the time to park, restore, restart and save processes that keep GPU memory. The scheduler
- * has already decided which processes give up their GPUs. Assumes that every GPU cell changes its
- * whole model.
+ * Puts a price on the steps of `planHandover`, and on saving. Assumes that every GPU cell changes
+ * its whole model.
  */
 export class GpuCosts {
   readonly #config: Config;
@@ -35,6 +35,11 @@ export class GpuCosts {
    * fraction `saveShare` of the run time of the session's cells since the last save.
    */
   readonly #creditMs: Float64Array;
+  /** by session: when its process has finished parking or restarting */
+  readonly #settledAt: Float64Array;
+  readonly #diskOfHost: HostDisk[] = [];
+  /** by session: the disk that takes its saves; undefined if saves do not slow each other */
+  readonly #disk: (HostDisk | undefined)[];
 
   constructor(config: Config, sessions: number, latencies: Latencies, traits: SessionTraits) {
     this.#config = config;
@@ -45,6 +50,8 @@ export class GpuCosts {
     this.#writingAt = new Float64Array(sessions).fill(Number.NEGATIVE_INFINITY);
     this.#idleAt = new Float64Array(sessions);
     this.#creditMs = new Float64Array(sessions);
+    this.#settledAt = new Float64Array(sessions);
+    this.#disk = new Array(sessions).fill(undefined);
   }
 
   /**
@@ -55,6 +62,9 @@ export class GpuCosts {
     const isCurrent = this.#container[session] === container;
     let ms = this.#clearMs(session, plan, now);
     const { start } = plan;
+    const isInPlace = isCurrent && (start === 'kept' || start === 'restored');
+    // The cell comes before a save that was put off.
+    if (isInPlace && this.#isPutOff(session)) this.#disk[session]?.cancel(session, now);
     if (start === 'kept' && isCurrent) return Math.round(ms);
     if (start === 'restored') ms += config.unparkMs + this.#modelMb(session) / config.unparkGbPerS;
     if (start === 'restored' && isCurrent) return Math.round(ms);
@@ -68,18 +78,41 @@ export class GpuCosts {
   }
 
   /** Time until the other processes have freed the GPUs. They do so in parallel. */
-  #clearMs(session: number, { steps }: GpuPlan, now: number): number {
-    let ms = 0;
+  #clearMs(session: number, { steps, claim }: GpuPlan, now: number): number {
+    let clearMs = claim === undefined ? 0 : Math.max(0, this.#settledAt[session]! - now);
+    let copyMs = 0;
     for (const { kind, of } of steps) {
-      if (kind === 'park') ms = Math.max(ms, this.#parkMs(of, now));
-      if (kind === 'end' && of !== session)
-        ms = Math.max(ms, this.untilSavedMs(of, now) + this.#config.processEndMs);
+      if (of === session) continue;
+      if (kind === 'copy')
+        copyMs = this.#isPutOff(of) && now < this.#idleAt[of]! ? this.#copyMs(of) : 0;
+      else if (kind === 'save') this.#startSave(of, now);
+      else {
+        const ms = kind === 'park' ? copyMs + this.#parkMs(of) : this.#endMs(of, now);
+        this.#settledAt[of] = now + ms + (kind === 'end' ? this.#config.rebuildMs : 0);
+        clearMs = Math.max(clearMs, ms);
+      }
     }
-    return ms;
+    return clearMs;
+  }
+
+  /** Time until an idle process is saved and verified, so that it may end by choice. */
+  untilVerifiedMs(session: number, now: number): number {
+    const { rebuildMs, stateLoadMbPerS } = this.#config;
+    const verifyMs = rebuildMs + (1000 * this.#modelMb(session)) / stateLoadMbPerS;
+    return Math.round(this.untilSavedMs(session, now) + verifyMs);
+  }
+
+  /** Records that the session's saved process begins to restart. */
+  restarted(session: number, now: number): void {
+    this.#settledAt[session] = now + this.#config.processEndMs + this.#config.rebuildMs;
   }
 
   canPark(session: number): boolean {
     return this.#config.parking && this.#latencies.canPark(session);
+  }
+
+  canRestart(session: number): boolean {
+    return !this.#latencies.isPinned(session);
   }
 
   /** GPU memory that a running cell uses: the size of its model, excluding CUDA contexts. */
@@ -97,30 +130,40 @@ export class GpuCosts {
     return Math.round(clearMs + unparkMs + this.runningMb(run) / unparkGbPerS);
   }
 
-  /**
-   * Time to move the GPU state of the session's idle process to host memory. Unsaved variables are
-   * copied off the GPU first; writing them to storage adds no time here.
-   */
-  #parkMs(session: number, now: number): number {
-    const isUnsaved = this.#writingAt[session] === Number.POSITIVE_INFINITY;
-    if (isUnsaved) this.untilSavedMs(session, now);
-    const copyMs = isUnsaved && now < this.#idleAt[session]! ? this.#copyMs(session) : 0;
-    return copyMs + this.#config.parkMs + this.#modelMb(session) / this.#config.parkGbPerS;
+  #parkMs(session: number): number {
+    return this.#config.parkMs + this.#modelMb(session) / this.#config.parkGbPerS;
   }
 
-  /** Time until the session's state is saved. Starts the save if it was deferred. */
+  #endMs(session: number, now: number): number {
+    return this.untilSavedMs(session, now) + this.#config.processEndMs;
+  }
+
+  #isPutOff(session: number): boolean {
+    return this.#writingAt[session] === Number.POSITIVE_INFINITY;
+  }
+
+  #startSave(session: number, now: number): void {
+    if (!this.#isPutOff(session)) return;
+    const idleAt = this.#idleAt[session]!;
+    this.#writingAt[session] = Math.min(now, idleAt) + this.#copyMs(session);
+    this.#creditMs[session] = 0;
+    if (now < idleAt)
+      this.#disk[session]?.write(session, this.#writingAt[session]!, this.#writeMs(session));
+  }
+
+  /** Time until the session's state is saved. Starts the save if it was put off. */
   untilSavedMs(session: number, now: number): number {
-    if (this.#writingAt[session] === Number.POSITIVE_INFINITY) {
-      this.#writingAt[session] = Math.min(now, this.#idleAt[session]!) + this.#copyMs(session);
-      this.#creditMs[session] = 0;
-    }
-    return Math.max(0, this.#writingAt[session]! + this.#writeMs(session) - now);
+    this.#startSave(session, now);
+    const doneAt =
+      this.#disk[session]?.doneAt(session) ?? this.#writingAt[session]! + this.#writeMs(session);
+    return Math.max(0, doneAt - now);
   }
 
   /**
    * Time to copy the model off the GPU after a cell, in order to save it; 0 if saving is put off.
    */
   unloadMs({ session, cell, workMs }: Run): number {
+    if (this.#config.gpuSharing === 'plain') return 0;
     const copyMs = this.#latencies.deviceUnloadMs(this.#traits.modelMb(session, cell));
     return this.#savesAfter(session, cell, workMs, copyMs) ? copyMs : 0;
   }
@@ -135,19 +178,30 @@ export class GpuCosts {
    * Records the end of a run on GPUs. Returns how much GPU memory the process keeps, and whether it
    * can be parked or restarted.
    */
-  released({ session, cell, container, workMs }: Run, now: number): ProcessFacts {
-    this.#cell[session] = cell;
-    this.#container[session] = container;
-    const saves = this.#savesAfter(session, cell, workMs, this.#copyMs(session));
-    const { saveShare, saveIdleMs } = this.#config;
-    this.#idleAt[session] = now + saveIdleMs;
-    this.#creditMs[session] = saves ? 0 : this.#creditMs[session]! + saveShare * workMs;
-    this.#writingAt[session] = saves ? now : Number.POSITIVE_INFINITY;
+  released(run: Run, now: number): ProcessFacts {
+    const { session } = run;
+    this.#cell[session] = run.cell;
+    this.#container[session] = run.container;
+    if (this.#config.gpuSharing !== 'plain') this.#planSave(run, now);
     return {
       usedMb: this.#modelMb(session),
       canPark: this.canPark(session),
-      canRestart: !this.#latencies.isPinned(session),
+      canRestart: this.canRestart(session),
     };
+  }
+
+  #planSave({ session, cell, host, workMs }: Run, now: number): void {
+    const copyMs = this.#copyMs(session);
+    const saves = this.#savesAfter(session, cell, workMs, copyMs);
+    const { saveShare, saveIdleMs, schedulerRevision } = this.#config;
+    this.#idleAt[session] = now + saveIdleMs;
+    this.#creditMs[session] = saves ? 0 : this.#creditMs[session]! + saveShare * workMs;
+    this.#writingAt[session] = saves ? now : Number.POSITIVE_INFINITY;
+    if (schedulerRevision < 3) return;
+    const disk = (this.#diskOfHost[host] ??= new HostDisk());
+    disk.advance(now);
+    disk.write(session, saves ? now : now + saveIdleMs + copyMs, this.#writeMs(session));
+    this.#disk[session] = disk;
   }
 
   #modelMb(session: number): number {

@@ -8,6 +8,8 @@ type Outcome<E> = E extends unknown ? Omit<E, 'at' | 'execution' | 'ticket'> : n
  * the same execution slot.
  */
 export interface Run {
+  /** the cell's slot in the scheduler's execution table */
+  readonly execution: number;
   /** the scheduler's id for this run; 0 once the run is aborted */
   ticket: number;
   session: number;
@@ -32,6 +34,12 @@ export interface Run {
   /** the part of `workMs` that was done by `rateSince`, the time of the latest change of speed */
   doneMs: number;
   rate: number;
+  /** the speed that the cell would have without neighbours on its GPU */
+  ownRate: number;
+  /** the GPU that the cell shares; -1 if it shares none */
+  sharedGpu: number;
+  /** the run time that neighbours had added by `rateSince` */
+  slowedMs: number;
   rateSince: number;
   /** when the cell's code stops running; Infinity while the cell is paused in its process */
   endAt: number;
@@ -49,8 +57,9 @@ export interface Run {
   suspension: Outcome<ExecutionParked | SuspensionRefused | ExecutionResumed> | undefined;
 }
 
-export function newRun(): Run {
+export function newRun(execution: number): Run {
   return {
+    execution,
     ticket: 0,
     session: -1,
     cell: -1,
@@ -70,6 +79,9 @@ export function newRun(): Run {
     workMs: 0,
     doneMs: 0,
     rate: 1,
+    ownRate: 1,
+    sharedGpu: -1,
+    slowedMs: 0,
     rateSince: 0,
     endAt: 0,
     deviceUnloadMs: 0,
@@ -79,4 +91,13 @@ export function newRun(): Run {
     replyMs: 0,
     suspension: undefined,
   };
+}
+
+/** Counts the work that the run has done at its present speed until `now`. */
+export function progress(run: Run, now: number): void {
+  const ms = now - run.rateSince;
+  if (ms <= 0) return;
+  run.doneMs += ms * run.rate;
+  run.slowedMs += ms * (1 - run.rate / run.ownRate);
+  run.rateSince = now;
 }

@@ -30,7 +30,7 @@ export const SCENARIOS = {
   /** the options' defaults: hosts boot in 15 s, and models are small */
   paper: {},
   cloud: { hostStartMeanMs: 300_000, hostStartSdMs: 30_000, ...assumedModelsOf(5) },
-  lab: { fixed: true, ...assumedModelsOf(5) },
+  lab: { fixed: true, gpuSizeMb: 24_000, ...assumedModelsOf(5) },
 } as const satisfies Record<string, PartialConfig>;
 
 export type ScenarioName = keyof typeof SCENARIOS;

@@ -176,6 +176,13 @@ function checkRunnable(policy: Policy, config: Config, trace: Trace): void {
       `hostTypes: "${unclear.name}" needs idleWatts, and busyWatts of at least as much`,
       'Give both for every type, or for none.',
     );
+  const uneven = types.find(({ gpus, gpuSizesMb }) => gpuSizesMb && gpuSizesMb.length !== gpus);
+  if (uneven)
+    throw new NbosError(
+      'config-bad-value',
+      `hostTypes: "${uneven.name}" has ${uneven.gpus} GPUs, but gpuSizesMb lists ${uneven.gpuSizesMb!.length}`,
+      'Give one size for each GPU.',
+    );
   if (new Set(types.map((type) => type.name)).size !== types.length) {
     throw new NbosError(
       'config-bad-value',

@@ -1,3 +1,4 @@
+import { hostTypesOf } from '../core/config/config.ts';
 import type { Config, HostType, PartialConfig, ScheduledFault } from '../core/config/options.ts';
 import { hash4 } from '../core/hash.ts';
 import { PLACEMENTS } from '../core/placements/index.ts';
@@ -51,7 +52,7 @@ export function randomRun(seed: number): RandomRun {
   const dice = new Dice(seed);
   // Reservation with the drawn options of reclamation covers culling-saved.
   const drawn = Object.values(POLICIES).filter(
-    (each) => each !== fair && each.name !== 'culling-saved',
+    (each) => each !== fair && each.name !== 'culling-saved' && !each.defaults.gpuSharing,
   );
   const policy = dice.of([...drawn, RESTLESS]);
   const replicas = policy.replicated ? dice.of([1, 3, 3, 5]) : 1;
@@ -138,6 +139,29 @@ export function randomFairShareRun(seed: number): RandomRun {
     }
   }
   return { trace: builder.build({ name: 'random', source: 'drawn from a seed' }), policy, config };
+}
+
+/** As `randomFairShareRun`, on shared GPUs of unequal sizes, with models from tiny to too large. */
+export function randomSharingRun(seed: number): RandomRun {
+  const { trace, policy, config } = randomFairShareRun(seed);
+  const dice = new Dice(seed ^ 0x5ade);
+  const gpuSizesMb = Array.from({ length: config.gpusPerHost }, () =>
+    dice.of([8_000, 24_000, 24_000]),
+  );
+  const gpuMemoryMb = trace.sessions.ids.map(() => dice.of([100, 3_000, 7_000, 14_000, 30_000]));
+  const isPlain = dice.chance(15);
+  return {
+    trace: { ...trace, sessions: { ...trace.sessions, gpuMemoryMb } },
+    policy,
+    config: {
+      ...config,
+      gpuSharing: isPlain ? 'plain' : 'managed',
+      queueOrder: isPlain || dice.chance(15) ? 'fifo' : 'fair',
+      hostTypes: [{ ...hostTypesOf(config)[0]!, gpuSizesMb }],
+      growthCells: dice.of([1, 3]),
+      peakShare: dice.of([0, 0.3, 2]),
+    },
+  };
 }
 
 /** As `randomRun`, under a policy that spreads jobs, with many that need several hosts. */

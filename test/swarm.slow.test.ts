@@ -16,6 +16,7 @@ import {
   randomGangRun,
   randomGpuRun,
   randomRun,
+  randomSharingRun,
 } from './random-run.ts';
 import { FIRST_SEED, seedCount } from './seeds.ts';
 import { markBackground } from './sim/fair-share-kit.ts';
@@ -79,11 +80,11 @@ function runWithFairShare({ trace, policy, config }: RandomRun): void {
       if (effect.kind !== 'reply' || effect.status !== 'completed') continue;
       const durationMs =
         trace.cells.durationMs[trace.sessions.firstCell[effect.session]! + effect.cell];
-      assert.is(
-        effect.execution.steps[STEP.run],
-        durationMs,
-        `session ${effect.session}: run time`,
-      );
+      const { steps, slowedMs } = effect.execution;
+      // The end of a slowed run and its slowdown are rounded separately.
+      const roundingMs = config.gpuSharing === 'none' ? 0 : 1;
+      const errorMs = Math.abs(steps[STEP.run]! - slowedMs - durationMs!);
+      assert.ok(errorMs <= roundingMs, `session ${effect.session}: run time is off by ${errorMs}`);
       suspensions += effect.execution.suspensions;
     }
   };
@@ -101,7 +102,7 @@ function runWithFairShare({ trace, policy, config }: RandomRun): void {
     checkBounded(engine, config);
     const prompting = state.executions.slots.findLast(isUnderWay);
     if (prompting !== undefined && !state.inBatch && dice.chance(10)) {
-      const on = prompting.turn!.prompt !== 'open';
+      const on = prompting.turn?.prompt !== 'open';
       engine.dispatch({ kind: 'cell-prompted', at: state.now, session: prompting.session, on });
       if (state.inBatch) engine.dispatch({ kind: 'batch-ended', at: state.now });
     }
@@ -126,6 +127,7 @@ function checkDrained(state: State): void {
   for (const execution of state.executions.slots) assert.is(execution.state, 'done');
   assert.is(totals.running, 0);
   assert.is(totals.standbyReplicas, 0);
+  assert.is(state.reservedGpus, 0, 'a GPU is reserved for nobody');
   assert.is(state.reservations, 0, 'a host is reserved for nobody');
   for (const key of ['allocated', 'bound', 'subscribed', 'demanded'] as const) {
     assert.is(totals[`${key}GpuMillis`], 0, `${key} GPUs are left`);
@@ -145,6 +147,7 @@ for (const [kind, draw, play, count] of [
   ['runs with jobs over several hosts', randomGangRun, run, seedCount(200)],
   ['runs with pinned kernels on crowded cards', randomGpuRun, runWithAgents, seedCount(200)],
   ['runs in which users take turns', randomFairShareRun, runWithFairShare, seedCount(200)],
+  ['runs on shared GPUs', randomSharingRun, runWithFairShare, seedCount(200)],
 ] as const)
   test(`${count} random ${kind} from seed ${FIRST_SEED}`, () => {
     const failures: string[] = [];

@@ -10,10 +10,12 @@ import {
   stopAwaitingHosts,
 } from '../kernels/kernel.ts';
 import { armReclamation } from '../kernels/reclamation.ts';
+import { claimOf } from '../sharing/need.ts';
 import { newContainer } from '../state/container.ts';
 import { allocateExecution, type Execution, STEP } from '../state/execution.ts';
-import { devicesAreFree, devicesServe, type Host } from '../state/host.ts';
-import { allocate, holdDevices } from '../state/ledger.ts';
+import { devicesIn } from '../state/gpu.ts';
+import { canShare, devicesAreFree, devicesServe, type Host } from '../state/host.ts';
+import { allocate, allocateShared, holdDevices } from '../state/ledger.ts';
 import { markHost, markKernel } from '../state/marks.ts';
 import { fitsIn, ZERO } from '../state/resources.ts';
 import { newSession, type Session } from '../state/session.ts';
@@ -134,7 +136,11 @@ export function adoptExecution(state: State, event: ExecutionAdopted): void {
   }
   const isSuspended = event.isSuspended === true;
   requireThat(!isSuspended || (allocates && ownsKernel), 'this policy cannot resume a cell');
-  if (allocates && !isSuspended) {
+  const mayShare = state.sharesGpus && event.isShared === true;
+  const sharedGpu = mayShare ? devicesIn(event.devices)[0] : undefined;
+  if (sharedGpu !== undefined && !isSuspended) {
+    requireThat(canShare(host!, sharedGpu), `host ${host!.id}: an adopted cell's device is taken`);
+  } else if (allocates && !isSuspended) {
     const has = !state.config.deviceIds || devicesAreFree(host!, need.gpuMillis, event.devices);
     requireThat(has, `host ${host!.id}: an adopted cell's device is taken`);
     const fits =
@@ -148,6 +154,7 @@ export function adoptExecution(state: State, event: ExecutionAdopted): void {
   execution.gpuType = session!.gpuType;
   execution.submittedAt = event.submittedAt;
   execution.expectedMs = -1;
+  execution.mayShare = mayShare;
   execution.attempt = event.attempt;
   // How the cell spent its time under the previous scheduler is unknown, so report all of that time
   // as the step `gateway`.
@@ -163,7 +170,10 @@ export function adoptExecution(state: State, event: ExecutionAdopted): void {
     adoptSuspended(state, execution, event, container);
     return;
   }
-  if (allocates) allocate(state, execution, host!, event.devices);
+  if (sharedGpu !== undefined) {
+    const claim = claimOf(state, execution, host!.gpus[sharedGpu]!.memoryMb);
+    allocateShared(state, execution, host!, sharedGpu, claim);
+  } else if (allocates) allocate(state, execution, host!, event.devices);
   else execution.host = host!.id;
   if (!ownsKernel) adoptContainer(state, container, host!, execution);
   beginRun(state, session!, execution, event.replica, state.containers.get(container)!);

@@ -2,7 +2,7 @@ import { closeSession } from '../kernels/kernel.ts';
 import { armReclamation } from '../kernels/reclamation.ts';
 import type { Reason } from '../reasons.ts';
 import { type Execution, enterStep, freeExecution, STEP } from '../state/execution.ts';
-import { markCell } from '../state/marks.ts';
+import { markCell, markSharedGpus } from '../state/marks.ts';
 import type { Session } from '../state/session.ts';
 import { fact, type State } from '../state/state.ts';
 
@@ -24,6 +24,7 @@ const REASON_WEIGHT: readonly Reason[] = [
   'scaled-out',
   'needed-gpus',
   'suspended',
+  'out-of-memory',
   'restarted',
 ];
 
@@ -66,6 +67,8 @@ function activateNext(state: State, session: Session): void {
     closeSession(state, session);
   } else {
     armReclamation(state, session);
+    const host = session.replicas[session.lastReplica]?.host ?? -1;
+    if (state.sharesGpus && host !== -1) markSharedGpus(state, host);
   }
 }
 

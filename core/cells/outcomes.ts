@@ -5,9 +5,12 @@ import type {
   ExecutionReplied,
   ExecutionSuspended,
   ExecutionYielded,
+  MemoryExhausted,
 } from '../events.ts';
 import { noteProcess, restartLastExecutor } from '../gpus/keeping.ts';
 import { stopContainer, stopOtherParts } from '../hosts/containers.ts';
+import { gpuUseOf, noteEnd, noteExhausted } from '../sharing/need.ts';
+import { reactToError } from '../sharing/plain.ts';
 import { type Execution, STEP } from '../state/execution.ts';
 import { devicesOf } from '../state/host.ts';
 import { markCell } from '../state/marks.ts';
@@ -59,6 +62,7 @@ export function released(state: State, event: ExecutionReleased): void {
     execution.steps[STEP.run]! -= stoodMs;
     execution.steps[STEP.suspended]! += stoodMs;
   }
+  execution.slowedMs = event.slowedMs ?? 0;
   execution.steps[STEP.device_unload]! += event.deviceUnloadMs;
   execution.steps[STEP.state_commit]! += event.stateCommitMs;
   const next = event.successor === undefined ? undefined : equalNext(state, execution);
@@ -66,6 +70,10 @@ export function released(state: State, event: ExecutionReleased): void {
   const host = endRun(state, session, execution);
   countGpuWork(state, execution, event);
   if (event.keeps !== undefined) noteProcess(state, host, execution.container, event.keeps);
+  if (state.sharesGpus && execution.need.gpuMillis > 0) {
+    if (event.keeps?.peakMb !== undefined) gpuUseOf(session).peakMb = event.keeps.peakMb;
+    noteEnd(session, event.runMs);
+  }
   if (execution.replica !== session.lastReplica) restartLastExecutor(state, session);
   execution.state = 'replying';
   session.lastReplica = execution.replica;
@@ -113,6 +121,21 @@ export function failed(state: State, event: ExecutionFailed): void {
   }
   execution.reason = 'aborted-executor-lost';
   answer(state, execution, 'aborted');
+}
+
+/** Handles a cell that ran out of memory on a shared GPU. */
+export function exhausted(state: State, { session: id, repeat }: MemoryExhausted): void {
+  const session = state.sessions[id];
+  if (session === undefined) return;
+  state.totals.oomErrors++;
+  noteExhausted(session);
+  const execution = repeat && current(state, repeat.execution, repeat.ticket);
+  if (!execution) return;
+  const isPlain = state.config.gpuSharing === 'plain';
+  loseRun(state, execution);
+  if (isPlain) reactToError(state, execution, repeat.neededMb);
+  noteReason(execution, 'out-of-memory');
+  retry(state, execution, !isPlain);
 }
 
 /**

@@ -1,14 +1,17 @@
 import { askPlace, askTarget } from '../asking/choices.ts';
-import { chooseGpus } from '../gpus/keeping.ts';
+import { chooseGpus, sharesGpu } from '../gpus/keeping.ts';
 import { awaitsOwnGpu, homeOf } from '../gpus/own-gpu.ts';
 import { admitsExecution, admitsMigration, chooseHost, isBarredFrom } from '../hosts/admission.ts';
 import { placeContainer, startContainer } from '../hosts/containers.ts';
 import { obtainContainer } from '../hosts/pool.ts';
 import { mostClaimed } from '../hosts/subscription.ts';
 import { startMove } from '../kernels/moves.ts';
+import { noteStart } from '../sharing/need.ts';
+import { type Place, placesOfCell } from '../sharing/places.ts';
+import { readyOffer, wantsOtherHost } from '../sharing/start.ts';
 import { type Execution, enterStep, STEP } from '../state/execution.ts';
 import type { Host } from '../state/host.ts';
-import { allocate, bind } from '../state/ledger.ts';
+import { allocate, allocateShared, bind } from '../state/ledger.ts';
 import { fitsIn } from '../state/resources.ts';
 import { avoidsHosts, isUsable, type Session } from '../state/session.ts';
 import { fact, type State } from '../state/state.ts';
@@ -42,6 +45,42 @@ export function serve(
     beginRun(state, session, execution, 0, state.containers.get(replica.container)!);
     return 'served';
   }
+  const places = sharesGpu(state, execution) ? placesOfCell(state, execution) : [];
+  const served =
+    places.length > 0
+      ? serveShared(state, session, execution, places)
+      : serveWhole(state, session, execution, only, group);
+  // A cell of the same size may still fit on a shared GPU.
+  const mayOthersFit = state.sharesGpus && execution.need.gpuMillis <= 1000;
+  return served === 'blocked-class' && mayOthersFit ? 'blocked-self' : served;
+}
+
+/** Starts the cell on a shared GPU, or moves its kernel to a host that has an idle GPU. */
+function serveShared(
+  state: State,
+  session: Session,
+  execution: Execution,
+  places: readonly Place[],
+): Served {
+  const offer = readyOffer(state, execution, places);
+  const migrates = wantsOtherHost(state, execution, places, offer);
+  if (migrates && migrate(state, session, execution, null, null) === 'served') return 'served';
+  if (offer === undefined) return 'blocked-self';
+  const { host, gpu, replica, proc } = offer.place;
+  allocateShared(state, execution, host, gpu, offer.claim);
+  if (offer.isOverflow) host.overflowedAt = state.now;
+  noteStart(session);
+  beginRun(state, session, execution, replica, state.containers.get(proc.container)!);
+  return 'served';
+}
+
+function serveWhole(
+  state: State,
+  session: Session,
+  execution: Execution,
+  only: Host | null,
+  group: WaitClass | null,
+): Served {
   const home = homeOf(state, session, execution);
   if (home !== undefined) {
     const replica = session.replicas[session.lastReplica]!;

@@ -1,11 +1,11 @@
-import { chooseAgain, holdGpus } from '../gpus/keeping.ts';
+import { chooseAgain, holdGpus, sharesGpu } from '../gpus/keeping.ts';
 import { couldEverFit } from '../hosts/admission.ts';
 import { fewestHostsOf } from '../hosts/spread.ts';
 import { isFailing, openKernel, waitStep } from '../kernels/kernel.ts';
 import { type Execution, enterStep } from '../state/execution.ts';
 import type { Host } from '../state/host.ts';
 import { release } from '../state/ledger.ts';
-import { markCell, markKernel, takeMarks } from '../state/marks.ts';
+import { markCell, markKernel, markSharedGpus, takeMarks } from '../state/marks.ts';
 import { mustStay } from '../state/must-stay.ts';
 import { fitsIn } from '../state/resources.ts';
 import { isUsable, type Session } from '../state/session.ts';
@@ -36,6 +36,7 @@ export function startCells(state: State): void {
   const { hosts, cells } = marks;
   for (let at = 0; state.keepsGpus && at < hosts.length; at++) {
     holdGpus(state, state.hosts[hosts[at]!]!);
+    if (state.sharesGpus) markSharedGpus(state, hosts[at]!);
     if (!state.isFairShare) endVainReservation(state, state.hosts[hosts[at]!]!);
   }
   const hasRoom = state.queue.size > 0 && (hosts.length > 0 || marks.moves);
@@ -106,9 +107,13 @@ function runWhenReady(state: State, session: Session, execution: Execution): voi
     // back the GPUs and retry the cell.
     release(state, execution);
     retry(state, execution);
-  } else if (chooseAgain(state, state.hosts[execution.host]!, execution)) {
+  } else if (
+    !sharesGpu(state, execution) &&
+    chooseAgain(state, state.hosts[execution.host]!, execution)
+  ) {
     beginRun(state, session, execution, execution.replica, container);
   } else {
+    // The GPUs that were set aside during the migration are occupied, or the cell will share one.
     release(state, execution);
     holdGpus(state, state.hosts[container.host]!);
     execution.container = -1;
@@ -197,6 +202,7 @@ function serveQueue(state: State, host: Host | null, before: Execution | null): 
 function mayServe(state: State, { need, isGang }: WaitClass, host: Host | null): boolean {
   const { provisionedGpuMillis, allocatedGpuMillis } = state.totals;
   if (isGang) return need.gpuMillis <= provisionedGpuMillis - allocatedGpuMillis;
+  if (state.sharesGpus && need.gpuMillis <= 1000) return true;
   return host === null ? state.index.mayFit(need) : fitsIn(need, host.idle);
 }
 

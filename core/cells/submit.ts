@@ -32,6 +32,7 @@ export function submit(state: State, event: CellSubmitted): void {
   execution.expectedMs = event.expectedMs;
   execution.moves = event.moves === true;
   execution.job = event.job;
+  execution.mayShare = state.sharesGpus && !event.wholeGpus && !event.isJob && !execution.moves;
   if (state.isFairShare) execution.turn = newTurn(event.background === true, event.isJob);
   execution.steps[STEP.gateway] = event.at - event.submittedAt;
   execution.step = STEP.queue;

@@ -1,9 +1,11 @@
 import type { ExecutionParked, ExecutionResumed, SuspensionRefused } from '../events.ts';
-import { parkSuspended, takeGpus } from '../gpus/keeping.ts';
+import { parkSuspended, sharesGpu, takeGpus } from '../gpus/keeping.ts';
+import { placesOfCell } from '../sharing/places.ts';
+import { readyOffer } from '../sharing/start.ts';
 import { type Execution, isLeasedLate } from '../state/execution.ts';
 import { hasCuda, processIn } from '../state/gpu.ts';
 import { devicesAreFree, devicesOf, type Host } from '../state/host.ts';
-import { allocate, holdDevices, release } from '../state/ledger.ts';
+import { allocate, allocateShared, holdDevices, release } from '../state/ledger.ts';
 import { markHost } from '../state/marks.ts';
 import { fitsIn } from '../state/resources.ts';
 import { earlyOf, newTurn, shareToChange, URGENCY, userOf } from '../state/share.ts';
@@ -39,7 +41,9 @@ export function beginTurn(state: State, execution: Execution): void {
   if (turn === undefined) return;
   const { now, config } = state;
   const share = shareToChange(state, userOf(state.sessions[execution.session]!));
-  turn.charged = need.gpuMillis * (turn.isBackground ? config.backgroundCharge : 1);
+  // `chargeSharers` charges the cells that share a GPU.
+  const wholeMillis = execution.claim === undefined ? need.gpuMillis : 0;
+  turn.charged = wholeMillis * (turn.isBackground ? config.backgroundCharge : 1);
   share.charged += turn.charged;
   turn.runsSince = now;
   state.contenders?.notRunning.delete(execution);
@@ -101,7 +105,7 @@ export function suspensionRefused(state: State, event: SuspensionRefused): void 
   turn.stoppedAt = -1;
   turn.usedMb = event.usedMb ?? turn.usedMb;
   turn.refusedUntil = state.now + (event.why === 'unparkable' ? REFUSED_MS : ASK_AGAIN_MS);
-  if (event.why !== 'unparkable' || !turn.isBackground) return;
+  if (event.why !== 'unparkable' || !turn.isBackground || execution.claim !== undefined) return;
   // A background cell that cannot be suspended is charged in full, like an ordinary cell.
   const share = shareToChange(state, userOf(state.sessions[execution.session]!));
   share.charged += execution.need.gpuMillis - turn.charged;
@@ -193,24 +197,12 @@ export function gpusToResume(state: State, { turn, ranOn, container }: Execution
 
 /** Gives a suspended cell its GPUs back if they are free, also on a host that is being drained. */
 export function resume(state: State, execution: Execution): Served {
-  const { need, slot, ticket, session, cell, container, id } = execution;
+  const { need, slot, ticket, session, cell } = execution;
   const turn = execution.turn!;
   const host = state.hosts[execution.ranOn]!;
   if (state.now < turn.refusedUntil || execution.isOverQuota) return 'blocked-self';
-  if (host.isSuspect || (host.reservedFor !== -1 && host.reservedFor !== id)) return 'blocked-self';
-  const proc = processIn(host, container);
-  if (proc !== undefined && proc.held !== 0) {
-    // GPUs are still booked for the paused process, because a heartbeat reported it on them. Free
-    // them, so that they can be allocated to the cell below.
-    holdDevices(state, host, host.heldDevices & ~proc.held);
-    markHost(state, host.id);
-  }
-  const lacks =
-    !fitsIn(need, host.idle) ||
-    !devicesAreFree(host, need.gpuMillis, turn.devices) ||
-    (gpusToResume(state, execution) & ~turn.devices & ~host.freeDevices) !== 0;
-  if (lacks) return 'blocked-self';
-  allocate(state, execution, host, turn.devices);
+  const regain = sharesGpu(state, execution) ? regainShare : regainWhole;
+  if (host.isSuspect || !regain(state, execution, host)) return 'blocked-self';
   execution.state = 'running';
   countRunning(state, host, execution, 1);
   beginTurn(state, execution);
@@ -221,6 +213,31 @@ export function resume(state: State, execution: Execution): Served {
   fact(state, 'resume', host.id, session, cell, need.gpuMillis, '');
   if (state.policy.rate !== undefined) updateRates(state, [host.id], execution);
   return 'served';
+}
+
+function regainShare(state: State, execution: Execution, host: Host): boolean {
+  const offer = readyOffer(state, execution, placesOfCell(state, execution));
+  if (offer !== undefined) allocateShared(state, execution, host, offer.place.gpu, offer.claim);
+  return offer !== undefined;
+}
+
+function regainWhole(state: State, execution: Execution, host: Host): boolean {
+  const { need, container, id } = execution;
+  const { devices } = execution.turn!;
+  if (host.reservedFor !== -1 && host.reservedFor !== id) return false;
+  const proc = processIn(host, container);
+  if (proc !== undefined && proc.held !== 0) {
+    // GPUs are still booked for the paused process, because a heartbeat reported it on them. Free
+    // them, so that they can be allocated to the cell below.
+    holdDevices(state, host, host.heldDevices & ~proc.held);
+    markHost(state, host.id);
+  }
+  const fits =
+    fitsIn(need, host.idle) &&
+    devicesAreFree(host, need.gpuMillis, devices) &&
+    (gpusToResume(state, execution) & ~devices & ~host.freeDevices) === 0;
+  if (fits) allocate(state, execution, host, devices);
+  return fits;
 }
 
 /** Handles the report that a suspended cell runs again, and records how long it was paused. */

@@ -81,3 +81,9 @@ export function hostBoundsOf(config: Config): HostBounds {
   const min = Math.min(config.minHosts, max);
   return { min, initial: Math.min(min + config.bufferHosts, max), max };
 }
+
+/** The memory of each GPU of a host of this type. */
+export function gpuSizesOf({ gpuSizeMb }: Config, type: HostType): number[] {
+  const usualMb = gpuSizeMb || Math.floor(type.vramMb / type.gpus);
+  return Array.from({ length: type.gpus }, (_, gpu) => type.gpuSizesMb?.[gpu] ?? usualMb);
+}

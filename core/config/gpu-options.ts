@@ -12,6 +12,57 @@ export const GPU_OPTIONS = inGroup('cards', {
     meaning:
       "kept: a kernel's model stays on its GPUs until a neighbour needs them, as in the live system; reloaded: every cell loads and unloads it, as in the paper",
   },
+  gpuSharing: {
+    default: 'none',
+    choices: ['none', 'managed', 'plain'],
+    source: 'code',
+    meaning:
+      'none: a cell has its GPUs to itself; managed: cells with one GPU share it while their memory fits; plain: they share it unchecked, as without a scheduler (simulator only)',
+  },
+  gpuSizeMb: {
+    default: 0,
+    unit: 'MB',
+    source: 'code',
+    meaning:
+      "memory of each shared GPU, unless its host type has gpuSizesMb or its host reports it; 0: the type's vramMb, divided among its GPUs",
+  },
+  growthCells: {
+    default: 3,
+    min: 1,
+    unit: 'cells',
+    source: 'guess',
+    meaning:
+      "on a shared GPU, a notebook's memory grows to its model's size over this many GPU cells",
+  },
+  peakShare: {
+    default: 0.3,
+    fraction: true,
+    max: 100,
+    source: 'guess',
+    meaning: 'during a cell, that memory is higher by a random share between 0 and this',
+  },
+  cellGpuLoad: {
+    default: 1,
+    fraction: true,
+    min: 0.001,
+    max: 1,
+    source: 'guess',
+    meaning:
+      "share of a GPU's time that one cell uses; cells slow each other once their sum exceeds 1",
+  },
+  switchingShare: {
+    default: 0.1,
+    fraction: true,
+    max: 0.9,
+    source: 'guess',
+    meaning: "share of a GPU's time that is lost while several cells run on it",
+  },
+  oomRetryMs: {
+    default: 30_000,
+    unit: 'ms',
+    source: 'guess',
+    meaning: 'from the start of a cell that runs out of GPU memory until its user runs it again',
+  },
   parking: {
     default: true,
     source: 'code',
@@ -22,7 +73,8 @@ export const GPU_OPTIONS = inGroup('cards', {
     min: -1,
     unit: 'MB',
     source: 'code',
-    meaning: "host memory for parked processes; -1: a quarter of the host's",
+    meaning:
+      "host memory for parked processes; -1: a quarter of the host's, or with gpuSharing all that it can spare, which the simulator takes as three quarters",
   },
   parkedMoves: {
     default: false,

@@ -14,6 +14,8 @@ export interface HostType {
   readonly cpuMillis: number;
   readonly memoryMb: number;
   readonly vramMb: number;
+  /** the memory of each GPU, for a host whose shared GPUs differ */
+  readonly gpuSizesMb?: readonly number[] | undefined;
   /** GPU model that sessions can ask for; '' matches only sessions that ask for none */
   readonly gpuType: string;
   /**

@@ -1,11 +1,13 @@
 import { gpusToResume, suspend } from '../cells/suspension.ts';
-import { awaitedGpus, isMovable, suits } from '../gpus/keeping.ts';
+import { occupies } from '../gpus/handover.ts';
+import { awaitedGpus, isMovable, sharesGpu, suits } from '../gpus/keeping.ts';
 import { awaitsOwnGpu } from '../gpus/own-gpu.ts';
 import { couldHold } from '../hosts/admission.ts';
 import { endExecutionReservations, reserveForExecution } from '../hosts/reservations.ts';
 import { exceedsLimit } from '../hosts/subscription.ts';
+import { placesOfCell } from '../sharing/places.ts';
 import type { Execution } from '../state/execution.ts';
-import { hasCuda, isOnGpu, processIn } from '../state/gpu.ts';
+import { hasCuda, processIn } from '../state/gpu.ts';
 import {
   type Allocations,
   countBits,
@@ -20,8 +22,16 @@ import { isBeingMoved, isUsable } from '../state/session.ts';
 import { URGENCY } from '../state/share.ts';
 import { fact, type State } from '../state/state.ts';
 import { haveSameUser, isJobInLine } from './jobs.ts';
-import { priorityOf, standingOf } from './ranks.ts';
-import { givesWayAtOnce, hasRoom, mostMbOf, servedMs, type Verdict, verdictOn } from './victims.ts';
+import { standingOf } from './ranks.ts';
+import { claimSharedGpu, type GpuClaims, reserveGpus } from './shared-claims.ts';
+import {
+  bySacrifice,
+  type Consent,
+  givesWayAtOnce,
+  mostMbOf,
+  servedMs,
+  verdictFor,
+} from './victims.ts';
 
 /**
  * Preemption under fair sharing. Waiting cells claim hosts in queue order. A claim reserves its
@@ -33,8 +43,6 @@ import { givesWayAtOnce, hasRoom, mostMbOf, servedMs, type Verdict, verdictOn } 
  * Maximum number of waiting cells that may preempt others in one pass. Bounds the work per event.
  */
 const MOST_CLAIMANTS = 64;
-/** A cell waits this many time slices for a host that is starting, before it suspends others. */
-const SCALE_OUT_SLICES = 10;
 
 /**
  * A host, and possibly specific GPUs, on which a waiting cell could run once others are suspended.
@@ -50,9 +58,6 @@ interface Place {
   readonly effort: 0 | 1 | 2;
 }
 
-/** The weakest verdict that is of use to a claimant: 'now' if it cannot wait for its victims. */
-type Consent = Exclude<Verdict, 'never'>;
-
 interface Claim extends Place {
   readonly victims: readonly Execution[];
   /** true if all running cells in `victims` may be suspended now, without further waiting */
@@ -64,7 +69,7 @@ interface Claim extends Place {
  * the affected hosts for those waiting cells.
  */
 export function makeWay(state: State): void {
-  if (state.queue.size === 0 || !state.config.deviceIds) return;
+  if (state.queue.size + state.reservedGpus === 0 || !state.config.deviceIds) return;
   if (state.policy.commit !== 'execution') return;
   const waiting = state.queue.inOrder();
   const claimants = new Map<Host, Execution>();
@@ -73,15 +78,28 @@ export function makeWay(state: State): void {
       if (state.runs!.on(id).some((each) => each.state === 'suspending' && holdsGpus(each)))
         claimants.set(state.hosts[id]!, execution);
   const served = new Set(claimants.values());
+  const gpuClaims: GpuClaims = new Map();
+  for (const [{ gpus }, execution] of claimants)
+    for (const gpu of gpus) if (gpu.reservedFor === execution.id) gpuClaims.set(gpu, execution);
+  // Hosts on which an earlier cell has claimed a shared GPU are closed to claims of whole GPUs.
+  const taken = new Set(claimants.keys());
   // Reserved GPUs stand idle, so only one cell at a time may wait for others' time slices to end.
   let mayAwait = true;
   for (const execution of waiting.slice(0, MOST_CLAIMANTS)) {
     if (served.has(execution) || execution.isOverQuota) continue;
+    const places = sharesGpu(state, execution) ? placesOfCell(state, execution) : [];
+    if (places.length > 0) {
+      const open = places.filter(({ host }) => !claimants.has(host));
+      const consent = hasWaitedTooLong(state, execution) ? 'later' : 'now';
+      const host = claimSharedGpu(state, execution, open, gpuClaims, consent);
+      if (host !== undefined) taken.add(host);
+      continue;
+    }
     const least = mayAwait && hasWaitedTooLong(state, execution) ? 'later' : 'now';
     const claim =
       execution.state === 'suspended'
-        ? claimToResume(state, execution, claimants, least)
-        : bestClaim(state, execution, claimants, least);
+        ? claimToResume(state, execution, taken, least)
+        : bestClaim(state, execution, taken, least);
     if (claim === undefined) continue;
     const { host, victims, isDue } = claim;
     if (victims.length === 0 && host.reservedFor === -1) continue;
@@ -91,7 +109,8 @@ export function makeWay(state: State): void {
       !isDue &&
       victims.length === 1 &&
       countBits(claim.cards) === 1 &&
-      victims[0]!.need.gpuMillis >= 1000
+      victims[0]!.need.gpuMillis >= 1000 &&
+      victims[0]!.claim === undefined
     )
       continue;
     // Only a job that is first among its user's waiting work may reserve a host in advance.
@@ -100,10 +119,14 @@ export function makeWay(state: State): void {
       if (waiting.find((each) => haveSameUser(state, each, execution)) !== execution) continue;
     if (!isDue) mayAwait = false;
     claimants.set(host, execution);
+    taken.add(host);
+    for (const victim of victims)
+      if (victim.claim !== undefined) gpuClaims.set(host.gpus[victim.sharedDevice]!, execution);
     for (const victim of isDue ? victims : [])
       if (victim.state === 'running') suspend(state, victim, mostMbOf(state, victim, execution));
   }
   reserve(state, waiting, claimants);
+  reserveGpus(state, gpuClaims);
 }
 
 function hasWaitedTooLong({ now, config }: State, { turn, waitingSince }: Execution): boolean {
@@ -130,7 +153,9 @@ function isOpen({ state, isSuspect }: Host): boolean {
   return state === 'up' && !isSuspect;
 }
 
-/** The places where the cell's kernel has a replica, and whether one may migrate to another host. */
+/**
+ * The places where the cell's kernel has a replica, and whether one may migrate to another host.
+ */
 function ownPlaces(state: State, execution: Execution): { places: Place[]; mayMigrate: boolean } {
   const session = state.sessions[execution.session]!;
   const { gpuMillis } = execution.need;
@@ -159,7 +184,7 @@ function ownPlaces(state: State, execution: Execution): { places: Place[]; mayMi
 function claimToResume(
   state: State,
   claimant: Execution,
-  taken: ReadonlyMap<Host, Execution>,
+  taken: ReadonlySet<Host>,
   least: Consent,
 ): Claim | undefined {
   const host = state.hosts[claimant.ranOn]!;
@@ -171,7 +196,7 @@ function claimToResume(
 function bestClaim(
   state: State,
   claimant: Execution,
-  taken: ReadonlyMap<Host, Execution>,
+  taken: ReadonlySet<Host>,
   least: Consent,
 ): Claim | undefined {
   let best: { claim: Claim; cost: number[] } | undefined;
@@ -254,15 +279,6 @@ function harmOf(state: State, victim: Execution): number {
 }
 
 /**
- * Whether the cell should wait for the host that is starting for it. Running cells cannot change
- * hosts, so after a suspension two long cells would take turns while the new host stands idle.
- */
-function awaitsNewHost({ config, now }: State, { nominated, waitingSince }: Execution): boolean {
-  const isComing = nominated !== -1 && !config.fixed;
-  return isComing && now - waitingSince < SCALE_OUT_SLICES * config.timeSliceMs;
-}
-
-/**
  * Finds a minimal set of running cells to suspend so that the waiting cell `claimant` fits on the
  * host, preferring cells of the heaviest users. Undefined if no allowed set frees enough.
  */
@@ -297,35 +313,6 @@ function claimOn(
   return { host: place.host, cards: place.cards, effort: place.effort, victims, isDue };
 }
 
-function verdictFor(state: State, victim: Execution, claimant: Execution, least: Consent): Verdict {
-  const verdict = verdictOn(state, victim, claimant);
-  if (least === 'now' && verdict !== 'now') return 'never';
-  // The running cell cannot be suspended. A cell that has waited beyond `starvationMs` may still
-  // reserve the host, and wait there until the running cell ends.
-  if (verdict === 'never' || !hasRoom(state, victim, claimant))
-    return claimant.turn!.urgency === URGENCY.starved && least === 'later' ? 'later' : 'never';
-  // If the waiting cell's GPU state cannot be moved to host memory, that cell can never be
-  // suspended, so a cell that it preempts would wait until it ends. Allow that only if the running
-  // cell is background work or the waiting cell is starving.
-  const { lastReplica, lastContainer, replicas } = state.sessions[claimant.session]!;
-  const host = state.hosts[replicas[lastReplica]?.host ?? -1];
-  const own = claimant.state === 'suspended' ? undefined : host && processIn(host, lastContainer);
-  const isUnparkable = own !== undefined && isOnGpu(own) && !own.canPark;
-  const isTolerated = victim.turn!.isBackground || claimant.turn!.urgency === URGENCY.starved;
-  const canWait = !givesWayAtOnce(victim) && awaitsNewHost(state, claimant);
-  return (isUnparkable || canWait) && !isTolerated ? 'never' : verdict;
-}
-
-function bySacrifice(state: State, a: Execution, b: Execution): number {
-  return (
-    Number(b.state === 'suspending') - Number(a.state === 'suspending') ||
-    Number(givesWayAtOnce(b)) - Number(givesWayAtOnce(a)) ||
-    priorityOf(state, a) - priorityOf(state, b) ||
-    standingOf(state, b) - standingOf(state, a) ||
-    a.id - b.id
-  );
-}
-
 /**
  * Whether the waiting cell `claimant` would fit on the host if the running cells in `victims`
  * released their resources. Does not change the host.
@@ -333,7 +320,10 @@ function bySacrifice(state: State, a: Execution, b: Execution): number {
 function fitsWithout(claimant: Execution, { host, cards }: Place, victims: readonly Execution[]) {
   const { need, session } = claimant;
   const held = 1000 * countBits(host.heldDevices);
-  const most = victims.reduce((sum, each) => sum + each.need.gpuMillis, host.idle.gpuMillis + held);
+  const most = victims.reduce(
+    (sum, each) => sum + (each.claim ? 1000 : each.need.gpuMillis),
+    host.idle.gpuMillis + held,
+  );
   if (most < need.gpuMillis) return false;
   const left: Allocations = {
     id: host.id,
@@ -343,8 +333,14 @@ function fitsWithout(claimant: Execution, { host, cards }: Place, victims: reado
     allocated: copyVector(host.allocated),
     sharedMillis: [...host.sharedMillis],
   };
-  for (const { need: theirs, devices, sharedDevice } of victims)
-    releaseOn(left, theirs, { devices, sharedDevice }, true);
+  for (const { need: theirs, devices, sharedDevice, claim } of victims)
+    if (claim === undefined) releaseOn(left, theirs, { devices, sharedDevice }, true);
+  for (const [gpu, { cells }] of host.gpus.entries()) {
+    const leaving = victims.filter(({ sharedDevice }) => sharedDevice === gpu);
+    if (cells === 0 || leaving.length < cells || hasImmovable(host, gpu, session)) continue;
+    left.idle.gpuMillis += 1000;
+    left.freeDevices |= 1 << gpu;
+  }
   for (const proc of host.processes) {
     if (proc.held === 0) continue;
     if (proc.session !== session && !victims.some((each) => each.session === proc.session))
@@ -356,4 +352,12 @@ function fitsWithout(claimant: Execution, { host, cards }: Place, victims: reado
   return cards === 0
     ? devicesServe(left, need.gpuMillis)
     : devicesAreFree(left, need.gpuMillis, cards);
+}
+
+/** Whether another session's process would still hold the GPU after all cells on it had left. */
+function hasImmovable({ processes }: Host, gpu: number, session: number): boolean {
+  return processes.some((each) => {
+    if (each.session === session || each.claim !== undefined || !occupies(each, gpu)) return false;
+    return each.isBusy || each.state === 'stuck' || !(each.canPark || each.canRestart);
+  });
 }

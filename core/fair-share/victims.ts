@@ -1,7 +1,7 @@
 import { stoodStillMs } from '../cells/suspension.ts';
 import { gpusFor, roomToSuspendMb } from '../gpus/keeping.ts';
 import type { Execution } from '../state/execution.ts';
-import { processIn } from '../state/gpu.ts';
+import { isOnGpu, processIn } from '../state/gpu.ts';
 import { URGENCY } from '../state/share.ts';
 import type { State } from '../state/state.ts';
 import { haveSameUser, isJobInLine } from './jobs.ts';
@@ -17,6 +17,12 @@ const TURN_SLICES = 10;
  * precedence but must wait, usually until the running cell's time slice ends.
  */
 export type Verdict = 'now' | 'later' | 'never';
+
+/** A cell waits this many time slices for a host that is starting, before it suspends others. */
+const SCALE_OUT_SLICES = 10;
+
+/** The weakest verdict that is of use to a claimant: 'now' if it cannot wait for its victims. */
+export type Consent = Exclude<Verdict, 'never'>;
 
 /**
  * Decides whether and when the running cell `victim` may be suspended for the waiting cell
@@ -107,4 +113,47 @@ function roomMb(state: State, victim: Execution, claimant: Execution): number {
 export function mostMbOf(state: State, victim: Execution, claimant: Execution): number {
   const isDue = givesWayAtOnce(victim) || claimant.turn!.urgency === URGENCY.interrupted;
   return Math.min(roomMb(state, victim, claimant), isDue ? Infinity : worthMb(state, victim));
+}
+
+/**
+ * Whether the cell should wait for the host that is starting for it. Running cells cannot change
+ * hosts, so after a suspension two long cells would take turns while the new host stands idle.
+ */
+function awaitsNewHost({ config, now }: State, { nominated, waitingSince }: Execution): boolean {
+  const isComing = nominated !== -1 && !config.fixed;
+  return isComing && now - waitingSince < SCALE_OUT_SLICES * config.timeSliceMs;
+}
+
+export function verdictFor(
+  state: State,
+  victim: Execution,
+  claimant: Execution,
+  least: Consent,
+): Verdict {
+  const verdict = verdictOn(state, victim, claimant);
+  if (least === 'now' && verdict !== 'now') return 'never';
+  // The running cell cannot be suspended. A cell that has waited beyond `starvationMs` may still
+  // reserve the host, and wait there until the running cell ends.
+  if (verdict === 'never' || !hasRoom(state, victim, claimant))
+    return claimant.turn!.urgency === URGENCY.starved && least === 'later' ? 'later' : 'never';
+  // If the waiting cell's GPU state cannot be moved to host memory, that cell can never be
+  // suspended, so a cell that it preempts would wait until it ends. Allow that only if the running
+  // cell is background work or the waiting cell is starving.
+  const { lastReplica, lastContainer, replicas } = state.sessions[claimant.session]!;
+  const host = state.hosts[replicas[lastReplica]?.host ?? -1];
+  const own = claimant.state === 'suspended' ? undefined : host && processIn(host, lastContainer);
+  const isUnparkable = own !== undefined && isOnGpu(own) && !own.canPark;
+  const isTolerated = victim.turn!.isBackground || claimant.turn!.urgency === URGENCY.starved;
+  const canWait = !givesWayAtOnce(victim) && awaitsNewHost(state, claimant);
+  return (isUnparkable || canWait) && !isTolerated ? 'never' : verdict;
+}
+
+export function bySacrifice(state: State, a: Execution, b: Execution): number {
+  return (
+    Number(b.state === 'suspending') - Number(a.state === 'suspending') ||
+    Number(givesWayAtOnce(b)) - Number(givesWayAtOnce(a)) ||
+    priorityOf(state, a) - priorityOf(state, b) ||
+    standingOf(state, b) - standingOf(state, a) ||
+    a.id - b.id
+  );
 }

@@ -21,21 +21,25 @@ export function leaveGpus(state: State, proc: TrackedProcess, execution: Executi
   if (execution.need.gpuMillis === 0) return;
   const { now, config } = state;
   proc.usedAt = now;
+  if (execution.claim !== undefined) proc.turn = ++state.hosts[execution.ranOn]!.turns;
   proc.ranMs = now - execution.executedAt;
   const isLarge = usedMbOf(state, proc) > config.largeStateMb;
   const isPutOff = isLarge && config.saveShare * proc.ranMs < saveMs(state, proc);
   proc.savingAt = isPutOff ? now + config.saveIdleMs : now;
 }
 
-function saveMs(state: State, proc: TrackedProcess): number {
+export function saveMs(state: State, proc: TrackedProcess): number {
   return (1000 * usedMbOf(state, proc)) / state.config.storeWriteMbPerS;
 }
 
-/** Estimated time from `at` until the process's state is saved, and another process can load it. */
-export function untilSavedMs(state: State, proc: TrackedProcess, at: number): number {
+/**
+ * Estimated time from `at` until the process's state is saved, and another process can load it.
+ * @param savers the number of processes that write to the same disk
+ */
+export function untilSavedMs(state: State, proc: TrackedProcess, at: number, savers = 1): number {
   const { savingAt = -1 } = proc;
   if (savingAt === -1 || !isRevised(state.config)) return 0;
-  return Math.max(0, Math.round(saveMs(state, proc) - Math.max(0, at - savingAt)));
+  return Math.max(0, Math.round(savers * saveMs(state, proc) - Math.max(0, at - savingAt)));
 }
 
 /**

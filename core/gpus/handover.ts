@@ -143,9 +143,12 @@ class Plan<P extends GpuProcess> {
     for (const other of others)
       if (freeMb < neededMb && !this.#leaves(other) && this.#evict(other, budgetMb, true))
         freeMb += occupiedMb(other);
-    // A cell that is alone takes what there is: waiting frees no memory of outside programs.
-    if (freeMb < neededMb)
-      this.blockers.push(...this.#remainingOn(gpu).filter((each) => occupiedMb(each) > 0));
+    if (freeMb >= neededMb) return;
+    // A cell that is alone takes what there is: waiting frees no memory of outside programs. Nor
+    // does a resident process wait for idle ones that cannot leave, as they may be waiting for it.
+    const staying = this.#remainingOn(gpu).filter((each) => occupiedMb(each) > 0);
+    if (!occupies(this.#own, gpu) || staying.some((each) => each.claim !== undefined))
+      this.blockers.push(...staying);
   }
 
   /**

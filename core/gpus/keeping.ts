@@ -10,12 +10,13 @@ import {
 } from '../state/gpu.ts';
 import { countBits, devicesOf, type Host } from '../state/host.ts';
 import { holdDevices } from '../state/ledger.ts';
-import { markCell, markHost } from '../state/marks.ts';
+import { markCell, markHost, markSharedGpus } from '../state/marks.ts';
 import type { Session } from '../state/session.ts';
+import { chargeProcess } from '../state/share.ts';
 import type { State } from '../state/state.ts';
 import { displacedBy, survey, wayOut } from './giving-way.ts';
 import { type GpuHost, type Handover, planHandover, type Step } from './handover.ts';
-import type { KeptGpus, ProcessFacts } from './kept.ts';
+import { type KeptGpus, type ProcessFacts, peakMbOf } from './kept.ts';
 
 /**
  * The scheduler's model of the GPU memory that replicas keep, and of how a cell's start changes it.
@@ -24,8 +25,21 @@ import type { KeptGpus, ProcessFacts } from './kept.ts';
 const NOBODY: readonly number[] = [];
 const AS_IT_IS: GpuPlan = { start: 'kept', steps: [] };
 
-function parkedBudgetMb({ config }: State, host: Host): number {
-  return config.parkedMb === -1 ? host.spec.memoryMb / 4 : config.parkedMb;
+/** The part of a host's memory for parked processes, if neither an option nor the host says. */
+const PARKED_SHARE = { wholeGpus: 0.25, sharedGpus: 0.75 };
+
+function parkedBudgetMb({ config, sharesGpus }: State, { spec, parkableMb }: Host): number {
+  if (config.parkedMb !== -1) return config.parkedMb;
+  return parkableMb ?? spec.memoryMb * PARKED_SHARE[sharesGpus ? 'sharedGpus' : 'wholeGpus'];
+}
+
+/** Whether the cell is to share a GPU. A process that is bound to several never does. */
+export function sharesGpu(state: State, { mayShare, need, session }: Execution): boolean {
+  if (!mayShare || need.gpuMillis === 0 || need.gpuMillis > 1000) return false;
+  return state.sessions[session]!.replicas.every(({ host, container }) => {
+    const proc = host === -1 ? undefined : processIn(state.hosts[host]!, container);
+    return !hasCuda(proc) || proc!.cards.length === 1;
+  });
 }
 
 function displaced(state: State, host: Host, proc: TrackedProcess): TrackedProcess[] | undefined {
@@ -172,6 +186,7 @@ export function takeGpus(state: State, host: Host, execution: Execution): GpuPla
   const own = processIn(host, execution.container);
   const hasMore = own !== undefined && own.devices !== devicesOf(execution);
   const plan = enterRun(state, host, own, execution);
+  if (state.sharesGpus) markSharedGpus(state, host.id);
   // Recompute now which GPUs processes cannot give up, because the next cell may start in the same
   // pass. Parking has used host memory, so another process may no longer be parkable.
   if (hasMore || plan.steps.some(({ of }) => of !== execution.session)) {
@@ -202,21 +217,21 @@ function enterRun(
     isHome && (own.state !== 'parked' || (own.devices & ~leased & ~host.freeDevices) === 0);
   const cards = devicesIn(stays && hasCuda(own) ? own.devices : leased);
   const view = gpuHostOf(state, host);
-  // A cell that needs a fraction of a GPU displaces no process here. The host's agent checks
-  // whether the cell's memory fits beside the others.
-  const handover = planHandover(
-    need.gpuMillis < 1000 ? { ...view, processes: [] } : view,
-    own,
-    cards,
-  );
-  return assumeHandover(state, host, own, cards, handover);
+  const { claim } = execution;
+  // Nobody gives way under plain sharing. For a fixed fraction of a GPU, only the host's agent
+  // checks whether the cell's memory fits beside the others.
+  const isUnchecked = claim ? state.config.gpuSharing === 'plain' : need.gpuMillis < 1000;
+  const handover = planHandover(isUnchecked ? { ...view, processes: [] } : view, own, cards, claim);
+  const plan = assumeHandover(state, host, own, cards, handover);
+  own.claim = claim;
+  return claim === undefined ? plan : { start: plan.start, steps: plan.steps, claim };
 }
 
 /** The host as `planHandover` needs it. */
 export function gpuHostOf(state: State, host: Host): GpuHost<TrackedProcess> {
-  const { processes } = host;
+  const { gpus, processes } = host;
   const { parkedMoves } = state.config;
-  return { gpus: [], processes, parkedBudgetMb: parkedBudgetMb(state, host), parkedMoves };
+  return { gpus, processes, parkedBudgetMb: parkedBudgetMb(state, host), parkedMoves };
 }
 
 /** Changes the records of the host's processes as the handover will change the processes. */
@@ -232,7 +247,8 @@ function assumeHandover(
   if (steps.length + blockers.length === 0) return AS_IT_IS;
   const start = startOf(own, steps);
   // The cell has its lease, so a blocker's record is outdated. The host's next report renews it.
-  const all = [...blockers.map((of) => ({ kind: 'end' as const, of })), ...steps];
+  const outdated = blockers.filter(({ claim }) => claim === undefined);
+  const all = [...outdated.map((of) => ({ kind: 'end' as const, of })), ...steps];
   for (const { kind, of } of all) {
     if (kind === 'park') of.state = 'parked';
     else if (kind === 'end') endProcess(of, 'ended');
@@ -251,7 +267,7 @@ function startOf(own: TrackedProcess, steps: readonly Step<TrackedProcess>[]): G
   return own.state === 'parked' ? 'restored' : 'kept';
 }
 
-function newProcess(container: number, session: number): TrackedProcess {
+export function newProcess(container: number, session: number): TrackedProcess {
   return {
     container,
     session,
@@ -268,6 +284,9 @@ function newProcess(container: number, session: number): TrackedProcess {
     savingAt: -1,
     usedAt: -1,
     ranMs: 0,
+    isWorking: undefined,
+    charged: 0,
+    askedToLeaveAt: -1,
   };
 }
 
@@ -341,6 +360,9 @@ export function agreesWithState(state: State, container: number, kept: KeptGpus 
   const proc = processIn(host, container);
   if (kept === undefined) return !hasCuda(proc);
   if (kept.cards.some((gpu) => !(gpu >= 0 && gpu * 1000 < host.spec.gpuMillis))) return true;
+  const peakMb = state.sessions[known.session]!.gpuUse?.peakMb;
+  if (state.sharesGpus && (peakMb !== peakMbOf(kept) || proc?.isWorking !== kept.isWorking))
+    return false;
   return (
     proc?.state === kept.state &&
     proc.keptMb === kept.keptMb &&
@@ -356,6 +378,7 @@ export function agreesWithState(state: State, container: number, kept: KeptGpus 
 export function forgetProcess(state: State, host: Host, container: number): void {
   const proc = processIn(host, container);
   if (proc === undefined) return;
+  chargeProcess(state, state.sessions[proc.session]!, proc, 0);
   host.processes.splice(host.processes.indexOf(proc), 1);
   holdDevices(state, host, host.heldDevices & ~proc.held);
   markHost(state, host.id);
@@ -403,7 +426,7 @@ export function holdGpus(state: State, host: Host): void {
     held |= proc.held;
     if (proc.isBusy) continue;
     for (const gpu of devicesIn(proc.devices & ~usable & ~host.excludedDevices))
-      if ((host.sharedMillis[gpu] ?? 0) === 0) misbooked++;
+      if ((host.sharedMillis[gpu] ?? 0) === 0 && !host.gpus[gpu]?.cells) misbooked++;
     // Retry this process's waiting cell explicitly. The cell can use the GPUs booked for its
     // process, but the queue looks only at idle GPUs and would skip it.
     const active = state.executions.slots[state.sessions[proc.session]!.active];

@@ -22,6 +22,14 @@ export interface KeptGpus {
    * loss
    */
   readonly canRestart: boolean;
+  /** the kernel's highest memory on one GPU, with its CUDA context; only shared GPUs need it */
+  readonly peakMb?: number | undefined;
+  /** set while threads or children of the process compute on its GPUs outside a cell */
+  readonly isWorking?: true | undefined;
+}
+
+export function peakMbOf({ peakMb = 0, keptMb, cards }: KeptGpus): number {
+  return Math.max(peakMb, Math.ceil(keptMb / Math.max(1, cards.length)));
 }
 
 /** The work that a host did to start a cell, for reports. */
@@ -41,7 +49,7 @@ export interface GpuWork {
 }
 
 /** A process's GPU memory use, and whether it can be parked or restarted. */
-export interface ProcessFacts extends Pick<KeptGpus, 'canPark' | 'canRestart'> {
+export interface ProcessFacts extends Pick<KeptGpus, 'canPark' | 'canRestart' | 'peakMb'> {
   /** memory of the process's tensors and caches on all its GPUs, excluding CUDA contexts */
   readonly usedMb: number;
 }

@@ -7,7 +7,7 @@ import { fitsIn } from '../state/resources.ts';
 import type { Replica, Session } from '../state/session.ts';
 import type { State } from '../state/state.ts';
 import { untilSavedMs } from './between-cells.ts';
-import { gpusFor, isMovable, suits, takenGpus, usedMbOf } from './keeping.ts';
+import { gpusFor, isMovable, sharesGpu, suits, takenGpus, usedMbOf } from './keeping.ts';
 
 /**
  * A CUDA process is bound to its GPUs. These functions decide whether a cell can have its process's
@@ -32,7 +32,7 @@ export function hasRoomFor(state: State, replica: Replica, execution: Execution)
  * Whether the replica is on a draining host and holds variables that cannot move. Such a replica
  * may still run cells, so that its user can save those variables.
  */
-function blocksDrain(state: State, execution: Execution, replica: Replica): boolean {
+export function blocksDrain(state: State, execution: Execution, replica: Replica): boolean {
   const session = state.sessions[execution.session]!;
   const isDraining = state.hosts[replica.host]!.state === 'draining';
   return (
@@ -76,7 +76,7 @@ function held(host: Host, proc: TrackedProcess): number {
   return host.heldDevices & proc.devices;
 }
 
-function loadEstimateMs({ config }: State, usedMb: number): number {
+export function loadEstimateMs({ config }: State, usedMb: number): number {
   const readMs = (1000 * usedMb) / config.stateLoadMbPerS;
   return config.deviceStartMs + readMs + usedMb / config.hostToDeviceGbPerS;
 }
@@ -133,7 +133,7 @@ function savedMs(state: State, session: Session, execution: Execution, proc: Tra
  */
 export function ownGpuWaitMs(state: State, session: Session, execution: Execution): number {
   const replica = session.replicas[session.lastReplica];
-  if (!state.keepsGpus || replica?.state !== 'ready') return 0;
+  if (!state.keepsGpus || replica?.state !== 'ready' || sharesGpu(state, execution)) return 0;
   const proc = shutOut(state, replica, execution.need.gpuMillis);
   const host = state.hosts[replica.host]!;
   if (proc === undefined || host.state !== 'up' || host.isSuspect) return 0;

@@ -1,3 +1,5 @@
+import { gpuSizesOf } from '../config/config.ts';
+import { newGpu } from '../state/gpu.ts';
 import { type Host, newHost } from '../state/host.ts';
 import { addInto, type ResourceVector, subtractFrom } from '../state/resources.ts';
 import type { State } from '../state/state.ts';
@@ -53,6 +55,8 @@ export function provisionType(state: State, type: number): Host | undefined {
   const isFull = state.hostsOfType[type]! >= state.hostTypes[type]!.maxHosts;
   if (isFull || !mayProvision(state)) return undefined;
   const host = newHost(state.hosts.length, type, state.hostTypes[type]!, state.now);
+  if (state.sharesGpus)
+    host.gpus.push(...gpuSizesOf(state.config, state.hostTypes[type]!).map(newGpu));
   state.hosts.push(host);
   state.pending.push(host.id);
   state.index.expect(host);

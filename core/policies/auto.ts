@@ -1,20 +1,23 @@
 // `auto` is a rule that picks a built-in policy for a cluster. Runs and journals record the pick.
+
 import { hostBoundsOf, resolveConfig } from '../config/config.ts';
 import type { PartialConfig } from '../config/options.ts';
 import { ahead } from './ahead.ts';
 import { fair } from './fair.ts';
 import type { Policy } from './policy.ts';
+import { shared } from './shared.ts';
 
 export const AUTO = {
   name: 'auto',
-  summary: 'chooses fair on a fixed cluster, and ahead on one that can grow',
+  summary: 'chooses shared on a fixed cluster, and ahead on one that can grow',
 } as const;
 
 /** The policy that `auto` stands for on the cluster that these options describe. */
 export function autoPolicy(...layers: readonly PartialConfig[]): Policy {
-  const config = resolveConfig(ahead.defaults, ...layers);
+  const config = resolveConfig(ahead.defaults, { gpuSharing: 'managed' }, ...layers);
   const { min, max } = hostBoundsOf(config);
-  return min < max && config.scaling !== 'none' ? ahead : fair;
+  if (min < max && config.scaling !== 'none') return ahead;
+  return config.gpuSharing === 'none' || config.schedulerRevision < 3 ? fair : shared;
 }
 
 /** Tells the user which policy `auto` chose, and why. */

@@ -6,8 +6,10 @@ import { fair } from './fair.ts';
 import { gandiva } from './gandiva.ts';
 import { lcp } from './lcp.ts';
 import { notebookos } from './notebookos.ts';
+import { plainSharing } from './plain-sharing.ts';
 import type { Policy } from './policy.ts';
 import { reservation } from './reservation.ts';
+import { shared } from './shared.ts';
 
 /** All built-in policies by name. To add one, write its file and list it here. */
 export const POLICIES: Readonly<Record<string, Policy>> = {
@@ -20,4 +22,6 @@ export const POLICIES: Readonly<Record<string, Policy>> = {
   [ahead.name]: ahead,
   [fair.name]: fair,
   [cullingSaved.name]: cullingSaved,
+  [shared.name]: shared,
+  [plainSharing.name]: plainSharing,
 };

@@ -76,7 +76,7 @@ const STEP_MEANINGS: Record<DelayStep | RunStep, string> = {
   state_read: 'reading state or a data set from the store',
   election: 'agreeing on the executor',
   device_load: 'starting the device and loading the model onto it',
-  lost: 'run time and preparation lost to a fault',
+  lost: 'run time and preparation lost to a fault or an out-of-memory error',
   run: 'user code, without time in suspension',
   suspended: 'from suspension by the policy until user code went on',
   device_unload: 'moving the model off the device',
@@ -318,6 +318,17 @@ export const SUMMARY_COLUMNS: readonly Column[] = [
     number('daily_wait_minutes', 'minutes waited per user and day: waited_hours x 60 / user_days'),
     number('worst_user_daily_wait_minutes', 'the same of the user for whom it is highest'),
     integer('delay_max_ms', 'largest interactivity delay'),
+    number(
+      'daily_lost_minutes',
+      'minutes lost per user and day: waiting for cells to start or reply, suspension, slowdown and repeated cells',
+    ),
+    number('worst_user_daily_lost_minutes', 'the same of the user for whom it is highest'),
+    number(
+      'slowed_hours',
+      'run time that neighbours on shared GPUs added to completed cells; not part of busy_gpu_hours',
+    ),
+    integer('oom_errors', 'runs that failed for lack of memory on a shared GPU'),
+    integer('gpu_moves', 'idle processes restarted to leave the GPU of a long cell'),
   ].map((column) => ({ ...column, isNew: true as const })),
 ];
 

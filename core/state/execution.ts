@@ -2,6 +2,7 @@ import { DELAY_STEPS, RUN_STEPS } from '../cell-steps.ts';
 import { assert } from '../errors.ts';
 import type { JobFacts } from '../job-facts.ts';
 import type { Reason } from '../reasons.ts';
+import type { Claim } from './gpu.ts';
 import type { Lease } from './host.ts';
 import { type ResourceVector, ZERO } from './resources.ts';
 import type { Turn } from './share.ts';
@@ -100,6 +101,8 @@ export interface Execution extends Lease {
   started: boolean;
   executedAt: number;
   servedMs: number;
+  /** see `ExecutionReleased` */
+  slowedMs: number;
   /** true if the cell should run on a different replica than the previous cell, to test failover */
   moves: boolean;
   /**
@@ -140,6 +143,10 @@ export interface Execution extends Lease {
    * that was taken over from an earlier scheduler.
    */
   turn: Turn | undefined;
+  /** false if the cell must have its GPUs to itself; see `sharesGpu` */
+  mayShare: boolean;
+  /** set while the cell shares the GPU `sharedDevice`: the memory with which it started there */
+  claim: Claim | undefined;
 }
 
 /**
@@ -189,6 +196,7 @@ function newExecution(slot: number): Execution {
     started: false,
     executedAt: 0,
     servedMs: 0,
+    slowedMs: 0,
     moves: false,
     isOverLimit: false,
     awaitedOwnCard: false,
@@ -201,6 +209,8 @@ function newExecution(slot: number): Execution {
     parts: undefined,
     job: undefined,
     turn: undefined,
+    mayShare: false,
+    claim: undefined,
     devices: 0,
     sharedDevice: -1,
   };
@@ -246,6 +256,7 @@ export function allocateExecution(table: ExecutionTable): Execution {
   execution.reused = false;
   execution.started = false;
   execution.servedMs = 0;
+  execution.slowedMs = 0;
   execution.moves = false;
   execution.idleMs = 0;
   execution.isOverLimit = false;

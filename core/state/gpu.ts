@@ -11,6 +11,18 @@ export interface GpuMemory {
   isExclusive: boolean;
 }
 
+/** The scheduler's record of a GPU that cells can share. Plain data. */
+export interface Gpu extends GpuMemory {
+  /** the number of cells that share it now; while there are any, it counts as one allocated GPU */
+  cells: number;
+  /** id of the waiting execution that alone may start on it; -1 for none */
+  reservedFor: number;
+}
+
+export function newGpu(memoryMb: number): Gpu {
+  return { memoryMb, outsideMb: 0, isExclusive: false, cells: 0, reservedFor: -1 };
+}
+
 export function isShareable(gpu: GpuMemory | undefined): boolean {
   return gpu !== undefined && gpu.memoryMb > 0 && !gpu.isExclusive;
 }
@@ -75,12 +87,21 @@ export interface TrackedProcess extends GpuProcess {
    * occupies them and cannot free them now
    */
   held: number;
-  /** when the saving of its latest GPU cell's result presumably began, or will; -1 or absent if unknown */
+  /**
+   * when the saving of its latest GPU cell's result presumably began, or will; -1 or absent if
+   * unknown
+   */
   savingAt?: number;
   /** when its latest finished GPU cell ended; -1 during a GPU cell; absent in older snapshots */
   usedAt?: number;
   /** how long that cell ran */
   ranMs?: number;
+  /** see `KeptGpus` */
+  isWorking?: true | undefined;
+  /** thousandths of a GPU that its work on a shared GPU now adds to its user's usage */
+  charged?: number;
+  /** when it was last sent the effect `vacate-gpu` */
+  askedToLeaveAt?: number;
 }
 
 /** Ids in a bit set of devices. */

@@ -1,6 +1,6 @@
 import type { HostType } from '../config/options.ts';
 import { assert } from '../errors.ts';
-import type { TrackedProcess } from './gpu.ts';
+import type { Gpu, TrackedProcess } from './gpu.ts';
 import { addInto, copyVector, type ResourceVector, subtractFrom, vector } from './resources.ts';
 
 /**
@@ -56,6 +56,14 @@ export interface Host {
   missingDevices?: number;
   /** bit set of the GPUs that no cell leases, but that a process occupies and cannot free */
   heldDevices: number;
+  /** the host's GPUs with their memory; empty unless cells share GPUs */
+  readonly gpus: Gpu[];
+  /** see `GpusMeasured` */
+  parkableMb?: number | undefined;
+  /** when the host's latest `sharing` timer fires */
+  reviewAt: number;
+  /** when it last took a notebook beyond those that it can hold; see sharing/thrashing.ts */
+  overflowedAt?: number;
   /** records of the replica processes that have used this host's GPUs */
   readonly processes: TrackedProcess[];
   /**
@@ -126,6 +134,8 @@ export function newHost(id: number, typeIndex: number, type: HostType, at: numbe
     freeDevices: type.gpus > MAX_DEVICES ? 0 : ~(-1 << type.gpus),
     excludedDevices: 0,
     heldDevices: 0,
+    gpus: [],
+    reviewAt: -1,
     processes: [],
     turns: 0,
     sharedMillis: [],
@@ -227,6 +237,14 @@ export function devicesAreFree(host: Allocations, gpuMillis: number, wanted: num
   if ((host.freeDevices & wanted) === wanted) return true;
   const used = host.sharedMillis[lowestOf(wanted)] ?? 0;
   return gpuMillis < 1000 && used > 0 && used + gpuMillis <= 1000;
+}
+
+/** Whether the GPU works, and no cell has it to itself. */
+export function canShare({ gpus, freeDevices, heldDevices }: Host, gpu: number): boolean {
+  const known = gpus[gpu];
+  return (
+    known !== undefined && (known.cells > 0 || ((freeDevices | heldDevices) & (1 << gpu)) !== 0)
+  );
 }
 
 function lowestOf(devices: number): number {

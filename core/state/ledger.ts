@@ -1,5 +1,6 @@
 import { isRevised } from '../config/config.ts';
 import type { Execution, Part } from './execution.ts';
+import { type Claim, processIn } from './gpu.ts';
 import {
   allocateOn,
   countBits,
@@ -10,7 +11,7 @@ import {
   releaseOn,
 } from './host.ts';
 import { markHost } from './marks.ts';
-import { addInto, fitsIn, type ResourceVector, subtractFrom } from './resources.ts';
+import { addInto, fitsIn, type ResourceVector, subtractFrom, vector } from './resources.ts';
 import type { Replica, Session } from './session.ts';
 import { fact, type State } from './state.ts';
 
@@ -84,9 +85,44 @@ function allocatePart(state: State, execution: Execution, part: Part, wanted: nu
   state.index.touch(host);
 }
 
+/** A shared GPU is allocated once, however many cells use it. They book no cores or host memory. */
+const SHARED_GPU: Readonly<ResourceVector> = vector(0, 0, 1000, 0);
+
+/** Lets the execution share a GPU that no cell has to itself. */
+export function allocateShared(
+  state: State,
+  execution: Execution,
+  host: Host,
+  gpu: number,
+  claim: Claim,
+): void {
+  execution.host = host.id;
+  execution.sharedDevice = gpu;
+  execution.claim = claim;
+  if (host.gpus[gpu]!.cells++ > 0) return;
+  holdDevices(state, host, host.heldDevices & ~(1 << gpu));
+  allocatePart(state, execution, partOfSharedGpu(host, gpu), 1 << gpu);
+}
+
+function releaseShared(state: State, execution: Execution): void {
+  const host = state.hosts[execution.host]!;
+  const gpu = execution.sharedDevice;
+  const proc = processIn(host, execution.container);
+  if (proc !== undefined) proc.claim = undefined;
+  execution.claim = undefined;
+  execution.sharedDevice = -1;
+  if (--host.gpus[gpu]!.cells === 0) releasePart(state, execution, partOfSharedGpu(host, gpu));
+  markHost(state, host.id);
+}
+
+function partOfSharedGpu({ id }: Host, gpu: number): Part {
+  return { host: id, need: SHARED_GPU, container: -1, devices: 1 << gpu, sharedDevice: -1 };
+}
+
 /** Frees the resources that are allocated to the execution, on each of its hosts. */
 export function release(state: State, execution: Execution): void {
-  if (execution.parts === undefined) releasePart(state, execution, execution);
+  if (execution.claim !== undefined) releaseShared(state, execution);
+  else if (execution.parts === undefined) releasePart(state, execution, execution);
   else for (const part of execution.parts) releasePart(state, execution, part);
   execution.host = -1;
 }

@@ -13,6 +13,8 @@ export interface Marks {
   readonly cells: number[];
   /** ids of the hosts on which GPUs may have become free */
   readonly hosts: number[];
+  /** ids of the hosts on whose shared GPUs something has changed */
+  readonly sharedGpus: number[];
   /** hosts whose pool of prewarmed containers may be too small */
   readonly pools: number[];
   /**
@@ -46,6 +48,7 @@ export function newMarks(): Marks {
     kernels: [],
     cells: [],
     hosts: [],
+    sharedGpus: [],
     pools: [],
     claims: false,
     moves: false,
@@ -69,6 +72,10 @@ export function markCell({ marks }: Marked, execution: number): void {
 export function markHost({ marks }: Marked, host: number): void {
   marks.any = true;
   if (!marks.hosts.includes(host)) marks.hosts.push(host);
+}
+
+export function markSharedGpus({ marks }: Marked, host: number): void {
+  if (!marks.sharedGpus.includes(host)) marks.sharedGpus.push(host);
 }
 
 export function markPool({ marks }: Marked, host: number): void {

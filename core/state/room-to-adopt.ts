@@ -1,4 +1,5 @@
-import { devicesAreFree, type Host } from './host.ts';
+import { devicesIn } from './gpu.ts';
+import { canShare, devicesAreFree, type Host } from './host.ts';
 import { fitsIn, type ResourceVector } from './resources.ts';
 
 /** Whether a host still has the devices and resources free that an already running cell uses. */
@@ -6,7 +7,9 @@ export function hasRoomToAdopt(
   host: Host,
   need: Readonly<ResourceVector>,
   devices: number,
+  isShared = false,
 ): boolean {
+  if (isShared) return canShare(host, devicesIn(devices)[0] ?? -1);
   const unheld = devices & ~host.heldDevices;
   const others = { ...need, gpuMillis: 0, vramMb: 0 };
   return devicesAreFree(host, need.gpuMillis, unheld) && fitsIn(others, host.idle);

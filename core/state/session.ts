@@ -31,6 +31,19 @@ export interface Avoided {
   until: number;
 }
 
+/** What the scheduler has observed of a notebook's cells on shared GPUs. */
+export interface GpuUse {
+  /** the highest memory of its process on one GPU, with the CUDA context; 0 if unknown */
+  peakMb: number;
+  /** `peakMb` when the latest cell started */
+  earlierPeakMb: number;
+  /** the number of further cells that get a whole GPU, because one ran out of memory */
+  roomyRuns: number;
+  lastRunMs: number;
+  /** the run time of the shorter of its last two cells */
+  usualRunMs: number;
+}
+
 /** A user's notebook and its kernel. Plain data. */
 export interface Session {
   readonly id: number;
@@ -121,6 +134,7 @@ export interface Session {
   /** id of the booting host on which this waiting kernel is expected to be placed; -1 for none */
   nominated: number;
   migrated: number;
+  gpuUse?: GpuUse;
 }
 
 export function newSession(

@@ -1,4 +1,5 @@
 import type { Config } from '../config/options.ts';
+import type { TrackedProcess } from './gpu.ts';
 
 /** A user's fair-share settings and recent usage. Averages are in GPU-millis. Plain data. */
 export interface Share {
@@ -151,6 +152,20 @@ export function shareToChange(state: ShareContext, user: number): Share {
   const share = shareOf(state, user);
   state.shares.set(user, share);
   return share;
+}
+
+/** Sets the thousandths of a GPU that a process on a shared GPU adds to its user's usage. */
+export function chargeProcess(
+  state: ShareContext,
+  session: Parameters<typeof userOf>[0],
+  proc: TrackedProcess,
+  gpuMillis: number,
+): void {
+  const { charged = 0 } = proc;
+  if (charged === gpuMillis) return;
+  const share = shareToChange(state, userOf(session));
+  share.charged = Math.max(0, share.charged + gpuMillis - charged);
+  proc.charged = gpuMillis;
 }
 
 /**

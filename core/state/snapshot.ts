@@ -133,6 +133,7 @@ export function restoreState(state: State, source: Snapshot): void {
   for (const host of state.hosts) {
     if (host.state !== 'gone') state.index.expect(host);
     if (host.state === 'up') state.index.add(host);
+    state.reservedGpus += host.gpus.filter(({ reservedFor }) => reservedFor !== -1).length;
   }
   for (const execution of state.executions.slots) {
     if (execution.waitingSince !== -1) state.queue.add(execution);
@@ -160,9 +161,11 @@ function upgradeFrom2({ hosts, sessions, executions, totals }: Snapshot): void {
 /** A process as version 3 stored it in `Host.keepers`. */
 type Keeper = TrackedProcess & Record<'isKnown' | 'isParked' | 'isStuck' | 'hasEnded', boolean>;
 
-function upgradeFrom3({ hosts }: Snapshot): void {
+function upgradeFrom3({ hosts, executions }: Snapshot): void {
+  for (const execution of executions.slots)
+    Object.assign(execution, { mayShare: false, slowedMs: 0 });
   for (const host of hosts as readonly (Host & { keepers?: Keeper[] })[]) {
-    Object.assign(host, { processes: host.keepers!.map(processOfKeeper) });
+    Object.assign(host, { gpus: [], reviewAt: -1, processes: host.keepers!.map(processOfKeeper) });
     delete host.keepers;
   }
 }

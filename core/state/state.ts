@@ -84,6 +84,8 @@ export interface State {
   readonly reserves: boolean;
   /** whether the scheduler tracks the GPU memory that idle processes keep */
   readonly keepsGpus: boolean;
+  /** whether cells may share a GPU; see the option `gpuSharing` */
+  readonly sharesGpus: boolean;
   /** whether a job with more GPUs than a host has is spread over several */
   readonly spreads: boolean;
   /** whether waiting cells are ordered by their users' shares, and may suspend running ones */
@@ -134,14 +136,16 @@ export interface State {
   readonly orders: Readonly<Record<HostOrder, number>>;
   readonly queue: WaitQueue;
   /**
-   * the cells in progress on each host; only with fair sharing or a policy that inspects the
-   * cluster
+   * the cells in progress on each host; only with fair sharing, shared GPUs or a policy that
+   * inspects the cluster
    */
   readonly runs: RunIndex | undefined;
   /** the users and cells that compete for GPUs; only with `queueOrder=fair` */
   readonly contenders: Contenders | undefined;
   /** number of hosts that are reserved for waiting executions */
   reservations: number;
+  /** number of shared GPUs that are reserved for waiting executions */
+  reservedGpus: number;
 }
 
 /** Settings that the simulator or gateway gives the scheduler, besides the user's configuration. */
@@ -170,6 +174,9 @@ export function newState(
   const hostTypes = hostTypesOf(config);
   const isFairShare = config.queueOrder === 'fair';
   const shares = new Map<number, Share>();
+  const keepsGpus =
+    policy.commit === 'execution' && config.gpuMemory === 'kept' && config.deviceIds;
+  const sharesGpus = keepsGpus && config.gpuSharing !== 'none';
   return {
     config,
     policy,
@@ -182,7 +189,8 @@ export function newState(
     explain: options.explain ?? null,
     keepsKernels: policy.container === 'session',
     reserves: policy.container === 'session' && policy.commit === 'placement',
-    keepsGpus: policy.commit === 'execution' && config.gpuMemory === 'kept' && config.deviceIds,
+    keepsGpus,
+    sharesGpus,
     spreads: policy.container !== 'session' && options.spreads === true,
     isFairShare,
     now: 0,
@@ -228,9 +236,10 @@ export function newState(
     index: new HostIndex(used.map((name) => HOST_ORDERS[name])),
     orders,
     queue: new WaitQueue(queueComparator(config, policy, policyState)),
-    runs: isFairShare || seesCluster(policy) ? new RunIndex() : undefined,
+    runs: isFairShare || sharesGpus || seesCluster(policy) ? new RunIndex() : undefined,
     contenders: isFairShare ? new Contenders(shares) : undefined,
     reservations: 0,
+    reservedGpus: 0,
   };
 }
 

@@ -81,6 +81,10 @@ export interface Totals {
    * number of times that a running cell was paused in its process to free its GPUs for another cell
    */
   suspensions: number;
+  /** number of runs that failed for lack of memory on a shared GPU */
+  oomErrors: number;
+  /** number of times that an idle process was ended to leave the GPU of a long cell */
+  gpuMoves: number;
 }
 
 export function newTotals(): Totals {
@@ -130,6 +134,8 @@ export function newTotals(): Totals {
     rebuiltCells: 0,
     ownCardWaits: 0,
     suspensions: 0,
+    oomErrors: 0,
+    gpuMoves: 0,
   };
 }
 

@@ -39,6 +39,7 @@ export const STREAMS = {
   renewal: 30,
   pinned: 31,
   unparkable: 32,
+  peak: 33,
 } as const;
 
 export type Stream = (typeof STREAMS)[keyof typeof STREAMS];

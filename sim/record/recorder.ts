@@ -72,6 +72,10 @@ export class Recorder implements Observer {
   readonly vainDelaySum: Float64Array;
   /** by session: total time, in ms, that its cells were suspended, whether or not they completed */
   readonly suspendedSum: Float64Array;
+  /** by session: the run time that neighbours on shared GPUs added to its completed cells */
+  readonly slowedSum: Float64Array;
+  /** by session: total time from the end of its cells' code to their replies */
+  readonly replyWaitSum: Float64Array;
   /** counts variables lost to idle timeouts; undefined if stopped kernels keep their variables */
   readonly lostState: LostState | undefined;
   readonly delayMax: Float64Array;
@@ -102,6 +106,8 @@ export class Recorder implements Observer {
     this.delaySum = new Float64Array(count);
     this.vainDelaySum = new Float64Array(count);
     this.suspendedSum = new Float64Array(count);
+    this.slowedSum = new Float64Array(count);
+    this.replyWaitSum = new Float64Array(count);
     this.lostState = config.reclaimKeepsState ? undefined : new LostState(config.rerunLongestMs);
     this.delayMax = new Float64Array(count);
     this.tctSum = new Float64Array(count);
@@ -229,10 +235,12 @@ export class Recorder implements Observer {
       const first = this.completedCells[session] === 0;
       this.completedCells[session]!++;
       const { steps } = execution;
-      const busy = steps[STEP.run]! * gpuMillis;
+      const busy = (steps[STEP.run]! - execution.slowedMs) * gpuMillis;
       const after = steps[STEP.device_unload]! + steps[STEP.state_commit]! + steps[STEP.reply]!;
       this.addBusy(busy, durationMs * gpuMillis, at - after, steps[STEP.run]!);
       this.busyGpuMsOf[session]! += busy;
+      this.slowedSum[session]! += execution.slowedMs;
+      this.replyWaitSum[session]! += after;
       const delay = delayOf(execution);
       this.delaySum[session]! += delay;
       if (delay > this.delayMax[session]!) this.delayMax[session] = delay;

@@ -81,6 +81,8 @@ export function summarize(input: SummaryInput): Summary {
     rebuilt_cells: done.rebuiltCells,
     own_card_waits: done.ownCardWaits,
     suspensions: done.suspensions,
+    oom_errors: done.oomErrors,
+    gpu_moves: done.gpuMoves,
     scale_outs: done.scaleOuts,
     scale_ins: done.scaleIns,
     hosts_lost: done.hostsLost,

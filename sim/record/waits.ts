@@ -11,12 +11,15 @@ const DAY_MS = 24 * HOUR_MS;
  * hours once. A session without a user counts as its own user.
  */
 export function waitColumns(trace: Trace, recorder: Recorder): Record<string, number | null> {
-  const all = { startMs: 0, suspendedMs: 0, days: 0 };
+  const all = { startMs: 0, suspendedMs: 0, lostMs: 0, days: 0 };
   let worst = { startMs: 0, suspendedMs: 0 };
   let worstDailyMs = 0;
+  let worstDailyLostMs = 0;
   for (const sessions of sessionsByUser(trace)) {
     let [startMs, suspendedMs] = [0, 0];
+    let otherMs = 0;
     for (const s of sessions) {
+      otherMs += recorder.slowedSum[s]! + recorder.replyWaitSum[s]!;
       startMs += recorder.delaySum[s]! + recorder.vainDelaySum[s]!;
       suspendedMs += recorder.suspendedSum[s]!;
     }
@@ -24,6 +27,9 @@ export function waitColumns(trace: Trace, recorder: Recorder): Record<string, nu
     all.startMs += startMs;
     all.suspendedMs += suspendedMs;
     all.days += days;
+    const lostMs = startMs + suspendedMs + otherMs;
+    all.lostMs += lostMs;
+    if (days > 0) worstDailyLostMs = Math.max(worstDailyLostMs, lostMs / days);
     if (startMs + suspendedMs > worst.startMs + worst.suspendedMs) worst = { startMs, suspendedMs };
     if (days > 0) worstDailyMs = Math.max(worstDailyMs, (startMs + suspendedMs) / days);
   }
@@ -38,6 +44,9 @@ export function waitColumns(trace: Trace, recorder: Recorder): Record<string, nu
     user_days: all.days,
     daily_wait_minutes: all.days === 0 ? null : waitedMs / all.days / MINUTE_MS,
     worst_user_daily_wait_minutes: all.days === 0 ? null : worstDailyMs / MINUTE_MS,
+    daily_lost_minutes: all.days === 0 ? null : all.lostMs / all.days / MINUTE_MS,
+    worst_user_daily_lost_minutes: all.days === 0 ? null : worstDailyLostMs / MINUTE_MS,
+    slowed_hours: recorder.slowedSum.reduce((sum, ms) => sum + ms, 0) / HOUR_MS,
     delay_max_ms: recorder.delayMax.reduce((most, ms) => Math.max(most, ms), 0),
   };
 }

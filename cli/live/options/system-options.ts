@@ -90,7 +90,8 @@ export async function describedCluster(given: Settings, data: string): Promise<C
     ...link,
     hosts,
     ...(wantsAuto(given, before, { ...link, hosts }) && {
-      policy: autoPolicy({ hosts: most, minHosts: elastic?.minHosts ?? most }).name,
+      policy: autoPolicy({ hosts: most, minHosts: elastic?.minHosts ?? most, gpuSharing: 'none' })
+        .name,
       isPolicyAuto: true,
     }),
     ...((before === undefined || before.refusesOpenNetworks) && { refusesOpenNetworks: true }),

@@ -1,0 +1,43 @@
+import { hasCuda, isOnGpu, type TrackedProcess } from '../state/gpu.ts';
+import type { Host } from '../state/host.ts';
+import { chargeProcess } from '../state/share.ts';
+import type { State } from '../state/state.ts';
+
+/**
+ * The thousandths of a GPU that a process uses without having a GPU to itself: an equal part with
+ * the others that work there. It is 0 until CUDA has started, and includes work between cells.
+ */
+export function sharedGpuMillis(state: State, host: Host, proc: TrackedProcess): number {
+  if (!isAtWork(state, proc)) return 0;
+  let gpuMillis = 0;
+  for (const gpu of proc.cards) {
+    const users = host.processes.filter(
+      (each) => isAtWork(state, each) && each.cards.includes(gpu),
+    );
+    gpuMillis += Math.floor(1000 / users.length);
+  }
+  return gpuMillis;
+}
+
+function isAtWork({ executions, sessions }: State, proc: TrackedProcess): boolean {
+  if (proc.claim !== undefined) return hasCuda(proc);
+  if (proc.isWorking !== true || !isOnGpu(proc)) return false;
+  // A cell with whole GPUs is already charged for them.
+  return (executions.slots[sessions[proc.session]!.active]?.devices ?? 0) === 0;
+}
+
+/** Updates what the host's shared GPUs add to their users' fair-share usage. */
+export function chargeSharers(state: State, host: Host): void {
+  for (const proc of host.processes) {
+    const session = state.sessions[proc.session]!;
+    const gpuMillis = sharedGpuMillis(state, host, proc);
+    const isBackground =
+      gpuMillis > 0 && state.executions.slots[session.active]?.turn?.isBackground;
+    chargeProcess(
+      state,
+      session,
+      proc,
+      gpuMillis * (isBackground ? state.config.backgroundCharge : 1),
+    );
+  }
+}

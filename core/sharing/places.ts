@@ -1,0 +1,93 @@
+import { newProcess } from '../gpus/keeping.ts';
+import { blocksDrain } from '../gpus/own-gpu.ts';
+import type { Execution } from '../state/execution.ts';
+import { devicesIn, hasCuda, processIn, type TrackedProcess } from '../state/gpu.ts';
+import { canShare, devicesOf, type Host } from '../state/host.ts';
+import { isBeingMoved, type Session } from '../state/session.ts';
+import type { State } from '../state/state.ts';
+import { gpuUseOf } from './need.ts';
+
+/** Lists the GPUs that a notebook could use, and what runs on them. */
+
+/** A cell that has run this long is expected to go on for long. */
+export const LONG_CELL_MS = 60_000;
+
+export interface Place {
+  readonly replica: number;
+  readonly host: Host;
+  readonly gpu: number;
+  /** the replica's process; a blank record if it has never used a GPU */
+  readonly proc: TrackedProcess;
+  /** true if the notebook has GPU state elsewhere, which must be saved and loaded to run here */
+  readonly isMove: boolean;
+}
+
+/** The GPUs on which the waiting cell could run, if they had room. */
+export function placesOfCell(state: State, execution: Execution): Place[] {
+  const session = state.sessions[execution.session]!;
+  if (execution.state === 'suspended') {
+    const { replica, ranOn, container, turn } = execution;
+    const host = state.hosts[ranOn]!;
+    const proc = processIn(host, container) ?? newProcess(container, session.id);
+    return devicesIn(turn!.devices).map((gpu) => ({ replica, host, gpu, proc, isMove: false }));
+  }
+  return placesOf(state, session).filter(
+    ({ replica, host }) =>
+      (execution.yielded & (1 << replica)) === 0 &&
+      (host.state === 'up' || blocksDrain(state, execution, session.replicas[replica]!)),
+  );
+}
+
+/** The GPUs that the notebook can reach without losing a value, and that are large enough. */
+export function placesOf(state: State, session: Session): Place[] {
+  const lastHost = state.hosts[session.replicas[session.lastReplica]?.host ?? -1];
+  const last = lastHost && processIn(lastHost, session.lastContainer);
+  const isTied = lastHost !== undefined && (session.pinned || last?.canRestart === false);
+  const places: Place[] = [];
+  for (const [replica, { host: id, container, state: at }] of session.replicas.entries()) {
+    if (at !== 'ready' || isBeingMoved(session, replica)) continue;
+    const host = state.hosts[id]!;
+    if (host.isSuspect || (isTied && host !== lastHost)) continue;
+    const proc = processIn(host, container) ?? newProcess(container, session.id);
+    const isPortable = proc.state === 'parked' && state.config.parkedMoves;
+    for (let gpu = 0; gpu < host.gpus.length; gpu++) {
+      if ((host.excludedDevices & (1 << gpu)) !== 0) continue;
+      const isMove = hasCuda(proc) ? !isPortable && proc.devices !== 1 << gpu : hasCuda(last);
+      if (!isMove || !isTied) places.push({ replica, host, gpu, proc, isMove });
+    }
+  }
+  const { peakMb, roomyRuns } = gpuUseOf(session);
+  const largestMb = places.reduce((most, each) => Math.max(most, sizeMb(each)), 0);
+  const wantsLargest = roomyRuns > 0 && state.config.gpuSharing === 'managed';
+  const leastMb = wantsLargest ? largestMb : Math.min(peakMb, largestMb);
+  return places.filter((each) => sizeMb(each) >= leastMb);
+}
+
+export function sizeMb({ host, gpu }: Place): number {
+  return host.gpus[gpu]!.memoryMb;
+}
+
+/** Whether the cell may join the GPU: no cell has all of it, and none has reserved it. */
+export function isOpenTo({ id }: Execution, { host, gpu }: Place): boolean {
+  const { cells, reservedFor } = host.gpus[gpu]!;
+  if (reservedFor !== -1 && reservedFor !== id) return false;
+  // A cell that waits for whole GPUs of this host gets those that are free.
+  return canShare(host, gpu) && (cells > 0 || host.reservedFor === -1 || host.reservedFor === id);
+}
+
+/** The cells that run on the GPU, or are suspended and will return to it. */
+export function cellsOn(state: State, host: Host, gpu: number): Execution[] {
+  return state.runs!.on(host.id).filter((each) => {
+    const devices = each.state === 'suspended' ? each.turn!.devices : devicesOf(each);
+    return (devices & (1 << gpu)) !== 0;
+  });
+}
+
+/** The time for which a cell is expected to go on: as long as it has run, or its notebook's do. */
+export function expectedMs({ now, sessions }: State, cell: Execution): number {
+  return Math.max(now - cell.executedAt, sessions[cell.session]!.gpuUse?.usualRunMs ?? 0);
+}
+
+export function longCellsOn(state: State, host: Host, gpu: number): number {
+  return cellsOn(state, host, gpu).filter((each) => expectedMs(state, each) >= LONG_CELL_MS).length;
+}

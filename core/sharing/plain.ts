@@ -1,0 +1,53 @@
+import { roomMb } from '../gpus/handover.ts';
+import { endProcess } from '../gpus/keeping.ts';
+import { leastBy } from '../least-by.ts';
+import type { Execution } from '../state/execution.ts';
+import { processIn } from '../state/gpu.ts';
+import type { State } from '../state/state.ts';
+import { gpuUseOf } from './need.ts';
+import type { Offer } from './offers.ts';
+import { isOpenTo, type Place, sizeMb } from './places.ts';
+
+/**
+ * The GPU that a person picks where nothing schedules: the process's own, or for a new process the
+ * emptiest. Only after an out-of-memory error does the person wait until a GPU shows enough room.
+ */
+export function plainOffer(
+  state: State,
+  cell: Execution,
+  places: readonly Place[],
+): Offer | undefined {
+  const { peakMb, roomyRuns } = gpuUseOf(state.sessions[cell.session]!);
+  const needMb = roomyRuns > 0 ? peakMb : 0;
+  const freeMb = ({ host, gpu, proc }: Place): number => roomMb(host, gpu, proc);
+  const usable = places.filter(
+    (each) => isOpenTo(cell, each) && freeMb(each) >= Math.min(needMb, sizeMb(each)),
+  );
+  const place = leastBy(usable, (each) => [
+    Number(each.isMove),
+    -freeMb(each),
+    each.host.gpus[each.gpu]!.cells,
+  ]);
+  return (
+    place && {
+      place,
+      claim: { needMb, spareMb: 0 },
+      readyAt: state.now,
+      endsOthers: false,
+      isOverflow: false,
+    }
+  );
+}
+
+/**
+ * After an out-of-memory error, a person knows how much the cell needs. If the GPU still lacks
+ * that, the person restarts the kernel, so that nobody waits while holding memory.
+ */
+export function reactToError(state: State, cell: Execution, neededMb: number): void {
+  const use = gpuUseOf(state.sessions[cell.session]!);
+  use.peakMb = neededMb;
+  use.roomyRuns = 1;
+  const host = state.hosts[cell.ranOn]!;
+  const proc = processIn(host, cell.container);
+  if (proc?.cards.some((gpu) => roomMb(host, gpu, proc) < neededMb)) endProcess(proc, 'ended');
+}

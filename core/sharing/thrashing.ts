@@ -1,0 +1,119 @@
+import { type Handover, roomMb } from '../gpus/handover.ts';
+import { gpuHostOf } from '../gpus/keeping.ts';
+import type { Execution } from '../state/execution.ts';
+import { hasCuda, type TrackedProcess } from '../state/gpu.ts';
+import type { Host } from '../state/host.ts';
+import type { State } from '../state/state.ts';
+import { reloadMs, swapMs } from './costs.ts';
+import { gpuUseOf, isGrowing } from './need.ts';
+import type { Place } from './places.ts';
+
+/** Makes cells wait where swapping processes would cost more than the work that it allows. */
+
+/** A cell waits for its turn at most this many times as long as the swap for it takes. */
+const TURN_SWAPS = 10;
+/** A notebook's next cell counts as queued if it comes within this time, as during Run All. */
+const QUEUED_MS = 1_000;
+/** An idle notebook counts as in use for this many times as long as saving and loading it takes. */
+const IN_USE_RELOADS = 5;
+/** Host memory is kept free for this many processes: one that swaps, and one that is suspended. */
+const RESERVED_PROCESSES = 2;
+
+export function waitingSince({ now }: State, cell: Execution): number {
+  return cell.waitingSince === -1 ? now : cell.waitingSince;
+}
+
+/** When the cell may evict the processes in its way. A notebook keeps its GPU for queued cells. */
+export function evictionAt(
+  state: State,
+  cell: Execution,
+  { steps }: Handover<TrackedProcess>,
+): number {
+  let at = state.now;
+  for (const { kind, of } of steps) {
+    if ((kind !== 'park' && kind !== 'end') || of.session === cell.session) continue;
+    if (of.state === 'parked') continue;
+    const costMs = kind === 'park' ? swapMs(state, of) : reloadMs(state, of);
+    const idleAt = state.sessions[of.session]!.lastActiveAt + QUEUED_MS + (of.isBusy ? costMs : 0);
+    const turnAt = waitingSince(state, cell) + TURN_SWAPS * costMs;
+    at = Math.max(at, Math.round(Math.min(idleAt, turnAt)));
+  }
+  return at;
+}
+
+/**
+ * Admission control. If the notebooks in use already fill the host's GPUs and its memory for
+ * parking, each further one pushes another out to the disk. Such newcomers enter one at a time and
+ * far apart. Returns when to try this cell again, or undefined if the host is not that full.
+ */
+function overflowAt(state: State, cell: Execution, { host, proc }: Place): number | undefined {
+  if (hasCuda(proc) || cell.state === 'suspended') return undefined;
+  const inUse = host.processes.filter(
+    (each) => (hasCuda(each) || each.claim !== undefined) && unusedAt(state, each) > state.now,
+  );
+  const typical = typicalOf(state, inUse);
+  if (typical === undefined || typical.keptMb === 0) return undefined;
+  // A notebook that is new or still grows will probably become like the others.
+  const sizeMb = (each: TrackedProcess): number => {
+    const use = gpuUseOf(state.sessions[each.session]!);
+    const mb = each.keptMb || use.peakMb;
+    return mb === 0 || isGrowing(use) ? Math.max(mb, typical.keptMb) : mb;
+  };
+  const ownMb = sizeMb(proc);
+  if (host.gpus.some((_, gpu) => uncommittedMb({ host, gpu, proc }) >= ownMb)) return undefined;
+  const usedMb = inUse.reduce((sum, each) => sum + sizeMb(each), 0);
+  if (usedMb + ownMb <= capacityMb(state, host, typical)) return undefined;
+  const since = Math.max(waitingSince(state, cell), host.overflowedAt ?? 0);
+  const turnAt = Math.round(since + TURN_SWAPS * reloadMs(state, typical));
+  return Math.min(turnAt, ...inUse.map((each) => unusedAt(state, each)));
+}
+
+/** The process of median size, if possible among those that have stopped growing. */
+function typicalOf(
+  { sessions }: State,
+  processes: readonly TrackedProcess[],
+): TrackedProcess | undefined {
+  const known = processes.filter(hasCuda).sort((a, b) => a.keptMb - b.keptMb);
+  const settled = known.filter(({ session }) => !isGrowing(gpuUseOf(sessions[session]!)));
+  const sample = settled.length > 0 ? settled : known;
+  return sample[Math.floor(sample.length / 2)];
+}
+
+/** The memory of as many processes like this one as the host can hold, resident or parked. */
+function capacityMb(state: State, host: Host, { keptMb, canPark }: TrackedProcess): number {
+  const parkedMb = canPark ? gpuHostOf(state, host).parkedBudgetMb : 0;
+  let mb = Math.max(0, parkedMb - RESERVED_PROCESSES * keptMb);
+  for (const { memoryMb } of host.gpus) mb += keptMb * Math.max(1, Math.floor(memoryMb / keptMb));
+  return mb;
+}
+
+/** When the notebook stops counting as in use, unless another cell comes. */
+function unusedAt(state: State, proc: TrackedProcess): number {
+  const { active, lastActiveAt } = state.sessions[proc.session]!;
+  return active === -1
+    ? Math.round(lastActiveAt + IN_USE_RELOADS * reloadMs(state, proc))
+    : Infinity;
+}
+
+/** The GPU's free memory, less that of parked processes that will return, and of growing ones. */
+export function uncommittedMb({ host, gpu, proc }: Pick<Place, 'host' | 'gpu' | 'proc'>): number {
+  let mb = roomMb(host, gpu, proc);
+  for (const other of host.processes) {
+    if (other === proc || !other.cards.includes(gpu)) continue;
+    mb -= other.state === 'parked' ? other.keptMb : (other.claim?.spareMb ?? 0);
+  }
+  return mb;
+}
+
+/** `overflowAt` for each place. The places of one host must follow each other. */
+export function overflowsAt(
+  state: State,
+  cell: Execution,
+  places: readonly Place[],
+): (number | undefined)[] {
+  let at: number | undefined;
+  return places.map((place, index) => {
+    if (place.host !== places[index - 1]?.host) at = overflowAt(state, cell, place);
+    return at;
+  });
+}

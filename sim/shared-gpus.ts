@@ -1,0 +1,88 @@
+import { occupiedMb, occupies } from '../core/gpus/handover.ts';
+import type { ProcessFacts } from '../core/gpus/kept.ts';
+import { MAX_DEVICES } from '../core/state/host.ts';
+import type { State } from '../core/state/state.ts';
+import { STREAMS, uniform } from './chance/draws.ts';
+import type { SessionTraits } from './chance/session-traits.ts';
+import type { Run } from './run.ts';
+
+/**
+ * What really happens on shared GPUs: how much memory each cell takes, whether it fits, and how
+ * much cells slow each other. The scheduler sees none of this before a host has observed it.
+ */
+export class SharedGpus {
+  readonly #state: State;
+  readonly #traits: SessionTraits;
+  /** by session: the number of its GPU cells that have completed */
+  readonly #cells: Uint32Array;
+  /** by session: the highest memory that its host has seen it use */
+  readonly #seenMb: Float64Array;
+  /** by host and GPU: the runs whose code is executing */
+  readonly #running = new Map<number, Set<Run>>();
+
+  constructor(state: State, sessions: number, traits: SessionTraits) {
+    this.#state = state;
+    this.#traits = traits;
+    this.#cells = new Uint32Array(sessions);
+    this.#seenMb = new Float64Array(sessions);
+  }
+
+  /** The runs that are executing on the GPU of this run. The caller keeps the set up to date. */
+  runsBeside({ host, sharedGpu }: Run): Set<Run> {
+    const key = host * MAX_DEVICES + sharedGpu;
+    if (!this.#running.has(key)) this.#running.set(key, new Set());
+    return this.#running.get(key)!;
+  }
+
+  /** The speed of each of `cells` cells on one GPU, relative to a cell that is alone. */
+  speedOf(cells: number): number {
+    const { cellGpuLoad, switchingShare } = this.#state.config;
+    return cells <= 1 ? 1 : Math.min(1, (1 - switchingShare) / (cells * cellGpuLoad));
+  }
+
+  /** The memory of the run's process from the start of the cell's code to its end. */
+  peakMb(run: Run): number {
+    const { seed, peakShare } = this.#state.config;
+    return this.#memoryMb(
+      run,
+      1 + peakShare * uniform(seed, STREAMS.peak, run.session, run.cell, 0),
+    );
+  }
+
+  /** A notebook is taken to fit the host's largest GPU, because the trace shows that it ran. */
+  #memoryMb({ session, cell, host }: Run, factor: number): number {
+    const { growthCells, gpuContextMb } = this.#state.config;
+    const grown = Math.min(1, (this.#cells[session]! + 1) / growthCells);
+    const mb = gpuContextMb + Math.round(factor * grown * this.#traits.modelMb(session, cell));
+    const { gpus } = this.#state.hosts[host]!;
+    return Math.min(mb, gpus.reduce((most, { memoryMb }) => Math.max(most, memoryMb), 0) || mb);
+  }
+
+  /** Whether the run's peak fits beside what its neighbours use, or were promised. */
+  fits(run: Run): boolean {
+    const { gpus, processes } = this.#state.hosts[run.host]!;
+    const { memoryMb } = gpus[run.sharedGpu]!;
+    const running = [...this.runsBeside(run)];
+    let mb = this.peakMb(run);
+    for (const other of processes) {
+      if (other.container === run.container || !occupies(other, run.sharedGpu)) continue;
+      const theirs = running.find(({ container }) => container === other.container);
+      mb += Math.max(occupiedMb(other), theirs === undefined ? 0 : this.peakMb(theirs));
+    }
+    return mb <= memoryMb || memoryMb === 0;
+  }
+
+  /** Observes the run's memory, and returns the highest that its session has shown so far. */
+  observe(run: Run): number {
+    this.#seenMb[run.session] = Math.max(this.#seenMb[run.session]!, this.peakMb(run));
+    return this.#seenMb[run.session]!;
+  }
+
+  /** Counts a completed GPU cell, and returns the memory that its process keeps. */
+  completed(run: Run, { canPark, canRestart }: ProcessFacts): ProcessFacts {
+    const peakMb = this.observe(run);
+    const usedMb = Math.max(0, this.#memoryMb(run, 1) - this.#state.config.gpuContextMb);
+    this.#cells[run.session]!++;
+    return { usedMb, peakMb, canPark, canRestart };
+  }
+}
