@@ -17,9 +17,10 @@ interface JobsProps {
   isShown: () => boolean;
 }
 
-/** Terminals and shells are listed only while they hold GPUs, or wait for some. */
-function isListed({ kind, gpus, endedAt }: JobStatus): boolean {
-  return kind !== 'shell' || (gpus > 0 && endedAt === null);
+/** Terminals and shells are listed only if their user may have to act, or has missed their end. */
+function isListed({ role, gpus, endedAt, leftRunning, closedFor }: JobStatus): boolean {
+  if (role === 'batch' || leftRunning.length > 0) return true;
+  return gpus > 0 && (endedAt === null || closedFor !== null);
 }
 
 /** A user's jobs, newest first, on the home page and in JupyterLab. */
@@ -56,6 +57,7 @@ function Job({ job, base, opened, isShown }: JobsProps & { job: JobStatus }) {
       <b>
         {job.name && `${job.name}: `}
         {kind === 'shell' ? 'Terminal' : command.join(kind === 'notebook' ? ' → ' : ' ')}
+        {job.leftRunning.length > 0 && `, closed. Still running: ${job.leftRunning.join(', ')}`}
         {Object.entries(job.parameters).map(([name, value]) => ` ${name}=${value}`)}
       </b>
       <small>

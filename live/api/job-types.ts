@@ -36,6 +36,13 @@ export const END_CAUSES = [
 ] as const;
 export type EndCause = (typeof END_CAUSES)[number];
 
+/** `shell` is `nbos shell`, and the terminals are JupyterLab's. */
+export type JobRole = 'batch' | 'shell' | 'terminal' | 'gpu-terminal';
+
+/** Why the site closes a shell that stands at its prompt. */
+export const CLOSED_FOR = ['idleness', 'drain'] as const;
+export type ClosedFor = (typeof CLOSED_FOR)[number];
+
 /** The status of a job: a command, notebook or shell that a user runs on the cluster. */
 export interface JobStatus {
   id: string;
@@ -43,6 +50,11 @@ export interface JobStatus {
   name: string;
   user: string;
   kind: 'command' | 'notebook' | 'shell';
+  role: JobRole;
+  /** the programs that go on after their terminal was closed, such as tmux */
+  leftRunning: string[];
+  /** set if the site has closed an idle shell */
+  closedFor: ClosedFor | null;
   /** the program and its arguments; for a notebook, the files to read and to write */
   command: string[];
   /** a notebook's parameters, each as a Python literal */
@@ -112,3 +124,8 @@ export interface JobInput {
  * the msg_id of the job's cell.
  */
 export const JOB_SESSION = 'nbos-job';
+
+/** What messages to a kernel's user call the work that the kernel runs. */
+export function workOf(meta: { readonly sessionType?: string } | undefined): 'job' | 'cell' {
+  return meta?.sessionType === JOB_SESSION ? 'job' : 'cell';
+}

@@ -143,10 +143,15 @@ const JOBS = {
     "size of the logs of a user's finished jobs at which older jobs are deleted",
   ],
   jobDays: [30, 'retention time of a finished job and its log'],
+  keptTerminals: [
+    200,
+    "a user's closed terminals whose output is kept like a job's, also for administrators; 0: none",
+    OR_ZERO,
+  ],
   jobKillMs: [10_000, 'time between SIGTERM and SIGKILL for a cancelled job'],
   jobClientMs: [
     300_000,
-    "time without a client until a shell ends, or a job's input is closed",
+    "time without a client until `nbos shell` or an idle terminal with a GPU ends, or a job's input is closed",
     { min: 60_000 },
   ],
 } as const;

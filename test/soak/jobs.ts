@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { JobStatus } from '../../live/api/job-types.ts';
 import type { System } from '../live/e2e/system.ts';
+import { TerminalClient } from '../live/e2e/terminal-client.ts';
 import { pick } from './notebook.ts';
 
 /** These users have no notebooks, so a tight quota of theirs fails no cell. */
@@ -32,6 +33,8 @@ export class SoakJobs {
   readonly #folder: string;
   /** by the job's name, which is known even if the answer to its submission is lost */
   readonly #jobs = new Map<string, Expected>();
+  /** names of the marks that terminals leave */
+  readonly #terminals: string[] = [];
   #isPaused = false;
   #round: Promise<unknown> = Promise.resolve();
 
@@ -66,6 +69,7 @@ export class SoakJobs {
       await this.#round;
       await sleep(POLL_MS);
     }
+    await this.#closeTerminals();
   }
 
   /** A restore forgets later jobs and results by design, so none is submitted or read meanwhile. */
@@ -84,8 +88,35 @@ export class SoakJobs {
   async #poll(due: number): Promise<void> {
     await this.check();
     const token = pick(this.#tokens);
+    if (this.#terminals.length * SWEEP < due) await this.#useTerminal(token);
     for (let left = Math.min(SWEEP, due - this.#accepted); left > 0; left--)
       await this.#submit(token);
+  }
+
+  /** Leaves a program behind in a terminal, and closes the page without waiting for it. */
+  async #useTerminal(token: string): Promise<void> {
+    const name = randomUUID();
+    this.#terminals.push(name);
+    const terminal = await TerminalClient.open(this.#system, 0, token);
+    terminal.type(`(setsid sh -c 'sleep 5; printf . >> ${join(this.#folder, name)}' &); exit`);
+    terminal.close();
+  }
+
+  /** A fault may have lost the `exit`. Such a terminal must still close when it is cancelled. */
+  async #closeTerminals(): Promise<void> {
+    await this.#system.untilAvailable(
+      'the terminals end',
+      async () => {
+        const open = (await this.#list()).filter((job) => job.role === 'terminal' && !job.endedAt);
+        for (const { id, leftRunning } of open)
+          if (leftRunning.length === 0)
+            await this.#system.json(`/nbos/jobs/${id}/cancel`, { method: 'POST' });
+        return open.length === 0;
+      },
+      LAST_JOBS_MS,
+    );
+    const most = Math.max(...this.#terminals.map((name) => this.#runs(name)));
+    if (most !== 1) this.wrong.add(`the programs of terminals ran at most ${most} times, not once`);
   }
 
   async #submit(token: string): Promise<void> {

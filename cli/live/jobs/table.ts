@@ -43,7 +43,8 @@ export function jobText(job: JobStatus): string {
   return jobsText([job]) + linesText(lines);
 }
 
-function commandOf({ kind, command, parameters = {} }: JobStatus): string {
+function commandOf({ kind, command, parameters = {}, leftRunning = [] }: JobStatus): string {
+  if (leftRunning.length > 0) return `(closed terminal) ${leftRunning.join(', ')}`;
   if (kind === 'command') return command.map(shellWord).join(' ');
   const values = Object.entries(parameters).map(([name, value]) => `${name}=${value}`);
   return [command[0] ?? '(shell)', ...values].join(' ');

@@ -47,6 +47,8 @@ export const NEW_SITE_LIMITS: Record<string, number> = {
   keepAwakeDays: 3,
   // Large state of a kernel with one replica is saved in pauses.
   saveWithCellMs: 500,
+  // A terminal's output is deleted when it closes.
+  keptTerminals: 0,
 };
 /** Value of --store that keeps kernel state on the hosts only. */
 export const NO_STORE = 'none';

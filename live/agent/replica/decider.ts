@@ -1,4 +1,5 @@
 import { NbosError } from '../../../core/errors.ts';
+import { workOf } from '../../api/job-types.ts';
 import { readField } from '../../jupyter/fields.ts';
 import { textOf } from '../../jupyter/headers.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
@@ -82,7 +83,7 @@ export class Decider {
     const start = table.log.running?.start;
     if (start?.executor !== group.member || start === this.#abandoned) return;
     this.#abandoned = start;
-    const message = `The kernel's host was restarted while this cell ran. ${table.survivors()}`;
+    const message = `The kernel's host was restarted while this ${workOf(table.log.meta)} ran. ${table.survivors()}`;
     void this.#abort(start, 'executor-died', message);
   }
 

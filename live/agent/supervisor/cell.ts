@@ -1,3 +1,4 @@
+import { workOf } from '../../api/job-types.ts';
 import { GRACE_PERIOD } from '../../log/grace-period.ts';
 import type { Context } from './context.ts';
 import type { Outcome } from './events.ts';
@@ -61,7 +62,7 @@ export function concludeWithResult(context: Context, { result, run, acceptedAt }
 }
 
 export function reject(context: Context, why: string): void {
-  const message = `The cell did not run: ${why}.`;
+  const message = `The ${workOf(context.replica.log().meta)} did not run: ${why}.`;
   conclude(context, { type: 'abort', reason: 'rejected', message });
 }
 
@@ -128,7 +129,7 @@ function outcomeOfLoss({ facts, replica, limits }: Context, cell: Cell, why: str
   if (!facts.hasBegun && yields < limits.maxYields) return YIELD;
   const when = facts.diedRecording
     ? "while NotebookOS recorded its variables, not in the cell's own code. If it crashed, please report this as a fault of NotebookOS"
-    : 'while this cell ran';
+    : `while this ${workOf(replica.log().meta)} ran`;
   const message = `The kernel process died (${why}) ${when}. ${replica.survivors()}`;
   return { type: 'abort', reason: 'executor-died', message };
 }

@@ -1,5 +1,6 @@
 import { stoodStillMs } from '../../../core/cells/suspension.ts';
 import { formatDuration } from '../../../core/config/duration.ts';
+import { workOf } from '../../api/job-types.ts';
 import { Periodic } from '../../async/periodic.ts';
 import { streamNote } from '../../jupyter/headers.ts';
 import type { Delivery } from '../delivery/delivery.ts';
@@ -152,7 +153,11 @@ export class CellLimits {
   }
 
   #say(kernel: LiveKernel, cell: Cell, what: string): void {
-    const note = streamNote(`NotebookOS: this cell ${what}.\n`, headerOf(cell), kernel.id);
+    const note = streamNote(
+      `NotebookOS: this ${workOf(kernel.meta)} ${what}.\n`,
+      headerOf(cell),
+      kernel.id,
+    );
     this.#options.delivery.broadcast(kernel, note, cell.cell);
   }
 }

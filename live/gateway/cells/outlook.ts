@@ -75,7 +75,7 @@ function whyNotYet(state: State, execution: Execution, outranked: readonly Execu
   if (later.length > 0) return 'A running cell is slow to suspend, so it gets a longer time slice.';
   if (willing.some((each) => each.state === 'suspending'))
     return 'A running cell is being suspended.';
-  return 'The cells that could give way would not free the GPUs that this cell needs.';
+  return 'The cells that could give way would not free the GPUs that it needs.';
 }
 
 function estimateOf(state: State, forecast: Forecast, execution: Execution): string {

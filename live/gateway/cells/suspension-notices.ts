@@ -1,6 +1,7 @@
 import { stoodStillMs } from '../../../core/cells/suspension.ts';
 import { formatDuration } from '../../../core/config/duration.ts';
 import { type Execution, isLeasedLate } from '../../../core/state/execution.ts';
+import { workOf } from '../../api/job-types.ts';
 import { readField } from '../../jupyter/fields.ts';
 import { notice } from '../delivery/answers.ts';
 import type { Delivery } from '../delivery/delivery.ts';
@@ -83,7 +84,7 @@ export class SuspensionNotices {
     if (turn.stoppedAt === -1) {
       if (told === undefined || told.resumedAt !== undefined) return;
       this.#told.set(cell, { ...told, resumedAt: now });
-      this.#send(kernel, cell, told.id, resumedText(cell, execution, now), true);
+      this.#send(kernel, cell, told.id, resumedText(kernel, cell, execution, now), true);
       return;
     }
     const stoppedAt = suspendedSince(cell, execution);
@@ -108,7 +109,7 @@ export class SuspensionNotices {
     if (told === undefined) return;
     const now = this.#options.loop.now();
     const { id, stoppedAt, resumedAt = now } = told;
-    const was = `NotebookOS: this cell was suspended for ${secondsIn(resumedAt - stoppedAt)}`;
+    const was = `NotebookOS: this ${workOf(kernel.meta)} was suspended for ${secondsIn(resumedAt - stoppedAt)}`;
     if (told.resumedAt === undefined) this.#send(kernel, cell, id, `${was}.`, true);
     if (cell.decision?.type !== 'end') return;
     const reply = Buffer.from(cell.decision.reply.content);
@@ -137,13 +138,13 @@ function suspendedSince({ beforeAdoption }: Cell, { turn }: Execution): number {
   return turn!.stoppedAt - (isFirst ? (beforeAdoption?.suspensionMs ?? 0) : 0);
 }
 
-function resumedText(cell: Cell, execution: Execution, now: number): string {
+function resumedText(kernel: LiveKernel, cell: Cell, execution: Execution, now: number): string {
   const { suspendedMs = 0, suspensionMs = 0 } = cell.beforeAdoption ?? {};
   const seen = execution.suspensions === 1 ? 'once' : `${execution.suspensions} times`;
   const times = suspendedMs > suspensionMs ? `more than ${seen}` : seen;
   const total = secondsIn(suspendedMs + stoodStillMs(execution, now));
   if (isLeasedLate(execution)) return `NotebookOS: got its GPUs after ${total}.`;
-  return `NotebookOS: this cell was suspended ${times} for other notebooks, for ${total} in all.`;
+  return `NotebookOS: this ${workOf(kernel.meta)} was suspended ${times} for other notebooks, for ${total} in all.`;
 }
 
 function secondsIn(ms: number): string {

@@ -1,5 +1,7 @@
 import type { ParkExecution, ResumeExecution } from '../../../core/effects.ts';
 import { bitsOf } from '../../../core/state/gpu.ts';
+import { workOf } from '../../api/job-types.ts';
+
 import { streamNote } from '../../jupyter/headers.ts';
 import type { AnswerTo } from '../../wire/messages.ts';
 import { notice } from '../delivery/answers.ts';
@@ -117,7 +119,7 @@ export class Suspensions {
 
   #tellRefusal(kernel: LiveKernel, cell: Cell, reason: string): void {
     if (kernel.running !== cell || !isInteractive(cell.submit)) return;
-    const text = `NotebookOS: another notebook had to wait for GPUs, because this cell could not be suspended: ${reason}.`;
+    const text = `NotebookOS: another notebook had to wait for GPUs, because this ${workOf(kernel.meta)} could not be suspended: ${reason}.`;
     const id = `nbos-unsuspended-${cell.cell}`;
     const message = notice(kernel.id, headerOf(cell), id, text, this.#refused.has(cell));
     this.#refused.add(cell);

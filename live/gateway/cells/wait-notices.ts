@@ -6,6 +6,7 @@ import type { Session } from '../../../core/state/session.ts';
 import type { State } from '../../../core/state/state.ts';
 import { gpusText } from '../../../core/text.ts';
 import { HOST_SHORTAGE_HINT } from '../../api/host-shortage.ts';
+import { workOf } from '../../api/job-types.ts';
 import { streamNote } from '../../jupyter/headers.ts';
 import { type WaitKind, withKind } from '../../jupyter/notes.ts';
 import type { AbortReason } from '../../log/entries.ts';
@@ -27,8 +28,6 @@ import { outlookOf } from './outlook.ts';
 
 const POLL_MS = 500;
 const PROCESS_LOST: readonly AbortReason[] = ['executor-died', 'host-lost', 'fenced'];
-const CUT_OFF = 'NotebookOS: this cell may still be running, but is out of reach.';
-const BACK = "NotebookOS: this cell's host was out of reach for a while.";
 const SLOW_START = 'On a busy server, that can take some minutes.';
 const WAITS_FOR_PIN = 'It cannot use other GPUs, because a new process would lack ';
 
@@ -38,6 +37,10 @@ interface Wait {
   readonly why: string;
   /** what to do about it */
   readonly hint?: string | undefined;
+}
+
+function backText(kernel: LiveKernel): string {
+  return `NotebookOS: this ${workOf(kernel.meta)}'s host was out of reach for a while.`;
 }
 
 function because(why: string, hint?: string): Wait {
@@ -100,7 +103,8 @@ export class WaitNotices {
       if (first === undefined || kernel.isOver) this.#kernels.delete(kernel);
       else if (running !== undefined && this.#isCutOff(kernel, running))
         this.#sayCutOff(kernel, running);
-      else if (this.#said.get(first)?.kind === 'cut-off') this.#send(kernel, first, BACK);
+      else if (this.#said.get(first)?.kind === 'cut-off')
+        this.#send(kernel, first, backText(kernel));
       else if (running === undefined || loadingOf(kernel) !== '') this.#say(kernel, first);
       else if (this.#said.get(running)?.kind === 'waiting') this.#sayStarted(kernel, running);
     }
@@ -133,7 +137,8 @@ export class WaitNotices {
   }
 
   #sayCutOff(kernel: LiveKernel, cell: Cell): void {
-    const text = `${CUT_OFF}\n${awayNotice(kernel, this.#hosts)}`.trim();
+    const text =
+      `NotebookOS: this ${workOf(kernel.meta)} may still be running, but is out of reach.\n${awayNotice(kernel, this.#hosts)}`.trim();
     if (!isInteractive(cell.submit) || this.#said.get(cell)?.text === text) return;
     this.#send(kernel, cell, text, 'cut-off');
   }
@@ -156,7 +161,7 @@ export class WaitNotices {
       kernel.notices.forgetHeld();
     if (kernel.cells.values().next().value === cell)
       this.#answeredAt.set(kernel, performance.now());
-    if (this.#said.get(cell)?.kind === 'cut-off') this.#send(kernel, cell, BACK);
+    if (this.#said.get(cell)?.kind === 'cut-off') this.#send(kernel, cell, backText(kernel));
   }
 
   #send(kernel: LiveKernel, cell: Cell, text: string, kind: WaitKind = 'over'): void {
@@ -255,7 +260,7 @@ export class WaitNotices {
     if (state.up.length === 0 && state.draining.length > 0 && state.config.fixed)
       return because(
         'an operator has taken the hosts out of service.',
-        'The cell starts once they run nbos hosts enable.',
+        `The ${workOf(kernel.meta)} starts once they run nbos hosts enable.`,
       );
     const shortage = shortageNotice(state, this.#hosts, kernel);
     if (shortage !== '') return because(shortage, HOST_SHORTAGE_HINT);

@@ -5,13 +5,15 @@ import { needOfGpus } from '../kernels/request.ts';
 import { GATEWAY_LIMITS, type GatewayLimits } from '../limits.ts';
 import type { User } from '../users/people.ts';
 import type { JobRecord, JobRequest } from './record.ts';
+import { rulesOf } from './roles.ts';
 import { fitsOn, machineOf, sizeText } from './room.ts';
 
 /** Refuses at submission the jobs that could never run, since an accepted job waits for ever. */
 
-/** Terminals without GPUs belong to working with notebooks, so they stay when jobs are off. */
-export function isSwitchedOff(limits: GatewayLimits, job: Pick<JobRecord, 'gpus' | 'labName'>) {
-  return limits.jobsPerUser === 0 && (job.labName === undefined || job.gpus > 0);
+const MAX_TERMINALS = 50;
+
+export function isSwitchedOff(limits: GatewayLimits, job: JobRecord): boolean {
+  return limits.jobsPerUser === 0 && !rulesOf(job).isAlwaysOffered;
 }
 
 /** The most unfinished jobs of a user, and the most finished ones that are kept. */
@@ -39,10 +41,14 @@ export async function environmentOf({ kernels }: ControlPlane, request: JobReque
 }
 
 /**
- * `open` is the number of the user's unfinished jobs.
+ * `unfinished` are the user's other unfinished jobs.
  * @throws NbosError request-invalid, quota
  */
-export function refuseUnfit(controlPlane: ControlPlane, job: JobRecord, open: number): void {
+export function refuseUnfit(
+  controlPlane: ControlPlane,
+  job: JobRecord,
+  unfinished: readonly JobRecord[],
+): void {
   const { limits, loop, quotas } = controlPlane;
   const { id: user } = job.user;
   if (isSwitchedOff(limits, job))
@@ -51,7 +57,11 @@ export function refuseUnfit(controlPlane: ControlPlane, job: JobRecord, open: nu
       'jobs are switched off on this site (jobsPerUser is 0)',
       'Use a notebook, or ask the operator.',
     );
-  if (open >= mostJobs(limits))
+  const { group } = rulesOf(job);
+  const open = unfinished.filter((each) => rulesOf(each).group === group).length;
+  if (group === 'terminals' && open >= MAX_TERMINALS)
+    throw new NbosError('quota', `${user} has ${open} terminals: close one first`);
+  if (group === 'jobs' && open >= mostJobs(limits))
     throw new NbosError(
       'quota',
       `${user} has ${open} unfinished jobs, and may have no more (jobsPerUser)`,

@@ -11,7 +11,7 @@ import { gracePeriodOf } from '../limits.ts';
 import { EXITED } from './job-cell.ts';
 import type { JobRecord } from './record.ts';
 import type { Absence, KernelFacts, Outcome } from './state.ts';
-import { forJob } from './wording.ts';
+import { asLine } from './wording.ts';
 
 /** Turns the state of kernels, cells and hosts into input for a job's state machine. */
 
@@ -146,7 +146,7 @@ export function outcomeOf(
     return { is: 'exited', code, detail, isEvicted, isOutOfMemory, ranMs };
   }
   if (kernel === undefined) return { is: 'shut-down' };
-  const detail = forJob(String(reply['evalue'] || reply['ename']));
+  const detail = asLine(String(reply['evalue'] || reply['ename']));
   if (cell?.decision?.type !== 'abort') return { is: 'failed', detail };
   const { reason } = cell.decision.entry;
   const isHostGone = reason === 'host-lost' && executor === undefined;

@@ -6,6 +6,7 @@ import { helperFolder } from '../../files/helper-folder.ts';
 import { messageOf, newHeader } from '../../jupyter/headers.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import type { JobRecord } from './record.ts';
+import { rulesOf } from './roles.ts';
 
 /**
  * The code of a job's cell. It runs a Python program from the request's metadata. The program is
@@ -23,6 +24,7 @@ export function cellOf(record: JobRecord): JupyterMessage {
   const env = { NOTEBOOKOS_JOB: id, NOTEBOOKOS_RESTARTS: `${restarts}`, TERM: terminal?.name };
   const notebookProgram = kind === 'notebook' ? program('notebook.py') : '';
   const { parameters = {} } = record;
+  const { isInteractive, isLogin, outlivesShell } = rulesOf(record);
   const job = JSON.stringify({
     kind,
     parameters,
@@ -31,18 +33,20 @@ export function cellOf(record: JobRecord): JupyterMessage {
     stdin,
     terminal,
     env,
+    isLogin,
+    outlivesShell,
     notebookProgram,
+    shellProgram: isInteractive && terminal ? program('shell.py') : '',
     memoryProgram: program('memory.py'),
   });
   const call = `import IPython, json\nrun(IPython.get_ipython(), json.loads(${JSON.stringify(job)}))`;
   return messageOf({
     header: { ...newHeader('execute_request', JOB_SESSION), msg_id: JOB_SESSION },
     metadata: {
-      // A person waits at a shell, so it is scheduled like a notebook's cell.
       nbos: {
         gpus,
         background,
-        job: kind !== 'shell',
+        job: !isInteractive,
         notices: true,
         hasRetries: restarts < record.retries,
       },

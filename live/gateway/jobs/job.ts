@@ -13,10 +13,12 @@ import type { ControlPlane } from '../control-plane.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { Attachment } from '../kernels/service.ts';
 import { Waiters } from '../waiters.ts';
+import { ACTIVITY, Attendance } from './attendance.ts';
 import { factsOf, hostOf, kernelOf, outcomeOf, replyWith } from './facts.ts';
 import { cellOf, EXITED } from './job-cell.ts';
 import type { JobLog } from './job-log.ts';
 import { type JobRecord, newKernelId } from './record.ts';
+import { roleOf, rulesOf } from './roles.ts';
 import { machineOf, requestOn } from './room.ts';
 import {
   isHeld,
@@ -29,7 +31,7 @@ import {
 import { REASON_CHARS, step } from './step.ts';
 import type { JobStore } from './store.ts';
 import type { Variables } from './variables.ts';
-import { errorText, forJob, waitText } from './wording.ts';
+import { asLine, errorText, waitText } from './wording.ts';
 
 /** The services and callbacks that `Jobs` gives to each job. */
 export interface JobParts {
@@ -41,8 +43,8 @@ export interface JobParts {
   changed: () => void;
 }
 
-/** How long a terminal of JupyterLab that holds no GPU waits for its page to come back. */
-const LAB_TERMINAL_MS = 86_400_000;
+/** How often a request to a shell is repeated until it has had its effect. */
+const ASK_AGAIN_MS = 2_000;
 /** How long after its command's end a job waits for the reply of its cell. */
 const REPLY_MS = 10_000;
 const INPUT_REPLY_MS = 5_000;
@@ -67,8 +69,8 @@ export class Job {
   readonly output: JobLog;
   /** callers that wait for new output of the job, or for a change of its status */
   readonly waiters = new Waiters();
-  /** when the job's owner last sent input; clients send empty input as a heartbeat */
-  #clientSeenAt = Date.now();
+  readonly #attendance = new Attendance();
+  #askedShellAt = 0;
   readonly #parts: JobParts;
   /** whether the command accepted each input request, by msg_id; undefined until the reply */
   readonly #taken = new Map<string, boolean | undefined>();
@@ -149,6 +151,9 @@ export class Job {
       name: record.name ?? '',
       user: record.user.id,
       kind,
+      role: roleOf(record),
+      leftRunning: record.isHungUp && !end ? (this.#attendance.activity?.programs ?? []) : [],
+      closedFor: record.closedFor ?? null,
       command,
       parameters: record.parameters ?? {},
       env: record.envNames ?? [],
@@ -244,7 +249,10 @@ export class Job {
   /** Tells the state machine about the reply to the job's cell, and about its stored record. */
   catchUp(): void {
     if (this.#reply !== undefined) this.#conclude(this.#reply);
-    if (this.record.end === undefined) this.#checkClient();
+    if (this.record.end === undefined && this.record.cancelledAt === undefined) {
+      this.#askShell();
+      this.#checkAttendance();
+    }
     const { is } = this.machine.phase;
     if (is !== 'beginning' && is !== 'ending') return;
     const progress = this.#parts.store.progressOf(this.#change);
@@ -351,13 +359,32 @@ export class Job {
       inBackground(log, "a job's kernel was not removed", controlPlane.kernels.remove(id, true));
   }
 
-  #checkClient(): void {
+  /** A shell reports changes by itself, but a new gateway must ask, and a hang-up may get lost. */
+  #askShell(): void {
+    const { activity } = this.#attendance;
+    const { terminal, isHungUp } = this.record;
+    if (!terminal || !this.#isReachable || Date.now() - this.#askedShellAt < ASK_AGAIN_MS) return;
+    this.#askedShellAt = Date.now();
+    if (isHungUp && activity?.hasShell !== false)
+      this.#control({ terminate: true, onlyShell: true });
+    else if (activity === undefined && rulesOf(this.record).isInteractive) this.#control({});
+  }
+
+  #takeActivity(reported: unknown): void {
+    const activity = ACTIVITY.safeParse(reported).data;
+    if (activity === undefined) return;
+    this.#attendance.reported(activity);
+    if (!activity.hasShell && !this.record.isHungUp) this.step({ kind: 'hung-up' });
+  }
+
+  #checkAttendance(): void {
     const { record } = this;
-    const canWait = record.labName !== undefined && record.gpus === 0;
-    const limitMs = canWait ? LAB_TERMINAL_MS : this.#parts.controlPlane.limits.jobClientMs;
-    const isGone = Date.now() - this.#clientSeenAt > limitMs;
-    if (!isGone || record.cancelledAt !== undefined) return;
-    if (record.terminal !== undefined) {
+    const { limits, drains } = this.#parts.controlPlane;
+    const isDraining = drains.has(record.host) || drains.isLeaving(record.host);
+    const verdict = this.#attendance.verdict(record, limits.jobClientMs, isDraining);
+    if (verdict === undefined) return;
+    if (verdict !== 'client-gone') this.step({ kind: 'cancelled', closedFor: verdict });
+    else if (record.terminal !== undefined) {
       this.note('the terminal is gone, so the job is cancelled.');
       this.cancel();
     } else if (record.stdin && this.#isReachable) {
@@ -369,6 +396,13 @@ export class Job {
 
   cancel(): void {
     this.step({ kind: 'cancelled' });
+  }
+
+  /** Closes a terminal as the end of an ssh connection does. */
+  hangUp(): void {
+    const goesOn = rulesOf(this.record).outlivesShell && this.state === 'running';
+    this.#askedShellAt = 0;
+    this.step({ kind: goesOn ? 'hung-up' : 'cancelled' });
   }
 
   /**
@@ -403,7 +437,7 @@ export class Job {
 
   /** Resolves with false if the command cannot take the input now. The client then repeats it. */
   async input(input: JobInput): Promise<boolean> {
-    this.#clientSeenAt = Date.now();
+    this.#attendance.clientSeen(Boolean(input.data));
     if (Object.keys(input).length === 0) return true;
     if (!(await this.waiters.until(() => this.#isReachable, INPUT_REPLY_MS))) return false;
     const id = this.#control(input);
@@ -420,7 +454,11 @@ export class Job {
   }
 
   #control(
-    content: JobInput | { terminate: true } | { interrupt: true } | { start: object },
+    content:
+      | JobInput
+      | { terminate: true; onlyShell?: true }
+      | { interrupt: true }
+      | { start: object },
   ): string {
     const header = newHeader('nbos_job_request', JOB_SESSION);
     this.#attachment?.receive('control', messageOf({ header, content }));
@@ -441,13 +479,15 @@ export class Job {
     // The program of 0.3.0 has no `awaitsOrder`, and has always begun.
     if (type === 'nbos_job_reply' && content['status'] === 'ok')
       this.step({ kind: 'answered', hasBegun: content['awaitsOrder'] !== true });
+    if (type === 'nbos_job_reply' && !this.#attendance.activity)
+      this.#takeActivity(content['activity']);
     if (parent !== JOB_SESSION) return;
     if (type === 'stream') this.#stream(message, content);
     else if (type === 'execute_reply') {
       this.#reply ??= EXITED.safeParse(content).success ? content : (this.#earlyReply ?? content);
       this.#parts.changed();
     } else if (type?.endsWith('display_data'))
-      this.#setNotice(forJob(String(Object(content['data'])['text/plain'] ?? '')));
+      this.#setNotice(asLine(String(Object(content['data'])['text/plain'] ?? '')));
   }
 
   #stream({ metadata, buffers }: JupyterMessage, { name, text }: Record<string, unknown>): void {
@@ -455,6 +495,7 @@ export class Job {
       nbos_job: number,
       nbos_job_ready: isReady,
       nbos_job_result: result,
+      nbos_job_activity: activity,
     } = parseObject(metadata) ?? {};
     if (result !== undefined) {
       this.#earlyReply = replyWith(result);
@@ -466,9 +507,10 @@ export class Job {
     }
     if (typeof number !== 'number') {
       // The log may already have the lost messages: a job finds gaps by its own output numbers.
-      if (!isLossNote(metadata, String(text))) this.note(forJob(String(text)));
+      if (!isLossNote(metadata, String(text))) this.note(asLine(String(text)));
       return;
     }
+    this.#takeActivity(activity);
     if (number < this.#outputs || !this.#noteGap(number)) return;
     const bytes = buffers[0] ?? Buffer.from(String(text));
     this.#append(name === 'stdout' ? name : 'stderr', bytes, number + 1);

@@ -18,6 +18,7 @@ import { JobLog } from './job-log.ts';
 import { QueuePass } from './queue.ts';
 import { fromStored, type JobRecord, type JobRequest, newKernelId } from './record.ts';
 import { diskBytesOf, expired, trimLogs } from './retention.ts';
+import { rulesOf } from './roles.ts';
 import { isHeld } from './state.ts';
 import { JobStore, type JobsFile } from './store.ts';
 import { Variables } from './variables.ts';
@@ -108,6 +109,13 @@ export class Jobs {
     throw new NbosError('job-unknown', `no job has the id "${id}"`, 'nbos jobs lists them.');
   }
 
+  /** Whether `user`, who can see the job, may also read its output. */
+  mayRead({ record }: Job, user: User): boolean {
+    const isClosed = rulesOf(record).group === 'terminals' && (record.end || record.isHungUp);
+    const isKept = this.#options.controlPlane.limits.keptTerminals > 0;
+    return !isClosed || isKept || record.user.id === user.id;
+  }
+
   /**
    * Checks a user's request for a job, then stores and queues the job. `clientFolder` is the file
    * id that the working directory has on the client's machine.
@@ -134,7 +142,9 @@ export class Jobs {
         : `Copy it there with nbos cp, or name another, such as --cwd ${cwd}`;
       throw new NbosError('request-invalid', missing, hint);
     }
-    const open = this.list({ ...user, admin: false }).filter(({ record }) => !record.end).length;
+    const open = this.list({ ...user, admin: false }).flatMap(({ record }) =>
+      record.end ? [] : record,
+    );
     let id: string;
     do id = randomBytes(4).toString('hex');
     while (this.#jobs.has(id));
@@ -159,8 +169,10 @@ export class Jobs {
     const job = this.#add(record);
     if (gpus > 1 && gpus > (request.gpus ?? gpus))
       job.note(`${request.gpus} GPUs are rounded up to ${gpus}: only a single GPU can be shared.`);
-    const isAsAsked =
-      request.labName === undefined ? folder.cwd === request.cwd : folder.notice === '';
+    const { greeting, group } = rulesOf(record);
+    if (greeting !== undefined) job.note(greeting);
+    // JupyterLab names a terminal's directory relative to the workspace.
+    const isAsAsked = group === 'terminals' ? folder.notice === '' : folder.cwd === request.cwd;
     if (!isAsAsked) job.note(`the working directory is ${folder.cwd}`);
     else if (clientFolder !== '' && clientFolder !== folderId)
       job.note(`this job works in the server's ${folder.cwd}. ${copyAdvice('your folder')}`);

@@ -4,12 +4,15 @@ import { needOfGpus } from '../kernels/request.ts';
 import { isSwitchedOff } from './admission.ts';
 import { type Job, kernelGpusOf } from './job.ts';
 import type { JobRecord } from './record.ts';
+import { rulesOf } from './roles.ts';
 import { fitsOn, machineOf, needsRoom, Room, sizeText } from './room.ts';
 import { isHeld, mayBeRunning, type Wait } from './state.ts';
-import { errorText, forJob } from './wording.ts';
+import { errorText } from './wording.ts';
 
 /** How long smaller jobs may overtake one that waits for cores or memory. */
 const OVERTAKEN_MS = 1_800_000;
+/** A sweep leaves this much of its user's quota of kernels free, for a notebook and a terminal. */
+const SPARE_KERNELS = 2;
 
 interface DiskFacts {
   /** whether the gateway can store its list of jobs */
@@ -62,7 +65,8 @@ export class QueuePass {
     const lines = new Map<string, Job[]>();
     for (const job of jobs.filter(({ machine }) => !isHeld(machine))) {
       const { gpus, cpus, memoryMb, background, kind, environment } = job.record;
-      const isOrdered = loop.core.state.isFairShare && gpus > 0 && kind !== 'shell';
+      const isOrdered =
+        loop.core.state.isFairShare && gpus > 0 && !rulesOf(job.record).isInteractive;
       const likeness = isOrdered
         ? [failing.includes(environment) && environment]
         : [gpus, cpus, memoryMb, kind, environment];
@@ -84,9 +88,8 @@ export class QueuePass {
     }
   }
 
-  /** A shell may start, because its user needs it to make room. */
-  #lacksWorkspace({ kind }: JobRecord): boolean {
-    return this.#disks.isWorkspaceFull && kind !== 'shell';
+  #lacksWorkspace(record: JobRecord): boolean {
+    return this.#disks.isWorkspaceFull && !rulesOf(record).isInteractive;
   }
 
   #admit(job: Job, ahead: readonly Job[], own: readonly Job[]): void {
@@ -129,13 +132,16 @@ export class QueuePass {
     if (ahead.length >= (booksWhileWaiting ? 1 : limits.jobsInLine) || ahead.some(isInTheWay))
       return { cause: 'earlier-jobs' };
     const usage = quotas.usageOf(user.id);
-    // The last kernel of a quota is better spent on a notebook than on a second waiting job.
-    if (ahead.length > 0 && usage.kernels.most > 0) {
+    const isUnderWay = (job: Job): boolean =>
+      job.machine.phase.is !== 'queued' && !rulesOf(job.record).isInteractive;
+    if (usage.kernels.most > 0 && !rulesOf(record).isInteractive && own.some(isUnderWay)) {
+      const { used, most } = usage.kernels;
       const coming = own.filter(({ machine }) => machine.phase.is === 'creating').length;
-      if (usage.kernels.used + coming + 1 >= usage.kernels.most) return { cause: 'earlier-jobs' };
+      const detail = `you have ${used + coming} of ${most} kernels, and jobs leave the last ${SPARE_KERNELS} to notebooks and terminals.`;
+      if (used + coming + SPARE_KERNELS >= most) return { cause: 'quota', detail };
     }
     const refusal = quotas.whyNot(user.id, needOfGpus(gpus).gpuMillis, true);
-    if (refusal !== '') return { cause: 'quota', detail: forJob(refusal) };
+    if (refusal !== '') return { cause: 'quota', detail: refusal };
     const running = own.filter((job) => mayBeRunning(job.machine) && !job.record.background);
     const taken = running.reduce((sum, job) => sum + job.record.gpus, 0);
     if (booksWhileWaiting && usage.gpus.most > 0 && taken + gpus > usage.gpus.most)

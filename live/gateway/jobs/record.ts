@@ -1,6 +1,6 @@
 import { randomUUID } from 'node:crypto';
 import { z } from 'zod';
-import { END_CAUSES, JOB_ID } from '../../api/job-types.ts';
+import { CLOSED_FOR, END_CAUSES, JOB_ID } from '../../api/job-types.ts';
 import { RESERVED_VARIABLES, VARIABLE_NAME } from '../../grants/grant.ts';
 
 const COMMAND_CHARS = 16_384;
@@ -86,6 +86,9 @@ const RECORD = z.object({
   isSent: z.boolean(),
   /** the name of a terminal in JupyterLab */
   labName: z.string().optional(),
+  /** the terminal's shell has ended or is being hung up, but its programs may go on */
+  isHungUp: z.literal(true).optional(),
+  closedFor: z.enum(CLOSED_FOR).optional(),
   envNames: z.array(z.string()).optional(),
   /** the encrypted values of `envNames`, until the job ends */
   sealedEnv: z.string().optional(),

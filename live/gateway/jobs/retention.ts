@@ -2,11 +2,14 @@ import { statfsSync } from 'node:fs';
 import type { GatewayLimits } from '../limits.ts';
 import { mostJobs } from './admission.ts';
 import type { Job } from './job.ts';
+import { rulesOf } from './roles.ts';
 
 const DAY_MS = 86_400_000;
 /** The logs of a whole site may be as large as those of this many users, and this much of a disk. */
 const SITE_USERS = 20;
 const DISK_SHARE = 0.1;
+/** Pages get this long to fetch the last output of a closed terminal. */
+const LAST_OUTPUT_MS = 10_000;
 
 function oldestFirst(jobs: readonly Job[]): Job[] {
   const endOf = ({ record }: Job): number => record.end?.at ?? Number.MAX_SAFE_INTEGER;
@@ -17,11 +20,16 @@ function oldestFirst(jobs: readonly Job[]): Job[] {
 export function expired(all: readonly Job[], limits: GatewayLimits): Job[] {
   const kept = new Map<string, { jobs: number; bytes: number }>();
   const newestFirst = oldestFirst(all.filter(({ isOver }) => isOver)).reverse();
-  return newestFirst.filter(({ record: { user, end }, output }) => {
-    const { jobs, bytes } = kept.get(user.id) ?? { jobs: 0, bytes: 0 };
-    kept.set(user.id, { jobs: jobs + 1, bytes: bytes + output.bytes });
-    const isOld = Date.now() - end!.at > limits.jobDays * DAY_MS;
-    return isOld || jobs >= mostJobs(limits) || bytes >= limits.userJobLogsMb * 1e6;
+  const most = { jobs: mostJobs(limits), terminals: limits.keptTerminals };
+  return newestFirst.filter(({ record, output }) => {
+    const { group, unseenMs } = rulesOf(record);
+    const key = `${group} ${record.user.id}`;
+    const { jobs, bytes } = kept.get(key) ?? { jobs: 0, bytes: 0 };
+    kept.set(key, { jobs: jobs + 1, bytes: bytes + output.bytes });
+    const ageMs = Date.now() - record.end!.at;
+    if (ageMs > limits.jobDays * DAY_MS || bytes >= limits.userJobLogsMb * 1e6) return true;
+    if (most[group] > 0) return jobs >= most[group];
+    return jobs >= most.jobs || ageMs > Math.max(LAST_OUTPUT_MS, record.closedFor ? unseenMs : 0);
   });
 }
 

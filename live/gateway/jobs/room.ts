@@ -3,6 +3,7 @@ import { counted } from '../../../core/text.ts';
 import type { ControlPlane } from '../control-plane.ts';
 import type { LiveHost } from '../hosts/hosts.ts';
 import type { JobRecord } from './record.ts';
+import { type RoleFields, rulesOf } from './roles.ts';
 import type { JobState, Place } from './state.ts';
 
 /**
@@ -21,7 +22,7 @@ export interface Size {
 }
 
 type Machine = Size & { readonly gpus: number };
-type Asked = Pick<JobRecord, 'kind' | 'gpus' | 'cpus' | 'memoryMb'>;
+type Asked = RoleFields & Pick<JobRecord, 'cpus' | 'memoryMb'>;
 
 /** Agents of 0.3.0 report only nominal sizes. */
 export function machineOf(host: LiveHost | undefined): Machine | undefined {
@@ -41,10 +42,10 @@ export function requestOn(machine: Machine, { gpus, cpus, memoryMb }: Asked): Si
 
 /**
  * Whether even the job's default request must be free. GPUs already limit the jobs that have them,
- * and must not stand idle behind a sweep that needs none. A person waits at a shell.
+ * and must not stand idle behind a sweep that needs none.
  */
-function booksDefaults({ gpus, kind }: Asked): boolean {
-  return gpus === 0 && kind !== 'shell';
+function booksDefaults(job: Asked): boolean {
+  return job.gpus === 0 && !rulesOf(job).isInteractive;
 }
 
 export function needsRoom(job: Asked): boolean {

@@ -51,7 +51,10 @@ export function jobRoutes(jobs: Jobs | undefined, limits: HttpLimits): Route[] {
       },
     },
     ofJob('GET', '', (job) => job.status()),
-    ofJob('GET', '/log', readLog),
+    ofJob('GET', '/log', (job, context) => {
+      if (jobs.mayRead(job, context.get('user'))) return readLog(job, context);
+      throw new Refusal(403, 'Only its owner may read the output of a closed terminal');
+    }),
     ofJob('POST', '/interrupt', (job) => job.interrupt().then(() => jobs.triedToStore())),
     ofJob('POST', '/cancel', (job) => {
       job.cancel();

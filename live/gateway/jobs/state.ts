@@ -1,4 +1,4 @@
-import type { WaitCause } from '../../api/job-types.ts';
+import type { ClosedFor, WaitCause } from '../../api/job-types.ts';
 import type { JobRecord } from './record.ts';
 
 /**
@@ -112,7 +112,8 @@ export type JobEvent =
   | { kind: 'stored' }
   /** `isWritten`: the disk has the record, and only the voters lack it. */
   | { kind: 'not-stored'; isWritten: boolean }
-  | { kind: 'cancelled' }
+  | { kind: 'cancelled'; closedFor?: ClosedFor }
+  | { kind: 'hung-up' }
   | { kind: 'released' }
   | { kind: 'input-closed' }
   | { kind: 'deleted' };

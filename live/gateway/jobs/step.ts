@@ -12,6 +12,7 @@ import {
   type Outcome,
   type Wait,
 } from './state.ts';
+import { CLOSINGS } from './wording.ts';
 
 const FIRST_BACKOFF_MS = 500;
 const MOST_BACKOFF_MS = 30_000;
@@ -93,7 +94,12 @@ function handle(context: Context, event: JobEvent): void {
     case 'concluded':
       concluded(context, event.outcome);
       break;
+    case 'hung-up':
+      record.isHungUp = true;
+      effects.push({ kind: 'store' });
+      break;
     case 'cancelled':
+      if (event.closedFor) record.closedFor = event.closedFor;
       record.cancelledAt ??= now;
       if (mayBeRunning(job)) effects.push({ kind: 'store' });
       else
@@ -260,6 +266,7 @@ function lose(context: Context, why: string, exitCode: number | null = null): vo
 function requeue(context: Context, wait: Wait, isAtOnce = !context.job.record.isSent): void {
   const { job, now, effects, newKernelId } = context;
   const { record } = job;
+  if (record.isHungUp) record.cancelledAt ??= now;
   if (isStopped(job)) {
     end(context, 'cancelled', 'it had not started', null, isAtOnce);
     return;
@@ -294,6 +301,7 @@ function end(
     record.end.cause = 'time-limit';
     record.end.reason = `it reached its time limit of ${formatDuration(record.timeMs!)}`;
   }
+  if (record.closedFor) record.end.reason = CLOSINGS[record.closedFor];
   if (!mayBeRunning(job)) record.startedAt = undefined;
   record.sealedEnv = undefined;
   job.phase = { is: 'ending' };

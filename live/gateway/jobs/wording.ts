@@ -1,4 +1,4 @@
-import type { WaitCause } from '../../api/job-types.ts';
+import type { ClosedFor, WaitCause } from '../../api/job-types.ts';
 import { withoutSender } from '../../jupyter/notes.ts';
 import type { Wait } from './state.ts';
 
@@ -23,6 +23,11 @@ const WAITS: Record<WaitCause, (detail: string) => string> = {
     `${host} does not answer. The job may still be running there, so it waits until the host is back. To give it up, cancel it.`,
 };
 
+export const CLOSINGS: Record<ClosedFor, string> = {
+  idleness: 'it was closed, because nothing ran in it and no page showed it',
+  drain: 'it was closed at its prompt, because its host is being taken out of service',
+};
+
 export function waitText({ cause, detail = '' }: Wait): string {
   return WAITS[cause](detail);
 }
@@ -33,10 +38,6 @@ export function errorText(error: unknown): string {
 }
 
 /** Makes one line for a job's log of a notice for the job's cell. */
-export function forJob(notice: string): string {
-  return withoutSender(notice)
-    .trim()
-    .replaceAll(/\.\s+/g, '. ')
-    .replace(/^The kernel(?:'s)? (?=host|process)/, 'Its ')
-    .replaceAll(/\b(this|the) cell\b/gi, '$1 job');
+export function asLine(notice: string): string {
+  return withoutSender(notice).trim().replaceAll(/\s*\n/g, ' ');
 }

@@ -45,6 +45,8 @@ interface HostsLost {
 export class PendingNotices {
   #all: KernelNotice[] = [];
   #hasSlept = false;
+  /** No cell has run since a restart, so a wake brings no variables back. */
+  #isEmptied = false;
   /** The process that has values which are not saved, and their description. */
   #holder: (Process & { lost: string }) | undefined;
   /** The last notice about a pin that kept the kernel awake. */
@@ -56,7 +58,15 @@ export class PendingNotices {
   }
 
   slept(hasSlept: boolean): void {
-    this.#hasSlept = hasSlept;
+    this.#hasSlept = hasSlept && !this.#isEmptied;
+  }
+
+  /** Drops the notices which say that variables are back. */
+  restarted(): void {
+    this.#isEmptied = true;
+    this.#hasSlept = false;
+    this.#all = this.#all.filter(({ kind }) => kind !== 'reopened' && kind !== 'forked');
+    this.forgetHeld();
   }
 
   has(kind: KernelNotice['kind']): boolean {
@@ -95,6 +105,7 @@ export class PendingNotices {
 
   /** Updates the notices about pins. `isLossTold`: the notice of a wake names the losses. */
   cellStarts(process: Process | undefined, isLossTold: boolean): void {
+    this.#isEmptied = false;
     const holder = this.#holder;
     if (holder !== undefined && process !== undefined && !isSame(holder, process)) {
       this.forgetHeld();

@@ -70,6 +70,7 @@ export class TerminalRelay {
     let from = await job.output.positionAfter(job.output.end - REPLAY_BYTES);
     for (let told = ''; this.#isOpen; ) {
       const { state, reason, endedAt } = job.status();
+      const { isHungUp } = job.record;
       const { outputs, next, end, isCut } = await job.output.read(from);
       from = next;
       if (isCut) await this.#note('some output is missing here.');
@@ -79,12 +80,16 @@ export class TerminalRelay {
       }
       if (reason !== '' && told !== state) await this.#note(reason);
       told = reason && state;
-      if (endedAt !== null && from >= end) {
+      if ((endedAt !== null || isHungUp) && from >= end) {
         await this.#send('disconnect', 1);
         return this.#ws.close(1000);
       }
       await this.#until(
-        () => job.output.end > from || job.state !== state || job.status().reason !== reason,
+        () =>
+          job.output.end > from ||
+          job.record.isHungUp !== isHungUp ||
+          job.state !== state ||
+          job.status().reason !== reason,
       );
     }
   }

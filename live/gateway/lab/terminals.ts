@@ -21,8 +21,8 @@ export const NEW_TERMINAL = z.object({
 function terminalsOf(jobs: Jobs, user: User): Map<string, Job> {
   const open = new Map<string, Job>();
   for (const job of jobs.list({ ...user, admin: false })) {
-    const { labName, end, cancelledAt } = job.record;
-    if (labName !== undefined && !end && !cancelledAt) open.set(labName, job);
+    const { labName, end, cancelledAt, isHungUp } = job.record;
+    if (labName !== undefined && !end && !cancelledAt && !isHungUp) open.set(labName, job);
   }
   return open;
 }
@@ -74,7 +74,7 @@ export function terminalRoutes(jobs: Jobs, limits: HttpLimits): Route[] {
       method: 'DELETE',
       path: '/api/terminals/:name',
       handle: (context) => {
-        named(context).cancel();
+        named(context).hangUp();
         return context.body(null, 204);
       },
     },

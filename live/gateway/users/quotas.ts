@@ -294,7 +294,7 @@ export class Quotas {
     const { gpus, gpuHours } = this.usageOf(user);
     const taken = gpuMillis / 1000;
     if (gpus.most > 0 && taken > gpus.most)
-      return `${user} may have ${gpus.most} GPUs, and this cell takes ${taken}. ${hint(user, 'gpus')}`;
+      return `${user} may have ${gpus.most} GPUs, and this ${isJob ? 'job' : 'cell'} takes ${taken}. ${hint(user, 'gpus')}`;
     if (gpuHours.most === 0 || gpuHours.used < gpuHours.most) return '';
     const goesOn = isJob ? '' : 'Cells that begin with "# nbos: gpus=0" go on. ';
     return `${usedUp(user, 'gpuHours', gpuHours)}. ${goesOn}${hint(user, 'gpuHours')}`;

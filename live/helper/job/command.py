@@ -58,12 +58,23 @@ def words_of(job: dict) -> list:
     return [next(filter(shutil.which, usable), '/bin/sh')]
 
 
+def load(program: str) -> dict:
+    module: dict = {}
+    exec(program, module)
+    return module
+
+
 class Command:
     def __init__(self, kernel: Any, job: dict) -> None:
         self.kernel = kernel
         self.request = kernel.get_parent()
         self.job = job
         self.terminal = job.get('terminal')
+        program = job['shellProgram']
+        self.shell: Any = load(program)['Shell'](job['outlivesShell']) if program else None
+        self.activity: dict | None = None
+        self.is_hung_up = False
+        self.is_stopped = False
         self.sent = 0
         self.last_output = b''
         self.child: Any = None
@@ -112,9 +123,13 @@ class Command:
             (stdin, self.stdin), (out, stdout), (err, stderr) = os.pipe(), os.pipe(), os.pipe()
             self.streams = {out: 'stdout', err: 'stderr'}
         os.set_blocking(self.stdin, False)
+        words = words_of(self.job)
+        env = environment_of(self.job, self.order)
+        if self.shell and self.job['isLogin']:
+            words = self.shell.log_in(shutil.which(words[0]) or words[0], env)
         self.child = subprocess.Popen(
-            words_of(self.job), stdin=stdin, stdout=stdout, stderr=stderr, cwd=self.job['cwd'],
-            env=environment_of(self.job, self.order), start_new_session=True,
+            words, stdin=stdin, stdout=stdout, stderr=stderr, cwd=self.job['cwd'], env=env,
+            start_new_session=True,
             preexec_fn=(lambda: fcntl.ioctl(0, termios.TIOCSCTTY, 0)) if self.terminal else None)
         for each in {stdin, stdout, stderr}:
             os.close(each)
@@ -136,23 +151,36 @@ class Command:
         if self.child is None:
             self.early_signal = number
             return
+        # The id of a shell that has ended long ago may belong to another process by now.
+        if self.child.returncode is not None and self.job['outlivesShell']:
+            return
         # An interactive shell ignores SIGINT and SIGTERM. Its user's Ctrl-C arrives as input.
         with contextlib.suppress(OSError):
             os.killpg(self.child.pid, signal.SIGHUP if self.terminal else number)
+
+    def stop(self, number: int) -> None:
+        """Ends the job. That includes the programs which a shell has left behind."""
+        self.is_stopped = True
+        self.send_signal(number)
 
     async def handle_control(self, stream: Any, ident: Any, request: dict) -> None:
         content = request['content']
         if 'start' in content:
             self.order = content['start']
             self.is_ordered.set()
-        if content.get('terminate'):
-            self.send_signal(signal.SIGTERM)
+        if content.get('onlyShell'):
+            self.is_hung_up = True
+            self.send_signal(signal.SIGHUP)
+        elif content.get('terminate'):
+            self.stop(signal.SIGTERM)
         if self.terminal and content.get('interrupt'):
             with contextlib.suppress(OSError):
                 os.killpg(os.tcgetpgrp(self.stdin), signal.SIGINT)
         if self.terminal and 'size' in content:
             self.resize(content['size'])
-        reply = {'status': 'ok', 'taken': self.take_input(content), 'awaitsOrder': not self.order}
+        reply = {
+            'status': 'ok', 'taken': self.take_input(content), 'awaitsOrder': not self.order,
+            'activity': self.activity}
         os.write(self.waker, b'.')
         self.kernel.session.send(stream, 'nbos_job_reply', reply, request, ident=ident)
 
@@ -201,16 +229,44 @@ class Command:
                 time.sleep(PAUSE_S)
         return bool(ready)
 
+    def report_activity(self) -> None:
+        found = self.shell.sample(self.child.pid)
+        has_shell = self.child.returncode is None and not self.is_hung_up
+        activity = found and {**found, 'hasShell': has_shell}
+        if activity != self.activity:
+            self.activity = activity
+            self.publish('stdout', b'', nbos_job_activity=activity)
+
+    def await_programs(self) -> None:
+        """Keeps the job alive for the programs that the shell has left behind."""
+        # One sample can miss a program that is just becoming a daemon.
+        empty_samples = 0
+        while empty_samples < 2 and not self.is_stopped:
+            if empty_samples or self.shell.is_due():
+                self.report_activity()
+                is_empty = not (self.activity and self.activity['programs'])
+                empty_samples = empty_samples + 1 if is_empty else 0
+            self.write_input()
+            self.read_output(0.2)
+
     def relay(self) -> int:
         """Returns the exit code, or minus the number of the signal that ended the command."""
         while self.child.returncode is None:
             self.write_input()
             # The timeout lets Python handle a signal that another thread has received.
             self.read_output(0.5)
+            if self.shell and self.shell.is_due():
+                self.report_activity()
         # A filter such as `exec > >(tee log)` may still be writing.
         for _ in range(LAST_READS):
             if not self.streams or not self.read_output(0.2):
                 break
+        if self.shell:
+            self.shell.close()
+            if self.shell.outlives_shell:
+                self.report_activity()
+                self.await_programs()
+                return self.child.returncode
         self.send_signal(signal.SIGKILL)
         return self.child.returncode
 
@@ -218,8 +274,7 @@ class Command:
 def result_of(command: Command) -> dict:
     if not command.await_order():
         return {'code': 125, 'reason': 'the order to start did not arrive', 'hasBegun': False}
-    module: dict = {}
-    exec(command.job['memoryProgram'], module)
+    module = load(command.job['memoryProgram'])
     memory = module['MemoryWatch'](command.order['memoryMb'], command.order['hostMb'])
     began = time.monotonic()
     try:
@@ -246,7 +301,7 @@ def result_of(command: Command) -> dict:
 
 def run(shell: Any, job: dict) -> None:
     command = Command(shell.kernel, job)
-    signal.signal(signal.SIGINT, lambda number, _: command.send_signal(number))
+    signal.signal(signal.SIGINT, lambda number, _: command.stop(number))
     shell.kernel.control_handlers['nbos_job_request'] = command.handle_control
     result = result_of(command)
     # A host with a full disk cannot store the reply, but still passes outputs on.

@@ -612,9 +612,8 @@ export class FakeAgents {
     const command = this.groups.get(kernel)?.run?.command;
     // A real kernel ignores these requests until the job's cell has installed their handler.
     if (!command && Buffer.from(frames[0]!).includes('nbos_job_request')) return;
-    const order = command && JSON.parse(Buffer.from(frames[3]!).toString()).start;
-    if (order) command?.begin(order);
-    const reply = answerTo(frames[0]!, member, command && { awaitsOrder: !command.hasBegun });
+    const answer = command?.control(JSON.parse(Buffer.from(frames[3]!).toString()));
+    const reply = answerTo(frames[0]!, member, answer);
     this.#tellGateway(host, { t: 'from-kernel', kernel, member, channel }, framesOf(reply));
   }
 }

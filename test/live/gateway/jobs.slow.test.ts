@@ -15,7 +15,6 @@ import type { Job } from '../../../live/gateway/jobs/job.ts';
 import type { Jobs } from '../../../live/gateway/jobs/jobs.ts';
 import { JOB_REQUEST, type JobRequest } from '../../../live/gateway/jobs/record.ts';
 import { jobRoutes } from '../../../live/gateway/jobs/routes.ts';
-import { forJob } from '../../../live/gateway/jobs/wording.ts';
 import { headerOf } from '../../../live/gateway/kernels/cell.ts';
 import { TerminalRelay } from '../../../live/gateway/lab/terminal-relay.ts';
 import { streamNote } from '../../../live/jupyter/headers.ts';
@@ -553,11 +552,85 @@ test('a job gets no advice for notebooks, and loses no sentence because of its w
   assert.equal(noted, [text]);
 });
 
-test("a job's reason speaks of the job, not of its kernel", () => {
-  start();
-  const restarted = "The kernel's host was restarted while this cell ran. ";
-  assert.is(forJob(restarted), 'Its host was restarted while this job ran.');
-  assert.is(forJob('The kernel process died (SIGKILL).'), 'Its process died (SIGKILL).');
+test("a job's notes speak of the job, and keep the user's own words", async () => {
+  start({ limits: { maxCellMs: 2_000 } });
+  const job = await started(await submit());
+  const noted: string[] = [];
+  job.note = (text) => noted.push(text) > 0;
+  const kernel = kernelOf(job)!;
+  const note = streamNote('NotebookOS: no /data/the cell.  2\n', headerOf(kernel.running!), '');
+  kit.controlPlane.delivery.broadcast(kernel, note);
+  await ended(job);
+  assert.is(noted[0], 'no /data/the cell.  2');
+  assert.match(noted.at(-1)!, /^this job is interrupted/);
+});
+
+async function openTerminal(gpus: number, programs: string[] = []): Promise<Job> {
+  const terminal = { rows: 1, columns: 1, name: 'xterm' };
+  const request = JOB_REQUEST.parse({ kind: 'shell', stdin: true, terminal, gpus });
+  const job = await started(await jobs.submit({ ...request, labName: '1' }, USER));
+  await until(() => shellOf(job).hasBegun, 'the shell begins');
+  shellOf(job).runs(programs);
+  return job;
+}
+
+const shellOf = ({ record }: Job) => kit.agents.groups.get(record.kernel)!.run!.command!;
+
+test('a terminal with a GPU times out only at an idle prompt, also under the next gateway', async () => {
+  start({ limits: { jobClientMs: 5_000 } });
+  const { id } = (await openTerminal(1, ['python'])).record;
+  const idle = await openTerminal(1, ['tmux']);
+  await ended(idle);
+  assert.is(idle.status().closedFor, 'idleness');
+  const unnoticed = await openTerminal(1);
+  restart();
+  Object.assign(kit.controlPlane.limits, { jobClientMs: 5_000, keptTerminals: 0 });
+  await ended(jobs.get(unnoticed.record.id, USER));
+  const training = jobs.get(id, USER);
+  assert.is(training.record.cancelledAt, undefined);
+  shellOf(training).runs([]);
+  await ended(training);
+  await pause(30_000);
+  assert.ok(jobs.mayRead(jobs.get(id, USER), USER), "its owner can still read the training's end");
+  assert.not.ok(jobs.mayRead(training, { id: 'boss', admin: true }));
+});
+
+test('a drain closes idle terminals, and waits for busy ones', async () => {
+  start({ hosts: 1 });
+  const idle = await openTerminal(0);
+  const busy = await openTerminal(0, ['wget']);
+  kit.controlPlane.drains.begin(kit.controlPlane.hosts.get(idle.record.host)!);
+  await ended(idle);
+  assert.match(idle.status().reason, 'out of service');
+  assert.is(busy.record.cancelledAt, undefined);
+  shellOf(busy).runs([]);
+  await ended(busy);
+});
+
+for (const keptTerminals of [0, 1])
+  test(`terminals and jobs are counted apart, and ${keptTerminals} closed ones are kept`, async () => {
+    start({ limits: { jobsPerUser: 1, keptTerminals } });
+    const result = await submit(QUICK);
+    await ended(result);
+    await started(await submit());
+    for (const terminal of [await openTerminal(0), await openTerminal(0)]) {
+      terminal.hangUp();
+      await ended(terminal);
+    }
+    await pause(15_000);
+    assert.ok(jobs.list(USER).includes(result));
+    assert.is(jobs.list(USER).length, 2 + keptTerminals);
+  });
+
+test('a sweep leaves its owner a notebook and a terminal', async () => {
+  start({ limits: { kernelsPerUser: 4 } });
+  const sweep: Job[] = [];
+  for (let at = 0; at < 5; at++) sweep.push(await submit({ gpus: 0 }));
+  await pause(10_000);
+  assert.is(sweep.filter(hasCell).length, 2);
+  assert.match(sweep[2]!.status().reason, 'to notebooks and terminals');
+  await create(kit);
+  await openTerminal(0);
 });
 
 test('what pages typed before they left reaches a shell that starts later, in order', async () => {

@@ -61,6 +61,23 @@ scenario('a kernel that nobody uses has no process, and its next cell brings it 
   assert.ok(processes(kit, id).filter((each) => each === 'resting').length >= 1, 'one is enough');
 });
 
+scenario('after a restart, no note says that the variables are back', async () => {
+  kit = startKit({ limits: SOON });
+  const id = await create(kit);
+  const client = new Client('s').attach(kit.controlPlane, id);
+  const noteOfNextCell = async (): Promise<string> => {
+    await asleep(id);
+    const cell = client.run('print 1', { cellId: 'x' });
+    await client.reply(cell);
+    return JSON.stringify(client.of(cell, 'display_data'));
+  };
+  await client.reply(client.run('print 1'));
+  await asleep(id);
+  await kit.controlPlane.kernels.restart(id);
+  assert.not.match(await noteOfNextCell(), 'with its variables');
+  assert.match(await noteOfNextCell(), 'with its variables');
+});
+
 for (const replicas of [1, 3])
   scenario(
     `cells say why a kernel of ${replicas} does not wake, and run once it does`,

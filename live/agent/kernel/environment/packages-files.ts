@@ -10,7 +10,7 @@ exec "\${0%/*}/python" -m pip "$@"
  * which NotebookOS must not write to.
  */
 export const PIP_OF_ENVIRONMENT = `#!/bin/sh
-exec "$VIRTUAL_ENV/bin/python" -m pip "$@"
+exec "\${VIRTUAL_ENV:+$VIRTUAL_ENV/bin/}python" -m pip "$@"
 `;
 
 /** A .pth line. It runs at every interpreter start, so it imports the lock module only for pip. */

@@ -35,6 +35,7 @@ export function beginEmpty(context: Context): void {
   const history = !kernel.report.hasNamedStates && { historyBytes: 0, unnamedBytes: 0 };
   kernel.life.report = { ...kernel.report, ...history, stateBytes: 0 };
   kernel.life.lastFailure = '';
+  kernel.notices.restarted();
   restarted(context);
   if (isListed(kernel)) context.effects.push({ kind: 'update-list' });
 }

@@ -97,7 +97,7 @@ const HANDLERS: { [Kind in LifeEvent['kind']]: (context: Context, event: Of<Kind
     const { life } = kernel;
     if (entry.type === 'reset') {
       life.report = { ...life.report, stateBytes: 0 };
-      kernel.notices.forgetHeld();
+      kernel.notices.restarted();
       resetApplied(context, index, entry.epoch);
     }
     if (entry.type !== 'create' || life.annotation !== 'logged') return;

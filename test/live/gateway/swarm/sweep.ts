@@ -20,6 +20,8 @@ interface Expected {
   /** how often the command may begin */
   mostRuns: number;
   isCancelled?: true;
+  /** set for a terminal: whether a program works in it */
+  isBusy?: boolean;
   /** the runs at a cancel that was not stored, which binds only the gateway that took it */
   runsAtCancel?: number | undefined;
   /** the result that a user has seen */
@@ -48,6 +50,8 @@ export class Sweep {
     const some = Object.entries({
       'cancel a job': () => this.#cancel(),
       "fill or free the gateway's disk": () => (this.#disk.isFull = !this.#disk.isFull),
+      'open a terminal': () => this.#openTerminal(),
+      'close a terminal': () => this.#closeTerminal(),
       'back up': () => (this.#backup = this.#disk.text),
       'change a quota': () =>
         this.#controlPlane.quotas.set(USERS[draw(2)]!.id, { kernels: draw(3) }),
@@ -63,6 +67,7 @@ export class Sweep {
     disk.startFrom(how === 'restart' ? disk.text : disk.shared);
     if (how === 'restore') disk.startFrom(jobsForRestore(this.#backup!).text);
     this.#controlPlane = controlPlane;
+    Object.assign(controlPlane.limits, { jobClientMs: 1_000 });
     this.#jobs = jobsOver(controlPlane, this.#folder, disk);
     for (const expected of this.#expected.values()) expected.runsAtCancel = undefined;
     if (how !== 'restore') return how;
@@ -101,6 +106,29 @@ export class Sweep {
         (error) => assert.ok(this.#disk.isFull, error.stack),
       );
     }
+  }
+
+  async #openTerminal(): Promise<void> {
+    const draw = this.#draw;
+    const isBusy = draw(2) === 0;
+    const terminal = { rows: 1, columns: 1, name: 'xterm' };
+    const env = isBusy ? { PROGRAM: 'python' } : {};
+    const request = JOB_REQUEST.parse({ kind: 'shell', terminal, env, gpus: draw(2) });
+    await this.#jobs.submit({ ...request, labName: '1' }, USERS[draw(2)]!).then(
+      ({ record }) => this.#expected.set(record.id, { code: 130, mostRuns: 1, isBusy }),
+      (error) => assert.ok(this.#disk.isFull, error.stack),
+    );
+  }
+
+  #terminals(): Job[] {
+    return this.#all().filter(({ record }) => record.kind === 'shell' && !record.end);
+  }
+
+  #closeTerminal(): void {
+    const job = this.#terminals().find(({ record }) => !record.isHungUp);
+    if (job === undefined) return;
+    this.#expected.get(job.record.id)!.isCancelled = true;
+    job.hangUp();
   }
 
   async #cancel(): Promise<void> {
@@ -144,8 +172,10 @@ export class Sweep {
       assert.ok(Math.max(...cpus.values()) <= 16, 'jobs have more cores than their host');
   }
 
-  #checkEnd({ id, state, exitCode, retries, reason }: JobStatus, expected: Expected): void {
-    if (state === 'cancelled') assert.ok(expected.isCancelled, `nobody cancelled: ${reason}`);
+  #checkEnd(status: JobStatus, expected: Expected): void {
+    const { id, state, exitCode, retries, reason, closedFor, startedAt } = status;
+    if (closedFor !== null) assert.ok(!expected.isBusy || !startedAt, 'a busy terminal was closed');
+    else if (state === 'cancelled') assert.ok(expected.isCancelled, `nobody cancelled: ${reason}`);
     else if (exitCode !== null) assert.is(exitCode, expected.code);
     else assert.ok(this.#commands(id).length > retries, `a job failed too early: ${reason}`);
   }
@@ -153,6 +183,10 @@ export class Sweep {
   /** Ends the faults that concern only jobs. */
   mend(): void {
     this.#disk.isFull = false;
+    for (const job of this.#terminals()) {
+      this.#expected.get(job.record.id)!.isCancelled = true;
+      job.cancel();
+    }
     for (const { id } of USERS) this.#controlPlane.quotas.set(id, { kernels: 0 });
   }
 
