@@ -21,11 +21,11 @@ const NOHUP =
 
 test.before(async () => {
   if (missingKernel) return;
-  mkdirSync(join(home, 'bin'));
+  for (const name of ['bin', 'work']) mkdirSync(join(home, name));
   writeFileSync(join(home, 'bin/mytool'), '#!/bin/sh\necho tool-ran', { mode: 0o755 });
   writeFileSync(join(home, '.profile'), 'PATH=$HOME/bin:$PATH');
   system = System.on(join(home, 'data'));
-  const words = ['up', '--port', '0', '--hosts', '1', '--workspace', home];
+  const words = ['up', '--port', '0', '--hosts', '1', '--workspace', join(home, 'work')];
   await system.start([...words, ...NO_POOL, ...LONG_HOST_TIMEOUT], ['env', `HOME=${home}`]);
 });
 
