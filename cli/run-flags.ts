@@ -34,6 +34,7 @@ export const RUN_FLAGS: OptionTable = {
     'paper: the defaults; cloud: 5 min to boot, 5 GB models; lab: fixed hosts, 5 GB models',
     { choices: Object.keys(SCENARIOS) },
   ),
+  'gpu-gb': amount('gpu-gb', 1, 'memory of each GPU, in GB, for policies that share GPUs'),
   'model-gb': amount(
     'model-gb',
     0.001,
@@ -64,6 +65,8 @@ export async function configLayers(given: Arguments): Promise<PartialConfig[]> {
   const scenario = textOf(given, 'scenario') as ScenarioName | undefined;
   const modelGb = numberOf(given, 'model-gb');
   const flags: Record<string, unknown> = modelGb === undefined ? {} : modelsOf(modelGb);
+  const gpuGb = numberOf(given, 'gpu-gb');
+  if (gpuGb !== undefined) flags['gpuSizeMb'] = Math.round(1000 * gpuGb);
   for (const [name, option] of Object.entries(FLAG_OPTIONS))
     if (given[name] !== undefined) flags[option] = given[name];
   return [

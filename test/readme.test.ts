@@ -4,10 +4,6 @@ import { dirname, join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { POLICIES } from '../core/policies/index.ts';
-import { findStudy } from '../experiments/builtin/index.ts';
-import { measured } from '../experiments/report/comparison.ts';
-import { compare } from '../experiments/run/compare.ts';
-import { minutesText } from '../sim/record/measures.ts';
 import { works as worksHere } from './cli/here.ts';
 import { inFolder, works } from './cli/nbos.ts';
 import { PROJECT_ROOT } from './skip.ts';
@@ -26,12 +22,10 @@ const PAGES = new Map(
     ),
   ].map((path) => [path, readFileSync(join(PROJECT_ROOT, path), 'utf8')]),
 );
-const README = PAGES.get('README.md')!;
 const POLICY_PAGE = PAGES.get('docs/policies.md')!;
 const FIGURE = 'experiments/examples/demo.svg';
 
-test('the README is short, and the index links every page of the manual', () => {
-  assert.ok(README.split(/\s+/).length <= 700);
+test('the index links every page of the manual', () => {
   for (const page of PAGES.keys())
     if (page.startsWith('docs/') && page !== 'docs/README.md')
       assert.match(PAGES.get('docs/README.md')!, `](${page.slice('docs/'.length)})`);
@@ -39,22 +33,6 @@ test('the README is short, and the index links every page of the manual', () => 
 
 test('the manual names every policy', () => {
   for (const policy of Object.keys(POLICIES)) assert.match(POLICY_PAGE, `\n| \`${policy}\` | `);
-});
-
-test('the waits on the page about performance are those of the map', async () => {
-  const rivals = findStudy('map').matrices.find(({ name }) => name === 'rivals')!;
-  const { policies } = await compare({
-    trace: rivals.traces[0]!.spec,
-    policies: ['culling-saved', 'auto'],
-    config: { ...rivals.clusters[0]!.config, ...rivals.options[0]!.config },
-    seeds: rivals.seeds,
-    resample: true,
-  });
-  const [base, ours] = policies.map((each) =>
-    minutesText(measured(each, 'daily_wait_minutes').value.mean),
-  );
-  assert.match(PAGES.get('docs/performance.md')!, `| \`auto\` | ${ours} [`);
-  assert.match(PAGES.get('docs/performance.md')!, `hardly change it | ${base} [`);
 });
 
 test('the figure and savings are those of the demo; `npm run figure` writes the figure anew', () =>

@@ -254,7 +254,7 @@ export async function reportOn(given: Arguments): Promise<void> {
 /** `nbos demo`: compares six policies on a synthetic workload, and prints the results. */
 export async function demonstrate(given: Arguments): Promise<void> {
   const started = performance.now();
-  const out = demandedText(given, 'out');
+  const out = given['out'] === undefined ? join('results', 'demo') : demandedText(given, 'out');
   const { trace, compared, report, hosts } = await runDemo({
     seed: numberOf(given, 'seed')!,
     out,

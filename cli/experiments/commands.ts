@@ -3,6 +3,7 @@ import {
   type Arguments,
   addCommand,
   addGroup,
+  amount,
   count,
   duration,
   flag,
@@ -32,7 +33,7 @@ const EXPERIMENT: OptionTable = {
   file: {
     type: 'string',
     describe:
-      'experiment file (JSON), or map, scenarios, paper, frontier, models, sensitivity, scale, faults',
+      'experiment file (JSON), or sharing, map, scenarios, paper, frontier, models, sensitivity, scale, faults',
     demandOption: true,
   },
 };
@@ -44,6 +45,17 @@ const STUDY: OptionTable = {
   scenario: word('scenario of the experiment frontier (default paper)', {
     choices: ['paper', 'cloud'],
   }),
+};
+
+/** Flags of `nbos demo --server`. Each of them implies --server. */
+const SERVER: OptionTable = {
+  server: flag('simulate people on one server, against plain sharing and culling'),
+  profile: word('how they work: lab (default) or class, each also with -run-all or -mixed'),
+  users: wholeNumber('users', [1, 200], 'people who use the server (default 20)'),
+  gpus: wholeNumber('gpus', [1, 16], 'GPUs of the server (default 4)'),
+  'gpu-gb': amount('gpu-gb', 1, 'memory of each GPU, in GB (default 24)'),
+  'model-gb': amount('model-gb', 0, 'size of each model, in GB (default 5)'),
+  days: wholeNumber('days', [1, 1000], 'days to simulate (default 100)'),
 };
 
 const NAMES: OptionTable = {
@@ -120,13 +132,17 @@ export function addExperimentCommands(program: Program): void {
   addCommand(
     program,
     'demo',
-    'synthesise a 17.5-hour workload and compare six policies on it (npm start)',
+    "compare six policies on a day of the paper's cluster, or with --server on one server (npm start)",
     {
       seed: count('seed', 0, 'random seed of the workload and the simulation', { default: '1' }),
-      out: word('folder of results, replaced', { default: 'results/demo' }),
+      out: word('folder of results, replaced (default results/demo, or results/server)'),
       all: flag('print every measure, as `compare` does'),
+      ...SERVER,
     },
-    run('demonstrate'),
+    async (given) =>
+      Object.keys(SERVER).some((name) => given[name] !== undefined && given[name] !== false)
+        ? (await import('./server-demo.ts')).demonstrateServer(given)
+        : run('demonstrate')(given),
   );
 }
 

@@ -168,6 +168,7 @@ function addPlan(program: Program): void {
       'gpus-per-host': RUN_FLAGS['gpus-per-host']!,
       config: RUN_FLAGS['config']!,
       set: RUN_FLAGS['set']!,
+      'gpu-gb': RUN_FLAGS['gpu-gb']!,
       'model-gb': RUN_FLAGS['model-gb']!,
       ...SITE_FLAGS,
     },

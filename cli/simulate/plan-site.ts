@@ -43,7 +43,7 @@ const DAY_MS = 24 * HOUR_MS;
 const POLICIES = 'notebookos,culling,culling-saved,reservation,auto';
 const TARGET: Target = { ...parseTarget('delay.p99<30s'), dailyWaitMinutes: 5 };
 /** Replaces TARGET where even an idle server misses it, as when most kernels run few cells. */
-const WAIT_TARGET = parseTarget(`daily_wait_minutes<${TARGET.dailyWaitMinutes}`);
+const WAIT_TARGET = { ...TARGET, ...parseTarget(`daily_wait_minutes<${TARGET.dailyWaitMinutes}`) };
 const LOOSENED =
   'on no number of servers do 99 % of the cells start within 30 s, because starting kernels and loading models take longer. The plan limits only the minutes waited a day.';
 const LEAST_OTHER_SHARE = 0.05;
@@ -196,6 +196,7 @@ function assumptionsOf(
     `You have ${serversText(servers)}, ${origin}.${mixed}${cores} No server is set aside for failures.${floor}`,
     `The record is taken to be typical: ${counted(trace.sessions.count, 'session')} with ${counted(trace.cells.count, 'cell')}.${sampling || ''}`,
     `Models take ${modelSizeText(trace, config, site)}. Storage reads ${config.storeReadMbPerS} MB/s and writes ${config.storeWriteMbPerS} MB/s. The times to free a GPU are estimates.`,
+    `Where cells share a GPU, it has ${config.gpuSizeMb / 1000} GB (--gpu-gb), and the time by which they slow each other counts as waiting.`,
     `Where idle notebooks are stopped, that happens after ${formatDuration(config.reclaimAfterMs)}. The time to compute lost variables again is not counted.`,
     'Further users work like the recorded ones, on the same days and up to two hours earlier or later. They may add two hours a week to the wait of the worst-off user.',
   ];

@@ -15,6 +15,11 @@ export function medianModels(site: Site | undefined): PartialConfig {
   return site?.modelMb === undefined ? {} : assumedModelsOf(site.modelMb / 1000);
 }
 
+/** The sizes that the names of the site's GPU models give, such as 80 for "A100-SXM4-80GB". */
+export function namedGpuGb(site: Site | undefined): number[] {
+  return (site?.gpuModels ?? []).flatMap((name) => Number(/(\d+) ?GB/i.exec(name)?.[1]) || []);
+}
+
 /** Says which model sizes a run with `config` uses, and where they come from. */
 export function modelSizeText(trace: Trace, config: Config, site: Site | undefined): string {
   const sizes = Object.values(config.modelSizesMb).map((mb) => shortNumber(mb / 1000));
@@ -46,9 +51,9 @@ export function noteModelSizes(
  */
 export function modelSizeWarning(chosen: PartialConfig, site?: Site): string {
   const modelGb = Math.max(0, ...Object.values(chosen.modelSizesMb ?? {})) / 1000;
-  const named = (site?.gpuModels ?? []).map((name) => Number(/(\d+) ?GB/i.exec(name)?.[1] ?? 0));
   const given = (chosen.hostTypes ?? []).map(({ vramMb, gpus }) => gpus && vramMb / gpus / 1000);
-  const knownGb = Math.max(0, ...named) || Math.max(0, ...given);
+  const knownGb =
+    (chosen.gpuSizeMb ?? 0) / 1000 || Math.max(0, ...namedGpuGb(site)) || Math.max(0, ...given);
   if (modelGb <= (knownGb || ASSUMED_GB)) return '';
   const gpu = knownGb ? `the largest GPU (${knownGb} GB)` : `a GPU of ${ASSUMED_GB} GB (assumed)`;
   return `a model of ${modelGb} GB does not fit ${gpu}, but is simulated as if it did. Check --model-gb, unless models span several GPUs.`;

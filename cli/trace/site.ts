@@ -5,7 +5,7 @@ import { counted } from '../../core/text.ts';
 import { serverOptions } from '../../experiments/capacity/site-plan.ts';
 import type { Site } from '../../traces/formats/site.ts';
 import type { Trace } from '../../traces/native/trace.ts';
-import { medianModels } from './model-size.ts';
+import { medianModels, namedGpuGb } from './model-size.ts';
 
 /**
  * Simulator options derived from a site's GPU metrics, overridden by the user's options (`chosen`).
@@ -13,7 +13,9 @@ import { medianModels } from './model-size.ts';
 export function siteConfig(site: Site | undefined, chosen: PartialConfig): PartialConfig {
   const { servers = [] } = site ?? {};
   const hasServers = servers.length > 0 && chosen.hostTypes === undefined;
+  const sizesGb = namedGpuGb(site);
   return {
+    ...(sizesGb.length > 0 && { gpuSizeMb: 1000 * Math.min(...sizesGb) }),
     ...(servers.length > 0 && { hosts: servers.length }),
     ...(hasServers && chosen.gpusPerHost === undefined && serverOptions(servers, chosen)),
     ...medianModels(site),

@@ -10,6 +10,7 @@ import { noteStart } from '../sharing/need.ts';
 import { type Place, placesOfCell } from '../sharing/places.ts';
 import { readyOffer, wantsOtherHost } from '../sharing/start.ts';
 import { type Execution, enterStep, STEP } from '../state/execution.ts';
+import { hasCuda } from '../state/gpu.ts';
 import type { Host } from '../state/host.ts';
 import { allocate, allocateShared, bind } from '../state/ledger.ts';
 import { fitsIn } from '../state/resources.ts';
@@ -68,7 +69,7 @@ function serveShared(
   if (offer === undefined) return 'blocked-self';
   const { host, gpu, replica, proc } = offer.place;
   allocateShared(state, execution, host, gpu, offer.claim);
-  if (offer.isOverflow) host.overflowedAt = state.now;
+  if (offer.isOverflow || (offer.endsOthers && !hasCuda(proc))) host.overflowedAt = state.now;
   noteStart(session);
   beginRun(state, session, execution, replica, state.containers.get(proc.container)!);
   return 'served';

@@ -1,4 +1,4 @@
-import { stuckGpus } from '../gpus/keeping.ts';
+import { sharesGpu, stuckGpus } from '../gpus/keeping.ts';
 import { awaitsOwnGpu, ownGpuWaitMs } from '../gpus/own-gpu.ts';
 import { couldHold, holdsReplica } from '../hosts/admission.ts';
 import { endNomination, mayProvision, nominate } from '../hosts/demand.ts';
@@ -102,7 +102,8 @@ export function mustQueue(state: State, execution: Execution): boolean {
 /** Prevents starvation: after a long wait, reserves suitable hosts for the oldest execution. */
 export function reserveForOldest(state: State, hosts: readonly number[]): void {
   const oldest = state.config.starvationMs === 0 ? undefined : state.queue.oldest();
-  if (oldest === undefined) return;
+  // Holding back other cells would not free the memory that a shared cell waits for.
+  if (oldest === undefined || sharesGpu(state, oldest)) return;
   if (state.queue.gangs.length > 0) withdrawRivalReservations(state, oldest);
   if (oldest.parts !== undefined) {
     reserveForGang(state, oldest);

@@ -102,7 +102,7 @@ function fitsWithout(
   );
   const host = { ...gpuHostOf(state, place.host), processes };
   const plan = planHandover(host, place.proc, [place.gpu], claimOf(state, claimant, sizeMb(place)));
-  return plan.blockers.length === 0 && evictionAt(state, claimant, plan) <= state.now;
+  return plan.blockers.length === 0 && evictionAt(state, claimant, place, plan) <= state.now;
 }
 
 /** Replaces all reservations of GPUs by `claims`. */

@@ -90,7 +90,7 @@ function offersAt(state: State, cell: Execution, places: readonly Place[]): Offe
   const offers: Offer[] = [];
   const overflows = overflowsAt(state, cell, places);
   for (const [index, place] of places.entries()) {
-    if (!isOpenTo(cell, place)) continue;
+    if (!isOpenTo(state, cell, place)) continue;
     const { host, proc, gpu } = place;
     const claim = claimOf(state, cell, sizeMb(place));
     const overflowAt = overflows[index];
@@ -103,7 +103,13 @@ function offersAt(state: State, cell: Execution, places: readonly Place[]): Offe
     const plan = planHandover(gpuHostOf(state, host), proc, [gpu], claim);
     if (plan.blockers.length > 0) continue;
     const endsOthers = plan.steps.some(({ kind, of }) => kind === 'end' && of !== proc);
-    offers.push({ place, claim, isOverflow, endsOthers, readyAt: evictionAt(state, cell, plan) });
+    offers.push({
+      place,
+      claim,
+      isOverflow,
+      endsOthers,
+      readyAt: evictionAt(state, cell, place, plan),
+    });
   }
   return offers;
 }

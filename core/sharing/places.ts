@@ -68,11 +68,14 @@ export function sizeMb({ host, gpu }: Place): number {
 }
 
 /** Whether the cell may join the GPU: no cell has all of it, and none has reserved it. */
-export function isOpenTo({ id }: Execution, { host, gpu }: Place): boolean {
+export function isOpenTo(state: State, { id }: Execution, { host, gpu, proc }: Place): boolean {
   const { cells, reservedFor } = host.gpus[gpu]!;
   if (reservedFor !== -1 && reservedFor !== id) return false;
-  // A cell that waits for whole GPUs of this host gets those that are free.
-  return canShare(host, gpu) && (cells > 0 || host.reservedFor === -1 || host.reservedFor === id);
+  if (!canShare(host, gpu)) return false;
+  if (host.reservedFor === -1 || host.reservedFor === id) return true;
+  // A cell waits for whole GPUs of this host. Under fair sharing it has reserved the busy ones that
+  // it needs. It may also be waiting for this very process to finish.
+  return (cells > 0 && state.isFairShare) || (proc.held & (1 << gpu)) !== 0;
 }
 
 /** The cells that run on the GPU, or are suspended and will return to it. */

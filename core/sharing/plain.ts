@@ -21,7 +21,7 @@ export function plainOffer(
   const needMb = roomyRuns > 0 ? peakMb : 0;
   const freeMb = ({ host, gpu, proc }: Place): number => roomMb(host, gpu, proc);
   const usable = places.filter(
-    (each) => isOpenTo(cell, each) && freeMb(each) >= Math.min(needMb, sizeMb(each)),
+    (each) => isOpenTo(state, cell, each) && freeMb(each) >= Math.min(needMb, sizeMb(each)),
   );
   const place = leastBy(usable, (each) => [
     Number(each.isMove),

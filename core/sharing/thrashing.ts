@@ -6,7 +6,7 @@ import type { Host } from '../state/host.ts';
 import type { State } from '../state/state.ts';
 import { reloadMs, swapMs } from './costs.ts';
 import { gpuUseOf, isGrowing } from './need.ts';
-import type { Place } from './places.ts';
+import { cellsOn, expectedMs, type Place } from './places.ts';
 
 /** Makes cells wait where swapping processes would cost more than the work that it allows. */
 
@@ -23,10 +23,14 @@ export function waitingSince({ now }: State, cell: Execution): number {
   return cell.waitingSince === -1 ? now : cell.waitingSince;
 }
 
-/** When the cell may evict the processes in its way. A notebook keeps its GPU for queued cells. */
+/**
+ * When the cell may evict the processes in its way. A notebook keeps its GPU for queued cells. A
+ * process in use is not ended for a newcomer, or while a running cell may free memory sooner.
+ */
 export function evictionAt(
   state: State,
   cell: Execution,
+  { host, gpu, proc }: Place,
   { steps }: Handover<TrackedProcess>,
 ): number {
   let at = state.now;
@@ -34,9 +38,17 @@ export function evictionAt(
     if ((kind !== 'park' && kind !== 'end') || of.session === cell.session) continue;
     if (of.state === 'parked') continue;
     const costMs = kind === 'park' ? swapMs(state, of) : reloadMs(state, of);
-    const idleAt = state.sessions[of.session]!.lastActiveAt + QUEUED_MS + (of.isBusy ? costMs : 0);
-    const turnAt = waitingSince(state, cell) + TURN_SWAPS * costMs;
-    at = Math.max(at, Math.round(Math.min(idleAt, turnAt)));
+    const patienceMs = TURN_SWAPS * costMs;
+    const isSpared =
+      kind === 'end' &&
+      (!hasCuda(proc) ||
+        cellsOn(state, host, gpu).some((each) => expectedMs(state, each) < patienceMs));
+    const since =
+      isSpared && !hasCuda(proc) ? inLineSince(state, cell, host) : waitingSince(state, cell);
+    const idleAt = isSpared
+      ? unusedAt(state, of)
+      : state.sessions[of.session]!.lastActiveAt + QUEUED_MS + (of.isBusy ? costMs : 0);
+    at = Math.max(at, Math.round(Math.min(idleAt, since + patienceMs)));
   }
   return at;
 }
@@ -63,9 +75,14 @@ function overflowAt(state: State, cell: Execution, { host, proc }: Place): numbe
   if (host.gpus.some((_, gpu) => uncommittedMb({ host, gpu, proc }) >= ownMb)) return undefined;
   const usedMb = inUse.reduce((sum, each) => sum + sizeMb(each), 0);
   if (usedMb + ownMb <= capacityMb(state, host, typical)) return undefined;
-  const since = Math.max(waitingSince(state, cell), host.overflowedAt ?? 0);
+  const since = inLineSince(state, cell, host);
   const turnAt = Math.round(since + TURN_SWAPS * reloadMs(state, typical));
   return Math.min(turnAt, ...inUse.map((each) => unusedAt(state, each)));
+}
+
+/** Each newcomer that pushes a notebook out of the host restarts the wait of the others. */
+function inLineSince(state: State, cell: Execution, { overflowedAt = 0 }: Host): number {
+  return Math.max(waitingSince(state, cell), overflowedAt);
 }
 
 /** The process of median size, if possible among those that have stopped growing. */

@@ -12,6 +12,7 @@ import { paperStudy } from './paper.ts';
 import { scaleStudy } from './scale.ts';
 import { scenarioStudy } from './scenarios.ts';
 import { sensitivityStudy } from './sensitivity.ts';
+import { sharingStudy } from './sharing.ts';
 import type { StudyOptions } from './workloads.ts';
 
 /** The experiments that come with the program, by name. */
@@ -24,6 +25,7 @@ export const STUDIES: Readonly<Record<string, (options: StudyOptions) => Study>>
   frontier: frontierStudy,
   scenarios: scenarioStudy,
   map: mapStudy,
+  sharing: sharingStudy,
 };
 
 /**

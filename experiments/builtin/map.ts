@@ -1,26 +1,30 @@
 import { OPTIONS, type PartialConfig } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
 import { modelsOf, SCENARIOS } from '../../sim/scenarios.ts';
-import type { PeopleName } from '../../traces/synthesize/people.ts';
-import type { Matrix, OptionSet, PolicyEntry, TraceEntry } from '../matrix/matrix.ts';
+import type { Matrix, OptionSet, PolicyEntry } from '../matrix/matrix.ts';
 import type { Study } from '../report/study.ts';
-import { BASELINE, concludeMap, OURS, PART } from './map-findings.ts';
-import { commandOf, policies, type StudyOptions, seedsUpTo } from './workloads.ts';
+import { concludeMap, PART } from './map-findings.ts';
+import { CULLING, day, heldOutSeeds, OURS, PLAIN, USUAL_SERVER } from './one-server.ts';
+import { commandOf, policies, type StudyOptions } from './workloads.ts';
 
 const SEEDS = 8;
-/** The study's seeds start above this number. Never tune a policy on them. */
-const HELD_OUT_SEEDS = 12_000;
-const SERVER_GPUS = 4;
+const { gpus: SERVER_GPUS, users: USUAL_USERS } = USUAL_SERVER;
 const USERS_PER_GPU = [2, 5, 8];
-const MODELS_GB = [1, 5, 30];
-/** Factors on the run time of GPU cells, and the percentage of time at work in which cells then run. */
+const USUAL_SIZES = sizes(USUAL_SERVER.modelGb, USUAL_SERVER.gpuGb);
+const SIZES = [
+  sizes(1, 24),
+  USUAL_SIZES,
+  { ...sizes(5, 16), label: '5 GB models, small GPUs' },
+  sizes(30, 48),
+];
+/**
+ * Factors on the run time of GPU cells, and the percentage of time at work in which cells then run.
+ */
 const BUSY = [
   [1, 13],
   [5, 39],
   [20, 69],
 ] as const;
-const USUAL_USERS = 5 * SERVER_GPUS;
-const USUAL_GB = 5;
 const CLOUD_USERS = 120;
 const SIZED_USERS = 60;
 const SIZED_SERVERS = [2, 3, 4, 5, 6, 7, 8, 9, 10];
@@ -33,30 +37,29 @@ const WITH_IMPORTS: PartialConfig = {
 };
 
 const RIVALS: readonly PolicyEntry[] = [
-  ...policies(BASELINE),
-  { label: `${BASELINE}, imports`, policy: BASELINE, config: WITH_IMPORTS },
-  { label: `${BASELINE}, 2 min`, policy: BASELINE, config: { reclaimAfterMs: 120_000 } },
+  ...policies(CULLING),
+  { label: `${CULLING}, imports`, policy: CULLING, config: WITH_IMPORTS },
+  { label: `${CULLING}, 2 min`, policy: CULLING, config: { reclaimAfterMs: 120_000 } },
   {
     label: 'culling, 1 h, imports',
     policy: 'culling',
     config: { ...WITH_IMPORTS, reclaimAfterMs: 3_600_000 },
   },
-  ...policies('notebookos', OURS),
+  ...policies('notebookos', OURS, 'fair', PLAIN),
 ];
-
-function day(label: string, profile: PeopleName, users: number, runFactor = 1): TraceEntry {
-  return { label, spec: { synthesize: { profile, sessions: users, hours: 24, runFactor } } };
-}
 
 function servers(label: string, hosts: number): OptionSet {
   return { label, config: { hosts, gpusPerHost: SERVER_GPUS, fixed: true } };
 }
 
-function models(gb: number): OptionSet {
-  return { label: `${gb} GB models`, config: modelsOf(gb) };
+function sizes(modelGb: number, gpuGb: number): OptionSet {
+  return {
+    label: `${modelGb} GB models`,
+    config: { ...modelsOf(modelGb), gpuSizeMb: 1000 * gpuGb },
+  };
 }
 
-/** The `map` study: where each policy wins, by users per GPU, model size and busy time. */
+/** The `map` study: where each policy wins, by users per GPU, model and GPU size, and busy time. */
 export function mapStudy(options: StudyOptions = {}): Study {
   if (options.trace !== undefined)
     throw new NbosError(
@@ -65,8 +68,8 @@ export function mapStudy(options: StudyOptions = {}): Study {
       'Leave --trace out, or give your trace to nbos plan or nbos compare.',
     );
   const usual = {
-    options: [models(USUAL_GB)],
-    seeds: seedsUpTo(options.seeds ?? SEEDS).map((seed) => HELD_OUT_SEEDS + seed),
+    options: [USUAL_SIZES],
+    seeds: heldOutSeeds(options.seeds ?? SEEDS),
     resample: true,
     cells: 'none',
     reports: ['summary.csv'],
@@ -75,9 +78,9 @@ export function mapStudy(options: StudyOptions = {}): Study {
     ...usual,
     name: PART.map,
     traces: BUSY.map(([factor, percent]) => day(`${percent} % busy`, 'lab', users, factor)),
-    policies: policies(BASELINE, 'notebookos', OURS),
+    policies: policies(CULLING, 'notebookos', OURS, ...(cluster.config.fixed ? [PLAIN] : [])),
     clusters: [cluster],
-    options: MODELS_GB.map(models),
+    options: SIZES,
   });
   const matrices: Matrix[] = [
     ...USERS_PER_GPU.map((each) => row(each * SERVER_GPUS, servers(`${each} users/GPU`, 1))),
@@ -95,7 +98,7 @@ export function mapStudy(options: StudyOptions = {}): Study {
       ...usual,
       name: PART.servers,
       traces: [day(`lab of ${SIZED_USERS}`, 'lab', SIZED_USERS)],
-      policies: policies(BASELINE, OURS),
+      policies: policies(CULLING, OURS, PLAIN),
       clusters: SIZED_SERVERS.map((hosts) => servers(`${hosts} servers`, hosts)),
     },
   ];

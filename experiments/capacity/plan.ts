@@ -1,6 +1,7 @@
 import type { PartialConfig } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
 import { configFor, resolvePolicy } from '../../sim/policy-file.ts';
+import { delayMinutes } from '../../sim/record/measures.ts';
 import type { Summary } from '../../sim/record/summary.ts';
 import { simulate } from '../../sim/simulate.ts';
 import { oracleOf, oraclePeakGpuMillis } from '../../traces/inspect/oracle.ts';
@@ -104,15 +105,15 @@ async function planOf(name: string, traces: readonly Trace[], options: PlanOptio
   const isLeast = hosts === undefined || hosts === least;
   const less = isLeast ? undefined : await all(hosts - 1);
   const { cost, host_hours: hours } = found[0]!.summary;
-  const worst = (column: string): number =>
-    Math.max(...found.map(({ summary }) => Number(summary[column])));
+  const worst = (of: '' | 'worst_user_'): number =>
+    Math.max(...found.map(({ summary }) => delayMinutes(summary, of)));
   return {
     policy: policy.name,
     hosts,
     values,
     withOneLess: less?.filter((each) => each.isMet).length,
-    dailyWaitMinutes: worst('daily_wait_minutes'),
-    worstUserDailyWaitMinutes: worst('worst_user_daily_wait_minutes'),
+    dailyWaitMinutes: worst(''),
+    worstUserDailyWaitMinutes: worst('worst_user_'),
     weeklyCost: (Number(cost) / Number(hours)) * HOURS_A_WEEK * (hosts ?? options.most),
   };
 }

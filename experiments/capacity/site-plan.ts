@@ -2,6 +2,7 @@ import { hostTypesOf, resolveConfig } from '../../core/config/config.ts';
 import type { Config, PartialConfig } from '../../core/config/options.ts';
 import type { Policy } from '../../core/policies/policy.ts';
 import { configFor } from '../../sim/policy-file.ts';
+import { delayMinutes } from '../../sim/record/measures.ts';
 import type { Summary } from '../../sim/record/summary.ts';
 import { simulate } from '../../sim/simulate.ts';
 import { scaleGpuMemory } from '../../traces/native/gpu-memory.ts';
@@ -205,9 +206,10 @@ async function size(name: string, trial: Trial): Promise<Sizing> {
   for await (const summary of runs(trial, hosts ?? most)) summaries.push(summary);
   const worst = (column: string): number =>
     summaries.reduce((max, summary) => Math.max(max, Number(summary[column])), 0);
+  const dailyWaitMinutes = Math.max(...summaries.map((each) => delayMinutes(each)));
   const target = {
     ...parseTarget(`delay.p99<${Math.ceil(1.1 * (worst('delay_p99_ms') || 0)) + 1}ms`),
-    dailyWaitMinutes: 1.1 * worst('daily_wait_minutes') + 1,
+    dailyWaitMinutes: 1.1 * dailyWaitMinutes + 1,
   };
   const isAsGood = (count: number): Promise<boolean> => meetsTarget({ ...trial, target }, count);
   const useful =
@@ -221,8 +223,10 @@ async function size(name: string, trial: Trial): Promise<Sizing> {
     hosts: hosts ?? most,
     replicas,
     delayP99Ms: worst('delay_p99_ms'),
-    dailyWaitMinutes: worst('daily_wait_minutes'),
-    worstUserDailyWaitMinutes: worst('worst_user_daily_wait_minutes'),
+    dailyWaitMinutes,
+    worstUserDailyWaitMinutes: Math.max(
+      ...summaries.map((each) => delayMinutes(each, 'worst_user_')),
+    ),
     worstUserHours: worst('worst_user_waited_hours'),
     waitedHours: worst('waited_hours'),
     stateLosses: worst('state_losses'),

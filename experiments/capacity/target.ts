@@ -2,6 +2,7 @@ import { DURATION_FORM, formatDuration, parseDuration } from '../../core/config/
 import { suggestion } from '../../core/config/suggest.ts';
 import { NbosError } from '../../core/errors.ts';
 import { SUMMARY_COLUMNS } from '../../core/record/columns.ts';
+import { delayMinutes } from '../../sim/record/measures.ts';
 import type { Summary } from '../../sim/record/summary.ts';
 
 /** A service-level target for capacity planning, such as `delay.p95<30s`. */
@@ -14,7 +15,7 @@ export interface Target {
   readonly isMost: boolean;
   /** the target's threshold, in ms for a time: 30000 for `delay.p95<30s` */
   readonly value: number;
-  /** a further limit on the mean minutes waited per user and day */
+  /** a further limit on the mean minutes waited per user and day, slowdown included */
   readonly dailyWaitMinutes?: number;
 }
 
@@ -70,10 +71,12 @@ const LOCKED_OUT_MS = 60 * MINUTE_MS;
 export const LOCK_OUT_TEXT =
   'No user may be locked out: wait an hour for one cell to start, or two hours a day, unless your limit allows longer waits.';
 
-/** Whether some user is locked out. A wait of `acceptedMs`, which the operator allows, is not that. */
+/**
+ * Whether some user is locked out. A wait of `acceptedMs`, which the operator allows, is not that.
+ */
 export function locksOut(summary: Summary, acceptedMs: number): boolean {
   const limitMs = Math.max(LOCKED_OUT_MS, acceptedMs);
-  const dailyMs = MINUTE_MS * Number(summary['worst_user_daily_wait_minutes']);
+  const dailyMs = MINUTE_MS * delayMinutes(summary, 'worst_user_');
   return Number(summary['delay_max_ms']) > limitMs || dailyMs > 2 * limitMs;
 }
 
@@ -84,7 +87,7 @@ export function isMet(target: Target, summary: Summary): boolean {
   if (typeof measured !== 'number' || Number(summary['unfinished']) > 0) return false;
   const msPerUnit = column.endsWith('_minutes') ? MINUTE_MS : Number(column.startsWith('delay_'));
   if (locksOut(summary, msPerUnit * value)) return false;
-  if (Number(summary['daily_wait_minutes']) > dailyWaitMinutes) return false;
+  if (delayMinutes(summary) > dailyWaitMinutes) return false;
   return isMost ? measured < value : measured > value;
 }
 

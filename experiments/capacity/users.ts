@@ -109,7 +109,8 @@ async function crowdOf(name: string, users: number, options: UsersOptions): Prom
   const mean = (measure: (summary: Summary) => unknown): number =>
     summaries.reduce((sum, each) => sum + Number(measure(each)), 0) / seeds;
   const userWeeks = (users * options.trace.endMs) / WEEK_MS;
-  const waitHoursAWeek = mean((each) => each['waited_hours']) / userWeeks;
+  const waitHoursAWeek =
+    mean((each) => Number(each['waited_hours']) + Number(each['slowed_hours'])) / userWeeks;
   const isDone = mean((each) => Number(each['unfinished']) + Number(each['rejected'])) === 0;
   const meetsTarget = target === undefined || summaries.every((each) => isMet(target, each));
   const isLocked = summaries.some((each) => locksOut(each, options.mostWaitHours * 3_600_000));

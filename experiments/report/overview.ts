@@ -59,6 +59,8 @@ export function overviewOf(comparison: Comparison, setting = ''): Overview {
  * The main measures: the demo prints them, and report.html shows them while collapsing the others.
  */
 export const HEADLINE: ReadonlySet<string> = new Set([
+  'daily_lost_minutes',
+  'oom_errors',
   'daily_wait_minutes',
   'worst_user_daily_wait_minutes',
   'paid_gpu_hours',

@@ -150,7 +150,7 @@ function isCaveat(remark: string): boolean {
   return isAboutWork(remark) || remark.startsWith('Warning: ');
 }
 
-function figureHtml({ title, caption, panels }: DrawnFigure): string {
+export function figureHtml({ title, caption, panels }: DrawnFigure): string {
   // Strip each SVG's dark-mode style sheet: the page includes those rules once for all figures.
   const drawn = panels.map((svg) => svg.trim().replace(/<style>.*?<\/style>\n/s, ''));
   const size = ['one', 'two', 'three', 'four'][drawn.length - 1] ?? 'whole';

@@ -47,16 +47,21 @@ export function inWords(verdicts: readonly Verdict[]): Sentences {
 /** A smaller difference in the minutes waited per user and day does not lead a report. */
 const NOTICED_MINUTES = 5;
 
-/** Returns a sentence if users of the baseline and of the next policy wait noticeably differently. */
+/**
+ * Returns a sentence if users of the baseline and of the next policy wait noticeably differently.
+ */
 function dailyWaits([base, own]: readonly Verdict[]): string[] {
   if (base === undefined || own?.setting !== base.setting) return [];
-  const [a, b] = [own.dailyWaitMinutes ?? Number.NaN, base.dailyWaitMinutes ?? Number.NaN];
+  // Runs of earlier versions have only the minutes waited.
+  const [a = Number.NaN, b = Number.NaN] = [own, base].map(
+    (each) => each.dailyLostMinutes || each.dailyWaitMinutes,
+  );
   if (!(Math.abs(a - b) >= NOTICED_MINUTES)) return [];
   const [worst, baseWorst] = [own, base].map((each) =>
-    minutesText(each.worstUserDailyWaitMinutes!),
+    minutesText(each.worstUserDailyLostMinutes || each.worstUserDailyWaitMinutes!),
   );
   return [
-    `Under ${own.policy}, a user waited ${minutesText(a)} minutes a day and the worst-off user ${worst}, against ${minutesText(b)} and ${baseWorst} under ${base.policy}${own.setting && ` (${own.setting})`}.`,
+    `Under ${own.policy}, a user lost ${minutesText(a)} minutes a day and the worst-off user ${worst}, against ${minutesText(b)} and ${baseWorst} under ${base.policy}${own.setting && ` (${own.setting})`}.`,
   ];
 }
 

@@ -30,6 +30,9 @@ export interface Verdict {
   /** minutes waited per user and day, suspension included; absent in older reports */
   readonly dailyWaitMinutes?: number;
   readonly worstUserDailyWaitMinutes?: number;
+  /** the same with slowdown and repeated cells; absent in older reports */
+  readonly dailyLostMinutes?: number;
+  readonly worstUserDailyLostMinutes?: number;
   /** the policy was given each cell's run time in advance, which no live system knows */
   readonly knowsFuture?: boolean;
   /** how often a user returned to find that the idle kernel was stopped and its variables lost */
@@ -59,6 +62,8 @@ export function verdictsOf(comparisons: readonly Comparison[]): Verdict[] {
       meanTctMs: measured(compared, 'tct_mean_ms').value.mean,
       dailyWaitMinutes: measured(compared, 'daily_wait_minutes').value.mean,
       worstUserDailyWaitMinutes: measured(compared, 'worst_user_daily_wait_minutes').value.mean,
+      dailyLostMinutes: measured(compared, 'daily_lost_minutes').value.mean,
+      worstUserDailyLostMinutes: measured(compared, 'worst_user_daily_lost_minutes').value.mean,
       knowsFuture: measured(compared, 'knows_future').max > 0,
       stateLosses: measured(compared, 'state_losses').value.mean,
       remarks: compared.remarks,

@@ -53,6 +53,15 @@ export function workGpuHours(summary: Summary | undefined, prefix: '' | 'trace_e
 }
 
 /**
+ * The daily minutes by which plans judge a run. Cells on shared GPUs start at once however crowded
+ * the GPUs are, so where cells slowed each other, this is all lost time instead of waiting alone.
+ */
+export function delayMinutes(summary: Summary, of: '' | 'worst_user_' = ''): number {
+  const measure = Number(summary['slowed_hours']) > 0 ? 'lost' : 'wait';
+  return Number(summary[`${of}daily_${measure}_minutes`]);
+}
+
+/**
  * Defines a metric for the fraction saved against the baseline run: (baseline - run) / baseline.
  */
 function savedShare(of: (run?: Summary) => number, name: string, label: string): Measure {
@@ -83,6 +92,8 @@ const IDLE_HOURS: readonly Measure[] = [
 
 /** The metrics that tables and reports show for a run, in display order. */
 export const MEASURES: readonly Measure[] = [
+  column('daily_lost_minutes', 'minutes lost per user and day'),
+  column('worst_user_daily_lost_minutes', 'minutes lost, worst-off user'),
   column('daily_wait_minutes', 'minutes waited per user and day'),
   column('worst_user_daily_wait_minutes', 'minutes a day, worst-off user'),
   column('provisioned_gpu_hours', 'GPU-hours provisioned'),
@@ -116,6 +127,8 @@ export const MEASURES: readonly Measure[] = [
   column('waited_hours', 'hours waited in all'),
   column('start_wait_hours', 'hours waited for cells to start'),
   { ...column('suspended_hours', 'hours waited in suspension'), isRare: true },
+  { ...column('slowed_hours', 'hours lost to neighbours on a GPU'), isRare: true },
+  { ...column('oom_errors', 'out-of-memory errors'), isRare: true },
   column('worst_user_waited_hours', 'hours waited by the worst-off user'),
   column('worst_user_start_wait_hours', 'worst-off user: for cells to start'),
   { ...column('worst_user_suspended_hours', 'worst-off user: in suspension'), isRare: true },

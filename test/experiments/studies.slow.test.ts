@@ -165,6 +165,7 @@ test('the map shows wins and losses, and auto chooses for each cluster', async (
               label: 'slow',
               config: {
                 parkMs: 3_600_000,
+                gpuContextMb: 9_000,
                 gpusPerHost: 1,
                 timeSliceMs: 0,
                 queueOrder: 'fifo' as const,
@@ -177,7 +178,7 @@ test('the map shows wins and losses, and auto chooses for each cluster', async (
   const out = join(SCRATCH, 'map');
   const { rows, remarks } = await runExperiment({ ...study, matrices }, { out });
   for (const { config, summary } of rows.filter(({ policy }) => policy.label === 'auto'))
-    assert.is(summary['policy'], config.fixed ? 'fair' : 'ahead');
+    assert.is(summary['policy'], config.fixed ? 'shared' : 'ahead');
   const text = remarks.join('\n');
   assert.match(text, /GPU, small class, slow .* yes$/m);
   assert.match(text, /GPU, small class, usual .*×\) *$/m);
@@ -186,6 +187,24 @@ test('the map shows wins and losses, and auto chooses for each cluster', async (
     finalFiles(out)['report.html']!,
     /GPU, usual: (auto|notebookos);.*GPU, slow: culling-saved;/,
   );
+});
+
+test('the study of sharing judges its goals, and reports a miss', async () => {
+  const study = findStudy('sharing', { seeds: 1 });
+  const spec = { synthesize: { profile: 'class', sessions: 2, hours: 2 } } as const;
+  const matrices = study.matrices.map((each, at) => ({
+    ...each,
+    traces: [{ label: `pair ${at}`, spec }],
+  }));
+  const { remarks } = await runExperiment(
+    { ...study, matrices },
+    { out: join(SCRATCH, 'sharing') },
+  );
+  const text = remarks.join('\n');
+  // Two people on four GPUs leave a scheduler nothing to gain.
+  assert.match(text, /minutes lost in the pair 0. Found: [\d.]+, MISSED/);
+  assert.match(text, /errors in the pair 0. Found: 0 against 0, met/);
+  assert.match(text, /^pair 3, the driver cannot park +1 +\d/m);
 });
 
 test('every doubtful default is varied on both sides, and nothing else', () => {

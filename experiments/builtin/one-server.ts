@@ -1,0 +1,58 @@
+import type { PartialConfig } from '../../core/config/options.ts';
+import { AUTO } from '../../core/policies/auto.ts';
+import { minutesText, summaryValue } from '../../sim/record/measures.ts';
+import type { Summary } from '../../sim/record/summary.ts';
+import { assumedModelsOf } from '../../sim/scenarios.ts';
+import type { PeopleName } from '../../traces/synthesize/people.ts';
+import type { TraceEntry } from '../matrix/matrix.ts';
+import { bootstrapInterval, type Interval } from '../statistics.ts';
+import { seedsUpTo } from './workloads.ts';
+
+/** What the studies of people on one server have in common: the site, the rivals and the days. */
+
+export const OURS = AUTO.name;
+export const PLAIN = 'plain-sharing';
+export const CULLING = 'culling-saved';
+
+export interface Server {
+  readonly users: number;
+  readonly gpus: number;
+  readonly gpuGb: number;
+  /** the size of each model, unless the profile gives sizes */
+  readonly modelGb: number;
+}
+
+export const USUAL_SERVER: Server = { users: 20, gpus: 4, gpuGb: 24, modelGb: 5 };
+export const USUAL_DAYS = 100;
+
+/** The studies' seeds start above this number. Never tune a policy on them. */
+const HELD_OUT_SEEDS = 12_000;
+
+export function heldOutSeeds(days: number): number[] {
+  return seedsUpTo(days).map((seed) => HELD_OUT_SEEDS + seed);
+}
+
+export function serverConfig({ gpus, gpuGb, modelGb }: Server): PartialConfig {
+  const gpuSizeMb = Math.round(1000 * gpuGb);
+  return { hosts: 1, fixed: true, gpusPerHost: gpus, gpuSizeMb, ...assumedModelsOf(modelGb) };
+}
+
+export function day(label: string, profile: PeopleName, users: number, runFactor = 1): TraceEntry {
+  return { label, spec: { synthesize: { profile, sessions: users, hours: 24, runFactor } } };
+}
+
+/** The mean of a column of summary.csv over days, with its 95 % bootstrap interval. */
+export function meanOver(days: readonly { readonly summary: Summary }[], column: string): Interval {
+  return bootstrapInterval(days.map(({ summary }) => summaryValue(summary, column)));
+}
+
+export function intervalText({ mean, low, high, count }: Interval): string {
+  return minutesText(mean) + (count > 1 ? ` [${minutesText(low)}, ${minutesText(high)}]` : '');
+}
+
+export function goalText(rival: string, wanted: string, found: string, isMet: boolean): string {
+  return `Goal against ${rival}: ${wanted}. Found: ${found}, ${isMet ? 'met' : 'MISSED'}.`;
+}
+
+export const ASSUMPTIONS =
+  'Minutes lost are waiting, suspension, slowdown and repeated cells. Simulated users wait as long as it takes. How much cells slow each other, how their memory grows, and the times to park and restore a model are guesses: none was measured on a GPU.';

@@ -1,0 +1,42 @@
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { test } from 'uvu';
+import * as assert from 'uvu/assert';
+import { PROJECT_ROOT } from '../skip.ts';
+import { inFolder, works } from './nbos.ts';
+
+const read = (...path: string[]): string => readFileSync(join(...path), 'utf8');
+
+test('the README has the figures and pictures of `npm start`; `npm run figure` draws them anew', () =>
+  inFolder((dir) => {
+    const printed = works(['demo', '--server'], dir);
+    for (const name of ['NotebookOS', 'Plain sharing']) {
+      const [, mean, low, high] = new RegExp(`^${name} +(\\S+) \\[(\\S+), (\\S+)\\]`, 'm').exec(
+        printed,
+      )!;
+      assert.match(
+        read(PROJECT_ROOT, 'README.md'),
+        new RegExp(`${mean}\\b[^(]*\\([^)]*${low} to ${high}\\)`),
+      );
+      assert.match(read(PROJECT_ROOT, 'docs/performance.md'), `| ${mean} [${low}, ${high}] |`);
+    }
+    for (const file of ['day-auto.svg', 'day-plain-sharing.svg'])
+      assert.ok(
+        read(dir, 'results/server/figures', file) ===
+          read(PROJECT_ROOT, 'experiments/examples', file),
+        file,
+      );
+  }));
+
+test("the page ends with a command that simulates the reader's server", () =>
+  inFolder((dir) => {
+    const flags = '--profile class --users 3 --gpus 1 --gpu-gb 16 --model-gb 9';
+    const printed = works(['demo', ...flags.split(' '), '--days', '2'], dir);
+    assert.match(printed, 'In a class of 3 with 9 GB models on 1 GPU of 16 GB');
+    const page = read(dir, 'results/server/report.html');
+    assert.match(page, `npx nbos demo --server ${flags}</code></p></main>`);
+    assert.match(page, /per user, [1-9]\d* out-of-memory error/);
+    assert.is(read(dir, 'results/server/days.csv').trim().split('\n').length, 7);
+  }));
+
+test.run();

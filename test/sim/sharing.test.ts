@@ -1,0 +1,187 @@
+import { test } from 'uvu';
+import * as assert from 'uvu/assert';
+import { hostTypesOf, resolveConfig } from '../../core/config/config.ts';
+import type { PartialConfig } from '../../core/config/options.ts';
+import { POLICIES } from '../../core/policies/index.ts';
+import { Core } from '../../core/scheduler.ts';
+import { isMet, parseTarget } from '../../experiments/capacity/target.ts';
+import { Engine } from '../../sim/engine.ts';
+import { HostDisk } from '../../sim/host-disk.ts';
+import { configFor } from '../../sim/policy-file.ts';
+import { modelsOf } from '../../sim/scenarios.ts';
+import { simulate } from '../../sim/simulate.ts';
+import type { Trace } from '../../traces/native/trace.ts';
+import { synthesize } from '../../traces/synthesize/index.ts';
+import { type Cell, jobs, notebooks, runCells } from './run-cells.ts';
+
+/** One GPU of 24 GB, with models that have their full size at once and no peaks. */
+const SERVER = {
+  hosts: 1,
+  fixed: true,
+  gpusPerHost: 1,
+  gpuSizeMb: 24_000,
+  growthCells: 1,
+  peakShare: 0,
+};
+
+async function run(trace: Trace, modelGb: number, options: PartialConfig = {}, name = 'shared') {
+  const policy = POLICIES[name]!;
+  const config = configFor(policy, SERVER, modelsOf(modelGb), options);
+  const { summary } = await simulate({ trace, policy, config, check: true });
+  assert.is(summary['completed'], trace.cells.count);
+  const cells = runCells(trace, policy, config);
+  return {
+    summary,
+    of: (column: string) => Number(summary[column]),
+    cell: (id: string) => cells.get(id)!,
+  };
+}
+
+/** Cells with one GPU, from pairs of the second of submission and the seconds of work. */
+function cells(...times: number[]): Cell[] {
+  return times.flatMap((at, index) =>
+    index % 2 === 0 ? [[at, times[index + 1]!, 1] as const] : [],
+  );
+}
+
+const BESIDE_TRAINING = notebooks(2000, cells(100, 1, 200, 1000), cells(150, 1, 210, 9));
+
+test('a short cell starts at once beside a training, and both lose the same time', async () => {
+  const { of, cell } = await run(BESIDE_TRAINING, 5);
+  assert.ok(cell('b/1').delayMs < 100);
+  assert.is(cell('b/1').steps['run'], 20_000);
+  assert.is(cell('a/1').steps['run'], 1_011_000);
+  assert.equal([of('parkings'), of('suspensions'), of('slowed_hours') * 3600], [0, 0, 22]);
+  assert.is(Math.round(of('busy_gpu_hours') * 3600), 1011);
+  assert.ok(of('daily_lost_minutes') >= of('daily_wait_minutes') + 11 / 60);
+});
+
+test('cells that leave the GPU mostly idle do not slow each other', async () => {
+  assert.is((await run(BESIDE_TRAINING, 5, { cellGpuLoad: 0.4 })).of('slowed_hours'), 0);
+});
+
+test('the named policies, and batch jobs, still take whole GPUs', async () => {
+  assert.ok((await run(BESIDE_TRAINING, 5, {}, 'fair')).cell('b/1').delayMs > 40_000);
+  const { of } = await run(jobs(['a', 0, 50_000, 1], ['b', 0, 50_000, 1]), 1);
+  assert.is(of('slowed_hours'), 0);
+});
+
+test('models that do not fit together take turns, after at most one error', async () => {
+  const { of, cell } = await run(BESIDE_TRAINING, 14);
+  assert.equal([cell('b/0').reason, cell('b/0').steps['lost']! >= 30_000], ['out-of-memory', true]);
+  assert.equal([of('oom_errors'), of('suspensions'), of('slowed_hours')], [1, 1, 0]);
+  assert.ok(cell('b/1').delayMs < 180_000);
+});
+
+test('under plain sharing, the user of such a model waits until the other notebook closes', async () => {
+  const { of, cell } = await run(BESIDE_TRAINING, 14, {}, 'plain-sharing');
+  assert.equal([of('oom_errors'), of('parkings'), of('restarts')], [1, 0, 0]);
+  assert.ok(cell('b/0').delayMs > 1_800_000);
+});
+
+test('a model that grows over its first cells gets room without an error', async () => {
+  const trace = notebooks(2000, cells(100, 1, 110, 1, 120, 1), cells(300, 1, 310, 1, 320, 1));
+  const { of } = await run(trace, 14, { growthCells: 3 });
+  assert.equal([of('oom_errors'), of('parkings')], [0, 1]);
+});
+
+test('a notebook leaves the GPU of a long cell in a pause, unless it cannot move', async () => {
+  const trace = notebooks(9000, cells(100, 1, 200, 5000), cells(110, 1), cells(120, 1, 600, 3000));
+  const moved = await run(trace, 5, { gpusPerHost: 2 });
+  assert.equal([moved.of('gpu_moves'), moved.of('slowed_hours')], [1, 0]);
+  for (const stays of [
+    await run(trace, 5, { gpusPerHost: 2, pinnedShare: 1 }),
+    await run(trace, 5, { gpusPerHost: 2 }, 'plain-sharing'),
+  ])
+    assert.ok(stays.of('gpu_moves') === 0 && stays.of('slowed_hours') > 1);
+});
+
+test('the next cell cancels a move, and does not wait for it', async () => {
+  const trace = notebooks(
+    9000,
+    cells(100, 1, 200, 5000),
+    cells(110, 1),
+    cells(120, 1, 255, 1, 270, 1),
+  );
+  assert.ok((await run(trace, 5, { gpusPerHost: 2 })).cell('c/2').delayMs < 100);
+});
+
+test('a notebook keeps its GPU for the cells of Run All', async () => {
+  const batch = (from: number) =>
+    Array.from({ length: 10 }, (_, at): Cell => [from + 2 * at, 2, 1]);
+  const trace = notebooks(
+    2000,
+    [...cells(100, 1), ...batch(500)],
+    [...cells(200, 1), ...batch(505)],
+  );
+  assert.is((await run(trace, 20)).of('parkings'), 3);
+});
+
+test('a model that has outgrown a small GPU goes to the large one', async () => {
+  const type = {
+    ...hostTypesOf(resolveConfig({ gpusPerHost: 2 }))[0]!,
+    gpuSizesMb: [12_000, 24_000],
+  };
+  const trace = notebooks(2000, cells(100, 1), cells(300, 1, 400, 1, 500, 1));
+  const { of, cell } = await run(trace, 14, { hostTypes: [type] });
+  assert.is(of('oom_errors'), 1);
+  assert.ok(cell('b/2').delayMs < 100);
+});
+
+test('newcomers wait rather than push notebooks in use out to the disk', async () => {
+  const visit = (user: number) =>
+    Array.from({ length: 30 }, (_, at): Cell => [100 + 70 * user + 40 * at, 5, 1]);
+  const { of } = await run(notebooks(2000, ...[0, 1, 2, 3].map(visit)), 20, { parking: false });
+  assert.ok(of('restarts') <= 6, `${of('restarts')} restarts for 120 cells`);
+});
+
+test('a plan counts slowdown, although no cell waits', async () => {
+  const { of, summary } = await run(notebooks(9000, cells(90, 1, 100, 3000), cells(100, 3000)), 1);
+  assert.ok(of('daily_wait_minutes') < 1);
+  assert.not.ok(isMet({ ...parseTarget('delay.p99<30s'), dailyWaitMinutes: 5 }, summary));
+});
+
+test('users are charged their part of a shared GPU', () => {
+  const policy = POLICIES['shared']!;
+  const config = configFor(policy, SERVER, modelsOf(5));
+  const engine = new Engine(BESIDE_TRAINING, policy, config, { before() {}, after() {} });
+  const chargesAt = (ms: number) => {
+    engine.advance(Infinity, ms);
+    return [...engine.core.state.shares.values()].map(({ charged }) => charged);
+  };
+  assert.equal([205_000, 220_000, 300_000].map(chargesAt), [
+    [1000, 0],
+    [500, 500],
+    [1000, 0],
+  ]);
+});
+
+test('a scheduler restored from a snapshot of crowded GPUs decides the same', () => {
+  const policy = POLICIES['shared']!;
+  const config = configFor(policy, SERVER, modelsOf(7), { gpusPerHost: 2, peakShare: 0.3 });
+  const trace = synthesize({ profile: 'class', sessions: 10, hours: 2, seed: 1 });
+  let copy: Core | undefined;
+  const engine = new Engine(trace, policy, config, {
+    before() {},
+    after(event, effects) {
+      if (copy === undefined) return;
+      const repeated = copy.step(event, engine.core.state.inBatch);
+      assert.equal(JSON.parse(JSON.stringify(repeated)), JSON.parse(JSON.stringify(effects)));
+    },
+  });
+  while (engine.advance(100, Infinity)) copy = Core.restore(engine.core.snapshot(), config, policy);
+  assert.ok(engine.core.state.totals.suspensions > 0);
+});
+
+test('saves on one host share its disk, and a kernel writes only its newest state', () => {
+  const disk = new HostDisk();
+  disk.write(0, 0, 10_000);
+  disk.write(1, 4_000, 10_000);
+  assert.equal([disk.doneAt(0), disk.doneAt(1)], [16_000, 20_000]);
+  disk.cancel(1, 1_000);
+  disk.advance(1_000);
+  for (let saves = 0; saves < 5; saves++) disk.write(0, 1_000, 10_000);
+  assert.is(disk.doneAt(0), 20_000);
+});
+
+test.run();
