@@ -99,7 +99,9 @@ function typicalOf(
 /** The memory of as many processes like this one as the host can hold, resident or parked. */
 function capacityMb(state: State, host: Host, { keptMb, canPark }: TrackedProcess): number {
   const parkedMb = canPark ? gpuHostOf(state, host).parkedBudgetMb : 0;
-  let mb = Math.max(0, parkedMb - RESERVED_PROCESSES * keptMb);
+  // A small host reserves room for the swap only, so that two notebooks can still alternate.
+  const reservedMb = Math.max(keptMb, Math.min(RESERVED_PROCESSES * keptMb, parkedMb / 2));
+  let mb = Math.max(0, parkedMb - reservedMb);
   for (const { memoryMb } of host.gpus) mb += keptMb * Math.max(1, Math.floor(memoryMb / keptMb));
   return mb;
 }

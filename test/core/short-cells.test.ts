@@ -125,7 +125,8 @@ test('a cell without GPUs stays with its model, although another host is better 
 
 test('where hosts can be added, large models in use do not push each other off their GPUs', async () => {
   const trace = synthesize({ profile: 'class', sessions: 12, hours: 2, seed: 1 });
-  const config = { ...modelsOf(30), gpusPerHost: 2 };
+  // From revision 3 on, saves also share a disk, which would hide the effect of the rule.
+  const config = { ...modelsOf(30), gpusPerHost: 2, schedulerRevision: 2 };
   for (const policy of ['ahead', 'fair']) {
     const [old, now] = await measured(trace, policy, 'daily_wait_minutes', config);
     assert.ok(1.25 * now < old, `${policy}: ${old}, ${now}`);

@@ -19,8 +19,8 @@ test.before(async () => {
 
 test('a simulation says what auto chose, and a fixed site sells nothing', async () => {
   for (const [flag, chosen] of [
-    ['--fixed', 'fair'],
-    ['--hosts=1', 'fair'],
+    ['--fixed', 'shared'],
+    ['--hosts=1', 'shared'],
     ['--hosts=9', 'ahead'],
   ] as const) {
     const { stdout, stderr } = await nbosHere([
@@ -37,13 +37,13 @@ test('a simulation says what auto chose, and a fixed site sells nothing', async 
   }
 });
 
-test("a fixed site's report leads with the minutes waited, and keeps revenue to its CSV files", async () => {
+test("a fixed site's report leads with the minutes lost, and keeps revenue to its CSV files", async () => {
   const out = join(folder, 'compared');
   const flags = '--policies culling-saved,auto --fixed --hosts 1 --gpus-per-host 1'.split(' ');
   await works(['compare', '--trace', trace, ...flags, '--out', out]);
   const page = readFileSync(join(out, 'report.html'), 'utf8');
-  assert.match(page, /class="result">Under auto, a user waited [\d.]+\sminutes a day/);
-  assert.match(page, 'auto chose fair');
+  assert.match(page, /class="result">Under auto, a user lost [\d.]+\sminutes a day/);
+  assert.match(page, 'auto chose shared');
   assert.not.match(page, /revenue|>margin/i);
   assert.match(readFileSync(join(out, 'intervals.csv'), 'utf8'), ',revenue,');
 });

@@ -30,9 +30,9 @@ test('a plan locks nobody out, unless its target accepts such waits', async () =
     const plans = await planHosts({ ...asked, policies: ['notebookos', 'auto'] });
     return plans.map(({ policy, hosts }) => `${policy} ${hosts}`);
   };
-  assert.equal(await hostsFor('delay.p99<30s'), ['notebookos 2', 'fair 1']);
-  assert.equal(await hostsFor('delay.p99<7h'), ['notebookos 1', 'fair 1']);
-  assert.equal(await hostsFor('daily_wait_minutes<2'), ['notebookos 2', 'fair 2']);
+  assert.equal(await hostsFor('delay.p99<30s'), ['notebookos 2', 'shared 1']);
+  assert.equal(await hostsFor('delay.p99<7h'), ['notebookos 1', 'shared 1']);
+  assert.equal(await hostsFor('daily_wait_minutes<2'), ['notebookos 2', 'shared 2']);
   const both = { ...parseTarget('delay.p99<30s'), dailyWaitMinutes: 5 };
   assert.not.ok(isMet(both, { delay_p99_ms: 1, daily_wait_minutes: 6 }));
 });
