@@ -1,6 +1,6 @@
 import { execFileSync, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { existsSync, mkdtempSync, rmSync } from 'node:fs';
+import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import * as assert from 'uvu/assert';
@@ -21,7 +21,8 @@ function whyNone(): string {
 
 export interface MachineShape {
   cards?: number;
-  cardMb?: number;
+  /** one size for all GPUs, or one for each */
+  cardMb?: number | readonly number[];
   /** 575 can park a process, 580 can restore it on another GPU */
   driver?: number;
 }
@@ -29,6 +30,12 @@ export interface MachineShape {
 export function buildDriver(folder: string, shape: MachineShape & { cards: number }): void {
   const { cards, cardMb = 8_192, driver = 580 } = shape;
   execFileSync(join(DRIVER, 'build'), [folder, PYTHON, ...[cards, cardMb, driver].map(String)]);
+}
+
+/** Changes the pretend machine on which this process runs. driver/README.md lists the settings. */
+export function setMachine(settings: Readonly<Record<string, number>>): void {
+  for (const [name, value] of Object.entries(settings))
+    writeFileSync(join(process.env['NBOS_TEST_MACHINE']!, 'settings', name), String(value));
 }
 
 /**

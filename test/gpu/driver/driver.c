@@ -11,11 +11,12 @@
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/un.h>
+#include <time.h>
 #include <unistd.h>
 
 #include "machine.h"
 
-enum { MOST_BLOCKS = 65536, CONTEXT_BYTES = 414 << 20 };
+enum { MOST_BLOCKS = 65536, CONTEXT_BYTES = 414 << 20, SLICE_MS = 20 };
 
 // An allocation. The host cannot read `address`: the content lies elsewhere.
 struct block {
@@ -28,7 +29,7 @@ static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
 static pthread_cond_t unlocked = PTHREAD_COND_INITIALIZER;
 static CUresult started = CUDA_ERROR_NOT_INITIALIZED, sticky_error;
 static CUprocessState state = CU_PROCESS_STATE_RUNNING;
-static int device_count, card_of[MOST_CARDS], has_context[MOST_CARDS];
+static int device_count, card_of[MOST_CARDS], has_context[MOST_CARDS], workers[MOST_CARDS];
 static int has_communicator, is_poisoned, listener = -1;
 static struct block blocks[MOST_BLOCKS];
 static int block_count;
@@ -56,18 +57,42 @@ static void leave(int *unused) { pthread_mutex_unlock(&mutex); }
 #define CHECK_DEVICE(device) \
   if (device < 0 || device >= device_count) return CUDA_ERROR_INVALID_DEVICE
 
-static size_t used(int device) { return has_context[device] * CONTEXT_BYTES + allocated[device]; }
-
 static size_t room_on(int card) {
   size_t others = used_by_others(card);
-  return others < card_bytes ? card_bytes - others : 0;
+  return others < card_bytes(card) ? card_bytes(card) - others : 0;
 }
 
+// [guide] A card in an exclusive compute mode has the context of one process at most.
+static int is_taken(int card) { return setting("exclusive") && used_by_others(card) > 0; }
+
 static void publish_usage(void) {
-  size_t bytes[MOST_CARDS] = {0};
-  if (state != CU_PROCESS_STATE_CHECKPOINTED)
-    for (int device = 0; device < device_count; device++) bytes[card_of[device]] = used(device);
-  publish(bytes);
+  struct usage usage = {0};
+  for (int device = 0; device < device_count; device++) {
+    if (state != CU_PROCESS_STATE_CHECKPOINTED) usage.bytes[card_of[device]] = allocated[device];
+    if (state == CU_PROCESS_STATE_RUNNING) usage.workers[card_of[device]] = workers[device];
+  }
+  publish(&usage);
+}
+
+// Takes memory of a card. The second check keeps two processes from both getting the last of it.
+static int claim(int device, size_t bytes) {
+  if (allocated[device] + bytes > room_on(card_of[device])) return 0;
+  allocated[device] += bytes;
+  publish_usage();
+  if (allocated[device] <= room_on(card_of[device])) return 1;
+  allocated[device] -= bytes;
+  publish_usage();
+  return 0;
+}
+
+static double now_ms(void) {
+  struct timespec now;
+  clock_gettime(CLOCK_MONOTONIC, &now);
+  return now.tv_sec * 1e3 + now.tv_nsec / 1e6;
+}
+
+static void sleep_ms(double ms) {
+  for (double until = now_ms() + ms; ms > 0; ms = until - now_ms()) usleep(ms * 1000);
 }
 
 static void *map(size_t bytes, int protection) {
@@ -190,12 +215,13 @@ CUresult cuDevicePrimaryCtxRetain(CUcontext *context, CUdevice device) {
   CHECK_DEVICE(device);
   if (!has_context[device]) {
     if (!can_open(card_of[device])) return CUDA_ERROR_DEVICE_UNAVAILABLE;
-    if (room_on(card_of[device]) < CONTEXT_BYTES) return CUDA_ERROR_OUT_OF_MEMORY;
+    if (is_taken(card_of[device])) return CUDA_ERROR_DEVICE_UNAVAILABLE;
+    sleep_ms(setting("start_ms"));
+    if (!claim(device, CONTEXT_BYTES)) return CUDA_ERROR_OUT_OF_MEMORY;
     has_context[device] = 1;
     // [backtraces] A process with a context has a thread of this name.
     pthread_setname_np(start_thread(handle_events), "cuda-EvtHandlr");
     map_from_uvm(NULL, 2 << 20);
-    publish_usage();
   }
   *context = (CUcontext)&has_context[device];
   return CUDA_SUCCESS;
@@ -232,20 +258,17 @@ CUresult cuCtxSynchronize(void) {
 
 CUresult cuMemGetInfo(size_t *free, size_t *total) {
   ENTER_CONTEXT;
-  *total = card_bytes;
-  *free = room_on(card_of[device]) - used(device);
+  *total = card_bytes(card_of[device]);
+  *free = room_on(card_of[device]) - allocated[device];
   return CUDA_SUCCESS;
 }
 
 // [API] All processes on a card share its memory.
 CUresult cuMemAlloc(CUdeviceptr *pointer, size_t bytes) {
   ENTER_CONTEXT;
-  if (used(device) + bytes > room_on(card_of[device]) || block_count == MOST_BLOCKS)
-    return CUDA_ERROR_OUT_OF_MEMORY;
+  if (block_count == MOST_BLOCKS || !claim(device, bytes)) return CUDA_ERROR_OUT_OF_MEMORY;
   struct block block = {map(bytes, PROT_NONE), map(bytes, PROT_READ | PROT_WRITE), bytes, device};
   blocks[block_count++] = block;
-  allocated[device] += bytes;
-  publish_usage();
   *pointer = (CUdeviceptr)block.address;
   return CUDA_SUCCESS;
 }
@@ -315,6 +338,28 @@ void pretend_assert(CUdeviceptr pointer) {
   if (!*content_at(pointer)) sticky_error = CUDA_ERROR_ASSERT;
 }
 
+size_t pretend_total_bytes(int device) { return card_bytes(card_of[device]); }
+
+static CUresult add_workers(int count) {
+  ENTER_CONTEXT;
+  workers[device] += count;
+  publish_usage();
+  return CUDA_SUCCESS;
+}
+
+// Stands for kernels that take `ms` on an empty card. Processes share a card in time slices.
+CUresult pretend_work(int ms) {
+  CUresult result = add_workers(1);
+  for (double left = ms; result == CUDA_SUCCESS && left > 0; result = cuCtxSynchronize()) {
+    double from = now_ms();
+    int sharers = 1 + others_working(card_of[current - has_context]);
+    sleep_ms(left * sharers < SLICE_MS ? left * sharers : SLICE_MS);
+    // No work is done while the process is parked.
+    if (state == CU_PROCESS_STATE_RUNNING) left -= (now_ms() - from) / sharers;
+  }
+  return result ?: add_workers(-1);
+}
+
 // For tests: the bytes that this process has copied off its cards.
 size_t pretend_bytes_to_host(void) { return bytes_to_host; }
 
@@ -328,9 +373,22 @@ void pretend_communicator(void) { has_communicator = 1; }
   LOCKED;                  \
   if (state != expected) return CUDA_ERROR_ILLEGAL_STATE
 
-// Parking and restoring take the time of one copy of all memory.
+// Whether this call is among the percentage that the setting names. The draw depends only on the
+// seed, on the process's memory, and on the number of its earlier draws.
+static int fails(const char *name) {
+  static unsigned draws;
+  unsigned seed = setting("seed") * 2654435761u + (allocated[0] >> 20) * 40503u + draws++ * 97u;
+  return rand_r(&seed) % 100 < setting(name);
+}
+
+// Parking and restoring take the time of one copy of all memory, or the time that is set.
 static void copy_all_memory(void) {
+  long mb_per_s = setting("park_mb_per_s");
   for (struct block *block = blocks; block < blocks + block_count; block++) {
+    if (mb_per_s > 0) {
+      sleep_ms(1000.0 * (block->bytes >> 20) / mb_per_s);
+      continue;
+    }
     char *copy = memcpy(map(block->bytes, PROT_READ | PROT_WRITE), block->content, block->bytes);
     munmap(block->content, block->bytes);
     block->content = copy;
@@ -340,6 +398,7 @@ static void copy_all_memory(void) {
 static CUresult lock(void) {
   ENTER_IN(CU_PROCESS_STATE_RUNNING);
   state = CU_PROCESS_STATE_LOCKED;
+  publish_usage();
   return CUDA_SUCCESS;
 }
 
@@ -349,6 +408,7 @@ static CUresult checkpoint(void) {
   for (struct block *block = blocks; block < blocks + block_count; block++)
     if (block->is_managed) return CUDA_ERROR_NOT_SUPPORTED;
   while (has_communicator) pause();
+  if (fails("park_failures")) return CUDA_ERROR_UNKNOWN;
   copy_all_memory();
   state = CU_PROCESS_STATE_CHECKPOINTED;
   publish_usage();
@@ -385,8 +445,8 @@ static CUresult restore(CUcheckpointRestoreArgs *arguments) {
   }
   for (int device = 0; device < device_count; device++) {
     // [checkpoint] Parking closed the device files. [reports] A lack of memory is final.
-    int is_denied = has_context[device] && !can_open(target[device]);
-    if (!is_denied && used(device) <= room_on(target[device])) continue;
+    int is_denied = has_context[device] && (!can_open(target[device]) || is_taken(target[device]));
+    if (!is_denied && allocated[device] <= room_on(target[device]) && !fails("restore_failures")) continue;
     state = CU_PROCESS_STATE_FAILED;
     sticky_error = CUDA_ERROR_UNKNOWN;
     pthread_cond_broadcast(&unlocked);
@@ -402,6 +462,7 @@ static CUresult restore(CUcheckpointRestoreArgs *arguments) {
 static CUresult unlock(void) {
   ENTER_IN(CU_PROCESS_STATE_LOCKED);
   state = CU_PROCESS_STATE_RUNNING;
+  publish_usage();
   pthread_cond_broadcast(&unlocked);
   return CUDA_SUCCESS;
 }

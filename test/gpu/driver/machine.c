@@ -11,7 +11,21 @@
 #include <unistd.h>
 
 const int card_count = CARDS;
-const size_t card_bytes = (size_t)CARD_MB << 20;
+
+size_t card_bytes(int card) {
+  static const size_t sizes_mb[] = {CARD_MB};
+  return sizes_mb[card % (sizeof sizes_mb / sizeof *sizes_mb)] << 20;
+}
+
+long setting(const char *name) {
+  char path[sizeof MACHINE + 64], text[32] = "";
+  snprintf(path, sizeof path, MACHINE "/settings/%s", name);
+  int file = open(path, O_RDONLY | O_CLOEXEC);
+  if (file < 0) return 0;
+  if (read(file, text, sizeof text - 1) < 0) abort();
+  close(file);
+  return atol(text);
+}
 
 static char own_path[] = MACHINE "/users/XXXXXX";
 static int own_file = -1;
@@ -28,14 +42,14 @@ int can_open(int card) {
   return 1;
 }
 
-void publish(const size_t bytes[MOST_CARDS]) {
+void publish(const struct usage *usage) {
   if (own_file < 0) {
     own_file = mkostemp(own_path, O_CLOEXEC);
     // The lock ends with the process, and tells its id in the namespace of whoever asks.
     struct flock lock = {.l_type = F_WRLCK};
     if (own_file < 0 || fchmod(own_file, 0644) || fcntl(own_file, F_SETLK, &lock)) abort();
   }
-  if (pwrite(own_file, bytes, MOST_CARDS * sizeof *bytes, 0) < 0) abort();
+  if (pwrite(own_file, usage, sizeof *usage, 0) < 0) abort();
 }
 
 int other_users(struct user users[MOST_USERS]) {
@@ -46,11 +60,12 @@ int other_users(struct user users[MOST_USERS]) {
     if (entry->d_name[0] == '.' || !strcmp(entry->d_name, basename(own_path))) continue;
     int file = openat(dirfd(folder), entry->d_name, O_RDONLY | O_CLOEXEC);
     struct flock lock = {.l_type = F_RDLCK};
-    size_t bytes[MOST_CARDS] = {0};
+    struct usage usage = {0};
     int lives = file >= 0 && !fcntl(file, F_GETLK, &lock) && lock.l_type != F_UNLCK;
-    if (lives && read(file, bytes, sizeof bytes) > 0)
+    if (lives && read(file, &usage, sizeof usage) > 0)
       for (int card = 0; card < card_count && count < MOST_USERS; card++)
-        if (bytes[card] > 0) users[count++] = (struct user){lock.l_pid, card, bytes[card]};
+        if (usage.bytes[card] > 0)
+          users[count++] = (struct user){lock.l_pid, card, usage.bytes[card], usage.workers[card] > 0};
     if (file >= 0) close(file);
   }
   closedir(folder);
@@ -63,4 +78,11 @@ size_t used_by_others(int card) {
   for (int at = other_users(users); at-- > 0;)
     if (users[at].card == card) sum += users[at].bytes;
   return sum;
+}
+
+int others_working(int card) {
+  struct user users[MOST_USERS];
+  int count = 0;
+  for (int at = other_users(users); at-- > 0;) count += users[at].card == card && users[at].is_working;
+  return count;
 }

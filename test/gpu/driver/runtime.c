@@ -9,6 +9,7 @@
 
 #include "machine.h"
 
+size_t pretend_total_bytes(int device);
 int pretend_device_of(CUdeviceptr pointer);
 void pretend_assert(CUdeviceptr pointer);
 
@@ -100,7 +101,6 @@ cudaError_t cudaGetDeviceProperties(struct cudaDeviceProp *properties, int of) {
   *properties = (struct cudaDeviceProp){
       .name = "Pretend A100",
       .major = 8,
-      .totalGlobalMem = card_bytes,
       .multiProcessorCount = 108,
       .warpSize = 32,
       .maxThreadsPerBlock = 1024,
@@ -113,6 +113,7 @@ cudaError_t cudaGetDeviceProperties(struct cudaDeviceProp *properties, int of) {
       .l2CacheSize = 40 << 20,
   };
   TRY(start() ?: cuDeviceGetUuid((CUuuid *)&properties->uuid, of));
+  properties->totalGlobalMem = pretend_total_bytes(of);
   return cudaSuccess;
 }
 
