@@ -78,7 +78,9 @@ export class GpuHealth {
       });
     } catch (error) {
       const reason = `its health check failed: ${(error as Error).message}`;
-      for (const gpu of this.#gpus.keys()) this.#judge(gpu, { cause: 'doubtful', reason });
+      // After a driver update, nvidia-smi fails while processes that have started CUDA work on.
+      for (const gpu of this.#gpus.keys())
+        if (gpus.residentsOn(gpu).length === 0) this.#judge(gpu, { cause: 'doubtful', reason });
     }
     const unfit = (isDead: boolean): number[] =>
       [...this.#gpus.keys()].filter((gpu) => {

@@ -168,7 +168,7 @@ export class HostGpus {
     // cell has ended and this agent has not heard yet, or that kernel runs a cell without a GPU.
     const isLate = (id: number): boolean =>
       allocated.includes(id) &&
-      [...this.#leasing(id), ...this.#residents(id)].some(
+      [...this.#leasing(id), ...this.residentsOn(id)].some(
         (other) => other !== kernel && this.#isLeasing(other),
       );
     if (fits && own.every((id) => allowed.includes(id) || isLate(id)))
@@ -230,7 +230,7 @@ export class HostGpus {
   #inTheWay(id: number, kernel: string, asked: Asked): string[] {
     if (asked.shared && this.#hasRoom(id, kernel, asked)) return [];
     const leasing = this.#leasing(id);
-    return this.#residents(id).filter((other) => other !== kernel && !leasing.includes(other));
+    return this.residentsOn(id).filter((other) => other !== kernel && !leasing.includes(other));
   }
 
   /**
@@ -244,7 +244,7 @@ export class HostGpus {
     for (const each of this.#leases.values())
       if (each.kernel !== kernel && each.devices.includes(id))
         promised.set(each.kernel, each.vramMb);
-    const kernels = new Set([...promised.keys(), ...this.#residents(id)]);
+    const kernels = new Set([...promised.keys(), ...this.residentsOn(id)]);
     // A cell that is alone gets what is left: waiting would not free a foreign program's memory.
     let needed = kernels.size > 1 ? (this.#memory.foreignMb?.(id) ?? 0) : 0;
     for (const each of kernels) {
@@ -275,7 +275,7 @@ export class HostGpus {
     if (way !== undefined && displaced.length === 0) this.#wanted.set(other, { way, by });
   }
 
-  #residents(id: number): string[] {
+  residentsOn(id: number): string[] {
     return [...this.#keepers.keys()].filter((kernel) => this.occupiedBy(kernel).includes(id));
   }
 
@@ -297,7 +297,7 @@ export class HostGpus {
   possiblyUsedBy(kernel: string): number[] {
     const latest = this.#had.get(kernel)?.latest ?? [];
     return [...latest, ...(this.#keepers.get(kernel)?.cards ?? [])].filter((id) =>
-      [...this.#leasing(id), ...this.#residents(id)].every((each) => each === kernel),
+      [...this.#leasing(id), ...this.residentsOn(id)].every((each) => each === kernel),
     );
   }
 

@@ -1,4 +1,5 @@
 import { execFile } from 'node:child_process';
+import { existsSync } from 'node:fs';
 import { readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
@@ -26,8 +27,16 @@ export interface NvidiaPlaces {
   readonly kernelLog?: string;
 }
 
+/** WSL adds this directory to the PATH of login shells, but not to that of services or sudo. */
+const WSL_PROGRAM = '/usr/lib/wsl/lib/nvidia-smi';
+
+export function nvidiaProgram(path = process.env['PATH'] ?? '', exists = existsSync): string {
+  const isOnPath = (): boolean => path.split(':').some((each) => exists(join(each, 'nvidia-smi')));
+  return exists(WSL_PROGRAM) && !isOnPath() ? WSL_PROGRAM : 'nvidia-smi';
+}
+
 export const NVIDIA_PLACES: NvidiaPlaces = {
-  program: 'nvidia-smi',
+  program: nvidiaProgram(),
   // Without persistence mode each query initializes the driver, which can take 25 s.
   limitMs: 60_000,
   cards: '/proc/driver/nvidia/gpus',

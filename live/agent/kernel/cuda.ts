@@ -75,6 +75,8 @@ export interface KernelCuda {
    * Whether the process can use these GPUs. False if CUDA has already started with none visible.
    */
   finds(shown: ShownDevices): Promise<boolean>;
+  /** Copies the unsaved GPU variables to host memory. `unsaved` is then `copied`, if all were. */
+  copy(): Promise<void>;
   /**
    * Moves the GPU state of all of the kernel's CUDA processes to host memory, or of none. During a
    * cell with GPUs, also stops the kernel's other processes. After `done`, the caller must later
@@ -218,6 +220,11 @@ export class HelperCuda implements KernelCuda {
     const { finds, gpu } = await this.#ask('shell', 'nbos_check_request', shown);
     this.learn(gpu);
     return finds !== false;
+  }
+
+  async copy(): Promise<void> {
+    if (this.#tree !== undefined) return;
+    this.learn((await this.#ask('shell', 'nbos_copy_request', {}))['gpu']);
   }
 
   async park(limitMs: number, isBesideCell = false): Promise<ParkAnswer> {

@@ -41,6 +41,8 @@ export class Backlog {
   #lagsSince: number | undefined;
   /** How long the next save of such cells is allowed to hold up a cell, at least. */
   #neededMs = 0;
+  /** Settles when the copies of GPU state in host memory have been written, or that has failed. */
+  written: Promise<unknown> = Promise.resolve();
 
   constructor(deps: BacklogDependencies) {
     this.#deps = deps;
@@ -129,16 +131,35 @@ export class Backlog {
    * that the cell has copied to host memory, or the cells whose save is overdue.
    */
   afterCell({ runMs, captureMs }: CellTimings): void {
-    const { process, changes, log, kernel, now } = this.#deps;
+    const { process, log, kernel, now } = this.#deps;
     this.#lagsSince = this.#waitsForPause ? (this.#lagsSince ?? now()) : undefined;
     // Do not wait for a tick: in a Run All, the next cell would start first.
     if (this.#insistMs > 0)
       inBackground(log, 'cells were not saved', this.saveInPause(), { kernel });
     this.#ranMs += runMs - captureMs;
     this.#copyMs = captureMs;
-    if (process.cuda.unsaved !== 'copied' || process.cuda.state === 'broken') return;
-    const saved = this.#timed(changes.collect(), captureMs);
+    if (process.cuda.unsaved === 'copied' && process.cuda.state !== 'broken')
+      this.#write(captureMs);
+  }
+
+  #write(copyMs: number): void {
+    const { changes, log, kernel, table } = this.#deps;
+    const isLagging = lagOf(table.log) !== '';
+    const saved = isLagging ? this.#timed(changes.collect(), copyMs) : changes.collect();
+    this.written = Promise.allSettled([saved]);
     inBackground(log, 'the state on the GPUs was not saved', saved, { kernel });
+  }
+
+  /**
+   * Starts saving all state, and resolves as soon as the save no longer needs the GPUs. Values
+   * that only their own library can read from a GPU are written first. Rejects on failure.
+   */
+  async copyOff(): Promise<void> {
+    const { process, devices, now } = this.#deps;
+    const from = now();
+    await devices.withAccess(process.pid, () => process.use(async ({ cards }) => cards?.copy()));
+    if (process.cuda.unsaved === 'copied') this.#write(now() - from);
+    else await this.flush();
   }
 
   /** Saves the last cell's changes, of which some are still only on the GPUs. */

@@ -154,6 +154,7 @@ export type Task = { readonly cell?: Cell | undefined } & (
    */
   | { readonly to: 'vacate' }
   | { readonly to: 'open' | 'restore' | 'probe'; readonly gpus: readonly number[] }
+  /** Copies unsaved GPU state to host memory, from where it is written in the background. */
   | { readonly to: 'save'; readonly before?: 'park' }
   /** Saves the GPU state that the last cell could not copy to host memory. */
   | { readonly to: 'finish-save' }

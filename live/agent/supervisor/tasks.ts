@@ -1,3 +1,4 @@
+import { isOverWithin } from '../../async/within.ts';
 import type { HistoryCommand } from '../../log/history-command.ts';
 import type { KernelDevices } from '../gpu/device-guard.ts';
 import { type KernelCuda, NO_NEED, type ParkAnswer, UNCHECKED } from '../kernel/cuda.ts';
@@ -9,6 +10,8 @@ import type { Task } from './state.ts';
 /** How the replica saves the variables of its process. Each rejects on failure. */
 export interface Saving {
   flush(): Promise<void>;
+  copyOff(): Promise<void>;
+  readonly written: Promise<unknown>;
   flushAndVerify(): Promise<void>;
   finishSave(): Promise<void>;
 }
@@ -59,7 +62,7 @@ export async function performTask(parts: TaskParts, task: Task): Promise<TaskRes
       return { is: 'probed', findsGpus: finds === true };
     }
     case 'save':
-      await saving.flush();
+      await saving.copyOff();
       break;
     case 'finish-save':
       await saving.finishSave();
@@ -77,6 +80,8 @@ export async function performTask(parts: TaskParts, task: Task): Promise<TaskRes
       const answer = await checkpoint(parts, (cuda, limitMs) =>
         isBeside ? cuda.park(limitMs, task.isBesideCell) : process.use(() => cuda.park(limitMs)),
       );
+      // A damaged process is replaced, but can still write its copies first.
+      if (answer.state === 'failed') await isOverWithin(saving.written, parts.limits.gpuGiveWayMs);
       return { is: 'parked', answer };
     }
     case 'restore': {

@@ -1,5 +1,6 @@
 import { execFile } from 'node:child_process';
 import { availableParallelism, release, totalmem } from 'node:os';
+import { NVIDIA_PLACES } from '../../agent/gpu/nvidia.ts';
 import type { Finding } from '../finding.ts';
 import type { Evidence, Exchange } from './evidence.ts';
 
@@ -70,7 +71,7 @@ function askDriver(query: string): Promise<Exchange> {
   const [words, startedAt] = [[query, '--format=csv,noheader,nounits'], performance.now()];
   const options = { timeout: QUERY_MS, killSignal: 'SIGKILL' } as const;
   return new Promise((resolve) =>
-    execFile('nvidia-smi', words, options, (error, stdout, stderr) =>
+    execFile(NVIDIA_PLACES.program, words, options, (error, stdout, stderr) =>
       resolve({
         input: `nvidia-smi ${words.join(' ')}`,
         status: error?.code ?? error?.signal ?? 0,

@@ -27,7 +27,13 @@ function valuesOf(units: ReadonlyMap<string, Unit>): Record<string, number> {
 async function command(log: KernelLog, code: string, history = ROOMY) {
   const end = beginCell(log, { code });
   const done = async () => undefined;
-  const saving = { flush: done, flushAndVerify: done, finishSave: done };
+  const saving = {
+    flush: done,
+    flushAndVerify: done,
+    finishSave: done,
+    copyOff: done,
+    written: done(),
+  };
   const parts = {
     table: { log, historyLimits: history },
     saving,

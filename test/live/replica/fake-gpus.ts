@@ -184,6 +184,10 @@ export class GpuProcess implements KernelCuda {
     return false;
   }
 
+  copy(): Promise<void> {
+    return this.#call();
+  }
+
   async park(): Promise<ParkAnswer> {
     await this.#call();
     this.#machine.seen.add('parked');

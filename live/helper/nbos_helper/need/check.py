@@ -17,9 +17,10 @@ from ..process.attached import ModuleValues, attached_values
 from ..process.libraries import Changes, is_users
 from ..process.recorded import REGISTRY
 from ..wire import Absent
+from .chores import check_autoreload, is_autoreloads
 from .known import ACCELERATORS, MayUseGpu, is_known
 from .reach import cards_reached
-from .source import Cell, is_kernels, mentions_in, syntax_tree
+from .source import Cell, has_no_python, is_kernels, mentions_in, syntax_tree
 from .walk import ABSENT, Walk, ancestors, class_names, imported
 
 # Places of process/attached.py whose values only a GPU library calls, or that a name leads to.
@@ -30,14 +31,19 @@ UNCALLED_PLACES = frozenset((
 ))
 
 
-def why_gpu(text: str) -> str:
+def why_gpu(text: str, activity: Callable[[], list[str]] = list) -> str:
     """Why the cell may use a GPU, as a clause; '' if all that it can reach is known to use none."""
     # A collection would use up the time limit, and run the user's finalizers.
     was_collecting = gc.isenabled()
     gc.disable()
     try:
         check_shell(text)
+        check_autoreload()
+        text = with_explicit_magic(text)
         check_cell(Cell(text))
+        # Python code may hand work to a thread or a child, or wait for one.
+        if (running := activity()) and not has_no_python(text):
+            return running[0]
     except MayUseGpu as found:
         return str(found)
     except Exception as error:
@@ -71,9 +77,16 @@ def check_shell(text: str) -> None:
         raise MayUseGpu('an extension of IPython rewrites cells')
     if shell.call_pdb or getattr(getattr(HELPER.kernel, 'debugger', None), 'is_started', False):
         raise MayUseGpu('the debugger is on')
-    words = text.split()
-    if '\n' not in text.strip() and words[1:2] != ['='] and starts_magic(text):
-        raise MayUseGpu(f'it runs the magic %{words[0]}')
+
+
+def with_explicit_magic(text: str) -> str:
+    """In a cell of one line, IPython takes `ls` or `pip list` for a magic."""
+    line = text.strip()
+    if '\n' in line or line.split()[1:2] == ['='] or not starts_magic(text):
+        return text
+    if re.match(r'\S+\s+[=,]', line):
+        raise MayUseGpu('it may be a magic or Python')
+    return '%' + line
 
 
 def check_cell(cell: Cell) -> None:
@@ -130,7 +143,8 @@ def hooks() -> Iterator[tuple[str, object]]:
     if pandas := loaded('pandas'):
         yield 'options of pandas', pandas.get_option('display.float_format')
     events = HELPER.shell.events.callbacks.values()
-    yield 'event hooks', [each for hooked in events for each in hooked if not is_kernels(each)]
+    yield 'event hooks', [each for hooked in events for each in hooked
+                          if not is_kernels(each) and not is_autoreloads(each)]
     yield 'hooks of Python', [sys.gettrace(), sys.getprofile(), *users_code(gc.callbacks)]
 
 

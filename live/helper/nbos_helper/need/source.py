@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from ..cell_names import no_syntax_warnings
 from ..kernel import HELPER
+from .chores import is_chore, is_chore_magic
 from .cpu_torch import DEVICE_KEYWORDS, names_device
 from .known import PYTHON_MAGICS, QUIET_MAGICS, UNSAFE_NAMES, MayUseGpu
 
@@ -79,6 +80,12 @@ def parse(text: str) -> list[ast.stmt]:
     return magics.visit(syntax_tree(text)).body + magics.statements
 
 
+def has_no_python(text: str) -> bool:
+    """Whether a cell has nothing but chores and harmless magics."""
+    return all(isinstance(each, ast.Expr) and isinstance(each.value, ast.Constant)
+               for each in parse(text))
+
+
 class Magics(ast.NodeTransformer):
     """Removes the calls into which IPython has turned harmless magics."""
 
@@ -91,10 +98,15 @@ class Magics(ast.NodeTransformer):
         if getattr(owner, 'id', '') != 'get_ipython' or len(texts) < len(node.args):
             return self.generic_visit(node)
         kind = {'run_line_magic': 'line', 'run_cell_magic': 'cell'}.get(node.func.attr)
+        nothing = ast.copy_location(ast.Constant(None), node)
+        if node.func.attr in ('system', 'getoutput') and texts and is_chore(texts[0]):
+            return nothing
         if kind is None:
             raise MayUseGpu('it runs a shell command')
         name, line, *body = texts
         magic = HELPER.shell.magics_manager.magics[kind].get(name)
+        if kind == 'line' and is_chore_magic(name, line, magic):
+            return nothing
         # IPython evaluates `{…}` and `$…` in the line.
         is_plain = name in ('time', 'timeit') or not re.search('[{$]', line)
         if name not in QUIET_MAGICS | PYTHON_MAGICS or not is_plain or not is_kernels(magic):
@@ -102,7 +114,7 @@ class Magics(ast.NodeTransformer):
         if name in PYTHON_MAGICS:
             for text in body if name == 'capture' else [TIMEIT_OPTIONS.sub('', line), *body]:
                 self.statements += parse(text)
-        return ast.copy_location(ast.Constant(None), node)
+        return nothing
 
 
 def is_kernels(function: object) -> bool:

@@ -47,6 +47,11 @@ class Pauses:
         return {}
 
 
+def size_of(registry: Any, unit_ids: set[str]) -> int:
+    """The bytes that those of the units that are on cards had when they were last saved."""
+    return sum(each.nbytes for each in map(registry.units.get, unit_ids) if each and each.cards)
+
+
 class Backlog:
     """What the process may hold that no record has. There is one, `BACKLOG`."""
 
@@ -83,13 +88,18 @@ class Backlog:
         if has_threads or 'import' in code or any(type(each) not in SCALARS for each in values):
             self.unchecked |= {key for key in on_cards if not registry.units[key].is_waiting}
 
-    def for_cell(self, cell: dict) -> tuple[Copies, Limit | None]:
+    def for_cell(self, registry: Any, cell: dict) -> tuple[Copies, Limit | None]:
         """Raises PutOff when the cell is too short to pay for saving those before it."""
         ran_seconds = time.monotonic() - self.began
         is_due = ran_seconds * 1000 >= cell.get('saveAfterMs', 0)
         if self.is_on_cards and not (is_due and CARDS.lease):
             raise PutOff
-        copies = Copies(self.reached, cell.get('syncBytes', sys.maxsize), may_stage=is_due)
+        sync_bytes = cell.get('syncBytes', sys.maxsize)
+        # A few small values must not keep the process on its GPU while a large one is written.
+        if CARDS.lease and (size_of(registry, self.unchecked - self.reached) <= sync_bytes
+                            < size_of(registry, self.reached)):
+            self.reached |= self.unchecked
+        copies = Copies(self.reached, sync_bytes, may_stage=is_due)
         budget = cell.get('budget')
         if budget is None or self.is_on_cards or self.has_failed:
             return copies, None
@@ -105,6 +115,17 @@ class Backlog:
             raise PutOff
         wanted = self.reached | self.unchecked if is_flush else self.reached
         return Copies(wanted, staged=self.copies and self.copies.staged)
+
+    def for_copy(self) -> Copies:
+        """A capture that is put off from its start only copies: it hashes and writes nothing."""
+        copies = self.for_collect(is_flush=True)
+        copies.may_stage = copies.is_put_off = True
+        return copies
+
+    def copied(self, copies: Copies) -> None:
+        if not copies.error:
+            self.reached |= self.unchecked
+            self.copies = copies
 
     def saved(self, registry: Any, copies: Copies, goes_on: bool) -> None:
         """`goes_on`: the cell still runs, and may touch any unit again."""

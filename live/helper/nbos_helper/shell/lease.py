@@ -22,11 +22,15 @@ from ..process.recorded import REGISTRY
 from .activity import activity
 from .backlog import BACKLOG
 from .magics import code_without_hints
-from .records import cuda_facts, save_beside_cell
+from .records import copy_off_cards, cuda_facts, save_beside_cell
 
 BROKEN = (
     'a CUDA error (%s) has made this process unusable. The next cell runs in a new process, with '
     'the variables as they were before %s.'
+)
+HIDDEN_IN_CONTAINER = (
+    'this cell took no GPU, so nvidia-smi may list none in this container. '
+    'Begin the cell with %%gpus 1 to see one.'
 )
 
 
@@ -70,6 +74,8 @@ def begin_on_cards(code: str) -> None:
     BACKLOG.begin_cell(REGISTRY, code)
     if HELPER.cell.get('onDemand'):
         GUARD.begin(code, CARDS.has_started)
+        if 'nvidia-smi' in code and HELPER.kernel.nbos_limits is not None:
+            CARDS.notes.append(HIDDEN_IN_CONTAINER)
 
 
 def end_on_cards(reply: dict) -> None:
@@ -98,8 +104,7 @@ def handle_needs(content: dict) -> dict:
     if GUARD.has_missed(code):
         reason = 'it looked for one when it last ran'
     else:
-        # The cell may hand work to a thread or a child, or wait for one.
-        reason = why_gpu(code) or next(iter(activity(REGISTRY.idle_workers)), '')
+        reason = why_gpu(code, lambda: activity(REGISTRY.idle_workers))
     cards = max(1, cards_reached(REGISTRY, names_in(code))) if reason else 0
     return {'cards': cards, 'reason': reason}
 
@@ -108,6 +113,11 @@ def handle_check(content: dict) -> dict:
     with lent_for(content):
         finds = CARDS.finds_cards()
     return {'finds': finds, 'gpu': cuda_facts()}
+
+
+def handle_copy(content: dict) -> dict:
+    copy_off_cards()
+    return {'gpu': cuda_facts()}
 
 
 def handle_park(content: dict) -> dict:
@@ -158,6 +168,7 @@ def add_gpu_requests(answering: Callable) -> None:
     kernel = HELPER.kernel
     kernel.shell_handlers['nbos_needs_request'] = answering(handle_needs)
     kernel.shell_handlers['nbos_check_request'] = answering(handle_check)
+    kernel.shell_handlers['nbos_copy_request'] = answering(handle_copy)
     # On the control channel, because the shell may be hashing, or blocked in a call of CUDA.
     kernel.control_handlers['nbos_park_request'] = answering(handle_park)
     kernel.control_handlers['nbos_restore_request'] = answering(handle_restore)

@@ -180,6 +180,22 @@ def save_beside_cell() -> None:
             BACKLOG.reached |= units_reached(REGISTRY, names_in(BACKLOG.code))
 
 
+def copy_off_cards() -> None:
+    """Copies all unsaved values to host memory, so that `collect` can write them while parked."""
+    CARDS.synchronize()
+    if CARDS.error or CARDS.is_parked:
+        return
+    with HELPER.lock, no_interrupts(), contexts_aside():
+        copies = BACKLOG.for_copy()
+        try:
+            capture_delta(ALL_NAMES, copies)
+        except PutOff:
+            BACKLOG.copied(copies)
+        except Exception:
+            forget_captured()
+            raise
+
+
 def delta_inside_cell(reached):
     CARDS.look(may_have_tried=False)
     CARDS.synchronize()
@@ -194,7 +210,7 @@ def delta_after_cell(reached):
     copies = None
     if not CARDS.error:
         try:
-            copies, limit = BACKLOG.for_cell(HELPER.cell)
+            copies, limit = BACKLOG.for_cell(REGISTRY, HELPER.cell)
             return with_unsent(capture_delta(reached, copies, limit=limit))
         except PutOff:
             BACKLOG.put_off(HELPER.cell.get('count', 0), copies)
