@@ -1,4 +1,5 @@
 import { colourOf, lettersOf } from './colours.ts';
+import { GpuMemory } from './gpu-memory.tsx';
 import { chosen } from './model/model.ts';
 import type { GpuView } from './model/view.ts';
 import type { HostRow, HostRowState, NotebookRow } from './rows.ts';
@@ -79,6 +80,7 @@ function Host({ host, names }: { host: HostRow; names: ReadonlyMap<string, Holde
         ))}
         {gpus.length === 0 && <span class="help">no GPUs</span>}
       </span>
+      <GpuMemory gpus={host.gpuMemory} />
     </li>
   );
 }

@@ -2,6 +2,7 @@ import { signal } from '@preact/signals';
 import type { ComponentChildren } from 'preact';
 import type { HostStatus, SystemStatus, UserUsage } from '../live/api/admin-types.ts';
 import { QUOTA_KINDS, QUOTAS } from '../live/api/quotas.ts';
+import { GpuMemory } from './gpu-memory.tsx';
 import { Jobs } from './jobs.tsx';
 import { usePolled } from './polled.ts';
 import type { NotebookRow } from './rows.ts';
@@ -77,6 +78,7 @@ function FreeGpus({
   gpusCommitted,
   excludedGpus = [],
   gpuModels = [],
+  gpuMemory,
 }: HostStatus) {
   const free = Math.max(0, Math.floor(gpus - gpusCommitted - excludedGpus.length));
   return (
@@ -84,6 +86,7 @@ function FreeGpus({
       {id}:{' '}
       <b>{state === 'up' || state === 'idle' ? `${free} of ${gpus} free` : 'out of service'}</b>
       <small>{gpuModels.join('; ')}</small>
+      <GpuMemory gpus={gpuMemory} />
     </article>
   );
 }

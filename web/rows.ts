@@ -11,6 +11,7 @@ export interface HostRow {
   /** the gateway's explanation of the host's state, shown as a tooltip; '' if there is none */
   readonly note: string;
   readonly gpus: readonly GpuView[];
+  readonly gpuMemory?: HostStatus['gpuMemory'];
   /** ids of the notebooks that have a replica on this host */
   readonly replicas: readonly string[];
 }
@@ -72,11 +73,18 @@ export function hostRows(view: View | undefined, status: SystemStatus | undefine
 }
 
 function liveHost(host: HostStatus, seen: HostView | undefined, isLoading: boolean): HostRow {
-  const { id, note } = host;
+  const { id, note, gpuMemory } = host;
   // Show only the host's real GPUs: the scheduler pads small hosts to `gpusPerHost` with dummies.
   const gpus =
     seen?.gpus.slice(0, host.gpus || undefined) ?? Array.from({ length: host.gpus }, () => FREE);
-  return { id, note, gpus, replicas: seen?.replicas ?? [], state: stateOf(host, seen, isLoading) };
+  return {
+    id,
+    note,
+    gpus,
+    ...(gpuMemory && { gpuMemory }),
+    replicas: seen?.replicas ?? [],
+    state: stateOf(host, seen, isLoading),
+  };
 }
 
 const FREE: GpuView = { state: 'free', notebook: '' };

@@ -20,7 +20,7 @@ import { readSite } from './settings/site-file.ts';
 const START_MS = 60_000;
 const MOST_LOG_LINES = 200;
 /** Parking is tried even where it is off, and a background cell is suspended at once. */
-const TRIAL_OPTIONS = { parking: true, queueOrder: 'fair', timeSliceMs: 0 };
+const TRIAL_OPTIONS = { parking: true, queueOrder: 'fair', timeSliceMs: 0, gpuSharing: 'managed' };
 
 export function trialRequest(subject: Subject, host: Settings): TrialRequest {
   const { docker, grants, env, data } = subject;

@@ -93,6 +93,7 @@ class RunningAgent implements Agent {
   #restarts: Restarts | undefined;
   #diskRoom: DiskRoom | undefined;
   #vitals: Vitals | undefined;
+  #guard: DeviceGuard | undefined;
   #gpuHealth: GpuHealth | undefined;
   /**
    * performance.now() before which no peer is reported as silent, so that peers have time to
@@ -141,7 +142,10 @@ class RunningAgent implements Agent {
     if (options.asksGrants) this.#grants = new AskedGrants(tell);
     const processes = new Processes(runtimes, root, orphanMs, tell, log, this.#grants);
     this.#processes = processes;
-    const guard = new DeviceGuard(options.capacity.gpus, options.gpuAccess, log, this.#limits);
+    const guard = new DeviceGuard(options.capacity.gpus, options.gpuAccess, log, this.#limits, () =>
+      this.#heartbeat(),
+    );
+    this.#guard = guard;
     this.#gpuHealth = new GpuHealth(guard, options.gpuAccess, this.#limits, log);
     const replicas = new Replicas({
       ...{ options, store: this.#store, peers, blobs, processes, saver, guard, tell },
@@ -366,13 +370,15 @@ class RunningAgent implements Agent {
     const silentMs = now() - Math.max(this.#watchesFrom, this.#link?.heardAt ?? 0);
     if (withoutGatewayMs > 0 && silentMs > withoutGatewayMs) this.#options.onAbandoned?.();
     const positions = this.#replicas?.positions() ?? [];
+    const memory = this.#vitals?.nextMemory();
     this.#link?.tell({
       t: 'agent-beat',
       at: performance.now(),
       positions,
       ...(timeLimitMs > 0 ? { timeLimitMs } : {}),
       ...this.#vitals?.next(),
-      ...this.#vitals?.nextMemory(),
+      ...memory,
+      ...this.#guard?.report(memory?.memory),
       ...this.#gpuHealth?.next(),
       ...(this.#isLeaving ? { leaves: true } : {}),
     });

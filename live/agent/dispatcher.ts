@@ -74,8 +74,9 @@ export class Dispatcher {
     interrupt: ({ kernel, member }) => this.#deps.replicas.get(kernel, member).interrupt(),
     'suspend-cell': ({ kernel, member, attempt, mostMb }) =>
       this.#deps.replicas.get(kernel, member).suspend(attempt, mostMb),
-    'resume-cell': ({ kernel, member, attempt }) =>
-      this.#deps.replicas.get(kernel, member).resume(attempt),
+    'resume-cell': ({ kernel, member, attempt, claim }) =>
+      this.#deps.replicas.get(kernel, member).resume(attempt, claim),
+    'vacate-gpu': ({ kernel, member }) => this.#deps.replicas.get(kernel, member).vacateGpu(),
     // Answer without waiting for the prewarmed process. A `pooled-ready` or `pooled-failed` message
     // reports the outcome later.
     'start-pooled': ({ pooled, spec, argv }) => {

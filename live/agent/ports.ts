@@ -1,4 +1,5 @@
 import type { Entry, HardState, Message, Snapshot } from '../../core/raft/index.ts';
+import type { Claim } from '../../core/state/gpu.ts';
 import type { JupyterMessage } from '../jupyter/message.ts';
 import type { Blob, KernelMeta, LogEntry } from '../log/entries.ts';
 import type {
@@ -148,7 +149,9 @@ export interface Replica {
   bridge(port: number): Promise<PortBridge>;
   /** Pauses the cell with this attempt number and frees its GPUs, unless it uses over `mostMb`. */
   suspend(attempt: number, mostMb: number): Promise<SuspendAnswer>;
-  resume(attempt: number): Promise<ResumeAnswer>;
+  resume(attempt: number, claim?: Claim): Promise<ResumeAnswer>;
+  /** Replaces the idle process if that loses nothing and no cell comes first. Says whether. */
+  vacateGpu(): Promise<boolean>;
   /** Resolves when all outputs from number `from` on have been sent. */
   resendOutputs(from: number): Promise<void>;
   outputsSeen(upTo: number): void;

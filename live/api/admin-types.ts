@@ -1,5 +1,6 @@
 import type { KeptGpus } from '../../core/gpus/kept.ts';
 import type { PinKind } from '../log/pins.ts';
+import type { GpuMemoryUse } from '../wire/gpu-memory.ts';
 import type { ProcessState } from '../wire/messages.ts';
 import type { FullDisk } from './disks.ts';
 import type { QuotaKind } from './quotas.ts';
@@ -48,6 +49,8 @@ export interface HostStatus {
   hasSimulatedGpus?: true;
   /** each model among the host's real GPUs, with its memory, such as "NVIDIA A100, 80 GB" */
   gpuModels?: readonly string[];
+  /** how the memory of each real GPU is used; omitted while the driver does not answer */
+  gpuMemory?: readonly GpuMemoryUse[];
   gpusCommitted: number;
   /**
    * number of allocated GPUs that run cells now; the other allocated GPUs are reserved for open

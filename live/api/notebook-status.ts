@@ -21,6 +21,8 @@ export const CELL_OUTPUTS = 'nbos_cell_outputs';
 export interface NotebookRequest {
   /** sets the number of GPUs for the notebook's cells, like the `%gpus` magic */
   gpus?: number;
+  /** sets whether the notebook's cells have their GPU to themselves */
+  wholeGpus?: boolean;
   /** hibernates the kernel like `nbos sleep`; 'force' does so even if values would be lost */
   hibernate?: true | 'force';
   /**
@@ -102,6 +104,8 @@ export interface NotebookStatus {
     canChange: boolean;
     /** only the cells that may use a GPU take `each` */
     isOnDemand?: true;
+    /** whether the notebook has asked for whole GPUs; absent where cells get those anyway */
+    isWhole?: boolean;
   };
   /**
    * GPU memory in MB. While a cell holds whole GPUs, `mb` is in use out of a total of `ofMb`.

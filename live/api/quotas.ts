@@ -25,7 +25,7 @@ export const QUOTAS = {
   gpus: {
     option: 'gpusPerUser',
     flag: 'gpus',
-    help: 'most GPUs that cells hold at once, and that kernels are started with',
+    help: 'most GPUs that cells hold at once',
     column: 'GPUs',
     unit: 'GPUs in all kernels',
   },

@@ -9,6 +9,7 @@ import { Allowance } from './cells/allowance.ts';
 import { CellLimits } from './cells/cell-limits.ts';
 import { Cells } from './cells/cells.ts';
 import { Forecast } from './cells/forecast.ts';
+import { GpuReturns } from './cells/gpu-returns.ts';
 import { Intake } from './cells/intake.ts';
 import type { TakeGpus } from './cells/on-demand.ts';
 import { Prompts } from './cells/prompts.ts';
@@ -128,6 +129,7 @@ export class ControlPlane {
   readonly limits: GatewayLimits;
   draining = false;
   moveEveryCell = false;
+  readonly #gpuReturns: GpuReturns;
   readonly #cells: Cells;
   readonly #cellLimits: CellLimits;
   readonly #timeLimits: TimeLimits;
@@ -260,6 +262,7 @@ export class ControlPlane {
       moveEveryCell: () => this.moveEveryCell,
     });
     this.#cells = cells;
+    this.#gpuReturns = new GpuReturns({ ...low, cells, allowance });
     const router = new Router({
       ...low,
       cells,
@@ -338,6 +341,7 @@ export class ControlPlane {
             if (kernel.life.isUnreported && !kernel.moving) this.hosts.askReport(host);
             this.lifecycle.step(kernel, { kind: 'position', host: host.id, position });
             reportKept(this.loop, kernel, host.id, position);
+            if (position.member === kernel.executor) this.#gpuReturns.align(kernel, position);
             if (position.member === kernel.running?.executor)
               this.#suspensions.align(kernel, position.isSuspended === true, position.lateGpus);
           } else if (this.table.wasRemoved(position.kernel))

@@ -5,6 +5,7 @@ import type { Suspensions } from './cells/suspensions.ts';
 import type { Hosts } from './hosts/hosts.ts';
 import type { Pools } from './hosts/prewarm-pools.ts';
 import type { Provisioning } from './hosts/provisioning.ts';
+import { vacateGpu } from './hosts/shared-gpus.ts';
 import { lossOf } from './hosts/unfit-gpus.ts';
 import type { LifecycleRunner } from './kernel-control/lifecycle-runner.ts';
 import { isUnstarted } from './kernels/cell.ts';
@@ -13,7 +14,7 @@ import type { Start } from './kernels/life.ts';
 import { isOnItsWay } from './kernels/lifecycle/status.ts';
 import type { Uses } from './shared.ts';
 
-export interface DriverOptions extends Uses<'loop' | 'table'> {
+export interface DriverOptions extends Uses<'links' | 'log' | 'loop' | 'table'> {
   hosts: Hosts;
   provisioning: Provisioning;
   lifecycle: LifecycleRunner;
@@ -49,6 +50,9 @@ export class Driver {
         case 'park-execution':
         case 'resume-execution':
           this.#options.suspensions.perform(effect);
+          break;
+        case 'vacate-gpu':
+          vacateGpu(this.#options, effect);
           break;
         case 'abort':
           cells.aborted(effect, this.#lossOf(event));

@@ -24,6 +24,7 @@ export { Leadership } from './leadership/leadership.ts';
 export { GATEWAY_LIMITS } from './limits.ts';
 export { OPENID_SETTINGS, type OpenIdSettings } from './openid/provider.ts';
 export { Parts, partName, partsIn } from './record/parts.ts';
+export { stateFile } from './state-file.ts';
 export { isIn, SHARED_FOLDER, type WorkspaceSettings } from './users/folders.ts';
 export { checkName, foldedName } from './users/names.ts';
 export { pathSecret, usersIn } from './users/users.ts';

@@ -92,8 +92,13 @@ const GATEWAY = {
   kernelsPerUser: [1_000, 'most kernels per user; 0: unlimited', OR_ZERO],
   gpusPerUser: [
     0,
-    "most GPUs that one user's cells hold at once, and that the user's kernels are started with; 0: unlimited",
+    "most GPUs that one user's cells hold at once; 0: unlimited",
     { type: 'number' },
+  ],
+  gpuQuotaCountsKernels: [
+    1,
+    '1: gpusPerUser also limits the GPUs that open kernels were started with; new sites have 0',
+    { min: 0, max: 1 },
   ],
   gpuHoursPerWeek: [0, 'most GPU-hours per user in seven days; 0: unlimited', { type: 'number' }],
   userStateMb: [

@@ -8,6 +8,7 @@ import type { Reconciler } from './cells/reconcile.ts';
 import type { Delivery } from './delivery/delivery.ts';
 import type { Hosts } from './hosts/hosts.ts';
 import type { Pools } from './hosts/prewarm-pools.ts';
+import { isExcluding, reportGpuMemory } from './hosts/shared-gpus.ts';
 import { excludeUnfit } from './hosts/unfit-gpus.ts';
 import type { LifecycleRunner } from './kernel-control/lifecycle-runner.ts';
 import type { Recovery } from './kernel-control/recovery.ts';
@@ -39,7 +40,7 @@ export class Notices {
   }
 
   take(host: string, notice: AgentNotice, frames: readonly Uint8Array[]): void {
-    const { hosts, pools, cells, lifecycle, log } = this.#options;
+    const { hosts, pools, cells, lifecycle, log, loop } = this.#options;
     switch (notice.t) {
       case 'hello':
       case 'want-grant':
@@ -47,7 +48,11 @@ export class Notices {
       case 'agent-beat': {
         hosts.heartbeat(host, notice.positions, notice.vitals, notice.memory);
         const known = hosts.get(host);
-        if (known !== undefined) excludeUnfit(this.#options, known, notice.unfitGpus ?? []);
+        if (known === undefined) return;
+        known.gpuReport = notice.gpuReport;
+        reportGpuMemory(loop, known);
+        const unfit = (notice.unfitGpus ?? []).filter((each) => isExcluding(loop, known, each));
+        excludeUnfit(this.#options, known, unfit);
         return;
       }
       case 'pooled-ready':

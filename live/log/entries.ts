@@ -1,4 +1,5 @@
 import type { GpuWork } from '../../core/gpus/kept.ts';
+import type { Claim } from '../../core/state/gpu.ts';
 import type { ResourceVector } from '../../core/state/resources.ts';
 import type { GracePeriod } from './grace-period.ts';
 
@@ -107,6 +108,8 @@ export interface KernelMeta {
   need: Readonly<ResourceVector>;
   /** Resources for each cell, if the user changed the default with `%gpus` or the toolbar. */
   cellNeed?: Readonly<ResourceVector>;
+  /** The user has asked that the notebook's cells share no GPU. */
+  wholeGpus?: boolean;
   gpuType: string;
   replicas: number;
   /** the value of PYTHONHASHSEED, shared so that all of the kernel's replicas hash strings alike */
@@ -198,6 +201,8 @@ export interface StartEntry {
   count: number;
   /** Ids of the GPUs on the executor's host that are leased to the cell. */
   devices: readonly number[];
+  /** The cell shares its GPU, and gets this memory. Agents before 0.5.0 lend it the whole GPU. */
+  claim?: Claim;
   /**
    * Lowest sequence number that the executor may give its next output message: one more than the
    * highest that clients have received.
@@ -396,6 +401,7 @@ export interface Annotation {
   jupyterSession?: string;
   file?: string;
   cellNeed?: Readonly<ResourceVector>;
+  wholeGpus?: boolean;
   removedAt?: number;
   detachedAt?: number;
   keepsRunning?: boolean;
@@ -411,6 +417,7 @@ const OPTIONAL = [
   'firstCellId',
   'file',
   'cellNeed',
+  'wholeGpus',
   'detachedAt',
   'keepsRunning',
   'followers',

@@ -1,11 +1,14 @@
 import type { GpuWork, KeptGpus } from '../../core/gpus/kept.ts';
 import type { Message } from '../../core/raft/index.ts';
+import type { Claim } from '../../core/state/gpu.ts';
 import type { Grant, GrantRequest, HostEnvironment } from '../grants/grant.ts';
 import type { Delta, KernelMeta, LogEntry, Unreplicated } from '../log/entries.ts';
 import type { PinFields } from '../log/pins.ts';
 import type { AppliedEntry, DecidedCell, HistoryReport, OpenCell } from '../log/summaries.ts';
 import type { ForkAnswer, ForkRequest } from './fork.ts';
 import type { PortAnswer, PortStep } from './forward.ts';
+import type { GpuReport } from './gpu-memory.ts';
+import type { GpuWish } from './gpu-return.ts';
 import type { FollowAnswer, KeptState, LeadershipRequest } from './leadership.ts';
 import type { ProcessFacts } from './process-facts.ts';
 import type { UnfitGpu } from './unfit-gpu.ts';
@@ -114,7 +117,12 @@ export type GatewayRequest =
    */
   | { t: 'suspend-cell'; kernel: string; member: number; attempt: number; mostMb: number }
   /** Resumes a suspended cell. Answered once the cell has its GPUs back and runs. */
-  | { t: 'resume-cell'; kernel: string; member: number; attempt: number }
+  | { t: 'resume-cell'; kernel: string; member: number; attempt: number; claim?: Claim }
+  /**
+   * Replaces an idle process once that loses nothing, so that its next cell can have another GPU.
+   * Answers whether it did. Only for agents that send a `gpuReport`.
+   */
+  | { t: 'vacate-gpu'; kernel: string; member: number }
   | { t: 'start-pooled'; pooled: string; spec: string; argv: readonly string[] }
   | { t: 'stop-pooled'; pooled: string }
   /** Resends the kernel's outputs from number `from` on, and then an open `input()` prompt. */
@@ -143,6 +151,7 @@ interface Answers {
   'see-workspace': WorkspaceSight;
   'suspend-cell': SuspendAnswer;
   'resume-cell': ResumeAnswer;
+  'vacate-gpu': boolean;
   'forward-port': PortAnswer;
   report: readonly KernelReport[];
   'list-pooled': readonly string[];
@@ -367,6 +376,8 @@ export type AgentNotice =
       memory?: HostMemory;
       /** The host's GPUs that should get no new cells. Absent when all GPUs are healthy. */
       unfitGpus?: readonly UnfitGpu[];
+      /** Sent by hosts with real GPUs, from version 0.5.0 on. */
+      gpuReport?: GpuReport;
       /** The agent is shutting down and wants its kernels moved to other hosts. */
       leaves?: true;
       /**
@@ -532,6 +543,13 @@ export interface KernelPosition {
   gpuMemory?: { usedMb: number; totalMb: number };
   /** The GPUs on which the process keeps state. Absent until CUDA has started in it. */
   kept?: KeptGpus;
+  /** The running cell was started with a claim on a shared GPU. */
+  hasClaim?: boolean;
+  /** The number of the running cell, if it has run out of memory beside other kernels. */
+  exhaustedCell?: number;
+  wantsGpu?: GpuWish;
+  /** A widget's message has arrived since the last cell, so an interrupt may have work to stop. */
+  mayRunCallback?: boolean;
   /** The running cell is suspended and holds no GPUs. */
   isSuspended?: boolean;
   /** The GPUs that the running cell needs after all, because it called CUDA while parked. */

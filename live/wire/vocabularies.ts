@@ -22,6 +22,7 @@ const FROM_GATEWAY = {
   interrupt: 'kernel:s member:n',
   'suspend-cell': 'kernel:s member:n attempt:n mostMb:n',
   'resume-cell': 'kernel:s member:n attempt:n',
+  'vacate-gpu': 'kernel:s member:n',
   'start-pooled': 'pooled:s spec:s argv:a',
   'stop-pooled': 'pooled:s',
   'restore-replica': 'meta:o member:n beyond:n after:n empty:b waiting:a pooled:s',

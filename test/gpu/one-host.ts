@@ -82,11 +82,12 @@ export class OneHost {
     this.#end = end;
   }
 
-  /** Most tests are about leases, so by default every cell has one. */
+  /** Most tests are about leases of whole GPUs, so by default every cell has one. */
   static async up(
     options: readonly string[] = [],
     hosts = 1,
-    flags = ['--take-gpus', 'always'],
+    flags = ['--take-gpus', 'always', '--policy', 'fair'],
+    gpus = GPUS,
   ): Promise<OneHost> {
     const engines = IS_CONTAINED ? await startEngines(1) : undefined;
     const workspace = mkdtempSync(join(engines?.folder ?? tmpdir(), 'nbos-gpu-work-'));
@@ -104,7 +105,7 @@ export class OneHost {
     const system = await System.up([
       ...['--hosts', String(hosts), '--replicas', '1', ...LONG_HOST_TIMEOUT, ...settings, ...place],
       ...flags,
-      ...['--workspace', workspace, '--gpu-device', ...GPUS.map(({ uuid }) => uuid)],
+      ...['--workspace', workspace, '--gpu-device', ...gpus.map(({ uuid }) => uuid)],
     ]).catch(async (error) => {
       await end();
       throw error;

@@ -1,4 +1,4 @@
-// time-limit: 1800 s
+// time-limit: 2700 s
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -12,6 +12,10 @@ testWithPart(test, missingMachine, 'the tests of real cards pass on the pretend 
 
 testWithPart(test, missingMachine, 'a driver that cannot park gives way by restarting', () =>
   passOnPretendMachine(['gpu/libraries'], { driver: 565 }),
+);
+
+testWithPart(test, missingMachine, 'GPUs of different sizes are shared', () =>
+  passOnPretendMachine(['gpu/two-shared'], { cardMb: [4_096, 8_192] }),
 );
 
 testWithPart(test, missingMachine, 'a machine can be built again in its folder', () => {

@@ -1,4 +1,4 @@
-// time-limit: 1200 s
+// time-limit: 1800 s
 import { test } from 'uvu';
 import { missingEngines } from '../live/container/engines.ts';
 import { missingDevices } from '../live/gpu/device-container.ts';
@@ -11,7 +11,14 @@ testWithPart(
   'the tests of real cards pass in containers with enforced leases',
   () =>
     passOnPretendMachine(
-      ['gpu/doctor', 'gpu/parking', 'gpu/processes', 'gpu/rebuilding'],
+      [
+        'gpu/doctor',
+        'gpu/parking',
+        'gpu/processes',
+        'gpu/rebuilding',
+        'gpu/sharing',
+        'gpu/between',
+      ],
       {},
       { NBOS_TEST_CONTAINERS: '1' },
     ),

@@ -62,22 +62,31 @@ async function policiesAfter(name: string, ...starts: Settings[]): Promise<strin
 
 test('a new site with real GPUs gets auto, and other sites keep their policy', async () => {
   assert.equal(await policiesAfter('real', REAL, {}, { policy: 'lcp' }, {}), [
-    'fair',
-    'fair',
+    'shared',
+    'shared',
     'lcp',
     'lcp',
   ]);
   assert.equal(await policiesAfter('old', {}, REAL, { policy: 'auto' }), [
     'notebookos',
     'notebookos',
-    'fair',
+    'shared',
   ]);
   const joined = { listen: '127.0.0.1:7400', 'gpus-per-host': 4 };
-  assert.equal(await policiesAfter('joined', joined, { 'min-hosts': 1 }), ['fair', 'ahead']);
+  assert.equal(await policiesAfter('joined', joined, { 'min-hosts': 1 }), ['shared', 'ahead']);
   assert.equal(await policiesAfter('zero', { ...joined, 'min-hosts': 0 }), ['notebookos']);
   const cluster = await describedCluster(REAL, join(folder, 'told'));
   const text = connectText({ url: 'http://127.0.0.1', token: 't', cluster, replicas: 1, data: '' });
-  assert.match(text, 'auto chose fair, as the cluster cannot grow');
+  assert.match(text, 'auto chose shared, as the cluster cannot grow');
+});
+
+test('a site for which auto has chosen fair shares no GPU until it is told to', async () => {
+  const data = join(folder, 'before');
+  await policiesAfter('before', REAL);
+  writeCluster(data, { ...(await describedCluster({}, data)), policy: 'fair' });
+  for (const given of [{}, { policy: 'auto' }])
+    assert.is((await describedCluster(given, data)).policy, 'fair');
+  assert.is((await describedCluster({ policy: 'shared' }, data)).policy, 'shared');
 });
 
 test.run();

@@ -1,16 +1,16 @@
 /** The cells of the GPU soak test. Each fails if what an earlier cell left running has ended. */
 
 export const LIBRARY = `%%writefile gpu.py
-import contextlib, os, subprocess, sys, time
+import contextlib, os, subprocess, sys, time, tiny
 from ctypes import CDLL, PyDLL, byref, c_size_t, c_uint64, c_void_p
 
 def compute(seconds, library=CDLL, until=lambda: False):
     """PyDLL keeps the GIL during each call, as some libraries do."""
     cuda, context, memory = library('libcuda.so.1'), c_void_p(), c_uint64()
-    assert cuda.cuInit(0) == cuda.cuDevicePrimaryCtxRetain(byref(context), 0) == 0
+    tiny.check(cuda.cuInit(0) or cuda.cuDevicePrimaryCtxRetain(byref(context), 0))
     cuda.cuCtxSetCurrent(context)
     for _ in range(int(seconds * 4)):
-        assert cuda.cuMemAlloc_v2(byref(memory), c_size_t(1 << 20)) == 0
+        tiny.check(cuda.cuMemAlloc_v2(byref(memory), c_size_t(1 << 20)))
         time.sleep(0.25)
         assert cuda.cuMemFree_v2(memory) == 0
         if until():
@@ -22,9 +22,11 @@ def job(name):
     compute(20)
     os.remove(name)
 
-def check(jobs):
+def check(jobs, is_whole):
     for name in jobs:
         assert os.path.exists(name) or not os.path.lexists(name), 'a job was killed'
+    if not is_whole:
+        return
     def ask(query):
         return subprocess.getoutput(f'nvidia-smi --query-{query} --format=csv,noheader').splitlines()
     own = ask('gpu=uuid')[int(os.environ['CUDA_VISIBLE_DEVICES'])]
@@ -33,7 +35,14 @@ def check(jobs):
             assert uuid != own or os.readlink(f'/proc/{pid}/cwd') == os.getcwd(), 'the GPU is occupied'
 `;
 
+export const BUTTON = `import ipywidgets
+tiny.step(); button = ipywidgets.Button()
+button.on_click(lambda _: print('clicked', tiny.step(200)))
+print('button', button.model_id)`;
+
 export const WORK = {
+  growth: `while len(blocks.setdefault(os.getpid(), [])) < min(4 + 2 * cells, 16):
+    blocks[os.getpid()].append(tiny.load(250)); tiny.step(200)`,
   short: 'gpu.compute(0.5)',
   long: 'gpu.compute(25)',
   script: `!{sys.executable} -c "import gpu; gpu.compute(15)"

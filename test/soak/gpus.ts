@@ -1,8 +1,10 @@
 /**
- * Ten users share four pretend GPUs under `fair`: `npm run soak:gpus -- MINUTES`, as root. Exits
- * with 1 if a process is killed, a variable is lost, a leased GPU is occupied, or an idle kernel
+ * Ten users share four pretend GPUs: `npm run soak:gpus -- MINUTES [shared|fair]`, as root. Exits
+ * with 1 if a process is killed, a variable is lost, a whole GPU is occupied, or an idle kernel
  * keeps a GPU from a waiting cell. Everything in this mix can be parked.
  */
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
 import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -11,10 +13,10 @@ import seedrandom from 'seedrandom';
 import { nvidiaGpus } from '../../live/agent/gpu/nvidia.ts';
 import type { TokenRecord } from '../../live/api/admin-types.ts';
 import { DEATH_LOGGED } from '../../live/exit-diagnosis.ts';
-import { missingMachine, onPretendMachine } from '../gpu/pretend-machine.ts';
-import { NotebookClient } from '../live/e2e/notebook-client.ts';
+import { missingMachine, onPretendMachine, setMachine } from '../gpu/pretend-machine.ts';
+import { type Message, NotebookClient, textOf } from '../live/e2e/notebook-client.ts';
 import { LONG_HOST_TIMEOUT, System } from '../live/e2e/system.ts';
-import { LIBRARY, TORCH_WORK, WORK } from './gpu-cells.ts';
+import { BUTTON, LIBRARY, TORCH_WORK, WORK } from './gpu-cells.ts';
 
 const USERS = 10;
 /** The others use the driver directly, so that the test fits a small machine. */
@@ -24,6 +26,7 @@ const CELL_MS = 600_000;
 /** A condition counts as a fault once it has lasted this long. Parking takes a few seconds. */
 const GRACE_MS = 20_000;
 const minutes = Number(process.argv[2] ?? 30);
+const policy = process.argv[3] ?? 'shared';
 const faults = new Set<string>();
 const counts: Record<string, number> = {};
 
@@ -47,19 +50,57 @@ async function open(system: System, name: string): Promise<NotebookClient> {
 async function work(client: NotebookClient, user: number, until: number): Promise<void> {
   const random = seedrandom(String(user));
   const kinds = Object.entries({ ...WORK, ...(user < TORCH_USERS && TORCH_WORK) });
-  const run = async (kind: string, code: string): Promise<void> => {
+  const run = async (kind: string, code: string, isRepeated = false): Promise<string> => {
     const { text, reply } = await client.run(code, { limitMs: CELL_MS });
+    if (text.includes('on a GPU that it shared') && !isRepeated) {
+      count('cells that ran out of shared memory');
+      return run(kind, code, true);
+    }
     if (reply['status'] !== 'ok' || text.includes('process was replaced'))
       throw new Error(`${kind}: ${reply['ename']} ${reply['evalue']}\n${text}`);
     count(`cells: ${kind}`);
+    return text;
+  };
+  const click = async (): Promise<void> => {
+    const id = /button (\w+)/.exec(await run('button', BUTTON))![1];
+    await sleep(random() * 15_000);
+    const data = { method: 'custom', content: { event: 'click' } };
+    const sent = client.send('shell', 'comm_msg', { comm_id: id, data });
+    const isAnswer = ({ parent_header }: Message): boolean => parent_header.msg_id === sent;
+    await client.next(
+      (each) => isAnswer(each) && each.content['execution_state'] === 'idle',
+      CELL_MS,
+    );
+    const text = textOf(client.received.filter(isAnswer));
+    if (!text.includes('clicked')) throw new Error(`callback: ${text}`);
+    await run('button', 'button.close(); del button');
   };
   await run('setup', LIBRARY);
-  await run('setup', 'import gpu, multiprocessing, os, sys, threading, time\ncells, jobs = 0, []');
+  await run(
+    'setup',
+    'import gpu, multiprocessing, os, sys, threading, time, tiny\ncells, jobs, blocks = 0, [], {}',
+  );
   for (let cell = 0; Date.now() < until; cell++) {
     const [kind, code] = kinds[Math.floor(random() * kinds.length)]!;
-    const checks = `assert cells == ${cell}, 'a variable was lost'\ncells += 1\ngpu.check(jobs)`;
-    await run(kind, `${checks}\n${code}`);
+    const checks = `assert cells == ${cell}, 'a variable was lost'\ngpu.check(jobs, ${policy === 'fair' ? 'True' : 'False'})`;
+    await run(kind, `${checks}\n${code}\ncells += 1`);
+    if (random() < 0.1) await click();
     await sleep(random() * 15_000);
+  }
+}
+
+/** Programs outside NotebookOS come and go. One that finds no room just ends. */
+async function intrude(until: number): Promise<void> {
+  const random = seedrandom('outside');
+  while (Date.now() < until) {
+    const env = { ...process.env, CUDA_VISIBLE_DEVICES: String(Math.floor(random() * GPUS)) };
+    const code = `import time, tiny; tiny.load(${Math.ceil(random() * 1_000)}); time.sleep(20)`;
+    await once(
+      spawn(process.env['NBOS_TEST_PYTHON']!, ['-c', code], { env, stdio: 'ignore' }),
+      'exit',
+    );
+    count('outside programs');
+    await sleep(5_000);
   }
 }
 
@@ -73,7 +114,10 @@ async function watch(system: System, until: number): Promise<void> {
       if (queue.length === 0 && replicas.some(({ kept }) => kept?.state === 'stuck'))
         return [`the idle kernel ${id} is stuck`];
       const isInLine = /waiting for 1 GPU/.test(queue[0]?.reason ?? '');
-      return isInLine && running < GPUS ? [`a cell of ${id} waits beside an unused GPU`] : [];
+      // With sharing, a cell may rightly wait for its own GPU while others are unused.
+      return isInLine && running < (policy === 'fair' ? GPUS : 1)
+        ? [`a cell of ${id} waits beside an unused GPU`]
+        : [];
     });
     count(`polls with ${running} running cells`);
     since = new Map(conditions.map((each) => [each, since.get(each) ?? Date.now()]));
@@ -111,9 +155,10 @@ async function readRecords(system: System): Promise<void> {
 }
 
 async function soak(): Promise<void> {
+  setMachine({ park_mb_per_s: 4_000, start_ms: 300 });
   const workspace = mkdtempSync(join(tmpdir(), 'nbos-gpu-soak-'));
   const system = await System.up([
-    ...['--hosts', '1', '--replicas', '1', '--policy', 'fair', ...LONG_HOST_TIMEOUT],
+    ...['--hosts', '1', '--replicas', '1', '--policy', policy, ...LONG_HOST_TIMEOUT],
     ...['timeSliceMs=5s', 'parkedMb=30000'].flatMap((option) => ['--set', option]),
     ...['--trust-users', '--workspace', workspace, '--python', process.env['NBOS_TEST_PYTHON']!],
     ...['--gpu-device', ...(await nvidiaGpus()).map(({ uuid }) => uuid)],
@@ -125,7 +170,7 @@ async function soak(): Promise<void> {
     const working = clients.map((client, user) =>
       work(client, user, until).catch(({ message }) => faults.add(`user${user}: ${message}`)),
     );
-    await Promise.all([watch(system, until), ...working]);
+    await Promise.all([watch(system, until), policy === 'shared' && intrude(until), ...working]);
     await readRecords(system);
   } finally {
     for (const pid of await system.stop()) faults.add(`process ${pid} is left`);

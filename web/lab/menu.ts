@@ -48,7 +48,10 @@ function text(label: string): Command {
   return { label, className: 'nbos-Text', execute: () => undefined, isEnabled: () => false };
 }
 
-function choices({ gpus: { each, most, canChange } }: NotebookStatus, change: Change): Command[] {
+function choices(
+  { gpus: { each, most, canChange, isWhole } }: NotebookStatus,
+  change: Change,
+): Command[] {
   if (!canChange) return [text(`Fixed when this kernel started: ${choiceText(each)}.`)];
   const counts = new Set([...OFFERED.filter((count) => count < most), most, each]);
   const items = [...counts]
@@ -59,7 +62,13 @@ function choices({ gpus: { each, most, canChange } }: NotebookStatus, change: Ch
       isToggled: () => gpus === each,
       isEnabled: () => gpus <= most,
     }));
-  return [text('GPUs per cell:'), ...items];
+  const whole = {
+    label: 'Do not share my GPU',
+    caption: 'For benchmarks, and for libraries that take all free memory. Cells may wait longer.',
+    execute: () => change({ wholeGpus: !isWhole }),
+    isToggled: () => isWhole === true,
+  };
+  return [text('GPUs per cell:'), ...items, ...(isWhole === undefined ? [] : [whole])];
 }
 
 function actions(lab: Lab, status: NotebookStatus, change: Change): Command[] {

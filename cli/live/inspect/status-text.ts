@@ -9,6 +9,7 @@ import { fullDiskText } from '../../../live/api/disks.ts';
 import { plainPath } from '../../../live/api/session-path.ts';
 import { caveatsOf, lagOf, pinsCosting, withoutCaveats } from '../../../live/log/pins.ts';
 import { shortNumber, textTable } from '../../../traces/files/text-table.ts';
+import { gpuMemoryText } from './gpu-memory-text.ts';
 
 const SHORT_ID = 8;
 const MOST_NAMES = 3;
@@ -18,7 +19,7 @@ const BYTES_PER_MB = 1e6;
 export function statusText(status: SystemStatus): string {
   const { gateway, hosts, kernels } = status;
   const head = `gateway ${gateway.url} (pid ${gateway.pid}, ${gateway.policy}, since ${gateway.startedAt})`;
-  const parts = [`${head}\n`, hostsText(hosts)];
+  const parts = [`${head}\n`, hostsText(hosts), gpuMemoryText(hosts)].filter(Boolean);
   for (const { what, advice } of status.fullDisks?.map(fullDiskText) ?? [])
     parts.push(`${what} ${advice}\n`);
   parts.push(kernels.length === 0 ? 'no kernels\n' : kernelsText(kernels));

@@ -4,6 +4,7 @@ import type { Config, PartialConfig } from '../../../core/config/options.ts';
 import { NbosError } from '../../../core/errors.ts';
 import { AUTO, autoPolicy } from '../../../core/policies/auto.ts';
 import type { Policy } from '../../../core/policies/policy.ts';
+import { shared } from '../../../core/policies/shared.ts';
 import { AGENT_LIMITS, type AgentLimits, GPU_LIMITS } from '../../../live/agent/index.ts';
 import { plainUrl } from '../../../live/client/running.ts';
 import { TAKE_GPUS } from '../../../live/gateway/index.ts';
@@ -49,6 +50,8 @@ export const NEW_SITE_LIMITS: Record<string, number> = {
   saveWithCellMs: 500,
   // A terminal's output is deleted when it closes.
   keptTerminals: 0,
+  // The GPU quota limits running cells, not open notebooks.
+  gpuQuotaCountsKernels: 0,
 };
 /** Value of --store that keeps kernel state on the hosts only. */
 export const NO_STORE = 'none';
@@ -83,6 +86,9 @@ export async function describedCluster(given: Settings, data: string): Promise<C
       'config-bad-value',
       `--take-gpus (gateway.takeGpus): expected one of ${TAKE_GPUS.join(', ')}, found "${top.takeGpus}"`,
     );
+  // A site for which `auto` has chosen whole GPUs keeps them until its operator names `shared`.
+  const keepsWhole = before?.isPolicyAuto === true && before.policy !== shared.name;
+  const gpuSharing = keepsWhole ? 'none' : 'managed';
   return {
     ...top,
     v: 1,
@@ -92,8 +98,7 @@ export async function describedCluster(given: Settings, data: string): Promise<C
     ...link,
     hosts,
     ...(wantsAuto(given, before, { ...link, hosts }) && {
-      policy: autoPolicy({ hosts: most, minHosts: elastic?.minHosts ?? most, gpuSharing: 'none' })
-        .name,
+      policy: autoPolicy({ hosts: most, minHosts: elastic?.minHosts ?? most, gpuSharing }).name,
       isPolicyAuto: true,
     }),
     ...((before === undefined || before.refusesOpenNetworks) && { refusesOpenNetworks: true }),
@@ -297,7 +302,13 @@ export async function liveConfig(
     given,
     here,
   ]);
-  const { replicas } = loaded.config;
+  const { replicas, gpuSharing } = loaded.config;
+  if (gpuSharing === 'plain')
+    throw new NbosError(
+      'config-bad-value',
+      'gpuSharing=plain models people without a scheduler, and only the simulator runs it',
+      'Use --policy shared.',
+    );
   if (replicas % 2 === 0)
     throw new NbosError(
       'config-bad-value',

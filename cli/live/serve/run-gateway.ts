@@ -13,6 +13,7 @@ import type { EffectiveSettings } from '../../../live/api/admin-types.ts';
 import { inBackground } from '../../../live/async/background.ts';
 import { succeeds } from '../../../live/async/succeeds.ts';
 import { holdRunning } from '../../../live/client/running.ts';
+import { measuredCosts } from '../../../live/doctor/gpu/costs.ts';
 import {
   type Changeable,
   GATEWAY_LIMITS,
@@ -95,7 +96,10 @@ export async function runGateway(
   const data = dataFolder(given.data);
   const described = { ...(await describedCluster(given, data)), ...kept };
   refuseOwnFolders(data, described);
-  const { policy, config } = await liveConfig(described, load);
+  const damaged: object[] = [];
+  const costs = measuredCosts(data, (fields) => damaged.push(fields));
+  const measured = { ...described, config: { ...costs, ...described.config } };
+  const { policy, config } = await liveConfig(measured, load);
   const http = httpOf(described, given);
   let grants = described.grants ?? {};
   const { find: installed, python } = await specsOf(described, data);
@@ -106,6 +110,8 @@ export async function runGateway(
   try {
     if (keys !== undefined) await installGatewayKeys(join(data, 'keys'), resolve(keys));
     const log = openLog(data, 'gateway', described.limits);
+    for (const fields of damaged) log.warn(fields, 'measured GPU costs are ignored');
+    if (Object.keys(costs).length > 0) log.info(costs, 'defaults measured by `nbos doctor --gpu`');
     const { joins } = described;
     const [token, announce] = [givenToken(process.env), holdRunning()];
     let isWritten = false;

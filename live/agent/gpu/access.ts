@@ -11,6 +11,17 @@ export interface GpuUser {
   readonly pid: number;
 }
 
+/** What the driver shows of one GPU's memory. */
+export interface GpuReading {
+  /** MB of each kernel that has any, by its id. Undefined if the driver cannot tell. */
+  readonly heldMb: ReadonlyMap<string, number> | undefined;
+  /** MB of the other processes that the driver lists. */
+  readonly foreignMb: number;
+  readonly freeMb: number;
+  /** Whether the GPU's compute mode admits one process at most. */
+  readonly isExclusive: boolean;
+}
+
 /** What a container needs at its creation so that it can be given devices later. */
 export interface GpuCreation {
   /** Paths of the device files to add. Each has the same path on the host and in the container. */
@@ -60,6 +71,10 @@ export interface GpuAccess {
    * the driver's processes cannot be identified.
    */
   leftMb?(device: number, containers: readonly GpuUser[]): Promise<number | undefined>;
+  /** Reads the memory of all GPUs. Empty if they are not NVIDIA's. Rejects `gpu-unusable`. */
+  read?(containers: readonly GpuUser[]): Promise<readonly GpuReading[]>;
+  /** Those of the containers that have computed on a GPU within the last second. */
+  working?(containers: readonly GpuUser[]): Promise<GpuUser[]>;
   /** MB that processes other than kernels held on a device at the last `check`. */
   foreignMb?(device: number): number;
   /** Utilization of each device in percent, or undefined where unknown. */

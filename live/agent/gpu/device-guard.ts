@@ -1,13 +1,23 @@
 import { totalmem } from 'node:os';
 import type { GpuWork, KeptGpus } from '../../../core/gpus/kept.ts';
+import type { Claim } from '../../../core/state/gpu.ts';
 import { inBackground } from '../../async/background.ts';
+import type { GpuReport } from '../../wire/gpu-memory.ts';
+import type { HostMemory } from '../../wire/messages.ts';
 import type { ShownDevices } from '../kernel/cuda.ts';
 import { AGENT_LIMITS, type AgentLimits } from '../limits.ts';
 import type { Logger } from '../raft/options.ts';
 import type { GpuAccess, GpuUser } from './access.ts';
 import { FreedMemory } from './freed-memory.ts';
+import { GpuMeter } from './gpu-meter.ts';
 import { type Asked, HostGpus, type Taken, type WayOut } from './host-gpus.ts';
 import { memoryLimitMb } from './memory-limit.ts';
+import { type Background, SharedGpus } from './shared-gpus.ts';
+
+/** Interval of memory readings while a cell runs on a shared GPU. Otherwise it is `gpuLookMs`. */
+const READ_MS = 400;
+/** The part of the host's memory that parking leaves available where GPUs are shared. */
+const HOST_RESERVE_SHARE = 0.2;
 
 /** Demands that a kernel's process release devices for which it has no lease. */
 export interface DeviceClaim {
@@ -19,7 +29,8 @@ export interface DeviceClaim {
   readonly exit: string;
 }
 
-/** One kernel's view of the host's GPUs. Methods without a comment are described in HostGpus. */
+/** One kernel's view of the host's GPUs. Methods without a comment are described in HostGpus
+ * and SharedGpus. */
 export interface KernelDevices {
   /** Most host memory, in MB per GPU, for copies of GPU variables that are waiting to be saved. */
   readonly copyMb: number;
@@ -45,7 +56,20 @@ export interface KernelDevices {
   release(cell: number): void;
   roomToSuspendMb(cell: number): number | undefined;
   suspend(cell: number, usedMb: number | undefined): readonly number[];
-  reclaim(cell: number): readonly number[] | undefined;
+  reclaim(cell: number, claim?: Claim): readonly number[] | undefined;
+  /** Whether the running cell has a shared lease. */
+  isShared(): boolean;
+  /** Whether the driver reports the memory of each process. */
+  isMetered(): boolean;
+  limitMb(): number | undefined;
+  neighboursMb(): number;
+  hasRoomToReturn(idleMs: number): boolean;
+  /** Forgets how much memory the kernel has needed, because its user has restarted it. */
+  forgetPeak(): void;
+  /** Reads the memory of all processes now. */
+  read(): Promise<void>;
+  /** Sends a heartbeat now, so that the scheduler places the next cell with current facts. */
+  announce(): void;
   withdraw(): void;
   /**
    * Lets a process open the cell's devices until they are released. Rejects `gpu-lease-failed`.
@@ -58,7 +82,7 @@ export interface KernelDevices {
    */
   withAccess<Result>(pid: number, work: () => Promise<Result>, parked?: boolean): Promise<Result>;
   bind(devices: readonly number[], isObserved?: boolean): void;
-  describe(facts: Parameters<HostGpus['describe']>[1]): void;
+  describe(facts: Parameters<HostGpus['describe']>[1], background?: Background): void;
   /**
    * GPU memory of the kernel's processes in MB as the driver reports it, minus their CUDA contexts.
    * 0 if unknown.
@@ -107,7 +131,15 @@ export interface KernelDevices {
 /** The synchronous methods of KernelDevices that the supervisor's state machine uses. */
 export type GpuLedger = Omit<
   KernelDevices,
-  'open' | 'withAccess' | 'fits' | 'measureMb' | 'vacateNow' | 'watch' | 'forget'
+  | 'read'
+  | 'announce'
+  | 'open'
+  | 'withAccess'
+  | 'fits'
+  | 'measureMb'
+  | 'vacateNow'
+  | 'watch'
+  | 'forget'
 >;
 
 /**
@@ -122,6 +154,16 @@ export class DeviceGuard {
   readonly #copyMb: number;
   readonly #moves: boolean;
   readonly #freed: FreedMemory;
+  readonly #meter: GpuMeter;
+  readonly #shared: SharedGpus;
+  readonly #announce: () => void;
+  /** By kernel id: the shared GPU that stays open between cells, while the process is on it. */
+  readonly #homes = new Map<string, readonly number[]>();
+  /** The reading that is under way, and the one that is queued behind it. */
+  #reading: Promise<void> = Promise.resolve();
+  #nextReading: Promise<void> | undefined;
+  #readAt = Number.NEGATIVE_INFINITY;
+  #parkableMb: number | undefined;
   readonly #accesses = new Set<{ kernel: string; ids: readonly number[] }>();
   /**
    * Counts the times that a process left its GPUs or was restored to them. A poll of GPU use during
@@ -157,7 +199,9 @@ export class DeviceGuard {
     access: GpuAccess | undefined,
     log: Logger,
     limits: Partial<AgentLimits> = {},
+    announce = (): void => undefined,
   ) {
+    this.#announce = announce;
     this.#limits = { ...AGENT_LIMITS, ...limits };
     const { gpuContextMb: contextMb, parking, parkedMb, parkedMoves, gpuCopyMb } = this.#limits;
     // Containers are outside the agent's cgroup, so its limit does not apply to them.
@@ -175,12 +219,30 @@ export class DeviceGuard {
       moves: this.#moves,
     });
     this.#freed = new FreedMemory(access, this.#limits);
+    this.#meter = new GpuMeter(access);
+    this.#shared = new SharedGpus(this.gpus, this.#meter, contextMb);
     this.#access = access;
     this.#log = log;
   }
 
   devicesOf(kernel: string): KernelDevices {
     const { gpus } = this;
+    const shared = this.#shared;
+    let waitsForCalm = false;
+    const mustWait = (gpu: number | undefined, claim: Claim | undefined): boolean => {
+      waitsForCalm =
+        gpu !== undefined && claim !== undefined && shared.mustWait(kernel, gpu, claim);
+      return waitsForCalm;
+    };
+    const leaveHome = (): void => {
+      const ids = this.#homes.get(kernel) ?? [];
+      this.#homes.delete(kernel);
+      this.#close(kernel, ids);
+    };
+    const vacated = (): void => {
+      gpus.vacated(kernel);
+      leaveHome();
+    };
     const resident = (): readonly number[] => {
       const kept = gpus.keptBy(kernel);
       return kept === undefined || kept.state === 'parked' ? [] : kept.cards;
@@ -190,6 +252,7 @@ export class DeviceGuard {
       this.#freed.expect(resident(), own(), ended);
       this.#freed.expectExit(gpus.possiblyUsedBy(kernel), ended);
       gpus.unbind(kernel);
+      leaveHome();
       this.#claims.delete(kernel);
       // Revoke the old process's GPU access now, because the cell's lease may outlive the process.
       this.#deny(kernel, gpus.leasedTo(kernel));
@@ -201,8 +264,19 @@ export class DeviceGuard {
     };
     return {
       copyMb: this.#copyMb,
-      take: (cell, ids, asked) => gpus.take(kernel, cell, ids, asked),
-      awaitsOthers: () => gpus.askedBy(kernel).length > 0,
+      take: (cell, ids, asked) => {
+        if (ids.length > 0) shared.note(kernel, { shares: asked.claim !== undefined });
+        return mustWait(ids[0], asked.claim) ? 'busy' : gpus.take(kernel, cell, ids, asked);
+      },
+      isShared: () => shared.leaseOf(kernel) !== undefined,
+      isMetered: () => this.#meter.tellsProcesses,
+      limitMb: () => shared.limitMb(kernel),
+      neighboursMb: () => shared.neighboursMb(kernel),
+      hasRoomToReturn: (idleMs) => shared.hasRoomToReturn(kernel, idleMs),
+      forgetPeak: () => this.#meter.forget(kernel),
+      read: () => this.read(),
+      announce: this.#announce,
+      awaitsOthers: () => waitsForCalm || gpus.askedBy(kernel).length > 0,
       work: () => {
         const work = gpus.workFor(kernel);
         return work.process === 'kept' && work.parkings + work.restarts === 0 ? undefined : work;
@@ -217,10 +291,16 @@ export class DeviceGuard {
         this.#idleSince.delete(kernel);
         this.#memory.delete(kernel);
         gpus.withdraw(kernel);
+        const stays = shared.leaseOf(kernel) !== undefined && resident().length > 0;
         const ids = gpus.release(kernel, cell);
         if (ids.length > 0) {
+          shared.note(kernel, { usedAt: performance.now() });
           this.#unused.delete(kernel);
-          this.#measuredMb.delete(kernel);
+          if (stays) this.#homes.set(kernel, ids);
+          else {
+            leaveHome();
+            this.#measuredMb.delete(kernel);
+          }
         }
         this.#released?.push({ kernel, ids });
         this.#close(kernel, ids);
@@ -232,11 +312,15 @@ export class DeviceGuard {
         if (usedMb !== undefined) this.#freed.expect(before.length > 0 ? before : ids, own());
         this.#idleSince.delete(kernel);
         this.#changes++;
+        leaveHome();
         this.#close(kernel, ids);
         return ids;
       },
       awaitLease: (cell, ids, asked) => gpus.awaitLease(kernel, cell, ids, asked),
-      reclaim: (cell) => gpus.reclaim(kernel, cell),
+      reclaim: (cell, claim) =>
+        mustWait(gpus.keptBy(kernel)?.cards[0], claim)
+          ? undefined
+          : gpus.reclaim(kernel, cell, claim),
       withdraw: () => gpus.withdraw(kernel),
       open: this.#access && ((pid, ids) => this.#open(kernel, pid, ids)),
       withAccess: (pid, work, parked) => {
@@ -244,16 +328,18 @@ export class DeviceGuard {
         return ids.length === 0 ? work() : this.#withAccess(kernel, pid, ids, work);
       },
       bind: (ids, isObserved) => gpus.bind(kernel, ids, isObserved),
-      describe: (facts) =>
+      describe: (facts, background) => {
+        if (background !== undefined) shared.note(kernel, { background });
         gpus.describe(kernel, {
           ...facts,
           // Take the driver's measurement if it is larger: the Python helper does not see GPU
           // memory that libraries other than PyTorch allocate.
           usedMb: Math.max(facts.usedMb ?? 0, this.#measuredMb.get(kernel) ?? 0),
           ...(!this.#parks && { canPark: false }),
-        }),
+        });
+      },
       measureMb: () => this.#measure(kernel),
-      kept: () => gpus.keptBy(kernel),
+      kept: () => shared.keptBy(kernel),
       leasesAll: () => resident().every((id) => this.#leases(kernel, id)),
       hasDeadGpu: () => gpus.keptBy(kernel)?.cards.some((id) => gpus.isDead(id)) === true,
       wayOut: () => gpus.wayOut(kernel),
@@ -261,6 +347,8 @@ export class DeviceGuard {
       parked: () => {
         this.#freed.expect(resident(), own());
         gpus.parked(kernel);
+        shared.note(kernel, { usedAt: performance.now() });
+        leaveHome();
         this.#changes++;
       },
       restored: (ids) => {
@@ -271,12 +359,12 @@ export class DeviceGuard {
       },
       checkpointFailed: () => this.#checkpointFailed(kernel),
       vacate: () => {
-        if (this.#unused.has(kernel)) gpus.vacated(kernel);
+        if (this.#unused.has(kernel)) vacated();
       },
       vacateNow: async () => {
         const used = await this.#access?.usedBy(own()).catch(() => undefined);
         if (used?.[0]?.length !== 0) return;
-        gpus.vacated(kernel);
+        vacated();
         this.#changes++;
       },
       unbind,
@@ -291,6 +379,63 @@ export class DeviceGuard {
         this.#forget(kernel);
       },
     };
+  }
+
+  /** Returns the GPUs' memory for a heartbeat, and starts a reading when one is due. */
+  report(host: HostMemory | undefined): { gpuReport?: GpuReport } {
+    if (this.#access?.read === undefined) return {};
+    const isShared = this.gpus.leases.some(({ claim }) => claim !== undefined);
+    if (performance.now() - this.#readAt >= (isShared ? READ_MS : this.#limits.gpuLookMs))
+      inBackground(this.#log, 'the memory of the GPUs was not read', this.read());
+    if (host !== undefined && this.#limits.parkedMb < 0) {
+      const parked = this.gpus.view([]).processes.filter(({ state }) => state === 'parked');
+      const spareMb = Math.max(0, host.availableMb - HOST_RESERVE_SHARE * host.totalMb);
+      // A process that is being parked fills host memory before it counts as parked.
+      if (this.#accesses.size === 0)
+        this.#parkableMb = Math.floor(parked.reduce((sum, each) => sum + each.keptMb, spareMb));
+    }
+    const gpus = this.#shared.memoryUse();
+    const isStale = !this.#meter.isCurrent;
+    return gpus.length === 0 ? {} : { gpuReport: { gpus, isStale, parkableMb: this.#parkableMb } };
+  }
+
+  /** Resolves after a reading that began after this call. One reading runs at a time. */
+  read(): Promise<void> {
+    this.#nextReading ??= Promise.allSettled([this.#reading]).then(() => {
+      this.#nextReading = undefined;
+      this.#readAt = Number.POSITIVE_INFINITY;
+      this.#reading = this.#read().finally(() => {
+        this.#readAt = performance.now();
+      });
+      return this.#reading;
+    });
+    return this.#nextReading;
+  }
+
+  async #read(): Promise<void> {
+    const { gpus } = this;
+    const users = this.users();
+    const changes = this.#changes;
+    await this.#meter.read(users);
+    if (!this.#meter.isCurrent) return;
+    gpus.measured(this.#meter.gpus(), this.#shared.isInUse ? this.#parkableMb : undefined);
+    for (const { id: kernel, pid } of users) {
+      const heldMb = this.#pids.get(kernel) === pid ? this.#meter.observe(kernel) : 0;
+      if (heldMb === 0) continue;
+      const leased = this.#shared.leaseOf(kernel)?.devices ?? [];
+      if (leased.some((gpu) => this.#meter.heldMb(kernel, gpu) > 0))
+        gpus.bind(kernel, leased, true);
+      const kept = gpus.keptBy(kernel);
+      if (kept === undefined || kept.state === 'parked') continue;
+      // While a process is parked or restored, the driver shows only a part of its memory.
+      const isMoving =
+        changes !== this.#changes || [...this.#accesses].some((each) => each.kernel === kernel);
+      if (isMoving && heldMb < kept.keptMb) continue;
+      const usedMb = Math.max(0, heldMb - kept.cards.length * this.#limits.gpuContextMb);
+      this.#measuredMb.set(kernel, usedMb);
+      if (heldMb > kept.keptMb) gpus.describe(kernel, { usedMb });
+    }
+    this.#shared.follow();
   }
 
   /** Whether GPU use is being polled, or a replica has yet to pick up a lease violation. */
@@ -394,6 +539,7 @@ export class DeviceGuard {
     const accessed = [...this.#accesses].flatMap((each) =>
       each.kernel === kernel ? each.ids : [],
     );
+    accessed.push(...(this.#homes.get(kernel) ?? []));
     const ids = opened.filter((id) => !accessed.includes(id) && !this.#leases(kernel, id));
     this.#deny(kernel, ids);
   }
@@ -407,6 +553,8 @@ export class DeviceGuard {
 
   #forget(kernel: string): void {
     this.gpus.forget(kernel);
+    this.#meter.forget(kernel);
+    this.#shared.forget(kernel);
     this.#denied.delete(kernel);
     this.#memory.delete(kernel);
   }
@@ -478,6 +626,11 @@ export class DeviceGuard {
     for (const { id } of users)
       if (this.gpus.keptBy(id)?.state === 'resident' && !this.#measuredMb.has(id))
         await this.#measure(id);
+    const suspects = this.#shared.isInUse ? users.filter(({ id }) => this.#shared.mayWork(id)) : [];
+    // Some GPUs do not report the utilization of each process.
+    const working =
+      suspects.length > 0 && (await this.#access?.working?.(suspects).catch(() => []));
+    this.#shared.foundWorking((working || []).map(({ id }) => id));
   }
 
   async #measure(kernel: string): Promise<number> {

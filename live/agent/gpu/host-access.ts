@@ -5,7 +5,7 @@ import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
 import { KeyedQueue } from '../../async/keyed-queue.ts';
 import { treeMembers } from '../kernel/tree/trees.ts';
-import type { GpuAccess, GpuCreation, GpuFinding, GpuUser } from './access.ts';
+import type { GpuAccess, GpuCreation, GpuFinding, GpuReading, GpuUser } from './access.ts';
 import { cdiNames } from './cdi.ts';
 import type { DeviceNode } from './device-node.ts';
 import {
@@ -19,10 +19,14 @@ import {
 } from './devices-cgroup.ts';
 import type { Gpu, GpuInventory } from './discovery.ts';
 import {
+  askNvidia,
+  fieldsOf,
+  linesOf,
   NVIDIA_PLACES,
   type NvidiaPlaces,
   nvidiaNumbers,
   nvidiaUsers,
+  nvidiaWorkers,
   tellsHostPids,
 } from './nvidia.ts';
 import { NvidiaHealth, type NvidiaProgram, nvidiaPrograms } from './nvidia-health.ts';
@@ -72,6 +76,8 @@ export class HostGpuAccess implements GpuAccess {
   /** Serializes the changes of each cgroup. */
   readonly #changes = new KeyedQueue<string>();
   #foreignPrograms: readonly NvidiaProgram[] = [];
+  /** Whether the driver has ever listed a process without its memory. */
+  #hidesMemory = false;
   #reason: string;
   /** Whether changing a container's cgroup has ever succeeded on this host. */
   #proven = false;
@@ -205,6 +211,42 @@ export class HostGpuAccess implements GpuAccess {
     const programs = await nvidiaPrograms(this.#nvidia);
     const [pids = []] = await this.#processesOf([container]);
     return programs.reduce((sum, each) => sum + (pids.includes(each.pid) ? each.memoryMb : 0), 0);
+  }
+
+  async read(containers: readonly GpuUser[]): Promise<GpuReading[]> {
+    if (this.#inventory.kind !== 'nvidia') return [];
+    const ask = async (query: string): Promise<string[][]> =>
+      linesOf((await askNvidia(this.#nvidia, query)) ?? '').map(fieldsOf);
+    const [gpus, programs] = await Promise.all([
+      ask('--query-gpu=uuid,memory.free,compute_mode'),
+      ask('--query-compute-apps=gpu_uuid,pid,used_gpu_memory'),
+    ]);
+    this.#hidesMemory ||= programs.some(([, , mb]) => mb?.includes('N/A'));
+    const canTell = !this.#hidesMemory && this.#nodes.length > 0 && !(await this.#hasForeignPids());
+    const trees = canTell && programs.length > 0 ? await this.#processesOf(containers) : [];
+    return this.uuids.map((uuid) => {
+      const [, free, mode = ''] = gpus.find(([each]) => each === uuid) ?? [];
+      const heldMb = new Map<string, number>();
+      let foreignMb = 0;
+      for (const [, pid, text] of programs.filter(([each]) => canTell && each === uuid)) {
+        const mb = Number(text) || 0;
+        const owner = containers[trees.findIndex((pids) => pids.includes(Number(pid)))];
+        if (owner === undefined) foreignMb += mb;
+        else heldMb.set(owner.id, (heldMb.get(owner.id) ?? 0) + mb);
+      }
+      return {
+        heldMb: canTell && Number(free) >= 0 ? heldMb : undefined,
+        foreignMb,
+        freeMb: Number(free) || 0,
+        isExclusive: /Exclusive|Prohibited/i.test(mode),
+      };
+    });
+  }
+
+  async working(containers: readonly GpuUser[]): Promise<GpuUser[]> {
+    const workers = await nvidiaWorkers(this.#nvidia);
+    const trees = workers.length === 0 ? [] : await this.#processesOf(containers);
+    return containers.filter((_, at) => trees[at]?.some((pid) => workers.includes(pid)));
   }
 
   async leftMb(device: number, containers: readonly GpuUser[]): Promise<number | undefined> {

@@ -1,23 +1,29 @@
 import { displacedBy, EFFORT, survey, type WayOut, wayOut } from '../../../core/gpus/giving-way.ts';
+import { type GpuHost, type Handover, planHandover } from '../../../core/gpus/handover.ts';
 import type { GpuWork, KeptGpus, ProcessFacts } from '../../../core/gpus/kept.ts';
-import type { GpuProcess } from '../../../core/state/gpu.ts';
+import { type Claim, type GpuProcess, isShareable } from '../../../core/state/gpu.ts';
 
 /** A cell's lease on GPUs of this host. */
-interface Lease {
+export interface Lease {
   readonly kernel: string;
   readonly cell: number;
   /** the device ids that the scheduler assigned */
   readonly allocated: readonly number[];
   /** the devices actually leased, in the order in which the process sees them */
   readonly devices: readonly number[];
-  /** True if the cell has leased only a fraction of each GPU, so that others may use it too. */
+  /** True if the cell has a claim or only a fraction of a GPU, so that others may use it too. */
   readonly shared: boolean;
   /** memory that the cell needs of each device, MB */
   readonly vramMb: number;
+  claim?: Claim | undefined;
 }
 
-interface KernelKeeper extends GpuProcess {
+/** A kernel's process, as the planner sees it. */
+export interface KernelOnGpus extends GpuProcess {
   readonly kernel: string;
+}
+
+interface KernelKeeper extends KernelOnGpus {
   /** MB that the process's tensors and caches take on all its GPUs, excluding CUDA contexts. */
   usedMb: number;
   /**
@@ -38,6 +44,8 @@ export interface Asked {
   readonly shared: boolean;
   /** GPU memory that the cell needs on each device, in MB. */
   readonly vramMb: number;
+  /** Set where the scheduler shares GPUs by their measured memory. It replaces `vramMb`. */
+  readonly claim?: Claim | undefined;
 }
 
 /** The host's GPU memory sizes, and its settings for parking (moving GPU state to host memory). */
@@ -56,6 +64,16 @@ export interface GpuMemory {
 
 const WHOLE: Asked = { shared: false, vramMb: 0 };
 const UNKNOWN: GpuMemory = { memoryMb: [], contextMb: 0 };
+const UNBOUND: GpuProcess = {
+  state: 'unbound',
+  cards: [],
+  isBusy: false,
+  claim: undefined,
+  keptMb: 0,
+  canPark: false,
+  canRestart: true,
+  turn: 0,
+};
 const NO_WORK: GpuWork = { process: 'kept', parkings: 0, restarts: 0 };
 
 /**
@@ -82,12 +100,26 @@ export class HostGpus {
    */
   readonly #work = new Map<string, GpuWork>();
   #leaseCount = 0;
+  #measured: GpuHost<KernelOnGpus>['gpus'] = [];
+  #parkedMb: number | undefined;
   #dead: readonly number[] = [];
   #unwelcome: readonly number[] = [];
 
   constructor(count: number, memory: GpuMemory = UNKNOWN) {
     this.count = count;
     this.#memory = memory;
+    this.#parkedMb = memory.parkedMb;
+  }
+
+  /** Sets what the driver shows of the GPUs, and optionally a new budget for parked processes. */
+  measured(gpus: GpuHost<KernelOnGpus>['gpus'], parkedMb = this.#parkedMb): void {
+    this.#measured = gpus;
+    if (this.#parkedMb !== undefined) this.#parkedMb = parkedMb;
+  }
+
+  /** The current leases, oldest first. */
+  get leases(): readonly Lease[] {
+    return [...this.#leases.values()].filter(({ devices }) => devices.length > 0);
   }
 
   /**
@@ -118,20 +150,21 @@ export class HostGpus {
    * taken, or other processes have yet to free them (see `wayOut`). If the process is parked, the
    * caller must restore it and call `restored` before the cell runs.
    */
-  take(kernel: string, cell: number, allocated: readonly number[], asked: Asked = WHOLE): Taken {
+  take(kernel: string, cell: number, allocated: readonly number[], wish: Asked = WHOLE): Taken {
     if (allocated.some((id) => !Number.isInteger(id) || id < 0 || id >= this.count))
       return 'unknown-device';
     this.withdraw(kernel);
-    const devices = this.#choose(kernel, allocated, asked);
+    const asked = wish.claim && !isShareable(this.#measured[allocated[0]!]) ? WHOLE : wish;
+    const devices = asked.claim
+      ? this.#chooseShared(kernel, allocated[0]!)
+      : this.#choose(kernel, allocated, asked);
     if (devices === 'restart-process') this.#note(kernel, { process: 'rebuilt' });
     if (typeof devices === 'string') return devices;
     const keeper = this.#keepers.get(kernel);
     // Restoring a parked process needs as many GPUs as it had, even if this cell asks for fewer.
     const needed =
       keeper?.state === 'parked' && devices.length > 0 ? this.#target(keeper, devices) : devices;
-    const inTheWay = new Set(needed.flatMap((id) => this.#inTheWay(id, kernel, asked)));
-    for (const other of inTheWay) this.#ask(other, kernel);
-    if (inTheWay.size > 0 || !needed.every((id) => this.#hasRoom(id, kernel, asked))) return 'busy';
+    if (!this.#clear(kernel, needed, asked)) return 'busy';
     this.#leases.set(keyOf(kernel, cell), { kernel, cell, allocated, devices, ...asked });
     this.#remember(kernel, devices);
     if (keeper !== undefined && devices.length > 0) keeper.turn = ++this.#leaseCount;
@@ -140,6 +173,20 @@ export class HostGpus {
 
   #target({ cards }: GpuProcess, devices: readonly number[]): readonly number[] {
     return devices[0] === cards[0] && cards.length > devices.length ? cards : devices;
+  }
+
+  /** A shared cell follows the scheduler, unless its process would lose something by moving. */
+  #chooseShared(kernel: string, assigned: number): Taken {
+    // A cell with whole GPUs may have got this GPU in place of the one that the scheduler gave it.
+    const holder = this.leases.find(({ shared, devices }) => !shared && devices.includes(assigned));
+    const gpu = holder?.allocated.find((id) => !holder.devices.includes(id)) ?? assigned;
+    if (this.isDead(gpu)) return 'busy';
+    const keeper = this.#keepers.get(kernel);
+    if (keeper === undefined) return [gpu];
+    const own = keeper.cards[0]!;
+    const canMove = this.#memory.moves && keeper.state === 'parked';
+    if (keeper.cards.length === 1 && (own === gpu || canMove)) return [gpu];
+    return keeper.canRestart || this.isDead(own) ? 'restart-process' : [own];
   }
 
   #choose(kernel: string, allocated: readonly number[], asked: Asked): Taken {
@@ -260,19 +307,74 @@ export class HostGpus {
     );
     const mayEnd = ({ kernel, state }: KernelKeeper) =>
       state === 'parked' && !this.#isLeasing(kernel) && !this.isSuspended(kernel);
-    return displacedBy(keeper, parked, this.#memory.parkedMb ?? -1, mayEnd);
+    return displacedBy(keeper, parked, this.#parkedMb ?? -1, mayEnd);
   }
 
   #wayOf(keeper: GpuProcess): WayOut | undefined {
     return wayOut(keeper, this.#displaced(keeper) !== undefined);
   }
 
-  #ask(other: string, by: string): void {
-    const keeper = this.#keepers.get(other)!;
-    const way = this.#wayOf(keeper);
-    const displaced = way === 'park' ? this.#displaced(keeper)! : [];
-    for (const { kernel } of displaced) this.#wanted.set(kernel, { way: 'restart', by });
-    if (way !== undefined && displaced.length === 0) this.#wanted.set(other, { way, by });
+  /** Whether the GPUs are ready for the cell. If not, asks the processes in its way to leave. */
+  #clear(kernel: string, gpus: readonly number[], asked: Asked): boolean {
+    const excludes = (other: Lease): boolean =>
+      other.kernel !== kernel &&
+      !(other.shared && asked.shared) &&
+      other.devices.some((id) => gpus.includes(id));
+    if (this.leases.some(excludes)) return false;
+    const isFraction = asked.shared && asked.claim === undefined;
+    const fits = isFraction && gpus.every((id) => this.#hasRoom(id, kernel, asked));
+    if (fits || gpus.length === 0) return true;
+    const { steps, blockers } = this.plan(kernel, gpus, gpus.length > 1 ? undefined : asked.claim);
+    if (blockers.length === 0 || isFraction) this.perform(kernel, steps);
+    return !isFraction && steps.length + blockers.length === 0;
+  }
+
+  /** The host as the planner sees it, for a handover of these GPUs. */
+  view(gpus: readonly number[]): GpuHost<KernelOnGpus> {
+    const { leases } = this;
+    const kernels = new Set([...this.#keepers.keys(), ...leases.map(({ kernel }) => kernel)]);
+    const isAffected = (ids: readonly number[]): boolean => ids.some((id) => gpus.includes(id));
+    let parkedBudgetMb = this.#parkedMb ?? -1;
+    const processes = Array.from(kernels, (kernel): KernelOnGpus => {
+      const lease = leases.findLast((each) => each.kernel === kernel && isAffected(each.devices));
+      const claim = lease && (lease.claim ?? this.#claimOf(lease));
+      const keeper = this.#keepers.get(kernel);
+      if (keeper === undefined) return { ...UNBOUND, kernel, cards: this.leasedTo(kernel), claim };
+      const cards = this.occupiedBy(kernel);
+      // A resident process that runs a cell without these GPUs is asked to leave after that cell.
+      const isBusy = cards.length === 0 && (this.#isLeasing(kernel) || this.isSuspended(kernel));
+      if (cards.length === 0) return { ...keeper, isBusy };
+      if (this.wayOut(kernel) === 'park' && !isAffected(cards)) parkedBudgetMb -= keeper.keptMb;
+      return { ...keeper, state: 'resident', cards, claim };
+    });
+    const parkedMoves = this.#memory.moves === true;
+    return { gpus: this.#measured, processes, parkedBudgetMb, parkedMoves };
+  }
+
+  /** The memory of a lease that has no claim, but whole GPUs or a fraction. */
+  #claimOf({ shared, vramMb, devices }: Lease): Claim {
+    const { contextMb, memoryMb } = this.#memory;
+    return { needMb: shared ? vramMb + contextMb : (memoryMb[devices[0]!] ?? 0), spareMb: 0 };
+  }
+
+  /** The steps that other kernels must take before this one can use the GPUs. */
+  plan(kernel: string, gpus: readonly number[], claim?: Claim): Handover<KernelOnGpus> {
+    const host = this.view(gpus);
+    const own = host.processes.find((each) => each.kernel === kernel) ?? { ...UNBOUND, kernel };
+    const { steps, blockers } = planHandover(host, own, gpus, claim);
+    return { steps: steps.filter(({ of }) => of !== own), blockers };
+  }
+
+  /** Hands steps to the kernels' supervisors, which copy and save as part of parking or ending. */
+  perform(by: string, steps: Handover<KernelOnGpus>['steps']): void {
+    let awaitsHostMemory = false;
+    for (const { kind, of } of steps) {
+      if (kind !== 'park' && kind !== 'end') continue;
+      // The remaining steps are planned again once the earlier ones are done.
+      if ((kind === 'park' && awaitsHostMemory) || this.#wanted.get(of.kernel)?.by === by) return;
+      awaitsHostMemory ||= of.state === 'parked';
+      this.#wanted.set(of.kernel, { way: kind === 'park' ? 'park' : 'restart', by });
+    }
   }
 
   residentsOn(id: number): string[] {
@@ -350,7 +452,14 @@ export class HostGpus {
     const lease = this.#leases.get(keyOf(kernel, cell));
     this.#leases.delete(keyOf(kernel, cell));
     if (this.#suspended.get(kernel)?.cell === cell) this.#suspended.delete(kernel);
+    if (lease?.claim) this.used(kernel);
     return lease?.devices ?? [];
+  }
+
+  /** Makes the kernel's process the last one to be parked. */
+  used(kernel: string): void {
+    const keeper = this.#keepers.get(kernel);
+    if (keeper !== undefined) keeper.turn = ++this.#leaseCount;
   }
 
   /**
@@ -358,7 +467,8 @@ export class HostGpus {
    * running cell were suspended now. Undefined if parking is disabled.
    */
   roomToSuspendMb(kernel: string, cell: number): number | undefined {
-    const { parkedMb, contextMb } = this.#memory;
+    const { contextMb } = this.#memory;
+    const parkedMb = this.#parkedMb;
     if (parkedMb === undefined) return undefined;
     const gpus = this.#keepers.get(kernel)?.cards ?? this.#leases.get(keyOf(kernel, cell))?.devices;
     let roomMb = parkedMb - (gpus?.length ?? 0) * contextMb;
@@ -407,18 +517,14 @@ export class HostGpus {
   }
 
   /** Gives a suspended cell its lease back. Returns undefined while the devices are occupied. */
-  reclaim(kernel: string, cell: number): readonly number[] | undefined {
-    const lease = this.#suspended.get(kernel);
-    if (lease?.cell !== cell) return undefined;
+  reclaim(kernel: string, cell: number, claim?: Claim): readonly number[] | undefined {
+    const before = this.#suspended.get(kernel);
+    if (before?.cell !== cell) return undefined;
+    const shares = claim !== undefined && isShareable(this.#measured[before.devices[0]!]);
+    const lease = shares ? { ...before, shared: true, claim } : before;
     this.withdraw(kernel);
     const needed = this.#keepers.get(kernel)?.cards ?? lease.devices;
-    const excludes = (other: Lease): boolean =>
-      !(other.shared && lease.shared) && other.devices.some((id) => needed.includes(id));
-    if ([...this.#leases.values()].some(excludes)) return undefined;
-    const inTheWay = new Set(needed.flatMap((id) => this.#inTheWay(id, kernel, lease)));
-    for (const other of inTheWay) this.#ask(other, kernel);
-    if (inTheWay.size > 0 || !needed.every((id) => this.#hasRoom(id, kernel, lease)))
-      return undefined;
+    if (!this.#clear(kernel, needed, lease)) return undefined;
     this.#suspended.delete(kernel);
     this.#leases.set(keyOf(kernel, cell), lease);
     return lease.devices;
@@ -464,17 +570,9 @@ export class HostGpus {
         Object.assign(known, { cards: [...new Set([...devices, ...known.cards])], visible });
       return;
     }
-    const facts = {
-      state: 'resident',
-      isBusy: false,
-      claim: undefined,
-      usedMb: 0,
-      keptMb: 0,
-      canPark: false,
-      canRestart: true,
-    } as const;
+    const facts = { ...UNBOUND, state: 'resident', usedMb: 0 } as const;
     const turn = ++this.#leaseCount;
-    this.#keepers.set(kernel, { kernel, cards: [...devices], ...facts, turn, visible });
+    this.#keepers.set(kernel, { ...facts, kernel, cards: [...devices], turn, visible });
     this.describe(kernel, {});
   }
 

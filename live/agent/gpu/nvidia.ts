@@ -131,6 +131,13 @@ export async function nvidiaUsers(places = NVIDIA_PLACES): Promise<Map<number, s
   return users;
 }
 
+/** The pids that have used a GPU's cores in a sample of one second. */
+export async function nvidiaWorkers(places: NvidiaPlaces): Promise<number[]> {
+  const answer = await runQuery(places, ['pmon', '-c', '1', '-s', 'u']);
+  const rows = linesOf(answer ?? '').map((line) => line.trim().split(/\s+/));
+  return rows.flatMap(([, pid, , percent]) => (Number(percent) > 0 ? [Number(pid)] : []));
+}
+
 /** Queries a numeric field of each GPU, by UUID. Omits GPUs that report no number. */
 export async function nvidiaNumbers(
   field: string,
@@ -167,11 +174,12 @@ async function askAroundLost(
   fields: string,
 ): Promise<{ text: string | undefined; lost: string[] }> {
   try {
-    return { text: await runQuery(places, [fields]), lost: [] };
+    return { text: await runQuery(places, [fields, FORMAT]), lost: [] };
   } catch (error) {
     if (!ONE_IS_LOST.test((error as Error).message)) throw error;
     const gpus = await gpuNames(places);
-    const ask = (gpu: string) => runQuery(places, [fields, '-i', gpu]).catch(() => undefined);
+    const ask = (gpu: string) =>
+      runQuery(places, [fields, '-i', gpu, FORMAT]).catch(() => undefined);
     const answers = await Promise.all(gpus.map(ask));
     if (answers.every((answer) => answer === undefined)) throw error;
     return { text: answers.join(''), lost: gpus.filter((_, at) => answers[at] === undefined) };
@@ -193,7 +201,7 @@ function runQuery(places: NvidiaPlaces, words: readonly string[]): Promise<strin
     maxBuffer: MOST_OUTPUT_BYTES,
   } as const;
   return new Promise((resolve, reject) => {
-    execFile(program, [...words, FORMAT], options, (error, stdout, stderr) => {
+    execFile(program, words, options, (error, stdout, stderr) => {
       if (error === null) resolve(stdout);
       else if (error.code === ('ENOENT' as never)) resolve(undefined);
       else if (error.killed) reject(unusable(places, `it did not answer within ${limitMs} ms`));

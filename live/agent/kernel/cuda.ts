@@ -41,9 +41,23 @@ export interface CudaFacts {
    * `until-pause`: those of cells whose saving was postponed to the next pause for another reason.
    */
   readonly unsaved: (typeof UNSAVED)[number];
+  /** A widget's callback has looked for a GPU, and CUDA has not started yet. */
+  readonly callbacksNeedGpu?: boolean;
 }
 
+/** What waits for CUDA in a parked process: a shell's thread, or another thread or a child. */
+export type Waiter = 'none' | 'shell' | 'thread';
+
 export const NO_CUDA: CudaFacts = { state: 'off', usedMb: 0, canPark: false, unsaved: 'nothing' };
+
+/** A kernel's measured GPU memory, and whether it can be moved to host memory. */
+export interface Size {
+  readonly usedMb: number;
+  /** Why the GPU state of the kernel's processes cannot be moved there, or '' if it can. */
+  readonly reason: string;
+  /** A widget's callback is running, and may occupy the shell for long. */
+  readonly isInCallback?: boolean;
+}
 
 /** GPU numbers as the kernel's process sees them. */
 export interface ShownDevices {
@@ -71,6 +85,10 @@ export interface KernelCuda {
   needs(code: string, onDemand: boolean): Promise<GpuNeed>;
   /** Whether the cell that runs in the parked process `pid` waits in a call of CUDA. */
   isBlocked(pid: number): Promise<boolean>;
+  /** The same question between cells. */
+  waiter(): Promise<Waiter>;
+  /** Changes the GPU memory that PyTorch may take in the running cell. */
+  limit(limitMb: number): Promise<void>;
   /**
    * Whether the process can use these GPUs. False if CUDA has already started with none visible.
    */
@@ -94,7 +112,7 @@ export interface KernelCuda {
    * ''. `heldMb` is the driver's figure for all its processes, which must fit into free host
    * memory.
    */
-  measure(heldMb?: number): Promise<{ usedMb: number; reason: string }>;
+  measure(heldMb?: number): Promise<Size>;
 }
 
 /**
@@ -178,9 +196,15 @@ export class HelperCuda implements KernelCuda {
    * validated, because user code can forge it.
    */
   learn(told: unknown): void {
-    const { state, usedMb, canPark, unsaved } = (told ?? {}) as CudaFacts;
+    const { state, usedMb, canPark, unsaved, callbacksNeedGpu } = (told ?? {}) as CudaFacts;
     if (STATES.includes(state) && UNSAVED.includes(unsaved) && isCount(usedMb))
-      this.#facts = { state, usedMb, canPark: canPark === true, unsaved };
+      this.#facts = {
+        state,
+        usedMb,
+        canPark: canPark === true,
+        unsaved,
+        ...(callbacksNeedGpu === true && { callbacksNeedGpu }),
+      };
     // Allow parking again: the cell may have ended the child process that prevented it.
     else if (this.#facts.state === 'off') this.#facts = UNTRIED;
   }
@@ -194,8 +218,10 @@ export class HelperCuda implements KernelCuda {
     if (this.#tree === undefined) return work();
     if (!(await this.#askBriefly('ping', {}, MEASURE_MS))) return blocked();
     const working = work();
-    while (!(await isOverWithin(working, MEASURE_MS)) && this.#tree !== undefined)
-      if (!(await this.#askBriefly('ping', {}, BLOCKED_MS))) return blocked();
+    while (!(await isOverWithin(working, MEASURE_MS)) && this.#tree !== undefined) {
+      const answer = await this.#askBriefly('blocked', {}, BLOCKED_MS);
+      if (answer === undefined || answer['isShellBlocked'] === true) return blocked();
+    }
     return working;
   }
 
@@ -214,6 +240,17 @@ export class HelperCuda implements KernelCuda {
     // Some thread keeps the GIL. A computation or a disk access would not leave the process asleep.
     const status = await readFile(`/proc/${pid}/status`, 'utf8').catch(() => '');
     return !/^State:\s+[RD]/m.test(status);
+  }
+
+  async waiter(): Promise<Waiter> {
+    const answer = await this.#askBriefly('blocked', { parked: this.#tree?.parked }, BLOCKED_MS);
+    // Without an answer, a waiting thread has the GIL, and so blocks the shell too.
+    if (answer === undefined || answer['isShellBlocked'] === true) return 'shell';
+    return answer['isBlocked'] === true ? 'thread' : 'none';
+  }
+
+  async limit(limitMb: number): Promise<void> {
+    await this.#askBriefly('limit', { limitMb }, LEND_MS);
   }
 
   async finds(shown: ShownDevices): Promise<boolean> {
@@ -304,7 +341,7 @@ export class HelperCuda implements KernelCuda {
     return answer;
   }
 
-  async measure(heldMb = 0): Promise<{ usedMb: number; reason: string }> {
+  async measure(heldMb = 0): Promise<Size> {
     const answer = await this.#ask('control', 'nbos_measure_request', { heldMb }, MEASURE_MS);
     const usedMb = isCount(answer['usedMb']) ? (answer['usedMb'] as number) : 0;
     let { reason } = answerOf(answer);
@@ -312,7 +349,7 @@ export class HelperCuda implements KernelCuda {
     if (reason === '' && typeof python === 'string')
       ({ reason } = answerOf(await this.#deps.checkpoint(python, { action: 'check' }, CHECK_MS)));
     this.#facts = { ...this.#facts, usedMb, canPark: reason === '' };
-    return { usedMb, reason };
+    return { usedMb, reason, ...(answer['isInCallback'] === true && { isInCallback: true }) };
   }
 
   /** Sends the Python helper a request. Undefined on timeout; the helper still handles it later. */

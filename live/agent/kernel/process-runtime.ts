@@ -15,6 +15,7 @@ import { refusalOf } from '../../jupyter/inbox.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import { lossNote } from '../../jupyter/notes.ts';
 import type { Delta, Unit } from '../../log/entries.ts';
+import { isReturn } from '../../wire/gpu-return.ts';
 import { factsOf, type ProcessFacts } from '../../wire/process-facts.ts';
 import { BareKernel, died, type KernelOwner, type Parent } from './bare-kernel.ts';
 import { BegunMark } from './begun-mark.ts';
@@ -283,7 +284,7 @@ export class ProcessRuntime implements KernelRuntime {
       };
     });
     this.#guard?.cellBegins();
-    this.#lastHeader = header;
+    if (!isReturn(cell.request)) this.#lastHeader = header;
     if (this.#helper) this.#mark.set(this.#exchange!.folders.spool, record);
     else this.#mark.clear();
     const running = this.#running!;
@@ -560,7 +561,9 @@ export class ProcessRuntime implements KernelRuntime {
     if (channel === 'control') this.#subshells.learn(message);
     const running = this.#running;
     const ofCell = running !== undefined && parent.msgId === running.msgId;
-    if (!ofCell || !this.#keeps(channel, message, running))
+    if (!ofCell && readField(message.header, 'msg_type') === 'nbos_gpu')
+      this.#cuda.learn(parseObject(message.content));
+    else if (!ofCell || !this.#keeps(channel, message, running))
       this.#options.events.message(channel, message);
     else if (running.reply !== undefined && running.idle) running.done();
     else if (running.reply !== undefined || running.idle)

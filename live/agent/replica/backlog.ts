@@ -17,7 +17,7 @@ export interface BacklogDependencies {
   readonly table: KernelTable;
   readonly changes: Changes;
   readonly verifier: Verifier;
-  readonly devices: Pick<KernelDevices, 'withAccess' | 'shown' | 'open' | 'copyMb'>;
+  readonly devices: KernelDevices;
   readonly limits: ReplicaLimits;
   readonly log: Logger;
   now(): number;
@@ -73,7 +73,15 @@ export class Backlog {
     const later = table.log.meta?.visits ? {} : { syncBytes: limits.gpuSyncMb * MB };
     const copyBytes = devices.copyMb * Math.max(1, shown.length) * MB;
     const saveAfterMs = this.#saveAfterMs;
-    return { devices: shown, cards: { ...spare, ...later, copyBytes, saveAfterMs, notes } };
+    const sharing = devices.open && {
+      isMetered: devices.isMetered(),
+      isShared: devices.isShared(),
+      limitMb: devices.limitMb(),
+    };
+    return {
+      devices: shown,
+      cards: { ...spare, ...later, ...sharing, copyBytes, saveAfterMs, notes },
+    };
   }
 
   #lostCells(): string[] {
@@ -178,6 +186,13 @@ export class Backlog {
         ? changes.collect()
         : devices.withAccess(process.pid, () => changes.collect({ flush: true }));
     await (unsaved === 'cells' ? this.#timed(saved, 0) : saved);
+  }
+
+  /** As `flush`, but gives way to a cell where saving may lag, and then resolves false. */
+  flushInPause(): Promise<boolean> {
+    const { process, changes, devices } = this.#deps;
+    const around: CollectOptions['around'] = (request) => devices.withAccess(process.pid, request);
+    return changes.collect({ flush: true, insistMs: 0, around });
   }
 
   /** Call before ending the process voluntarily. Afterwards `held` says what would be lost. */

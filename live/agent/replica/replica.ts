@@ -1,6 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
 import { type Message, NOBODY, type RoleStatus } from '../../../core/raft/index.ts';
+import type { Claim } from '../../../core/state/gpu.ts';
 import { inBackground } from '../../async/background.ts';
 import { readField } from '../../jupyter/fields.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
@@ -11,6 +12,7 @@ import type { Applied, KernelLog } from '../../log/kernel-log.ts';
 import { allHeldBy } from '../../log/losses.ts';
 import { heldBy, keepLevelOf, lagOf } from '../../log/pins.ts';
 import { framesOf } from '../../wire/codec.ts';
+import { MAX_VACATE_MS } from '../../wire/gpu-memory.ts';
 import type {
   AgentFault,
   DescribeRequest,
@@ -442,7 +444,8 @@ export class KernelReplica implements Replica, GroupMachine {
     this.#hurryForCells();
     const isIdle = this.#cell === undefined;
     if (isIdle && this.#group.node.leader !== NOBODY) this.#decider.abandonOld();
-    this.#changes.tick(isIdle && this.#isExecutor, () => this.#backlog.saveInPause());
+    const maySave = isIdle && this.#isExecutor && !this.#supervisor.betweenCells.isInGpuCallback;
+    this.#changes.tick(maySave, () => this.#backlog.saveInPause());
     this.#verifier.tick();
     this.#saving.tick();
   }
@@ -491,6 +494,7 @@ export class KernelReplica implements Replica, GroupMachine {
     const type = readField(message.header, 'msg_type');
     if (type === 'interrupt_request') this.#prompt.withdraw();
     if (type === 'comm_msg') this.#changes.expectChange();
+    if (channel === 'shell' && this.#supervisor.betweenCells.holds(message)) return;
     const send = (): void => this.#process.send(channel, message);
     // A standby must have the variables before it answers in the place of the executor.
     if (this.#isExecutor || this.#process.state !== 'behind') send();
@@ -499,6 +503,7 @@ export class KernelReplica implements Replica, GroupMachine {
 
   async interrupt(): Promise<void> {
     this.#prompt.withdraw();
+    this.#supervisor.betweenCells.cancel();
     this.#supervisor.send({ kind: 'interrupt' });
   }
 
@@ -506,8 +511,32 @@ export class KernelReplica implements Replica, GroupMachine {
     return this.#supervisor.suspend(attempt, mostMb);
   }
 
-  resume(attempt: number): Promise<ResumeAnswer> {
-    return this.#supervisor.resume(attempt);
+  resume(attempt: number, claim?: Claim): Promise<ResumeAnswer> {
+    return this.#supervisor.resume(attempt, claim);
+  }
+
+  /** Leaves verification in the background, where a cell cancels it, instead of demanding it. */
+  async vacateGpu(): Promise<boolean> {
+    const { now, devices } = this.#options;
+    const { nextAttempt } = this.#log;
+    const { generation } = this.#process;
+    const until = now() + MAX_VACATE_MS;
+    const isWanted = (): boolean => {
+      const isSamePause = this.#log.open.size === 0 && this.#log.nextAttempt === nextAttempt;
+      const isSameProcess = this.#process.generation === generation && devices.kept() !== undefined;
+      const isSafe = this.#backlog.held === '' && keepLevelOf(this.#log) === 0;
+      return !this.#dead && isSamePause && isSameProcess && isSafe && now() < until;
+    };
+    const save = async (): Promise<boolean> =>
+      isWanted() && (await this.#backlog.flushInPause()) && isWanted();
+    await this.#supervisor.idle();
+    if (!(await save())) return false;
+    while (isWanted() && this.#verifier.status === 'pending') await this.#ticks.wait(0);
+    // The second save finds what has changed during the verification.
+    if (!(await save()) || this.#verifier.status !== 'passed') return false;
+    if (this.#changes.isAhead || lagOf(this.#log) !== '') return false;
+    this.#supervisor.send({ kind: 'vacate' });
+    return this.#process.generation !== generation;
   }
 
   async resendOutputs(from: number): Promise<void> {
@@ -604,6 +633,7 @@ export class KernelReplica implements Replica, GroupMachine {
       ...(gpuMemory && { gpuMemory }),
       ...(gpuIdleMs > 0 ? { gpuIdleMs } : {}),
       ...this.#kept(),
+      ...this.#supervisor.betweenCells.position(),
     };
   }
 
@@ -613,15 +643,23 @@ export class KernelReplica implements Replica, GroupMachine {
 
   #kept(): Pick<
     KernelPosition,
-    'kept' | 'lateGpus' | 'isSuspended' | 'suspendedMs' | 'suspensionMs'
+    | 'kept'
+    | 'hasClaim'
+    | 'exhaustedCell'
+    | 'lateGpus'
+    | 'isSuspended'
+    | 'suspendedMs'
+    | 'suspensionMs'
   > {
     const kept = this.#options.devices.kept();
     if (this.#cell === undefined) return { ...(kept && { kept }) };
     const now = this.#options.now();
-    const { phase, suspendedAt = now, suspendedMs, lateGpus } = this.#cell;
+    const { phase, suspendedAt = now, suspendedMs, lateGpus, start } = this.#cell;
     const isSuspended = phase.is === 'over' ? phase.wasSuspended : phase.is === 'suspended';
     return {
       ...(kept && { kept }),
+      ...((start.claim || this.#options.devices.isShared()) && { hasClaim: true }),
+      ...(this.#supervisor.sharedRun?.isExhausted && { exhaustedCell: start.cell }),
       ...(lateGpus && phase.is !== 'over' && { lateGpus }),
       ...(isSuspended && { isSuspended, suspensionMs: Math.round(now - suspendedAt) }),
       suspendedMs: Math.round(suspendedMs + now - suspendedAt),

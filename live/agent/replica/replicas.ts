@@ -324,8 +324,16 @@ export class Replicas {
       const position = replica.position();
       const { member, role, applied, process, pid, store, startFailure } = position;
       const facts = [store?.since, startFailure, position.memoryMb, position.isVerifying];
-      const said = [member, role, applied, process, pid, ...facts].join(' ');
-      const awaitsGpus = (position.lateGpus?.length ?? 0) > 0;
+      const { kept, hasClaim, exhaustedCell, wantsGpu, mayRunCallback } = position;
+      const onGpus = [
+        kept && JSON.stringify(kept),
+        hasClaim,
+        exhaustedCell,
+        wantsGpu,
+        mayRunCallback,
+      ];
+      const said = [member, role, applied, process, pid, ...facts, ...onGpus].join(' ');
+      const awaitsGpus = (position.lateGpus?.length ?? 0) > 0 || wantsGpu !== undefined;
       if (!whole && !awaitsGpus && this.#told.get(replica.kernel) === said) return;
       this.#told.set(replica.kernel, said);
       found.push(position);

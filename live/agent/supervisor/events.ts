@@ -2,7 +2,7 @@ import type { GpuWork } from '../../../core/gpus/kept.ts';
 import type { AbortReason, Delta, HistoryChange } from '../../log/entries.ts';
 import type { ResumeAnswer, SuspendAnswer } from '../../wire/messages.ts';
 import type { DeviceClaim } from '../gpu/device-guard.ts';
-import type { GpuNeed, ParkAnswer } from '../kernel/cuda.ts';
+import type { GpuNeed, ParkAnswer, Size } from '../kernel/cuda.ts';
 import type { CellResult } from '../kernel/runtime.ts';
 import type { Cell, SuspensionRequest, Task } from './state.ts';
 
@@ -32,6 +32,8 @@ export type SupervisorEvent =
   | { kind: 'outdated' }
   /** The process is outdated and must be replaced, and its cell is no longer running in the log. */
   | { kind: 'reset' }
+  /** The idle process is saved and verified, and is replaced so that it leaves its GPU. */
+  | { kind: 'vacate' }
   | ({ kind: 'cell-started' } & Pick<Cell, 'start' | 'submit' | 'fault'>)
   | { kind: 'cell-ran'; cell: Cell; result: CellResult }
   | { kind: 'cell-failed'; message: string }
@@ -43,14 +45,7 @@ export type SupervisorEvent =
   | { kind: 'suspension-asked'; attempt: number; request: SuspensionRequest }
   | { kind: 'task-ended'; task: Task; result: TaskResult };
 
-/** A kernel's measured GPU memory, and whether it can be moved to host memory. */
-export interface Size {
-  readonly usedMb: number;
-  /**
-   * Why the GPU state of the kernel's processes cannot be moved to host memory, or '' if it can.
-   */
-  readonly reason: string;
-}
+export type { Size };
 
 /** The answer to `%undo`, `%keep` or `%states`, and what to commit for it. */
 export interface CommandResult {

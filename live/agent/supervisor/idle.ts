@@ -1,4 +1,4 @@
-import { pinReason } from '../../log/pins.ts';
+import { type PinKind, pinReason } from '../../log/pins.ts';
 import type { DeviceClaim } from '../gpu/device-guard.ts';
 import { type Context, hasCuda, note, perform } from './context.ts';
 import type { Size, TaskResult } from './events.ts';
@@ -63,7 +63,9 @@ export function describe(context: Context): void {
   const isBusy = isLongCell(context) && !hasNoGpus && !ledger.leasesAll();
   const isFree = !isBusy && now >= state.stuckUntil;
   const canRestart = isFree && !hasNoGpus && !replica.held();
-  ledger.describe({ usedMb, canPark: isFree && canPark, canRestart });
+  const has = (kind: PinKind): boolean => pinReason(replica.log(), kind) !== '';
+  const background = has('activity') ? 'activity' : has('widget') ? 'widgets' : 'nothing';
+  ledger.describe({ usedMb, canPark: isFree && canPark, canRestart }, background);
 }
 
 /**
@@ -150,14 +152,15 @@ function measured(context: Context, countedMb: number, size: Size | undefined): 
   else if (runsWithoutGpus(state)) park(context);
   // The cell has just ended, and its changes must commit first. The neighbour asks again.
   else if (!isIdle(state)) return;
+  else if (size?.isInCallback) park(context, true);
   // Park without saving first if all GPU state is saved, or already copied to host memory for
   // saving.
   else if (facts.cuda.unsaved === 'copied' || facts.cuda.unsaved === 'nothing') park(context);
   else perform(context, { to: 'save', before: 'park' });
 }
 
-function park(context: Context): void {
-  const beside = runsWithoutGpus(context.state) && { isBesideCell: true };
+function park(context: Context, isCodeRunning = runsWithoutGpus(context.state)): void {
+  const beside = isCodeRunning && { isBesideCell: true };
   perform(context, { to: 'park', usedMb: context.facts.cuda.usedMb, ...beside });
 }
 

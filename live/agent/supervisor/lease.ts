@@ -26,7 +26,8 @@ export function awaitLateLease(context: Context, cell: Cell, gpus: readonly numb
   context.ledger.awaitLease(cell.start.cell, gpus, askedOf(context, cell, gpus.length));
 }
 
-function askedOf({ replica }: Context, { submit }: Cell, gpus: number): Asked {
+function askedOf({ replica }: Context, { submit, start }: Cell, gpus: number): Asked {
+  if (start.claim !== undefined) return { shared: true, vramMb: 0, claim: start.claim };
   const { gpuMillis, vramMb } = needOf(submit, gpus, replica.log().meta);
   return { shared: gpuMillis < MILLIS_PER_GPU, vramMb: vramMb / Math.max(1, gpus) };
 }
@@ -53,7 +54,11 @@ export function suspendLease(context: Context, cell: Cell, parkedMb: number | un
 
 /** Takes a suspended cell's own GPUs back. Undefined while they are occupied. */
 export function reclaimLease({ state, ledger }: Context, cell: Cell) {
-  const gpus = ledger.reclaim(cell.start.cell);
+  const [request] = cell.requests;
+  const gpus = ledger.reclaim(
+    cell.start.cell,
+    request?.to === 'resume' ? request.claim : undefined,
+  );
   if (gpus !== undefined) state.lease = { cell, gpus, allowsLoading: false };
   return gpus;
 }

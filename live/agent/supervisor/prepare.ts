@@ -102,6 +102,8 @@ export function prepared(context: Context, task: Task, phase: Preparing, result:
       return;
     case 'opened':
       if (result.fits) enter(context, phase, 'restore');
+      // A neighbour has grown since the plan was made, so the scheduler must plan again.
+      else if (context.ledger.neighboursMb() > 0) conclude(context, YIELD);
       else
         reject(
           context,

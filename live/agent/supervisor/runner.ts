@@ -1,13 +1,17 @@
 import { NbosError } from '../../../core/errors.ts';
+import type { Claim } from '../../../core/state/gpu.ts';
 import { inBackground } from '../../async/background.ts';
 import { DEATH_LOGGED } from '../../exit-diagnosis.ts';
 import type { StartEntry } from '../../log/entries.ts';
+import { isReturn } from '../../wire/gpu-return.ts';
 import type { ResumeAnswer, SuspendAnswer } from '../../wire/messages.ts';
 import type { GpuLedger } from '../gpu/device-guard.ts';
 import type { CellRun, KernelEvents, KernelRuntime } from '../kernel/runtime.ts';
+import { BetweenCells } from './between-cells.ts';
 import type { Context, ReplicaView } from './context.ts';
 import type { Outcome, SupervisorEffect, SupervisorEvent } from './events.ts';
 import { KernelProcess, messageOf, type ProcessDependencies } from './kernel-process.ts';
+import { SharedRun } from './shared-run.ts';
 import {
   type Cell,
   isOnDemand,
@@ -43,12 +47,14 @@ export type GpuParameters = Pick<CellRun, 'devices' | 'cards' | 'budget'>;
  */
 export class Supervisor {
   readonly process: KernelProcess;
+  readonly betweenCells: BetweenCells;
   readonly state: Readonly<Supervised> = newSupervised();
   readonly #deps: SupervisorDependencies;
   readonly #ledger: GpuLedger;
   /** Queue of state machine events: the one being handled, then any sent while it is handled. */
   readonly #events: SupervisorEvent[] = [];
   readonly #askers = new Map<SuspensionRequest, (answer: never) => void>();
+  #lastSharedRun: SharedRun | undefined;
   #runtime: KernelRuntime | undefined;
   /** Resolves when all earlier processes are gone. */
   #ended: Promise<unknown> = Promise.resolve();
@@ -57,6 +63,7 @@ export class Supervisor {
   constructor(deps: SupervisorDependencies) {
     this.#deps = deps;
     this.process = new KernelProcess(deps, this.state, (event) => this.send(event));
+    this.betweenCells = new BetweenCells(deps, this.state, this.process);
     // Read `#ended` in a microtask: by then the current step's effects have added the exit of the
     // ending process, which the next lease of its GPUs must wait for.
     const unbind = (): void => deps.devices.unbind(Promise.resolve().then(() => this.#ended));
@@ -103,6 +110,14 @@ export class Supervisor {
     const { devices, now } = this.#deps;
     this.process.tick();
     this.send({ kind: 'tick', claim: devices.watch(this.process.pid, now()) });
+    this.betweenCells.tick();
+    const { task, process } = this.state;
+    if (task === undefined && process?.is === 'up') this.sharedRun?.tick();
+  }
+
+  /** Set while the current cell runs on a shared GPU. */
+  get sharedRun(): SharedRun | undefined {
+    return this.#lastSharedRun?.cell === this.state.cell ? this.#lastSharedRun : undefined;
   }
 
   /** Resolves when the save, parking or replacement that is under way between cells has ended. */
@@ -116,8 +131,8 @@ export class Supervisor {
     return this.#ask(attempt, { to: 'suspend', mostMb });
   }
 
-  resume(attempt: number): Promise<ResumeAnswer> {
-    return this.#ask(attempt, { to: 'resume' });
+  resume(attempt: number, claim?: Claim): Promise<ResumeAnswer> {
+    return this.#ask(attempt, { to: 'resume', claim });
   }
 
   #ask<Answer>(attempt: number, request: SuspensionRequest): Promise<Answer> {
@@ -165,6 +180,7 @@ export class Supervisor {
         this.#perform(effect.task);
         break;
       case 'conclude':
+        if (this.sharedRun?.hasNews) queueMicrotask(this.#deps.devices.announce);
         this.#deps.conclude(effect.cell.start, effect.outcome);
         break;
       case 'answer':
@@ -201,7 +217,12 @@ export class Supervisor {
     const { process } = this.state;
     const isCurrent = (): boolean => process === this.state.process;
     const runtime = make(mayUsePrewarmed, {
-      message: (channel, message) => isCurrent() && tell({ type: 'message', channel, message }),
+      message: (channel, message) => {
+        if (!isCurrent()) return;
+        this.sharedRun?.heard(message);
+        this.betweenCells.heard(message);
+        tell({ type: 'message', channel, message });
+      },
       saved: (delta) => isCurrent() && tell({ type: 'saved', delta }),
       died: (exit) => isCurrent() && this.process.died(exit),
     });
@@ -215,6 +236,7 @@ export class Supervisor {
 
   #end(why: string, isGraceful: boolean): void {
     const { kernel, log } = this.#deps;
+    this.betweenCells.cancel();
     this.process.detach(why);
     const ended = this.#runtime
       ?.stop(!isGraceful)
@@ -249,6 +271,11 @@ export class Supervisor {
     try {
       const { cell: number, attempt, count } = cell.start;
       const gpus = this.#deps.saving().forCell(this.state.lease!.gpus, cell.run!.notes);
+      const shared = this.#deps.devices.isShared()
+        ? new SharedRun(this.#deps, this.process, cell)
+        : undefined;
+      this.#lastSharedRun = shared;
+      this.betweenCells.cellBegins(cell, gpus.devices);
       const result = await runtime.run({
         cell: number,
         attempt,
@@ -256,7 +283,9 @@ export class Supervisor {
         request: cell.submit,
         ...gpus,
         ...(isOnDemand(cell) && { cards: { ...gpus.cards, onDemand: true } }),
+        ...(isReturn(cell.submit) && { cards: { ...gpus.cards, isUnseen: true } }),
       });
+      if (shared !== undefined) await shared.finish(result.reply, result.captureMs);
       this.send({ kind: 'cell-ran', cell, result });
     } catch (error) {
       if (runtime === this.#runtime) this.process.died(messageOf(error));

@@ -2,6 +2,7 @@ import type { ResumeAnswer, SuspendAnswer } from '../../wire/messages.ts';
 import { concludeWithResult } from './cell.ts';
 import { type Context, perform, RETRY_MS } from './context.ts';
 import type { Size, TaskResult } from './events.ts';
+import { describe } from './idle.ts';
 import { awaitLateLease, bind, reclaimLease, suspendLease } from './lease.ts';
 import { checkpointed, measure, whyNotPark } from './park.ts';
 import { settleProcess } from './process.ts';
@@ -68,6 +69,7 @@ export function settleRunning(context: Context, cell: Cell): void {
   cell.suspendedAt = undefined;
   if (cell.result !== undefined) {
     bind(context);
+    describe(context);
     concludeWithResult(context, cell);
   } else if (cell.isInterrupted) effects.push({ kind: 'interrupt' });
   cell.isInterrupted = false;

@@ -1,4 +1,5 @@
 import type { GpuWork } from '../../../core/gpus/kept.ts';
+import type { Claim } from '../../../core/state/gpu.ts';
 import type { StartEntry, SubmitEntry } from '../../log/entries.ts';
 import type { HistoryCommand } from '../../log/history-command.ts';
 import type { SuspendAnswer } from '../../wire/messages.ts';
@@ -136,7 +137,7 @@ export interface Suspended {
  */
 export type SuspensionRequest =
   | { readonly to: 'suspend'; readonly mostMb: number }
-  | { readonly to: 'resume' | 'resume-alone' };
+  | { readonly to: 'resume' | 'resume-alone'; readonly claim?: Claim | undefined };
 
 /**
  * An asynchronous operation that the Supervisor performs for the state machine. `cell` is undefined

@@ -1,4 +1,5 @@
 import { pinReason } from '../../log/pins.ts';
+import { isReturn } from '../../wire/gpu-return.ts';
 import { accept, conclude, drop, refuse } from './cell.ts';
 import { type Context, perform } from './context.ts';
 import type { SupervisorEvent, TaskResult } from './events.ts';
@@ -60,7 +61,11 @@ function record(context: Context, event: SupervisorEvent): void {
     case 'failures-explained':
       state.failures = 0;
       break;
+    case 'vacate':
+      if (!state.cell && !state.task) replaceProcess(context, { is: 'voluntary' });
+      break;
     case 'reset':
+      context.ledger.forgetPeak();
       drop(context);
       replaceProcess(context, { is: 'outdated' });
       break;
@@ -115,6 +120,8 @@ function interrupt(context: Context): void {
   if (cell?.phase.is === 'preparing') {
     const message = 'interrupted while it waited; nothing of it ran';
     conclude(context, { type: 'abort', reason: 'interrupted', message });
+    // The user means the callback for which the gateway has sent this cell.
+    if (isReturn(cell.submit)) context.effects.push({ kind: 'interrupt' });
   } else if (cell?.suspendedAt !== undefined) cell.isInterrupted = true;
   else context.effects.push({ kind: 'interrupt' });
 }

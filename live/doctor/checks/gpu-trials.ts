@@ -3,6 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { findGpus, NVIDIA_PLACES, recordTrial } from '../../agent/index.ts';
 import { driverVersion } from '../features.ts';
 import { type Check, ok, problem, type Told, warning } from '../finding.ts';
+import { recordCosts } from '../gpu/costs.ts';
 import type { StepRecord } from '../gpu/evidence.ts';
 import { idleGpus, untilWanted } from '../gpu/other-work.ts';
 import { STEPS } from '../gpu/steps.ts';
@@ -61,7 +62,12 @@ export const GPU_TRIALS: Check = {
       await trial.stop();
     }
     const words = Object.entries(evidence.simulator).map(([name, is]) => `--set ${name}=${is}`);
-    return words.length === 0 ? [] : [ok(`to simulate this host: ${words.join(' ')}`)];
+    if (words.length === 0) return [];
+    const isKept = await recordCosts(data, evidence.simulator);
+    const used = ok(
+      'a gateway with this --data schedules by the measured times from its next start',
+    );
+    return [...(isKept ? [used] : []), ok(`to simulate this host: ${words.join(' ')}`)];
   },
 };
 

@@ -24,10 +24,12 @@ export class Notebook {
   readonly #client: AdminClient;
   readonly #kernel: Promise<RemoteKernel>;
   readonly #record: (exchange: Exchange) => void;
+  readonly #gpus: number;
   #running: Running | undefined;
 
   constructor(client: AdminClient, gpus: number, record: (exchange: Exchange) => void) {
     this.#client = client;
+    this.#gpus = gpus;
     this.#record = record;
     this.#kernel = RemoteKernel.create(client, {
       spec: '',
@@ -47,11 +49,15 @@ export class Notebook {
    * Runs a cell. Returns its duration, and the values that it passed to `answer` in trial.py.
    * @throws NbosError kernel-failed
    */
-  async run<Answer>(code: string): Promise<{ ms: number; answer: Answer }> {
+  async run<Answer>(
+    code: string,
+    lease: 'whole' | 'shared' = 'whole',
+  ): Promise<{ ms: number; answer: Answer }> {
     const kernel = await this.#kernel;
     const header = newHeader('execute_request', kernel.session);
     const exchange = { input: code, status: 'unanswered', output: '', ms: 0 };
     const json = (value: object): Buffer => Buffer.from(JSON.stringify(value));
+    const isWhole = lease === 'whole' && !code.startsWith('# nbos: gpus=');
     const startedAt = performance.now();
     this.#record(exchange);
     await new Promise<void>((end) => {
@@ -60,7 +66,7 @@ export class Notebook {
       kernel.send('shell', {
         header: json(header),
         parent: json({}),
-        metadata: json({}),
+        metadata: json(isWhole ? { nbos: { gpus: this.#gpus } } : {}),
         content: json({ code, silent: false, allow_stdin: false, stop_on_error: false }),
         buffers: [],
       });

@@ -1,6 +1,6 @@
 import { execFile } from 'node:child_process';
 import { availableParallelism, release, totalmem } from 'node:os';
-import { NVIDIA_PLACES } from '../../agent/gpu/nvidia.ts';
+import { NVIDIA_PLACES } from '../../agent/index.ts';
 import type { Finding } from '../finding.ts';
 import type { Evidence, Exchange } from './evidence.ts';
 

@@ -41,6 +41,8 @@ const LEASE: Step = {
     const [endMs] = await Promise.all([trial.until(isFree), trial.close('lease')]);
     if (isSeen) simulator['processEndMs'] = endMs;
     await trial.close('holder');
+    const [host] = (await (await trial.system()).client.status()).hosts;
+    facts['whyWhole'] = host?.gpuMemory?.find(({ whyWhole }) => whyWhole)?.whyWhole;
     return `a kernel got GPU ${index}${enforced ? ' behind its cgroup' : ''}, and CUDA finds it there`;
   },
 };
@@ -72,6 +74,39 @@ const PARKING: Step = {
     }
     await trial.close('driver');
     return `${mb} MB were parked in ${full.park} ms and restored in ${full.unpark} ms, unchanged`;
+  },
+};
+
+const SHARING: Step = {
+  name: 'sharing',
+  after: 'lease',
+  cure: 'Until that is fixed, lend whole GPUs: --policy fair.',
+  whyNot: ({ evidence }) => String(evidence.facts['whyWhole'] ?? ''),
+  async run(trial) {
+    const others = trial.host.gpus.length - 1;
+    if (others > 0) await hold(trial, 'others', others);
+    const long = await trial.notebook('long');
+    const short = await trial.notebook('short');
+    const mb = sampleMb(trial);
+    await long.run('block = trial.fill(1)', 'shared');
+    const beside = async (): Promise<void> => {
+      await trial.until(() => Boolean(long.output));
+      await short.run(`trial.verify(trial.fill(${mb}));`, 'shared');
+      await trial.write('shared');
+    };
+    const code = "trial.repeat_until('shared', lambda: trial.verify(block))";
+    await Promise.all([long.run(code, 'shared'), beside()]);
+    const kept = async (each: Notebook) => (await each.status()).replicas[0]?.kept;
+    await trial.until(async () => ((await kept(short))?.peakMb ?? 0) >= mb);
+    const both = [await kept(long), await kept(short)];
+    if (others > 0) await release(trial, 'others');
+    for (const name of ['long', 'short', 'others']) await trial.close(name);
+    check(
+      both.every((each) => each && each.state !== 'parked'),
+      'a process had to leave the GPU',
+    );
+    const peaks = both.map((each) => each!.peakMb).join(' and ');
+    return `two notebooks used one GPU at once, and the driver counted ${peaks} MB for them`;
   },
 };
 
@@ -222,6 +257,7 @@ const MOVE: Step = {
 export const STEPS: readonly Step[] = [
   LEASE,
   PARKING,
+  SHARING,
   PYTORCH,
   LOADER,
   COMPUTE,
@@ -239,11 +275,11 @@ async function takeAllGpus(trial: Trial): Promise<number> {
   return (await neighbour.run(`# nbos: gpus=${trial.host.gpus.length}\npass`)).ms;
 }
 
-/** Occupies a GPU until `release`, and returns its device number. */
-async function hold(trial: Trial, name: string): Promise<number> {
+/** Occupies GPUs until `release`, and returns the first one's device number. */
+async function hold(trial: Trial, name: string, gpus = 1): Promise<number> {
   const notebook = await trial.notebook(name);
   await Promise.race([
-    notebook.run(`# nbos: gpus=1\ntrial.repeat_until('${name}.done', lambda: None)`),
+    notebook.run(`# nbos: gpus=${gpus}\ntrial.repeat_until('${name}.done', lambda: None)`),
     trial.until(() => Boolean(notebook.output)),
   ]);
   return (await notebook.status()).devices[0]!;

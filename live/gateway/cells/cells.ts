@@ -6,6 +6,7 @@ import { inBackground } from '../../async/background.ts';
 import type { StartEntry } from '../../log/entries.ts';
 import { ENDLESS_GRACE } from '../../log/grace-period.ts';
 import { ALL_LOST, asSaved, lossesOf } from '../../log/losses.ts';
+import { isReturn } from '../../wire/gpu-return.ts';
 import type { AgentNotice, AppliedEntry } from '../../wire/messages.ts';
 import type { Delivery } from '../delivery/delivery.ts';
 import { noteAnswered } from '../delivery/reattach.ts';
@@ -20,7 +21,7 @@ import {
 } from '../kernels/cell.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import { cellKey } from '../kernels/line.ts';
-import { fairShareFieldsOf } from '../kernels/request.ts';
+import { fairShareFieldsOf, wantsWholeGpus } from '../kernels/request.ts';
 import { gracePeriodOf } from '../limits.ts';
 import type { Uses } from '../shared.ts';
 import type { Allowance } from './allowance.ts';
@@ -167,8 +168,10 @@ export class Cells {
     const host = hosts.get(kernel.members.get(start.executor)?.host ?? '');
     const waits =
       cell !== undefined && !couldContinueElsewhere(loop.core.state, kernel, cell, host);
+    const claim = cell && executionOf(loop, cell)?.claim;
     return {
       ...start,
+      ...(claim && { claim }),
       startedAt: Date.now(),
       patience: waits ? ENDLESS_GRACE : gracePeriodOf(limits),
     };
@@ -180,13 +183,22 @@ export class Cells {
     const asked = { session: kernel.session, cell: cell.cell, need: currentNeed(cell), ...moves };
     const submittedAt = submittedAtOf(loop, cell);
     const turn = loop.core.state.isFairShare && fairShareFieldsOf(cell.submit);
-    loop.post({ kind: 'cell-submitted', ...asked, ...turn, expectedMs: -1, submittedAt });
+    const isWhole =
+      loop.core.state.sharesGpus && (kernel.isJob || wantsWholeGpus(kernel.meta, cell.submit));
+    loop.post({
+      kind: 'cell-submitted',
+      ...asked,
+      ...(isWhole && { wholeGpus: true }),
+      ...turn,
+      expectedMs: -1,
+      submittedAt,
+    });
     notices.watch(kernel);
   }
 
   /** Best effort: a failed interrupt request is not retried. */
-  #interrupt(kernel: LiveKernel, cell: Cell): void {
-    const member = cell.executor;
+  #interrupt(kernel: LiveKernel, cell?: Cell): void {
+    const member = cell?.executor ?? kernel.executor;
     const { links, log, loop } = this.#options;
     const host = kernel.members.get(member)?.host;
     if (host === undefined) return;
@@ -353,10 +365,11 @@ export class Cells {
     if (host === undefined) return;
     if (cell.interrupt) this.#interrupt(kernel, cell);
     cell.interrupt = false;
+    const isShared = loop.core.state.sharesGpus && executor!.position?.hasClaim === true;
     const hasRoom = (): boolean =>
       reserves ||
       executor!.position?.isSuspended ||
-      hasRoomToAdopt(host, currentNeed(cell), deviceBits(cell));
+      hasRoomToAdopt(host, currentNeed(cell), deviceBits(cell), isShared);
     const isInTheWay =
       deferred?.executor === cell.executor && (deviceBits(deferred) & deviceBits(cell)) !== 0;
     if (!hasRoom() && !isInTheWay) return;
@@ -470,9 +483,11 @@ export class Cells {
     return running ? isSuspended(this.#options.loop, running) : kernel.waiting().length > 0;
   }
 
-  /** Interrupts the running cell, or else the first waiting cell. */
+  /** Interrupts the running cell, or else the first waiting cell, or else widgets' callbacks. */
   interrupt(kernel: LiveKernel): void {
     const cell = kernel.running?.state === 'running' ? kernel.running : kernel.waiting()[0];
+    const isBetweenCells = cell === undefined || (isReturn(cell.submit) && isUnstarted(cell));
+    if (isBetweenCells && kernel.front()?.position?.mayRunCallback) this.#interrupt(kernel);
     if (cell !== undefined) this.step(kernel, cell, { kind: 'interrupted' });
   }
 

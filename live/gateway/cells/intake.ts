@@ -4,6 +4,7 @@ import type { JupyterMessage } from '../../jupyter/message.ts';
 import { type SubmitEntry, usualNeed } from '../../log/entries.ts';
 import { CELL_ID_CHARS } from '../../log/history.ts';
 import { stopsLatecomer } from '../../log/queue-stop.ts';
+import { isReturn } from '../../wire/gpu-return.ts';
 import type { Delivery } from '../delivery/delivery.ts';
 import { missedNotes } from '../delivery/reattach.ts';
 import { type Cell, headerOf, newCell } from '../kernels/cell.ts';
@@ -25,6 +26,7 @@ import type { ClientLink } from '../kernels/service.ts';
 import type { Uses } from '../shared.ts';
 import type { Allowance } from './allowance.ts';
 import type { Cells } from './cells.ts';
+import { withdrawReturn } from './gpu-returns.ts';
 import type { Refusals } from './refusals.ts';
 import { answerAgain } from './replies.ts';
 
@@ -90,6 +92,7 @@ export class Intake {
     if (cellNeed !== undefined) tellLife(kernel, { kind: 'annotated', fields: { cellNeed } });
     if (kernel.meta.loss && isCounted(request))
       tellLife(kernel, { kind: 'annotated', fields: { loss: '' } });
+    withdrawReturn(cells, kernel);
     const cell = newCell(
       submitEntryOf(
         kernel,
@@ -182,7 +185,11 @@ function submitEntryOf(
   message: JupyterMessage,
 ): SubmitEntry {
   const last = kernel.cells.get(kernel.line.nextCell - 1);
-  const isQueued = last !== undefined && last.decision === undefined && last.ending === undefined;
+  const isQueued =
+    last !== undefined &&
+    !isReturn(last.submit) &&
+    last.decision === undefined &&
+    last.ending === undefined;
   return {
     v: 1,
     type: 'submit',

@@ -1,4 +1,5 @@
 import type { SubmitEntry } from '../../log/entries.ts';
+import { isReturn } from '../../wire/gpu-return.ts';
 import { abortAnswer, answerOf } from '../delivery/answers.ts';
 import type { Delivery } from '../delivery/delivery.ts';
 import { type Cell, type DecidedEntry, headerOf } from '../kernels/cell.ts';
@@ -11,6 +12,10 @@ export function sendReply(delivery: Delivery, kernel: LiveKernel, cell: Cell): v
   const { submit, decision } = cell;
   const header = headerOf(cell);
   const asker = { link: cell.link, session: submit.session };
+  if (isReturn(submit)) {
+    delivery.status(kernel, 'idle', header, cell.cell);
+    return;
+  }
   kernel.activity.used(Date.now());
   if (decision?.type === 'end') {
     const { content, metadata } = decision.reply;

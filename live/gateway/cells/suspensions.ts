@@ -128,11 +128,17 @@ export class Suspensions {
 
   #resume(kernel: LiveKernel, cell: Cell): void {
     const { execution, ticket } = cell;
-    this.#ask(kernel, cell, { t: 'resume-cell' }, ({ isResumed, cards }) => {
-      if (isResumed)
-        this.#options.loop.post({ kind: 'execution-resumed', execution, ticket, cards });
-      return isResumed;
-    });
+    const claim = executionOf(this.#options.loop, cell)?.claim;
+    this.#ask(
+      kernel,
+      cell,
+      { t: 'resume-cell', ...(claim && { claim }) },
+      ({ isResumed, cards }) => {
+        if (isResumed)
+          this.#options.loop.post({ kind: 'execution-resumed', execution, ticket, cards });
+        return isResumed;
+      },
+    );
   }
 
   /**

@@ -1,7 +1,9 @@
 import { awaitsPinned } from '../../../core/cells/election.ts';
 import { awaitsOwnGpu, shutOut } from '../../../core/gpus/own-gpu.ts';
 import type { Core } from '../../../core/scheduler.ts';
-import type { Execution } from '../../../core/state/execution.ts';
+import { type Execution, isUnderWay } from '../../../core/state/execution.ts';
+import { processIn } from '../../../core/state/gpu.ts';
+import { devicesOf } from '../../../core/state/host.ts';
 import type { Session } from '../../../core/state/session.ts';
 import type { State } from '../../../core/state/state.ts';
 import { gpusText } from '../../../core/text.ts';
@@ -24,6 +26,7 @@ import { concernsJobs, isWarning, noticeText } from '../kernels/pending-notices.
 import { isCounted, isInteractive } from '../kernels/request.ts';
 import type { Allowance } from './allowance.ts';
 import type { Forecast } from './forecast.ts';
+import { memoryWait } from './memory-wait.ts';
 import { outlookOf } from './outlook.ts';
 
 const POLL_MS = 500;
@@ -231,7 +234,11 @@ export class WaitNotices {
     const { state } = this.#core;
     const execution = state.executions.slots[state.sessions[session]?.active ?? -1];
     if (execution?.state !== 'gpu-wait') return [];
-    return [...unfitNotices(this.#hosts.all()), ...outlookOf(state, this.#forecast, execution)];
+    return [
+      memoryWait(state, this.#hosts, execution),
+      ...unfitNotices(this.#hosts.all()),
+      ...outlookOf(state, this.#forecast, execution),
+    ].filter(Boolean);
   }
 
   #headOf(kernel: LiveKernel): string {
@@ -288,7 +295,8 @@ export class WaitNotices {
         last?.state === 'ready' ? shutOut(state, last, execution.need.gpuMillis) : undefined;
       const isInTheWay = own?.canRestart === false || isKeptFromGpus(state, session!, execution);
       const pin = isInTheWay && kernel.holds ? `${WAITS_FOR_PIN}${kernel.holds}.` : undefined;
-      if (own?.canRestart === false || awaitsOwnGpu(state, session!, execution))
+      const isTied = own?.canRestart === false || awaitsOwnGpu(state, session!, execution);
+      if (isTied && isOwnGpuBusy(state, session!))
         return because("another notebook's cell runs on the GPUs of this kernel's process.", pin);
       let position = 1;
       for (const other of state.queue.inOrder()) {
@@ -307,6 +315,15 @@ export class WaitNotices {
       return { lead: 'waiting ', why: 'for the kernel to start.' };
     return { lead: 'waiting ', why: 'for the kernel.' };
   }
+}
+
+/** Whether a cell really runs on the GPUs of the kernel's process. They may also be out of use. */
+function isOwnGpuBusy({ hosts, executions }: State, { replicas, lastReplica }: Session): boolean {
+  const { host = -1, container = -1 } = replicas[lastReplica] ?? {};
+  const own = (hosts[host] && processIn(hosts[host], container)?.devices) ?? 0;
+  return executions.slots.some(
+    (each) => isUnderWay(each) && each.host === host && (devicesOf(each) & own) !== 0,
+  );
 }
 
 /** Whether the cell waits for its pinned process while another host has enough idle GPUs. */

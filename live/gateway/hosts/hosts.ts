@@ -1,6 +1,7 @@
 import type { Logger } from 'pino';
 import { backoffMs } from '../../../core/backoff.ts';
 import { Periodic } from '../../async/periodic.ts';
+import type { GpuReport } from '../../wire/gpu-memory.ts';
 import type { AgentHello, HostMemory, HostVitals, KernelPosition } from '../../wire/messages.ts';
 import type { UnfitGpu } from '../../wire/unfit-gpu.ts';
 import type { CoreLoop } from '../core-loop.ts';
@@ -69,6 +70,8 @@ export interface LiveHost {
   vitals: HostVitals | undefined;
   /** the host's memory as last reported, and when, on the monotonic clock */
   memory?: HostMemory & { at: number };
+  /** the memory of the host's real GPUs, from its latest heartbeat */
+  gpuReport?: GpuReport | undefined;
   /** forecast of when the host's disk will be full */
   readonly disk: DiskForecast;
   /** the host's unusable GPUs, by the host's own GPU numbers */

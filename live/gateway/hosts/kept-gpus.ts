@@ -8,8 +8,13 @@ export function reportKept(
   loop: CoreLoop,
   kernel: LiveKernel,
   host: string,
-  { member, kept }: KernelPosition,
+  { member, kept, exhaustedCell }: KernelPosition,
 ): void {
+  const { running } = kernel;
+  if (running !== undefined && running.cell === exhaustedCell && !running.isExhausted) {
+    running.isExhausted = true;
+    loop.post({ kind: 'memory-exhausted', session: kernel.session });
+  }
   const replica = kernel.members.get(member);
   if (replica?.host !== host || agreesWithState(loop.core.state, replica.container, kept)) return;
   loop.post({ kind: 'cards-kept', container: replica.container, kept });

@@ -27,6 +27,8 @@ export function hostStatus(
     gpus: hello?.gpus ?? 0,
     ...(hello?.hasSimulatedGpus ? { hasSimulatedGpus: true } : {}),
     ...(hello?.gpuModels && { gpuModels: hello.gpuModels }),
+    ...(host.gpuReport?.isStale === false &&
+      state !== 'down' && { gpuMemory: host.gpuReport.gpus }),
     gpusCommitted: allocated === undefined ? 0 : allocated.allocated.gpuMillis / 1000,
     ...(allocated === undefined ? {} : gpusOf(allocated)),
     ...(controlPlane.drains.has(id) ? { isDrained: true } : {}),

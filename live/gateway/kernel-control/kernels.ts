@@ -448,10 +448,11 @@ export class Kernels implements KernelService {
     await this.#note(kernel, { kind: 'annotated', fields: { jupyterSession: '' } });
   }
 
-  #bequeath({ userId, cellNeed, keepsRunning }: KernelMeta, successor: string): void {
+  #bequeath({ userId, cellNeed, wholeGpus, keepsRunning }: KernelMeta, successor: string): void {
     const all = this.#inheritances;
     all.set(`${userId}\0${successor}`, {
       ...(cellNeed && { cellNeed }),
+      ...(wholeGpus && { wholeGpus }),
       ...(keepsRunning && { keepsRunning }),
     });
     if (all.size > MOST_INHERITANCES) all.delete(all.keys().next().value!);

@@ -48,6 +48,7 @@ export const FORK = z.strictObject({
 const REQUEST = z.object({
   gpus: z.number().min(0).max(1024).optional(),
   hibernate: z.literal([true, 'force']).optional(),
+  wholeGpus: z.boolean().optional(),
   keepsRunning: z.boolean().optional(),
   cells: z.literal(true).optional(),
   outputs: z.string().optional(),
@@ -142,9 +143,10 @@ export class NotebookRequests {
     if (request === undefined)
       throw new NbosError(
         'request-invalid',
-        'expected {}, {"gpus": NUMBER}, {"keepsRunning": BOOLEAN} or {"hibernate": true or "force"}',
+        'expected {}, {"gpus": NUMBER}, {"wholeGpus": BOOLEAN}, {"keepsRunning": BOOLEAN} or {"hibernate": true or "force"}',
       );
-    const { keepsRunning } = request;
+    const { keepsRunning, wholeGpus } = request;
+    if (wholeGpus !== undefined) tellLife(kernel, { kind: 'annotated', fields: { wholeGpus } });
     if (keepsRunning !== undefined)
       tellLife(kernel, { kind: 'annotated', fields: { keepsRunning } });
     if (request.gpus !== undefined) {
@@ -207,7 +209,8 @@ export class NotebookRequests {
       reserved,
     );
     const onDemand = each > 0 && allowance.isOnDemand(kernel) ? { isOnDemand: true as const } : {};
-    return { each, asked, held, most: allowance.most(kernel), canChange, ...onDemand };
+    const whole = state.sharesGpus && { isWhole: meta.wholeGpus === true };
+    return { each, asked, held, most: allowance.most(kernel), canChange, ...onDemand, ...whole };
   }
 }
 

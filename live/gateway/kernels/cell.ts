@@ -60,6 +60,8 @@ export interface Cell {
   executor: number;
   count: number;
   devices: readonly number[];
+  /** the scheduler has been told that the cell ran out of memory on a shared GPU */
+  isExhausted?: true;
   /** lower bound on the sequence number of the cell's first output */
   firstOutput: number;
   /** index of the cell's run in the scheduler's execution slots; -1 before its first run */

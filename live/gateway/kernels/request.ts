@@ -5,7 +5,8 @@ import {
   ZERO,
 } from '../../../core/state/resources.ts';
 import { BUFFER_BYTES, type JupyterMessage } from '../../jupyter/message.ts';
-import type { SubmitEntry } from '../../log/entries.ts';
+import type { KernelMeta, SubmitEntry } from '../../log/entries.ts';
+import { isReturn } from '../../wire/gpu-return.ts';
 import { type Hints, readHints } from './hints.ts';
 
 /** The fields of an execute_request's content that the gateway reads. */
@@ -59,10 +60,18 @@ export function isPlainCell({ content, metadata }: Pick<SubmitEntry, 'content' |
 
 /** The fields that mark background cells and jobs in the scheduler's events. */
 export function fairShareFieldsOf(submit: SubmitEntry): { background?: true; isJob?: true } {
+  const { background } = nbosOf(parse(submit.metadata)) as { background?: unknown };
+  const isBackground = isReturn(submit) ? background === true : hintsOf(submit).background;
   return {
-    ...(hintsOf(submit).background && { background: true }),
+    ...(isBackground && { background: true }),
     ...((nbosOf(parse(submit.metadata)) as { job?: unknown }).job === true && { isJob: true }),
   };
+}
+
+/** Whether the user has asked that the cell shares no GPU. An explicit fraction always shares. */
+export function wantsWholeGpus({ wholeGpus }: KernelMeta, submit: SubmitEntry): boolean {
+  const { gpus = 0 } = hintsOf(submit);
+  return gpus >= 1 || (gpus === 0 && wholeGpus === true);
 }
 
 /** The approximate size of a whole request. */

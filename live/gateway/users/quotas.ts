@@ -5,6 +5,8 @@ import type { Effect } from '../../../core/effects.ts';
 import { NbosError } from '../../../core/errors.ts';
 import type { Event } from '../../../core/events.ts';
 import { heldGpus } from '../../../core/gpus/keeping.ts';
+import { sharedGpuMillis } from '../../../core/sharing/charges.ts';
+import { processIn } from '../../../core/state/gpu.ts';
 import { keptAfter } from '../../../core/state/share.ts';
 import type { QuotaChange, Used, UserUsage } from '../../api/admin-types.ts';
 import { perQuota, QUOTAS, type QuotaKind } from '../../api/quotas.ts';
@@ -92,13 +94,20 @@ export class Quotas {
 
   /**
    * The thousandths of a GPU that a kernel holds: those of its running cell, plus those that its
-   * process keeps between cells.
+   * process keeps between cells. Of a shared GPU, only the kernel's part counts.
    */
   #gpuMillisOf(session: number): number {
     const { state } = this.#options.loop.core;
     const allocated = state.sessions[session];
     if (allocated === undefined) return 0;
-    return this.#cellGpuMillis(session) + 1000 * heldGpus(state, allocated);
+    const isShared = state.executions.slots[allocated.active]?.claim !== undefined;
+    const ofCell = isShared ? 0 : this.#cellGpuMillis(session);
+    if (!state.sharesGpus) return ofCell + 1000 * heldGpus(state, allocated);
+    return allocated.replicas.reduce((sum, { host: id, container }) => {
+      const host = state.hosts[id];
+      const proc = host && processIn(host, container);
+      return proc === undefined ? sum : sum + sharedGpuMillis(state, host!, proc);
+    }, ofCell);
   }
 
   #cellGpuMillis(session: number): number {
@@ -107,8 +116,10 @@ export class Quotas {
     return cell?.state === 'running' || cell?.state === 'suspending' ? cell.need.gpuMillis : 0;
   }
 
-  /** The total GPUs that the user's kernels were started with, in thousandths of a GPU. */
+  /** The total GPUs that the user's kernels were started with, in thousandths, if they count. */
   #startedGpuMillis(name: string): number {
+    const { limits, loop } = this.#options;
+    if (limits.gpuQuotaCountsKernels === 0 && !loop.core.state.reserves) return 0;
     let sum = 0;
     for (const { meta, isKept } of this.#options.table)
       if (meta.userId === name && !isKept) sum += meta.need.gpuMillis;

@@ -52,6 +52,7 @@ export function metaOf(kernel: string): KernelMeta {
 
 /** A replica that writes down what it is told, and keeps its member in the store. */
 export class PaperReplica implements Replica {
+  readonly vacateGpu = async (): Promise<boolean> => false;
   suspend = async () => ({ refused: 'busy' as const });
   resume = async () => ({ isResumed: false });
   readonly kernel: string;

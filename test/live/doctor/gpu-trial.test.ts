@@ -1,8 +1,12 @@
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { Gpu } from '../../../live/agent/gpu/discovery.ts';
 import { NVIDIA_PLACES } from '../../../live/agent/gpu/nvidia.ts';
 import type { SystemStatus } from '../../../live/api/admin-types.ts';
+import { measuredCosts, recordCosts } from '../../../live/doctor/gpu/costs.ts';
 import { idleGpus, untilWanted } from '../../../live/doctor/gpu/other-work.ts';
 import { redactor } from '../../../live/doctor/gpu/report.ts';
 
@@ -42,6 +46,22 @@ test('the report keeps versions and errors, and drops names', () => {
     ),
     '<name>@<name> <name> <address> <address> <url> <path> "<path>/x.py" <GPU 0>',
   );
+});
+
+test('measured costs are kept for the scheduler, but no switch and no damaged file', async () => {
+  const data = mkdtempSync(join(tmpdir(), 'nbos-costs-'));
+  const warnings: object[] = [];
+  const read = () => measuredCosts(data, (fields) => warnings.push(fields));
+  try {
+    assert.equal(read(), {});
+    assert.ok(await recordCosts(data, { parkMs: 900, parkedMoves: true }));
+    assert.not(await recordCosts(data, { parkGbPerS: 0 }));
+    assert.equal([read(), warnings], [{ parkMs: 900 }, []]);
+    writeFileSync(join(data, 'gpu-costs.json'), '{');
+    assert.equal([read(), warnings.length], [{}, 1]);
+  } finally {
+    rmSync(data, { recursive: true });
+  }
 });
 
 test.run();

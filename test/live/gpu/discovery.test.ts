@@ -8,7 +8,12 @@ import { cdiDevices, type EngineCdi } from '../../../live/agent/gpu/cdi.ts';
 import { deviceNodes, numberOf } from '../../../live/agent/gpu/device-node.ts';
 import { cellMemoryMb, findGpus } from '../../../live/agent/gpu/discovery.ts';
 import { HostGpuAccess } from '../../../live/agent/gpu/host-access.ts';
-import { nvidiaGpus, nvidiaNumbers, nvidiaUsers } from '../../../live/agent/gpu/nvidia.ts';
+import {
+  nvidiaGpus,
+  nvidiaNumbers,
+  nvidiaProgram,
+  nvidiaUsers,
+} from '../../../live/agent/gpu/nvidia.ts';
 import { refusal } from './refusal.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'nbg-'));
@@ -154,4 +159,17 @@ test('pretend GPUs that are only numbers cannot be enforced, and containers get 
 });
 
 test.after(() => rmSync(folder, { recursive: true, force: true }));
+test('nvidia-smi is found where WSL has it, unless it is on the PATH', () => {
+  const wsl = '/usr/lib/wsl/lib/nvidia-smi';
+  assert.is(
+    nvidiaProgram('/usr/bin', (path) => path === wsl),
+    wsl,
+  );
+  for (const exists of [true, false])
+    assert.is(
+      nvidiaProgram('/usr/bin', () => exists),
+      'nvidia-smi',
+    );
+});
+
 test.run();

@@ -82,7 +82,7 @@ CHECKED = [
         '!tar xf a --to-command=python', '!curl localhost:8000')),
     ('', '%pip list; python', '%pip', ''),
     ('', 'run own.py', '%run', ''),
-    ('', 'time later()', 'torch', ''),
+    ('', 'timeit later()', 'torch', ''),
     ('%alias go python', '%go', '%go', '%unalias go'),
     ('', '%load_ext autoreload\n%autoreload 2', '', '%load_ext autoreload\n%autoreload 2'),
     ('1', '1 + 1', '', ''),

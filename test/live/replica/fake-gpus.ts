@@ -7,12 +7,15 @@ import {
   NO_CUDA,
   NO_NEED,
   type ParkAnswer,
+  type Waiter,
 } from '../../../live/agent/kernel/cuda.ts';
 import type { CellRun } from '../../../live/agent/kernel/runtime.ts';
 import type { FakePython } from './fake-python.ts';
 
 export const GPUS = [0, 1];
-const PROCESS_MB = 1_000;
+export const PROCESS_MB = 1_000;
+export const GROWTH_MB = 1_500;
+const MAX_GROWN_MB = 3 * GROWTH_MB;
 const JOB_MS = 8_000;
 const JOB_PIN = { pinned: ['a background job'], pinKinds: ['activity'] };
 const DONE: ParkAnswer = { state: 'done', reason: '' };
@@ -29,6 +32,8 @@ export class FakeGpus implements GpuAccess {
   readonly violations: string[] = [];
   readonly seen: Set<string>;
   readonly random: () => number;
+  /** What a program outside NotebookOS holds of each GPU. */
+  outsideMb = 0;
 
   constructor(random: () => number, seen: Set<string>) {
     this.random = random;
@@ -65,11 +70,29 @@ export class FakeGpus implements GpuAccess {
   }
 
   usedMb() {
-    return this.#late(GPUS.map((gpu) => this.occupants(gpu).length * PROCESS_MB));
+    return this.#late(GPUS.map((gpu) => this.usedOn(gpu)));
+  }
+
+  usedOn(gpu: number): number {
+    return this.occupants(gpu).reduce((sum, { sizeMb }) => sum + sizeMb, this.outsideMb);
+  }
+
+  read(users: readonly GpuUser[]) {
+    const readings = GPUS.map((gpu) => {
+      const here = users.filter(({ pid }) => this.processes.get(pid)?.occupied.includes(gpu));
+      return {
+        heldMb: new Map(here.map(({ id, pid }) => [id, this.processes.get(pid)!.sizeMb])),
+        foreignMb: this.outsideMb,
+        freeMb: this.memoryMb[gpu]! - this.usedOn(gpu),
+        isExclusive: false,
+      };
+    });
+    return this.#late(readings);
   }
 
   heldMb({ pid }: GpuUser) {
-    return this.#late((this.processes.get(pid)?.occupied.length ?? 0) * PROCESS_MB);
+    const { occupied = [], sizeMb = 0 } = this.processes.get(pid) ?? {};
+    return this.#late(occupied.length * sizeMb);
   }
 
   /** An answer of nvidia-smi is already old when it arrives. */
@@ -82,13 +105,16 @@ export class FakeGpus implements GpuAccess {
 /**
  * Adds CUDA to a FakePython. More words for cells: `cuda` starts CUDA, `script` runs a child
  * on the cell's GPUs, `job` leaves such a child running, `managed` makes the process unparkable,
- * and `assert` is a fatal CUDA error.
+ * `grow` takes more memory, and `assert` is a fatal CUDA error.
  */
 export class GpuProcess implements KernelCuda {
   facts: CudaFacts = NO_CUDA;
+  /** Its memory on each GPU that it occupies. */
+  sizeMb = PROCESS_MB;
   readonly allowed = new Set(GPUS);
   readonly #machine: FakeGpus;
   readonly #python: FakePython;
+  readonly #isShared: () => boolean;
   #contexts: number[] = [];
   #childContexts: number[] = [];
   #jobContexts: number[] = [];
@@ -96,7 +122,8 @@ export class GpuProcess implements KernelCuda {
   #canPark = true;
   #callsCuda = false;
 
-  constructor(machine: FakeGpus, python: FakePython) {
+  constructor(machine: FakeGpus, python: FakePython, isShared = () => false) {
+    this.#isShared = isShared;
     this.#machine = machine;
     this.#python = python;
     machine.processes.set(python.pid, this);
@@ -104,13 +131,18 @@ export class GpuProcess implements KernelCuda {
     const delta = python.delta.bind(python);
     Object.assign(python, {
       cards: this,
+      send: () => {
+        machine.seen.add('callback');
+        if (this.#isParked && python.state !== 'busy')
+          this.#violate('runs a callback while it is parked');
+      },
       delta: () => ({ ...delta(), ...(this.#jobContexts.length > 0 && JOB_PIN) }),
       collect: async () => python.delta(),
       run: async (cell: CellRun) => {
         const state = this.#begin(cell);
         const result = await run(cell);
         this.#childContexts = [];
-        this.facts = { ...this.facts, state, usedMb: PROCESS_MB / 2, canPark: this.#canPark };
+        this.facts = { ...this.facts, state, usedMb: this.#usedMb, canPark: this.#canPark };
         return result;
       },
       stop: async () => {
@@ -123,6 +155,10 @@ export class GpuProcess implements KernelCuda {
 
   get occupied(): number[] {
     return this.#isParked ? [] : this.#allContexts;
+  }
+
+  get #usedMb(): number {
+    return PROCESS_MB / 2 + (this.sizeMb - PROCESS_MB) * this.#allContexts.length;
   }
 
   get #allContexts(): number[] {
@@ -141,6 +177,8 @@ export class GpuProcess implements KernelCuda {
     this.#callsCuda = words.includes('cuda');
     if (devices.length === 0) return state === 'off' && words.includes('cuda') ? 'doubtful' : state;
     const leased = devices.map((number) => [...this.allowed].sort()[number]!);
+    const grows = words.includes('grow') && state === 'on' && this.sizeMb <= MAX_GROWN_MB;
+    if (grows) this.sizeMb += GROWTH_MB;
     this.#enter(leased, 'runs a cell');
     if (this.#isParked) this.#violate('runs a GPU cell while it is parked');
     if (words.includes('script')) this.#childContexts = leased;
@@ -156,8 +194,13 @@ export class GpuProcess implements KernelCuda {
   #enter(gpus: readonly number[], what: string): void {
     for (const gpu of gpus) {
       if (!this.allowed.has(gpu)) this.#violate(`${what} without access to GPU ${gpu}`);
-      for (const other of this.#machine.occupants(gpu))
-        if (other !== this) this.#violate(`${what} while ${other.#python.pid} is on GPU ${gpu}`);
+      const [other] = this.#machine.occupants(gpu).filter((each) => each !== this);
+      if (other === undefined) continue;
+      const usedMb = this.#machine.usedOn(gpu) + (this.occupied.includes(gpu) ? 0 : this.sizeMb);
+      if (!this.#isShared()) this.#violate(`${what} while ${other.#python.pid} is on GPU ${gpu}`);
+      else if (usedMb > this.#machine.memoryMb[gpu]!)
+        this.#violate(`${what} without room on GPU ${gpu}`);
+      else this.#machine.seen.add('shared');
     }
   }
 
@@ -184,6 +227,15 @@ export class GpuProcess implements KernelCuda {
     return false;
   }
 
+  async waiter(): Promise<Waiter> {
+    await this.#call();
+    return this.#jobContexts.length > 0 ? 'thread' : 'none';
+  }
+
+  limit(): Promise<void> {
+    return this.#call();
+  }
+
   copy(): Promise<void> {
     return this.#call();
   }
@@ -207,7 +259,7 @@ export class GpuProcess implements KernelCuda {
   async measure() {
     await this.#call();
     const canPark = this.#canPark;
-    this.facts = { ...this.facts, usedMb: PROCESS_MB / 2, canPark };
-    return { usedMb: PROCESS_MB / 2, reason: canPark ? '' : 'it cannot be parked' };
+    this.facts = { ...this.facts, usedMb: this.#usedMb, canPark };
+    return { usedMb: this.#usedMb, reason: canPark ? '' : 'it cannot be parked' };
   }
 }

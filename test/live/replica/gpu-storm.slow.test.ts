@@ -4,11 +4,12 @@ import seedrandom from 'seedrandom';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { DeviceGuard } from '../../../live/agent/gpu/device-guard.ts';
+import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
 import type { LogEntry } from '../../../live/log/entries.ts';
 import { seedCount, seedsWith } from '../../seeds.ts';
 import { inVirtualTime } from '../../virtual-time.ts';
 import { decisionOf, nextEpoch, notices } from './driver.ts';
-import { FakeGpus, GPUS, GpuProcess } from './fake-gpus.ts';
+import { FakeGpus, GPUS, GpuProcess, GROWTH_MB, PROCESS_MB } from './fake-gpus.ts';
 import { type Host, startOf, submitOf, World } from './world.ts';
 
 const SEEDS = seedCount(120);
@@ -31,9 +32,14 @@ class Storm {
   readonly guard: DeviceGuard;
   readonly free = new Set(GPUS);
 
-  constructor(seed: number) {
+  /** Whether most cells share a GPU. The scheduler then leaves it to the host to find room. */
+  readonly shares: boolean;
+
+  constructor(seed: number, shares: boolean) {
+    this.shares = shares;
     this.random = seedrandom(String(seed));
     this.machine = new FakeGpus(this.random, seen);
+    if (shares) this.machine.outsideMb = this.pick([0, 1_000, 2_000]);
     const limits = { parkedMb: this.pick([2_000, 100_000, 100_000]), gpuLookMs: 300 };
     this.guard = new DeviceGuard(GPUS.length, this.machine, pino({ level: 'silent' }), limits);
   }
@@ -46,13 +52,15 @@ class Storm {
     if (this.machine.violations.length > 0) throw new Error(this.machine.violations[0]);
     for (const gpu of GPUS) {
       const holders = new Set(this.guard.gpus.cellsOn(gpu).map(({ kernel }) => kernel));
-      assert.ok(holders.size <= 1, `GPU ${gpu} has two holders`);
+      const isWhole = this.guard.gpus.holders()[gpu] !== undefined;
+      assert.ok(!isWhole || holders.size <= 1, `GPU ${gpu} has two holders`);
     }
   }
 
   async until(what: string, holds: () => boolean): Promise<void> {
     for (this.check(); !holds(); this.check()) {
       assert.ok(performance.now() < LIMIT_MS, `never: ${what}`);
+      if (this.shares) this.guard.report(undefined);
       await sleep(50);
     }
   }
@@ -91,7 +99,7 @@ class Notebook {
     this.#host.devices = storm.guard.devicesOf(name);
     this.#host.makePython = (python) => {
       this.#say(`starts process ${python.pid}`);
-      new GpuProcess(storm.machine, python);
+      new GpuProcess(storm.machine, python, this.#host.devices!.isShared);
       return python;
     };
   }
@@ -106,7 +114,10 @@ class Notebook {
     const replica = this.#host.replica!;
     for (let cell = 0; cell < CELLS; cell++) {
       await sleep(storm.pick([1, 200, 3_000]));
-      const code = `x+=1;${storm.pick(WORDS)};sleep ${storm.pick([5, 500, 4_000])}`;
+      if (storm.shares && storm.random() < 0.3)
+        replica.toKernel('shell', messageOf({ header: newHeader('comm_msg', 'page') }));
+      const growth = storm.shares ? storm.pick(['', ';grow']) : '';
+      const code = `x+=1;${storm.pick(WORDS)}${growth};sleep ${storm.pick([5, 500, 4_000])}`;
       const gpus = storm.pick([0, 1, 1, 1, 2]);
       while (!(await this.#try(cell, code, gpus))) await sleep(storm.random() * 1_000);
       if (storm.random() < 0.05) await replica.rest(true);
@@ -122,9 +133,11 @@ class Notebook {
   async #try(cell: number, code: string, gpus: number): Promise<boolean> {
     const [storm, world, replica] = [this.#storm, this.#world, this.#host.replica!];
     const attempt = ++this.#attempt;
-    this.#allocated = await storm.allocate(gpus);
-    this.#say(`runs ${code} on [${this.#allocated}]`);
-    const start = { ...startOf(cell, attempt, nextEpoch(), 1), devices: this.#allocated };
+    const isShared = storm.shares && gpus === 1 && storm.random() < 0.9;
+    this.#allocated = await storm.allocate(isShared ? 0 : gpus);
+    const lease = isShared ? this.#sharedLease() : { devices: this.#allocated };
+    this.#say(`runs ${code} on ${JSON.stringify(lease)}`);
+    const start = { ...startOf(cell, attempt, nextEpoch(), 1), ...lease };
     await replica.propose([submitOf(cell, code), start as LogEntry]);
     let isReset = false;
     const hasYielded = () => notices(world, 'yielded').at(-1)?.[1].attempt === attempt;
@@ -152,6 +165,15 @@ class Notebook {
     seen.add(outcome);
     this.#ended = isReset ? 0 : this.#ended + Number(outcome === 'end');
     return outcome !== 'yield';
+  }
+
+  /** A claim that covers the cell's growth, usually on the GPU of its process. */
+  #sharedLease() {
+    const storm = this.#storm;
+    const own = this.#host.replica!.position().kept?.cards[0] ?? 0;
+    const sizeMb = storm.machine.processes.get(this.#host.python!.pid)?.sizeMb ?? PROCESS_MB;
+    const claim = { needMb: sizeMb + GROWTH_MB, spareMb: storm.pick([0, 2_000]) };
+    return { devices: [storm.pick([own, own, own, ...GPUS])], claim };
   }
 
   async #suspend(isOver: () => boolean): Promise<void> {
@@ -188,8 +210,11 @@ class Notebook {
 
 test('kernels share two GPUs through parking, suspension, restarts and crashes', async () => {
   const failures: string[] = [];
-  for (const seed of seedsWith(SEEDS, REGRESSIONS)) {
-    const storm = new Storm(seed);
+  const runs = [...seedsWith(SEEDS, REGRESSIONS)].flatMap((seed) =>
+    [false, true].map((shares) => ({ seed, shares })),
+  );
+  for (const { seed, shares } of runs) {
+    const storm = new Storm(seed, shares);
     await inVirtualTime(async () => {
       await Promise.all(KERNELS.map((name) => new Notebook(storm, name).live()));
       storm.check();
@@ -202,12 +227,14 @@ test('kernels share two GPUs through parking, suspension, restarts and crashes',
   assert.is(failures.length, 0, failures.join('\n'));
   const wanted = [
     'abort',
+    'callback',
     'leased late',
     'parked with a job',
     'replaced under a lease',
     'reset',
     'restored',
     'resumed',
+    'shared',
   ];
   if (SEEDS > 1) for (const each of wanted) assert.ok(seen.has(each), `no seed reaches: ${each}`);
 });

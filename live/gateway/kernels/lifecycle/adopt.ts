@@ -5,7 +5,7 @@ import { gracePeriodOf } from '../../limits.ts';
 import { currentNeed, deviceBits } from '../cell.ts';
 import type { LiveKernel } from '../kernel.ts';
 import type { Member } from '../life.ts';
-import { fairShareFieldsOf } from '../request.ts';
+import { fairShareFieldsOf, wantsWholeGpus } from '../request.ts';
 import { missing, resetApplied, returned } from './agents.ts';
 import { annotated } from './annotation.ts';
 import { dismissSurplus } from './changes.ts';
@@ -127,12 +127,16 @@ export function adoptRun(context: Context, { cell, submittedAt }: Of<'run-adopte
   if (suspendedMs + suspensionMs > 0) cell.beforeAdoption = { suspendedMs, suspensionMs };
   // Another cell may have been given these GPUs meanwhile. `Cells.adoptRun` tries again later.
   const allocates = !view.core.reserves && !isSuspended;
-  if (allocates && !hasRoomToAdopt(view.core.hosts[host]!, run.need, devices)) return;
+  const hasClaim = view.core.sharesGpus && devices !== 0 && executor.position?.hasClaim === true;
+  if (allocates && !hasRoomToAdopt(view.core.hosts[host]!, run.need, devices, hasClaim)) return;
+  const mayShare =
+    view.core.sharesGpus && devices === 0 && !wantsWholeGpus(context.kernel.meta, cell.submit);
   tellCore(context, {
     kind: 'execution-adopted',
     ...run,
     ...place,
     ...isSuspended,
+    ...((hasClaim || mayShare) && { isShared: true }),
     ...fairShareFieldsOf(cell.submit),
     attempt: 1,
   });

@@ -13,17 +13,21 @@ STACK_BYTES = 512
 
 def is_blocked() -> bool:
     """A stale address on a stack can make this true by mistake, which only costs a lease."""
+    # The driver's own threads always wait in it, and Python does not list them.
+    others = [each for each in threading.enumerate() if each is not threading.current_thread()]
+    return waits_in_driver(others, in_doubt=True)
+
+
+def waits_in_driver(threads: list[threading.Thread], in_doubt: bool) -> bool:
     maps = read('/proc/self/maps').splitlines()
     lines = [line.split() for line in maps if b'/libcuda.so' in line]
     code = [range(*(int(end, 16) for end in span.split(b'-')))
             for span, rights, *_ in lines if b'x' in rights]
-    # The driver's own threads always wait in it, and Python does not list them.
-    threads = [each.native_id for each in threading.enumerate()
-               if each is not threading.current_thread()]
     try:
-        return any(word in span for each in threads for word in stack_top(each) for span in code)
+        return any(word in span for each in threads for word in stack_top(each.native_id)
+                   for span in code)
     except OSError:
-        return True
+        return in_doubt
 
 
 def stack_top(thread: int | None) -> list[int]:

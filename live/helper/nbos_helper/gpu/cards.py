@@ -14,6 +14,7 @@ from .forked import ask_fork
 from .guard import GUARD
 from .imports import GPU_IMPORTS
 from .numbering import LEASED, MAPPED, VISIBLE, LeasedEnvironment, put
+from .unleased import Unleased
 
 # Every call of `torch.cuda.is_available()` reads this variable.
 TORCH_CHECK = 'PYTORCH_NVML_BASED_CUDA_CHECK'
@@ -36,6 +37,10 @@ class Cards:
         # The fatal CUDA error of this process, '' for none.
         self.error = ''
         self.used_bytes = 0
+        # The agent learns the memory of each process from the driver.
+        self.is_metered = False
+        # The cards that children find between cells, once CUDA has started on a shared one.
+        self.home: Sequence[int] = ()
         # Held by the helper around its own CUDA calls, which would block in a parked process.
         self.lock = threading.RLock()
         # Lines for the user, shown under the next cell that ends.
@@ -49,6 +54,10 @@ class Cards:
         os.environ['CUDA_DEVICE_ORDER'] = 'PCI_BUS_ID'
         put(os.environ, ','.join(map(str, devices)), LEASED)
         put(os.environ, ','.join(map(str, shown)), VISIBLE, MAPPED)
+
+    def end_lease(self) -> None:
+        self.lend(self.home if self.has_started and not self.is_parked else ())
+        self.lease = ()
 
     def look(self, may_have_tried: bool) -> None:
         """Asks the driver, since PyTorch does not know that `backward()` has started CUDA."""
@@ -84,13 +93,17 @@ class Cards:
         with self.lock:
             if not self.has_started or self.is_parked or self.driver is None:
                 return
-            code, self.used_bytes = self.driver.synchronize()
+            code, on_cards = self.driver.synchronize()
             self.error = FATAL_ERRORS.get(code, self.error)
-            cuda = torch_cuda()
-            # The driver's number includes contexts, and other kernels on a shared card.
-            if cuda is not None and OTHER_LIBRARIES.isdisjoint(sys.modules):
-                devices = range(len(cuda.default_generators))
-                self.used_bytes = sum(map(cuda.memory_reserved, devices))
+            own = self.own_bytes()
+            self.used_bytes = on_cards if own is None else own
+
+    def own_bytes(self) -> int | None:
+        """PyTorch's memory. None if all memory in use on the cards has to count instead."""
+        cuda = torch_cuda()
+        if not self.is_metered and (cuda is None or not OTHER_LIBRARIES.isdisjoint(sys.modules)):
+            return None
+        return sum(map(cuda.memory_reserved, range(len(cuda.default_generators)))) if cuda else 0
 
     def take_notes(self) -> str:
         notes, self.notes = dict.fromkeys(self.notes), []
@@ -124,6 +137,8 @@ class Environment(LeasedEnvironment):
         if key is VISIBLE or key is TORCH_CHECK:
             if not CARDS.has_started:
                 GUARD.stop()
+                if not CARDS.lease:
+                    Unleased.note_look()
             GPU_IMPORTS.note_look(bool(CARDS.lease))
         return super().__getitem__(key)
 

@@ -9,7 +9,7 @@ import sys
 from ..cgroups import host_room
 from ..naming import loaded
 from ..process_tree import descendants
-from .cards import CARDS, OTHER_LIBRARIES, torch_cuda
+from .cards import CARDS, torch_cuda
 from .checkpointer import OLD_DRIVER, has_thread, is_stopped, read, uses_cuda
 from .torch_settings import TorchCuda
 
@@ -59,12 +59,10 @@ def why_not_park_now() -> str:
 
 def measure(held_mb: int) -> dict:
     """Does not wait for the cards: that would break a CUDA graph that the cell is capturing."""
-    reason, cuda = why_not_park_now(), torch_cuda()
+    reason = why_not_park_now()
     if not CARDS.has_started or CARDS.is_parked or CARDS.driver is None:
         used = CARDS.used_bytes
-    elif cuda is not None and OTHER_LIBRARIES.isdisjoint(sys.modules):
-        used = sum(map(cuda.memory_reserved, range(len(cuda.default_generators))))
-    else:
+    elif (used := CARDS.own_bytes()) is None:
         used = CARDS.driver.synchronize(waits=False)[1]
     # An idle process empties its caches first, so `prepare` judges its size.
     needed = max(used, held_mb << 20) - (0 if CARDS.lease else used)
@@ -94,6 +92,8 @@ def prepare(is_in_cell: bool) -> dict:
                 Parking.refusal = NO_ROOM
                 return {'state': 'refused', 'reason': NO_ROOM}
             CARDS.is_parked = True
+            if CARDS.home:
+                CARDS.end_lease()
     own = [os.getpid()]
     return {'state': 'done', 'python': PYTHON, 'roots': own + descendants(),
             'known': own if CARDS.has_started else []}

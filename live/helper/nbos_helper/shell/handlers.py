@@ -44,7 +44,7 @@ from ..process.world import has_uncompared, take_change_notes
 from ..sandbox import confine
 from .shortcuts import can_skip_announcement, take_shortcuts
 from .lease import (
-    add_gpu_requests, begin_on_cards, end_lease, end_on_cards, lent_for, prepare_cards,
+    add_gpu_requests, begin_on_cards, end_lease, end_on_cards, in_callback, lent_for, prepare_cards,
 )
 from .told import Told, waiting_note
 from .user_module import add_user_module, say
@@ -292,8 +292,9 @@ def wrap_do_execute(original):
                     CARDS.notes += HELPER.kernel.nbos_limits.notes(reply.get('evalue'))
             with noting('a note could not be shown'):
                 Told.waiting += take_unloaded_notes() if HELPER.is_watched else []
-                note = waiting_note()
-                say(CARDS.take_notes() + (note if HELPER.is_watched else ''))
+                if not cell.get('isUnseen'):
+                    note = waiting_note()
+                    say(CARDS.take_notes() + (note if HELPER.is_watched else ''))
         return reply
 
     return do_execute
@@ -310,7 +311,8 @@ def marks_foreign(original):
             HELPER.comm_loops.add(asyncio.get_running_loop())
         HELPER.comm_messages.append(parent)
         try:
-            return original(stream, ident, parent)
+            with in_callback(parent):
+                return original(stream, ident, parent)
         finally:
             HELPER.foreign, HELPER.verified = True, False
             HELPER.comm_messages.pop()

@@ -4,16 +4,21 @@ from __future__ import annotations
 
 import contextlib
 import functools
+import os
+import threading
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from ..gpu.blocked import is_blocked
+from ..gpu.blocked import is_blocked, waits_in_driver
 from ..gpu.cards import CARDS
+from ..gpu.checkpointer import living
 from ..gpu.children import number_gpus_in_children
-from ..gpu.guard import GUARD, HAD_NONE
+from ..gpu.guard import GUARD, HAD_NONE, GpuNeeded
 from ..gpu.imports import GPU_IMPORTS
+from ..gpu.memory_cap import MEMORY_CAP
 from ..gpu.parking import Parking, measure, prepare, unparked
 from ..gpu.torch_settings import DefaultDevice
+from ..gpu.unleased import Unleased
 from ..kernel import HELPER, no_interrupts, no_output
 from ..need.check import why_gpu
 from ..need.reach import cards_needed, cards_reached, names_in
@@ -23,6 +28,7 @@ from .activity import activity
 from .backlog import BACKLOG
 from .magics import code_without_hints
 from .records import copy_off_cards, cuda_facts, save_beside_cell
+from .user_module import say, tell_agent
 
 BROKEN = (
     'a CUDA error (%s) has made this process unusable. The next cell runs in a new process, with '
@@ -42,8 +48,8 @@ def end_lease() -> None:
     """A thread or a widget that starts CUDA between cells finds no card."""
     GPU_IMPORTS.is_in_cell = False
     GUARD.disarm()
-    if CARDS.lease:
-        CARDS.lend(())
+    if CARDS.lease or CARDS.home:
+        CARDS.end_lease()
 
 
 @contextlib.contextmanager
@@ -56,8 +62,29 @@ def lent_for(update: dict) -> Iterator[None]:
         end_lease()
 
 
+@contextlib.contextmanager
+def in_callback(message: dict) -> Iterator[None]:
+    """A widget's message names GPUs if the agent has held it back until there was a lease."""
+    lease = (message.get('metadata') or {}).get('nbos')
+    is_lent = isinstance(lease, dict) and lease.get('devices') and HELPER.cell is None
+    Unleased.callbacks.append(threading.current_thread())
+    try:
+        with lent_for(lease) if lease and is_lent else contextlib.nullcontext():
+            yield
+    except GpuNeeded as error:
+        tell_agent('nbos_gpu', cuda_facts())
+        say(f'NotebookOS: {error}\n')
+    finally:
+        Unleased.callbacks.remove(threading.current_thread())
+
+
 def prepare_cards(cell: dict) -> None:
     lend(cell)
+    if CARDS.lease and 'isMetered' in cell:
+        Unleased.has_had_gpu = True
+        CARDS.is_metered = cell['isMetered']
+        CARDS.home = CARDS.lease if cell.get('isShared') else ()
+        MEMORY_CAP.set(cell.get('limitMb'))
     HELPER.copy_bytes = cell.get('copyBytes', HELPER.copy_bytes)
     CARDS.notes += cell.get('notes') or ()
     Parking.refusal = ''
@@ -85,6 +112,7 @@ def end_on_cards(reply: dict) -> None:
     if GUARD.end(reply, has_loaded_driver=CARDS.driver is not None and not had_driver):
         CARDS.notes.append(HAD_NONE)
     CARDS.synchronize()
+    MEMORY_CAP.set(None)
     if not CARDS.error:
         return
     since = f'cell {BACKLOG.cells[0]}' if BACKLOG.cells else 'this cell'
@@ -130,7 +158,7 @@ def handle_park(content: dict) -> dict:
 
 
 def handle_measure(content: dict) -> dict:
-    return measure(content.get('heldMb', 0))
+    return {**measure(content.get('heldMb', 0)), 'isInCallback': bool(Unleased.callbacks)}
 
 
 def handle_restore(content: dict) -> dict:
@@ -149,6 +177,19 @@ def handle_unparked(content: dict) -> dict:
     unparked(content)
     if 'refusal' not in content and HELPER.cell is None:
         end_lease()
+    return {}
+
+
+def handle_blocked(content: dict) -> dict:
+    has_parked_child = any(pid != os.getpid() for pid in living(content.get('parked') or ()))
+    shells = [threading.main_thread(), *Unleased.callbacks]
+    return {'isBlocked': has_parked_child or is_blocked(),
+            'isShellBlocked': waits_in_driver(shells, in_doubt=False)}
+
+
+def handle_limit(content: dict) -> dict:
+    if MEMORY_CAP.limit_mb is not None:
+        MEMORY_CAP.set(content['limitMb'])
     return {}
 
 
@@ -174,6 +215,6 @@ def add_gpu_requests(answering: Callable) -> None:
     kernel.control_handlers['nbos_restore_request'] = answering(handle_restore)
     kernel.control_handlers['nbos_measure_request'] = answering(handle_measure)
     kernel.control_handlers['nbos_unparked_request'] = answering(handle_unparked)
-    kernel.control_handlers['nbos_blocked_request'] = answering(
-        lambda content: {'isBlocked': is_blocked()})
+    kernel.control_handlers['nbos_blocked_request'] = answering(handle_blocked)
+    kernel.control_handlers['nbos_limit_request'] = answering(handle_limit)
     kernel.do_inspect = not_while_parked(kernel.do_inspect)

@@ -49,6 +49,7 @@ from ..support import PLACES
 from ..gpu.cards import CARDS
 from ..gpu.copies import Copies
 from ..gpu.parking import Parking, why_not_park
+from ..gpu.unleased import Unleased
 from .told import NAMES_SHOWN, Told, note_remarks
 from ..buffers.tracker import BufferTracker
 from ..verify.failures import failed_units, import_pins, remaining_failures, take_notes
@@ -226,7 +227,8 @@ def cuda_facts() -> dict:
     # Looking at the children costs time, so a kernel without CUDA leaves that to `measure`.
     obstacle = CARDS.error or (why_not_park() if CARDS.has_started else Parking.refusal)
     return {'state': CARDS.state(), 'usedMb': CARDS.used_bytes >> 20, 'unsaved': BACKLOG.need(),
-            'canPark': not obstacle}
+            'canPark': not obstacle,
+            'callbacksNeedGpu': Unleased.callbacks_need_gpu and not CARDS.has_started}
 
 
 def make_record(take_delta):
@@ -240,7 +242,7 @@ def make_record(take_delta):
         record['error'] = '%s: %s' % (type(error).__name__, error)
         record.update(room_fields(error))
         forget_captured()
-    if CARDS.state() != 'off':
+    if CARDS.state() != 'off' or Unleased.callbacks_need_gpu:
         record['gpu'] = cuda_facts()
     record.update(recheck_fields())
     if untested_libraries():

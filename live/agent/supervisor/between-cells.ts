@@ -1,0 +1,168 @@
+import { parseObject, readField } from '../../jupyter/fields.ts';
+import { bytesOf, messageOf, newHeader, streamNote } from '../../jupyter/headers.ts';
+import { isFull, refusalOf } from '../../jupyter/inbox.ts';
+import type { JupyterMessage } from '../../jupyter/message.ts';
+import { pinReason } from '../../log/pins.ts';
+import { type GpuWish, isReturn } from '../../wire/gpu-return.ts';
+import type { KernelPosition } from '../../wire/messages.ts';
+import { forMainShell } from '../kernel/connection/subshells.ts';
+import { isWidgetQuery } from '../kernel/connection/widget-queries.ts';
+import type { Waiter } from '../kernel/cuda.ts';
+import type { KernelProcess, ProcessDependencies } from './kernel-process.ts';
+import type { Cell, Supervised } from './state.ts';
+
+/** How often a parked process is asked whether something in it waits for CUDA. */
+const WATCH_MS = 1_000;
+const NOTICE_AFTER_MS = 2_000;
+/** A thread that waits displaces only notebooks that have run no GPU cell for this long. */
+const NEIGHBOUR_IDLE_MS = 10_000;
+const NOTICES = {
+  widget: "this widget waits for the notebook's GPU. Interrupt the kernel to cancel that.",
+  shell: "a callback waits for the notebook's GPU, which was lent to another notebook.",
+  thread:
+    "a thread or child waits until the notebook's GPU has room. To queue for it, run a GPU cell.",
+  dropped: "this widget's callback was cancelled while it waited for a GPU.",
+};
+
+/**
+ * Finds out when work outside cells needs a GPU lease, which heartbeats then ask for. Until then
+ * it holds widget messages back, because a callback that blocks in CUDA cannot be interrupted.
+ */
+export class BetweenCells {
+  readonly #deps: ProcessDependencies;
+  readonly #state: Readonly<Supervised>;
+  readonly #process: KernelProcess;
+  #held: { message: JupyterMessage }[] = [];
+  #mayRunCallback = false;
+  /** Whether the main shell has reported that it is busy with a widget's message. */
+  #isInCallback = false;
+  #waiter: Waiter = 'none';
+  #watchAt = 0;
+  /** When to tell the user of the current wait: undefined without a wait, Infinity once told. */
+  #noticeAt: number | undefined;
+  #lastHeader = '{}';
+
+  constructor(deps: ProcessDependencies, state: Readonly<Supervised>, process: KernelProcess) {
+    this.#deps = deps;
+    this.#state = state;
+    this.#process = process;
+  }
+
+  /** Returns true if the caller must not deliver this message from a client's shell channel. */
+  holds(message: JupyterMessage): boolean {
+    if (readField(message.header, 'msg_type') !== 'comm_msg' || isWidgetQuery(message))
+      return false;
+    this.#mayRunCallback = true;
+    if (this.#held.length === 0 && !this.#lacksGpu) return false;
+    const { limits, kernel, tell } = this.#deps;
+    if (isFull(this.#held, limits))
+      tell({ type: 'message', channel: 'iopub', message: refusalOf('shell', message, kernel)[1] });
+    else this.#held.push({ message });
+    return true;
+  }
+
+  heard({ header, parent, content }: JupyterMessage): void {
+    if (!this.#mayRunCallback || readField(header, 'msg_type') !== 'status') return;
+    if (readField(parent, 'msg_type') === 'comm_msg' && !readField(parent, 'subshell_id'))
+      this.#isInCallback = readField(content, 'execution_state') === 'busy';
+  }
+
+  /** A save that queued behind such a callback would keep the process from taking turns. */
+  get isInGpuCallback(): boolean {
+    return this.#isInCallback && this.#deps.devices.kept() !== undefined;
+  }
+
+  get #isParked(): boolean {
+    return this.#deps.devices.kept()?.state === 'parked';
+  }
+
+  get #lacksGpu(): boolean {
+    const { cell, task } = this.#state;
+    // A running cell may be waiting for the message, and asks for a lease itself if that blocks.
+    if (cell?.run !== undefined && cell.result === undefined) return false;
+    return this.#isParked || task?.to === 'park' || this.#process.cuda.callbacksNeedGpu === true;
+  }
+
+  get #hasActivity(): boolean {
+    return pinReason(this.#deps.table.log, 'activity') !== '';
+  }
+
+  /** Call just before a cell is sent. The held callbacks run ahead of it, under its lease. */
+  cellBegins({ submit }: Cell, devices: readonly number[]): void {
+    if (devices.length > 0) this.#deliver(devices);
+    this.#isInCallback = false;
+    if (isReturn(submit)) return;
+    this.#lastHeader = submit.header;
+    this.#mayRunCallback = this.#held.length > 0;
+  }
+
+  #deliver(devices: readonly number[]): void {
+    for (const { message } of this.#held.splice(0)) {
+      const metadata = { ...parseObject(message.metadata), nbos: { devices } };
+      this.#process.send('shell', {
+        ...message,
+        header: forMainShell(message.header),
+        metadata: bytesOf(JSON.stringify(metadata)),
+      });
+    }
+  }
+
+  /** Drops the held messages. A widget sends no further change until it has heard `idle`. */
+  cancel(): void {
+    const { kernel, tell } = this.#deps;
+    this.#isInCallback = false;
+    if (this.#held.length > 0) this.#say('dropped');
+    for (const { message } of this.#held.splice(0)) {
+      const idle = messageOf({
+        header: newHeader('status', kernel),
+        parent: message.header,
+        content: { execution_state: 'idle' },
+      });
+      tell({ type: 'message', channel: 'iopub', message: idle });
+    }
+  }
+
+  tick(): void {
+    const now = this.#deps.now();
+    if (this.#state.cell !== undefined) return;
+    if (this.#held.length > 0 && !this.#lacksGpu) this.#deliver([]);
+    if (!this.#isParked) this.#waiter = 'none';
+    else if (now >= this.#watchAt && (this.#mayRunCallback || this.#hasActivity))
+      void this.#watch();
+    const waiter = this.#held.length > 0 ? 'widget' : this.#waiter;
+    if (waiter === 'none') this.#noticeAt = undefined;
+    else if (this.#noticeAt === undefined) this.#noticeAt = now + NOTICE_AFTER_MS;
+    else if (now >= this.#noticeAt) {
+      this.#noticeAt = Number.POSITIVE_INFINITY;
+      this.#say(waiter);
+    }
+  }
+
+  async #watch(): Promise<void> {
+    this.#watchAt = Number.POSITIVE_INFINITY;
+    // The request fails only if the process has ended.
+    this.#waiter = (await this.#process.cards?.waiter().catch(() => undefined)) ?? 'none';
+    this.#watchAt = this.#deps.now() + WATCH_MS;
+  }
+
+  #say(notice: keyof typeof NOTICES): void {
+    const parent = this.#held[0]?.message.header ?? bytesOf(this.#lastHeader);
+    const message = streamNote(`NotebookOS: ${NOTICES[notice]}\n`, parent, this.#deps.kernel);
+    this.#deps.tell({ type: 'message', channel: 'iopub', message });
+  }
+
+  position(): Pick<KernelPosition, 'wantsGpu' | 'mayRunCallback'> {
+    const wantsGpu = this.#wish();
+    return { ...(wantsGpu && { wantsGpu }), ...(this.#mayRunCallback && { mayRunCallback: true }) };
+  }
+
+  #wish(): GpuWish | undefined {
+    if (this.#held.length > 0) return 'turn';
+    if (!this.#isParked) return undefined;
+    if (this.#waiter === 'shell' && this.#mayRunCallback) return 'turn';
+    const isWaiting = this.#waiter !== 'none';
+    if (!isWaiting && !this.#hasActivity) return undefined;
+    const idleMs = isWaiting ? NEIGHBOUR_IDLE_MS : Number.POSITIVE_INFINITY;
+    return this.#deps.devices.hasRoomToReturn(idleMs) ? 'room' : undefined;
+  }
+}

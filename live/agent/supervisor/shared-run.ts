@@ -1,0 +1,89 @@
+import { inBackground } from '../../async/background.ts';
+import { isOverWithin } from '../../async/within.ts';
+import { parseObject, readField } from '../../jupyter/fields.ts';
+import { bytesOf, streamNote } from '../../jupyter/headers.ts';
+import type { JupyterMessage } from '../../jupyter/message.ts';
+import { gbText } from '../../wire/gpu-memory.ts';
+import type { KernelProcess, ProcessDependencies } from './kernel-process.ts';
+import type { Cell } from './state.ts';
+
+/** The errors of PyTorch, CuPy, JAX, TensorFlow, cuBLAS and the driver. They share no code. */
+const OUT_OF_MEMORY = /out.?of.?memory|resource.?exhausted|ALLOC_FAILED|cudaErrorMemoryAllocation/i;
+/** A script's failure does not fail the cell that runs it, and shows only in the output. */
+const PRINTED_BY_SCRIPT = 'CUDA out of memory';
+/** How long a cell's reply waits for the driver's reading. */
+const MAX_READ_MS = 500;
+const CHECK_MS = 500;
+/** A neighbour that left this shortly before an error was seen may still have caused it. */
+const NEIGHBOUR_MS = 3_000;
+const NO_LIMIT_MB = 2 ** 30;
+
+/** Follows a cell that runs on a shared GPU: its memory limit, and an out-of-memory error. */
+export class SharedRun {
+  readonly cell: Cell;
+  /** The cell has run out of memory while other kernels held some. */
+  isExhausted = false;
+  readonly #deps: ProcessDependencies;
+  readonly #process: KernelProcess;
+  readonly #before: { usedMb: number; kept: string };
+  #limitMb: number | undefined;
+  #neighbours = { mb: 0, at: Number.NEGATIVE_INFINITY };
+  #checkAt = 0;
+  #hasPrintedError = false;
+
+  constructor(deps: ProcessDependencies, process: KernelProcess, cell: Cell) {
+    this.cell = cell;
+    this.#deps = deps;
+    this.#process = process;
+    this.#limitMb = deps.devices.limitMb();
+    this.#before = { usedMb: process.cuda.usedMb, kept: JSON.stringify(deps.devices.kept()) };
+    this.#noteNeighbours();
+  }
+
+  /** Whether the scheduler must hear of the process before it hears of the cell's end. */
+  get hasNews(): boolean {
+    return this.isExhausted || JSON.stringify(this.#deps.devices.kept()) !== this.#before.kept;
+  }
+
+  /** Call while the cell runs and no task is under way. Its limit follows the earlier cells. */
+  tick(): void {
+    const { devices, now, log, kernel } = this.#deps;
+    if (now() < this.#checkAt) return;
+    this.#checkAt = now() + CHECK_MS;
+    this.#noteNeighbours();
+    const { cards } = this.#process;
+    if (this.#limitMb === undefined || cards === undefined) return;
+    const limitMb = devices.limitMb() ?? NO_LIMIT_MB;
+    if (limitMb === this.#limitMb) return;
+    this.#limitMb = limitMb;
+    inBackground(log, "a cell's memory limit was not changed", cards.limit(limitMb), { kernel });
+  }
+
+  #noteNeighbours(): void {
+    const mb = this.#deps.devices.neighboursMb();
+    if (mb > 0) this.#neighbours = { mb, at: this.#deps.now() };
+  }
+
+  heard({ header, content }: JupyterMessage): void {
+    const bytes = Buffer.from(content.buffer, content.byteOffset, content.byteLength);
+    if (bytes.includes(PRINTED_BY_SCRIPT) && readField(header, 'msg_type') === 'stream')
+      this.#hasPrintedError = true;
+  }
+
+  /** Measures what the cell has left on the GPU, and explains an error that sharing has caused. */
+  async finish(reply: JupyterMessage, captureMs: number): Promise<void> {
+    const { devices, kernel, tell, now } = this.#deps;
+    const { ename = '', evalue = '' } = parseObject(reply.content) ?? {};
+    const hasFailed = this.#hasPrintedError || OUT_OF_MEMORY.test(`${ename} ${evalue}`);
+    const { state, usedMb } = this.#process.cuda;
+    // Asking the driver takes tens of milliseconds, which most cells of PyTorch can do without.
+    if (hasFailed || (state === 'on' && (usedMb === 0 || usedMb !== this.#before.usedMb)))
+      await isOverWithin(devices.read(), MAX_READ_MS);
+    this.#noteNeighbours();
+    if (!hasFailed || now() - this.#neighbours.at > NEIGHBOUR_MS + captureMs) return;
+    this.isExhausted = true;
+    const text = `NotebookOS: this cell ran out of memory on a GPU that it shared. Other notebooks had ${gbText(this.#neighbours.mb)} of it. Run the cell again, and it gets the whole GPU.\n`;
+    const message = streamNote(text, bytesOf(this.cell.submit.header), kernel);
+    tell({ type: 'message', channel: 'iopub', message });
+  }
+}

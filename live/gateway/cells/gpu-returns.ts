@@ -1,0 +1,94 @@
+import { bytesOf, newHeader, streamNote } from '../../jupyter/headers.ts';
+import { type SubmitEntry, usualNeed } from '../../log/entries.ts';
+import { isReturn, RETURN_SESSION } from '../../wire/gpu-return.ts';
+import type { KernelPosition } from '../../wire/messages.ts';
+import type { Delivery } from '../delivery/delivery.ts';
+import { newCell } from '../kernels/cell.ts';
+import type { LiveKernel } from '../kernels/kernel.ts';
+import { needOfGpus } from '../kernels/request.ts';
+import type { Uses } from '../shared.ts';
+import type { Allowance } from './allowance.ts';
+import type { Cells } from './cells.ts';
+
+export interface GpuReturnsOptions extends Uses<'loop' | 'isDraining'> {
+  cells: Cells;
+  allowance: Allowance;
+  delivery: Delivery;
+}
+
+/** Least time between two leases for a kernel, so that a failing one is not repeated in a loop. */
+const PAUSE_MS = { turn: 1_000, room: 5_000 };
+const EMPTY_CELL = JSON.stringify({
+  code: '',
+  silent: true,
+  store_history: false,
+  allow_stdin: false,
+  stop_on_error: false,
+});
+
+/**
+ * Gives a process its GPUs back for a widget, a thread or a child. It submits an empty cell, so
+ * that the queue, quotas and fair share apply as to any other.
+ */
+export class GpuReturns {
+  readonly #options: GpuReturnsOptions;
+  readonly #submittedAt = new WeakMap<LiveKernel, number>();
+
+  constructor(options: GpuReturnsOptions) {
+    this.#options = options;
+  }
+
+  /** Call with each heartbeat of the replica that ran the kernel's last cell. */
+  align(kernel: LiveKernel, { wantsGpu, kept }: KernelPosition): void {
+    const { loop, cells, allowance, delivery, isDraining } = this.#options;
+    if (wantsGpu === undefined) {
+      withdrawReturn(cells, kernel);
+      return;
+    }
+    if (kernel.cells.size > 0 || kernel.state !== 'idle' || kernel.isKept || isDraining()) return;
+    const last = this.#submittedAt.get(kernel);
+    if (last !== undefined && loop.now() - last < PAUSE_MS[wantsGpu]) return;
+    this.#submittedAt.set(kernel, loop.now());
+    const usual = usualNeed(kernel.meta);
+    const gpus = kept?.cards.length ?? 1;
+    const need = Math.ceil(usual.gpuMillis / 1000) === gpus ? usual : needOfGpus(gpus);
+    const refusal = allowance.whyNot(kernel, need.gpuMillis);
+    if (refusal === '') this.#submit(kernel, need, wantsGpu === 'room');
+    else if (wantsGpu === 'turn') {
+      const text = `NotebookOS: a widget's callback cannot have a GPU: ${refusal}\n`;
+      delivery.broadcast(kernel, streamNote(text, bytesOf('{}'), kernel.id), -1);
+      cells.interrupt(kernel);
+    }
+  }
+
+  #submit(kernel: LiveKernel, need: SubmitEntry['need'], background: boolean): void {
+    const header = newHeader('execute_request', RETURN_SESSION);
+    const submit: SubmitEntry = {
+      v: 1,
+      type: 'submit',
+      cell: kernel.own.line.nextCell++,
+      session: RETURN_SESSION,
+      msgId: header.msg_id,
+      userId: kernel.meta.userId,
+      submittedAt: Date.now(),
+      need,
+      header: JSON.stringify(header),
+      metadata: JSON.stringify({ nbos: { background } }),
+      content: EMPTY_CELL,
+      buffers: [],
+    };
+    const cell = newCell(submit, undefined);
+    cell.gpuReason = background ? 'a thread or child uses it' : "a widget's callback may use it";
+    kernel.line.add(cell);
+    this.#options.cells.step(kernel, cell, { kind: 'received', isStopped: false });
+  }
+}
+
+/** Takes such a cell out of the queue, so that the user's own cells never wait behind it. */
+export function withdrawReturn(cells: Cells, kernel: LiveKernel): void {
+  const [cell] = kernel.cells.values();
+  if (cell === undefined || !isReturn(cell.submit) || cell.ticket > 0 || cell.ending) return;
+  if (!kernel.waiting().includes(cell)) return;
+  const message = 'the GPU is no longer needed';
+  cells.step(kernel, cell, { kind: 'withdrawn', reason: 'stop-on-error', message, hasLog: true });
+}

@@ -1,0 +1,42 @@
+import { occupies, roomMb } from '../../../core/gpus/handover.ts';
+import { sharesGpu } from '../../../core/gpus/keeping.ts';
+import { claimOf } from '../../../core/sharing/need.ts';
+import { type Place, placesOfCell, sizeMb } from '../../../core/sharing/places.ts';
+import type { Execution } from '../../../core/state/execution.ts';
+import { isShareable } from '../../../core/state/gpu.ts';
+import { canShare } from '../../../core/state/host.ts';
+import type { State } from '../../../core/state/state.ts';
+import { gbText } from '../../wire/gpu-memory.ts';
+import type { Hosts } from '../hosts/hosts.ts';
+
+/** Why a cell that would share a GPU cannot start; '' for other cells. */
+export function memoryWait(state: State, hosts: Hosts, cell: Execution): string {
+  if (!sharesGpu(state, cell)) return '';
+  const places = placesOfCell(state, cell);
+  if (places.length === 0) return '';
+  const shareable = places.filter(({ host, gpu }) => isShareable(host.gpus[gpu]));
+  if (shareable.length === 0) {
+    const why = hosts.byNumber(places[0]!.host.id)?.gpuReport?.gpus[places[0]!.gpu]?.whyWhole;
+    return why === undefined ? '' : `The GPU cannot be shared, because ${why}.`;
+  }
+  const freeMb = ({ host, gpu, proc }: Place): number => Math.max(0, roomMb(host, gpu, proc));
+  const open = shareable.filter(({ host, gpu }) => canShare(host, gpu));
+  const [best] = open.sort((a, b) => freeMb(b) - freeMb(a));
+  if (best === undefined) return 'A cell or job has asked for the whole GPU.';
+  const { needMb } = claimOf(state, cell, sizeMb(best));
+  const needs =
+    needMb === 0
+      ? 'Its need for GPU memory is not known yet'
+      : `It needs ${gbText(needMb)} of GPU memory`;
+  return `${needs}, and ${gbText(freeMb(best))} of ${gbText(sizeMb(best))} are free.${holderOf(best, cell)}`;
+}
+
+/** Names what is in the way if that is not a running cell, which other sentences explain. */
+function holderOf({ host, gpu, proc }: Place, cell: Execution): string {
+  const { cells, reservedFor } = host.gpus[gpu]!;
+  if (reservedFor !== -1 && reservedFor !== cell.id)
+    return ' An earlier cell gets that memory first.';
+  const others = host.processes.filter((each) => each !== proc && occupies(each, gpu));
+  const canGiveWay = cells === 0 && others.some(({ state }) => state === 'resident');
+  return canGiveWay ? ' A notebook that has just run a cell gives way when it pauses.' : '';
+}

@@ -1,0 +1,38 @@
+/** A host gives up a `vacate-gpu` request after this time. */
+export const MAX_VACATE_MS = 600_000;
+
+/** How the memory of one GPU is used, in MB. The rest of `totalMb` is free. */
+export interface GpuMemoryUse {
+  readonly totalMb: number;
+  /** held by kernels whose cell or job runs, or that compute between cells */
+  readonly runningMb: number;
+  /** held by other kernels, which give way when the memory is needed */
+  readonly idleMb: number;
+  /** held by programs outside NotebookOS, and by the driver */
+  readonly outsideMb: number;
+  /** why this GPU is only lent whole; absent if cells can share it */
+  readonly whyWhole?: string;
+}
+
+/** What a heartbeat says about the memory of a host's real GPUs. */
+export interface GpuReport {
+  readonly gpus: readonly GpuMemoryUse[];
+  /** the driver does not answer, and `gpus` is its last reading */
+  readonly isStale: boolean;
+  /** host memory that parked processes may fill, unless the option `parkedMb` fixes it */
+  readonly parkableMb?: number | undefined;
+}
+
+/** The parts of a bar of GPU memory, in order. */
+export function memoryParts({ totalMb, runningMb, idleMb, outsideMb }: GpuMemoryUse) {
+  return [
+    { name: 'running', mb: runningMb },
+    { name: 'idle', mb: idleMb },
+    { name: 'outside', mb: outsideMb },
+    { name: 'free', mb: Math.max(0, totalMb - runningMb - idleMb - outsideMb) },
+  ] as const;
+}
+
+export function gbText(mb: number): string {
+  return `${(mb / 1024).toFixed(1)} GB`;
+}

@@ -1,0 +1,191 @@
+// time-limit: 900 s
+import { suite } from 'uvu';
+import * as assert from 'uvu/assert';
+import type { UserUsage } from '../../live/api/admin-types.ts';
+import { textOf } from '../live/e2e/notebook-client.ts';
+import { Lab } from './lab.ts';
+import { IS_PRETEND, type Notebook, onPretend } from './one-host.ts';
+import { setMachine } from './pretend-machine.ts';
+
+const test = suite('one shared GPU');
+let lab: Lab;
+
+/** With a time slice of an hour, a cell that ends beside a training has run at the same time. */
+const OPTIONS = ['timeSliceMs=1h', 'gpuCheckMs=200', 'gpuChecks=1', 'gpuLookMs=500'];
+
+if (IS_PRETEND) {
+  test.before(async () => {
+    lab = await Lab.up(1, OPTIONS);
+  });
+  test.after.each(() => lab.clear());
+  test.after(() => lab.stop());
+}
+
+async function statesOf(...notebooks: Notebook[]): Promise<unknown[]> {
+  return Promise.all(notebooks.map(async (each) => (await lab.kept(each))?.state));
+}
+
+onPretend(test, 'a cell that never starts CUDA costs nothing, and keeps nobody off', async () => {
+  const hours = async () => (await lab.host.system.json<UserUsage[]>('/nbos/users'))[0]!.gpuHours;
+  const ann = await lab.notebook();
+  await lab.untilShown(lab.start(ann, '!echo begun; sleep 3600'), /begun/);
+  assert.is((await hours()).used, 0);
+  await lab.notebook(7_000);
+  assert.ok((await hours()).used > 0);
+  await lab.interrupt(ann);
+});
+
+onPretend(test, 'small models run at once, and the status shows their memory', async () => {
+  const ann = await lab.notebook(100);
+  const stop = await lab.train(ann);
+  const bob = await lab.notebook(610);
+  await lab.until('Bob is idle', async () => (await lab.memory())?.idleMb === 1_024);
+  assert.equal(await lab.memory(), { totalMb: 8_192, runningMb: 514, idleMb: 1_024, outsideMb: 0 });
+  const { stdout } = await lab.host.system.nbos(['status']);
+  assert.match(stdout, /\[#===\.{16}\] +0.5 GB +1.0 GB +0.0 GB +6.5 GB/);
+  await stop();
+  assert.equal(await statesOf(ann, bob), ['resident', 'resident']);
+  assert.not.match(await lab.journal(), 'parked"');
+});
+
+onPretend(
+  test,
+  'only the notebook that has idled longest is parked, and only for memory',
+  async () => {
+    const ann = await lab.notebook(2_500);
+    const bob = await lab.notebook(2_500);
+    const cy = await lab.notebook(2_500);
+    assert.is((await lab.kept(ann))?.state, 'parked');
+    await bob.printed('tiny.step()');
+    await ann.printed('tiny.step()');
+    await lab.untilState(ann, 'resident');
+    assert.equal(await statesOf(bob, cy), ['resident', 'parked']);
+  },
+);
+
+onPretend(test, 'a cell that does not fit is told the sizes, and chores do not wait', async () => {
+  const bob = await lab.notebook(3_000);
+  await bob.printed('%load_ext autoreload\n%autoreload 2');
+  const ann = await lab.notebook();
+  await ann.printed('%%gpus 1\nmodel = tiny.load(6000)');
+  const stop = await lab.train(ann);
+  for (const chore of ['1 + 1', '!ls', '%pip --version', '!nvidia-smi --query-gpu=name'])
+    await bob.printed(chore);
+  const cell = lab.start(bob, 'tiny.step()');
+  await lab.untilShown(cell, /It needs 3\.\d GB of GPU memory, and 1\.\d GB of 8.0 GB are free/);
+  await stop();
+  assert.is((await cell.done)['status'], 'ok');
+});
+
+onPretend(test, 'an error that sharing has caused says so, and the next run has room', async () => {
+  const ann = await lab.notebook(3_000);
+  const bob = await lab.notebook();
+  await bob.printed('runs = 0');
+  const code = 'runs += 1; model = tiny.load(6000); print(runs)';
+  assert.match(await bob.failure(code), 'on a GPU that it shared. Other notebooks had 3.3 GB');
+  assert.is(await bob.printed(code), '2');
+  await lab.untilState(ann, 'parked');
+  assert.not.match(await bob.failure(code), 'shared', 'this error is its own');
+});
+
+onPretend(test, 'idle neighbours are parked while a cell grows', async () => {
+  const ann = await lab.notebook(3_000);
+  const bob = await lab.notebook();
+  // Grows to the brim, without ever failing, and then waits for room.
+  await bob.printed(`import time
+blocks = []
+while len(blocks) < 24:
+    time.sleep(0.2)
+    try: blocks.append(tiny.load(250))
+    except RuntimeError: pass`);
+  await lab.untilState(ann, 'parked');
+  await ann.printed('tiny.step()');
+});
+
+onPretend(test, "PyTorch cannot take a running cell's peak, until that cell ends", async () => {
+  const ann = await lab.notebook(4_000);
+  const stop = await lab.train(ann, 'tiny.free(model)');
+  const cell = lab.start(
+    await lab.notebook(),
+    `import time, torch
+while True:
+    try: torch.empty(5000 << 20, dtype=torch.uint8, device='cuda'); break
+    except torch.OutOfMemoryError: print('capped', flush=True); time.sleep(0.5)`,
+  );
+  await lab.untilShown(cell, /capped/);
+  await stop();
+  assert.is((await cell.done)['status'], 'ok', textOf(cell.outputs));
+});
+
+onPretend(test, 'six fractions train side by side, each counted by its own memory', async () => {
+  const stops = [];
+  for (let at = 0; at < 6; at++) {
+    const notebook = await lab.notebook();
+    await notebook.printed('%%gpus 0.125\nmodel = tiny.load(50)');
+    stops.push(await lab.train(notebook, '%%gpus 0.125'));
+    assert.ok((await lab.until('it is measured', () => lab.kept(notebook))).keptMb < 600);
+  }
+  for (const stop of stops) await stop();
+});
+
+onPretend(test, 'a notebook can ask for the whole GPU', async () => {
+  const ann = await lab.notebook(100);
+  const bob = await lab.notebook(100);
+  const { content } = await ann.client.ask('control', 'nbos_notebook_request', { wholeGpus: true });
+  assert.is((content['gpus'] as { isWhole: boolean }).isWhole, true);
+  const stop = await lab.train(ann);
+  await lab.untilState(bob, 'parked');
+  const cell = lab.start(bob, 'tiny.step()');
+  await lab.untilShown(cell, /has asked for the whole GPU/);
+  await stop();
+  assert.is((await cell.done)['status'], 'ok');
+});
+
+onPretend(test, 'an outside program only reduces the free memory', async () => {
+  const ann = await lab.notebook(100);
+  await lab.besideOutsider(2_000, async () => {
+    await lab.untilLogged('"cause":"foreign"');
+    await lab.notebook(100);
+    await ann.printed('tiny.step()');
+  });
+});
+
+onPretend(test, 'processes work on while nvidia-smi fails', async () => {
+  const ann = await lab.notebook(100);
+  const bob = await lab.notebook(100);
+  setMachine({ mismatch: 1 });
+  await lab.untilLogged('version mismatch');
+  await lab.until('the bar is gone', async () => (await lab.memory()) === undefined);
+  const stop = await lab.train(ann);
+  await bob.printed('tiny.step(1000)');
+  await stop();
+  await bob.printed('tiny.step()');
+});
+
+onPretend(test, 'a failed restore costs the process, but no saved variable', async () => {
+  const ann = await lab.notebook(100);
+  await ann.printed('kept = 7');
+  await (await lab.notebook()).printed('%%gpus 1\npass');
+  setMachine({ restore_failures: 100 });
+  assert.match(await ann.printed('tiny.step(); print(kept)'), /^7\n.*could not be restored/);
+});
+
+// A host remembers that its driver hides memory, so that case comes last.
+for (const [setting, why] of [
+  ['exclusive', /exclusive compute mode/],
+  ['hides_memory', /does not report the memory of each process/],
+] as const)
+  onPretend(test, `a GPU is lent whole, and says why: ${setting}`, async () => {
+    setMachine({ [setting]: 1 });
+    const ann = await lab.notebook();
+    await ann.printed('model = tiny.load(100)');
+    await lab.until('it is known', async () => why.test((await lab.memory())?.whyWhole ?? ''));
+    const stop = await lab.train(ann);
+    const cell = lab.start(await lab.notebook(), 'model = tiny.load(100)');
+    await lab.untilShown(cell, why);
+    await stop();
+    assert.is((await cell.done)['status'], 'ok');
+    await lab.untilState(ann, 'parked');
+  });
+
+test.run();
