@@ -156,6 +156,7 @@ onPretend(test, 'processes work on while nvidia-smi fails', async () => {
   setMachine({ mismatch: 1 });
   await lab.untilLogged('version mismatch');
   await lab.until('the bar is gone', async () => (await lab.memory()) === undefined);
+  await lab.untilState(bob, 'stuck');
   const stop = await lab.train(ann);
   await bob.printed('tiny.step(1000)');
   await stop();

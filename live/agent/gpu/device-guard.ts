@@ -61,6 +61,8 @@ export interface KernelDevices {
   isShared(): boolean;
   /** Whether the driver reports the memory of each process. */
   isMetered(): boolean;
+  /** While the driver fails, a process that left its GPU could not return to it. */
+  isDriverFailing(): boolean;
   limitMb(): number | undefined;
   neighboursMb(): number;
   hasRoomToReturn(idleMs: number): boolean;
@@ -270,6 +272,7 @@ export class DeviceGuard {
       },
       isShared: () => shared.leaseOf(kernel) !== undefined,
       isMetered: () => this.#meter.tellsProcesses,
+      isDriverFailing: () => this.#meter.isFailing,
       limitMb: () => shared.limitMb(kernel),
       neighboursMb: () => shared.neighboursMb(kernel),
       hasRoomToReturn: (idleMs) => shared.hasRoomToReturn(kernel, idleMs),

@@ -80,7 +80,8 @@ export class GpuHealth {
       const reason = `its health check failed: ${(error as Error).message}`;
       // After a driver update, nvidia-smi fails while processes that have started CUDA work on.
       for (const gpu of this.#gpus.keys())
-        if (gpus.residentsOn(gpu).length === 0) this.#judge(gpu, { cause: 'doubtful', reason });
+        if (gpus.residentsOn(gpu).length + gpus.awaitedBy(gpu).length === 0)
+          this.#judge(gpu, { cause: 'doubtful', reason });
     }
     const unfit = (isDead: boolean): number[] =>
       [...this.#gpus.keys()].filter((gpu) => {

@@ -20,6 +20,7 @@ export class GpuMeter {
   #earlier: readonly GpuReading[] = [];
   /** False while the driver does not answer. The last reading then stays in use. */
   isCurrent = false;
+  #failures = 0;
 
   constructor(access: GpuAccess | undefined) {
     this.#access = access;
@@ -29,6 +30,7 @@ export class GpuMeter {
   async read(users: readonly GpuUser[]): Promise<void> {
     const readings = await this.#access?.read?.(users).catch(() => undefined);
     this.isCurrent = readings !== undefined && readings.length > 0;
+    this.#failures = readings === undefined ? this.#failures + 1 : 0;
     if (readings === undefined) return;
     this.#earlier = this.#readings;
     this.#readings = readings;
@@ -66,6 +68,11 @@ export class GpuMeter {
 
   forget(kernel: string): void {
     this.#usage.delete(kernel);
+  }
+
+  /** Whether the driver has stopped answering, as after an update. One failure may be chance. */
+  get isFailing(): boolean {
+    return this.#failures > 1;
   }
 
   get tellsProcesses(): boolean {

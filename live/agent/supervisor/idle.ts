@@ -61,7 +61,7 @@ export function describe(context: Context): void {
   const { usedMb, canPark } = facts.cuda;
   const hasNoGpus = isLongCell(context) && state.lease?.gpus.length === 0;
   const isBusy = isLongCell(context) && !hasNoGpus && !ledger.leasesAll();
-  const isFree = !isBusy && now >= state.stuckUntil;
+  const isFree = !isBusy && now >= state.stuckUntil && !ledger.isDriverFailing();
   const canRestart = isFree && !hasNoGpus && !replica.held();
   const has = (kind: PinKind): boolean => pinReason(replica.log(), kind) !== '';
   const background = has('activity') ? 'activity' : has('widget') ? 'widgets' : 'nothing';

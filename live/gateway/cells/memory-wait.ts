@@ -38,5 +38,7 @@ function holderOf({ host, gpu, proc }: Place, cell: Execution): string {
     return ' An earlier cell gets that memory first.';
   const others = host.processes.filter((each) => each !== proc && occupies(each, gpu));
   const canGiveWay = cells === 0 && others.some(({ state }) => state === 'resident');
-  return canGiveWay ? ' A notebook that has just run a cell gives way when it pauses.' : '';
+  return canGiveWay
+    ? ' Notebooks that are in use hold the rest, and give way when they pause.'
+    : '';
 }
