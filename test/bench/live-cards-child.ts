@@ -65,6 +65,8 @@ async function replayed(settings: readonly string[]): Promise<Fidelity> {
       '1',
       '--replicas',
       '1',
+      '--policy',
+      'fair',
       '--take-gpus',
       'always',
       '--gpu-device',

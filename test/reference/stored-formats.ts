@@ -32,6 +32,10 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
   },
   Gateway: {
     'cli/live/options/cluster-file.ts': ['`cluster.json`', 'hosts, ports and options'],
+    'live/doctor/gpu/costs.ts': [
+      '`gpu-costs.json`',
+      'times and speeds that the doctor has measured',
+    ],
     'live/gateway/users/users.ts': [
       '`keys/tokens.json`',
       'hashed tokens, provider account ids, removed users',

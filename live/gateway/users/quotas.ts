@@ -6,7 +6,7 @@ import { NbosError } from '../../../core/errors.ts';
 import type { Event } from '../../../core/events.ts';
 import { heldGpus } from '../../../core/gpus/keeping.ts';
 import { sharedGpuMillis } from '../../../core/sharing/charges.ts';
-import { processIn } from '../../../core/state/gpu.ts';
+import { isShareable, processIn } from '../../../core/state/gpu.ts';
 import { keptAfter } from '../../../core/state/share.ts';
 import type { QuotaChange, Used, UserUsage } from '../../api/admin-types.ts';
 import { perQuota, QUOTAS, type QuotaKind } from '../../api/quotas.ts';
@@ -100,14 +100,16 @@ export class Quotas {
     const { state } = this.#options.loop.core;
     const allocated = state.sessions[session];
     if (allocated === undefined) return 0;
-    const isShared = state.executions.slots[allocated.active]?.claim !== undefined;
-    const ofCell = isShared ? 0 : this.#cellGpuMillis(session);
+    const ofCell = this.#cellGpuMillis(session);
     if (!state.sharesGpus) return ofCell + 1000 * heldGpus(state, allocated);
+    const cell = state.executions.slots[allocated.active];
+    const isShared = cell?.claim && isShareable(state.hosts[cell.host]?.gpus[cell.sharedDevice]);
+    if (ofCell > 0 && !isShared) return ofCell;
     return allocated.replicas.reduce((sum, { host: id, container }) => {
       const host = state.hosts[id];
       const proc = host && processIn(host, container);
       return proc === undefined ? sum : sum + sharedGpuMillis(state, host!, proc);
-    }, ofCell);
+    }, 0);
   }
 
   #cellGpuMillis(session: number): number {
