@@ -1,6 +1,6 @@
 import { constants } from 'node:os';
 
-/** The memory that ran out: a container's limit, that of a cgroup around the agent, or the host's. */
+/** The memory that ran out: the limit of a container, a user or the agent's cgroup, or the host's. */
 export interface MemoryLimit {
   readonly of: keyof typeof OUT_OF_MEMORY;
   readonly mb: number;
@@ -76,6 +76,10 @@ const OUT_OF_MEMORY = {
     means: "out of memory: the limit that its host's kernels share was reached",
     advice:
       "Raise the memory limit of the agent's service, job or pod, or work on less data at once.",
+  },
+  user: {
+    means: 'out of memory: the limit for all your notebooks, jobs and terminals was reached',
+    advice: 'Shut down other kernels, or ask an administrator for more: nbos quota --memory-mb.',
   },
   host: {
     means: 'out of memory: all memory of its host was in use',

@@ -10,6 +10,8 @@ interface HealthProps {
   /** cluster-wide counts of GPUs, hosts and notebooks, including those of other users */
   totals: ViewTotals | undefined;
   fullDisks: readonly FullDisk[];
+  /** the doctor's current findings, for administrators */
+  problems: readonly Fault[];
   waitingJobs: number;
   /** number of hibernated notebooks */
   asleep: number;
@@ -25,12 +27,15 @@ export function Health({
   notebooks,
   totals,
   fullDisks,
+  problems,
   waitingJobs,
   asleep,
   isPast,
   isStale,
 }: HealthProps) {
-  const faults = isPast ? [] : [...faultsOf(hosts, notebooks), ...fullDisks.map(fullDiskText)];
+  const faults = isPast
+    ? []
+    : [...faultsOf(hosts, notebooks), ...fullDisks.map(fullDiskText), ...problems];
   const inService = hosts.filter(({ state }) => IN_SERVICE.includes(state)).length;
   const { gpus = 0, boundGpus = 0, running = 0, waiting = 0 } = totals ?? {};
   const idle = (totals?.notebooks ?? 0) - running - waiting - asleep;

@@ -1,8 +1,9 @@
 import { signal } from '@preact/signals';
 import type { ComponentChildren } from 'preact';
 import type { HostStatus, SystemStatus, UserUsage } from '../live/api/admin-types.ts';
-import { QUOTA_KINDS, QUOTAS } from '../live/api/quotas.ts';
 import { GpuMemory } from './gpu-memory.tsx';
+import { isShown, QUOTA_KINDS, QUOTAS } from '../live/api/quotas.ts';
+import { ClosedNotebooks } from './closed.tsx';
 import { Jobs } from './jobs.tsx';
 import { usePolled } from './polled.ts';
 import type { NotebookRow } from './rows.ts';
@@ -49,14 +50,22 @@ export function Home({ status, notebooks }: { status: SystemStatus; notebooks: N
         </Card>
         <Card title="My usage">
           {usage &&
-            QUOTA_KINDS.filter((kind) => kind !== 'gpus' || usage.gpus.most > 0).map((kind) => (
+            QUOTA_KINDS.filter((kind) =>
+              kind === 'gpus' ? usage.gpus.most > 0 : isShown(kind, usage),
+            ).map((kind) => (
               <article key={kind}>
                 {QUOTAS[kind].column}: <b>{Number(usage[kind].used.toFixed(2))}</b>
                 {usage[kind].most > 0 && ` of ${usage[kind].most}`}
                 {kind === 'kernels' && ', for notebooks, jobs and terminals'}
               </article>
             ))}
+          {Boolean(usage?.jobLogsMb) && (
+            <article>
+              job logs, MB: <b>{Number(usage!.jobLogsMb!.toFixed(2))}</b>
+            </article>
+          )}
         </Card>
+        <ClosedNotebooks />
       </div>
     </main>
   );

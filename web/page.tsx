@@ -96,6 +96,7 @@ export function Page() {
             notebooks={notebooks}
             totals={now?.totals}
             fullDisks={status.value?.fullDisks ?? []}
+            problems={status.value?.problems ?? []}
             waitingJobs={told?.waitingJobs ?? 0}
             asleep={asleep}
             isPast={isPast}

@@ -6,7 +6,7 @@ import { engineAt, STANDARD_DOCKER } from '../../live/agent/index.ts';
 import { AdminClient, kernelNamed } from '../../live/client/admin-client.ts';
 import { findSystem, plainUrl, runningSystems, systemOn } from '../../live/client/running.ts';
 import { containerDeath, deathsOf } from '../../live/doctor/dead-kernels.ts';
-import { examine } from '../../live/doctor/doctor.ts';
+import { examine, QUICK_CHECKS } from '../../live/doctor/doctor.ts';
 import type { Finding } from '../../live/doctor/finding.ts';
 import { findingText, verdictText } from '../../live/doctor/findings-text.ts';
 import { reportText } from '../../live/doctor/gpu/report.ts';
@@ -45,7 +45,12 @@ export async function runChecks(
   if (isOfHost && isSet(given, 'gpu')) return examineGpus(given, host, tell);
   if (textOf(given, 'report') !== undefined)
     throw new NbosError('usage', '--report needs --gpu, without --kernel or --container');
-  if (isOfHost) return examine(described(given, host), tell);
+  if (isOfHost)
+    return examine(
+      described(given, host),
+      tell,
+      isSet(given, 'quick') ? { checks: QUICK_CHECKS } : {},
+    );
   const findings: Finding[] = [];
   if (kernel !== undefined) findings.push(...(await kernelDeaths(servedFolder(host.data), kernel)));
   if (container !== undefined)

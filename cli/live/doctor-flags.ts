@@ -8,6 +8,7 @@ export const DOCTOR_FLAGS: OptionTable = {
   workspace: word('working directory of kernels (default: the current one)'),
   store: word('store to try out: file:DIR, s3://, redis:// or webhdfs://'),
   python: word('Python of kernels that are processes (default: the one that is found first)'),
+  quick: flag('check only the installation, disks, Python, GPUs, data sets and certificate'),
   gpu: flag('run real kernels on the idle GPUs, and measure them for the simulator'),
   report: word(
     'with --gpu: JSON file for versions, raw answers and times, without names or tokens',

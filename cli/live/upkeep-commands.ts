@@ -88,6 +88,13 @@ function addUserCommands(program: Program): void {
   );
   addCommand(
     program,
+    'closed',
+    'list the closed notebooks whose variables still take disk space',
+    { delete: word('id or path of a notebook whose variables to delete; its file stays') },
+    async (given) => (await import('./people/closed-actions.ts')).showClosed(given),
+  );
+  addCommand(
+    program,
     'usage',
     'show the GPU-hours of each user in each month, in UTC',
     {

@@ -1,6 +1,6 @@
 import { NbosError } from '../../core/errors.ts';
 import type { MonthlyUsage, QuotaChange, Used, UserUsage } from '../../live/api/admin-types.ts';
-import { QUOTA_KINDS, QUOTAS } from '../../live/api/quotas.ts';
+import { isShown, QUOTA_KINDS, QUOTAS } from '../../live/api/quotas.ts';
 import { escapeCsv } from '../../traces/files/csv.ts';
 import { shortNumber, textTable } from '../../traces/files/text-table.ts';
 import { type Arguments, demandedText, isSet, printResult, textOf } from '../arguments.ts';
@@ -72,18 +72,30 @@ function shareIn(option: 'weight' | 'priority', text: string): number {
   throw new NbosError('usage', `--${option}: expected ${expected} or default, found "${text}"`);
 }
 
+type Column = [heading: string, text: (user: UserUsage) => string];
+
+/** Columns that say nothing about any user are left out. Older gateways do not report them. */
 function usersText(users: readonly UserUsage[]): string {
-  const rows = users.map((user) => [user.name, ...QUOTA_KINDS.map((kind) => usedText(user[kind]))]);
-  const header = ['user', ...QUOTA_KINDS.map((kind) => QUOTAS[kind].column)];
-  // An older gateway reports neither weight nor priority.
-  if (users.every(({ weight = 1, priority = 0 }) => weight === 1 && priority === 0))
-    return textTable(header, rows);
-  const shares = users.map(({ weight, priority }, at) => [
-    ...rows[at]!,
-    `${weight}`,
-    `${priority}`,
-  ]);
-  return textTable([...header, 'weight', 'priority'], shares);
+  const kinds = QUOTA_KINDS.filter((kind) => users.some((user) => isShown(kind, user)));
+  const columns: Column[] = [
+    ['user', ({ name }) => name],
+    ...kinds.map((kind): Column => [QUOTAS[kind].column, (user) => usedText(user[kind])]),
+  ];
+  if (users.some(({ weight = 1, priority = 0 }) => weight !== 1 || priority !== 0))
+    columns.push(
+      ['weight', ({ weight }) => `${weight}`],
+      ['priority', ({ priority }) => `${priority}`],
+    );
+  if (users.some(({ closedMb, jobLogsMb }) => closedMb || jobLogsMb))
+    columns.push(
+      ['closed notebooks, MB', ({ closedMb = 0 }) => shortNumber(closedMb)],
+      ['job logs, MB', ({ jobLogsMb = 0 }) => shortNumber(jobLogsMb)],
+    );
+  const rows = users.map((user) => columns.map(([, text]) => text(user)));
+  return textTable(
+    columns.map(([heading]) => heading),
+    rows,
+  );
 }
 
 function usedText({ used, most }: Used): string {

@@ -169,6 +169,7 @@ class RunningAgent implements Agent {
       stopped: () => replicas.stopped,
       storeLosses: () => saver?.losses ?? 0,
       unguarded: () => this.#unguarded(),
+      users: () => runtimes.userGroups?.report(),
       standbyEndpoint: () => this.#link?.standbyEndpoint,
       hasContainers: this.#options.runtimes.hasContainers === true,
     });
@@ -284,6 +285,7 @@ class RunningAgent implements Agent {
       reportBytes: this.#limits.reportBytes,
       ...{ replicas, processes, following, log },
       grants: this.#grants,
+      userGroups: this.#options.runtimes.userGroups,
       faults: this.#faults,
       answer: (answer, request) => {
         this.#ticker?.wake();

@@ -13,6 +13,7 @@ import type {
 import { type Answer, answerError, answerOk } from '../wire/requests.ts';
 import type { HostsKnown } from './agent-options.ts';
 import type { AskedGrants } from './grants/asked-grants.ts';
+import type { UserGroups } from './kernel/users/user-groups.ts';
 import type { LinkFaults } from './links/faults.ts';
 import type { Following } from './links/following.ts';
 import { withinSize } from './links/report-size.ts';
@@ -26,6 +27,7 @@ export interface DispatcherDependencies {
   replicas: Replicas;
   processes: Processes;
   grants?: AskedGrants | undefined;
+  userGroups?: UserGroups | undefined;
   faults: LinkFaults;
   following: Following;
   log: Logger;
@@ -159,6 +161,9 @@ export class Dispatcher {
           'prewarmed processes did not end',
           processes.environments.set(notice.all),
         );
+        return;
+      case 'user-limits':
+        this.#deps.userGroups?.limit(notice.user, notice.limits);
         return;
       case 'to-kernel': {
         const message = jupyterOf(frames);

@@ -31,6 +31,7 @@ export { nvidiaPrograms } from './gpu/nvidia-health.ts';
 export { failedTrial, recordTrial, withoutFailed } from './gpu/switched-off.ts';
 export { accountPlace, findSetpriv } from './grants/account-place.ts';
 export { checkedPlace } from './grants/checked-place.ts';
+export { openUserGroups } from './grants/open-user-groups.ts';
 export {
   inheritedEnvironment,
   isReserved,

@@ -14,6 +14,7 @@ export interface VitalsDependencies {
   readonly storeLosses: () => number;
   readonly unguarded: () => Pick<HostVitals, 'unguardedGpus'>;
   readonly standbyEndpoint: () => string | undefined;
+  readonly users: () => HostMemory['users'];
   readonly hasContainers: boolean;
   readonly log: Logger;
   /** Event loop delays above this are logged. */
@@ -76,7 +77,8 @@ export class Vitals {
     if (now - this.#memoryPolledAt < MEMORY_POLL_MS) return {};
     this.#memoryPolledAt = now;
     const memory = memoryRoom(this.#deps.hasContainers);
-    return memory === undefined ? {} : { memory };
+    const users = this.#deps.users();
+    return memory === undefined ? {} : { memory: { ...memory, ...(users && { users }) } };
   }
 
   async #probeStandby(): Promise<void> {

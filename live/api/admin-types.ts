@@ -25,6 +25,8 @@ export interface SystemStatus {
   /** the waiting jobs that the caller may see; most have no kernel yet */
   waitingJobs?: number;
   fullDisks?: FullDisk[];
+  /** for administrators of a server of `nbos install`: what the doctor's last quick run has found */
+  problems?: readonly { what: string; advice: string }[];
   kernels: KernelStatus[];
 }
 
@@ -257,10 +259,24 @@ export interface CellRecord {
 /** A user's usage of each resource that has a quota (see quotas.ts), and share of the GPUs. */
 export interface UserUsage extends Record<QuotaKind, Used> {
   name: string;
+  /** disk space beside `stateMb`: closed notebooks' variables, and jobs' logs */
+  closedMb?: number;
+  jobLogsMb?: number;
   /** under the policy `fair`: the user's relative share of the GPUs when users compete for them */
   weight: number;
   /** under the policy `fair`: users with a higher number are served first */
   priority: number;
+}
+
+/** A kernel that is shut down, and whose variables are retained for its notebook. */
+export interface ClosedNotebook {
+  id: string;
+  user: string;
+  path: string;
+  /** variables and undo history */
+  mb: number;
+  /** when the variables are deleted unless the notebook is reopened, as an ISO 8601 date */
+  until: string;
 }
 
 /** A setting or option of a running gateway. */
@@ -301,7 +317,7 @@ export interface Used {
 }
 
 /** PUT /nbos/users/NAME: changes one user's quotas. null restores the default. */
-export type QuotaChange = { [Kind in keyof Omit<UserUsage, 'name'>]?: number | null };
+export type QuotaChange = { [Kind in QuotaKind | 'weight' | 'priority']?: number | null };
 
 /** A secret of a user, without its value. */
 export interface SecretRecord {

@@ -113,6 +113,11 @@ export interface NotebookStatus {
    * that data was moved to host memory. Null until CUDA is initialized.
    */
   gpuMemory: { mb: number; ofMb: number | null; parked: boolean } | null;
+  /**
+   * Host memory in MB: of this kernel's processes, of all the user's (0 if unknown), and the user's
+   * limit (0 for none). Omitted if the host does not measure it.
+   */
+  memory?: { mb: number; userMb: number; mostMb: number };
   variables: {
     /** whether the kernel's variables are replicated; false for languages other than Python */
     replicated: boolean;

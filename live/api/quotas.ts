@@ -43,10 +43,33 @@ export const QUOTAS = {
     column: 'variables, MB',
     unit: 'MB of variables',
   },
+  memoryMb: {
+    option: 'userMemoryMb',
+    flag: 'memory-mb',
+    help: "most MB of memory for all of the user's processes on a host",
+    column: 'memory, MB',
+    unit: 'MB of memory',
+  },
+  cpus: {
+    option: 'cpusPerUser',
+    flag: 'cpus',
+    help: "most CPUs for all of the user's processes on a host",
+    column: 'CPUs',
+    unit: 'CPUs',
+  },
 } as const satisfies Record<string, Quota>;
 
 export type QuotaKind = keyof typeof QUOTAS;
 export const QUOTA_KINDS = Object.keys(QUOTAS) as QuotaKind[];
+
+/** Whether to show a quota. Only hosts that give each user a cgroup measure memory and CPUs. */
+export function isShown(
+  kind: QuotaKind,
+  usage: Partial<Record<QuotaKind, { used: number; most: number }>>,
+): boolean {
+  if (kind !== 'memoryMb' && kind !== 'cpus') return true;
+  return Boolean(usage.memoryMb?.used || usage[kind]?.most);
+}
 
 /** An object with one value for each quota. */
 export function perQuota<Value>(of: (kind: QuotaKind) => Value): Record<QuotaKind, Value> {

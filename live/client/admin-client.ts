@@ -2,6 +2,7 @@ import { isAbsolute, normalize } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
 import type {
   CellRecord,
+  ClosedNotebook,
   EffectiveSettings,
   FaultRequest,
   HostSight,
@@ -171,6 +172,14 @@ export class AdminClient {
   async releaseName(name: string, keepFiles: boolean): Promise<void> {
     const path = `/nbos/tokens/${encodeURIComponent(name)}/release`;
     await this.send(path, { method: 'POST', body: { keepFiles } });
+  }
+
+  closedNotebooks(): Promise<ClosedNotebook[]> {
+    return this.json('/nbos/closed');
+  }
+
+  async deleteClosed(id: string): Promise<void> {
+    await this.send(`/nbos/closed/${encodeURIComponent(id)}`, { method: 'DELETE' });
   }
 
   secrets(): Promise<SecretRecord[]> {

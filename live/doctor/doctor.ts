@@ -58,6 +58,18 @@ export const CHECKS: readonly Check[] = [
   CLOCK,
 ];
 
+/** The checks of what changes while a server runs. They start no kernel. */
+export const QUICK_CHECKS: readonly Check[] = [
+  INSTALLATION,
+  DISK,
+  PYTHON,
+  ENGINE,
+  GPUS,
+  SECOND_HOMES,
+  DATASETS,
+  CERTIFICATE,
+];
+
 /** Default timeout of a check. One that takes longer is reported as a problem. */
 const CHECK_MS = 60_000;
 

@@ -3,6 +3,7 @@ import { whyNotMoved } from '../../core/kernels/moves.ts';
 import type { JournalLine } from '../../core/record/journal.ts';
 import type {
   CellRecord,
+  ClosedNotebook,
   FaultRequest,
   HostSight,
   HostStatus,
@@ -61,9 +62,13 @@ export interface AdminOptions {
   journal: () => AsyncIterable<JournalLine>;
   parts: Parts;
   disks?: Disks;
+  problems?: () => NonNullable<SystemStatus['problems']>;
+  jobLogBytes?: (user: string) => number;
   waitingJobs?: (user: User) => number;
 }
 
+const DAY_MS = 86_400_000;
+const MAX_DATE_MS = 8.64e15;
 const SIGHT_MS = 10_000;
 
 /** Whether the gateway can take requests. /healthz responds with this. */
@@ -107,6 +112,7 @@ export class Admin {
   status(user: User): SystemStatus {
     const { controlPlane, policyName, version, url, disks } = this.#options;
     const waitingJobs = this.#options.waitingJobs?.(user) ?? 0;
+    const problems = (user.admin && this.#options.problems?.()) || [];
     const fullDisks = disks?.nearlyFull() ?? [];
     const kernels = [...controlPlane.table].filter(
       ({ meta, isKept }) => !isKept && (user.admin || meta.userId === user.id),
@@ -124,6 +130,7 @@ export class Admin {
       keptKernels: [...controlPlane.table].filter(({ isKept }) => isKept).length,
       hosts: controlPlane.hosts.all().map((host) => hostStatus(controlPlane, host, user.admin)),
       ...(fullDisks.length > 0 && { fullDisks }),
+      ...(problems.length > 0 && { problems }),
       ...(waitingJobs > 0 && { waitingJobs }),
       kernels: kernels.map((kernel) => this.#kernel(kernel)),
     };
@@ -333,7 +340,41 @@ export class Admin {
   }
 
   usageOf(user: string): UserUsage {
-    return this.#options.controlPlane.quotas.usageOf(user);
+    const closed = this.closedNotebooks({ id: user, admin: false });
+    return {
+      ...this.#options.controlPlane.quotas.usageOf(user),
+      closedMb: closed.reduce((sum, { mb }) => sum + mb, 0),
+      jobLogsMb: (this.#options.jobLogBytes?.(user) ?? 0) / 1e6,
+    };
+  }
+
+  /** The closed notebooks that `user` may see, the largest first. */
+  closedNotebooks(user: User): ClosedNotebook[] {
+    const { table, limits } = this.#options.controlPlane;
+    return [...table]
+      .filter(({ meta, isKept }) => isKept && (user.admin || meta.userId === user.id))
+      .map(({ id, meta, report }) => ({
+        id,
+        user: meta.userId,
+        path: meta.path,
+        mb: (report.stateBytes + (report.historyBytes ?? 0)) / 1e6,
+        until: new Date(
+          Math.min(MAX_DATE_MS, meta.removedAt! + limits.keepDeletedDays * DAY_MS),
+        ).toISOString(),
+      }))
+      .sort((a, b) => b.mb - a.mb);
+  }
+
+  /** Deletes a closed notebook's variables. @throws NbosError kernel-unknown */
+  deleteClosed(id: string, user: User): void {
+    if (!this.closedNotebooks(user).some((each) => each.id === id))
+      throw new NbosError(
+        'kernel-unknown',
+        `no closed notebook has the id ${id}`,
+        '`nbos closed` lists them.',
+      );
+    const { table, lifecycle } = this.#options.controlPlane;
+    lifecycle.step(table.get(id)!, { kind: 'shut-down', isFinal: true });
   }
 
   usageBetween(from: string, to: string): MonthlyUsage[] {
@@ -359,7 +400,16 @@ export class Admin {
   }
 
   setQuota(user: string, change: QuotaChange): UserUsage {
-    return this.#options.controlPlane.quotas.set(user, change);
+    const { hosts, quotas } = this.#options.controlPlane;
+    const unable = hosts.all().find(({ id, memory }) => hosts.isUp(id) && !memory?.users);
+    if (unable !== undefined && (change.memoryMb || change.cpus))
+      throw new NbosError(
+        'change-refused',
+        `host ${unable.id} cannot limit a user's memory or CPUs, because its users have no cgroups`,
+        'That needs the service of nbos install, without Docker. Containers have their own limits.',
+      );
+    quotas.set(user, change);
+    return this.usageOf(user);
   }
 
   #hostNumber(id: string): number {

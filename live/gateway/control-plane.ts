@@ -180,6 +180,8 @@ export class ControlPlane {
     this.quotas = new Quotas({
       ...base,
       propose: (id, entry) => proposals.propose(base.table.get(id)!, entry),
+      loads: () =>
+        this.hosts.all().flatMap(({ id, memory }) => (base.isUp(id) && memory?.users) || []),
       file: files?.quotas,
       history: files?.usage,
     });

@@ -7,6 +7,7 @@ import { NbosError } from '../../core/errors.ts';
 import { cullingSaved } from '../../core/policies/culling-saved.ts';
 import type { Policy } from '../../core/policies/policy.ts';
 import { inBackground } from '../async/background.ts';
+import { problemsReader } from '../files/problems-file.ts';
 import { refusalOf } from '../keys/key-proof.ts';
 import { AllowList, keyPair, revoke, revokedKeys } from '../keys/keys.ts';
 import { consistentLimits } from '../options.ts';
@@ -271,6 +272,9 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
     journal: () => recording.journal.lines(),
     parts: recording.journal.parts,
     disks,
+    problems: problemsReader(data),
+    jobLogBytes: (id) =>
+      jobs!.list({ id, admin: false }).reduce((sum, { output }) => sum + output.bytes, 0),
     waitingJobs: (user) => jobs!.list(user).filter(({ state }) => state === 'waiting').length,
   });
   const workloads = openWorkloads(options, controlPlane, () => [http?.url ?? '', adminToken]);

@@ -101,6 +101,12 @@ const GATEWAY = {
     { min: 0, max: 1 },
   ],
   gpuHoursPerWeek: [0, 'most GPU-hours per user in seven days; 0: unlimited', { type: 'number' }],
+  userMemoryMb: [0, 'most memory per user on a host that gives users cgroups; 0: unlimited'],
+  cpusPerUser: [
+    0,
+    'most CPUs per user on a host that gives users cgroups; 0: unlimited',
+    { type: 'number' },
+  ],
   userStateMb: [
     0,
     "size of a user's variables and named states above which new kernels are refused; 0: unlimited",

@@ -5,6 +5,7 @@ import type { CellLimits } from './cells/cell-limits.ts';
 import type { Cells } from './cells/cells.ts';
 import type { Prompts } from './cells/prompts.ts';
 import type { Reconciler } from './cells/reconcile.ts';
+import { takeUserLoads, type UserLoadParts } from './cells/user-loads.ts';
 import type { Delivery } from './delivery/delivery.ts';
 import type { Hosts } from './hosts/hosts.ts';
 import type { Pools } from './hosts/prewarm-pools.ts';
@@ -16,7 +17,7 @@ import type { Router } from './kernel-control/router.ts';
 import type { LiveKernel } from './kernels/kernel.ts';
 import type { Uses } from './shared.ts';
 
-export interface NoticesOptions extends Uses<'loop' | 'table' | 'log'> {
+export interface NoticesOptions extends Uses<'loop'>, UserLoadParts {
   hosts: Hosts;
   cells: Cells;
   cellLimits: CellLimits;
@@ -47,6 +48,7 @@ export class Notices {
         return; // handled in gateway.ts
       case 'agent-beat': {
         hosts.heartbeat(host, notice.positions, notice.vitals, notice.memory);
+        takeUserLoads(this.#options, host, notice.memory?.users ?? []);
         const known = hosts.get(host);
         if (known === undefined) return;
         known.gpuReport = notice.gpuReport;

@@ -325,3 +325,11 @@ function firstLine(code: string): string {
   const start = [...line.slice(0, 2 * CODE_CHARS)].slice(0, CODE_CHARS).join('');
   return others.length > 0 || start !== line ? `${start} …` : start;
 }
+
+/** Unnamed states may take this share of the disk space that would be free without them. */
+const UNNAMED_DISK_SHARE = 0.25;
+
+/** The most bytes of unnamed states on a disk that has `heldBytes` of them now. */
+export function unnamedBudget(heldBytes: number, freeBytes: number): number {
+  return Math.floor(UNNAMED_DISK_SHARE * (heldBytes + freeBytes));
+}

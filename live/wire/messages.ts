@@ -12,6 +12,7 @@ import type { GpuWish } from './gpu-return.ts';
 import type { FollowAnswer, KeptState, LeadershipRequest } from './leadership.ts';
 import type { ProcessFacts } from './process-facts.ts';
 import type { UnfitGpu } from './unfit-gpu.ts';
+import type { UserLimits, UserLoad } from './user-load.ts';
 
 export type { AppliedEntry, DecidedCell, OpenCell };
 
@@ -290,6 +291,8 @@ export type GatewayNotice =
    * advance. Sent when the agent connects, and on every change.
    */
   | { t: 'environments'; all: readonly HostEnvironment[] }
+  /** Sets a user's limits on a host that has reported that user's load. */
+  | { t: 'user-limits'; user: string; limits: UserLimits }
   /**
    * A client's message for the kernel's process. Frames: header, parent, metadata, content,
    * buffers…
@@ -333,6 +336,8 @@ export type OutputMark = { t: 'output-mark'; bytes: number };
 
 /** The memory that a host's kernels draw on: the machine's, or a cgroup's if that has less left. */
 export interface HostMemory {
+  /** The users who have processes. Absent unless the host gives each user a cgroup. */
+  users?: readonly UserLoad[];
   /** Identifies the machine or cgroup. Hosts that share its memory report the same value. */
   pool: string;
   totalMb: number;

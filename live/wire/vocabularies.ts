@@ -40,6 +40,7 @@ const FROM_GATEWAY = {
   hosts: 'hosts:a',
   grant: 'id:n',
   environments: 'all:a',
+  'user-limits': 'user:s limits:o',
   'to-kernel': 'kernel:s member:n channel:s',
   'outputs-seen': 'kernel:s upTo:n',
   'gateway-beat': 'at:n',

@@ -198,6 +198,8 @@ const USERS: Descriptions = {
     status: 204,
     query: ['label', 'keepKernels'],
   },
+  'GET /nbos/closed': { summary: 'Closed notebooks whose variables are retained' },
+  'DELETE /nbos/closed/{id}': { summary: "Delete a closed notebook's variables", status: 204 },
   'POST /nbos/tokens/{name}/renew': {
     summary: 'Extend a token',
     body: renewRequest(HTTP_LIMITS),

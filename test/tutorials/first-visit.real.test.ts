@@ -76,6 +76,20 @@ async function follow(server: Server, browser: Browser): Promise<void> {
     if (step.shown) await page.getByText(step.shown).waitFor();
   }
   await picture(page, 'first-visit.png', 760);
+  await page.getByText(/^RAM \d/).waitFor({ state: 'attached' });
+
+  await choose(page, 'Kernel', 'Shut Down Kernel');
+  await server.until('nbos closed | grep train.ipynb');
+  page.on('dialog', (dialog) => void dialog.accept());
+  await page.goto(URL);
+  await page.getByRole('button', { name: 'Delete variables' }).click();
+  await server.until('nbos closed | grep "no closed notebook"');
+
+  await server.run('rm /etc/needrestart/conf.d/nbos.conf; systemctl restart nbos');
+  await server.until('nbos hosts');
+  page = await visit(browser);
+  await logIn(page, URL, lastLine(await server.run('nbos token add ann --admin --label ops')));
+  await page.getByText('needrestart restarts the service').waitFor();
 }
 
 testWithPart(test, missingServer || missingChromium, 'as printed, on an installed server', () =>

@@ -70,6 +70,7 @@ export function summaryOf(status: NotebookStatus): string[] {
     // A segment of its own, so that a narrow toolbar hides only the reason.
     saved === SAVING_LABELS.pinned ? briefly(status.variables.pin) : '',
     hours.left === 0 ? 'No GPU-hours left' : `${hoursText(hours.used)}${most} h`,
+    status.memory ? `RAM ${sizeText(status.memory.mb)}` : '',
   ].filter(Boolean);
 }
 
@@ -83,9 +84,16 @@ export function detailsOf(status: NotebookStatus): string[] {
     ...(status.keepsRunning ? ['Cells keep running when you leave.'] : []),
     ...(status.loss ? [status.loss] : []),
     ...(gpuMemory === null ? [] : [`GPU memory: ${memoryText(gpuMemory)}${where}.`]),
+    ...(status.memory ? [ramSentence(status.memory)] : []),
     ...savedSentences(status),
     `Your GPU-hours in 7 days: ${hoursText(hours.used)} used${left}.`,
   ];
+}
+
+function ramSentence({ mb, userMb, mostMb }: NonNullable<NotebookStatus['memory']>): string {
+  const most = mostMb > 0 ? ` of ${sizeText(mostMb)}` : '';
+  const all = userMb > 0 ? `, ${sizeText(userMb)}${most} for all your work` : '';
+  return `RAM: ${sizeText(mb)} for this notebook${all}.`;
 }
 
 function stateSentence({ state, reason, host, gpus, slept }: NotebookStatus): string {

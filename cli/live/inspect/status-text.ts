@@ -20,7 +20,10 @@ export function statusText(status: SystemStatus): string {
   const { gateway, hosts, kernels } = status;
   const head = `gateway ${gateway.url} (pid ${gateway.pid}, ${gateway.policy}, since ${gateway.startedAt})`;
   const parts = [`${head}\n`, hostsText(hosts), gpuMemoryText(hosts)].filter(Boolean);
-  for (const { what, advice } of status.fullDisks?.map(fullDiskText) ?? [])
+  for (const { what, advice } of [
+    ...(status.fullDisks?.map(fullDiskText) ?? []),
+    ...(status.problems ?? []),
+  ])
     parts.push(`${what} ${advice}\n`);
   parts.push(kernels.length === 0 ? 'no kernels\n' : kernelsText(kernels));
   if (status.waitingJobs) parts.push(`waiting jobs: ${status.waitingJobs}; nbos jobs says why\n`);

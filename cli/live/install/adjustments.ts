@@ -2,6 +2,7 @@ import { existsSync, lstatSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { shellWord } from '../../../core/config/shell-word.ts';
 import { SHARED_FOLDER } from '../../../live/gateway/index.ts';
+import { DELEGATED, UNIT_FILE } from './layout.ts';
 import { holds, type Machine } from './machine.ts';
 
 /** The changes that `nbos install` makes to the machine outside NotebookOS's own directories. */
@@ -56,7 +57,10 @@ export function revertMachine(machine: Machine): void {
 /** What an installed server lacks, for example because an earlier version has installed it. */
 export function missingAdjustments(): string[] {
   const missing = DROP_INS.filter(({ path }) => !existsSync(path));
-  return missing.map(({ path, risk }) => `without ${path}, ${risk}`);
+  const lacks = missing.map(({ path, risk }) => `without ${path}, ${risk}`);
+  if (!readFileSync(UNIT_FILE, 'utf8').includes(DELEGATED))
+    lacks.push(`without ${DELEGATED} in ${UNIT_FILE}, one user can take all CPUs and memory`);
+  return lacks;
 }
 
 /** Makes `shared/`, where everybody may add files and only a file's owner may delete it. */

@@ -15,6 +15,8 @@ export const SELF_SIGNED = { tlsCert: '/etc/nbos/cert.pem', tlsKey: '/etc/nbos/k
 export const DATA = '/var/lib/nbos';
 /** The virtual environment that is made for kernels if no Python has ipykernel. */
 export const ENVIRONMENT = '/opt/nbos/python';
+/** The line of the unit that lets the agent give each user a cgroup. */
+export const DELEGATED = 'Environment=NBOS_CGROUPS=delegated';
 const PORT = 8443;
 const HTTPS_PORT = 443;
 
@@ -102,8 +104,9 @@ Restart=always
 RestartSec=5
 RuntimeDirectory=${NAME}
 Environment=XDG_RUNTIME_DIR=/run/${NAME}
-# The agent makes a cgroup for each kernel, and saves and ends the kernels itself.
+# The agent makes a cgroup for each user and kernel, and saves and ends the kernels itself.
 Delegate=yes
+${DELEGATED}
 KillMode=mixed
 TimeoutStopSec=180
 # One user's kernel must not stop the service by running out of memory or threads.

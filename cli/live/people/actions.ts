@@ -59,6 +59,8 @@ export async function removePeople(given: Arguments): Promise<void> {
   const client = connect();
   const removed = await forEach(names, async (name) => {
     await client.removeToken(name);
+    const closed = isSet(given, 'keep-variables') ? [] : await client.closedNotebooks();
+    for (const { id, user } of closed) if (user === name) await client.deleteClosed(id);
     return { name };
   });
   if (removed.length > 0)

@@ -44,8 +44,8 @@ export function addPeopleCommands(users: Program): Program {
   return addCommand(
     users,
     'remove [names..]',
-    "end these users' tokens, logins, secrets, jobs and kernels; their files stay",
-    FROM,
+    "end these users' tokens, logins, secrets, jobs, kernels and variables; their files stay",
+    { ...FROM, 'keep-variables': flag('retain the variables, as after any shutdown') },
     action('removePeople'),
     NAMES,
   );

@@ -8,6 +8,7 @@ import {
   type GpuAccess,
   KernelFactory,
   localPlace,
+  openUserGroups,
   prepareLaunch,
   type RuntimeFactory,
   replicaOpener,
@@ -122,7 +123,8 @@ export async function processesOf(
   };
   const isRoot = process.getuid?.() === 0;
   if (!isRoot) prepareLaunch(host);
-  const unchecked = isRoot ? accountPlace(host, folder) : localPlace(host);
+  const groups = isRoot && cluster.grants?.accounts ? openUserGroups(process.env, log) : undefined;
+  const unchecked = isRoot ? accountPlace(host, folder, groups) : localPlace(host);
   const place = checkedPlace(unchecked, workspace, cluster.limits['mountCheckMs']);
   return new KernelFactory({ ...host, place });
 }

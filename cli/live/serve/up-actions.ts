@@ -7,6 +7,7 @@ import { type Address, findSystem } from '../../../live/client/running.ts';
 import { Nearby } from '../../../live/wire/nearby.ts';
 import { type Arguments, interruption, isSet, printNote, textOf } from '../../arguments.ts';
 import { connectText } from '../inspect/connect-text.ts';
+import { SITE_FILE } from '../install/layout.ts';
 import {
   type ClusterFile,
   clusterUndo,
@@ -20,6 +21,7 @@ import { type LoadPolicy, liveConfig } from '../options/system-options.ts';
 import { commandLineOf, settingsOf } from '../settings/flags.ts';
 import { gatewayStart } from '../site/remembered.ts';
 import { type Child, endWithParent, startChild } from './children.ts';
+import { startDoctorRounds } from './doctor-rounds.ts';
 import { leavesRoot } from './leave-root.ts';
 import { openLog } from './log.ts';
 import { featuresOff, ownGpuSettings } from './own-gpus.ts';
@@ -57,6 +59,7 @@ export async function serveAll(typed: Arguments, load: LoadPolicy): Promise<void
     const hosts = await untilHostsUp(new AdminClient({ url, token }));
     const off = await featuresOff(hosts, knownCluster(data), data);
     isReady = true;
+    if (start.config === SITE_FILE) startDoctorRounds(SITE_FILE, data);
     tellReady(given, url, [text, ...off].join('\n'));
   };
   try {

@@ -15,6 +15,7 @@ import type { packagePlace } from '../kernel/environment/packages.ts';
 import { localPlace } from '../kernel/local/local-place.ts';
 import { KernelProcess, type ProcessFiles } from '../kernel/local/os-process.ts';
 import type { KernelPlace, ProcessOptions } from '../kernel/place.ts';
+import type { UserGroups } from '../kernel/users/user-groups.ts';
 import type { PackagesOrder } from './make-packages.ts';
 
 const SETPRIV = ['/usr/bin/setpriv', '/bin/setpriv'];
@@ -32,7 +33,7 @@ const [SOCKETS, STATE] = ['/proc/self/fd/3', '/proc/self/fd/4'];
  * gateway names for it, or as root if the site has no accounts. Saved variables are exchanged
  * through the host directory `data`.
  */
-export function accountPlace(host: LaunchHost, data: string): KernelPlace {
+export function accountPlace(host: LaunchHost, data: string, userGroups?: UserGroups): KernelPlace {
   const plain = localPlace(host);
   const places = new Map<string, Promise<PackagePlace | undefined>>();
   const packagesAs = (account: Account): typeof packagePlace => {
@@ -49,6 +50,7 @@ export function accountPlace(host: LaunchHost, data: string): KernelPlace {
   };
   return {
     ...plain,
+    userGroups,
     launch: async (options) => {
       const account = options.rights?.account;
       if (account === undefined) return plain.launch(options);
@@ -59,11 +61,12 @@ export function accountPlace(host: LaunchHost, data: string): KernelPlace {
       // Start Python in /, because it imports from its working directory, which other users may be
       // able to write. The Python helper changes to the real directory later.
       const cwd = options.language === 'python' ? '/' : options.cwd;
-      return launchOf(
+      const launch = await launchOf(
         { ...host, outer, named, userSite: '' },
         { ...options, cwd },
         packagesAs(account),
       );
+      return { ...launch, group: userGroups?.of(options.userId) };
     },
     socketsOf: ({ account }) => account && SOCKETS,
     isolates: ({ account }) => account !== undefined,

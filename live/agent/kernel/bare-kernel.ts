@@ -156,7 +156,7 @@ export class BareKernel {
     const startedAt = Date.now();
     try {
       const { rights } = this;
-      const { hostPython } = this.#options;
+      const { hostPython, group } = this.#options;
       if (rights.account !== undefined) refuseRoot(rights.account, 1);
       const connection = await writeConnection(directory, place.socketsOf?.(rights));
       this.#process = await place.start({
@@ -167,6 +167,7 @@ export class BareKernel {
           reached,
           rights,
           hostPython,
+          group,
           directory,
           niced,
           pooled,

@@ -9,7 +9,7 @@ import type { StartedProcess } from './place.ts';
  * and `failed` if it did not finish.
  */
 export async function runCheckpointer(
-  kernel: Pick<StartedProcess, 'runBeside'>,
+  kernel: Pick<StartedProcess, 'runBeside' | 'aroundCheckpoint'>,
   python: string,
   order: CheckpointOrder,
   limitMs: number,
@@ -17,7 +17,8 @@ export async function runCheckpointer(
   const source = await helperSource('gpu.checkpointer');
   const argument = JSON.stringify({ ...order, limit_ms: Math.ceil(limitMs) });
   try {
-    const running = kernel.runBeside([python, '-I', '-S', '-c', source, argument], limitMs);
+    const run = () => kernel.runBeside([python, '-I', '-S', '-c', source, argument], limitMs);
+    const running = kernel.aroundCheckpoint?.(order.action, run) ?? run();
     const output = await within<string | undefined>(running, limitMs, () => undefined);
     if (output === undefined) return { state: 'failed', reason: `no answer in ${limitMs} ms` };
     if (output.startsWith('\n')) return { ...JSON.parse(output) };

@@ -2,6 +2,8 @@ import type { HostEnvironment, Rights } from '../../grants/grant.ts';
 import type { PortBridge, StateUpdate } from './runtime.ts';
 import type { ProcessAddress, TreeAnchor } from './tree/tree.ts';
 import type { KernelUser } from './user-place.ts';
+import type { UserGroup } from './users/user-group.ts';
+import type { UserGroups } from './users/user-groups.ts';
 
 /** The subset of pino's logger that is needed here. */
 export interface Log {
@@ -42,6 +44,8 @@ export interface KernelPlace {
   socketsOf?(rights: Rights): string | undefined;
   /** Fetches what kernels of this environment need in order to start, such as a container image. */
   prepare?(environment: HostEnvironment): Promise<void>;
+  /** The cgroups of users, if this host has them. */
+  readonly userGroups?: UserGroups | undefined;
   /** Hint for the error when a kernel does not start. */
   readonly advice: string;
   /** Kills the processes that an earlier agent left. `root` holds one directory per process. */
@@ -79,6 +83,8 @@ export interface Launch {
    * kernel's orphaned child processes.
    */
   hostPython?: string | undefined;
+  /** The cgroup of the kernel's user, if this host has them. */
+  group?: UserGroup | undefined;
 }
 
 /** Most bytes of output that `runBeside` reads from a program. */
@@ -113,6 +119,8 @@ export interface StartedProcess {
    * are the interpreter's arguments.
    */
   startBridge(words: readonly string[]): Promise<PortBridge>;
+  /** Runs the checkpointer's `action`, and keeps parked GPU memory out of the user's limit. */
+  aroundCheckpoint?<T>(action: string, run: () => Promise<T>): Promise<T>;
   /** Gives the process normal CPU priority from now on, if the operating system permits it. */
   prioritize(): void;
   /**

@@ -23,6 +23,10 @@ export class KernelFactory implements RuntimeFactory {
     return this.#host.place.openNetwork;
   }
 
+  get userGroups(): RuntimeFactory['userGroups'] {
+    return this.#host.place.userGroups;
+  }
+
   get hasContainers(): boolean {
     return this.#host.place.isolates?.({}) === true;
   }

@@ -6,6 +6,7 @@ import type { ProcessFacts } from '../../wire/process-facts.ts';
 import type { KernelCuda, ShownDevices } from './cuda.ts';
 import type { ProcessAddress } from './tree/tree.ts';
 import type { KernelUser } from './user-place.ts';
+import type { UserGroups } from './users/user-groups.ts';
 
 /**
  * Controls one kernel process on this host. It knows nothing of replication: the replica tells it
@@ -248,6 +249,8 @@ export interface ApplyResult {
 
 /** Creates an agent's kernel processes. Tests and benchmarks substitute a lightweight one. */
 export interface RuntimeFactory {
+  /** The cgroups of users, if this host has them. */
+  readonly userGroups?: UserGroups | undefined;
   /** Whether kernels are isolated from each other even without Unix accounts. */
   readonly hasContainers?: boolean;
   /** The Docker network of kernels, if containers can reach each other on it. */

@@ -4,7 +4,7 @@ import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import pLimit from 'p-limit';
-import { planTrims } from '../../log/history.ts';
+import { planTrims, unnamedBudget } from '../../log/history.ts';
 import type { Log } from '../kernel/place.ts';
 import { orElse } from '../kernel/tree/tree.ts';
 import type { Replica } from '../ports.ts';
@@ -23,7 +23,7 @@ const POLL_MS = 5_000;
 const FREED_MS = 5_000;
 const FREED_POLL_MS = 50;
 
-/** Drops unnamed undo states when this host's disk or the store is full. No method rejects. */
+/** Drops unnamed undo states as this host's disk fills, or the store is full. No method rejects. */
 export class DiskRoom {
   readonly #folder: string;
   readonly #each: (work: (kernel: Kernel) => void) => void;
@@ -39,13 +39,17 @@ export class DiskRoom {
     this.#hasBallast = existsSync(this.#ballast);
   }
 
-  /** Call often. Notices when other programs fill the disk. */
+  /** Call often. Keeps the states within their share of the disk, which other programs fill too. */
   poll(): void {
     if (performance.now() < this.#pollAt || this.#queue.activeCount > 0) return;
     this.#pollAt = performance.now() + POLL_MS;
-    if (this.#holders('').length === 0) {
+    const holders = this.#holders('');
+    const held = holders.reduce((sum, [, bytes]) => sum + bytes, 0);
+    const excess = held - unnamedBudget(held, this.#free());
+    if (holders.length === 0) {
       if (this.#hasBallast) this.#dropBallast();
     } else if (this.#free() < LOG_ROOM_BYTES) void this.onDisk('', 0);
+    else if (excess > SPARE_BYTES) void this.#queue(() => this.#drop(holders, 1, excess));
     else if (!this.#hasBallast) {
       this.#hasBallast = true;
       writeFile(this.#ballast, randomBytes(BALLAST_BYTES), { mode: 0o600 }).catch(() =>
@@ -93,7 +97,7 @@ export class DiskRoom {
     const kernels = trims.map(([each]) => each.kernel);
     this.#log.warn(
       { kernels, bytes },
-      'unnamed undo states are dropped, because the disk or the store is full',
+      'unnamed undo states are dropped, because the disk or the store is short of space',
     );
     const results = await Promise.allSettled(
       trims.map(async ([each, entry]) => each.propose([entry])),

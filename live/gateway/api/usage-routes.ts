@@ -25,7 +25,7 @@ function checkedDate(name: string, text: string): string {
   );
 }
 
-/** /nbos/users and /nbos/usage: quotas, current usage and usage history. */
+/** /nbos/users, /nbos/closed and /nbos/usage: quotas, current usage and usage history. */
 export function usageRoutes(parts: {
   admin: AdminService;
   users: Users;
@@ -39,7 +39,22 @@ export function usageRoutes(parts: {
       handle: (context) => {
         const asker = context.get('user');
         const all = asker.admin ? users.list().map(({ name }) => name) : [asker.id];
+        // A removed user is listed as long as variables remain.
+        all.push(...admin.closedNotebooks(asker).map(({ user }) => user));
         return context.json([...new Set(all)].map((name) => admin.usageOf(name)));
+      },
+    },
+    {
+      method: 'GET',
+      path: '/nbos/closed',
+      handle: (context) => context.json(admin.closedNotebooks(context.get('user'))),
+    },
+    {
+      method: 'DELETE',
+      path: '/nbos/closed/:id',
+      handle: (context) => {
+        admin.deleteClosed(context.req.param('id') ?? '', context.get('user'));
+        return context.body(null, 204);
       },
     },
     {

@@ -420,6 +420,10 @@ export class Kernels implements KernelService {
     const mayLoseMore = !isFinal && lagOf(kernel.report) !== '' && kernel.cells.size > 0;
     const loss = mayLoseMore ? await this.#interruptCells(kernel) : lossAtShutdown(kernel);
     if (kernel.isOver || kernel.isKept) return;
+    for (const { host } of isFinal ? [] : kernel.members.values()) {
+      const freeBytes = this.#options.hosts.get(host)?.vitals?.diskFreeBytes ?? -1;
+      if (freeBytes >= 0) this.#options.quotas.trimBeforeClosing(id, freeBytes);
+    }
     await this.#note(kernel, { kind: 'shut-down', isFinal, loss });
   }
 

@@ -71,11 +71,19 @@ function poolsOf(kernels: readonly LiveKernel[], hosts: readonly LiveHost[], mom
     const pool = pools.get(memory!.pool) ?? { ...memory!, verifyMb: [], candidates: [] };
     pools.set(memory!.pool, pool);
     poolOf.set(id, pool);
+    // A user's limit is a pool too: the user's idle kernels make room for the busy ones.
+    for (const { user, memoryMb, limits } of memory!.users ?? []) {
+      const totalMb = limits.memoryMb;
+      const availableMb = Math.max(0, totalMb - memoryMb);
+      if (totalMb > 0)
+        pools.set(`${id} ${user}`, { totalMb, availableMb, verifyMb: [], candidates: [] });
+    }
   }
   for (const kernel of kernels)
     for (const replica of kernel.members.values()) {
-      const pool = poolOf.get(replica.host);
-      if (pool !== undefined) addProcess(pool, kernel, replica, moment);
+      const ofUser = pools.get(`${replica.host} ${kernel.meta.userId}`);
+      for (const pool of [poolOf.get(replica.host), ofUser])
+        if (pool !== undefined) addProcess(pool, kernel, replica, moment);
     }
   return [...pools.values()];
 }

@@ -172,7 +172,9 @@ export class NotebookRequests {
     const suspended = kernel.running ? suspensionNotices.linesOf(kernel.running).join(' ') : '';
     const state = suspended === '' ? stateOf(kernel) : 'suspended';
     const reason = state === 'waiting' ? notices.reasonOf(kernel) : suspended;
-    const { used, most } = quotas.usageOf(kernel.meta.userId).gpuHours;
+    const { gpuHours, memoryMb } = quotas.usageOf(kernel.meta.userId);
+    const { used, most } = gpuHours;
+    const mb = kernel.front()?.position?.memoryMb;
     return {
       state,
       reason: withoutSender(reason),
@@ -181,6 +183,7 @@ export class NotebookRequests {
       host: kernel.front()?.host ?? '',
       gpus: this.#gpus(kernel),
       gpuMemory: gpuMemoryOf(kernel),
+      ...(mb !== undefined && { memory: { mb, userMb: memoryMb.used, mostMb: memoryMb.most } }),
       variables: variablesOf(kernel),
       hours: { used, left: most === 0 ? null : Math.max(0, most - used) },
       noHibernation: whyAwake(kernel),

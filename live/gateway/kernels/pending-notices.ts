@@ -2,8 +2,8 @@ import { LAST_WORDS } from '../../exit-diagnosis.ts';
 
 /** Something that happened to a kernel between cells, and that its user must learn. */
 export type KernelNotice =
-  /** Worded by the part that has checked the kernel's directory or secrets. */
-  | { kind: 'folder' | 'guessed-folder' | 'secrets'; text: string }
+  /** Worded by the part that has checked the kernel's directory, secrets or memory. */
+  | { kind: 'folder' | 'guessed-folder' | 'secrets' | 'memory'; text: string }
   /** A kernel of another language than Python gets a new process for each cell. */
   | { kind: 'forgets' }
   | { kind: 'forked'; notebook: string; when: string }

@@ -11,7 +11,8 @@ import { keptAfter } from '../../../core/state/share.ts';
 import type { QuotaChange, Used, UserUsage } from '../../api/admin-types.ts';
 import { perQuota, QUOTAS, type QuotaKind } from '../../api/quotas.ts';
 import type { KernelMeta, LogEntry } from '../../log/entries.ts';
-import { planTrims } from '../../log/history.ts';
+import { planTrims, unnamedBudget } from '../../log/history.ts';
+import type { UserLimits, UserLoad } from '../../wire/user-load.ts';
 import { UsageHistory } from '../record/usage.ts';
 import type { Uses } from '../shared.ts';
 import { type StateFile, stateFile } from '../state-file.ts';
@@ -45,6 +46,8 @@ export interface QuotasOptions extends Uses<'loop' | 'table' | 'log' | 'limits'>
   /** the file that stores quotas and recent usage; if undefined, they are not persisted */
   file: StateFile<Stored> | undefined;
   history?: UsageHistory | undefined;
+  /** The latest loads of all users on all hosts. */
+  loads?: () => UserLoad[];
   propose(kernel: string, entry: LogEntry): void;
 }
 
@@ -183,14 +186,39 @@ export class Quotas {
       (sum, { report }) => sum + report.stateBytes + (report.historyBytes ?? 0),
       0,
     );
+    // The limits apply to each host, so the fullest host counts.
+    const loads = this.#options.loads?.().filter(({ user }) => user === name) ?? [];
     const used: Record<QuotaKind, number> = {
       kernels: kernels.length,
       gpus: gpuMillis / 1000,
       gpuHours: gpuMs / GPU_MS_PER_HOUR,
       stateMb: bytes / BYTES_PER_MB,
+      memoryMb: Math.max(0, ...loads.map(({ memoryMb }) => memoryMb)),
+      cpus: Math.max(0, ...loads.map(({ cpus }) => cpus)),
     };
     const quotas = perQuota((kind) => ({ used: used[kind], most: this.#most(name, kind) }));
     return { name, ...quotas, ...this.#shareOf(name) };
+  }
+
+  hostLimitsOf(name: string): UserLimits {
+    return { memoryMb: this.#most(name, 'memoryMb'), cpus: this.#most(name, 'cpus') };
+  }
+
+  /**
+   * Call before a kernel is shut down. The store's copy cannot be trimmed later, so its unnamed undo
+   * states must fit now, with those of other closed notebooks, into their share of the disk.
+   */
+  trimBeforeClosing(id: string, freeBytes: number): void {
+    const { table, propose } = this.#options;
+    const { report, isForgotten } = table.get(id)!;
+    if (!report.unnamedBytes || isForgotten) return;
+    const closed = [...table].filter(({ isKept }) => isKept);
+    const bytes = closed.reduce(
+      (sum, each) => sum + (each.report.historyBytes ?? 0),
+      report.unnamedBytes,
+    );
+    const excess = bytes - unnamedBudget(bytes, freeBytes);
+    for (const [, entry] of planTrims([[id, report.unnamedBytes]], excess)) propose(id, entry);
   }
 
   #most(name: string, kind: QuotaKind): number {

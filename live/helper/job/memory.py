@@ -43,6 +43,13 @@ def oom_kills() -> int:
     return next((count for count in counts if count is not None), 0)
 
 
+def is_ranked_by_agent() -> bool:
+    """Where each user has a cgroup, the agent ranks processes by their user's total memory."""
+    with contextlib.suppress(OSError):
+        return '/nbos-user-' in Path('/proc/self/cgroup').read_text()
+    return False
+
+
 def megabytes_by_process() -> dict[int, float]:
     """Forked workers share pages, which only the slower proportional figure counts once."""
     import psutil
@@ -57,11 +64,14 @@ class MemoryWatch:
         self.request_mb = request_mb
         self.host_mb = host_mb
         self.peak_mb = 0.0
+        self.ranks = not is_ranked_by_agent()
         self.kills = deque([oom_kills()], RECENT_SAMPLES)
         # The command inherits this score.
         self.rank('self', 0)
 
     def rank(self, pid: int | str, others_mb: float) -> None:
+        if not self.ranks:
+            return
         score = KERNEL_SCORE + round(1000 * (others_mb - self.request_mb) / self.host_mb)
         with contextlib.suppress(OSError):
             Path(f'/proc/{pid}/oom_score_adj').write_text(str(min(1000, max(0, score))))
@@ -104,6 +114,9 @@ class MemoryWatch:
         if oom_kills() == self.kills[0] or not (code == KILLED or (code and is_above)):
             return ''
         what = 'was killed' if code == KILLED else 'probably lost a process'
+        if not self.ranks:
+            return (f'it {what} for lack of memory: you had reached your limit, or were using the '
+                    'most when the server ran out. Use less, or close other notebooks and jobs.')
         used = f', and used at least {self.peak_mb:.0f} MB' if is_above else ''
         return (f'it {what} because its host or container ran out of memory. It had requested '
                 f'{self.request_mb} MB{used}. Use less, or request more with --memory.')

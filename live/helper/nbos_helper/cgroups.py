@@ -18,12 +18,15 @@ def cgroup_folders(controller: str, root: str = '/') -> Iterator[Path]:
                 yield from (Path(root, 'sys/fs/cgroup', name, each) for each in (own, *own.parents))
 
 
-def host_room(root: str = '/') -> int:
+def host_room(root: str = '/', *, is_parking: bool = False) -> int:
     """Bytes of memory that this process can still take, of its machine and of its cgroups."""
     rooms = [sys.maxsize]
     with contextlib.suppress(OSError, KeyError):
         rooms.append(numbers_in(Path(root, 'proc/meminfo'))['MemAvailable:'] * 1024)
     for folder in cgroup_folders('memory', root):
+        # The agent raises a user's limit by the GPU memory that it parks.
+        if is_parking and folder.name.startswith('nbos-user-'):
+            continue
         # Version 2 and version 1 of cgroups. Cached files give way, so they do not count.
         for limit, used in (('memory.max', 'anon'), ('memory.limit_in_bytes', 'total_rss')):
             with contextlib.suppress(OSError, ValueError, KeyError):

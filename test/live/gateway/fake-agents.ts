@@ -19,6 +19,7 @@ import type {
   RestoreAnswer,
   StateReport,
 } from '../../../live/wire/messages.ts';
+import type { UserLoad } from '../../../live/wire/user-load.ts';
 import { FakeCommand, type Say } from './fake-command.ts';
 import {
   type Change,
@@ -58,6 +59,8 @@ export class FakeAgents {
   startMs = 1;
   /** of each host, as its hello says */
   gpus = 2;
+  /** the loads of users that heartbeats report with `memory` */
+  users: (() => UserLoad[]) | undefined;
   /** hosts whose processes do not start */
   readonly broken = new Set<string>();
   /** by host, how many more writes its disk takes; other hosts have room */
@@ -241,7 +244,12 @@ export class FakeAgents {
           return { ...report, ...size, ...(kept && { kept }) };
         });
         const memory = this.memory && {
-          memory: { pool: '', totalMb: this.memory.totalMb, availableMb: this.availableMb() },
+          memory: {
+            pool: '',
+            totalMb: this.memory.totalMb,
+            availableMb: this.availableMb(),
+            ...(this.users && { users: this.users() }),
+          },
         };
         const beat = { t: 'agent-beat' as const, at: Date.now(), positions, ...memory };
         this.controlPlane?.notice(host, beat, []);

@@ -139,6 +139,8 @@ export class FakeKernels implements KernelService {
 const HOST = { pid: 1, up: true, gpus: 2, gpusCommitted: 0, replicas: 1, note: '' };
 
 export class FakeAdmin implements AdminService {
+  closedNotebooks = () => [];
+  deleteClosed = () => {};
   state: Health = { ready: true, draining: false, reason: '' };
   readonly faults: unknown[] = [];
   /** kernels that were put to sleep */

@@ -265,4 +265,19 @@ for (const report of [SOCKET, caveat('graph')])
       assert.is(shown.includes(text), report === SOCKET, shown);
   });
 
+scenario("at a user's own limit, that user's longest idle kernel hibernates", {}, async () => {
+  const all = [await notebook(30), await notebook(20)];
+  const asleepAtLimitOf = async (user: string): Promise<boolean[]> => {
+    const limits = { memoryMb: 620, cpus: 0 };
+    kit.controlPlane.quotas.set(user, limits);
+    kit.agents.users = () => [
+      { user, memoryMb: 10_000 - kit.agents.availableMb(), cpus: 0, oomKills: 0, limits },
+    ];
+    await pause(20_000);
+    return all.map(({ kernel }) => kernel.isAsleep);
+  };
+  assert.equal(await asleepAtLimitOf('bob'), [false, false]);
+  assert.equal(await asleepAtLimitOf('ann'), [true, false]);
+});
+
 test.run();

@@ -452,6 +452,22 @@ test('a notebook that is opened again counts against the quota', async () => {
   assert.is(await open(), id);
 });
 
+test('the undo history of a closing notebook is trimmed only if the disk is short', async () => {
+  start(LONG_TIMEOUTS);
+  for (const [diskFreeBytes, trims] of [
+    [9e9, null],
+    [1e9, ['"unnamedBytes":500000000']],
+  ] as const) {
+    const id = await open();
+    await use(id);
+    Object.assign(kit.controlPlane.table.get(id)!.report, { unnamedBytes: 1e9 });
+    Object.assign(kit.controlPlane.hosts.get(hostsOf(id)[0]!)!, { vitals: { diskFreeBytes } });
+    await kit.controlPlane.kernels.remove(id);
+    await until(() => kit.controlPlane.table.get(id)!.isForgotten, 'it is archived');
+    assert.equal(JSON.stringify(kit.agents.requests).match(/"unnamedBytes":\d+/g), trims);
+  }
+});
+
 test('the restart of an archived kernel frees its share of the quota', async () => {
   const files = { forgotten: storedList() };
   start({ ...LONG_TIMEOUTS, userStateMb: 100 }, files);

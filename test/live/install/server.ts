@@ -1,6 +1,14 @@
 import { type ChildProcess, execFileSync, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { existsSync, mkdirSync, mkdtempSync, realpathSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  realpathSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { basename, dirname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -16,6 +24,13 @@ const PATH = '/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin';
 const HIERARCHIES = ['systemd', 'unified', '.']
   .map((name) => join('/sys/fs/cgroup', name))
   .filter((path) => existsSync(join(path, 'cgroup.procs')));
+
+/** This process's cgroups with the controllers of version 1 that the service uses. */
+const CONTROLLERS = ['memory', 'cpu', 'cpuacct'].flatMap((name) => {
+  const listed = existsSync('/proc/self') ? readFileSync('/proc/self/cgroup', 'utf8') : '';
+  const own = new RegExp(`^\\d+:${name}:(.*)$`, 'm').exec(listed)?.[1];
+  return own === undefined ? [] : [join('/sys/fs/cgroup', name, own)];
+});
 
 /** While this file exists, nvidia-smi fails as between a driver update and the reboot. */
 export const DRIVER_MISMATCH = '/etc/driver-mismatch';
@@ -46,7 +61,9 @@ export interface Person {
 export class Server {
   readonly #folder = mkdtempSync(join(tmpdir(), 'nbos-server-'));
   readonly #driver = mkdtempSync(join(tmpdir(), 'nbos-cards-'));
-  readonly #cgroups = HIERARCHIES.map((path) => join(path, basename(this.#folder)));
+  readonly #cgroups = [...HIERARCHIES, ...CONTROLLERS].map((path) =>
+    join(path, basename(this.#folder)),
+  );
   readonly #variables = [
     `LD_LIBRARY_PATH=${this.#driver}/lib`,
     `PYTHONPATH=${this.#driver}/python`,
@@ -80,6 +97,10 @@ export class Server {
       printf '#!/bin/sh\\nexec /opt/node /opt/notebookos/dist/cli/main.js "$@"' >/usr/local/bin/nbos
       mkdir -p /opt/nbos && ln -s ${realpathSync(join(CUDA, '../jupyter'))} /opt/nbos/jupyterlab
       chmod 755 /usr/local/bin/{nbos,nvidia-smi}
+      # The server's cgroup namespace shows only the cgroups that this test has made.
+      for each in /sys/fs/cgroup/{memory,cpu,cpuacct}; do
+        if mountpoint -q $each; then mount -o remount,bind,rw $each; fi
+      done
       echo '127.0.0.1 localhost gpu gpu.example.org' >/etc/hosts
       echo 'DefaultEnvironment=${this.#variables.join(' ')}' >>/etc/systemd/system.conf`;
     const shown = [
@@ -150,7 +171,10 @@ export class Server {
   cell({ name, link }: Person, code: string, notebook = 'a'): Promise<string> {
     const words = [...link.split('/?token='), `${name}/${notebook}.ipynb`, code].map(shellWord);
     const client = '/opt/nbos/jupyterlab/bin/python /opt/notebookos/test/live/install/cell.py';
-    return this.run(`${client} ${words.join(' ')} | tee ${name}.${notebook}`);
+    const ran = this.run(`set -o pipefail; ${client} ${words.join(' ')} | tee ${name}.${notebook}`);
+    // A test may await this later. An unhandled rejection would end it without halting the server.
+    ran.catch(() => undefined);
+    return ran;
   }
 
   /** The body of the gateway's answer to a person's request, such as `GET /api/contents`. */

@@ -4,6 +4,7 @@ import { closeSync, existsSync, openSync, statSync } from 'node:fs';
 import { open, readFile, stat, truncate, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { NbosError } from '../../../../core/errors.ts';
+import { succeeds } from '../../../async/succeeds.ts';
 import { isOverWithin } from '../../../async/within.ts';
 import { diagnoseExit, LAST_WORDS } from '../../../exit-diagnosis.ts';
 import { writeWhole } from '../../../files/write-whole.ts';
@@ -81,6 +82,7 @@ export class KernelProcess implements StartedProcess {
     this.#oom = new OomWatch(this.pid);
     this.#gone = tree.exited.then(async (how) => {
       this.#running = false;
+      options.group?.remove(tree);
       const [exit] = await Promise.all([this.#describe(...how), endTree(tree)]);
       this.#exit = exit;
       options.onExit(exit);
@@ -106,7 +108,14 @@ export class KernelProcess implements StartedProcess {
     let tree: ProcessTree;
     try {
       for (const path of files.inherited) opened.push(openSync(path, 'r'));
-      const command = { argv, env, cwd, log, inherited: opened.slice(1) };
+      const command = {
+        argv,
+        env,
+        cwd,
+        log,
+        inherited: opened.slice(1),
+        group: options.group?.name,
+      };
       tree = await startTree(command, options.hostPython).catch((error: Error) => {
         throw new NbosError(
           'kernel-failed',
@@ -117,11 +126,14 @@ export class KernelProcess implements StartedProcess {
     } finally {
       for (const each of opened) closeSync(each);
     }
+    // The process must be in its user's cgroup before `OomWatch` looks for its limits.
+    const grouped = options.group?.add(tree);
+    if (grouped !== undefined) await succeeds(grouped);
     const process = new KernelProcess(tree, options, files);
     if (options.niced) process.#share.set(options.pooled ? SHARES.later : SHARES.next);
     // Writing the pid file fails if a concurrent stop has removed the directory. Kill the process
     // in that case, because nothing else could find it later.
-    await writePidFile(directory, tree).catch(async (error: unknown) => {
+    await Promise.all([grouped, writePidFile(directory, tree)]).catch(async (error: unknown) => {
       await process.kill();
       throw error;
     });
@@ -195,6 +207,14 @@ export class KernelProcess implements StartedProcess {
       child.stdout.destroy();
     };
     return { input, output: child.stdout[Symbol.asyncIterator](), close };
+  }
+
+  async aroundCheckpoint<T>(action: string, run: () => Promise<T>): Promise<T> {
+    const { group } = this.#options;
+    if (action === 'park' && group !== undefined) return group.whileParking(this.#tree, run);
+    const result = await run();
+    if (action === 'restore') group?.unparked(this.#tree);
+    return result;
   }
 
   prioritize(): void {

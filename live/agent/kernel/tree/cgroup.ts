@@ -25,7 +25,7 @@ import {
 
 /** Mount points of cgroup v2: on a pure v2 system, and on a hybrid system that also has v1. */
 const MOUNTS = ['/sys/fs/cgroup', '/sys/fs/cgroup/unified'];
-const OF_A_KERNEL = /^\/sys\/fs\/cgroup\/(.+\/)?nbos-[0-9a-f]{12}\/\d+$/;
+const OF_A_KERNEL = /^\/sys\/fs\/cgroup\/(.+\/)?nbos-[0-9a-f]{12}\/(nbos-user-[\w-]+\/)?\d+$/;
 const POLL_MS = 5;
 const MOST_ROUNDS = 5;
 /**
@@ -38,10 +38,15 @@ for _ in $(seq 100); do find "$1" -depth -type d -delete; [ -d "$1" ] || break; 
 let parent: string | undefined;
 let made = 0;
 
+/** The cgroup (version 2) above all kernels, inside the agent's own. '' if there can be none. */
+export function kernelsCgroup(): string {
+  parent ??= orElse(makeParent, '');
+  return parent;
+}
+
 /** Starts a kernel in a cgroup of its own. Undefined if this host does not allow that. */
 export async function startInCgroup(command: TreeCommand): Promise<ProcessTree | undefined> {
-  parent ??= orElse(makeParent, '');
-  const cgroup = join(parent, String(++made));
+  const cgroup = join(kernelsCgroup(), command.group ?? '', String(++made));
   if (parent === '' || !orElse(() => mkdirSync(cgroup, { recursive: true }), '')) return undefined;
   const { pid, exited } = await spawnLeader(command).catch((error: unknown) => {
     remove(cgroup);
@@ -59,7 +64,7 @@ export async function startInCgroup(command: TreeCommand): Promise<ProcessTree |
     pid,
     anchor: { cgroup },
     exited,
-    members: () => withNested(cgroup).flatMap((each) => pidsIn(join(each, 'cgroup.procs'))),
+    members: () => membersOf(cgroup),
     pause: () => set(cgroup, 'freeze', 1),
     resume: () => set(cgroup, 'freeze', 0),
     clear: () => clear(cgroup),
@@ -94,7 +99,7 @@ function makeParent(): string {
  * Moves a kernel's process into a cgroup. The process keeps starting during the milliseconds that
  * this takes, so children that a wrapper script forks meanwhile are moved too.
  */
-async function moveInto(cgroup: string, leader: number): Promise<void> {
+export async function moveInto(cgroup: string, leader: number): Promise<void> {
   const file = join(cgroup, 'cgroup.procs');
   let outside = [leader];
   for (let round = 0; round < MOST_ROUNDS && outside.length > 0; round++) {
@@ -117,6 +122,10 @@ async function clear(cgroup: string): Promise<void> {
 function remove(cgroup: string): boolean {
   for (const each of withNested(cgroup)) orElse(() => rmdirSync(each), undefined);
   return !existsSync(cgroup);
+}
+
+export function membersOf(cgroup: string): number[] {
+  return withNested(cgroup).flatMap((each) => pidsIn(join(each, 'cgroup.procs')));
 }
 
 /** A cgroup and those that its processes have made inside it, innermost first. */

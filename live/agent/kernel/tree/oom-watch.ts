@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs';
 import { totalmem } from 'node:os';
 import { dirname, join } from 'node:path';
 import type { MemoryLimit } from '../../../exit-diagnosis.ts';
-import { orElse } from './tree.ts';
+import { orElse, USER_CGROUP } from './tree.ts';
 
 type Counter = readonly [file: string, value: RegExp];
 
@@ -71,7 +71,9 @@ export class OomWatch {
     for (const [at, cgroup] of this.#cgroups.entries()) {
       const bytes = this.#count(cgroup, this.#layout.limit);
       if (rose(at, 'hits') && bytes < totalmem())
-        return { of: 'cgroup', mb: Math.round(bytes / MB), cgroup };
+        return cgroup.includes(`/${USER_CGROUP}`)
+          ? { of: 'user', mb: Math.round(bytes / MB) }
+          : { of: 'cgroup', mb: Math.round(bytes / MB), cgroup };
     }
     // The limit was that of a cgroup that is gone, such as a container's.
     if (nearest >= 0 && rose(nearest, 'hits')) return undefined;

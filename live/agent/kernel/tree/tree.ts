@@ -5,6 +5,9 @@ import type { Socket } from 'node:net';
 /** Longest wait for killed processes. One that hangs in a driver or on NFS may never end. */
 export const END_MS = 5_000;
 
+/** Begins the name of a user's cgroup. The helper's cgroups.py and job/memory.py know it too. */
+export const USER_CGROUP = 'nbos-user-';
+
 /** The command, environment and file descriptors with which a kernel's process is spawned. */
 export interface TreeCommand {
   readonly argv: readonly string[];
@@ -14,6 +17,8 @@ export interface TreeCommand {
   readonly log: number;
   /** File descriptors of the agent that the kernel's process inherits as descriptors 3, 4, … */
   readonly inherited: readonly number[];
+  /** Name of the cgroup that holds all kernels of this user, if users have one. */
+  readonly group?: string | undefined;
 }
 
 export type Exit = [code: number | null, signal: NodeJS.Signals | null];

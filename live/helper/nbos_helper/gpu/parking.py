@@ -66,7 +66,7 @@ def measure(held_mb: int) -> dict:
         used = CARDS.driver.synchronize(waits=False)[1]
     # An idle process empties its caches first, so `prepare` judges its size.
     needed = max(used, held_mb << 20) - (0 if CARDS.lease else used)
-    if not reason and needed > host_room():
+    if not reason and needed > host_room(is_parking=True):
         reason = NO_ROOM
     # The checkpointer asks for the driver's version if this process has no reason to load it.
     is_unchecked = not CARDS.has_started and any(map(uses_cuda, descendants()))
@@ -88,7 +88,7 @@ def prepare(is_in_cell: bool) -> dict:
             CARDS.synchronize()
             if CARDS.error:
                 return {'state': 'failed', 'reason': CARDS.error}
-            if CARDS.used_bytes > host_room():
+            if CARDS.used_bytes > host_room(is_parking=True):
                 Parking.refusal = NO_ROOM
                 return {'state': 'refused', 'reason': NO_ROOM}
             CARDS.is_parked = True

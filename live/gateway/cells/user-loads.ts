@@ -1,0 +1,45 @@
+import { isDeepStrictEqual } from 'node:util';
+import { streamNote } from '../../jupyter/headers.ts';
+import type { UserLoad } from '../../wire/user-load.ts';
+import type { Delivery } from '../delivery/delivery.ts';
+import { headerOf } from '../kernels/cell.ts';
+import type { Uses } from '../shared.ts';
+import type { Quotas } from '../users/quotas.ts';
+
+export interface UserLoadParts extends Uses<'table' | 'links' | 'log'> {
+  quotas: Quotas;
+  delivery: Delivery;
+}
+
+/** Corrects the limits that a host applies to its users, and tells those who have lost a process. */
+export function takeUserLoads(
+  parts: UserLoadParts,
+  host: string,
+  loads: readonly UserLoad[],
+): void {
+  for (const load of loads) {
+    const { user } = load;
+    const limits = parts.quotas.hostLimitsOf(user);
+    if (!isDeepStrictEqual(limits, load.limits))
+      parts.links.tell(host, { t: 'user-limits', user, limits });
+    if (load.oomKills > 0) tellOfKill(parts, host, load);
+  }
+}
+
+/** Linux does not say which kernel the process belonged to, so all of the user's notebooks are told. */
+function tellOfKill({ table, delivery, log }: UserLoadParts, host: string, load: UserLoad): void {
+  const { user, oomKills, limits } = load;
+  log.warn({ user, host, oomKills }, 'processes of a user were killed for lack of memory');
+  const limit =
+    limits.memoryMb > 0 ? `You had reached your limit of ${limits.memoryMb} MB, or the` : 'The';
+  const text =
+    `NotebookOS: one of your processes on ${host} was killed for lack of memory. ${limit} server ` +
+    'ran out, which costs its largest user a process. Use fewer workers, or close other notebooks.\n';
+  for (const kernel of table) {
+    const { meta, running, notices, isJob, isKept } = kernel;
+    if (meta.userId !== user || isJob || isKept || kernel.front()?.host !== host) continue;
+    if (running !== undefined)
+      delivery.broadcast(kernel, streamNote(text, headerOf(running), kernel.id), running.cell);
+    else if (!notices.has('memory')) notices.add({ kind: 'memory', text });
+  }
+}

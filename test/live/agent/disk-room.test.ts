@@ -1,0 +1,28 @@
+import { mkdtempSync, rmSync, statfsSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { pino } from 'pino';
+import { test } from 'uvu';
+import * as assert from 'uvu/assert';
+import { DiskRoom } from '../../../live/agent/undo/disk-room.ts';
+import { until } from '../gateway/control-plane-kit.ts';
+
+test('the largest history gives way while the disk still has room', async () => {
+  const folder = mkdtempSync(join(tmpdir(), 'nbos-room-'));
+  const { bavail, bsize } = statfsSync(folder);
+  const free = bavail * bsize;
+  const left = new Map<string, number>();
+  const kernels = Object.entries({ small: 1_000, large: 3 * free }).map(([kernel, bytes]) => ({
+    kernel,
+    unnamedBytes: () => bytes,
+    propose: async ([entry]: readonly unknown[]) =>
+      left.set(kernel, Object(entry).unnamedBytes) as never,
+  }));
+  new DiskRoom(folder, (work) => kernels.forEach(work), pino({ level: 'silent' })).poll();
+  await until(() => left.size > 0, 'a history is trimmed');
+  rmSync(folder, { recursive: true });
+  assert.equal([...left.keys()], ['large']);
+  assert.is(Math.round(left.get('large')! / free), 1);
+});
+
+test.run();
