@@ -21,6 +21,7 @@ import {
   textOf,
 } from '../arguments.ts';
 import { INTERNAL_OPTIONS } from '../live/options/internal-options.ts';
+import { FOR_OPERATORS } from '../live/options/operator-options.ts';
 import { configLayers, reportsAsked } from '../run-flags.ts';
 import { startProgress } from '../text/progress.ts';
 import { summaryText } from '../text/summary.ts';
@@ -162,9 +163,11 @@ export async function showConfig(given: Arguments): Promise<void> {
     return internal ? 'internal: ' : live === shown(usual) ? '' : `(nbos up: ${live}) `;
   };
   const listed = rows.filter(({ internal }) => !internal || isSet(given, 'all'));
+  const leading = Object.values(FOR_OPERATORS).flat();
+  const first = leading.flatMap((name) => listed.filter(({ option }) => option === name));
   const text = textTable(
     ['option', 'unit', 'default', 'source', 'meaning; values'],
-    listed.map((row) => [
+    [...first, ...listed.filter((row) => !first.includes(row))].map((row) => [
       row.option,
       row.unit,
       shown(row.default),
@@ -176,6 +179,7 @@ export async function showConfig(given: Arguments): Promise<void> {
   const hidden = rows.length - listed.length;
   const lines = [
     text,
+    `Most sites need only the first ${first.length} options, down to ${leading.at(-1)}.`,
     `Times in ms may be given as ${DURATION_FORM}.`,
     'Policies change some defaults; --effective shows those of a running gateway.',
     ...(hidden > 0 ? [`--all also lists ${hidden} internal options of the live system.`] : []),

@@ -35,6 +35,7 @@ test('completion knows commands and options', async () => {
 
 test('config lists internal options only with --all and --json', async () => {
   assert.not.match(await works(['config']), /^electionTicks /m);
+  assert.match(await works(['config']), /^option .*\n[- \n]*kernelsPerUser /);
   assert.match(await works(['config', '--all']), /^electionTicks .* internal: /m);
   const rows: { option: string; internal: boolean }[] = JSON.parse(
     await works(['config', '--json']),

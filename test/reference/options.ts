@@ -1,10 +1,10 @@
 import { isDeepStrictEqual } from 'node:util';
 import { INTERNAL_OPTIONS } from '../../cli/live/options/internal-options.ts';
+import { FOR_OPERATORS } from '../../cli/live/options/operator-options.ts';
 import { SIMULATOR_OPTIONS } from '../../cli/live/options/simulator-options.ts';
 import { defaultsOfUp } from '../../cli/live/options/up-defaults.ts';
 import type { Option, OptionGroup } from '../../core/config/option.ts';
 import { OPTIONS } from '../../core/config/options.ts';
-import { QUOTAS } from '../../live/api/quotas.ts';
 import { LIVE_OPTIONS } from '../../live/options.ts';
 import { formOf } from '../../traces/files/config-schema.ts';
 import { code, page, table } from './markdown.ts';
@@ -29,24 +29,6 @@ const HEADINGS: Readonly<Record<OptionGroup, string>> = {
   http: 'Live system: HTTP and login',
   host: 'Live system: hosts',
   kernel: 'Live system: kernels',
-};
-
-/** The options that the page leads with, by what an operator wants to do. */
-const FOR_OPERATORS: Readonly<Record<string, readonly string[]>> = {
-  'Limit users': [...Object.values(QUOTAS).map(({ option }) => option), 'jobsPerUser'],
-  'Limit cells': ['maxCellMs', 'unattendedMs', 'idleGpuMs', 'maxOutputMb'],
-  'Share GPUs': ['timeSliceMs', 'userWeights', 'userPriorities', 'parking', 'parkedMb'],
-  'Save memory and disk': [
-    'keepAwakeDays',
-    'hibernateAfterMin',
-    'hibernatePinnedAfterMin',
-    'forgetAfterDays',
-    'keepDeletedDays',
-    'undoStates',
-    'undoMb',
-    'prewarmPerHost',
-  ],
-  'Logins, files and prices': ['tokenDays', 'signInMs', 'contentsBytes', 'hostPricePerHour'],
 };
 
 const UP_DEFAULTS = await defaultsOfUp();
