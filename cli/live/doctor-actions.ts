@@ -15,12 +15,12 @@ import { unwritable } from '../../traces/files/output.ts';
 import { type Arguments, isSet, numberOf, printNote, printResult, textOf } from '../arguments.ts';
 import { trialRequest } from './doctor-system.ts';
 import { missingAdjustments } from './install/adjustments.ts';
-import { SITE_FILE, UNIT_FILE } from './install/layout.ts';
+import { installedHostData, SITE_FILE, UNIT_FILE } from './install/layout.ts';
 import { dataFolder, servedFolder } from './options/cluster-file.ts';
 import { describedDocker } from './options/docker-options.ts';
 import { describedGrants } from './options/grant-options.ts';
 import type { Settings } from './settings/settings.ts';
-import { hostSettings, readSite } from './settings/site-file.ts';
+import { hostSettings, isOwnHost, readSite } from './settings/site-file.ts';
 import { warnIfNeverUsed } from './site/effective.ts';
 import { storedArguments } from './site/joined.ts';
 
@@ -66,6 +66,9 @@ export async function runChecks(
 
 /** On a server of `nbos install`, root examines that site unless the flags name another. */
 function withInstalledSite(given: Arguments): Arguments {
+  const data = process.getuid?.() === 0 ? installedHostData() : undefined;
+  if (data !== undefined && (given['config'] ?? given['data']) === undefined)
+    return storedArguments({ ...given, data }) ?? given;
   const isInstalled = process.getuid?.() === 0 && [UNIT_FILE, SITE_FILE].every(existsSync);
   if (!isInstalled || (given['config'] ?? given['data']) !== undefined) return given;
   printNote(given, `using ${SITE_FILE}`);
@@ -138,7 +141,7 @@ function ofGateway({
   return {
     url: isHere || process.env['NBOS_TOKEN'] ? url : undefined,
     // Unless hosts join from elsewhere, they use the gateway's data directory.
-    data: gateway.listen === undefined ? gateway.data : undefined,
+    data: isOwnHost(gateway) ? gateway.data : undefined,
     certificate: hasFiles ? { cert: tlsCert, key: tlsKey, name } : undefined,
   };
 }
@@ -168,7 +171,11 @@ function described(given: Arguments, host: Settings): Subject {
     workspace: resolve(host.workspace ?? process.cwd()),
     data: dataFolder(host.data ?? data),
     store: store === 'none' ? '' : store,
-    join: host.join?.join(',') ?? '',
+    // The gateway's own host needs no link from outside.
+    join:
+      data !== undefined && host.keys === undefined && given['join'] === undefined
+        ? ''
+        : (host.join?.join(',') ?? ''),
     keys: host.keys ?? '',
     gateway:
       gateway === undefined

@@ -9,15 +9,16 @@ import { succeeds } from '../../../live/async/succeeds.ts';
 import { AdminClient } from '../../../live/client/admin-client.ts';
 import { systemOn } from '../../../live/client/running.ts';
 import { findingText } from '../../../live/doctor/findings-text.ts';
-import { type Arguments, isSet, printNote, printResult } from '../../arguments.ts';
+import { type Arguments, isSet, numberOf, printNote, printResult } from '../../arguments.ts';
 import { runChecks } from '../doctor-actions.ts';
 import { buildKernelImage } from '../image-actions.ts';
 import { dataFolder, readCluster } from '../options/cluster-file.ts';
-import { readSite } from '../settings/site-file.ts';
+import { isOwnHost, readSite } from '../settings/site-file.ts';
 import { adjustMachine, makeShared, revertMachine } from './adjustments.ts';
 import {
   CHECKSUMS,
   DATA,
+  installedHostData,
   NAME,
   newSite,
   SELF_SIGNED,
@@ -28,6 +29,7 @@ import {
   withFlags,
 } from './layout.ts';
 import { holds, Machine } from './machine.ts';
+import { installHost, withHosts } from './more-hosts.ts';
 import {
   certificateIn,
   checkName,
@@ -48,6 +50,8 @@ export async function install(given: Arguments): Promise<void> {
   const machine = machineFor(given, 'install');
   const warn = (text: string): void => printNote(given, `warning: ${text}`);
   const program = sharedProgram();
+  if ((given['join'] ?? installedHostData()) !== undefined)
+    return installHost(machine, given, program);
   const site = wantedSite(machine, given);
   const { url, tlsCert, data = DATA } = site.gateway as Record<string, string | undefined>;
   if (url !== undefined) await checkName(url);
@@ -157,15 +161,16 @@ function machineFor(given: Arguments, command: string): Machine {
 
 /** @throws NbosError file-exists if the flags ask for a change of a file that was edited */
 function wantedSite(machine: Machine, given: Arguments): SiteContent {
-  if (!existsSync(SITE_FILE)) return withFlags(newSite(), given);
-  if (readSite(SITE_FILE).gateway.listen !== undefined)
+  const hosts = numberOf(given, 'hosts');
+  if (!existsSync(SITE_FILE)) return withHosts(withFlags(newSite(), given), hosts);
+  if (!isOwnHost(readSite(SITE_FILE).gateway))
     throw new NbosError(
       'file-exists',
       `${SITE_FILE} describes a site of several machines, and nbos install sets up a single server`,
       'Use the units nbos-gateway and nbos-agent: see docs/deploying.md.',
     );
   const before: SiteContent = JSON.parse(readFileSync(SITE_FILE, 'utf8'));
-  const site = withFlags(before, given);
+  const site = withHosts(withFlags(before, given), hosts);
   refuseLeavingData(before, site);
   if (!machine.isChanged(SITE_FILE) || isDeepStrictEqual(site, withFlags(before, {}))) return site;
   process.stderr.write(`${JSON.stringify(site, null, 2)}\n`);
@@ -225,7 +230,7 @@ async function untilServing(data: string): Promise<number> {
   for (const end = performance.now() + START_MS; performance.now() < end; await sleep(POLL_MS)) {
     try {
       const { hosts } = await new AdminClient(systemOn(data)).status();
-      if (hosts.length > 0 && hosts.every(({ state }) => state !== 'down'))
+      if (hosts.length > 0 && hosts[0]!.state !== 'down')
         return hosts.reduce((sum, { gpus }) => sum + gpus, 0);
       why = 'its host has not connected';
     } catch (error) {

@@ -1,4 +1,4 @@
-import { addCommand, flag, type Program, word } from '../../arguments.ts';
+import { addCommand, count, flag, type Program, word } from '../../arguments.ts';
 
 const DRY_RUN = { 'dry-run': flag('print what would be done, and change nothing') };
 
@@ -18,6 +18,8 @@ export function addInstallCommands(program: Program): void {
       docker: flag('run kernels in containers; --no-docker ends that'),
       image: word('with --docker: image of kernels (default: one without PyTorch, built here)'),
       network: word('with --docker: Docker network of kernels (default none)'),
+      hosts: count('hosts', 2, 'on an installed server: let others join, up to this many in all'),
+      join: word('make this machine a host with this id, of the site that NBOS_INVITATION is from'),
       ...DRY_RUN,
     },
     async (given) => (await import('./actions.ts')).install(given),

@@ -1,3 +1,4 @@
+import { existsSync, readFileSync } from 'node:fs';
 import { hostname } from 'node:os';
 import { resolve } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
@@ -25,6 +26,8 @@ export interface SiteContent {
   workspace?: string;
   accounts?: object;
   python?: string;
+  store?: string;
+  agents?: object;
   docker?: boolean | object;
   gateway?: Record<string, unknown>;
 }
@@ -82,12 +85,23 @@ function addressOf(given: Arguments): { url?: string; port?: number } {
   throw new NbosError('usage', '--url: expected https', `Write https://${name}:${PORT}.`);
 }
 
-/** The systemd unit. `program` is the command line of `nbos`, and `folders` must be mounted. */
-export function unitText(program: readonly string[], folders: readonly string[]): string {
+/**
+ * The systemd unit. `program` is the command line of `nbos`, and `folders` must be mounted. With
+ * `hostData`, it runs the host that has joined another server with that data directory.
+ */
+export function unitText(
+  program: readonly string[],
+  folders: readonly string[],
+  hostData?: string,
+): string {
   // systemd reads a quoted word with JSON's escapes, and expands % in it.
   const quoted = (words: readonly string[]): string =>
     words.map((word) => JSON.stringify(word).replaceAll('%', '%%')).join(' ');
-  return `# Written by "nbos install". Settings are in ${SITE_FILE}.
+  const command =
+    hostData === undefined
+      ? `up --quiet --restart-gateway --config ${SITE_FILE}`
+      : `agent --quiet --data ${quoted([hostData])}`;
+  return `# Written by "nbos install". Settings are in ${SITE_FILE}${hostData === undefined ? '' : ' on the first server'}.
 
 [Unit]
 Description=NotebookOS
@@ -99,7 +113,7 @@ RequiresMountsFor=${quoted(folders)}
 # Root starts each kernel as its user. The gateway switches to the account ${NAME}.
 User=root
 # --quiet keeps the administrator's token out of the journal.
-ExecStart=${quoted(program)} up --quiet --restart-gateway --config ${SITE_FILE}
+ExecStart=${quoted(program)} ${command}
 Restart=always
 RestartSec=5
 RuntimeDirectory=${NAME}
@@ -117,4 +131,11 @@ LimitNOFILE=65536
 [Install]
 WantedBy=multi-user.target
 `;
+}
+
+/** The data directory in the installed unit, if this machine is a host of another server. */
+export function installedHostData(): string | undefined {
+  const unit = existsSync(UNIT_FILE) ? readFileSync(UNIT_FILE, 'utf8') : '';
+  const quoted = /^ExecStart=.* agent --quiet --data ("[^"]*")/m.exec(unit)?.[1];
+  return quoted && JSON.parse(quoted.replaceAll('%%', '%'));
 }

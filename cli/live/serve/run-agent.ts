@@ -10,12 +10,14 @@ import {
   localPlace,
   openUserGroups,
   prepareLaunch,
+  type Reach,
   type RuntimeFactory,
   replicaOpener,
   startAgent,
   withoutFailed,
 } from '../../../live/agent/index.ts';
 import { AllowList, allow, keyPair, publicKeyOf } from '../../../live/keys/keys.ts';
+import { endpointOf, isWildcard } from '../../../live/wire/addresses.ts';
 import type { Nearby } from '../../../live/wire/nearby.ts';
 import type { ClusterFile } from '../options/cluster-file.ts';
 import { containersOf } from '../options/docker-options.ts';
@@ -32,6 +34,8 @@ export interface AgentPlace {
   cluster: ClusterFile;
   host: ClusterFile['hosts'][number];
   log: Logger;
+  /** on a site that other machines join: this host's address for them, and its `gpuDevice` */
+  joinable?: { reach: Reach; devices: readonly string[] } | undefined;
   /** in-memory transport to a gateway and other agents that run in this same process */
   nearby?: Nearby | undefined;
   /** creates the kernels' processes or containers; by default, chosen from `cluster.docker` */
@@ -44,13 +48,17 @@ export interface AgentPlace {
  *   file-unwritable, gpu-device-invalid, gpu-unusable
  */
 export async function runAgent(place: AgentPlace): Promise<Agent> {
-  const { data, cluster, host, log } = place;
+  const { data, cluster, host, log, joinable } = place;
   const keysFolder = join(data, 'keys');
   const keys = await keyPair(keysFolder, host.id);
   await allow(keysFolder, host.id, keys.publicKey);
-  const endpoint = `tcp://127.0.0.1:${cluster.linkPort}`;
+  const listen = joinable?.reach.listen ?? '0.0.0.0';
+  const endpoint = endpointOf({
+    host: isWildcard(listen) ? '127.0.0.1' : listen,
+    port: cluster.linkPort,
+  });
   const gateway = { endpoint, key: await publicKeyOf(keysFolder, 'gateway') };
-  const { devices = [], gpus: count } = host;
+  const { devices = [], gpus: count } = joinable ? { ...joinable, gpus: undefined } : host;
   const folder = join(data, 'hosts', host.id);
   const gpus = await gpusOf({ devices, count }, cluster.docker, log, cluster.limits, folder);
   return startAgent({
@@ -59,6 +67,7 @@ export async function runAgent(place: AgentPlace): Promise<Agent> {
     runtimeDir: runtimeFolder(data),
     gateway,
     keys,
+    ...(joinable && { reach: joinable.reach }),
     nearby: place.nearby,
     allowed: new AllowList(keysFolder),
     ...gpus,

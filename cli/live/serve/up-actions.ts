@@ -19,12 +19,14 @@ import { describedDocker } from '../options/docker-options.ts';
 import { describedGrants } from '../options/grant-options.ts';
 import { type LoadPolicy, liveConfig } from '../options/system-options.ts';
 import { commandLineOf, settingsOf } from '../settings/flags.ts';
+import { isOwnHost } from '../settings/site-file.ts';
 import { gatewayStart } from '../site/remembered.ts';
 import { type Child, endWithParent, startChild } from './children.ts';
 import { startDoctorRounds } from './doctor-rounds.ts';
 import { leavesRoot } from './leave-root.ts';
 import { openLog } from './log.ts';
 import { featuresOff, ownGpuSettings } from './own-gpus.ts';
+import { ownHosts } from './own-hosts.ts';
 import { putSessionFirst } from './session-first.ts';
 import { untilInterrupted } from './until-interrupted.ts';
 
@@ -41,10 +43,15 @@ type TellReady = (address: Address, text: string) => Promise<void>;
 export async function serveAll(typed: Arguments, load: LoadPolicy): Promise<void> {
   endWithParent();
   putSessionFirst();
-  const { given: start, isNew } = gatewayStart(typed);
+  const { given: start, isNew, site } = gatewayStart(typed);
   const data = dataFolder(start.data);
   refuseCommand(data);
-  if (start.listen !== undefined)
+  const isFirstOfSeveral =
+    start.listen !== undefined &&
+    isOwnHost(start) &&
+    !isSet(typed, 'split') &&
+    readCluster(data)?.hosts[0]?.devices !== undefined;
+  if (start.listen !== undefined && !isFirstOfSeveral)
     throw new NbosError(
       'usage',
       `${start.config} has gateway.listen: its hosts are other machines`,
@@ -52,11 +59,20 @@ export async function serveAll(typed: Arguments, load: LoadPolicy): Promise<void
     );
   const warn = (text: string): void => printNote(typed, `warning: ${text}`);
   const lendsOwn = isNew && !isSet(typed, 'split');
-  const given = { ...typed, ...(lendsOwn && (await ownGpuSettings(start, warn))) };
+  // A gateway that others join ignores the site's Python, but this one's own host needs it.
+  const python = isFirstOfSeveral && site?.hosts.python;
+  const given = {
+    ...typed,
+    ...(python && { python: typed['python'] ?? python }),
+    ...(lendsOwn && (await ownGpuSettings(start, warn))),
+  };
   const forget = clusterUndo(data);
   let isReady = false;
   const ready: TellReady = async ({ url, token }, text) => {
-    const hosts = await untilHostsUp(new AdminClient({ url, token }));
+    const hosts = await untilHostsUp(
+      new AdminClient({ url, token }),
+      ownHosts(knownCluster(data)).map(({ host }) => host.id),
+    );
     const off = await featuresOff(hosts, knownCluster(data), data);
     isReady = true;
     if (start.config === SITE_FILE) startDoctorRounds(SITE_FILE, data);
@@ -165,8 +181,8 @@ async function agentsHere(data: string, cluster: ClusterFile, nearby?: Nearby): 
   const { runAgent } = await import('./run-agent.ts');
   const log = openLog(data, 'hosts', cluster.limits);
   return Promise.all(
-    cluster.hosts.map((host) =>
-      runAgent({ data, cluster, host, log: log.child({ host: host.id }), nearby }),
+    ownHosts(cluster).map(({ host, joinable }) =>
+      runAgent({ data, cluster, host, joinable, log: log.child({ host: host.id }), nearby }),
     ),
   );
 }
@@ -189,10 +205,10 @@ function tellOfEnd(given: Arguments, { name, pid, ended }: Child, data: string):
 }
 
 /** Waits until all hosts have connected, so that the first kernels need not wait for them. */
-async function untilHostsUp(client: AdminClient): Promise<HostStatus[]> {
+async function untilHostsUp(client: AdminClient, own: readonly string[]): Promise<HostStatus[]> {
   const late = performance.now() + START_MS;
   while (!interruption.signal.aborted) {
-    const { hosts } = await client.status();
+    const hosts = (await client.status()).hosts.filter(({ id }) => own.includes(id));
     const missing = hosts.filter(({ state }) => state === 'down').map(({ id }) => id);
     if (hosts.length > 0 && missing.length === 0) return hosts;
     if (performance.now() > late)

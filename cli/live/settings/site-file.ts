@@ -100,6 +100,11 @@ function linkTo({ listen = '', url }: Settings): Pick<Settings, 'join'> {
   return url === undefined ? {} : { join: [`${new URL(url).hostname}:${address.port}`] };
 }
 
+/** Whether the gateway's machine runs kernels. Where others join, `gpuDevice` says that it does. */
+export function isOwnHost(gateway: Settings): boolean {
+  return gateway.listen === undefined || gateway['gpu-device'] !== undefined;
+}
+
 /** A host's settings: those of the site file (--config), overridden by command-line flags. */
 export function hostSettings(given: Arguments): Settings {
   const flags = settingsOf(given);

@@ -100,7 +100,7 @@ function settingRows({ start, data, cluster, site }: InForce, warn: Warn): Effec
       warn(name, RESTART);
   if (given.python !== undefined && cluster.docker !== undefined)
     warn('python', 'has no effect: kernels run in containers');
-  if (given['gpu-device'] !== undefined && cluster.joins !== undefined)
+  if (given['gpu-device'] !== undefined && cluster.joins && !cluster.hosts[0]?.devices)
     warn('gpu-device', 'has no effect: give it to the hosts that join');
   if (site?.portable['agents'] !== undefined && cluster.joins === undefined)
     warn('agents', 'has no effect: no host can join without gateway.listen');

@@ -117,7 +117,7 @@ export class Accounts {
   /**
    * Refuses a user whose account is deleted, has expired or has no login shell. A directory that
    * fails or is slow refuses nobody here, so that its outage does not cut users off from running
-   * kernels.
+   * kernels. Some directories answer "no such user" while they are down, which does refuse.
    * @throws NbosError account-refused
    */
   async refuseDisabled(user: string): Promise<void> {

@@ -9,7 +9,8 @@ const reserved = new Map<number, Server>();
 
 /**
  * Binds a port that only root may bind, such as 443, for the next `listen` to take over. Call
- * before the gateway drops root. Throws as `listen`.
+ * before the gateway drops root. A gateway that later restarts within its process cannot bind the
+ * port again, so it exits, and its service starts it anew as root. Throws as `listen`.
  */
 export async function reservePort(at: { host: string; port: number }): Promise<void> {
   if (at.port === 0 || at.port >= FIRST_UNPRIVILEGED_PORT) return;

@@ -18,7 +18,7 @@ import { buildDriver, CUDA, type MachineShape, missingMachine } from '../../gpu/
 import { PROJECT_ROOT } from '../../skip.ts';
 import { type Ended, runProgram } from '../stacks/python.ts';
 
-const LIMIT_MS = 400_000;
+const LIMIT_MS = 800_000;
 const PATH = '/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin';
 /** Where systemd keeps track of processes, with cgroups of version 1 and 2. */
 const HIERARCHIES = ['systemd', 'unified', '.']
@@ -45,6 +45,8 @@ interface ServerShape extends MachineShape {
   cards: number;
   /** Leaves /opt/lab for the test to make. */
   lacksPython?: boolean;
+  /** A directory of this machine, which the server gets as /mnt. */
+  mounted?: string;
 }
 
 /** Somebody with a browser, as a line of `nbos users add --json`. */
@@ -110,6 +112,7 @@ export class Server {
       dirname(cuda),
     ];
     const binds = [`--bind=${this.#driver}`, ...shown.map((each) => `--bind-ro=${each}`)];
+    if (shape.mounted) binds.push(`--bind=${shape.mounted}:/mnt`);
     for (const path of this.#cgroups) mkdirSync(path);
     const enter = this.#cgroups.map((path) => `echo $$ >${path}/cgroup.procs`).join('\n');
     const boot = [join(PROJECT_ROOT, 'test/live/install/boot'), this.#folder, setup, ...binds];
@@ -183,6 +186,15 @@ export class Server {
     return this.run(`curl -sSk -X ${method} '${link.replace('/?', `${path}?`)}'`);
   }
 
+  /** Lays a cable to another server, for which this one is then gpu.example.org. */
+  async connect(other: Server): Promise<void> {
+    const cable = `link add lab type veth peer name lab netns ${other.#init()}`;
+    execFileSync(this.inNetwork('ip'), cable.split(' '));
+    for (const [at, server] of [this, other].entries())
+      await server.run(`ip address add 192.0.2.${at + 1}/24 dev lab; ip link set lab up`);
+    await other.run("printf '127.0.0.1 localhost gpu\\n192.0.2.1 gpu.example.org' >/etc/hosts");
+  }
+
   /** Writes a script that runs this machine's `program` in the server's network. */
   inNetwork(program: string): string {
     const path = join(this.#driver, basename(program));
@@ -192,7 +204,7 @@ export class Server {
   }
 
   async until(script: string): Promise<void> {
-    for (const end = Date.now() + LIMIT_MS / 2; Date.now() < end; await sleep(250))
+    for (const end = Date.now() + LIMIT_MS / 4; Date.now() < end; await sleep(250))
       if ((await this.try(script)).status === 0) return;
     await this.run(script);
   }
