@@ -8,7 +8,7 @@ const GROUPS = [
   {
     title: 'For operators',
     commands:
-      'up install uninstall gateway agent invite keys image doctor hosts migrate recover token users quota usage backup restore gc fault',
+      'up install uninstall gateway agent invite keys image doctor hosts migrate recover token users quota usage closed backup restore gc fault',
     example: 'nbos up --policy fair',
   },
   {

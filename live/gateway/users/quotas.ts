@@ -205,7 +205,7 @@ export class Quotas {
   }
 
   /**
-   * Call before a kernel is shut down. The store's copy cannot be trimmed later, so its unnamed undo
+   * Call before a kernel is shut down. The store's copy cannot be trimmed later, so its unnamed
    * states must fit now, with those of other closed notebooks, into their share of the disk.
    */
   trimBeforeClosing(id: string, freeBytes: number): void {

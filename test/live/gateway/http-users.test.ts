@@ -59,7 +59,7 @@ test('limits of users are seen by themselves, and changed by administrators', as
   assert.is(refused.status, 403);
   assert.is((await (await http.ask('/nbos/users/ada', put)).json()).kernels.most, 3);
   assert.is((await http.ask('/nbos/users/nobody', put)).status, 404);
-  assert.is((await http.ask('/nbos/users/ada', { method: 'PUT', json: { cpus: 3 } })).status, 400);
+  assert.is((await http.ask('/nbos/users/ada', { method: 'PUT', json: { cores: 3 } })).status, 400);
   await http.users.remove('ada');
 });
 

@@ -56,7 +56,8 @@ for _ in range(${count}): os.system(loop)`;
 function renewal(version: number): string {
   return `(umask 077; mkdir -p ${CERTBOT}; cd ${CERTBOT}
     openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days ${version * 10} \\
-      -subj /CN=version${version} -addext subjectAltName=DNS:gpu -keyout key${version} -out cert${version}
+      -subj /CN=version${version} -addext subjectAltName=DNS:gpu \\
+      -keyout key${version} -out cert${version}
     ln -sf key${version} key.pem; ln -sf cert${version} cert.pem)`;
 }
 
@@ -104,7 +105,8 @@ testWithPart(
   "a training and a job outlast the machine's routine and a neighbour",
   () =>
     Server.use({ cards: 2 }, async (server) => {
-      await server.run(`tar -C ${realpathSync(TOOLS)}/root -c . | tar -C / -x --keep-directory-symlink
+      await server.run(`tar -C ${realpathSync(TOOLS)}/root -c . |
+        tar -C / -x --keep-directory-symlink
       id sshd || useradd --system sshd; mkdir -p /run/sshd; ssh-keygen -A
       systemd-run -u logins /usr/sbin/sshd -D -f /dev/null -o UsePAM=yes
       systemctl start systemd-logind

@@ -60,7 +60,7 @@ export class UserGroup {
 
   /**
    * Runs `park`, which moves a kernel's GPU memory into its processes. The user has not asked for
-   * that, so the limit is lifted meanwhile, and then raised by the kernel's growth until `unparked`.
+   * that, so the limit is lifted meanwhile, then raised by the kernel's growth until `unparked`.
    */
   async whileParking<T>(kernel: Kernel, park: () => Promise<T>): Promise<T> {
     const sizeMb = (): number => residentMb(kernel.members()) ?? 0;
