@@ -1,9 +1,9 @@
 import { signal } from '@preact/signals';
 import type { ComponentChildren } from 'preact';
 import type { HostStatus, SystemStatus, UserUsage } from '../live/api/admin-types.ts';
-import { GpuMemory } from './gpu-memory.tsx';
 import { isShown, QUOTA_KINDS, QUOTAS } from '../live/api/quotas.ts';
 import { ClosedNotebooks } from './closed.tsx';
+import { GpuMemory } from './gpu-memory.tsx';
 import { Jobs } from './jobs.tsx';
 import { usePolled } from './polled.ts';
 import type { NotebookRow } from './rows.ts';

@@ -133,6 +133,9 @@ testWithPart(
       await server.until('openssl s_client -connect gpu:8443 </dev/null | grep version2');
       await server.until('grep -r "version mismatch" /var/lib/nbos/logs');
 
+      // Whether this cell runs or waits, it must not cost the trainings their GPUs.
+      void server.cell(max, '# nbos: gpus=2\nprint("ran")', 'b');
+      await server.until('test -s max.b');
       await server.cell(ann, spinning(1), 'b');
       await server.cell(max, spinning(9));
       const share = await cpuShareOf(server, 'ann', 'max');
