@@ -12,7 +12,7 @@ const ALL: OptionTable = {
 /** The headings of `nbos up --help`, in their order. Other flags come last, under "Options". */
 const GROUPS: Readonly<Record<string, readonly string[]>> = {
   'Usual:': ['workspace', 'python', 'port', 'data', 'gpu-device'],
-  'Network:': ['host', 'url', 'tls-cert', 'tls-key', 'behind-proxy'],
+  'Network:': ['host', 'url', 'tls-cert', 'tls-key', 'behind-proxy', 'app-url', 'app-port'],
   'Users:': ['openid', 'jupyterhub', 'jupyterhub-admins', 'shared-workspace', 'trust-users'],
   'Kernels:': ['jupyterlab', 'kernel-spec', 'kernel-env', 'store'],
   'Containers and limits:': Object.keys(DOCKER_FLAGS),

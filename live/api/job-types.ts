@@ -36,8 +36,8 @@ export const END_CAUSES = [
 ] as const;
 export type EndCause = (typeof END_CAUSES)[number];
 
-/** `shell` is `nbos shell`, and the terminals are JupyterLab's. */
-export type JobRole = 'batch' | 'shell' | 'terminal' | 'gpu-terminal';
+/** `shell` is `nbos shell`, the terminals are JupyterLab's, and a `tool` does a page's request. */
+export type JobRole = 'batch' | 'shell' | 'terminal' | 'gpu-terminal' | 'tool';
 
 /** Why the site closes a shell that stands at its prompt. */
 export const CLOSED_FOR = ['idleness', 'drain'] as const;

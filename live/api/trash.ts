@@ -1,9 +1,11 @@
-/** A deleted directory, as GET /nbos/trash lists it. */
+/** A deleted file or directory, as GET /nbos/trash lists it. */
 export interface TrashEntry {
-  /** the directory's name before deletion, shortened if it was long */
+  /** its name before deletion, shortened if it was long */
   name: string;
-  /** the directory's path in the trash, relative to the workspace */
+  /** its path in the trash, relative to the workspace */
   path: string;
+  /** its path before deletion, if that is known */
+  from?: string;
   /** in ISO 8601 format */
   deletedAt: string;
 }

@@ -2,6 +2,7 @@ import { constants, existsSync, type Stats } from 'node:fs';
 import { type FileHandle, open, readlink } from 'node:fs/promises';
 import { join } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
+import { rawPath } from './raw-names.ts';
 
 const { O_RDONLY, O_DIRECTORY, O_NOFOLLOW } = constants;
 /** On Linux, this directory has a link to each file that the process has open. */
@@ -43,7 +44,7 @@ export class OpenFolder {
   /** Opens a subfolder. Rejects with ENOTDIR for a symbolic link, whatever its target. */
   async enter(name: string): Promise<OpenFolder> {
     const path = this.at(name);
-    return new OpenFolder(await open(path, TO_PASS | O_NOFOLLOW), path);
+    return new OpenFolder(await open(rawPath(path), TO_PASS | O_NOFOLLOW), path);
   }
 
   /** The path to pass to node:fs for `name` in this folder. The call must not follow links. */
@@ -51,6 +52,11 @@ export class OpenFolder {
     if (name === '' || name === '.' || name === '..' || /[/\0]/.test(name))
       throw new NbosError('request-invalid', `${JSON.stringify(name)} is not a valid file name`);
     return join(this.here, name);
+  }
+
+  /** Like `at`, for a name that may not be UTF-8. */
+  rawAt(name: string): string | Buffer {
+    return rawPath(this.at(name));
   }
 
   /** The path to pass to node:fs for the folder itself. */

@@ -34,7 +34,7 @@ import { forgottenFile } from './kernel-control/forgotten.ts';
 import { homesFile } from './kernel-control/homes.ts';
 import { rememberRemoved } from './kernels/removed.ts';
 import type { KernelSpecs } from './kernels/service.ts';
-import { Lab } from './lab/lab.ts';
+import { Lab, type LabPlaces } from './lab/lab.ts';
 import type { Leadership } from './leadership/leadership.ts';
 import { GATEWAY_LIMITS, type GatewayLimits } from './limits.ts';
 import { cellLog } from './record/cell-log.ts';
@@ -56,7 +56,15 @@ export interface GatewayOptions {
   data: string;
   http: Pick<
     HttpOptions,
-    'host' | 'port' | 'publicUrl' | 'tls' | 'behindProxy' | 'jupyterhub' | 'openid'
+    | 'host'
+    | 'port'
+    | 'publicUrl'
+    | 'tls'
+    | 'behindProxy'
+    | 'appUrl'
+    | 'appPort'
+    | 'jupyterhub'
+    | 'openid'
   >;
   /** port for agent connections; 0 for any free port */
   linkPort: number;
@@ -86,8 +94,7 @@ export interface GatewayOptions {
   config: Config;
   /** where kernels start, and what /api/contents shows */
   workspace: WorkspaceSettings;
-  /** the `share/jupyter` directories in which to look for JupyterLab */
-  labPlaces?: readonly string[];
+  labPlaces?: LabPlaces;
   /** allow several users although all kernels run under one Unix account */
   trustUsers: boolean;
   /** whether a Docker network that does not keep users apart is refused, or only logged */
@@ -282,7 +289,11 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
     ...{ service: controlPlane.kernels, admin, users, ...options.http, log, version, workloads },
     settings: options.settings,
     jobs,
-    lab: new Lab(options.labPlaces ?? [], join(data, 'gateway', 'lab')),
+    lab: new Lab(
+      options.labPlaces ?? { lab: [], extensions: [] },
+      join(data, 'gateway', 'lab'),
+      log,
+    ),
     enrolment:
       options.site && new Enrolment({ keysFolder, keys, allowed, most, site: options.site, log }),
     ...{ metrics: recording.registry, workspace: options.workspace, ...ofUsers },

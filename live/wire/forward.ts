@@ -20,3 +20,6 @@ export interface PortAnswer {
 
 /** Longest time that an agent takes to answer one port forwarding request (`PortStep`). */
 export const FORWARD_STEP_MS = 20_000;
+
+/** A connection to this port yields the kernel's listening ports as JSON; see `port_bridge.py`. */
+export const LISTING_PORT = 0;

@@ -32,6 +32,7 @@ export interface RouteDescription {
 type Descriptions = Readonly<Record<string, RouteDescription>>;
 
 const READ_QUERY = ['type', 'format', 'content', 'hash'];
+const COURSE_QUERY = ['repo', 'branch', 'urlpath', 'subpath', 'targetpath'];
 const NOT_FOR_ROOT = 'Refused for the root';
 
 const JUPYTER: Descriptions = {
@@ -114,7 +115,11 @@ const JUPYTER: Descriptions = {
     summary: 'Delete a file, a directory or `FILE/checkpoints/ID`',
     status: 204,
   },
-  'GET /files/{path}': { summary: 'Download a file of any size, as an attachment' },
+  'GET /files/{path}': {
+    summary: 'A file of any size, or a `Range` of it; a browser shows pages in a sandbox',
+    query: ['download'],
+  },
+  'GET /nbos/archives/{path}': { summary: 'Download a directory as .tar.gz' },
 };
 
 const SYSTEM: Descriptions = {
@@ -325,7 +330,26 @@ const LAB: Descriptions = {
   'GET /lab/api/translations': { summary: 'Only English' },
   'GET /lab/api/translations/{locale}': { summary: 'Empty' },
   'GET /api/config/{section}': { summary: 'Empty' },
-  'GET /api/nbconvert': { summary: 'No exporters' },
+  'GET /api/nbconvert': { summary: 'The formats for exports' },
+  'GET /nbconvert/{format}/{path}': { summary: 'Export a notebook', query: ['download'] },
+  'GET /git-pull': { summary: 'Ask to confirm an nbgitpuller link', query: COURSE_QUERY },
+  'POST /git-pull': { summary: 'Fetch or update its repository', query: COURSE_QUERY, status: 303 },
+  'GET /hub/user-redirect/git-pull': { summary: 'As `/git-pull`', query: COURSE_QUERY },
+  'POST /hub/user-redirect/git-pull': {
+    summary: 'As `/git-pull`',
+    query: COURSE_QUERY,
+    status: 303,
+  },
+  'GET /nbos/apps': { summary: 'The ports on which your processes listen' },
+  'GET /proxy/{path}': {
+    summary: "Redirect `/proxy/PORT/…` to your web app, in the apps' origin",
+    status: 307,
+  },
+  'GET /nbos/apps/ticket': {
+    summary: "Carry a browser's login over to that origin",
+    query: ['state', 'path'],
+    status: 303,
+  },
   'GET /lsp/status': { summary: 'No language servers' },
   'GET /api/terminals': { summary: 'Your terminals' },
   'POST /api/terminals': {
@@ -334,7 +358,8 @@ const LAB: Descriptions = {
   },
   'GET /api/terminals/{name}': { summary: 'One terminal' },
   'DELETE /api/terminals/{name}': { summary: 'End it', status: 204 },
-  'GET /nbos/trash': { summary: 'Your deleted directories' },
+  'GET /nbos/trash': { summary: 'Your deleted files and directories' },
+  'POST /nbos/trash/restore': { summary: 'Put one of them back', body: contents.RENAME },
   'DELETE /nbos/trash': { summary: 'Empty your trash', status: 204 },
 };
 

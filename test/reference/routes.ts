@@ -27,6 +27,7 @@ export function registeredRoutes(): Map<string, Access> {
     secrets: unused,
     jobs: unused,
     lab: unused,
+    apps: unused,
     admission: unused,
     receiving: unused,
     signIn: new SignIn({ settings: unused, users: unused, admission: unused, limits: HTTP_LIMITS }),

@@ -7,12 +7,12 @@ import type { Lab } from './jupyterlab.ts';
 export async function dialog(
   lab: Lab,
   title: string,
-  text: string,
+  text: string | Node,
   action?: string,
 ): Promise<boolean> {
   const { Dialog, Widget } = lab;
   const body = new Widget();
-  body.node.textContent = text;
+  body.node.append(text);
   body.node.style.whiteSpace = 'pre-line';
   const buttons = action
     ? [Dialog.cancelButton(), Dialog.warnButton({ label: action })]

@@ -2,6 +2,7 @@ import { addIndicator, kernelOf } from './indicator.ts';
 import type { Application, FileBrowser, Lab, Launcher, MainMenu } from './jupyterlab.ts';
 import { addServedCommands } from './served/commands.ts';
 import { waitingExecutor } from './served/early-cells.ts';
+import { explainMissingRenderers } from './served/missing-renderers.ts';
 import { STYLE } from './style.ts';
 import { addRestoreCommand } from './variables.ts';
 
@@ -28,6 +29,7 @@ const SERVED_PACKAGES = [
   '@jupyterlab/launcher',
   '@jupyterlab/mainmenu',
   '@jupyterlab/notebook',
+  '@jupyterlab/rendermime',
 ];
 
 function pluginOf(lab: Lab) {
@@ -67,7 +69,13 @@ function servedPluginsOf(lab: Lab): object[] {
     provides: lab.IConnectionLost,
     activate: () => async (): Promise<void> => {},
   };
-  return [commands, executor, connectionLost];
+  const renderers = {
+    id: 'notebookos:missing-renderers',
+    description: 'Says which extension an output needs.',
+    autoStart: true,
+    activate: () => explainMissingRenderers(lab),
+  };
+  return [commands, executor, connectionLost, renderers];
 }
 
 async function load(packages: readonly string[]): Promise<Lab> {

@@ -33,6 +33,7 @@ export interface Connection {
 }
 
 export interface Kernel extends Connection {
+  readonly id: string;
   readonly clientId: string;
   readonly status: string;
   readonly info: Promise<{ supported_features?: string[] }>;
@@ -125,7 +126,7 @@ export interface Application {
   readonly shell: {
     readonly currentWidget: NotebookPanel | null;
     widgets(area: 'main'): Iterable<OpenWidget>;
-    add(widget: Widget, area: 'right'): void;
+    add(widget: Widget, area: 'right' | 'top', options?: { rank: number }): void;
     activateById(id: string): void;
   };
   readonly contextMenu: {
@@ -154,9 +155,17 @@ export interface FileBrowser {
   readonly model: {
     readonly path: string;
     readonly restored: Promise<void>;
+    refresh(): Promise<void>;
     cd(path: string): Promise<void>;
   };
   selectedItems(): Iterable<{ path: string }>;
+}
+
+/** Chooses how each output is drawn. */
+interface Renderers {
+  preferredMimeType(bundle: object, safe?: string): string | undefined;
+  getFactory(type: string): { createRenderer: unknown } | undefined;
+  addFactory(factory: object, rank: number): void;
 }
 
 export interface Launcher {
@@ -212,6 +221,7 @@ export interface Lab {
     dismiss(id: string): void;
   };
   PageConfig: { getOption(name: string): string };
+  RenderMimeRegistry: { prototype: Renderers };
   IConnectionLost: object;
   IDefaultFileBrowser: object;
   ILauncher: object;

@@ -78,6 +78,22 @@ export const STYLE = `
   color: inherit;
 }
 #nbos-jobs pre { max-height: 24em; margin-top: 6px; overflow: auto; white-space: pre-wrap; }
+.nbos-Row { display: flex; gap: 24px; align-items: center; justify-content: space-between; }
+p.nbos-Row { margin-top: 10px; }
+.nbos-Row button.jp-mod-styled { background: var(--jp-layout-color2); color: inherit; }
+.nbos-Row a { color: var(--jp-content-link-color); text-decoration: underline; }
+#nbos-apps { display: flex; flex: none; margin-left: auto; }
+#nbos-apps button {
+  padding: 0 12px;
+  border: 0;
+  background: none;
+  color: var(--jp-ui-font-color1);
+  font: var(--jp-ui-font-size1) var(--jp-ui-font-family);
+  cursor: pointer;
+}
+#nbos-apps button:hover { background: var(--jp-layout-color2); }
+.nbos-AppLink { display: block; width: fit-content; margin-bottom: 4px; }
+.nbos-Missing { padding: 6px 10px; border-left: 3px solid var(--jp-warn-color1); }
 .nbos-Menu { max-width: 460px; }
 .nbos-Menu .nbos-Text.lm-mod-disabled { color: var(--jp-ui-font-color2); }
 .nbos-Menu .nbos-Text .lm-Menu-itemLabel {

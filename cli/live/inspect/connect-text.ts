@@ -40,7 +40,7 @@ export function connectText(system: Connectable): string {
     ...(cluster.isPolicyAuto ? [`--policy ${autoText(policy)}.`] : []),
     ...trusted(cluster),
     '',
-    findJupyterLab(labPlaces(cluster))
+    findJupyterLab(labPlaces(cluster).lab)
       ? 'JupyterLab:'
       : 'JupyterLab, once it is installed (the page says how):',
     `  ${url}/lab?token=${token}`,

@@ -15,6 +15,7 @@ import { buildKernelImage } from '../image-actions.ts';
 import { dataFolder, readCluster } from '../options/cluster-file.ts';
 import { isOwnHost, readSite } from '../settings/site-file.ts';
 import { adjustMachine, makeShared, revertMachine } from './adjustments.ts';
+import { provideJupyterLab } from './jupyterlab.ts';
 import {
   CHECKSUMS,
   DATA,
@@ -34,7 +35,6 @@ import {
   certificateIn,
   checkName,
   notRoots,
-  provideJupyterLab,
   selfSign,
   sharedProgram,
   sharedPython,
@@ -58,10 +58,10 @@ export async function install(given: Arguments): Promise<void> {
   if (!site.docker && !machine.isChanged(SITE_FILE))
     site.python = await sharedPython(machine, site.python);
   if (site.python) printNote(given, `kernels use ${site.python} (--python names another)`);
-  const noLab = site.gateway?.['jupyterlab'] ? '' : provideJupyterLab(machine, site.python);
+  const noLab = site.gateway?.['jupyterlab'] ? '' : provideJupyterLab(machine);
   if (noLab !== '')
     warn(
-      `JupyterLab was not installed: ${noLab}\n  It needs python3-venv and a network. Run this command again with both.`,
+      `JupyterLab or its extensions were not installed: ${noLab}\n  It needs python3-venv and a network. Run this command again with both.`,
     );
   for (const path of [...program, site.python ?? '/'].flatMap((each) => notRoots(each) ?? []))
     warn(`the service runs code from ${path} as root, so its owner can become root`);

@@ -6,9 +6,7 @@ import { dirname, join } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
 import { findPython } from '../../../live/agent/index.ts';
 import { isCertificateFor } from '../../../live/doctor/checks/certificate.ts';
-import { findJupyterLab } from '../../../live/gateway/index.ts';
 import { unbracketed } from '../../../live/wire/addresses.ts';
-import { LAB_ENVIRONMENT } from '../options/lab-places.ts';
 import { ENVIRONMENT, NAME, SELF_SIGNED } from './layout.ts';
 import { holds, type Machine } from './machine.ts';
 
@@ -19,8 +17,6 @@ const ANYBODY = process.getuid?.() === 0 ? 65_534 : undefined;
 /** Apple's systems refuse a certificate that lasts longer. */
 const CERTIFICATE_DAYS = 825;
 const RENEW_WITHIN_MS = 30 * 86_400_000;
-/** Only their static files are used. live/swarm/Dockerfile has the same. */
-export const LAB_PACKAGES = ['jupyterlab==4.6.6', 'jupyterlab_widgets==3.0.17'];
 const SUBJECT = 'CN=NotebookOS self-signed';
 /** Replaces the system's configuration, whose extensions OpenSSL 1.1.1 would add to ours. */
 const OPENSSL_CONFIG = '/etc/nbos/openssl.cnf';
@@ -65,26 +61,6 @@ export async function sharedPython(machine: Machine, wanted = ''): Promise<strin
   );
   machine.run([python, '-m', 'pip', 'install', 'ipykernel'], `Check the network, ${otherwise}`);
   return python;
-}
-
-/** Installs JupyterLab's files unless the kernels' Python has them. Returns why it failed, or ''. */
-export function provideJupyterLab(machine: Machine, python: string | undefined): string {
-  const prefixes = [LAB_ENVIRONMENT, ...(python ? [dirname(dirname(python))] : [])];
-  if (findJupyterLab(prefixes.map((prefix) => join(prefix, 'share/jupyter')))) return '';
-  try {
-    machine.run(['/usr/bin/python3', '-m', 'venv', LAB_ENVIRONMENT]);
-    // None of their Python runs, so the system's Python may be older than they ask for.
-    machine.run([
-      join(LAB_ENVIRONMENT, 'bin/pip'),
-      'install',
-      '--no-deps',
-      '--ignore-requires-python',
-      ...LAB_PACKAGES,
-    ]);
-    return '';
-  } catch (error) {
-    return (error as Error).message.split('\n').at(-1)!;
-  }
 }
 
 /** The file, or a directory above it, that belongs to another user than root, if there is one. */

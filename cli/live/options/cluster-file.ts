@@ -33,6 +33,8 @@ const ACCESS = z
     'tls-cert': z.string(),
     'tls-key': z.string(),
     'behind-proxy': z.boolean(),
+    'app-url': z.string(),
+    'app-port': z.int(),
     openid: z.string(),
     jupyterhub: z.string(),
     'jupyterhub-admins': z.boolean(),

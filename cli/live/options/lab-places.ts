@@ -6,20 +6,27 @@ import type { ClusterFile } from './cluster-file.ts';
 /** Where `nbos install` and our images put a JupyterLab that is not in the Python of kernels. */
 export const LAB_ENVIRONMENT = '/opt/nbos/jupyterlab';
 
-/** The `share/jupyter` directories in which the gateway looks for JupyterLab, in order. */
-export function labPlaces(cluster: ClusterFile): string[] {
+/** The `share/jupyter` directories in which the gateway looks for JupyterLab and extensions. */
+export function labPlaces(cluster: ClusterFile): Record<'lab' | 'extensions', string[]> {
   const { python, workspace, jupyterlab: named, docker, joins, grants } = cluster;
-  if (named === 'none') return [];
-  if (named) return [join(named, 'share/jupyter'), named];
+  if (named === 'none') return { lab: [], extensions: [] };
   const commands = (process.env['PATH'] ?? '')
     .split(delimiter)
     .map((folder) => join(folder, 'jupyter-lab'))
     .filter((path) => isAbsolute(path) && existsSync(path))
     .map((path) => realpathSync(path));
-  const prefixes = [python, ...commands].filter(isAbsolute).map((path) => dirname(dirname(path)));
   // Whoever can write JupyterLab's files can run script in everybody's page.
   const keepsUsersApart = Boolean(docker ?? joins ?? grants?.accounts);
-  return [...prefixes, LAB_ENVIRONMENT]
-    .filter((prefix) => !(keepsUsersApart && isIn(prefix, workspace)))
-    .map((prefix) => join(prefix, 'share/jupyter'));
+  const sharesOf = (...programs: string[]): string[] =>
+    programs
+      .filter(isAbsolute)
+      .map((path) => dirname(dirname(path)))
+      // The system's pip installs below /usr/local.
+      .flatMap((prefix) => (prefix === '/usr' ? ['/usr/local', prefix] : [prefix]))
+      .filter((prefix) => !(keepsUsersApart && isIn(prefix, workspace)))
+      .map((prefix) => join(prefix, 'share/jupyter'));
+  // The extensions of the kernels' Python come first, because they match its packages' versions.
+  if (named) return { lab: [join(named, 'share/jupyter'), named], extensions: sharesOf(python) };
+  const ours = join(LAB_ENVIRONMENT, 'bin/python');
+  return { lab: sharesOf(python, ...commands, ours), extensions: sharesOf(python, ours) };
 }

@@ -346,6 +346,8 @@ function httpOf({ http }: ClusterFile, given: Settings): GatewayOptions['http'] 
     ...(publicUrl === undefined ? {} : { publicUrl }),
     ...(tls === undefined ? {} : { tls }),
     behindProxy: given['behind-proxy'] === true,
+    appUrl: given['app-url'],
+    appPort: given['app-port'],
     ...signInSettings(given),
   };
 }

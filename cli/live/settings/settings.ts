@@ -161,6 +161,19 @@ export const GATEWAY = {
     whenDeleted: false,
     stored: 'access.behind-proxy',
   }),
+  'app-url': setting(
+    'text',
+    "where browsers find users' web apps, best under a host name of their own, or off (default: the gateway's host name)",
+    { whenDeleted: NONE, stored: 'access.app-url' },
+  ),
+  'app-port': setting(
+    'port',
+    "port on which web apps are served (default: the one after the gateway's)",
+    {
+      whenDeleted: 0,
+      stored: 'access.app-port',
+    },
+  ),
   openid: setting('pathOrNone', 'JSON file that names an OpenID provider for logins, or none', {
     whenDeleted: NONE,
     stored: 'access.openid',

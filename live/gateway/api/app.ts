@@ -3,13 +3,15 @@ import type { Logger } from 'pino';
 import type { Registry } from 'prom-client';
 import type { EffectiveSettings } from '../../api/admin-types.ts';
 import type { AdminService } from '../admin.ts';
+import type { AppServer } from '../apps/app-server.ts';
+import { appRoutes } from '../apps/routes.ts';
 import { type ContentsParts, contentsRoutes } from '../contents/routes.ts';
 import type { Accounts } from '../grants/accounts.ts';
 import type { LocalLogin } from '../grants/local-login.ts';
 import type { Secrets } from '../grants/secrets.ts';
 import type { Enrolment } from '../hosts/enrolment.ts';
 import { type Admission, type Admitted, cleanAddress, isPageOpened } from '../http/admission.ts';
-import { LAB_PAGE } from '../http/lab-paths.ts';
+import { pageAfterLogin } from '../http/lab-paths.ts';
 import type { HttpLimits } from '../http/limits.ts';
 import type { HttpMetrics } from '../http/metrics.ts';
 import type { Receiving } from '../http/receiving.ts';
@@ -27,9 +29,12 @@ import { hostAllowed, redacted, routingPath } from '../http/secret-path.ts';
 import type { Jobs } from '../jobs/jobs.ts';
 import { jobRoutes } from '../jobs/routes.ts';
 import type { KernelService } from '../kernels/service.ts';
+import { courseRoutes } from '../lab/course-link.ts';
+import { exportRoutes } from '../lab/export.ts';
 import type { Lab } from '../lab/lab.ts';
 import { labRoutes } from '../lab/routes.ts';
 import { terminalRoutes } from '../lab/terminals.ts';
+import { Tools } from '../lab/tools.ts';
 import type { Leadership } from '../leadership/leadership.ts';
 import { signOutPage } from '../openid/pages.ts';
 import type { SignIn } from '../openid/sign-in.ts';
@@ -63,6 +68,7 @@ export interface AppParts extends ContentsParts {
   secrets?: Secrets | undefined;
   jobs?: Jobs | undefined;
   lab?: Lab | undefined;
+  apps: AppServer;
   service: KernelService;
   admin: AdminService;
   users: Users;
@@ -110,8 +116,10 @@ export function httpApp(parts: AppParts): App {
 
 /** The routes that need a token. `npm run docs` describes them in the reference. */
 export function guardedRoutes(parts: AppParts): Route[] {
+  const tools = parts.jobs && parts.lab && new Tools(parts.jobs, parts.lab, parts.limits);
   return [
     ...pageRoutes(parts.lab),
+    ...(tools ? [...exportRoutes(tools, parts.files), ...courseRoutes(tools, parts.files)] : []),
     ...(parts.lab ? labRoutes({ ...parts, lab: parts.lab }) : []),
     ...(parts.jobs ? terminalRoutes(parts.jobs, parts.limits) : []),
     ...(parts.signIn?.routes() ?? []),
@@ -120,6 +128,7 @@ export function guardedRoutes(parts: AppParts): Route[] {
     ...kernelRoutes({ ...parts, takesWork: () => takesWork(parts.admin) }),
     ...sessionRoutes({ ...parts, takesWork: () => takesWork(parts.admin) }),
     ...contentsRoutes(parts),
+    ...appRoutes(parts.apps),
     ...adminRoutes(parts),
     ...tokenRoutes(parts),
     ...secretRoutes(parts.secrets, parts.limits),
@@ -193,7 +202,7 @@ function guard(app: App, parts: AppParts): void {
     try {
       admitted = await admission.admit(incoming, url);
     } catch (error) {
-      const hasForm = isFrontDoor(url) || LAB_PAGE.test(context.req.path);
+      const hasForm = isFrontDoor(url) || pageAfterLogin(url.href) !== '';
       const isPage = hasForm || url.pathname === '/nbos/account';
       if (!isPage || refusalOf(error, parts.log).status !== 403) throw error;
       const door = signIn?.door(context);
@@ -201,6 +210,7 @@ function guard(app: App, parts: AppParts): void {
       return door ?? frontPage(context, 403);
     }
     context.set('user', admitted.user);
+    context.set('pass', admitted);
     context.set('label', admitted.label);
     context.set('dashboardKey', admitted.dashboardKey);
     const share = parts.receiving.shareOf(admitted.user.id);

@@ -1,7 +1,7 @@
 import type { Hono } from 'hono';
 import { bodyLimit } from 'hono/body-limit';
 import { type Admission, isPageOpened } from '../http/admission.ts';
-import { LAB_PAGE } from '../http/lab-paths.ts';
+import { pageAfterLogin } from '../http/lab-paths.ts';
 import { type ApiContext, type ApiEnvironment, Refusal } from '../http/responses.ts';
 import { loginPage } from '../openid/pages.ts';
 
@@ -38,13 +38,8 @@ export function frontPage(context: ApiContext, status: 200 | 403): Response | Pr
   context.set('route', '/');
   const why = context.req.query('token') === undefined ? 'You are signed out.\n\n' : REFUSED;
   if (isPageOpened(context.env.incoming))
-    return loginPage(context, why, labPageOf(context.req.path));
+    return loginPage(context, why.replaceAll('\n', ' '), pageAfterLogin(context.req.url));
   return context.text(status === 403 ? why + TEXT : TEXT, status);
-}
-
-/** Only JupyterLab's pages may follow a login: any other target would be an open redirect. */
-function labPageOf(path: string): string {
-  return LAB_PAGE.test(path) ? path : '';
 }
 
 /** Takes the login form. A POST keeps the token out of browser histories and proxy logs. */
@@ -55,13 +50,18 @@ export function openLoginRoute(app: Hono<ApiEnvironment>, admission: Admission):
   app.post('/', bodyLimit({ maxSize: FORM_BYTES, onError: tooLarge }), async (context) => {
     context.set('route', '/');
     const form = new URLSearchParams(await context.req.text());
-    const [token, page] = [form.get('token') ?? '', labPageOf(form.get('page') ?? '')];
+    const [token, page] = [form.get('token') ?? '', pageAfterLogin(form.get('page') ?? '')];
     try {
       context.header('set-cookie', await admission.logIn(context.env.incoming, token.trim()));
     } catch (error) {
       if (error instanceof Refusal && error.status === 403) return loginPage(context, WRONG, page);
       throw error;
     }
+    // Browsers apply the form's policy to its redirects, and an app has another origin.
+    if (page.startsWith('/proxy/'))
+      return context.text('Signed in.', 200, {
+        refresh: `0; url=${context.get('basePath')}${page}`,
+      });
     return context.redirect(page || './', 303);
   });
 }

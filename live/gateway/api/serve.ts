@@ -9,6 +9,7 @@ import { NbosError } from '../../../core/errors.ts';
 import { inBackground } from '../../async/background.ts';
 import { bracketed } from '../../wire/addresses.ts';
 import type { AdminService } from '../admin.ts';
+import { AppServer } from '../apps/app-server.ts';
 import { UserFiles } from '../contents/user-files.ts';
 import { Admission } from '../http/admission.ts';
 import { basePathOf, withoutBase, withSlash } from '../http/base-path.ts';
@@ -56,6 +57,9 @@ export interface HttpOptions
   /** the gateway's public URL, without a trailing slash; it may have a path */
   publicUrl?: string;
   behindProxy?: boolean;
+  /** where users' web apps are served; see `AppSettings` */
+  appUrl?: string | undefined;
+  appPort?: number | undefined;
   /** a JupyterHub whose tokens are accepted */
   jupyterhub?: HubSettings;
   /** an OpenID provider for logins */
@@ -118,6 +122,12 @@ export async function serveHttp(options: HttpOptions): Promise<HttpServer> {
     checkHost: isLoopback(host) && !behindProxy,
     whenReady: () => whenReady(admin, limits.readyWaitMs),
   };
+  const apps: AppServer = new AppServer({
+    ...options,
+    admission,
+    gatewayPort: () => (server.address() as AddressInfo).port,
+    newServer: (listener) => newServer(options, limits, listener),
+  });
   const labSockets = options.jobs && new LabSockets(options.jobs, limits.pingMs, log);
   const channels = new Channels({ ...shared, publicUrl, labSockets });
   const streams = new Streams(() => admin.parts, limits);
@@ -126,10 +136,12 @@ export async function serveHttp(options: HttpOptions): Promise<HttpServer> {
     channels.connections.dropUser(user, why);
     streams.drop(user);
     labSockets?.dropUser(user);
+    apps.dropUser(user);
   };
   const app = httpApp({
     ...{ ...options, ...shared, streams, basePath, registry: options.metrics },
     files,
+    apps,
     signIn: settings && new SignIn({ settings, users, accounts, admission, limits }),
     dropUser,
   });
@@ -147,7 +159,10 @@ export async function serveHttp(options: HttpOptions): Promise<HttpServer> {
   countGarbage(server, metrics);
   try {
     await listen(server, options);
+    await apps.start();
   } catch (error) {
+    apps.close();
+    server.close();
     await channels.close(0);
     throw error;
   }
@@ -158,7 +173,7 @@ export async function serveHttp(options: HttpOptions): Promise<HttpServer> {
   const accountTimer =
     accounts &&
     repeated(limits.accountCheckMs, log, async () => {
-      const connected = [channels.connections, streams, labSockets];
+      const connected = [channels.connections, streams, labSockets, apps];
       for (const user of new Set(connected.flatMap((each) => each?.users() ?? [])))
         await accounts.refuseDisabled(user).catch((error: Error) => {
           log.warn({ user }, `connections are closed: ${error.message}`);
@@ -172,12 +187,14 @@ export async function serveHttp(options: HttpOptions): Promise<HttpServer> {
     // The certificate is valid for the public host name, not for the bind address.
     url: options.tls !== undefined && !behindProxy ? (publicUrl ?? direct) : direct,
     useCertificate: (tls) => {
-      if (server instanceof TlsServer) server.setSecureContext(tls);
+      for (const each of [server, apps.server])
+        if (each instanceof TlsServer) each.setSecureContext(tls);
     },
     close: (graceful) => {
       clearInterval(trashTimer);
       clearInterval(accountTimer);
       streams.drop();
+      apps.close();
       return close(server, channels, graceful ? limits.closeMs : 0);
     },
   };

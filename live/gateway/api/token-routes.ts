@@ -37,6 +37,7 @@ interface TokenParts extends Omit<DepartureParts, 'whenKernelsKnown'> {
   accounts?: Accounts | undefined;
   limits: HttpLimits;
   admission: Admission;
+  apps: { dropUser(user: string): void };
 }
 
 /** @throws Refusal 503, which says that the kernels of a user without access may still run */
@@ -113,6 +114,7 @@ export function tokenRoutes(given: TokenParts): Route[] {
       handle: async (context) => {
         const [{ id }, label] = [context.get('user'), context.get('label')];
         if (isVouched({ label })) await users.signOut(id, label).then(() => dropUser(id));
+        parts.apps.dropUser(id);
         context.header('set-cookie', admission.noCookie(context.env.incoming));
         return context.redirect('/', 303);
       },

@@ -17,6 +17,7 @@ import {
 } from 'node:fs/promises';
 import { succeeds } from '../../async/succeeds.ts';
 import type { OpenFolder } from '../../files/open-folder.ts';
+import { nameOfBytes } from '../../files/raw-names.ts';
 import { syncFolder } from '../../files/write-whole.ts';
 import { Refusal } from '../http/responses.ts';
 
@@ -25,7 +26,7 @@ import { Refusal } from '../http/responses.ts';
 const { O_RDONLY, O_WRONLY, O_CREAT, O_EXCL, O_NOFOLLOW, O_NONBLOCK, W_OK } = constants;
 const READ_BYTES = 1024 * 1024;
 /** Greatest depth of a directory tree. Each level of recursion holds a directory open. */
-const MOST_DEPTH = 64;
+export const MOST_DEPTH = 64;
 const COPY_MODE_MS = 30_000;
 
 /** A file or directory, identified by its open parent directory and its name there. */
@@ -46,7 +47,7 @@ export async function withFile<T>(
   use: (file: FileHandle, stats: Stats) => Promise<T>,
   flags = O_RDONLY,
 ): Promise<T> {
-  const file = await open(folder.at(name), flags | O_NOFOLLOW | O_NONBLOCK);
+  const file = await open(folder.rawAt(name), flags | O_NOFOLLOW | O_NONBLOCK);
   try {
     const stats = await file.stat();
     if (stats.isFile()) return await use(file, stats);
@@ -73,7 +74,7 @@ export async function fill(file: FileHandle, content: Content): Promise<void> {
 }
 
 export function isWritable({ folder, name }: Named): Promise<boolean> {
-  return succeeds(access(name === '' ? folder.here : folder.at(name), W_OK));
+  return succeeds(access(name === '' ? folder.here : folder.rawAt(name), W_OK));
 }
 
 /** A random hidden name, so that nobody can plant a symbolic link there in advance. */
@@ -93,7 +94,7 @@ export async function create(
   giveRights?: GiveRights,
 ): Promise<void> {
   const flags = O_WRONLY | O_CREAT | O_EXCL | O_NOFOLLOW;
-  const file = await open(folder.at(name), flags, giveRights === undefined ? 0o666 : 0o600);
+  const file = await open(folder.rawAt(name), flags, giveRights === undefined ? 0o666 : 0o600);
   try {
     await fill(file, content);
     await giveRights?.(file);
@@ -152,9 +153,9 @@ export async function replace(place: Named, content: Content, rights?: GiveRight
   const part = partName();
   try {
     await create({ folder, name: part }, content, rights);
-    await rename(folder.at(part), folder.at(name));
+    await rename(folder.rawAt(part), folder.rawAt(name));
   } catch (error) {
-    await rm(folder.at(part), { force: true }).catch(() => undefined);
+    await rm(folder.rawAt(part), { force: true }).catch(() => undefined);
     throw error;
   }
   // Ignore a failed sync: syncing needs read permission, which a writable directory may lack.
@@ -179,12 +180,18 @@ export async function inFolder<T>(
  */
 export async function namesIn(folder: OpenFolder, path: string, most: number): Promise<string[]> {
   const names: string[] = [];
-  for await (const { name } of await opendir(folder.here, { bufferSize: 1_000 }))
-    if (names.push(name) > most) throw tooMany(path, most);
+  for await (const name of eachName(folder)) if (names.push(name) > most) throw tooMany(path, most);
   return names;
 }
 
-function tooMany(path: string, most: number): Refusal {
+export async function* eachName(folder: OpenFolder): AsyncGenerator<string> {
+  // Node's types lack this encoding, with which names are buffers.
+  const encoding = 'buffer' as BufferEncoding;
+  for await (const { name } of await opendir(folder.here, { bufferSize: 1_000, encoding }))
+    yield nameOfBytes(Buffer.from(name));
+}
+
+export function tooMany(path: string, most: number): Refusal {
   return new Refusal(
     413,
     `${path || '/'} has more than ${most} entries: work on it from a cell, or have an admin raise folderEntries`,
@@ -213,7 +220,7 @@ export interface TreeLimits {
 export function treeOf(top: Named, path: string, limits: TreeLimits): Promise<Tree> {
   let [entries, bytes] = [-1, 0];
   const scan = async (place: Named, depth: number): Promise<Tree> => {
-    const stats = await lstat(place.folder.at(place.name));
+    const stats = await lstat(place.folder.rawAt(place.name));
     const tree: Tree = { name: place.name, stats, below: [] };
     if (++entries > limits.entries) throw tooMany(path, limits.entries);
     if (stats.isFile()) bytes += stats.size;
@@ -241,13 +248,14 @@ export function treeOf(top: Named, path: string, limits: TreeLimits): Promise<Tr
 export async function copyTree(from: OpenFolder, tree: Tree, to: Named): Promise<void> {
   const { name, stats, below } = tree;
   const source = { folder: from, name };
-  if (stats.isSymbolicLink()) await symlink(await readlink(from.at(name)), to.folder.at(to.name));
+  if (stats.isSymbolicLink())
+    await symlink(await readlink(from.rawAt(name), 'buffer'), to.folder.rawAt(to.name));
   else if (stats.isFile())
     await withFile(source, (file, now) =>
       create(to, piecesOf(file, stats.size), rightsOfCopy(now)),
     );
   else if (stats.isDirectory()) {
-    await mkdir(to.folder.at(to.name), (stats.mode & 0o777) | 0o700);
+    await mkdir(to.folder.rawAt(to.name), (stats.mode & 0o777) | 0o700);
     await inFolder(source, (inner) =>
       inFolder(to, async (folder) => {
         for (const each of below) await copyTree(inner, each, { folder, name: each.name });
@@ -267,12 +275,12 @@ export async function deleteTree(
 ): Promise<void> {
   if (budget.entries <= 0 || depth > MOST_DEPTH + 1)
     throw new Refusal(413, `${place.name} is in a tree that is too large to delete at once`);
-  const path = place.folder.at(place.name);
+  const path = place.folder.rawAt(place.name);
   const stats = await lstat(path);
   if (stats.isDirectory()) {
     await budget.check(stats);
     await inFolder(place, async (folder) => {
-      for await (const { name } of await opendir(folder.here))
+      for await (const name of eachName(folder))
         await deleteTree({ folder, name }, budget, depth + 1);
     });
     await rmdir(path);

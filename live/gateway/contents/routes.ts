@@ -5,6 +5,7 @@ import { readBody, readJson, shaped } from '../http/bodies.ts';
 import type { HttpLimits } from '../http/limits.ts';
 import { type ApiContext, Refusal, type Route } from '../http/responses.ts';
 import type { KernelService } from '../kernels/service.ts';
+import { downloadFolder } from './archive.ts';
 import { CHECKPOINT_ID } from './checkpoints.ts';
 import { download } from './download.ts';
 import { ContentsThread, type ShownContent } from './json-thread.ts';
@@ -92,10 +93,25 @@ export function contentsRoutes({ files, service, limits, trustFile }: ContentsPa
   );
   // Downloads have their own queue, so that long ones do not keep a user from saving.
   const downloads = new FileRequestQueue(limits);
-  const handle = (context: ApiContext) =>
-    downloads.take(context, async () =>
-      download(context, await files.of(context.get('user')), context.req.param('path') ?? ''),
-    );
+  const fetched = (path: string, send: typeof downloadFolder): Route => ({
+    method: 'GET',
+    path: `${path}/:path{.+}`,
+    handle: (context) =>
+      downloads.take(context, async () => {
+        const own = await files.of(context.get('user'));
+        return send(context, own, context.req.param('path')!, limits.folderEntries);
+      }),
+  });
+  const restore: Route = {
+    method: 'POST',
+    path: '/nbos/trash/restore',
+    handle: (context) =>
+      queue.take(context, async () => {
+        const { path } = await readJson(context, RENAME, limits.bodyBytes);
+        const own = await files.of(context.get('user'));
+        return context.json({ path: await own.restore(path, limits.folderEntries) });
+      }),
+  };
   const trash = (['GET', 'DELETE'] as const).map((method) => ({
     ...{ method, path: '/nbos/trash' },
     handle: (context: ApiContext) =>
@@ -103,7 +119,13 @@ export function contentsRoutes({ files, service, limits, trustFile }: ContentsPa
         answerOfTrash(context, await files.of(context.get('user')), limits.folderEntries),
       ),
   }));
-  return [...routes, ...trash, { method: 'GET', path: '/files/:path{.+}', handle }];
+  return [
+    ...routes,
+    ...trash,
+    restore,
+    fetched('/files', download),
+    fetched('/nbos/archives', downloadFolder),
+  ];
 }
 
 async function answerOfTrash(context: ApiContext, files: Files, most: number): Promise<Response> {
@@ -200,7 +222,7 @@ async function save(asked: Asked): Promise<Response> {
     throw new Refusal(400, 'Invalid JSON in body of request');
   });
   const { type, chunk, path: named } = shaped(saved.fields, SAVE);
-  refuseHidden('create', path, named ?? '');
+  refuseHidden(files, 'create', path, named ?? '');
   if (type === 'directory')
     return created(context, await files.makeFolder(path), await files.entry(path));
   const empty = type === 'notebook' ? EMPTY_NOTEBOOK : Buffer.alloc(0);
@@ -234,7 +256,7 @@ async function saveChunk(asked: Asked, type: string, number: number, data: Uint8
 async function make({ context, user, path, files, service, limits }: Asked): Promise<Response> {
   const { bodyBytes, folderEntries: entries, copyBytes } = limits;
   const { type, ext, copy_from: from } = await readJson(context, NEW, bodyBytes);
-  if (from) refuseHidden('copy', path, from);
+  if (from) refuseHidden(files, 'copy', path, from);
   const folder = path || files.home;
   const there = from ? await entryOrNone(files, folder) : await files.entry(folder);
   if (there?.directory === false)
@@ -266,14 +288,14 @@ async function make({ context, user, path, files, service, limits }: Asked): Pro
 
 async function rename({ context, path, files, service, limits }: Asked): Promise<Response> {
   const { path: to } = await readJson(context, RENAME, limits.bodyBytes);
-  refuseHidden('rename', path, to);
+  refuseHidden(files, 'rename', path, to);
   await files.move(path, to);
   await moveSessions(service, context.get('user'), path, to);
   return created(context, false, await files.entry(to));
 }
 
 async function remove({ context, path, files, limits }: Asked): Promise<Response> {
-  refuseHidden('delete', path);
+  refuseHidden(files, 'delete', path);
   await files.remove(path, limits.folderEntries);
   return context.body(null, 204);
 }
@@ -285,9 +307,9 @@ function entryOrNone(files: Files, path: string): Promise<Entry | undefined> {
   });
 }
 
-function refuseHidden(verb: string, ...paths: string[]): void {
+function refuseHidden({ showsHidden }: Files, verb: string, ...paths: string[]): void {
   const hidden = paths.find(isHidden);
-  if (hidden !== undefined)
+  if (hidden !== undefined && !showsHidden)
     throw new Refusal(400, `Cannot ${verb} hidden file or directory ${hidden.slice(0, 200)}`);
 }
 

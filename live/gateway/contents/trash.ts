@@ -1,45 +1,117 @@
-import { mkdir, rename } from 'node:fs/promises';
+import { mkdir, rename, unlink } from 'node:fs/promises';
+import { z } from 'zod';
 import type { TrashEntry } from '../../api/trash.ts';
 import { succeeds } from '../../async/succeeds.ts';
 import type { OpenFolder } from '../../files/open-folder.ts';
 import { Refusal } from '../http/responses.ts';
-import { inFolder, type Named, namesIn } from './held-files.ts';
+import { create, eachName, inFolder, type Named, withFile } from './held-files.ts';
 
-/** How long a deleted directory is kept. */
+/** How long a deleted file or directory is kept. */
 export const KEPT_MS = 7 * 86_400_000;
-/** Name prefix of a deleted directory that could not be moved to a trash. */
+/** Name prefix of a deleted entry that could not be moved to a trash. */
 const HIDDEN = '.nbos-deleted-';
+/** Name prefix of the record of a deletion, in its user's own trash. The time follows. */
+const RECORD = '.from-';
+const MAX_SCANNED = 200_000;
+const MAX_RECORD_BYTES = 8_192;
+/** Leaves room for the prefixes within Linux's 255 bytes. */
+const MAX_NAME_BYTES = 220;
+
+/** A deleted entry's former path, and the directory in which `forDeleted` finds it. */
+const DELETION = z.object({ from: z.string(), holder: z.string() });
+export type Deletion = z.infer<typeof DELETION>;
+
+let lastTime = 0;
 
 /** Each Unix user has a trash, because several may write in one folder. */
 function trashIn(folder: OpenFolder): Named {
   return { folder, name: `.nbos-trash-${process.getuid?.() ?? 0}` };
 }
 
-function deletedName(name: string): string {
-  return `${Date.now()}-${name.slice(0, 50)}`;
+/** The time identifies a deletion, so no two get the same: one file would replace the other. */
+export function deletionTime(): number {
+  lastTime = Math.max(Date.now(), lastTime + 1);
+  return lastTime;
 }
 
-/**
- * Moves a directory into the trash of the directory `top`. Rejects if that trash cannot be used,
- * for example because it is on another file system.
- */
-export async function moveToTrash({ folder, name }: Named, top: OpenFolder): Promise<void> {
+function deletedName(name: string, time: number): string {
+  return `${time}-${Buffer.from(name).toString('utf8', 0, MAX_NAME_BYTES)}`;
+}
+
+async function inTrash(top: OpenFolder, use: (trash: OpenFolder) => Promise<void>): Promise<void> {
   const place = trashIn(top);
-  await succeeds(mkdir(top.at(place.name), 0o700));
+  await mkdir(top.at(place.name), 0o700).catch((error) => {
+    if (error.code !== 'EEXIST') throw error;
+  });
   await inFolder(place, async (trash) => {
     if ((await trash.stat()).uid !== process.getuid?.())
       throw new Refusal(403, `${place.name} belongs to another user`);
-    await rename(folder.at(name), trash.at(deletedName(name)));
+    await use(trash);
   });
 }
 
-/** Renames a directory to a hidden name. The fallback if no trash can be used. */
-export function hideInPlace({ folder, name }: Named): Promise<void> {
-  return rename(folder.at(name), folder.at(HIDDEN + deletedName(name)));
+/**
+ * Moves an entry into the trash of the directory `top`. Rejects if that trash cannot be used, for
+ * example because it is on another file system.
+ */
+export function moveToTrash(place: Named, time: number, top: OpenFolder): Promise<void> {
+  const { folder, name } = place;
+  const move = (trash: OpenFolder) => rename(folder.at(name), trash.at(deletedName(name, time)));
+  return inTrash(top, move).catch((error) => {
+    // A full disk has no room for a new trash, and emptying the trash must still find the entry.
+    if (error.code === 'ENOSPC' || error.code === 'EDQUOT') return hideIn(top, place, time);
+    throw error;
+  });
+}
+
+/** Gives an entry a hidden name in `holder`. The fallback if no trash can be used. */
+export function hideIn(holder: OpenFolder, { folder, name }: Named, time: number): Promise<void> {
+  return rename(folder.at(name), holder.at(HIDDEN + deletedName(name, time)));
+}
+
+export function recordDeletion(top: OpenFolder, time: number, deletion: Deletion): Promise<void> {
+  const content = Buffer.from(JSON.stringify(deletion));
+  return inTrash(top, (folder) => create({ folder, name: RECORD + time }, content));
+}
+
+/** The readable records in the trash of `top`, by time. */
+export async function deletionsIn(top: OpenFolder, most: number): Promise<Map<number, Deletion>> {
+  const all = new Map<number, Deletion>();
+  const read = (place: Named) =>
+    withFile(place, async (file) => {
+      const { buffer, bytesRead } = await file.read(Buffer.alloc(MAX_RECORD_BYTES));
+      const deletion = DELETION.parse(JSON.parse(buffer.toString('utf8', 0, bytesRead)));
+      all.set(Number(place.name.slice(RECORD.length)), deletion);
+    });
+  await succeeds(
+    inFolder(trashIn(top), async (folder) => {
+      for (const name of await oldestNames(folder, RECORD, most))
+        await succeeds(read({ folder, name }));
+    }),
+  );
+  return all;
+}
+
+export async function forgetDeletion(top: OpenFolder, time: number): Promise<void> {
+  await succeeds(inFolder(trashIn(top), (folder) => unlink(folder.at(RECORD + time))));
 }
 
 /**
- * Calls `visit` for each deleted directory in `folder` and in its trash, with its path relative to
+ * The first `most` names that consist of `prefix`, a time and any rest. A larger trash is handled
+ * in parts, so that it can still be emptied.
+ */
+async function oldestNames(folder: OpenFolder, prefix: string, most: number): Promise<string[]> {
+  const names: string[] = [];
+  let seen = 0;
+  for await (const name of eachName(folder)) {
+    if (name.startsWith(prefix) && /\d/.test(name.charAt(prefix.length))) names.push(name);
+    if (++seen >= MAX_SCANNED) break;
+  }
+  return names.sort().slice(0, most);
+}
+
+/**
+ * Calls `visit` for each deleted entry in `folder` and in its trash, with its path relative to
  * `folder`. Never rejects.
  */
 export async function forDeleted(
@@ -48,9 +120,7 @@ export async function forDeleted(
   visit: (deleted: Named, entry: TrashEntry) => Promise<unknown>,
 ): Promise<void> {
   const scan = async (holder: OpenFolder, prefix: string, below: string): Promise<void> => {
-    for (const name of (await namesIn(holder, '', most)).filter((each) =>
-      each.startsWith(prefix),
-    )) {
+    for (const name of await oldestNames(holder, prefix, most)) {
       const [, time, former] = /^(\d{1,15})-(.*)/s.exec(name.slice(prefix.length)) ?? [];
       if (former === undefined) continue;
       const entry = {

@@ -7,6 +7,7 @@ import { type Locate, locateIn } from '../kernels/notebook.ts';
 import type { KernelSpec, SpecAsker } from '../kernels/service.ts';
 import { foldersOf, makeFolders, SHARED_FOLDER, type WorkspaceSettings } from '../users/folders.ts';
 import type { User } from '../users/people.ts';
+import { isUnconfined } from './accounts/channel.ts';
 import type { AccountProcesses } from './accounts/processes.ts';
 import { findOwnSpecs } from './own-specs.ts';
 import { partsOf } from './walk.ts';
@@ -15,7 +16,7 @@ import { Workspace } from './workspace.ts';
 type Operations = { [Name in keyof Workspace]: Workspace[Name] };
 
 /** The workspace as one user sees it. `home` is the default folder for new files. */
-export type Files = Operations & { home: string };
+export type Files = Operations & { home: string; showsHidden: boolean };
 
 const OPERATIONS = Object.getOwnPropertyNames(Workspace.prototype).filter(
   (name) => name !== 'constructor',
@@ -83,15 +84,17 @@ export class UserFiles {
       if (folders !== undefined) await makeFolders(this.#settings, folders);
       const isOfOthers = this.#othersOf(user);
       const workspace = new Workspace(reached, { folders, hidden, isOfOthers });
-      return this.#filesOver(folders?.[0] ?? '', (name, args) =>
+      return this.#filesOver(folders?.[0] ?? '', false, (name, args) =>
         Reflect.apply(workspace[name as keyof Workspace], workspace, args),
       );
     }
     const { accountOf, processes } = this.#accounts;
     const account = await accountOf(user.id);
     const seesAll = folders === undefined;
-    return this.#filesOver(seesAll ? '' : basename(account.folder), (name, args) =>
-      processes.call(account, { name, args, seesAll }),
+    return this.#filesOver(
+      seesAll ? '' : basename(account.folder),
+      isUnconfined(this.#settings, account),
+      (name, args) => processes.call(account, { name, args, seesAll }),
     );
   }
 
@@ -101,7 +104,11 @@ export class UserFiles {
       !this.#settings.isShared && top !== id && (top === SHARED_FOLDER || this.#isUser(top));
   }
 
-  #filesOver(home: string, call: (name: string, args: unknown[]) => Promise<unknown>): Files {
+  #filesOver(
+    home: string,
+    showsHidden: boolean,
+    call: (name: string, args: unknown[]) => Promise<unknown>,
+  ): Files {
     const operations = OPERATIONS.map((name) => [
       name,
       async (...args: unknown[]) =>
@@ -109,7 +116,7 @@ export class UserFiles {
           ? this.#queue.run(partsOf(String(args[0])).join('/'), () => call(name, args))
           : call(name, args),
     ]);
-    return { ...(Object.fromEntries(operations) as Operations), home };
+    return { ...(Object.fromEntries(operations) as Operations), home, showsHidden };
   }
 
   /**

@@ -25,6 +25,11 @@ export interface View {
   isOfOthers: (top: string) => boolean;
   /** this process has the user's own Unix account, so file permissions protect other users */
   hasAccount?: boolean;
+  /**
+   * The user's kernels can do all that this process can. Hidden files are then served, and links
+   * in the user's own directory may lead anywhere.
+   */
+  isUnconfined?: boolean;
 }
 
 /** A name in an open folder. The name is '' for the workspace itself. */
@@ -40,7 +45,8 @@ export interface Place {
 /**
  * Resolves paths without ever leaving the workspace. A path is walked folder by folder, holding
  * each open until the next one is, and the OS never follows a link. A link to a place inside the
- * workspace is replaced by that place's path.
+ * workspace is replaced by that place's path. Only an unconfined view follows other links, by
+ * walking down from the root directory in the same way.
  */
 export class Walk {
   readonly #root: string;
@@ -48,8 +54,10 @@ export class Walk {
   readonly #home: string | undefined;
   readonly #hidden: Promise<ReadonlySet<string>>;
   readonly #isOfOthers: (top: string) => boolean;
+  readonly #isUnconfined: boolean;
 
-  constructor(root: string, { folders, home, hidden, isOfOthers }: View) {
+  constructor(root: string, { folders, home, hidden, isOfOthers, isUnconfined = false }: View) {
+    this.#isUnconfined = isUnconfined;
     this.#home = home;
     this.#root = root;
     this.#folders = folders;
@@ -74,10 +82,13 @@ export class Walk {
     follow: boolean,
     use: (place: Place) => Promise<T>,
   ): Promise<T> {
+    if (!this.#isUnconfined && isHidden(wanted.join('/'))) throw missing(wanted);
     let parts = wanted;
+    /** `parts` begin at the root directory, not at the workspace */
+    let isOutside = false;
     for (let links = 0; links <= MOST_LINKS; links++) {
-      if (!this.#mayReach(parts)) throw missing(wanted);
-      const { root, names } = await this.#startOf(parts).catch(() => {
+      if (!isOutside && !this.#mayReach(parts)) throw missing(wanted);
+      const { root, names } = await this.#startOf(parts, isOutside).catch(() => {
         throw missing(wanted);
       });
       let folder = root;
@@ -94,16 +105,20 @@ export class Walk {
           found = await this.stat(folder, names[at]!, wanted);
           if (found?.isSymbolicLink() && (follow || at < parts.length - 1)) break;
         }
+        const isTop = !isOutside && parts.length < 2;
         if (at === parts.length)
-          return await use({ folder, name: names.at(-1) ?? '', isTop: parts.length < 2, found });
+          return await use({ folder, name: names.at(-1) ?? '', isTop, found });
         const target = await readlink(folder.at(names[at]!)).catch(() => '');
-        const led =
-          target && (await this.#partsAt(resolve(realRoot, ...names.slice(0, at), target)));
-        if (!led) throw missing(wanted);
+        if (target === '') throw missing(wanted);
+        const path = resolve(realRoot, ...names.slice(0, at), target);
+        const led = await this.#partsAt(path);
         // A symbolic link must not lead out of a top-level directory that others can write in. A
         // planted link could otherwise trick this user into overwriting their own files.
-        if (at > 0 && led[0] !== parts[0] && this.#isOfOthers(parts[0]!)) throw missing(wanted);
-        parts = [...led, ...parts.slice(at + 1)];
+        const isOfOthers: boolean = !isOutside && this.#isOfOthers(parts[0]!);
+        if (at > 0 && led?.[0] !== parts[0] && isOfOthers) throw missing(wanted);
+        isOutside = led === undefined || !this.#mayReach(led);
+        if (isOutside && (!this.#isUnconfined || isOfOthers || path === sep)) throw missing(wanted);
+        parts = [...(isOutside ? path.split(sep).slice(1) : led!), ...parts.slice(at + 1)];
       } finally {
         await folder.close();
       }
@@ -114,7 +129,9 @@ export class Walk {
   /** The directory in which a walk begins, and the names that lead from there to `parts`. */
   async #startOf(
     parts: readonly string[],
+    isOutside: boolean,
   ): Promise<{ root: OpenFolder; names: readonly string[] }> {
+    if (isOutside) return { root: await OpenFolder.open(sep), names: parts };
     if (this.#home === undefined || parts[0] !== basename(this.#home))
       return { root: await OpenFolder.open(this.#root), names: parts };
     const home = `${this.#root}/${this.#home}`;
@@ -202,11 +219,11 @@ export function isHidden(path: string): boolean {
 
 /**
  * Splits a path.
- * @throws Refusal 404 if it leaves the folder, is hidden or is malformed
+ * @throws Refusal 404 if it leaves the folder or is malformed
  */
 export function partsOf(path: string): string[] {
   const parts = path.split('/').filter((part) => part !== '' && part !== '.');
-  const wrong = (part: string): boolean => part.startsWith('.') || /[\0\\]/.test(part);
+  const wrong = (part: string): boolean => part === '..' || /[\0\\\p{Cs}]/u.test(part);
   if (path.length > PATH_CHARS || parts.some(wrong)) throw missing(parts);
   return parts;
 }

@@ -6,6 +6,7 @@ import type { TrashEntry } from '../../api/trash.ts';
 import { succeeds } from '../../async/succeeds.ts';
 import type { OpenFolder } from '../../files/open-folder.ts';
 import { Refusal } from '../http/responses.ts';
+import { type Member, membersOf, readMember } from './archive-members.ts';
 import { atCheckpoint, checkpointTime, makeCheckpointFolder } from './checkpoints.ts';
 import {
   type Content,
@@ -27,7 +28,16 @@ import {
   withFile,
 } from './held-files.ts';
 import { backupOf, saveInPlace } from './in-place.ts';
-import { forDeleted, hideInPlace, KEPT_MS, moveToTrash } from './trash.ts';
+import {
+  deletionsIn,
+  deletionTime,
+  forDeleted,
+  forgetDeletion,
+  hideIn,
+  KEPT_MS,
+  moveToTrash,
+  recordDeletion,
+} from './trash.ts';
 import {
   denied,
   holdsAny,
@@ -66,9 +76,8 @@ export interface Chunk {
 }
 
 /**
- * File operations on the part of the workspace that one user may access; see Walk. Hidden files are
- * treated as missing. Arguments and results are plain data, because for a user with a Unix account
- * this runs in another process.
+ * File operations on the part of the workspace that one user may access; see Walk. Arguments and
+ * results are plain data, because for a user with a Unix account this runs in another process.
  */
 export class Workspace {
   readonly #folders: readonly string[] | undefined;
@@ -96,7 +105,8 @@ export class Workspace {
     return this.#inFolder(path, async (folder, isTop) => {
       const names = (isTop && this.#folders) || (await namesIn(folder, path, most));
       const entries: Entry[] = [];
-      for (const name of names.filter((each) => !each.startsWith('.')).sort()) {
+      const unlisted = this.#view.isUnconfined ? '.nbos-' : '.';
+      for (const name of names.filter((each) => !each.startsWith(unlisted)).sort()) {
         const entry = await this.#entryIn(folder, [...parts, name]).catch(() => undefined);
         if (entry !== undefined) entries.push(entry);
       }
@@ -291,8 +301,27 @@ export class Workspace {
   }
 
   /**
-   * Deletes a link itself, not its target. A non-empty folder of any size moves to the trash, as
-   * in Jupyter Server. At most `most` of its entries are looked at.
+   * What an archive of a directory holds.
+   * @throws Refusal 400, 403, 404, 413
+   */
+  async members(path: string, most: number): Promise<Member[]> {
+    return this.#inFolder(path, (folder, isTop) => {
+      if (isTop) throw new Refusal(400, 'The workspace itself cannot be downloaded');
+      return membersOf(folder, path, this.#budget(path, most));
+    });
+  }
+
+  /** Reads from a file that `members` has listed. */
+  async readMember(path: string, member: string, offset: number, bytes: number): Promise<Buffer> {
+    return this.#inFolder(path, (folder, isTop) => {
+      if (isTop) throw denied(path);
+      return readMember(folder, member.split('/'), { offset, bytes }, this.#budget(path, 0));
+    });
+  }
+
+  /**
+   * Moves a file or folder to the trash, as in Jupyter Server. A link or an empty folder is deleted
+   * at once.
    */
   async remove(path: string, most: number): Promise<void> {
     if (partsOf(path).length === 0)
@@ -302,37 +331,76 @@ export class Workspace {
     await this.#changed(path, false, async (place) => {
       // Check the parent first, so that a folder is not emptied and then left behind.
       if (!(await isWritable({ ...place, name: '' }))) throw denied(path);
-      const limits = { ...this.#budget(path, most), bytes: Number.POSITIVE_INFINITY };
-      const tree = await treeOf(place, path, limits).catch(async (error) => {
-        if (!(error instanceof Refusal && error.status === 413)) throw error;
-        if (await holdsAny(place.found!, this.#view.hidden)) throw denied(path);
-      });
-      if (!tree || tree.below.length > 0) await this.#discard(place, partsOf(path), most);
-      else await (tree.stats.isDirectory() ? rmdir : unlink)(place.folder.at(place.name));
+      const { folder, name, found } = place;
+      if (found === undefined) throw missing([path]);
+      if (await holdsAny(found, this.#view.hidden)) throw denied(path);
+      if (found.isSymbolicLink()) await unlink(folder.at(name));
+      else if (!(await succeeds(rmdir(folder.at(name))))) await this.#discard(place, partsOf(path));
       await this.#expireIn(place.folder, most);
       await succeeds(atCheckpoint(place, ({ folder, name }) => unlink(folder.at(name))));
     });
   }
 
+  /** The directory that has the user's own trash. */
+  get #home(): string {
+    return this.#folders?.[0] ?? '';
+  }
+
+  async #discard(place: Named, parts: readonly string[]): Promise<void> {
+    const time = deletionTime();
+    const deletion = { from: parts.join('/'), holder: await this.#putAway(place, parts, time) };
+    await succeeds(this.#inFolder(this.#home, (home) => recordDeletion(home, time, deletion)));
+  }
+
   /**
-   * Moves a directory to the user's own trash, or else to the trash of its top-level directory,
-   * such as `shared/`. If both fail, gives the directory a hidden name.
+   * Moves an entry to the user's own trash, or else to the trash of its top-level directory, such
+   * as `shared/`. If both fail, gives it a hidden name. Returns the directory that holds it.
    */
-  async #discard(place: Named, parts: readonly string[], most: number): Promise<void> {
-    for (const top of [this.#folders?.[0] ?? '', ...parts.slice(0, -1).slice(0, 1)]) {
-      const moved = this.#inFolder(top, async (folder) => {
-        await moveToTrash(place, folder);
-        await this.#expireIn(folder, most);
-      });
-      if (await succeeds(moved)) return;
-    }
-    await hideInPlace(place);
+  async #putAway(place: Named, parts: readonly string[], time: number): Promise<string> {
+    const above = parts.slice(0, -1);
+    for (const top of [this.#home, ...above.slice(0, 1)])
+      if (await succeeds(this.#inFolder(top, (folder) => moveToTrash(place, time, folder))))
+        return top;
+    await hideIn(place.folder, place, time);
+    return above.join('/');
+  }
+
+  /** Visits what this user has deleted, also on other disks. Skips the entries of other users. */
+  #forOwnDeleted(
+    most: number,
+    visit: (deleted: Named, entry: TrashEntry, forget: () => Promise<void>) => Promise<unknown>,
+  ): Promise<void> {
+    return this.#inFolder(this.#home, async (home) => {
+      const records = await deletionsIn(home, most);
+      const holders = new Set([
+        this.#home,
+        ...Array.from(records.values(), ({ holder }) => holder),
+      ]);
+      for (const holder of holders) {
+        const visitOwn = async (deleted: Named, entry: TrashEntry): Promise<void> => {
+          const time = Date.parse(entry.deletedAt);
+          const record = records.get(time);
+          if ((record?.holder ?? this.#home) !== holder) return;
+          records.delete(time);
+          const path = posix.join(holder, entry.path);
+          const known = { ...entry, path, ...(record && { from: record.from }) };
+          await visit(deleted, known, () => forgetDeletion(home, time));
+        };
+        await succeeds(this.#inFolder(holder, (folder) => forDeleted(folder, most, visitOwn)));
+      }
+      for (const time of records.keys())
+        if (time < Date.now() - KEPT_MS) await forgetDeletion(home, time);
+    });
   }
 
   /** Removes up to `most` expired entries from this user's trashes. True if more may be left. */
   async expireTrash(most: number): Promise<boolean> {
     const tops = this.#folders ?? ['', ...(await this.list('', most)).map(({ name }) => name)];
     const budget = this.#budget('', most);
+    await this.#forOwnDeleted(most, async (deleted, { deletedAt }, forget) => {
+      if (Date.parse(deletedAt) < Date.now() - KEPT_MS)
+        await deleteTree(deleted, budget).then(forget);
+    });
     for (const top of tops)
       await succeeds(this.#inFolder(top, (folder) => this.#expireIn(folder, most, budget)));
     return budget.entries <= 0;
@@ -344,25 +412,47 @@ export class Workspace {
     });
   }
 
-  /** Lists the trash of the user's own directory. That of `shared/` may hold others' files. */
+  /** Lists what this user has deleted, the latest first. */
   async listTrash(most: number): Promise<TrashEntry[]> {
-    const top = this.#folders?.[0] ?? '';
     const all: TrashEntry[] = [];
-    await this.#inFolder(top, (folder) =>
-      forDeleted(folder, most, async (_, each) =>
-        all.push({ ...each, path: posix.join(top, each.path) }),
-      ),
-    );
-    return all;
+    await this.#forOwnDeleted(most, async (_, each) => all.push(each));
+    return all.sort((a, b) => b.deletedAt.localeCompare(a.deletedAt));
+  }
+
+  /**
+   * Moves an entry of the trash back, under another name if its own is taken, and into the user's
+   * directory if its folder is gone. Returns its new path.
+   * @throws Refusal 403, 404
+   */
+  async restore(path: string, most: number): Promise<string> {
+    const moveBack = async (deleted: Named, { name, from }: TrashEntry): Promise<string> => {
+      const unusedIn = (folder: string) => this.unusedName(folder, name, '-Restored', most);
+      const to = await unusedIn(from ? posix.dirname(from) : this.#home).catch(() =>
+        unusedIn(this.#home),
+      );
+      await this.#changed(to, false, (target) => {
+        if (target.found !== undefined) throw new Refusal(409, `File already exists: ${to}`);
+        return rename(deleted.folder.at(deleted.name), target.folder.at(target.name));
+      });
+      return to;
+    };
+    let restored: Promise<string> | undefined;
+    await this.#forOwnDeleted(most, async (deleted, entry, forget) => {
+      if (entry.path !== path) return;
+      restored = moveBack(deleted, entry);
+      await restored.then(forget);
+    });
+    if (restored === undefined) throw missing([path]);
+    return restored;
   }
 
   /** Removes up to `most` entries of what `listTrash` lists. True if more may be left. */
   async emptyTrash(most: number): Promise<boolean> {
     const budget = this.#budget('', most);
-    await this.#inFolder(this.#folders?.[0] ?? '', (folder) =>
-      forDeleted(folder, most, (deleted) => deleteTree(deleted, budget)),
+    await this.#forOwnDeleted(most, (deleted, _, forget) =>
+      deleteTree(deleted, budget).then(forget),
     );
-    return budget.entries <= 0;
+    return budget.entries < most;
   }
 
   /** Limits work on a tree to `entries`, and keeps it out of hidden folders. */
@@ -414,7 +504,7 @@ export class Workspace {
     reserved: readonly string[] = [],
   ): Promise<string> {
     const taken = new Set(await this.#inFolder(folder, (held) => namesIn(held, folder, most)));
-    const [, stem, extension] = /^(.*)(\.ipynb)$/s.exec(name) ?? /^([^.]*)(.*)$/s.exec(name)!;
+    const [, stem, extension] = /^(.*)(\.ipynb)$/s.exec(name) ?? /^(\.?[^.]*)(.*)$/s.exec(name)!;
     for (let number = 0; ; number++) {
       const next = number === 0 ? name : `${stem}${insert}${number}${extension}`;
       const path = [...partsOf(folder), next].join('/');

@@ -95,6 +95,19 @@ export class Admission {
     });
   }
 
+  /** Whether the Authorization header has a token of this gateway that nobody could guess. */
+  hasOwnToken({ headers }: IncomingMessage): boolean {
+    const token = SCHEME.exec(headers.authorization ?? '')?.[1];
+    return token !== undefined && this.#options.users.withToken(token)?.isGuessable === false;
+  }
+
+  /** Like `admit`, but only the Authorization header counts. */
+  admitToken({ headers, socket }: IncomingMessage): Promise<Pass> {
+    const { authorization, 'x-forwarded-for': from } = headers;
+    const bare = { headers: { authorization, 'x-forwarded-for': from }, socket };
+    return this.admit(bare as unknown as IncomingMessage, new URL('http://gateway/'));
+  }
+
   /**
    * A notebook's output can send requests with its reader's cookie. So in a browser, the cookie
    * gives an administrator's rights only together with a key, which only the dashboard's page has.
@@ -115,9 +128,13 @@ export class Admission {
    */
   changesUser(request: IncomingMessage, { user }: Pass): boolean {
     const { users, hasNotebookScripts } = this.#options;
-    const before = users.withCookie(cookieOf(request) ?? '');
-    const isOther = before !== undefined && before.user.id !== user.id;
-    return isOther && before.endsAt > Date.now() && hasNotebookScripts?.() === true;
+    const isOther = (cookie: string): boolean => {
+      const before = users.withCookie(cookie);
+      return before !== undefined && before.user.id !== user.id && before.endsAt > Date.now();
+    };
+    return (
+      cookiesNamed(request, cookieName(request)).some(isOther) && hasNotebookScripts?.() === true
+    );
   }
 
   /** Checks a token from the login form, and returns the Set-Cookie value. Throws as `admit`. */
@@ -164,10 +181,21 @@ export class Admission {
     const withPath = (path: string): Pass | undefined => users.withPath(path);
     if (secret !== '' && !secret.startsWith(KEY_PREFIX))
       yield { secret, find: withPath, isInAddress: true };
-    const cookie = isOwnPage(request, publicUrl) ? cookieOf(request) : undefined;
+    const cookie = isOwnPage(request, publicUrl) ? this.#cookieOf(request) : undefined;
     const withCookie = (text: string): Pass | undefined => users.withCookie(text);
     if (cookie !== undefined)
       yield { secret: cookie, find: withCookie, isInAddress: false, isCookie: true };
+  }
+
+  /**
+   * A page on another port of this host name, such as a user's app, can add a login cookie for
+   * some paths. A request with the logins of two users therefore counts as signed out.
+   */
+  #cookieOf(request: IncomingMessage): string | undefined {
+    const all = cookiesNamed(request, cookieName(request));
+    if (all.length < 2) return all[0];
+    const ids = all.flatMap((each) => this.#options.users.withCookie(each)?.user.id ?? []);
+    return new Set(ids).size > 1 ? undefined : all[0];
   }
 
   #addressOf({ headers, socket }: IncomingMessage): string {
@@ -214,8 +242,8 @@ export function cookieName({ headers }: IncomingMessage): string {
   return `nbos-${/:(\d+)$/.exec(headers.host ?? '')?.[1] ?? 'main'}`;
 }
 
-function cookieOf(request: IncomingMessage): string | undefined {
-  const start = `${cookieName(request)}=`;
+export function cookiesNamed(request: IncomingMessage, name: string): string[] {
+  const start = `${name}=`;
   const all = (request.headers.cookie ?? '').split(';').map((each) => each.trim());
-  return all.find((each) => each.startsWith(start))?.slice(start.length);
+  return all.filter((each) => each.startsWith(start)).map((each) => each.slice(start.length));
 }

@@ -1,6 +1,6 @@
 /** Matches the start of any of the gateway's own paths, relative to its base path. */
 const OWN =
-  /^(\/(api|nbos|web|t|kernelspecs|files|lab|doc|terminals|logout|lsp|metrics|healthz|favicon\.ico))?(\/?$|\/?\?|(?<=.)\/)/;
+  /^(\/(api|nbos|web|t|kernelspecs|files|lab|doc|terminals|logout|nbconvert|git-pull|hub|proxy|lsp|metrics|healthz|favicon\.ico))?(\/?$|\/?\?|(?<=.)\/)/;
 
 /** The path of the gateway's public URL, such as `/notebooks`, or '' for the root. */
 export function basePathOf(url: string | undefined): string {

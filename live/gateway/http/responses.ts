@@ -5,6 +5,7 @@ import type { Logger } from 'pino';
 import { type ErrorCode, NbosError } from '../../../core/errors.ts';
 import { HostShortage } from '../../api/host-shortage.ts';
 import type { User } from '../users/people.ts';
+import type { Pass } from '../users/users.ts';
 import type { Share } from './receiving.ts';
 
 /** The types of the per-request values that Hono passes to the gateway's handlers. */
@@ -12,6 +13,7 @@ export interface ApiEnvironment {
   Bindings: HttpBindings;
   Variables: {
     user: User;
+    pass: Pass;
     /** label of the token that authenticated the request */
     label: string;
     /** see `Admitted` */

@@ -36,6 +36,7 @@ export function cellOf(record: JobRecord): JupyterMessage {
     isLogin,
     outlivesShell,
     notebookProgram,
+    toolProgram: record.isTool ? program('tool.py') : '',
     shellProgram: isInteractive && terminal ? program('shell.py') : '',
     memoryProgram: program('memory.py'),
   });

@@ -122,7 +122,7 @@ export class Jobs {
    * @throws NbosError request-invalid, quota, account-refused, file-unwritable
    */
   async submit(
-    request: JobRequest & Pick<JobRecord, 'labName'>,
+    request: JobRequest & Pick<JobRecord, 'labName' | 'isTool'>,
     user: User,
     clientFolder = '',
   ): Promise<Job> {

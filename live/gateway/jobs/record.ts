@@ -88,6 +88,8 @@ const RECORD = z.object({
   labName: z.string().optional(),
   /** the terminal's shell has ended or is being hung up, but its programs may go on */
   isHungUp: z.literal(true).optional(),
+  /** the gateway runs the job for a request, such as a notebook's export */
+  isTool: z.literal(true).optional(),
   closedFor: z.enum(CLOSED_FOR).optional(),
   envNames: z.array(z.string()).optional(),
   /** the encrypted values of `envNames`, until the job ends */

@@ -20,7 +20,7 @@ function oldestFirst(jobs: readonly Job[]): Job[] {
 export function expired(all: readonly Job[], limits: GatewayLimits): Job[] {
   const kept = new Map<string, { jobs: number; bytes: number }>();
   const newestFirst = oldestFirst(all.filter(({ isOver }) => isOver)).reverse();
-  const most = { jobs: mostJobs(limits), terminals: limits.keptTerminals };
+  const most = { jobs: mostJobs(limits), terminals: limits.keptTerminals, tools: 0 };
   return newestFirst.filter(({ record, output }) => {
     const { group, unseenMs } = rulesOf(record);
     const key = `${group} ${record.user.id}`;

@@ -8,8 +8,8 @@ interface Rules {
    * its user's last kernels, and starts on a full workspace, so that its user can make room.
    */
   readonly isInteractive: boolean;
-  /** Open and finished jobs are counted for each group, so that neither crowds the other out. */
-  readonly group: 'jobs' | 'terminals';
+  /** Open and finished jobs are counted for each group, so that none crowds another out. */
+  readonly group: 'jobs' | 'terminals' | 'tools';
   /** It also runs while jobs are switched off. */
   readonly isAlwaysOffered: boolean;
   /** A page can return to it, so it times out only at an idle prompt. */
@@ -41,6 +41,7 @@ const BATCH: Rules = {
 const RULES: Record<JobRole, Rules> = {
   batch: BATCH,
   shell: { ...BATCH, isInteractive: true },
+  tool: { ...BATCH, isInteractive: true, group: 'tools', isAlwaysOffered: true },
   terminal: {
     isInteractive: true,
     group: 'terminals',
@@ -64,9 +65,10 @@ const RULES: Record<JobRole, Rules> = {
   },
 };
 
-export type RoleFields = Pick<JobRecord, 'kind' | 'gpus' | 'labName'>;
+export type RoleFields = Pick<JobRecord, 'kind' | 'gpus' | 'labName' | 'isTool'>;
 
-export function roleOf({ kind, gpus, labName }: RoleFields): JobRole {
+export function roleOf({ kind, gpus, labName, isTool }: RoleFields): JobRole {
+  if (isTool) return 'tool';
   if (kind !== 'shell') return 'batch';
   if (labName === undefined) return 'shell';
   return gpus > 0 ? 'gpu-terminal' : 'terminal';

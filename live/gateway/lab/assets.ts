@@ -11,27 +11,33 @@ const HASHED = /\b[0-9a-f]{16,}\.\w+$/;
 
 /** The scripts, styles and themes of JupyterLab and its extensions. None comes from a user. */
 export function assetRoutes(lab: Lab): Route[] {
-  const from = (path: string, foldersOf: (installed: Installation) => string[]): Route => ({
+  const from = (
+    path: string,
+    pathsOf: (installed: Installation, file: string) => string[],
+  ): Route => ({
     method: 'GET',
     path: `${path}/:file{.+}`,
     handle: async (context) => {
       const file = context.req.param('file')!;
       if (file.startsWith(`${EXTENSION_NAME}/`)) return send(context, file, ownExtension().script);
       const installed = await lab.installation();
-      for (const folder of file.split(/[/\\]/).includes('..') ? [] : foldersOf(installed)) {
-        const bytes = await readFile(join(installed.share, folder, file)).catch(() => undefined);
+      for (const each of file.split(/[/\\]/).includes('..') ? [] : pathsOf(installed, file)) {
+        const bytes = await readFile(each).catch(() => undefined);
         if (bytes !== undefined) return send(context, file, new Uint8Array(bytes));
       }
       throw new Refusal(404, `JupyterLab has no file ${file.slice(0, 200)}`);
     },
   });
   return [
-    from('/lab/static', () => ['lab/static']),
-    from('/lab/extensions', () => ['labextensions']),
-    from('/lab/api/themes', ({ extensions }) => [
-      'lab/themes',
-      ...extensions.map(({ name }) => `labextensions/${name}/themes`),
-    ]),
+    from('/lab/static', ({ share }, file) => [join(share, 'lab/static', file)]),
+    from('/lab/extensions', ({ folders }, file) =>
+      [...folders]
+        .filter(([name]) => file.startsWith(`${name}/`))
+        .map(([name, folder]) => join(folder, file.slice(name.length))),
+    ),
+    from('/lab/api/themes', ({ share, folders }, file) =>
+      [join(share, 'lab'), ...folders.values()].map((folder) => join(folder, 'themes', file)),
+    ),
   ];
 }
 

@@ -9,8 +9,14 @@ const ANY_OBJECT = z.record(z.string(), z.unknown());
 const APPLICATION = z.object({ jupyterlab: z.object({ version: z.string() }) });
 const EXTENSION = z.object({
   version: z.string(),
-  jupyterlab: z.object({ _build: ANY_OBJECT, disabledExtensions: z.array(z.string()).default([]) }),
+  jupyterlab: z.object({
+    _build: z.looseObject({ load: z.string() }),
+    discovery: z.object({ server: z.unknown().optional() }).optional(),
+    disabledExtensions: z.array(z.string()).default([]),
+  }),
 });
+/** These replace JupyterLab's access to files, and do not declare their server part. */
+const NEEDS_SERVER = /\/@jupyter\/(collaboration|docprovider)-extension$/;
 const SCHEMA = z.looseObject({ properties: z.record(z.string(), z.unknown()).default({}) });
 const OVERRIDES = z.record(z.string(), ANY_OBJECT);
 const PAGE_CONFIG = z.looseObject({
@@ -37,13 +43,23 @@ export interface Installation {
   main: string;
   /** prebuilt extensions, as the page's configuration lists them */
   extensions: { name: string }[];
+  /** the directory of each of them, by name */
+  folders: Map<string, string>;
+  /** why other extensions are not served */
+  warnings: string[];
   /** the operator's page_config.json, plus the plugins that installed extensions disable */
   pageConfig: { disabledExtensions: string[] };
   schemas: PluginSchema[];
 }
 
-/** @throws NbosError file-corrupt, format-version */
-export async function readInstallation(share: string): Promise<Installation> {
+/**
+ * Of the extensions in `places` that have the same name, the first that works is served.
+ * @throws NbosError file-corrupt, format-version
+ */
+export async function readInstallation(
+  share: string,
+  places: readonly string[] = [share],
+): Promise<Installation> {
   const lab = join(share, 'lab');
   const { version } = (await readJson(join(lab, 'static/package.json'), APPLICATION)).jupyterlab;
   const main = /\/(main\.\w+\.js)/.exec(
@@ -60,16 +76,35 @@ export async function readInstallation(share: string): Promise<Installation> {
   const disabled = Array.isArray(listed) ? listed : Object.keys(listed).filter((id) => listed[id]);
   const schemas = await schemasIn(lab, version, overrides);
   const extensions: Installation['extensions'] = [];
-  for (const name of await packagesIn(join(share, 'labextensions'))) {
-    if (name === EXTENSION_NAME || disabled.includes(name)) continue;
-    const folder = join(share, 'labextensions', name);
-    const manifest = await readJson(join(folder, 'package.json'), EXTENSION);
-    extensions.push({ ...manifest.jupyterlab._build, name });
-    disabled.push(...manifest.jupyterlab.disabledExtensions);
-    schemas.push(...(await schemasIn(folder, manifest.version, overrides)));
-  }
+  const folders = new Map<string, string>();
+  const warnings: string[] = [];
+  for (const place of new Set(places))
+    for (const name of await packagesIn(join(place, 'labextensions'))) {
+      if (name === EXTENSION_NAME || disabled.includes(name) || folders.has(name)) continue;
+      const folder = join(place, 'labextensions', name);
+      try {
+        const manifest = await readManifest(folder);
+        schemas.push(...(await schemasIn(folder, manifest.version, overrides)));
+        extensions.push({ ...manifest.jupyterlab._build, name });
+        disabled.push(...manifest.jupyterlab.disabledExtensions);
+        folders.set(name, folder);
+      } catch (error) {
+        warnings.push(`the JupyterLab extension ${name} is skipped: ${(error as Error).message}`);
+      }
+    }
   const pageConfig = { ...configured, disabledExtensions: disabled };
-  return { share, version, main, extensions, pageConfig, schemas };
+  return { share, version, main, extensions, folders, warnings, pageConfig, schemas };
+}
+
+/** @throws NbosError file-corrupt, file-not-found, request-refused */
+async function readManifest(folder: string): Promise<z.infer<typeof EXTENSION>> {
+  const manifest = await readJson(join(folder, 'package.json'), EXTENSION);
+  const { _build, discovery } = manifest.jupyterlab;
+  if (discovery?.server !== undefined || NEEDS_SERVER.test(folder))
+    throw new NbosError('request-refused', `${folder} needs a Jupyter Server`);
+  if (!existsSync(join(folder, _build.load)))
+    throw new NbosError('file-not-found', `${join(folder, _build.load)} is missing`);
+  return manifest;
 }
 
 async function packagesIn(folder: string): Promise<string[]> {

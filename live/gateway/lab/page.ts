@@ -16,7 +16,6 @@ const CANNOT_WORK = [
   '@jupyterlab/extensionmanager-extension',
   '@jupyterlab/apputils-extension:licenses-plugin',
   '@jupyterlab/hub-extension',
-  '@jupyterlab/notebook-extension:export',
   '@jupyterlab/pluginmanager-extension',
   '@jupyterlab/translation-extension:plugin',
 ];
@@ -54,6 +53,7 @@ async function labPage(context: ApiContext, { lab, files, accounts }: LabPagePar
       'Sign in under the name of your Unix account: sudo nbos token add NAME --admin',
     );
   const [, mode, workspace = 'default'] = LAB_PAGE.exec(context.req.path) ?? [];
+  const { home, showsHidden } = await files.of(user);
   const config = {
     ...pageConfig,
     appName: 'JupyterLab',
@@ -75,10 +75,12 @@ async function labPage(context: ApiContext, { lab, files, accounts }: LabPagePar
     terminalsAvailable: true,
     buildAvailable: false,
     quitButton: false,
+    delete_to_trash: true,
     federated_extensions: [...extensions, { name: EXTENSION_NAME, ...ownExtension().build }],
     disabledExtensions: [...pageConfig.disabledExtensions, ...CANNOT_WORK],
     nbosUser: user.id,
-    nbosHome: (await files.of(user)).home,
+    nbosHome: home,
+    allow_hidden_files: showsHidden,
   };
   context.header('content-security-policy', "frame-ancestors 'none'");
   context.header('cache-control', 'no-store');

@@ -14,7 +14,6 @@ const EMPTY_SERVICES = {
   '/lab/api/translations': { data: { en: { displayName: 'English', nativeName: 'English' } } },
   '/lab/api/translations/:locale': { data: {}, message: '' },
   '/api/config/:section': {},
-  '/api/nbconvert': {},
   '/lsp/status': { version: 2, sessions: {}, specs: {} },
 };
 

@@ -1,5 +1,6 @@
 import { createHash } from 'node:crypto';
 import { html, raw } from 'hono/html';
+import type { ContentfulStatusCode } from 'hono/utils/http-status';
 import type { ApiContext } from '../http/responses.ts';
 
 const STYLE = `
@@ -8,6 +9,7 @@ body { max-width: 40em; margin: 3em auto; padding: 0 1em }
 h1 { font-size: 1.3em }
 h2 { font-size: 1.1em; margin-top: 2em }
 input, button { font: inherit; padding: 0.2em 0.6em }
+[role=alert] { white-space: pre-line }
 pre { white-space: pre-wrap; overflow-wrap: anywhere; user-select: all }
 `;
 const STYLE_HASH = createHash('sha256').update(STYLE).digest('base64');
@@ -18,7 +20,8 @@ const POLICY =
 
 type Content = ReturnType<typeof html>;
 
-function page(context: ApiContext, status: 200 | 403 | 409 | 503, content: Content) {
+/** A plain page without scripts. */
+export function page(context: ApiContext, status: ContentfulStatusCode, content: Content) {
   context.header('content-security-policy', POLICY);
   context.header('cache-control', 'no-store');
   return context.html(
@@ -68,10 +71,14 @@ export function loginPage(
 }
 
 /** Says why a page cannot be shown. */
-export function noticePage(context: ApiContext, text: string): Response | Promise<Response> {
+export function noticePage(
+  context: ApiContext,
+  text: string,
+  status: ContentfulStatusCode = 503,
+): Response | Promise<Response> {
   const content = html`<p role="alert">${text}</p>
     <p><a href="${context.get('basePath')}/">See what runs</a></p>`;
-  return page(context, 503, content);
+  return page(context, status, content);
 }
 
 /** Asks before it signs out, because any site can make a browser open a page. */

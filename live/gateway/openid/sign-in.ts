@@ -4,7 +4,7 @@ import { z } from 'zod';
 import { NbosError } from '../../../core/errors.ts';
 import type { Accounts } from '../grants/accounts.ts';
 import { type Admission, cookieName, isPageOpened } from '../http/admission.ts';
-import { LAB_PAGE } from '../http/lab-paths.ts';
+import { pageAfterLogin } from '../http/lab-paths.ts';
 import type { HttpLimits } from '../http/limits.ts';
 import {
   type ApiContext,
@@ -70,7 +70,8 @@ export class SignIn {
   door(context: ApiContext): Response | Promise<Response> | undefined {
     if (!isPageOpened(context.env.incoming)) return undefined;
     context.set('route', '/');
-    if (LAB_PAGE.test(context.req.path)) this.#setCookie(context, '-page', context.req.path);
+    const page = pageAfterLogin(context.req.url);
+    if (page !== '') this.#setCookie(context, '-page', page);
     return doorPage(context, this.#parts.settings.url, 'You are signed out.');
   }
 
@@ -106,7 +107,7 @@ export class SignIn {
     const asked = getCookie(context, `${this.#cookieName(context)}-page`) ?? '';
     if (asked !== '') this.#setCookie(context, '-page', '');
     // Only pages of ours: any other target would be an open redirect.
-    return context.redirect(settings.url + (LAB_PAGE.test(asked) ? asked : '/nbos/account'), 303);
+    return context.redirect(settings.url + (pageAfterLogin(asked) || '/nbos/account'), 303);
   }
 
   /** Limits concurrent logins, and shows expected errors on the sign-in page. */

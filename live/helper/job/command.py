@@ -49,6 +49,8 @@ def words_of(job: dict) -> list:
     if job['kind'] == 'notebook':
         parameters = json.dumps(job['parameters'])
         return [sys.executable, '-c', job['notebookProgram'], *job['command'], parameters]
+    if job['toolProgram']:
+        return [sys.executable, '-c', job['toolProgram'], job['toolProgram'], *job['command']]
     if job['kind'] == 'command':
         return job['command']
     shells = [os.environ.get('SHELL', ''), 'bash']

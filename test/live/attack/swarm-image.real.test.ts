@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { buffer, text } from 'node:stream/consumers';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { LAB_PACKAGES } from '../../../cli/live/install/prepare.ts';
+import { LAB_PACKAGES } from '../../../cli/live/install/jupyterlab.ts';
 import { LAB_ENVIRONMENT } from '../../../cli/live/options/lab-places.ts';
 import { DEFAULT_IMAGE } from '../../../live/agent/container/names.ts';
 import { readInstallation } from '../../../live/gateway/lab/installation.ts';
@@ -79,7 +79,13 @@ testWithPart(test, MISSING, 'the image has a JupyterLab where the gateway looks'
     assert.ok(LAB_PACKAGES.includes(`jupyterlab==${version}`));
     assert.equal(
       extensions.map(({ name }) => name),
-      ['@jupyter-widgets/jupyterlab-manager'],
+      [
+        '@bokeh/jupyter_bokeh',
+        '@jupyter-widgets/jupyterlab-manager',
+        'anywidget',
+        'jupyter-matplotlib',
+        'jupyterlab-plotly',
+      ],
     );
   } finally {
     rmSync(folder, { recursive: true, force: true });

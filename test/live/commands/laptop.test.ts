@@ -3,6 +3,7 @@ import { randomBytes } from 'node:crypto';
 import { chmodSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { KernelStatus } from '../../../live/api/admin-types.ts';
@@ -20,7 +21,9 @@ const HOME = scratchFolder();
 const env = { HOME, XDG_STATE_HOME: HOME };
 let http: Served;
 test.before(async () => {
-  http = await served({ lab: new Lab([], HOME) });
+  http = await served({
+    lab: new Lab({ lab: [], extensions: [] }, HOME, pino({ level: 'silent' })),
+  });
 });
 test.after(() => http.stop());
 

@@ -8,8 +8,11 @@ import * as assert from 'uvu/assert';
 import { OomWatch } from '../../../live/agent/kernel/tree/oom-watch.ts';
 import { PortForwards } from '../../../live/agent/port-forwards.ts';
 import type { Blob, Delta } from '../../../live/log/entries.ts';
+import type { PortStep } from '../../../live/wire/forward.ts';
 import { testWithPart } from '../../skip.ts';
 import { ECHO_SERVER } from '../e2e/echo-server.ts';
+import { echoingSocket, webApp } from '../e2e/web-app.ts';
+import { served } from '../gateway/http-server.ts';
 import { contentOf, type TestKernel } from '../kernel/kernel-kit.ts';
 import {
   containerIn,
@@ -312,5 +315,28 @@ containerTest('a port inside a container without a network can be forwarded', as
   forwards.close();
   assert.ok(echoed === sent, `${echoed.length} bytes came back`);
 });
+
+containerTest(
+  'a web app in a container is listed and reached, also by WebSocket',
+  async (kernel) => {
+    await printed(kernel, webApp(6006));
+    const forwards = new PortForwards((_, port) => kernel.runtime.bridge!(port));
+    const http = await served();
+    try {
+      Object.assign(http.admin, {
+        forward: (id: string, _: unknown, step: PortStep) => forwards.perform(id, step),
+      });
+      await http.ask('/api/kernels', { method: 'POST', json: {} });
+      assert.is((await (await http.ask('/nbos/apps')).json())[0].port, 6006);
+      const app = (await http.ask('/proxy/6006/', { redirect: 'manual' })).headers.get('location')!;
+      const headers = { authorization: `token ${http.token}` };
+      assert.match(await (await fetch(app, { headers })).text(), 'app at /');
+      (await echoingSocket(app, headers)).close();
+    } finally {
+      await http.stop();
+      forwards.close();
+    }
+  },
+);
 
 test.run();

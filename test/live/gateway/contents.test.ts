@@ -1,3 +1,4 @@
+import { execFileSync } from 'node:child_process';
 import { createHash, randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import {
@@ -181,7 +182,7 @@ test('folders are copied and deleted within limits, and no link in them is follo
   assert.is((await ask('DELETE', 'a/b')).status, 204);
   assert.equal(await readdir(at('a')), []);
   const trash = `.nbos-trash-${process.getuid!()}`;
-  const [deleted] = await readdir(at(trash));
+  const deleted = (await readdir(at(trash))).find((name) => name.endsWith('-b'));
   assert.is(await readFile(at(`${trash}/${deleted}/text`), 'utf8'), 'text');
   // Where version 0.2.0 kept it.
   await rename(at(`${trash}/${deleted}`), at('a/.nbos-deleted-1-b'));
@@ -193,7 +194,7 @@ test('folders are copied and deleted within limits, and no link in them is follo
   assert.is((await ask('POST', '', { copy_from: 'a' })).status, 400);
   for (let name = 0; name < 50; name++) await writeFile(at(`a/${name}`), '');
   assert.is((await ask('DELETE', 'a')).status, 204);
-  const [large] = await readdir(at(trash));
+  const large = (await readdir(at(trash))).find((name) => name.endsWith('-a'));
   assert.is((await readdir(at(`${trash}/${large}`))).length, 51);
 });
 
@@ -348,6 +349,139 @@ test('paths that a browser would have straightened are refused as they come', as
     });
   for (const path of ['/api/contents/../../secret', '/api/contents/%ff', '/%', '/api/contents/%'])
     assert.match(await raw(path), /^HTTP\/1\.1 40[04] /, path);
+});
+
+const trashed = async () => (await http.ask('/nbos/trash')).json();
+const restore = (path: string) =>
+  http.ask('/nbos/trash/restore', { method: 'POST', json: { path } });
+
+test('deleted files go to the trash, and come back without replacing anything', async () => {
+  const names = ['a', 'b', 'c'];
+  for (const name of names) {
+    await mkdir(at(name));
+    await writeFile(at(`${name}/n.ipynb`), name);
+  }
+  await Promise.all(names.map((name) => ask('DELETE', `${name}/n.ipynb`)));
+  await writeFile(at('b/n.ipynb'), 'newer');
+  await ask('DELETE', 'c');
+  for (const { path } of await trashed()) assert.is((await restore(path)).status, 200);
+  const files = ['a/n.ipynb', 'b/n.ipynb', 'b/n-Restored1.ipynb', 'n.ipynb'];
+  assert.equal(await Promise.all(files.map((each) => readFile(at(each), 'utf8'))), [
+    'a',
+    'newer',
+    'b',
+    'c',
+  ]);
+  assert.equal(await readdir(at(`.nbos-trash-${process.getuid!()}`)), []);
+  assert.is((await restore('a/n.ipynb')).status, 404);
+});
+
+test('a trash with more files than a folder may list is still emptied', async () => {
+  for (let name = 0; name < 60; name++) {
+    await writeFile(at(`${name}`), 'x');
+    await ask('DELETE', `${name}`);
+  }
+  assert.is((await http.ask('/nbos/trash', { method: 'DELETE' })).status, 204);
+  assert.equal(await readdir(at(`.nbos-trash-${process.getuid!()}`)), []);
+});
+
+test('a name that is not UTF-8 is copied, archived and deleted with its folder', async () => {
+  const odd = (path: string) => Buffer.from(at(path), 'latin1');
+  await mkdir(odd('zip/dür'), { recursive: true });
+  await writeFile(odd('zip/dür/café'), 'x');
+  assert.is((await ask('POST', '', { copy_from: 'zip' })).status, 201);
+  assert.is(await readFile(odd('zip-Copy1/dür/café'), 'utf8'), 'x');
+  assert.is(await readFile(join(await unpacked('zip'), 'dür/café'), 'utf8'), 'x');
+  assert.is((await ask('DELETE', 'zip')).status, 204);
+  assert.is((await http.ask('/nbos/trash', { method: 'DELETE' })).status, 204);
+});
+
+test('a byte order mark survives opening and saving', async () => {
+  await writeFile(at('excel.csv'), '\ufeffa;b');
+  await put('excel.csv', await (await get('excel.csv')).json());
+  assert.is(await readFile(at('excel.csv'), 'utf8'), '\ufeffa;b');
+});
+
+async function unpacked(name: string): Promise<string> {
+  const input = Buffer.from(await (await http.ask(`/nbos/archives/${name}`)).arrayBuffer());
+  execFileSync('tar', ['-xzC', at('..')], { input });
+  return at(`../${name}`);
+}
+
+test('a folder is downloaded as an archive, in which links stay links', async () => {
+  const large = randomBytes(2_500_000);
+  const long = 'ü'.repeat(100);
+  await mkdir(at('run/empty'), { recursive: true });
+  await mkdir(at('run/.nbos-trash-0'));
+  await writeFile(at(`run/${long}`), large);
+  await writeFile(at('run/.gitignore'), '');
+  await symlink(at('../keys'), at('run/link'));
+  const copy = await unpacked('run');
+  assert.equal((await readdir(copy)).sort(), ['.gitignore', 'empty', 'link', long]);
+  assert.ok(large.equals(await readFile(join(copy, long))));
+  assert.ok((await lstat(join(copy, 'link'))).isSymbolicLink());
+  assert.is((await http.ask('/nbos/archives/run/link')).status, 404);
+  await (await http.ask('/nbos/archives/run')).body!.cancel();
+  for (let name = 0; name < 49; name++) await writeFile(at(`run/empty/${name}`), '');
+  assert.is((await http.ask('/nbos/archives/run')).status, 413);
+});
+
+test('a range of a media file is served with its type', async () => {
+  await writeFile(at('a.wav'), '0123456789');
+  const part = (range: string, more = {}) =>
+    http.ask('/files/a.wav', { headers: { range: `bytes=${range}`, ...more } });
+  const parts = { '2-4': '234', '7-': '789', '-2': '89', '8-99': '89', '0-0,2-2': '0123456789' };
+  for (const [range, text] of Object.entries(parts))
+    assert.is(await (await part(range)).text(), text);
+  const { status, headers } = await part('2-4');
+  assert.equal(
+    [status, headers.get('content-range'), headers.get('content-type')],
+    [206, 'bytes 2-4/10', 'audio/wav'],
+  );
+  assert.is((await part('10-')).status, 416);
+  assert.is((await part('2-4', { 'if-range': '"older"' })).status, 200);
+});
+
+test('only an unconfined view has hidden files, and follows its own links out', async () => {
+  const disk = at('../disk');
+  for (const path of [at('ann'), at('shared'), disk]) await mkdir(path);
+  await writeFile(join(disk, 'result'), '0.93');
+  await writeFile(at('ann/.env'), 'A=1');
+  const links = {
+    'ann/data': disk,
+    'shared/data': disk,
+    'ann/keys': at('../keys'),
+    'ann/via': '../shared/data',
+  };
+  for (const [name, target] of Object.entries(links)) await symlink(target, at(name));
+  const view = {
+    folders: ['ann', 'shared'],
+    hidden: [at('../keys')],
+    isOfOthers: (top: string) => top !== 'ann',
+  };
+  const confined = new Workspace(http.folder, view);
+  const free = new Workspace(http.folder, { ...view, isUnconfined: true });
+  const read = (files: Workspace, path: string) =>
+    files.read(path, 1e6).then(String, ({ status }) => status);
+  assert.equal(await confined.list('ann', 50), []);
+  assert.equal(
+    (await free.list('ann', 50)).map(({ name }) => name),
+    ['.env', 'data'],
+  );
+  for (const path of ['ann/.env', 'ann/data/result']) {
+    assert.is(await read(confined, path), 404);
+    await free.write(path, Buffer.from('new'));
+    assert.is(await read(free, path), 'new');
+  }
+  for (const path of [
+    'shared/data/result',
+    'ann/via/result',
+    'ann/keys/tokens.json',
+    'ann/data/..',
+  ])
+    assert.is(await read(free, path), 404, path);
+  await free.remove('ann/data', 50);
+  assert.equal(await readdir(disk), ['result']);
 });
 
 test.run();

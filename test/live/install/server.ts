@@ -9,7 +9,7 @@ import {
   rmSync,
   writeFileSync,
 } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { networkInterfaces, tmpdir } from 'node:os';
 import { basename, dirname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import * as assert from 'uvu/assert';
@@ -37,6 +37,7 @@ export const DRIVER_MISMATCH = '/etc/driver-mismatch';
 
 export const missingServer =
   missingMachine ||
+  (existsSync(join(CUDA, '../lab')) ? '' : 'run .ci/install lab') ||
   (spawnSync('systemd-nspawn', ['--version']).error
     ? 'there is no systemd-nspawn (Debian: systemd-container)'
     : '');
@@ -97,7 +98,7 @@ export class Server {
       for card in $(seq 0 ${shape.cards - 1}); do mknod -m 666 /dev/nvidia$card c 195 $card; done
       echo ${shellWord(nvidiaSmi)} >/usr/local/bin/nvidia-smi
       printf '#!/bin/sh\\nexec /opt/node /opt/notebookos/dist/cli/main.js "$@"' >/usr/local/bin/nbos
-      mkdir -p /opt/nbos && ln -s ${realpathSync(join(CUDA, '../jupyter'))} /opt/nbos/jupyterlab
+      mkdir -p /opt/nbos && ln -s ${realpathSync(join(CUDA, '../lab'))} /opt/nbos/jupyterlab
       chmod 755 /usr/local/bin/{nbos,nvidia-smi}
       # The server's cgroup namespace shows only the cgroups that this test has made.
       for each in /sys/fs/cgroup/{memory,cpu,cpuacct}; do
@@ -200,6 +201,30 @@ export class Server {
     const path = join(this.#driver, basename(program));
     const text = `#!/bin/sh\nexec nsenter --net --target ${this.#init()} ${program} "$@"`;
     writeFileSync(path, text, { mode: 0o755 });
+    return path;
+  }
+
+  /** Like `inNetwork`, but links the network of a test with `// own-network` to the server. */
+  onLaptop(program: string): string {
+    const path = join(this.#driver, `laptop-${basename(program)}`);
+    const links = Object.keys(networkInterfaces()).filter(
+      (name) => !['lo', 'server'].includes(name),
+    );
+    assert.equal(links, [], 'the test has no network of its own');
+    const there = `nsenter --net --target ${this.#init()}`;
+    writeFileSync(`${path}.hosts`, '127.0.0.1 localhost\n192.0.2.1 gpu.example.org\n');
+    const script = `mount --bind ${path}.hosts /etc/hosts
+      ip link delete server 2>/dev/null || true
+      ip link add server type veth peer name laptop netns ${this.#init()}
+      ${there} sh -ec 'ip address add 192.0.2.1/24 dev laptop; ip link set laptop up'
+      ip address add 192.0.2.2/24 dev server
+      ip link set server addrgenmode none
+      ip link set server up
+      ip link set lo up
+      exec ${program} "$@"`;
+    writeFileSync(path, `#!/bin/sh\nexec unshare --mount sh -ec ${shellWord(script)} - "$@"`, {
+      mode: 0o755,
+    });
     return path;
   }
 

@@ -185,16 +185,20 @@ check('a script runs as a job, shows its log, and is cancelled', async () => {
   await panel.getByText(/^cancelled/).waitFor();
 });
 
-check('the trash is shown and emptied', async () => {
+check('the trash is shown, restores a file, and is emptied', async () => {
   mkdirSync(join(site.work, 'ann/old/inner'), { recursive: true });
-  await ann.evaluate(`fetch('${site.url}/api/contents/ann/old', { method: 'DELETE' })`);
+  for (const name of ['old', 'data.bin'])
+    await ann.evaluate(`fetch('${site.url}/api/contents/ann/${name}', { method: 'DELETE' })`);
+  await fileItem('data.bin').waitFor({ state: 'detached' });
   await fileItem('wait.py').click({ button: 'right' });
   await choose(ann, 'Show the trash…');
   await ann.getByText(/old, deleted/).waitFor();
   await ann.keyboard.press('Enter');
   await fileItem('wait.py').click({ button: 'right' });
   await choose(ann, 'Show the trash…');
-  await ann.getByText(/into \/ann, .* and run:\s+mv -i -- '?\.nbos-trash/).waitFor();
+  await ann.locator('.nbos-Row', { hasText: 'ann/data.bin' }).getByText('Restore').click();
+  await appears('ann/data.bin');
+  await ann.getByText('Restored as ann/data.bin').waitFor();
   const emptied = ann.waitForResponse(`${site.url}/nbos/trash`);
   await ann.getByRole('button', { name: 'Empty the trash' }).click();
   assert.is((await emptied).status(), 204);
@@ -246,9 +250,9 @@ check('settings, layout and terminals belong to one user, and so does trust', as
   assert.is(await statusOf(bob, 'api/terminals/1'), 404);
   await bob.goto(`${site.url}/lab/tree/shared/gift.ipynb`);
   await bob.getByText('result', { exact: true }).waitFor();
-  const download = bob.waitForEvent('download');
-  await bob.evaluate(`location.href = '${site.url}/files/shared/gift.svg'`);
-  await download;
+  await bob.goto(`${site.url}/files/shared/gift.svg`);
+  assert.is(await bob.evaluate('origin'), 'null');
+  await bob.goto(`${site.url}/lab/api/workspaces`);
   const outside = encodeURIComponent(`${'../'.repeat(20)}${site.work}/shared/gift.js`);
   for (const path of ['files/shared/gift.js', `lab/extensions/${outside}`])
     await bob.addScriptTag({ url: `${site.url}/${path}` }).catch(() => undefined);

@@ -9,7 +9,7 @@ import { freePort } from '../../../live/wire/free-port.ts';
 import { launchChromium } from '../../support/chromium.ts';
 import { LONG_HOST_TIMEOUT, NO_POOL, System } from '../e2e/system.ts';
 import { writeCertificate } from '../site/kit.ts';
-import { startNginx } from '../site/nginx.ts';
+import { APP_HOST, startNginx } from '../site/nginx.ts';
 import { logIn } from './lab-page.ts';
 
 export const WAIT_MS = 90_000;
@@ -61,17 +61,31 @@ export class ServedSite {
     mkdirSync(work);
     const [port, link] = [await freePort(), `127.0.0.1:${await freePort()}`];
     this.url = `http://127.0.0.1:${port}/gpu`;
+    let proxied: string[] = [];
     if (hasNginx) {
+      const apps = await freePort();
       const outer = await freePort();
       writeCertificate(folder, '127.0.0.1');
-      this.#nginx = startNginx(folder, outer, `http://127.0.0.1:${port}`);
-      this.url = `https://127.0.0.1:${outer}/notebooks`;
+      this.#nginx = startNginx(
+        folder,
+        outer,
+        `http://127.0.0.1:${port}`,
+        `http://127.0.0.1:${apps}`,
+      );
+      this.url = `https://gpu.localhost:${outer}/notebooks`;
+      proxied = [
+        '--behind-proxy',
+        '--app-port',
+        `${apps}`,
+        '--app-url',
+        `https://${APP_HOST}:${outer}`,
+      ];
     }
     const both = ['--workspace', work, '--gpus-per-host', '2'];
     await system.nbos(['keys', '--data', system.data, '--out', folder]);
     this.#gateway = await system.start([
       ...['gateway', '--port', `${port}`, '--url', this.url, '--listen', link, '--hosts', '1'],
-      ...(hasNginx ? ['--behind-proxy'] : []),
+      ...proxied,
       ...['--jupyterlab', lab, '--trust-users', ...both, ...NO_POOL, ...LONG_HOST_TIMEOUT],
     ]);
     this.#agentWords = [

@@ -1,7 +1,5 @@
-import { shellWord } from '../../../core/config/shell-word.ts';
-import type { TrashEntry } from '../../../live/api/trash.ts';
+import { NbosError } from '../../../core/errors.ts';
 import { ask } from '../../ask.ts';
-import { dialog } from '../dialog.ts';
 import type {
   Application,
   FileBrowser,
@@ -10,9 +8,11 @@ import type {
   MainMenu,
   NotebookPanel,
 } from '../jupyterlab.ts';
+import { addApps } from './apps.tsx';
 import { watchConnection } from './connection-watch.ts';
 import { addJobsPanel } from './jobs-panel.tsx';
 import { submit } from './submit-job.ts';
+import { showTrash } from './trash.tsx';
 
 const RUNNABLE = /\.(ipynb|py|sh)$/;
 
@@ -27,6 +27,7 @@ export function addServedCommands(
   const base = lab.PageConfig.getOption('baseUrl');
   startAtHome(lab, browser).catch(console.warn);
   watchConnection(lab, app, base);
+  addApps(lab, app, base);
   const showJob = addJobsPanel(lab, app, base);
   const add = (id: string, label: string, act: () => Promise<unknown>, more = {}): string => {
     const execute = () => act().catch(({ message }) => lab.showErrorMessage(label, message));
@@ -51,9 +52,14 @@ export function addServedCommands(
     rank: 2,
   });
   app.contextMenu.addItem({
-    command: add('trash', 'Show the trash…', () => showTrash(lab, base)),
+    command: add('trash', 'Show the trash…', () => showTrash(lab, browser, base)),
     selector: '.jp-DirListing-content',
     rank: 100,
+  });
+  app.contextMenu.addItem({
+    command: add('archive', 'Download as an archive', () => downloadFolder(base, selected())),
+    selector: '.jp-DirListing-item[data-isdir="true"]',
+    rank: 9,
   });
   const caption = 'It holds one GPU until you exit it';
   launcher.add({
@@ -83,26 +89,13 @@ async function startAtHome({ PageConfig }: Lab, { model }: FileBrowser): Promise
   if (model.path === '') await model.cd(`/${PageConfig.getOption('nbosHome')}`);
 }
 
-/** A terminal starts in the folder that the file browser shows, wherever that lies on the host. */
-function restoreAdvice(path: string, name: string): string {
-  const [, folder = '', hidden = path] = /^(.*?)\/?(\.nbos-.*)$/s.exec(path) ?? [];
-  const command = `mv -i -- ${shellWord(hidden)} ${shellWord(name)}`;
-  return `To move it into /${folder}, go there in the file browser, open a terminal and run:\n${command}`;
-}
-
-async function showTrash(lab: Lab, base: string): Promise<void> {
-  const url = `${base}nbos/trash`;
-  const entries = await ask<TrashEntry[]>(url);
-  const text = [
-    'Deleted folders stay here for seven days. Single files are deleted at once.',
-    ...(entries.length > 0 ? [] : ['The trash is empty.']),
-    ...entries.map(
-      ({ name, deletedAt, path }) =>
-        `${name}, deleted ${new Date(deletedAt).toLocaleString()}\n${restoreAdvice(path, name)}`,
-    ),
-  ].join('\n\n');
-  if (entries.length === 0) await dialog(lab, 'Trash', text);
-  else if (await dialog(lab, 'Trash', text, 'Empty the trash')) await ask(url, 'DELETE');
+async function downloadFolder(base: string, path: string): Promise<void> {
+  const href = `${base}nbos/archives/${path.split('/').map(encodeURIComponent).join('/')}`;
+  // A browser does not say why a download was refused, so ask first.
+  const trial = await fetch(href);
+  if (!trial.ok) throw new NbosError('request-refused', (await trial.json()).message);
+  await trial.body?.cancel();
+  Object.assign(document.createElement('a'), { href, download: '' }).click();
 }
 
 /**

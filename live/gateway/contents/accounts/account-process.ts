@@ -11,7 +11,14 @@ import type { CreateKernel } from '../../kernels/service.ts';
 import { SHARED_FOLDER, type WorkspaceSettings } from '../../users/folders.ts';
 import { findOwnSpecs } from '../own-specs.ts';
 import { Workspace } from '../workspace.ts';
-import { type BrokerSettings, type Call, type Outcome, receive, send } from './channel.ts';
+import {
+  type BrokerSettings,
+  type Call,
+  isUnconfined,
+  type Outcome,
+  receive,
+  send,
+} from './channel.ts';
 import { copySkeleton, provideHome } from './new-home.ts';
 
 /** The child process that performs file operations as one account, until its socket closes. */
@@ -77,6 +84,7 @@ async function perform(call: Call, settings: WorkspaceSettings, account: Account
     hidden,
     isOfOthers: (top) => !isShared && top !== own,
     hasAccount: true,
+    isUnconfined: isUnconfined(settings, account),
   });
   return Reflect.apply(workspace[call.name as keyof Workspace], workspace, call.args);
 }

@@ -67,3 +67,14 @@ export function receive<Message>(socket: Socket, take: (message: Message) => voi
     }
   });
 }
+
+/**
+ * Whether the account's kernels are plain processes on this machine, with a directory of their own.
+ * The gateway's own account has none.
+ */
+export function isUnconfined(
+  { isContained, isShared }: Pick<BrokerSettings, 'isContained' | 'isShared'>,
+  account: Account,
+): boolean {
+  return !isContained && !isShared && account.folder !== '';
+}

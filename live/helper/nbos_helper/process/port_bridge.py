@@ -2,7 +2,8 @@
 
 The agent runs this file alone, with the kernel's user and namespaces. Arguments: the port, then
 the ids of the kernel's processes, or none in a container. The first line of output is empty once
-the connection stands, and otherwise says why there is none.
+the connection stands, and otherwise says why there is none. For port 0, a JSON list of the
+listening ports and their programs follows.
 """
 
 from __future__ import annotations
@@ -15,37 +16,52 @@ import socket
 import struct
 import sys
 import threading
+from collections.abc import Iterator
 
 LISTEN = '0A'
 CHUNK_BYTES = 2**18
 CONNECT_SECONDS = 5
+MAX_LISTED = 100
 # How long the server may go on sending after the client has closed its side.
 LINGER_SECONDS = 60
 LOOPBACK = {'0.0.0.0': '127.0.0.1', '::': '::1'}
 
 
-def open_files(pids: list[str]) -> set[str]:
-    found: set[str] = set()
+def open_files(pids: list[str]) -> dict[str, str]:
+    """The id of a process for each open file."""
+    found: dict[str, str] = {}
     for pid in pids or ['[0-9]*']:
         for path in glob.glob(f'/proc/{pid}/fd/*'):
             with contextlib.suppress(OSError):
-                found.add(os.readlink(path))
+                found[os.readlink(path)] = path.split('/')[2]
     return found
 
 
-def listening_address(port: int, files: set[str]) -> str | None:
+def listeners(files: dict[str, str]) -> Iterator[tuple[int, str, str]]:
+    """The port, address and process id of each listening socket among `files`."""
     for table, family in (('tcp', socket.AF_INET), ('tcp6', socket.AF_INET6)):
         with contextlib.suppress(FileNotFoundError), open(f'/proc/net/{table}') as rows:
             for fields in map(str.split, rows):
                 if fields[3] != LISTEN or f'socket:[{fields[9]}]' not in files:
                     continue
                 digits, number = fields[1].split(':')
-                if int(number, 16) == port:
-                    # Linux prints an address as 32-bit words in the machine's byte order.
-                    words = [int(digits[at : at + 8], 16) for at in range(0, len(digits), 8)]
-                    address = socket.inet_ntop(family, struct.pack(f'={len(words)}I', *words))
-                    return LOOPBACK.get(address, address)
-    return None
+                # Linux prints an address as 32-bit words in the machine's byte order.
+                words = [int(digits[at : at + 8], 16) for at in range(0, len(digits), 8)]
+                address = socket.inet_ntop(family, struct.pack(f'={len(words)}I', *words))
+                pid = files[f'socket:[{fields[9]}]']
+                yield int(number, 16), LOOPBACK.get(address, address), pid
+
+
+def program_of(pid: str) -> str:
+    """The name of a program, or of the script or module that a Python runs."""
+    with contextlib.suppress(OSError), open(f'/proc/{pid}/cmdline', errors='replace') as file:
+        for word in file.read().split('\0'):
+            name = os.path.basename(word)
+            if word == '-c' or name.startswith('ipykernel'):
+                break
+            if name and not name.startswith(('python', '-')):
+                return name[:32]
+    return 'python'
 
 
 def upload(server: socket.socket) -> None:
@@ -57,7 +73,14 @@ def upload(server: socket.socket) -> None:
 
 
 def main(port: int, pids: list[str]) -> None:
-    address = listening_address(port, open_files(pids))
+    found = list(listeners(open_files(pids)))
+    if port == 0:
+        import json
+
+        programs = {number: program_of(pid) for number, _, pid in found}
+        print('\n' + json.dumps(sorted(programs.items())[:MAX_LISTED]))
+        return
+    address = next((each for number, each, _ in found if number == port), None)
     if address is None:
         print('no process of this kernel listens on it')
         return

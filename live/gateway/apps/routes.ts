@@ -1,0 +1,47 @@
+import { isPageOpened } from '../http/admission.ts';
+import { type ApiContext, Refusal, type Route } from '../http/responses.ts';
+import { withoutSecret } from '../http/secret-path.ts';
+import type { AppServer } from './app-server.ts';
+import { BEGIN, ENTER, TICKET } from './door.ts';
+import { targetOf } from './target.ts';
+
+/** Linux assigns ports from here on. Kernels, debuggers and PyTorch listen on such ports. */
+const FIRST_ASSIGNED_PORT = 32_768;
+
+/** The gateway's part in web apps. It only redirects to their origin, and never serves one. */
+export function appRoutes(apps: AppServer): Route[] {
+  const originFor = async (context: ApiContext, path: string): Promise<string> => {
+    if (targetOf(path) === undefined)
+      throw new Refusal(404, 'The address of an app is /proxy/PORT/');
+    context.header('cache-control', 'no-store');
+    return (await apps.addressesFor(context.env.incoming)).origin;
+  };
+  const open = async (context: ApiContext): Promise<Response> => {
+    const { pathname, search, searchParams } = new URL(context.req.url);
+    const kept = [...searchParams].filter(([name]) => name.toLowerCase() !== 'token');
+    const query = kept.length === searchParams.size ? search : `?${new URLSearchParams(kept)}`;
+    const path = withoutSecret(pathname).path + query;
+    // A browser always gets a new visit, because its last one may be another user's.
+    const first = isPageOpened(context.env.incoming)
+      ? `${BEGIN}?${new URLSearchParams({ path })}`
+      : path;
+    return context.redirect((await originFor(context, path)) + first, 307);
+  };
+  const issue = async (context: ApiContext): Promise<Response> => {
+    const { state = '', path = '' } = context.req.query();
+    if (!/^[\da-f]{64}$/.test(state)) throw new Refusal(400, 'state: expected a SHA-256 digest');
+    const origin = await originFor(context, path);
+    const ticket = apps.visits.issue(context.get('pass'), state, path);
+    return context.redirect(`${origin}${ENTER}?ticket=${ticket}`, 303);
+  };
+  const list = async (context: ApiContext): Promise<Response> => {
+    await apps.addressesFor(context.env.incoming);
+    const all = await apps.ports.list(context.get('user').id);
+    return context.json(all.filter(({ port }) => port < FIRST_ASSIGNED_PORT));
+  };
+  return [
+    { method: 'GET', path: '/proxy/:path{.+}', handle: open },
+    { method: 'GET', path: TICKET, handle: issue },
+    { method: 'GET', path: '/nbos/apps', handle: list },
+  ];
+}

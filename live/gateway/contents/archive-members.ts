@@ -1,0 +1,81 @@
+import { constants } from 'node:fs';
+import { access, lstat, readlink } from 'node:fs/promises';
+import { succeeds } from '../../async/succeeds.ts';
+import type { OpenFolder } from '../../files/open-folder.ts';
+import { Refusal } from '../http/responses.ts';
+import { inFolder, MOST_DEPTH, namesIn, type TreeLimits, tooMany, withFile } from './held-files.ts';
+import { denied } from './walk.ts';
+
+/** The trash, unfinished saves and installed packages. */
+const LEFT_OUT = /^\.nbos($|-)/;
+
+/** An entry of a directory's archive. */
+export interface Member {
+  /** its path below the directory */
+  name: string;
+  type: 'file' | 'directory' | 'symlink';
+  size: number;
+  mode: number;
+  mtime: Date;
+  linkname?: string;
+}
+
+/**
+ * Lists a tree without following its links. `path` is for error messages.
+ * @throws Refusal 400, 413, and 403 for an unreadable file, which would break the download off
+ */
+export async function membersOf(
+  top: OpenFolder,
+  path: string,
+  { entries, check }: Pick<TreeLimits, 'entries' | 'check'>,
+): Promise<Member[]> {
+  const listed: Member[] = [];
+  const scan = async (folder: OpenFolder, above: readonly string[]): Promise<void> => {
+    if (above.length > MOST_DEPTH)
+      throw new Refusal(400, `${path} has more than ${MOST_DEPTH} levels`);
+    await check(await folder.stat());
+    for (const name of (await namesIn(folder, path, entries)).sort()) {
+      if (LEFT_OUT.test(name)) continue;
+      if (listed.length >= entries) throw tooMany(path, entries);
+      const at = folder.rawAt(name);
+      const stats = await lstat(at);
+      const names = [...above, name];
+      const member = {
+        name: names.join('/'),
+        size: 0,
+        mode: stats.mode & 0o777,
+        mtime: stats.mtime,
+      };
+      if (stats.isSymbolicLink())
+        listed.push({ ...member, type: 'symlink', linkname: await readlink(at) });
+      else if (!(await succeeds(access(at, constants.R_OK))))
+        throw denied(`${path}/${member.name}`);
+      else if (stats.isFile()) listed.push({ ...member, type: 'file', size: stats.size });
+      else if (stats.isDirectory()) {
+        listed.push({ ...member, type: 'directory' });
+        await inFolder({ folder, name }, (inner) => scan(inner, names));
+      }
+    }
+  };
+  await scan(top, []);
+  return listed;
+}
+
+/** @throws Refusal 409 if the file has become shorter */
+export async function readMember(
+  folder: OpenFolder,
+  [name = '', ...below]: readonly string[],
+  piece: { offset: number; bytes: number },
+  limits: Pick<TreeLimits, 'check'>,
+): Promise<Buffer> {
+  await limits.check(await folder.stat());
+  if (below.length > 0)
+    return inFolder({ folder, name }, (inner) => readMember(inner, below, piece, limits));
+  return withFile({ folder, name }, async (file, stats) => {
+    await limits.check(stats);
+    const { offset, bytes } = piece;
+    const { buffer, bytesRead } = await file.read(Buffer.alloc(bytes), 0, bytes, offset);
+    if (bytesRead === bytes) return buffer;
+    throw new Refusal(409, `${name} changed while it was read: download it again`);
+  });
+}

@@ -1,0 +1,87 @@
+import { promisify } from 'node:util';
+import { gunzip } from 'node:zlib';
+import type { WaitCause } from '../../api/job-types.ts';
+import { FileRequestQueue } from '../contents/request-queue.ts';
+import type { HttpLimits } from '../http/limits.ts';
+import { type ApiContext, Refusal } from '../http/responses.ts';
+import type { Job } from '../jobs/job.ts';
+import type { Jobs } from '../jobs/jobs.ts';
+import { JOB_REQUEST } from '../jobs/record.ts';
+import { noticePage } from '../openid/pages.ts';
+import type { Lab } from './lab.ts';
+
+const START_MS = 120_000;
+const RUN_MS = 480_000;
+const MAX_WAITING = 8;
+const MAX_ERROR_CHARS = 2_000;
+/** A person waits at a page, who must act on these or come back later. */
+const LASTING: readonly WaitCause[] = ['quota', 'start-failed', 'not-stored'];
+
+/**
+ * Runs Python packages for pages. Each run is a job, so it has the account, the container and the
+ * limits of its user, and the gateway executes nothing.
+ */
+export class Tools {
+  readonly #jobs: Jobs;
+  readonly #lab: Lab;
+  readonly #limits: HttpLimits;
+  readonly #queue: FileRequestQueue;
+
+  constructor(jobs: Jobs, lab: Lab, limits: HttpLimits) {
+    this.#jobs = jobs;
+    this.#lab = lab;
+    this.#limits = limits;
+    this.#queue = new FileRequestQueue({ ...limits, filesAtOnce: 1, filesWaiting: MAX_WAITING });
+  }
+
+  /** Answers one request of a user at a time, and shows a refusal to a browser as a page. */
+  answer(context: ApiContext, work: () => Promise<Response>): Promise<Response> {
+    return this.#queue.take(context, work).catch((error) => {
+      const isShown =
+        error instanceof Refusal && context.req.header('sec-fetch-mode') === 'navigate';
+      if (isShown) return noticePage(context, error.message, error.status);
+      throw error;
+    });
+  }
+
+  /**
+   * Calls `live/helper/job/tool.py` in the user's directory.
+   * @throws Refusal 409, 413, 503
+   */
+  async run(
+    context: ApiContext,
+    name: 'nbconvert' | 'nbgitpuller',
+    given: object,
+  ): Promise<Buffer> {
+    const command = [name, JSON.stringify(given), ...this.#lab.pythons];
+    const request = JOB_REQUEST.parse({ command, gpus: 0, timeMs: RUN_MS });
+    const job = await this.#jobs.submit({ ...request, isTool: true }, context.get('user'));
+    const isStuck = (): boolean => LASTING.some((cause) => cause === job.status().cause);
+    await job.waiters.until(() => job.state !== 'waiting' || isStuck(), START_MS);
+    if (job.state !== 'waiting') await job.waiters.until(() => job.isOver, RUN_MS);
+    const { state, reason } = job.status();
+    if (!job.isOver) {
+      job.cancel();
+      throw new Refusal(503, `${name} was given up: ${reason || 'it took too long.'}`);
+    }
+    const { stdout, stderr } = await outputOf(job);
+    if (state !== 'succeeded')
+      throw new Refusal(409, `${name} failed.\n${String(stderr).slice(-MAX_ERROR_CHARS)}${reason}`);
+    return promisify(gunzip)(stdout, { maxOutputLength: 2 * this.#limits.contentsBytes }).catch(
+      () => {
+        throw new Refusal(413, `The result is too large or incomplete: run ${name} in a terminal`);
+      },
+    );
+  }
+}
+
+async function outputOf({ output }: Job): Promise<Record<'stdout' | 'stderr', Buffer>> {
+  const { outputs } = await output.tail(output.bytes);
+  const of = (wanted: string): Buffer =>
+    Buffer.concat(
+      outputs
+        .filter(({ stream }) => stream === wanted)
+        .map(({ data }) => Buffer.from(data, 'base64')),
+    );
+  return { stdout: of('stdout'), stderr: of('stderr') };
+}

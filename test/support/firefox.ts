@@ -1,0 +1,11 @@
+import { existsSync } from 'node:fs';
+import { type Browser, firefox } from 'playwright-core';
+
+const PATH = process.env['NBOS_FIREFOX'] ?? '/usr/bin/firefox-esr';
+
+export const missingFirefox = existsSync(PATH) ? '' : `${PATH} is missing: set NBOS_FIREFOX`;
+
+/** Starts an unpatched Firefox, through WebDriver BiDi. `wrap` is as for `launchChromium`. */
+export function launchFirefox(wrap = (path: string) => path): Promise<Browser> {
+  return firefox.launch({ channel: 'moz-firefox', executablePath: wrap(PATH) });
+}

@@ -1,0 +1,81 @@
+import { render } from 'preact';
+import { appPath, type OpenPort } from '../../../live/api/apps.ts';
+import { ask } from '../../ask.ts';
+import { dialog } from '../dialog.ts';
+import type { Application, Lab, NotebookPanel } from '../jupyterlab.ts';
+
+const LOCAL = /^(localhost|127\.0\.0\.1|0\.0\.0\.0|\[::1?\])$/;
+const IN_OUTPUTS = '.jp-OutputArea iframe[src], .jp-OutputArea a[href]';
+
+/** Adds the button "Apps", and leads the frames and links of outputs to the user's web apps. */
+export function addApps(lab: Lab, app: Application, base: string): void {
+  const widget = new lab.Widget();
+  widget.id = 'nbos-apps';
+  const show = () =>
+    showApps(lab, base).catch(({ message }) => lab.showErrorMessage('Apps', message));
+  render(
+    <button type="button" title="Your TensorBoard, Gradio and other web apps" onClick={show}>
+      Apps
+    </button>,
+    widget.node,
+  );
+  app.shell.add(widget, 'top', { rank: 1_000 });
+  app.docRegistry.addWidgetExtension('Notebook', {
+    createNew: (panel) => void watchOutputs(panel, base),
+  });
+}
+
+async function showApps(lab: Lab, base: string): Promise<void> {
+  const ports = await ask<OpenPort[]>(`${base}nbos/apps`);
+  const rows = ports.map(({ port, program, kernel, owner }) => (
+    <p class="nbos-Row" key={appPath(port, kernel)}>
+      <a href={base + appPath(port, kernel)} target="_blank" rel="noopener">
+        {program} on port {port}
+      </a>
+      {owner}
+    </p>
+  ));
+  const body = document.createElement('div');
+  render(
+    rows.length > 0
+      ? rows
+      : 'Start a web app in a notebook, a terminal or a job, and it appears here.',
+    body,
+  );
+  await dialog(lab, 'Your apps', body);
+}
+
+/**
+ * Libraries point at the kernel's machine as if the browser ran there. Changing the page, and not
+ * the kernel, leaves the saved outputs right for every other client.
+ */
+function watchOutputs(panel: NotebookPanel, base: string): void {
+  const observer = new MutationObserver((changes) => {
+    const kernel = panel.sessionContext.session?.kernel?.id;
+    for (const { type, target, addedNodes } of changes)
+      for (const node of type === 'attributes' ? [target] : Array.from(addedNodes)) {
+        if (!(node instanceof Element)) continue;
+        if (node.matches(IN_OUTPUTS)) redirect(node, base, kernel);
+        for (const each of Array.from(node.querySelectorAll(IN_OUTPUTS)))
+          redirect(each, base, kernel);
+      }
+  });
+  observer.observe(panel.node, { subtree: true, childList: true, attributeFilter: ['src'] });
+  panel.disposed.connect(() => observer.disconnect());
+}
+
+function redirect(element: Element, base: string, kernel: string | undefined): void {
+  const attribute = element instanceof HTMLIFrameElement ? 'src' : 'href';
+  const address = element.getAttribute(attribute)!;
+  if (!/^https?:/.test(address) || !URL.canParse(address)) return;
+  const { host, hostname, port, pathname, search, hash } = new URL(address);
+  // %tensorboard combines its port with the page's host name.
+  const isLocal = LOCAL.test(hostname) || element.id.startsWith('tensorboard-frame-');
+  if (!isLocal || port === '' || host === location.host) return;
+  const href = base + appPath(port, kernel) + pathname.slice(1) + search + hash;
+  element.setAttribute(attribute, href);
+  if (attribute === 'href' || element.previousElementSibling?.matches('.nbos-AppLink')) return;
+  // Only in a tab can a browser ask about a self-signed certificate for the apps' port.
+  const link = { href, target: '_blank', className: 'nbos-AppLink', text: 'Open in a new tab' };
+  element.before(Object.assign(document.createElement('a'), link));
+}

@@ -1,0 +1,47 @@
+import { render } from 'preact';
+import { useState } from 'preact/hooks';
+import type { TrashEntry } from '../../../live/api/trash.ts';
+import { ask } from '../../ask.ts';
+import { dialog } from '../dialog.ts';
+import type { FileBrowser, Lab } from '../jupyterlab.ts';
+
+/** Shows the trash in a dialog, from which its entries are restored or deleted for good. */
+export async function showTrash(lab: Lab, browser: FileBrowser, base: string): Promise<void> {
+  const url = `${base}nbos/trash`;
+  const entries = await ask<TrashEntry[]>(url);
+  const restore = async ({ path }: TrashEntry): Promise<string> => {
+    const restored = await ask<{ path: string }>(`${url}/restore`, 'POST', { path });
+    await browser.model.refresh();
+    return `Restored as ${restored.path}`;
+  };
+  const body = document.createElement('div');
+  render(
+    <>
+      <p>Deleted files and folders stay here for seven days, and take up space until then.</p>
+      {entries.length === 0 && <p class="nbos-Row">The trash is empty.</p>}
+      {entries.map((entry) => (
+        <Row key={entry.path} entry={entry} restore={() => restore(entry)} />
+      ))}
+    </>,
+    body,
+  );
+  if (entries.length === 0) await dialog(lab, 'Trash', body);
+  else if (await dialog(lab, 'Trash', body, 'Empty the trash')) await ask(url, 'DELETE');
+}
+
+function Row({ entry, restore }: { entry: TrashEntry; restore: () => Promise<string> }) {
+  const [outcome, setOutcome] = useState('');
+  const act = () => restore().then(setOutcome, ({ message }: Error) => setOutcome(message));
+  return (
+    <p class="nbos-Row">
+      <span>
+        {entry.from ?? entry.name}, deleted {new Date(entry.deletedAt).toLocaleString()}
+      </span>
+      {outcome || (
+        <button type="button" onClick={act}>
+          Restore
+        </button>
+      )}
+    </p>
+  );
+}
