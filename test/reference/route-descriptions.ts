@@ -331,7 +331,10 @@ const LAB: Descriptions = {
   'GET /lab/api/translations/{locale}': { summary: 'Empty' },
   'GET /api/config/{section}': { summary: 'Empty' },
   'GET /api/nbconvert': { summary: 'The formats for exports' },
-  'GET /nbconvert/{format}/{path}': { summary: 'Export a notebook', query: ['download'] },
+  'GET /nbconvert/{format}/{path}': {
+    summary: 'Export a notebook',
+    query: ['download', 'sanitize_html'],
+  },
   'GET /git-pull': { summary: 'Ask to confirm an nbgitpuller link', query: COURSE_QUERY },
   'POST /git-pull': { summary: 'Fetch or update its repository', query: COURSE_QUERY, status: 303 },
   'GET /hub/user-redirect/git-pull': { summary: 'As `/git-pull`', query: COURSE_QUERY },

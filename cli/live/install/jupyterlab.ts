@@ -36,7 +36,8 @@ export function provideJupyterLab(machine: Pick<Machine, 'run'>, folder = LAB_EN
   };
   try {
     if (!existsSync(pip)) machine.run(['/usr/bin/python3', '-m', 'venv', folder]);
-    install(STATIC_FILES, 'share/jupyter', '--no-deps');
+    // None of their Python runs, so the system's Python may be older than they ask for.
+    install(STATIC_FILES, 'share/jupyter', '--no-deps', '--no-compile', '--ignore-requires-python');
     install(TOOLS, 'bin', '--no-warn-conflicts');
     return '';
   } catch (error) {

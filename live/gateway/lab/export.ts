@@ -27,7 +27,12 @@ export function exportRoutes(tools: Tools, files: UserFiles): Route[] {
     });
     if (directory || folder.notice !== '')
       throw new Refusal(400, `${path} is no notebook that your kernels can read`);
-    const result = await tools.run(context, 'nbconvert', { format, path: join(folder.cwd, name) });
+    const sanitize = context.req.query('sanitize_html') === 'true';
+    const result = await tools.run(context, 'nbconvert', {
+      format,
+      sanitize,
+      path: join(folder.cwd, name),
+    });
     const extension = /^\.\w+/.exec(result.toString('latin1', 0, 16))?.[0] ?? '.txt';
     const content = new Uint8Array(result.subarray(result.indexOf('\n') + 1));
     return context.body(content, 200, fileHeaders(context, basename(name, '.ipynb') + extension));

@@ -21,12 +21,13 @@ from pathlib import Path  # noqa: E402
 from typing import Any  # noqa: E402
 
 
-def export(nbconvert: Any, format: str, path: str) -> str:
+def export(nbconvert: Any, format: str, sanitize: bool, path: str) -> str:
     """Returns a line with the file's extension, and then its content."""
     # A user's environment is layered on the one that has nbconvert's templates.
     shares = [str(each / 'share/jupyter') for each in Path(nbconvert.__file__).parents[3:5]]
     os.environ['JUPYTER_PATH'] = os.pathsep.join(shares)
-    text, resources = nbconvert.get_exporter(format)().from_filename(path)
+    options = {'sanitize_html': sanitize} if format == 'html' else {}
+    text, resources = nbconvert.get_exporter(format)(**options).from_filename(path)
     return f'{resources["output_extension"]}\n{text}'
 
 
