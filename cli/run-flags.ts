@@ -31,7 +31,7 @@ export const RUN_FLAGS: OptionTable = {
   }),
   until: duration('until', 'stop the run at this time, such as 17.5h'),
   scenario: word(
-    'paper: the defaults; cloud: 5 min to boot, 5 GB models; lab: fixed hosts, 5 GB models',
+    'paper: the defaults; cloud: 5 min to boot, 5 GB models; fixed (or lab): fixed hosts, 24 GB GPUs, 5 GB models',
     { choices: Object.keys(SCENARIOS) },
   ),
   'gpu-gb': amount('gpu-gb', 1, 'memory of each GPU, in GB, for policies that share GPUs'),

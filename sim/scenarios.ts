@@ -25,12 +25,16 @@ export function withSizesAsGiven(layer: PartialConfig): PartialConfig {
   return { ...layer, modelSizesFrom: 'options' };
 }
 
+const FIXED = { fixed: true, gpuSizeMb: 24_000, ...assumedModelsOf(5) } as const;
+
 /** Named sets of the assumptions on which a comparison of policies depends most. */
 export const SCENARIOS = {
   /** the options' defaults: hosts boot in 15 s, and models are small */
   paper: {},
   cloud: { hostStartMeanMs: 300_000, hostStartSdMs: 30_000, ...assumedModelsOf(5) },
-  lab: { fixed: true, gpuSizeMb: 24_000, ...assumedModelsOf(5) },
+  /** the earlier name of `fixed` */
+  lab: FIXED,
+  fixed: FIXED,
 } as const satisfies Record<string, PartialConfig>;
 
 export type ScenarioName = keyof typeof SCENARIOS;

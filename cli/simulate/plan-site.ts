@@ -69,7 +69,7 @@ export async function planFromExports(given: Arguments): Promise<void> {
   const chosen: PartialConfig = Object.assign({}, loaded.recordedOn, ...layers);
   const known = siteConfig(site, chosen);
   const config = {
-    ...SCENARIOS.lab,
+    ...SCENARIOS.fixed,
     ...known,
     ...(!chosen.hostTypes && ampleHosts(known, loaded.trace)),
   };

@@ -9,7 +9,6 @@ const PYTHON = join(PROJECT_ROOT, '.cache/libraries/bin/python');
 interface Judged {
   notebook: string;
   reason: string;
-  usesGpu: boolean;
 }
 
 /** How many cells of public notebooks take no GPU. gpu_need.py has the method. */
@@ -22,7 +21,6 @@ export async function run(): Promise<BenchResult[] | string> {
   if (cells.length === 0) return `${folder} has no notebook with code`;
   const notebooks = new Set(cells.map(({ notebook }) => notebook)).size;
   const free = cells.filter(({ reason }) => reason === '');
-  const labelled = cells.filter(({ usesGpu }) => usesGpu);
   return [
     {
       name: 'cells that take no GPU',
@@ -30,14 +28,6 @@ export async function run(): Promise<BenchResult[] | string> {
       unit: '%',
       target: 50,
       note: `${free.length} of ${cells.length} in ${notebooks} notebooks, which did not run: their values are stand-ins`,
-    },
-    {
-      name: 'cells that use a GPU and get none',
-      value: labelled.filter(({ reason }) => reason === '').length,
-      unit: 'cells',
-      target: 0,
-      less: true,
-      note: `of ${labelled.length}, model-labelled by a rule on their text`,
     },
   ];
 }

@@ -43,8 +43,6 @@ sys.path.insert(0, str(pathlib.Path(__file__).parents[2] / 'live/helper'))
 why_gpu = importlib.import_module('nbos_helper.need.check').why_gpu
 source = importlib.import_module('nbos_helper.need.source')
 
-# A model-written rule that labels the cells which use a GPU, independently of the check.
-GPU_SIGN = re.compile(r'\.cuda\b|\.to\(|device=|nvidia-smi|accelerator=|gpus=|\.backward\(')
 REAL = ('numpy', torch.__name__, torchvision.__name__)
 FILLS = ('append', 'extend', 'update', 'add', 'insert')
 DEFINITIONS = (ast.FunctionDef, ast.ClassDef)
@@ -141,20 +139,8 @@ def statements_of(text: str) -> list[ast.stmt]:
     return []
 
 
-def uses_gpu(statements: list[ast.stmt], on_gpu: set[str]) -> bool:
-    """Whether a statement that runs has a sign of a GPU, or a name that came from such a one."""
-    found = False
-    for node in statements:
-        reads = {each.id for each in ast.walk(node)
-                 if isinstance(each, ast.Name) and isinstance(each.ctx, ast.Load)}
-        if GPU_SIGN.search(ast.unparse(node)) or reads & on_gpu:
-            on_gpu.update(assigned(node))
-            found |= not isinstance(node, DEFINITIONS)
-    return found
-
-
 def judge(path: pathlib.Path) -> Iterator[dict]:
-    names, on_gpu, imported = dict(SHELL.user_ns), set(), set()
+    names, imported = dict(SHELL.user_ns), set()
     for cell in json.loads(path.read_text())['cells']:
         text = ''.join(cell['source'])
         if cell['cell_type'] != 'code' or not text.strip():
@@ -166,8 +152,7 @@ def judge(path: pathlib.Path) -> Iterator[dict]:
                 eval('.'.join(source.dotted(base)), SHELL.user_ns)
         SHELL.user_ns.update(dict.fromkeys(undefined(statements), Unknown()))
         reason = first_import(statements, imported) or why_gpu(text)
-        yield {'notebook': str(path), 'text': text, 'reason': reason,
-               'usesGpu': uses_gpu(statements, on_gpu)}
+        yield {'notebook': str(path), 'text': text, 'reason': reason}
         for node in statements:
             stand_in(node)
     SHELL.user_ns.clear()

@@ -51,8 +51,11 @@ export function librariesPage(cases: readonly LibraryCase[]): string {
       .map((name) => code(name.slice(name.lastIndexOf('.') + 1)));
     const withoutClass = moving.filter((each) => each.classes.length === 0).map(title);
     const pinning = own.filter((each) => each.pins).map(title);
-    const moves = [...[...new Set(classes)].sort(), ...withoutClass];
-    return [code(library), moves.join(', '), pinning.join('; ')];
+    const saved = [...new Set(classes)].sort().join(', ');
+    const states =
+      withoutClass.join('; ') ||
+      (saved || moving.length === 0 ? '' : 'its use by other libraries in this table');
+    return [code(library), saved, states, pinning.join('; ')];
   });
   const failures = cases
     .filter((each) => each.known_failure)
@@ -62,7 +65,15 @@ export function librariesPage(cases: readonly LibraryCase[]): string {
       'again, with a move to a new process before every cell. The results equal those of a plain ' +
       'kernel, or the kernel stays on its host (it is *pinned*) and its status says why. The cases ' +
       'run on CPUs, and cover only the classes and the state that are listed here.',
-    table(['Import name', 'Moves', 'Pins'], rows),
+    table(
+      [
+        'Import name',
+        'Classes that are restored',
+        'Also restored',
+        'What keeps a kernel in its process',
+      ],
+      rows,
+    ),
     '## Other libraries',
     'Objects of other libraries move too. If the library pickles an object with its own code, the ' +
       'kernel [keeps its process where it can](../new-process.md#a-library-is-not-tested), and a ' +

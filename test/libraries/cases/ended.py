@@ -1,4 +1,4 @@
-# case: readers, writers and connections after their blocks
+# case: objects that a `with` block has closed
 # libraries: pandas pyarrow h5py duckdb PIL imageio requests joblib rich safetensors
 # loaded: pandas pyarrow.parquet h5py PIL.Image imageio.v2 requests joblib rich.progress
 import io, duckdb, h5py, imageio.v2, joblib, numpy as np, pandas as pd, pyarrow as pa, requests

@@ -58,7 +58,7 @@ print(cached(5), parallel(joblib.delayed(abs)(at) for at in (-1, -2)))
 # %%
 print(cached.check_call_in_cache(5), parallel(joblib.delayed(abs)(at) for at in (-3, -4)))
 
-# case: functions of scipy.special beside multiprocessing
+# case: functions of `scipy.special`
 # libraries: scipy
 import multiprocessing
 from scipy.special import erf, expit
@@ -67,7 +67,7 @@ activations = {'sigmoid': expit}
 # %%
 print(activations['sigmoid'](0), erf(0), activations['sigmoid'] is expit)
 
-# case: a library's own object under another name
+# case: variables that refer to the library's global objects
 # libraries: matplotlib
 import matplotlib
 from matplotlib import colormaps as maps
@@ -115,7 +115,7 @@ print(pool.headers, closed.pool, type(secure._get_conn(0)).__name__)
 # %%
 print([pool._get_conn(0).sock for _ in range(2)], pool.pool.empty())
 
-# case: a streamed response is not read by recording
+# case: a streamed response that is not read yet
 # classes: requests.Response
 # pins: still being read
 import io, requests

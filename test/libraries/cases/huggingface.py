@@ -168,7 +168,7 @@ print(model.encode('red'))
 # %%
 print(model.encode(['red fox', 'fox red fox']))
 
-# case: activation added to a table that converts its values
+# case: activation functions that you register
 # libraries: transformers
 import torch, transformers.activations as activations
 activations.ACT2FN['mine'] = torch.nn.Tanh
@@ -177,7 +177,7 @@ print(activations.ACT2FN['mine'])
 # %%
 print(activations.ACT2FN['mine'](torch.zeros(1)))
 
-# case: tokenizer and registry in a module of the user
+# case: a tokenizer in your own module
 # libraries: transformers
 import os, sys, transformers.activations as activations
 with open('text_tools.py', 'w') as file:

@@ -1,6 +1,6 @@
 # runs: nightly
 
-# case: a logger starts no run, and a finished run moves
+# case: an active run of Weights & Biases
 # classes: lightning.pytorch.loggers.WandbLogger wandb.Run
 # pins: active run
 # loaded: wandb lightning
@@ -58,7 +58,7 @@ agent = agent.learn(10, callback=saver)
 # %%
 print(saver.n_calls, saver.model is agent, saver.globals['__name__'])
 
-# case: a patch beside a PyG layer that no variable keeps
+# case: patches made after a layer was used
 # libraries: torch_geometric
 # loaded: stable_baselines3 torch_geometric
 import string, torch
