@@ -1,4 +1,4 @@
-import { hasCuda, isOnGpu, type TrackedProcess } from '../state/gpu.ts';
+import { hasCuda, isOnGpu, isShareable, type TrackedProcess } from '../state/gpu.ts';
 import type { Host } from '../state/host.ts';
 import { chargeProcess } from '../state/share.ts';
 import type { State } from '../state/state.ts';
@@ -8,6 +8,8 @@ import type { State } from '../state/state.ts';
  * the others that work there. It is 0 until CUDA has started, and includes work between cells.
  */
 export function sharedGpuMillis(state: State, host: Host, proc: TrackedProcess): number {
+  // A cell has all of a GPU that cannot be shared, whether it uses it or not.
+  if (proc.claim !== undefined && !isShareable(host.gpus[proc.cards[0]!])) return 1000;
   if (!isAtWork(state, proc)) return 0;
   let gpuMillis = 0;
   for (const gpu of proc.cards) {

@@ -31,7 +31,17 @@ function recorded(mb: number, brief: readonly number[] = []): string {
 }
 
 async function waitOf(trace: string, ...flags: string[]): Promise<number> {
-  const words = ['simulate', '--trace', trace, '--policy', 'auto', '--fixed', '--json'];
+  const words = [
+    'simulate',
+    '--trace',
+    trace,
+    '--policy',
+    'auto',
+    '--fixed',
+    '--gpu-gb',
+    '24',
+    '--json',
+  ];
   return JSON.parse(await works([...words, ...SERVER, ...flags])).summary.daily_wait_minutes;
 }
 
