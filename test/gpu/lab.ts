@@ -19,11 +19,11 @@ export class Lab {
     this.host = host;
   }
 
-  static async up(gpus = 1, options: readonly string[] = []): Promise<Lab> {
+  static async up(gpus = 1, options: readonly string[] = [], flags: string[] = []): Promise<Lab> {
     // Parking then copies nothing, so large models take no memory of this machine.
     setMachine({ park_mb_per_s: 20_000 });
     const settings = ['gpuForeignMb=1024', 'parkedMb=30000', ...options];
-    return new Lab(await OneHost.up(settings, 1, [], GPUS.slice(0, gpus)));
+    return new Lab(await OneHost.up(settings, 1, flags, GPUS.slice(0, gpus)));
   }
 
   /** A notebook with a model of this size. Without one, CUDA has not started in it. */

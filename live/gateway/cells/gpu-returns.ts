@@ -1,3 +1,4 @@
+import { backoffMs } from '../../../core/backoff.ts';
 import { bytesOf, newHeader, streamNote } from '../../jupyter/headers.ts';
 import { type SubmitEntry, usualNeed } from '../../log/entries.ts';
 import { isReturn, RETURN_SESSION } from '../../wire/gpu-return.ts';
@@ -16,8 +17,9 @@ export interface GpuReturnsOptions extends Uses<'loop' | 'isDraining'> {
   delivery: Delivery;
 }
 
-/** Least time between two leases for a kernel, so that a failing one is not repeated in a loop. */
-const PAUSE_MS = { turn: 1_000, room: 5_000 };
+/** Backoff between leases that leave the process still in need, as when its GPU is full. */
+const RETRY_MS = 500;
+const MAX_RETRY_MS = 30_000;
 const EMPTY_CELL = JSON.stringify({
   code: '',
   silent: true,
@@ -32,7 +34,7 @@ const EMPTY_CELL = JSON.stringify({
  */
 export class GpuReturns {
   readonly #options: GpuReturnsOptions;
-  readonly #submittedAt = new WeakMap<LiveKernel, number>();
+  readonly #tries = new WeakMap<LiveKernel, { count: number; nextAt: number }>();
 
   constructor(options: GpuReturnsOptions) {
     this.#options = options;
@@ -42,13 +44,15 @@ export class GpuReturns {
   align(kernel: LiveKernel, { wantsGpu, kept }: KernelPosition): void {
     const { loop, cells, allowance, delivery, isDraining } = this.#options;
     if (wantsGpu === undefined) {
+      if (kept?.state !== 'parked') this.#tries.delete(kernel);
       withdrawReturn(cells, kernel);
       return;
     }
     if (kernel.cells.size > 0 || kernel.state !== 'idle' || kernel.isKept || isDraining()) return;
-    const last = this.#submittedAt.get(kernel);
-    if (last !== undefined && loop.now() - last < PAUSE_MS[wantsGpu]) return;
-    this.#submittedAt.set(kernel, loop.now());
+    const { count = 0, nextAt = 0 } = this.#tries.get(kernel) ?? {};
+    if (loop.now() < nextAt) return;
+    const waitMs = backoffMs(RETRY_MS, count, MAX_RETRY_MS);
+    this.#tries.set(kernel, { count: count + 1, nextAt: loop.now() + waitMs });
     const usual = usualNeed(kernel.meta);
     const gpus = kept?.cards.length ?? 1;
     const need = Math.ceil(usual.gpuMillis / 1000) === gpus ? usual : needOfGpus(gpus);

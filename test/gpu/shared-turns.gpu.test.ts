@@ -1,0 +1,40 @@
+// time-limit: 600 s
+import { test } from 'uvu';
+import * as assert from 'uvu/assert';
+import { Lab } from './lab.ts';
+import { onPretend } from './one-host.ts';
+
+onPretend(test, 'cells that do not fit together take turns, also under a new gateway', async () => {
+  const lab = await Lab.up(1, ['timeSliceMs=0'], ['--split']);
+  const { system } = lab.host;
+  try {
+    const small = await lab.notebook(100);
+    const ann = await lab.notebook(4_000);
+    const bob = await lab.notebook();
+    await bob.printed('%%gpus 1\nmodel = tiny.load(4000)');
+    await lab.until('it is measured', async () => (await lab.kept(bob))?.peakMb);
+    const cells = [];
+    for (const notebook of [small, ann, bob]) {
+      const hint = notebook === ann ? '# nbos: background\n' : '';
+      const cell = lab.start(notebook, `${hint}tiny.train_until('done')`);
+      await lab.untilShown(cell, /training/);
+      cells.push({ id: notebook.id, msgId: cell.msgId });
+    }
+    await lab.untilState(ann, 'parked');
+    system.kill((await system.status()).gateway.pid);
+    await system.start(['gateway', '--port', new URL(system.url).port]);
+    const isAdopted = async () => /suspended/.test((await system.kernel(ann.id)).queue[0]!.reason);
+    await system.untilAvailable('the next gateway knows the cells', isAdopted);
+    const newcomer = await lab.notebook(100);
+    assert.is((await lab.kept(ann))?.state, 'parked');
+    const followed = [];
+    for (const { id, msgId } of cells) followed.push((await system.client(id)).follow(msgId));
+    await newcomer.printed("open('done', 'w').close()");
+    for (const { done } of followed) assert.is((await done)['status'], 'ok');
+    assert.not.match(await lab.journal(), '"rebuilt"');
+  } finally {
+    await lab.stop();
+  }
+});
+
+test.run();
