@@ -329,6 +329,7 @@ class RunningAgent implements Agent {
       openNetwork: this.#options.runtimes.openNetwork,
       suspends: true,
       checksNeed: true,
+      ...this.#guard?.report(undefined),
       ...capacity,
       machine: machineSize(this.#options.runtimes.hasContainers === true),
       ...this.#unguarded(),

@@ -29,6 +29,7 @@ import { reportKept } from './hosts/kept-gpus.ts';
 import { Pools } from './hosts/prewarm-pools.ts';
 import type { KnownHosts, Provisioner } from './hosts/provisioner.ts';
 import { Provisioning } from './hosts/provisioning.ts';
+import { reportGpuMemory } from './hosts/shared-gpus.ts';
 import { isAwaited } from './hosts/silence.ts';
 import { TimeLimits } from './hosts/time-limits.ts';
 import { Forgotten, type ForgottenFile } from './kernel-control/forgotten.ts';
@@ -332,6 +333,8 @@ export class ControlPlane {
       accepts: (host) => this.provisioning.accepts(host),
       isMovedFrom: (host) => this.drains.isMovedFrom(host),
       reported: (host, hello) => {
+        host.gpuReport ??= hello.gpuReport;
+        reportGpuMemory(this.loop, host);
         this.recovery.reported(host, hello);
         if (this.recovery.isDone) this.drains.cameUp(host);
       },

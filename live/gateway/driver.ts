@@ -3,6 +3,7 @@ import type { Event } from '../../core/events.ts';
 import type { Cells } from './cells/cells.ts';
 import type { Suspensions } from './cells/suspensions.ts';
 import type { Hosts } from './hosts/hosts.ts';
+import { reportKept } from './hosts/kept-gpus.ts';
 import type { Pools } from './hosts/prewarm-pools.ts';
 import type { Provisioning } from './hosts/provisioning.ts';
 import { vacateGpu } from './hosts/shared-gpus.ts';
@@ -95,6 +96,17 @@ export class Driver {
     if (event.kind === 'container-failed' && !loop.core.state.containers.has(event.container))
       this.#takeBack(event.container);
     if (LOSSES.has(event.kind)) this.#forgetLost();
+    if (event.kind === 'session-adopted' || event.kind === 'execution-adopted')
+      this.#reportProcesses(event.session);
+  }
+
+  /** Heartbeats repeat a process's memory only every few seconds, and it must not seem free. */
+  #reportProcesses(session: number): void {
+    const { loop, table } = this.#options;
+    const kernel = table.bySession(session);
+    if (kernel === undefined || !loop.core.state.sharesGpus) return;
+    for (const { host, position } of kernel.members.values())
+      if (position !== undefined) reportKept(loop, kernel, host, position);
   }
 
   /**

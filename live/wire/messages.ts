@@ -487,6 +487,8 @@ export interface AgentHello {
   suspends?: boolean;
   /** The agent checks whether a cell that is `onDemand` needs GPUs. Absent before 0.4.0. */
   checksNeed?: boolean;
+  /** As in a heartbeat, so that a new gateway knows the GPUs before it takes over their cells. */
+  gpuReport?: GpuReport;
   /** The kernels' workspace directory, if the gateway should compare it across hosts. */
   workspace?: string;
   /** URL of the agent's object store without secrets, or 'none'. Absent in version 0.1. */
