@@ -1,5 +1,5 @@
 import { readFileSync } from 'node:fs';
-import { chown, stat } from 'node:fs/promises';
+import { lchown, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { writeWhole } from './write-whole.ts';
 
@@ -19,7 +19,7 @@ const MAX_AGE_MS = 3_600_000;
 export async function writeProblems(data: string, problems: readonly Problem[]): Promise<void> {
   const { uid, gid } = await stat(join(data, 'gateway'));
   await writeWhole(join(data, NAME), JSON.stringify({ at: Date.now(), problems }));
-  await chown(join(data, NAME), uid, gid);
+  await lchown(join(data, NAME), uid, gid);
 }
 
 /** Returns a function that gives the current problems, and is cheap to call often. */
