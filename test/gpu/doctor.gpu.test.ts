@@ -65,7 +65,8 @@ async function doctorUntil(last: RegExp, bin: Record<string, string> = {}) {
 }
 
 test('after Ctrl-C the doctor cleans up, and reports what it has measured', async () => {
-  const { text, report, isParkingOff } = await doctorUntil(/trials +lease/);
+  const { text, report, isParkingOff } = await doctorUntil(/trials +sharing/);
+  assert.match(text, /ok .*two notebooks used one GPU at once/);
   assert.match(text, IS_CONTAINED ? /ok .*behind its cgroup/ : /ok .*CUDA finds it there/);
   assert.match(text, 'not finished: the doctor was interrupted');
   if (CAN_PARK) assert.not(isParkingOff);
