@@ -38,7 +38,9 @@ export interface KernelMeta {
    * kernel cannot start new processes after that environment is removed.
    */
   isEnvironment?: true;
-  /** True if the user has made the kernelspec, so that a failed start says nothing about the host. */
+  /**
+   * True if the user has made the kernelspec, so that a failed start says nothing about the host.
+   */
   isOwnSpec?: true;
   language: string;
   /** command line that starts the kernel process, with Jupyter's {connection_file} placeholder */
@@ -463,6 +465,8 @@ export interface Delta {
    * `pinned`. Release 0.2 omits this field.
    */
   pinKinds?: readonly string[] | undefined;
+  /** The variable that each reason is about, or ''. Releases up to 0.4 omit this field. */
+  pinVariables?: readonly string[] | undefined;
   /** total size of the kernel's variables after this change, as measured in the Python process */
   stateBytes: number;
 }

@@ -58,6 +58,7 @@ const DELTA: Shape = {
   unreplicated: (names) => areAll(names, (each) => hasShape(each, UNREPLICATED)),
   pinned: (pinned) => areAll(pinned, isText),
   pinKinds: optional((kinds) => areAll(kinds, isText)),
+  pinVariables: optional((names) => areAll(names, isText)),
   stateBytes: isCount,
 };
 

@@ -86,6 +86,7 @@ export class KernelLog {
   unreplicated: readonly Unreplicated[] = [];
   pinned: readonly string[] = [];
   pinKinds: readonly string[] | undefined;
+  pinVariables: readonly string[] | undefined;
   stateBytes = 0;
   /**
    * Counter that grows whenever the kernel's saved variables change. It is not replicated, so its
@@ -332,7 +333,7 @@ export class KernelLog {
     return true;
   }
 
-  #take({ units, dropped, unreplicated, pinned, pinKinds, stateBytes }: Delta): void {
+  #take({ units, dropped, unreplicated, pinned, pinKinds, pinVariables, stateBytes }: Delta): void {
     if (units.length + dropped.length > 0) {
       this.revision++;
       this.changedAt = this.applied;
@@ -341,6 +342,7 @@ export class KernelLog {
     this.unreplicated = unreplicated;
     this.pinned = pinned;
     this.pinKinds = pinKinds;
+    this.pinVariables = pinVariables;
     this.stateBytes = stateBytes;
   }
 
@@ -366,6 +368,7 @@ export class KernelLog {
     this.unreplicated = [];
     this.pinned = [];
     this.pinKinds = undefined;
+    this.pinVariables = undefined;
     this.stateBytes = 0;
     this.count = 0;
     this.resets++;

@@ -3,6 +3,7 @@ import { refuseNewer } from '../files/format-version.ts';
 import type { KernelMeta, StartEntry, SubmitEntry, Unit, Unreplicated } from './entries.ts';
 import { isDelta, isEntry, isMeta } from './entry-shapes.ts';
 import { isHistory, type StoredHistory } from './history-format.ts';
+import type { PinFields } from './pins.ts';
 import type { DecidedCell } from './summaries.ts';
 import { areAll, isCount, isObject, isText, optional } from './value-checks.ts';
 
@@ -10,7 +11,7 @@ import { areAll, isCount, isObject, isText, optional } from './value-checks.ts';
 export const STATE_FORMAT = 1;
 
 /** A KernelLog as plain data; see there for the meaning of the fields. */
-export interface KernelLogState {
+export interface KernelLogState extends PinFields {
   v: number;
   applied: number;
   meta: KernelMeta | null;
@@ -39,8 +40,6 @@ export interface KernelLogState {
   requests: readonly (readonly [string, number])[];
   units: readonly Unit[];
   unreplicated: readonly Unreplicated[];
-  pinned: readonly string[];
-  pinKinds?: readonly string[] | undefined;
   stateBytes: number;
   history?: StoredHistory | undefined;
   replacedAt?: number;
@@ -69,13 +68,23 @@ export function readState(value: unknown): KernelLogState {
     if (!isCount(value[name] ?? 0)) throw corrupt(`${name} is no count`);
   for (const name of ['lastOutput', 'stateSeq'])
     if (!Number.isSafeInteger(value[name])) throw corrupt(`${name} is no integer`);
-  const { meta, open, decided, requests, units, unreplicated, pinned, pinKinds, stateBytes } =
-    value;
+  const {
+    meta,
+    open,
+    decided,
+    requests,
+    units,
+    unreplicated,
+    pinned,
+    pinKinds,
+    pinVariables,
+    stateBytes,
+  } = value;
   if (meta !== null && !isMeta(meta)) throw corrupt('meta is not what describes a kernel');
   if (!areAll(open, isOpen)) throw corrupt('an open cell is damaged');
   if (!areAll(decided, isDecided)) throw corrupt('a decided cell is damaged');
   if (!areAll(requests, isRequest)) throw corrupt('a remembered request is damaged');
-  if (!isDelta({ units, dropped: [], unreplicated, pinned, pinKinds, stateBytes }))
+  if (!isDelta({ units, dropped: [], unreplicated, pinned, pinKinds, pinVariables, stateBytes }))
     throw corrupt('the table of units is damaged');
   if (!optional(isHistory)(value['history'])) throw corrupt('the undo history is damaged');
   return value as unknown as KernelLogState;

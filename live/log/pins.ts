@@ -49,35 +49,51 @@ export interface Pin {
   readonly kind: PinKind;
   /** Explains to users why the kernel is tied to its process. Code must test `kind` instead. */
   readonly reason: string;
+  /** The variable that the pin is about, or ''. */
+  readonly variable: string;
 }
 
 /**
- * The reasons why a kernel is tied to its process, as stored and sent. Their categories are in a
- * parallel array, because release 0.2 reads only the array of texts, `pinned`.
+ * The reasons why a kernel is tied to its process, as stored and sent. Their details are in
+ * parallel arrays, because release 0.2 reads only the array of texts, `pinned`.
  */
 export interface PinFields {
   readonly pinned: readonly string[];
+  /** The `PinKind` of each reason. Absent up to release 0.2. */
   readonly pinKinds?: readonly string[] | undefined;
+  /** The variable of each reason, or ''. Absent up to release 0.4. */
+  readonly pinVariables?: readonly string[] | undefined;
 }
+
+/** Spread over a state, this removes its pins. */
+export const NO_PINS = { pinned: [], pinKinds: undefined, pinVariables: undefined } as const;
 
 type Held = PinFields & Pick<Delta, 'unreplicated'>;
 
 /** Pairs each reason why a kernel is tied to its process with the reason's category. */
-export function pinsOf({ pinned, pinKinds }: PinFields): Pin[] {
+export function pinsOf({ pinned, pinKinds, pinVariables }: PinFields): Pin[] {
   return pinned.map((reason, at) => {
     const given = pinKinds?.[at] ?? kindOfOldPin(reason);
-    return { kind: Object.hasOwn(RULES, given) ? (given as PinKind) : 'value', reason };
+    const kind = Object.hasOwn(RULES, given) ? (given as PinKind) : 'value';
+    return { kind, reason, variable: pinVariables?.[at] ?? variableOfOldPin(reason) };
   });
 }
 
 export function pinFieldsOf(pins: readonly Pin[]): PinFields {
-  const pinned = pins.map(({ reason }) => reason);
-  return pins.length === 0 ? { pinned } : { pinned, pinKinds: pins.map(({ kind }) => kind) };
+  return pinFields({
+    pinned: pins.map(({ reason }) => reason),
+    pinKinds: pins.map(({ kind }) => kind),
+    pinVariables: pins.map(({ variable }) => variable),
+  });
 }
 
-/** Copies only `pinned` and `pinKinds` from a larger object, omitting an empty `pinKinds`. */
-export function pinFields({ pinned, pinKinds = [] }: PinFields): PinFields {
-  return pinKinds.length === 0 ? { pinned } : { pinned, pinKinds };
+/** Copies only the pins from a larger object, omitting empty arrays of details. */
+export function pinFields({ pinned, pinKinds = [], pinVariables = [] }: PinFields): PinFields {
+  return {
+    pinned,
+    ...(pinKinds.length > 0 && { pinKinds }),
+    ...(pinVariables.length > 0 && { pinVariables }),
+  };
 }
 
 const LAG_PREFIX = 'the saved state lags: ';
@@ -92,8 +108,8 @@ function kindOfOldPin(reason: string): PinKind {
   return /^[^:]+: graph of a tensor[^;]*$/.test(reason) ? 'graph' : 'value';
 }
 
-/** The variable that a pin is about. The log stores such a pin as `NAME: why`. */
-export function variableOf({ reason }: Pin): string {
+/** Up to release 0.4, only the reason names the variable, as in `NAME: why`. */
+function variableOfOldPin(reason: string): string {
   return reason.split(':')[0]!;
 }
 
@@ -152,7 +168,7 @@ export function heldBy(state: Held): string {
 /** The variables with a tensor that is saved without its autograd graph, such as the last loss. */
 export function graphHolders(state: PinFields): string[] {
   const pins = pinsOf(state).filter(({ kind }) => kind === 'graph');
-  return pins.map(variableOf);
+  return pins.map(({ variable }) => variable);
 }
 
 /** The same state without its caveats, which end with the process. */
@@ -162,7 +178,7 @@ export function withoutCaveats<State extends Held>(state: State): State {
   const holders = new Set(graphHolders(state));
   return {
     ...state,
-    pinKinds: [],
+    ...NO_PINS,
     ...pinFieldsOf(kept),
     unreplicated: state.unreplicated.filter(({ name }) => !holders.has(name)),
   };

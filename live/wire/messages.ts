@@ -232,8 +232,7 @@ export type StoredKernel = Pick<
       KernelReport,
       | 'members'
       | 'unreplicated'
-      | 'pinned'
-      | 'pinKinds'
+      | keyof PinFields
       | 'stateBytes'
       | 'historyBytes'
       | 'hasNamedStates'

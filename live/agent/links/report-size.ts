@@ -26,12 +26,13 @@ export function withinSize(reports: readonly KernelReport[], mostBytes: number):
   return sized.map(({ report }) => report);
 }
 
-function sizeOf({ decided, unreplicated, pinned, pinKinds = [] }: KernelReport): number {
+function sizeOf(report: KernelReport): number {
+  const { decided, unreplicated, pinned, pinKinds = [], pinVariables = [] } = report;
   let chars = 0;
   for (const { header, session, msgId, entry } of decided)
     chars += header.length + session.length + msgId.length + replyChars(entry);
   for (const { name, reason } of unreplicated) chars += name.length + reason.length + 24;
-  for (const name of [...pinned, ...pinKinds]) chars += name.length + 3;
+  for (const name of [...pinned, ...pinKinds, ...pinVariables]) chars += name.length + 3;
   return chars;
 }
 
@@ -40,7 +41,7 @@ function replyChars(entry: DecidedCell['entry']): number {
 }
 
 function withoutDetails(report: KernelReport): KernelReport {
-  const { decided, unreplicated, pinned, pinKinds } = report;
+  const { decided, unreplicated, pinned, pinKinds, pinVariables } = report;
   const cut = (text: string): string =>
     text.length > NAME_CHARS ? `${text.slice(0, NAME_CHARS)}…` : text;
   const rest = ({ length }: readonly unknown[]): string[] =>
@@ -50,6 +51,7 @@ function withoutDetails(report: KernelReport): KernelReport {
     decided: decided.map(withShortReply),
     pinned: [...pinned.slice(0, NAMES_KEPT).map(cut), ...rest(pinned)],
     ...(pinKinds && { pinKinds: pinKinds.slice(0, NAMES_KEPT).map(cut) }),
+    ...(pinVariables && { pinVariables: pinVariables.slice(0, NAMES_KEPT).map(cut) }),
     unreplicated: [
       ...unreplicated
         .slice(0, NAMES_KEPT)

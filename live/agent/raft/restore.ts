@@ -2,6 +2,7 @@ import { NbosError } from '../../../core/errors.ts';
 import { filesOf } from '../../log/delta.ts';
 import type { Blob } from '../../log/entries.ts';
 import { KernelLog } from '../../log/kernel-log.ts';
+import { NO_PINS } from '../../log/pins.ts';
 import type { Claims } from '../../stores/claims.ts';
 import type { SavedTable } from '../../stores/kernel-store.ts';
 import type { Beginning, Begun } from '../../wire/messages.ts';
@@ -95,7 +96,7 @@ async function beginAs(
   const index = Math.max(beyond, table?.index ?? 0) + BEYOND;
   // Clear the pins (the reasons to keep the kernel's process), because that process is gone.
   const state = {
-    ...{ ...log.state(), meta, applied: index, pinned: [], pinKinds: undefined },
+    ...{ ...log.state(), meta, applied: index, ...NO_PINS },
     ...{ saved: table?.index ?? 0, generation },
   };
   await beginAlone(logs, { meta, member, host, index, term: 1, nextTerm: 1 }, state);

@@ -3,6 +3,7 @@ import { JOB_SESSION } from '../../api/job-types.ts';
 import { filesOf } from '../../log/delta.ts';
 import { derivedId } from '../../log/derived-id.ts';
 import type { Blob, KernelMeta } from '../../log/entries.ts';
+import { NO_PINS } from '../../log/pins.ts';
 import type { KernelReport } from '../../wire/messages.ts';
 import type { LogStore } from '../ports.ts';
 import { beginAlone, logOf } from './recover.ts';
@@ -52,7 +53,7 @@ export async function setAside(
   const meta = metaOf(log.meta!, member, host);
   if ((await logs.load(meta.kernel)) !== undefined) return meta.kernel;
   await share(meta.kernel, filesOf(units));
-  const cells = { open: [], decided: [], requests: [], pinned: [], pinKinds: undefined };
+  const cells = { open: [], decided: [], requests: [], ...NO_PINS };
   const state = { ...log.state(), ...cells, meta, saved: 0, generation: 0 };
   await beginAlone(logs, { meta, member, host, index: log.applied, term: 1, nextTerm: 1 }, state);
   return meta.kernel;

@@ -1,6 +1,6 @@
 import { isUnnamed, unreplicatedWith } from '../../log/delta.ts';
 import type { KernelMeta } from '../../log/entries.ts';
-import { pinFields, pinFieldsOf, pinsOf } from '../../log/pins.ts';
+import { NO_PINS, pinFields, pinFieldsOf, pinsOf } from '../../log/pins.ts';
 import type { KernelPosition, KernelReport, StateReport } from '../../wire/messages.ts';
 import type { Tell } from '../ports.ts';
 import type { Group } from '../raft/group.ts';
@@ -120,9 +120,9 @@ export class Reporter {
     if (lostCells === '' || table.log.executor !== group.member) return state;
     // These cells will never be saved, so they must not be shown as lagging.
     const lost = `the changes of ${lostCells}: the process ended before it had saved them`;
-    const { pinKinds: _, ...rest } = state;
     return {
-      ...rest,
+      ...state,
+      ...NO_PINS,
       ...pinFieldsOf(pinsOf(state).filter(({ kind }) => kind !== 'lag')),
       unloaded: state.unloaded === undefined ? lost : `${lost}; ${state.unloaded}`,
     };
@@ -135,7 +135,10 @@ export class Reporter {
     const pins =
       problem === ''
         ? pinFields(table.log)
-        : pinFieldsOf([...pinsOf(table.log), { kind: 'unverified', reason: problem }]);
+        : pinFieldsOf([
+            ...pinsOf(table.log),
+            { kind: 'unverified', reason: problem, variable: '' },
+          ]);
     const lost = [...process.failed].find(({ names }) => !names.every(isUnnamed));
     const names = [...process.failed]
       .flatMap(({ names }) => names)

@@ -2,7 +2,7 @@ import { IMPORT_FOLDERS, isUnnamed, isVariable } from '../../log/delta.ts';
 import type { Delta, Unit } from '../../log/entries.ts';
 import { changedNames } from '../../log/history.ts';
 import type { KernelLog } from '../../log/kernel-log.ts';
-import { isExcluded, pinFieldsOf, pinsOf, variableOf } from '../../log/pins.ts';
+import { isExcluded, pinFieldsOf, pinsOf } from '../../log/pins.ts';
 import { IMPORTS } from '../supervisor/spare.ts';
 import { gapsOf, loadedCondition, type Target, unsavedValues } from './target.ts';
 
@@ -94,7 +94,7 @@ export function planUndo(log: KernelLog, target: Target, isReusable: boolean): U
       unreplicated: [
         ...new Map([...loaded.unreplicated, ...staying].map((each) => [each.name, each])).values(),
       ],
-      ...pinFieldsOf(pinsOf(log).filter((pin) => stays(variableOf(pin)))),
+      ...pinFieldsOf(pinsOf(log).filter(({ variable }) => stays(variable))),
       stateBytes: loaded.stateBytes,
     },
     replacesProcesses,

@@ -86,8 +86,8 @@ export function kernelOf(
   life.resetAt = best.resetAt ?? 0;
   line.appliedIndex = best.applied;
   // Only the executor's own report says whether the variables are verified.
-  const { unreplicated = [], pinned = [], pinKinds, stateBytes = 0 } = best;
-  life.report = { unreplicated, pinned, pinKinds, stateBytes, ...historyOf(best) };
+  const { unreplicated = [], pinned = [], pinKinds, pinVariables, stateBytes = 0 } = best;
+  life.report = { unreplicated, pinned, pinKinds, pinVariables, stateBytes, ...historyOf(best) };
   kernel.activity.used(best.activeAt ?? Date.now());
   return kernel;
 }

@@ -35,7 +35,7 @@ class HelperState:
         self.is_watched = False
         # What the last record said of names that cannot be carried, pins and size.
         self.unreplicated = []
-        # Each pin is (kind, reason); see `PinKind` in live/log/pins.ts.
+        # The `Pin`s of the latest record.
         self.pins = []
         self.state_bytes = 0
         # Bytes that the record which is being made may still hold itself.

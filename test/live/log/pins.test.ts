@@ -1,7 +1,15 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { savingStatus } from '../../../live/api/saving-status.ts';
-import { caveatsOf, heldBy, isPinned, keepLevelOf, lagOf, pinsOf } from '../../../live/log/pins.ts';
+import {
+  caveatsOf,
+  graphHolders,
+  heldBy,
+  isPinned,
+  keepLevelOf,
+  lagOf,
+  pinsOf,
+} from '../../../live/log/pins.ts';
 import type { StateReport } from '../../../live/wire/messages.ts';
 
 const GRAPH = 'graph of a tensor: backward() works only in the process that computed it';
@@ -11,6 +19,16 @@ test('the kind decides, whatever the reason says', () => {
   assert.equal([lagOf(state), heldBy(state)], ['', state.pinned[0]]);
   assert.is(heldBy({ ...state, pinKinds: ['graph'] }), '');
   assert.is(pinsOf({ ...state, pinKinds: ['of a later release'] })[0]!.kind, 'value');
+});
+
+test('a pin names its variable in a field, and in logs up to 0.4 by its text', () => {
+  const pinKinds = ['graph'];
+  const pinVariables = ['loss:val'];
+  assert.equal(
+    graphHolders({ pinned: [`loss:val: ${GRAPH}`], pinKinds, pinVariables }),
+    pinVariables,
+  );
+  assert.equal(graphHolders({ pinned: [`loss: ${GRAPH}`], pinKinds }), ['loss']);
 });
 
 test('caveats lose nothing, and say how long a process is kept', () => {

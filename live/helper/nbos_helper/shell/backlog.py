@@ -20,6 +20,7 @@ from ..gpu.cards import CARDS
 from ..gpu.copies import Copies
 from ..kernel import HELPER
 from ..need.reach import names_in, units_reached
+from .pins import Pin
 
 # Keep this wording: agents and gateways of 0.2 recognize the pin by it.
 LAG = 'the saved state lags: '
@@ -84,7 +85,7 @@ class Backlog:
         if CARDS.lease:
             self.reached |= units_reached(registry, names)
         values = map(HELPER.shell.user_ns.get, names or ())
-        has_threads = HELPER.foreign or any(kind == 'activity' for kind, _ in HELPER.pins)
+        has_threads = HELPER.foreign or any(pin.kind == 'activity' for pin in HELPER.pins)
         if has_threads or 'import' in code or any(type(each) not in SCALARS for each in values):
             self.unchecked |= {key for key in on_cards if not registry.units[key].is_waiting}
 
@@ -166,9 +167,9 @@ class Backlog:
             return 'until-pause'
         return 'unchecked' if self.unchecked else 'nothing'
 
-    def lag(self) -> list[tuple[str, str]]:
-        """The pin for cells that are not saved yet, as (kind, reason)."""
-        return [('lag', LAG + self.named_cells())] if self.cells else []
+    def lag(self) -> list[Pin]:
+        """The pin for cells that are not saved yet."""
+        return [Pin('lag', '', LAG + self.named_cells())] if self.cells else []
 
     def named_cells(self) -> str:
         first, last = self.cells

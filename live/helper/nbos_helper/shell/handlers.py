@@ -161,7 +161,7 @@ def handle_apply(update: dict) -> dict:
 def handle_status(content):
     return {
         'unreplicated': HELPER.unreplicated,
-        'pinned': [reason for _, reason in HELPER.pins],
+        'pinned': [pin.line() for pin in HELPER.pins],
         'stateBytes': HELPER.state_bytes,
         'names': sorted(name for name, value in list(HELPER.shell.user_ns.items())
                         if not name.startswith('_') and REGISTRY.carries(name, value)),

@@ -39,8 +39,8 @@ class Pin(NamedTuple):
     def text(self) -> str:
         return f'{self.outer}: {self.reason}' if self.outer else self.reason
 
-    def fields(self) -> tuple[str, str]:
-        return self.kind, f'{self.name}: {self.text()}' if self.name else self.reason
+    def line(self) -> str:
+        return f'{self.name}: {self.text()}' if self.name else self.reason
 
 
 def find_pins(unreplicated: list[dict], running: list[str]) -> list[Pin]:
@@ -69,10 +69,10 @@ def find_pins(unreplicated: list[dict], running: list[str]) -> list[Pin]:
             *(Pin('widget', '', reason) for reason in ([] if has_values else open_controls()))]
 
 
-def caveat_pins() -> list[tuple[str, str]]:
-    """(kind, reason) for what is saved, but may be different in a new process."""
-    opaque = [('opaque', f'{name}: {cls}: {OPAQUE}') for name, cls in opaque_variables().items()]
-    return [*opaque[:MAX_OPAQUE_PINS], *(('changed', reason) for reason in Drift.reasons)]
+def caveat_pins() -> list[Pin]:
+    """The pins for what is saved, but may be different in a new process."""
+    opaque = [Pin('opaque', name, OPAQUE, cls) for name, cls in opaque_variables().items()]
+    return [*opaque[:MAX_OPAQUE_PINS], *(Pin('changed', '', reason) for reason in Drift.reasons)]
 
 
 def pin_of(name: str, reason: str, value: object) -> Pin:

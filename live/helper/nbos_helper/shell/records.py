@@ -52,7 +52,7 @@ from ..gpu.parking import Parking, why_not_park
 from ..gpu.unleased import Unleased
 from .told import NAMES_SHOWN, Told, note_remarks
 from ..buffers.tracker import BufferTracker
-from ..verify.failures import failed_units, import_pins, remaining_failures, take_notes
+from ..verify.failures import failed_units, import_pin_reasons, remaining_failures, take_notes
 
 TRACKER = BufferTracker()
 
@@ -114,9 +114,10 @@ def capture_delta(reached, copies, goes_on=False, limit=None):
     ambient += capture_ambient(notes=True)
     delta['units'] = capture_history() + ambient + capture_set_up() + delta['units']
     HELPER.pins = [
-        *(('unverified', '%s: %s' % each) for each in failures.items()),
-        *map(Pin.fields, pins),
-        *import_pins(), *caveat_pins(),
+        *(Pin('unverified', name, reason) for name, reason in failures.items()),
+        *pins,
+        *(Pin('import', '', reason) for reason in import_pin_reasons()),
+        *caveat_pins(),
     ]
     delta.update(pin_fields(HELPER.pins))
     delta['unreplicated'] = [
@@ -133,10 +134,10 @@ def note_problems() -> None:
     Told.waiting += take_notes(REGISTRY)[:NAMES_SHOWN] + Problems.take_notes()
 
 
-def pin_fields(found: list[tuple[str, str]]) -> dict[str, list[str]]:
-    """The fields of a delta for pins, which are given as (kind, reason)."""
-    kinds = {'pinKinds': [kind for kind, _ in found]} if found else {}
-    return {'pinned': [reason for _, reason in found], **kinds}
+def pin_fields(pins: list[Pin]) -> dict[str, list[str]]:
+    """The pins as fields of a delta: see `PinFields` in live/log/pins.ts."""
+    details = {'pinKinds': [pin.kind for pin in pins], 'pinVariables': [pin.name for pin in pins]}
+    return {'pinned': [pin.line() for pin in pins], **(details if pins else {})}
 
 
 def write_record(name, reached):

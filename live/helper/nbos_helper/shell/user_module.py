@@ -138,7 +138,7 @@ def user_status():
         'gpu_hours_left': rounded(hours.get('left')),
         'saving': told.get('variables', {}).get('saving', {}).get('state'),
         'unreplicated': {each['name']: each['reason'] for each in HELPER.unreplicated},
-        'pinned': [reason for _, reason in HELPER.pins],
+        'pinned': [pin.line() for pin in HELPER.pins],
         'state_bytes': HELPER.state_bytes,
         'excluded': sorted(HELPER.excluded),
         'unsaved_cells': list(range(first, last + 1)),

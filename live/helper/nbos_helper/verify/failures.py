@@ -79,9 +79,9 @@ def remaining_failures(user_ns: dict, registry: Any) -> dict[str, str]:
     return Failures.own()
 
 
-def import_pins() -> list[tuple[str, str]]:
+def import_pin_reasons() -> list[str]:
     Failures.imports = {name: why for name, why in Failures.imports.items() if name in sys.modules}
-    return [('import', f'{why}, so no other process may import it unasked')
+    return [f'{why}, so no other process may import it unasked'
             for why in sorted(set(Failures.imports.values()))]
 
 
