@@ -16,7 +16,7 @@ export interface MapField {
   readonly isFramed: boolean;
 }
 
-const ROW_HEIGHT = 56;
+const ROW_HEIGHT = 70;
 
 /** A grid for each panel, whose fields name the policy that wins there. */
 export function mapFigure(title: string, caption: string, fields: readonly MapField[]): Figure {
@@ -52,6 +52,8 @@ function drawGrid(title: string, fields: MapField[], styles: SeriesStyles): stri
     `${field.row}, ${field.column}: ${nameOf(field)}; ${field.lines.join(', ')}.`;
   const at = { x: 'column', y: 'row' };
   const text = ({ lines }: MapField): string => lines.join('\n');
+  // A field is about ten letters wide.
+  const wrappedName = (field: MapField): string => nameOf(field).replace('-', '-\n');
   const { panel } = fields[0]!;
   return drawPanel({
     title: `${title}: ${panel}`,
@@ -61,20 +63,26 @@ function drawGrid(title: string, fields: MapField[], styles: SeriesStyles): stri
         title: panel,
         height: ROW_HEIGHT * axis('row').domain.length + 24,
         options: {
-          marginLeft: 84,
+          marginLeft: 68,
           marginRight: 0,
           marginTop: 0,
           marginBottom: 24,
           x: axis('column'),
-          y: axis('row'),
+          y: { ...axis('row'), tickFormat: (row: string) => row.replace(' ', '\n') },
           marks: [
             Plot.cell(fields, { ...at, fill, fillOpacity: 0.3 }),
             Plot.cell(
               fields.filter(({ isFramed }) => isFramed),
               { ...at, stroke: INK, strokeWidth: 2 },
             ),
-            Plot.text(fields, { ...at, text: nameOf, dy: -14, fontWeight: 600, fontSize: 11 }),
-            Plot.text(fields, { ...at, text, dy: 8, fontSize: 11, lineHeight: 1.2 }),
+            Plot.text(fields, {
+              ...at,
+              text: wrappedName,
+              dy: -16,
+              fontWeight: 600,
+              fontSize: 10.5,
+            }),
+            Plot.text(fields, { ...at, text, dy: 13, fontSize: 10.5, lineHeight: 1.2 }),
           ],
         },
       },
