@@ -1,3 +1,4 @@
+import { isDeepStrictEqual } from 'node:util';
 import { z } from 'zod';
 import type { ClosedFor } from '../../api/job-types.ts';
 import type { JobRecord } from './record.ts';
@@ -37,8 +38,8 @@ export class Attendance {
   }
 
   reported(activity: Activity): void {
+    if (!isDeepStrictEqual(activity, this.#activity)) this.#usedAt = Date.now();
     this.#activity = activity;
-    this.#usedAt = Date.now();
   }
 
   /** `client-gone` is for jobs to which no client can return. */

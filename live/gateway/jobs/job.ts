@@ -45,6 +45,8 @@ export interface JobParts {
 
 /** How often a request to a shell is repeated until it has had its effect. */
 const ASK_AGAIN_MS = 2_000;
+/** How often a shell is asked what runs in it. That is well below the least `jobClientMs`. */
+const ACTIVITY_POLL_MS = 20_000;
 /** How long after its command's end a job waits for the reply of its cell. */
 const REPLY_MS = 10_000;
 const INPUT_REPLY_MS = 5_000;
@@ -359,15 +361,16 @@ export class Job {
       inBackground(log, "a job's kernel was not removed", controlPlane.kernels.remove(id, true));
   }
 
-  /** A shell reports changes by itself, but a new gateway must ask, and a hang-up may get lost. */
+  /** A shell reports changes by itself, but its report may get lost, and so may a hang-up. */
   #askShell(): void {
     const { activity } = this.#attendance;
     const { terminal, isHungUp } = this.record;
-    if (!terminal || !this.#isReachable || Date.now() - this.#askedShellAt < ASK_AGAIN_MS) return;
+    if (!terminal || !rulesOf(this.record).isInteractive || !this.#isReachable) return;
+    const mustHangUp = isHungUp && activity?.hasShell !== false;
+    const intervalMs = mustHangUp || activity === undefined ? ASK_AGAIN_MS : ACTIVITY_POLL_MS;
+    if (Date.now() - this.#askedShellAt < intervalMs) return;
     this.#askedShellAt = Date.now();
-    if (isHungUp && activity?.hasShell !== false)
-      this.#control({ terminate: true, onlyShell: true });
-    else if (activity === undefined && rulesOf(this.record).isInteractive) this.#control({});
+    this.#control(mustHangUp ? { terminate: true, onlyShell: true } : {});
   }
 
   #takeActivity(reported: unknown): void {
@@ -479,8 +482,7 @@ export class Job {
     // The program of 0.3.0 has no `awaitsOrder`, and has always begun.
     if (type === 'nbos_job_reply' && content['status'] === 'ok')
       this.step({ kind: 'answered', hasBegun: content['awaitsOrder'] !== true });
-    if (type === 'nbos_job_reply' && !this.#attendance.activity)
-      this.#takeActivity(content['activity']);
+    if (type === 'nbos_job_reply') this.#takeActivity(content['activity']);
     if (parent !== JOB_SESSION) return;
     if (type === 'stream') this.#stream(message, content);
     else if (type === 'execute_reply') {

@@ -51,7 +51,13 @@ export interface FakeRun {
   /** how it ends once it is resumed */
   fails?: boolean;
   /** set for the cell of a job */
-  command?: { hasBegun: boolean; begin(order: unknown): void; control(content: object): object; runs(programs: string[]): void; reply(): object };
+  command?: {
+    hasBegun: boolean;
+    begin(order: unknown): void;
+    control(content: object): object;
+    runs(programs: string[]): void;
+    reply(): object;
+  };
 }
 
 export function newGroup(log: KernelLog, index: number): FakeGroup {

@@ -595,6 +595,15 @@ test('a terminal with a GPU times out only at an idle prompt, also under the nex
   assert.not.ok(jobs.mayRead(training, { id: 'boss', admin: true }));
 });
 
+test('a terminal whose report of a training was lost does not time out', async () => {
+  start({ limits: { jobClientMs: 60_000 } });
+  const job = await openTerminal(1);
+  await pause(5_000);
+  Object.assign(shellOf(job), { activity: { programs: ['python'], isBusy: true, hasShell: true } });
+  await pause(70_000);
+  assert.is(job.record.cancelledAt, undefined);
+});
+
 test('a drain closes idle terminals, and waits for busy ones', async () => {
   start({ hosts: 1 });
   const idle = await openTerminal(0);

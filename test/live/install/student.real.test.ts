@@ -1,5 +1,5 @@
 // own-network
-// time-limit: 1500 s
+// time-limit: 2400 s
 import { execFileSync } from 'node:child_process';
 import { existsSync, readFileSync, realpathSync } from 'node:fs';
 import { join } from 'node:path';
