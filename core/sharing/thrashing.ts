@@ -5,7 +5,7 @@ import { hasCuda, type TrackedProcess } from '../state/gpu.ts';
 import type { Host } from '../state/host.ts';
 import type { State } from '../state/state.ts';
 import { reloadMs, swapMs } from './costs.ts';
-import { gpuUseOf, isGrowing } from './need.ts';
+import { gpuUseOf, isGrowing, withMarginMb } from './need.ts';
 import { cellsOn, expectedMs, type Place } from './places.ts';
 
 /** Makes cells wait where swapping processes would cost more than the work that it allows. */
@@ -36,7 +36,6 @@ export function evictionAt(
   let at = state.now;
   for (const { kind, of } of steps) {
     if ((kind !== 'park' && kind !== 'end') || of.session === cell.session) continue;
-    if (of.state === 'parked') continue;
     const costMs = kind === 'park' ? swapMs(state, of) : reloadMs(state, of);
     const patienceMs = TURN_SWAPS * costMs;
     const isSpared =
@@ -72,7 +71,8 @@ function overflowAt(state: State, cell: Execution, { host, proc }: Place): numbe
     return mb === 0 || isGrowing(use) ? Math.max(mb, typical.keptMb) : mb;
   };
   const ownMb = sizeMb(proc);
-  if (host.gpus.some((_, gpu) => uncommittedMb({ host, gpu, proc }) >= ownMb)) return undefined;
+  const needMb = withMarginMb(Math.max(ownMb, gpuUseOf(state.sessions[proc.session]!).peakMb));
+  if (host.gpus.some((_, gpu) => uncommittedMb({ host, gpu, proc }) >= needMb)) return undefined;
   const usedMb = inUse.reduce((sum, each) => sum + sizeMb(each), 0);
   if (usedMb + ownMb <= capacityMb(state, host, typical)) return undefined;
   const since = inLineSince(state, cell, host);
@@ -97,12 +97,19 @@ function typicalOf(
 }
 
 /** The memory of as many processes like this one as the host can hold, resident or parked. */
-function capacityMb(state: State, host: Host, { keptMb, canPark }: TrackedProcess): number {
+function capacityMb(
+  state: State,
+  host: Host,
+  { keptMb, canPark, session }: TrackedProcess,
+): number {
   const parkedMb = canPark ? gpuHostOf(state, host).parkedBudgetMb : 0;
   // A small host reserves room for the swap only, so that two notebooks can still alternate.
   const reservedMb = Math.max(keptMb, Math.min(RESERVED_PROCESSES * keptMb, parkedMb / 2));
   let mb = Math.max(0, parkedMb - reservedMb);
-  for (const { memoryMb } of host.gpus) mb += keptMb * Math.max(1, Math.floor(memoryMb / keptMb));
+  // One process on each GPU must have room for its peak, or every cell would evict a neighbour.
+  const peakMb = Math.max(keptMb, withMarginMb(gpuUseOf(state.sessions[session]!).peakMb));
+  for (const { memoryMb } of host.gpus)
+    mb += keptMb * (1 + Math.floor(Math.max(0, memoryMb - peakMb) / keptMb));
   return mb;
 }
 
