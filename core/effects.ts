@@ -257,4 +257,5 @@ export type FactKind =
   | 'replica-lost'
   | 'suspend'
   | 'resume'
+  | 'slowed'
   | 'reject';

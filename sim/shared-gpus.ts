@@ -2,6 +2,7 @@ import { occupiedMb, occupies } from '../core/gpus/handover.ts';
 import type { ProcessFacts } from '../core/gpus/kept.ts';
 import { MAX_DEVICES } from '../core/state/host.ts';
 import type { State } from '../core/state/state.ts';
+import { counted } from '../core/text.ts';
 import { STREAMS, uniform } from './chance/draws.ts';
 import type { SessionTraits } from './chance/session-traits.ts';
 import type { Run } from './run.ts';
@@ -19,6 +20,8 @@ export class SharedGpus {
   readonly #seenMb: Float64Array;
   /** by host and GPU: the runs whose code is executing */
   readonly #running = new Map<number, Set<Run>>();
+  /** the sessions whose model alone exceeds every GPU of their host */
+  readonly #oversized = new Set<number>();
 
   constructor(state: State, sessions: number, traits: SessionTraits) {
     this.#state = state;
@@ -53,9 +56,19 @@ export class SharedGpus {
   #memoryMb({ session, cell, host }: Run, factor: number): number {
     const { growthCells, gpuContextMb } = this.#state.config;
     const grown = Math.min(1, (this.#cells[session]! + 1) / growthCells);
-    const mb = gpuContextMb + Math.round(factor * grown * this.#traits.modelMb(session, cell));
+    const modelMb = this.#traits.modelMb(session, cell);
+    const mb = gpuContextMb + Math.round(factor * grown * modelMb);
     const { gpus } = this.#state.hosts[host]!;
-    return Math.min(mb, gpus.reduce((most, { memoryMb }) => Math.max(most, memoryMb), 0) || mb);
+    const largestMb = gpus.reduce((most, { memoryMb }) => Math.max(most, memoryMb), 0) || Infinity;
+    if (modelMb > largestMb) this.#oversized.add(session);
+    return Math.min(mb, largestMb);
+  }
+
+  warnings(): string[] {
+    if (this.#oversized.size === 0) return [];
+    return [
+      `the model of ${counted(this.#oversized.size, 'session')} is larger than any GPU, and was taken to fill one. Check --gpu-gb, or gpuSizesMb, which is in MB and takes precedence`,
+    ];
   }
 
   /** Whether the run's peak fits beside what its neighbours use, or were promised. */

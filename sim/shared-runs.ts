@@ -30,6 +30,10 @@ export class SharedRuns {
     this.#parts = parts;
   }
 
+  warnings(): string[] {
+    return this.#parts.gpus.warnings();
+  }
+
   /** Leaves the run's end open until its code starts or resumes, at `rateSince`. */
   awaitCode(run: Run): void {
     run.sharedGpu = this.#parts.state.executions.slots[run.execution]!.sharedDevice;

@@ -111,6 +111,7 @@ export async function simulate(options: SimulateOptions): Promise<RunResult> {
     const endMs = endOf(state, trace, config);
     const late = closeRun(engine, recorder, config, endMs);
     late.push(...(targets.timeline?.warnings() ?? []));
+    late.push(...(engine.cluster.shared?.warnings() ?? []));
     for (const warning of late) options.onWarning?.(warning);
     warnings.push(...late);
     const submitted = engine.workload.submitted;

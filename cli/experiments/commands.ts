@@ -55,6 +55,12 @@ const SERVER: OptionTable = {
   gpus: wholeNumber('gpus', [1, 16], 'GPUs of the server (default 4)'),
   'gpu-gb': amount('gpu-gb', 1, 'memory of each GPU, in GB (default 24)'),
   'model-gb': amount('model-gb', 0, 'size of each model, in GB (default 5)'),
+  'ram-gb': amount('ram-gb', 1, "the server's own memory, in GB (default 61 for each GPU)"),
+  'gpu-load': wholeNumber(
+    'gpu-load',
+    [1, 100],
+    'percent of a GPU that a cell keeps busy (default 100)',
+  ),
   days: wholeNumber('days', [1, 1000], 'days to simulate (default 100)'),
 };
 

@@ -70,6 +70,8 @@ function serverOf(given: Arguments): DemoServer {
     gpus: numberOf(given, 'gpus') ?? USUAL_SERVER.gpus,
     gpuGb: numberOf(given, 'gpu-gb') ?? USUAL_SERVER.gpuGb,
     modelGb: numberOf(given, 'model-gb') ?? USUAL_SERVER.modelGb,
+    ramGb: numberOf(given, 'ram-gb'),
+    gpuLoadPercent: numberOf(given, 'gpu-load'),
   };
   if (server.modelGb <= server.gpuGb) return server;
   throw new NbosError(

@@ -155,7 +155,7 @@ function addPlan(program: Program): void {
       users: flag('answer how many users fit on --hosts'),
       wait: word('with --users: the most that a user may wait in a week (default 2h)'),
       policies: word(
-        'names or files, separated by commas (default: reservation,notebookos, and batch-fcfs or with --users fair; with --trace: notebookos,culling,culling-saved,reservation,auto)',
+        'names or files, separated by commas (default: reservation,notebookos, and batch-fcfs or with --users fair; with --trace: notebookos,culling,culling-saved,reservation,auto,plain-sharing)',
       ),
       seeds: wholeNumber('seeds', [1, MOST_SEEDS], 'workloads to try each number of hosts with', {
         default: '5',

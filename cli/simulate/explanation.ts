@@ -162,6 +162,8 @@ function sentence({ fact, host, gpuMillis, detail }: Hop, named: string): string
       return `the policy suspends it on ${named}`;
     case 'resume':
       return `it is resumed on ${named}`;
+    case 'slowed':
+      return `other cells on its GPU have slowed it by ${formatDuration(Number(detail))}`;
     case 'reject':
       return `it is rejected: ${reasonText(detail)}`;
     default:

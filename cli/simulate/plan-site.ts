@@ -40,7 +40,7 @@ import { loadSource, type SourcedTrace, sourceOf } from '../trace/source.ts';
 
 const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;
-const POLICIES = 'notebookos,culling,culling-saved,reservation,auto';
+const POLICIES = 'notebookos,culling,culling-saved,reservation,auto,plain-sharing';
 const TARGET: Target = { ...parseTarget('delay.p99<30s'), dailyWaitMinutes: 5 };
 /** Replaces TARGET where even an idle server misses it, as when most kernels run few cells. */
 const WAIT_TARGET = { ...TARGET, ...parseTarget(`daily_wait_minutes<${TARGET.dailyWaitMinutes}`) };
@@ -185,7 +185,7 @@ function assumptionsOf(
   const mixed = new Set(servers).size > 1 ? ' Servers of the last kind are removed first.' : '';
   const cores = chosen.hostTypes
     ? ''
-    : ' Their cores and memory are taken to suffice for any work that fits their GPUs.';
+    : ' Their cores and memory are taken to suffice for any work that fits their GPUs. If they have less than twice as much memory as their GPUs, describe them with hostTypes in --config.';
   const floor =
     config.replicas > 1 ? ` A kernel's ${config.replicas} replicas need as many servers.` : '';
   const sampling =

@@ -17,6 +17,7 @@ import { markCell } from '../state/marks.ts';
 import { fact, type State } from '../state/state.ts';
 import { answer, noteReason, retry } from './answer.ts';
 import { chooseExecutor } from './election.ts';
+import { explainSlowdown } from './explain.ts';
 import { endRun, loseRun, returnContainers } from './run.ts';
 import { equalNext, startSuccessor } from './successor.ts';
 import { awaitGpusInRun, stoodStillMs } from './suspension.ts';
@@ -63,6 +64,7 @@ export function released(state: State, event: ExecutionReleased): void {
     execution.steps[STEP.suspended]! += stoodMs;
   }
   execution.slowedMs = event.slowedMs ?? 0;
+  explainSlowdown(state, execution);
   execution.steps[STEP.device_unload]! += event.deviceUnloadMs;
   execution.steps[STEP.state_commit]! += event.stateCommitMs;
   const next = event.successor === undefined ? undefined : equalNext(state, execution);

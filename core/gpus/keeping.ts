@@ -26,7 +26,7 @@ const NOBODY: readonly number[] = [];
 const AS_IT_IS: GpuPlan = { start: 'kept', steps: [] };
 
 /** The part of a host's memory for parked processes, if neither an option nor the host says. */
-const PARKED_SHARE = { wholeGpus: 0.25, sharedGpus: 0.75 };
+export const PARKED_SHARE = { wholeGpus: 0.25, sharedGpus: 0.75 };
 
 function parkedBudgetMb({ config, sharesGpus }: State, { spec, parkableMb }: Host): number {
   if (config.parkedMb !== -1) return config.parkedMb;

@@ -1,4 +1,5 @@
 import type { PartialConfig } from '../../core/config/options.ts';
+import { PARKED_SHARE } from '../../core/gpus/keeping.ts';
 import { AUTO } from '../../core/policies/auto.ts';
 import { minutesText, summaryValue } from '../../sim/record/measures.ts';
 import type { Summary } from '../../sim/record/summary.ts';
@@ -20,6 +21,10 @@ export interface Server {
   readonly gpuGb: number;
   /** the size of each model, unless the profile gives sizes */
   readonly modelGb: number;
+  /** the host's memory, which limits parking; by default that of the default host type */
+  readonly ramGb?: number | undefined;
+  /** how busy a cell keeps its GPU; by default the option `cellGpuLoad` */
+  readonly gpuLoadPercent?: number | undefined;
 }
 
 export const USUAL_SERVER: Server = { users: 20, gpus: 4, gpuGb: 24, modelGb: 5 };
@@ -32,9 +37,22 @@ export function heldOutSeeds(days: number): number[] {
   return seedsUpTo(days).map((seed) => HELD_OUT_SEEDS + seed);
 }
 
-export function serverConfig({ gpus, gpuGb, modelGb }: Server): PartialConfig {
+export function serverConfig(server: Server): PartialConfig {
+  const { gpus, gpuGb, modelGb, ramGb, gpuLoadPercent } = server;
   const gpuSizeMb = Math.round(1000 * gpuGb);
-  return { hosts: 1, fixed: true, gpusPerHost: gpus, gpuSizeMb, ...assumedModelsOf(modelGb) };
+  return {
+    hosts: 1,
+    fixed: true,
+    gpusPerHost: gpus,
+    gpuSizeMb,
+    ...assumedModelsOf(modelGb),
+    ...(ramGb && ramConfig(ramGb)),
+    ...(gpuLoadPercent && { cellGpuLoad: gpuLoadPercent / 100 }),
+  };
+}
+
+export function ramConfig(ramGb: number): PartialConfig {
+  return { parkedMb: Math.round(1000 * ramGb * PARKED_SHARE.sharedGpus) };
 }
 
 export function day(label: string, profile: PeopleName, users: number, runFactor = 1): TraceEntry {

@@ -1,4 +1,5 @@
 import { join } from 'node:path';
+import { hostTypesOf, resolveConfig } from '../../core/config/config.ts';
 import { leastBy } from '../../core/least-by.ts';
 import { counted } from '../../core/text.ts';
 import { configFor, resolvePolicy } from '../../sim/policy-file.ts';
@@ -66,7 +67,7 @@ export async function writeServerReport(
 <p class="result">${escapeText(report.finding)}</p></header>
 <main>${figureHtml(figures[0]!)}
 ${tableHtml(report.table, styles)}
-<div class="notes"><p>${RIVALS}</p><p>${ASSUMPTIONS}</p></div>
+<div class="notes"><p>${RIVALS}</p><p>${machineText(server)}</p><p>${ASSUMPTIONS}</p></div>
 <h2>Try your own numbers</h2><p><code>${escapeText(report.command)}</code></p></main>`;
   makeFolder(join(out, 'figures'));
   for (const [at, policy] of DEMO_POLICIES.entries())
@@ -90,23 +91,39 @@ ${tableHtml(report.table, styles)}
   return report;
 }
 
+/** The server's RAM and the load of a cell, with their defaults filled in. */
+function machineOf(server: Server): { ramGb: number; loadPercent: number } {
+  const config = resolveConfig(serverConfig(server));
+  return {
+    ramGb: server.ramGb ?? Math.round(hostTypesOf(config)[0]!.memoryMb / 1000),
+    loadPercent: Math.round(100 * config.cellGpuLoad),
+  };
+}
+
+function machineText(server: Server): string {
+  const { ramGb, loadPercent } = machineOf(server);
+  return `A cell keeps ${loadPercent} % of a GPU busy. The server has driver 575 or later, and ${ramGb} GB of RAM in which to park idle notebooks.`;
+}
+
 function daysOf(results: readonly DayResult[], name: string): DayResult[] {
   return results.filter(({ policy }) => policy === name);
 }
 
-function reportOf(
-  { profile, users, gpus, gpuGb, modelGb }: DemoServer,
-  results: readonly DayResult[],
-): ServerReport {
+function reportOf(server: DemoServer, results: readonly DayResult[]): ServerReport {
+  const { profile, users, gpus, gpuGb, modelGb } = server;
+  const { ramGb, loadPercent } = machineOf(server);
   const lost = (policy: string): number => meanOver(daysOf(results, policy), LOST).mean;
   const rival = lost(PLAIN) <= lost(CULLING) ? PLAIN : CULLING;
+  const [ours, theirs] = [OURS, rival].map((policy) => meanOver(daysOf(results, policy), LOST));
+  const isClear = ours!.high < theirs!.low || theirs!.high < ours!.low;
+  const doubt = isClear ? '' : ' Their intervals overlap, so the difference may be chance.';
   const models = profile.endsWith('-mixed') ? 'models of mixed sizes' : `${modelGb} GB models`;
   return {
-    finding: `In a ${profile.split('-')[0]} of ${users} with ${models} on ${counted(gpus, 'GPU')} of ${gpuGb} GB, a user loses ${minutesText(lost(OURS))} minutes a day with NotebookOS, and ${minutesText(lost(rival))} with ${rival === PLAIN ? 'plain sharing' : 'reserved GPUs'}.`,
+    finding: `In a ${profile.split('-')[0]} of ${users} with ${models} on ${counted(gpus, 'GPU')} of ${gpuGb} GB, a user loses ${minutesText(lost(OURS))} minutes a day with NotebookOS, and ${minutesText(lost(rival))} with ${rival === PLAIN ? 'plain sharing' : 'reserved GPUs'}.${doubt}`,
     table: {
       name: 'days',
       title: `Means over ${counted(daysOf(results, OURS).length, 'generated day')}, with 95 % intervals`,
-      columns: ['policy', 'minutes lost per user', 'worst-off user', 'out-of-memory errors'],
+      columns: ['policy', 'minutes lost per user', 'worst-off user', 'out-of-memory errors a day'],
       rows: DEMO_POLICIES.map((policy) => {
         const days = daysOf(results, policy);
         return [
@@ -117,7 +134,7 @@ function reportOf(
         ];
       }),
     },
-    command: `npx nbos demo --server --profile ${profile} --users ${users} --gpus ${gpus} --gpu-gb ${gpuGb} --model-gb ${modelGb}`,
+    command: `npx nbos demo --server --profile ${profile} --users ${users} --gpus ${gpus} --gpu-gb ${gpuGb} --model-gb ${modelGb} --ram-gb ${ramGb} --gpu-load ${loadPercent}`,
   };
 }
 

@@ -20,6 +20,7 @@ import {
   meanOver,
   OURS,
   PLAIN,
+  ramConfig,
   serverConfig,
   USUAL_DAYS,
   USUAL_SERVER,
@@ -48,6 +49,8 @@ const VARIATIONS: Readonly<Record<string, PartialConfig>> = {
     parkGbPerS: 0.75,
     unparkGbPerS: 0.75,
   },
+  'a host with 64 GB of RAM': ramConfig(64),
+  'a host with 32 GB of RAM': ramConfig(32),
   'the driver cannot park': { parking: false },
   'half of the notebooks cannot move': { pinnedShare: 0.5 },
 };

@@ -32,6 +32,8 @@ const LOWER_BOUND =
 const LABELS = new Map([
   ['notebookos', 'NotebookOS'],
   ['fair', 'NotebookOS (policy fair)'],
+  ['shared', 'NotebookOS with shared GPUs'],
+  ['plain-sharing', 'Plain sharing'],
   ['culling', 'Stopping idle notebooks'],
   ['culling-saved', 'Saving and stopping idle notebooks'],
   ['reservation', 'Reserving GPUs for each notebook'],
@@ -78,23 +80,30 @@ function otherWorkText({ otherWork, hosts }: SiteReport): string {
 }
 
 /**
- * Sentences that say how many servers the site needs, starting with the result for the first
- * policy.
+ * Sentences that say how many servers the site needs, starting with the policy of new sites.
  */
 function answerOf(report: SiteReport): string[] {
   const { policies, variations, hosts, users } = report;
   const main = policies[0]!;
-  const sentences = [otherWorkText(report) + needText(main, report)];
+  const shared = policies.slice(1).find(({ name }) => name === 'shared');
+  const [first, ...others] =
+    shared === undefined
+      ? [needText(main, report)]
+      : [
+          `As new sites run it, ${needText(shared, report)}`,
+          `The rest of this page is for the policy ${main.name}. ${needText(main, report)}`,
+        ];
+  const sentences = [otherWorkText(report) + first, ...others];
   if (report.isLowerBound) sentences.push(LOWER_BOUND);
   if (main.moreUsers !== null)
     sentences.push(
       `If you keep ${counted(hosts, 'server')}, there is room for ${main.isAtLimit ? 'at least ' : report.isLowerBound && main.moreUsers > 0 ? 'at most ' : ''}` +
         `${counted(main.moreUsers, 'more user')} beside the ${users} who worked in this period.`,
     );
-  const fair = policies.slice(1).find(({ name }) => name === 'fair');
-  if (fair !== undefined) sentences.push(`As new sites run it, ${needText(fair, report)}`);
-  const culling = policies.slice(1).find(({ name }) => name === 'culling');
-  if (culling !== undefined) sentences.push(needText(culling, report));
+  const rivals = policies
+    .slice(1)
+    .filter(({ name }) => ['culling', 'plain-sharing'].includes(name));
+  sentences.push(...rivals.map((rival) => needText(rival, report)));
   const single = variations.find(({ replicas, isMet }) => isMet && replicas < main.replicas);
   if (single !== undefined && single.hosts < main.hosts)
     sentences.push(

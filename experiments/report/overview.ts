@@ -60,6 +60,7 @@ export function overviewOf(comparison: Comparison, setting = ''): Overview {
  */
 export const HEADLINE: ReadonlySet<string> = new Set([
   'daily_lost_minutes',
+  'worst_user_daily_lost_minutes',
   'oom_errors',
   'daily_wait_minutes',
   'worst_user_daily_wait_minutes',

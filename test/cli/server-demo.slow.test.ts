@@ -30,7 +30,8 @@ test('the README has the figures and pictures of `npm start`; `npm run figure` d
 
 test("the page ends with a command that simulates the reader's server", () =>
   inFolder((dir) => {
-    const flags = '--profile class --users 3 --gpus 1 --gpu-gb 16 --model-gb 9';
+    const flags =
+      '--profile class --users 3 --gpus 1 --gpu-gb 16 --model-gb 9 --ram-gb 64 --gpu-load 80';
     const printed = works(['demo', ...flags.split(' '), '--days', '2'], dir);
     assert.match(printed, 'In a class of 3 with 9 GB models on 1 GPU of 16 GB');
     const page = read(dir, 'results/server/report.html');

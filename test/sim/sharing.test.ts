@@ -27,11 +27,16 @@ const SERVER = {
 async function run(trace: Trace, modelGb: number, options: PartialConfig = {}, name = 'shared') {
   const policy = POLICIES[name]!;
   const config = configFor(policy, SERVER, modelsOf(modelGb), options);
-  const { summary } = await simulate({ trace, policy, config, check: true });
+  const { summary, warnings } = await simulate({ trace, policy, config, check: true });
   assert.is(summary['completed'], trace.cells.count);
   const cells = runCells(trace, policy, config);
   return {
     summary,
+    warnings,
+    explain: async (session: number, cell: number) =>
+      (await simulate({ trace, policy, config, explain: { session, cell } })).explanation
+        .map(({ fact, detail }) => `${fact} ${detail}`)
+        .join('\n'),
     of: (column: string) => Number(summary[column]),
     cell: (id: string) => cells.get(id)!,
   };
@@ -133,6 +138,34 @@ test('newcomers wait rather than push notebooks in use out to the disk', async (
     Array.from({ length: 30 }, (_, at): Cell => [100 + 70 * user + 40 * at, 5, 1]);
   const { of } = await run(notebooks(2000, ...[0, 1, 2, 3].map(visit)), 20, { parking: false });
   assert.ok(of('restarts') <= 6, `${of('restarts')} restarts for 120 cells`);
+});
+
+test('with little RAM, notebooks whose peaks do not fit together are not ended over and over', async () => {
+  const trace = synthesize({ profile: 'class', sessions: 10, hours: 24, seed: 1 });
+  const { of } = await run(trace, 10, {
+    gpusPerHost: 2,
+    parkedMb: 24_000,
+    peakShare: 0.3,
+    growthCells: 3,
+  });
+  assert.ok(
+    of('restarts') < of('cells') / 20,
+    `${of('restarts')} restarts for ${of('cells')} cells`,
+  );
+});
+
+test('an explanation names the slowdown, and the memory that a cell waits for', async () => {
+  assert.match(await (await run(BESIDE_TRAINING, 5)).explain(1, 1), 'slowed 11000');
+  assert.match(
+    await (await run(BESIDE_TRAINING, 14)).explain(1, 1),
+    'it needs at least 14.5 GB, and other notebooks leave 8.8 GB of GPU 0',
+  );
+});
+
+test('a model that is larger than every GPU gets a warning', async () => {
+  const warned = async (modelGb: number) => String((await run(BESIDE_TRAINING, modelGb)).warnings);
+  assert.match(await warned(25), 'the model of 2 sessions is larger than any GPU');
+  assert.not.match(await warned(24), 'larger than any GPU');
 });
 
 test('a plan counts slowdown, although no cell waits', async () => {
