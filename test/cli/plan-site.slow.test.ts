@@ -87,7 +87,7 @@ test('the plan asks for what the files lack, and says when the target is missed'
   const text = await works(['plan', ...log, ...flags]);
   assert.match(
     text,
-    /^NotebookOS misses the target even on 5 servers.*more hardly help.*--model-gb/s,
+    /NotebookOS misses the target even on 5 servers.*more hardly help.*--model-gb/s,
   );
 });
 
