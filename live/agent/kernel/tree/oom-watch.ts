@@ -17,6 +17,8 @@ const V1 = {
 } as const;
 /** With swap accounting, v1 checks its limit of memory plus swap first, and counts only there. */
 const SWAP_HITS: Counter = ['memory.memsw.failcnt', NUMBER];
+const SWAP_PEAK: Counter = ['memory.memsw.max_usage_in_bytes', NUMBER];
+const SWAP_LIMIT: Counter = ['memory.memsw.limit_in_bytes', NUMBER];
 const V2 = {
   mount: 'sys/fs/cgroup',
   kills: ['memory.events', KILLS],
@@ -70,7 +72,7 @@ export class OomWatch {
       return undefined;
     for (const [at, cgroup] of this.#cgroups.entries()) {
       const bytes = this.#count(cgroup, this.#layout.limit);
-      if (rose(at, 'hits') && bytes < totalmem())
+      if ((rose(at, 'hits') || this.#hasUncountedHit(cgroup)) && bytes < totalmem())
         return cgroup.includes(`/${USER_CGROUP}`)
           ? { of: 'user', mb: Math.round(bytes / MB) }
           : { of: 'cgroup', mb: Math.round(bytes / MB), cgroup };
@@ -78,6 +80,12 @@ export class OomWatch {
     // The limit was that of a cgroup that is gone, such as a container's.
     if (nearest >= 0 && rose(nearest, 'hits')) return undefined;
     return { of: 'host', mb: Math.round(totalmem() / MB) };
+  }
+
+  /** Linux 6.18 leaves `SWAP_HITS` at 0, so only the peak shows that the limit was reached. */
+  #hasUncountedHit(cgroup: string): boolean {
+    const hasPeaked = this.#count(cgroup, SWAP_PEAK) >= this.#count(cgroup, SWAP_LIMIT);
+    return hasPeaked && this.#count(cgroup, SWAP_HITS) === 0;
   }
 
   #read(): Sample {
