@@ -59,8 +59,10 @@ export function courseRoutes(tools: Tools, files: UserFiles): Route[] {
     const { repo, branch, folder } = courseOf(context.req.query());
     const content = html`<p>This link fetches the repository</p>
       <pre>${repo}${branch && ` (branch ${branch})`}</pre>
-      <p>into your folder <b>${folder}</b>. If you have it already, it is updated, and your own changes stay.</p>
-      <p>Continue only if you trust its authors: code that you run from it can read and change your files.</p>
+      <p>into your folder <b>${folder}</b>. If you have it already, it is updated,
+        and your own changes stay.</p>
+      <p>Continue only if you trust its authors: code that you run from it
+        can read and change your files.</p>
       <form method="post">
         <button>Fetch and open</button> <a href="${context.get('basePath')}/lab">Cancel</a>
       </form>`;

@@ -158,7 +158,8 @@ check('an app that speaks no proper HTTP gets a 502', async () => {
 server = socket.create_server(('127.0.0.1', ${at}))
 while True:
     with server.accept()[0] as link:
-        link.sendall(${JSON.stringify(answers)}[int(link.recv(9999)[5:6])].encode() + b'\\r\\n\\r\\n')`;
+        answer = ${JSON.stringify(answers)}[int(link.recv(9999)[5:6])]
+        link.sendall(answer.encode() + b'\\r\\n\\r\\n')`;
   const broken = await startJob(code, at);
   for (const [number, answer] of answers.entries())
     assert.is((await ask(broken + number, ann)).status, 502, answer);

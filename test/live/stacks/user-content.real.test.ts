@@ -23,7 +23,7 @@ const socketTo = (url: string): string => `new Promise((end) => {
   socket.onerror = () => end('refused');
 })`;
 
-for (const hasNginx of [false, true]) {
+function suiteOf(hasNginx: boolean) {
   const test = suite(hasNginx ? 'behind nginx, with a host name for apps' : 'on a second port');
   let site: ServedSite;
   let ann: Page;
@@ -118,5 +118,7 @@ for kind in "plotly.v1", "unknown": display({f"application/vnd.{kind}+json": {}}
     await ann.getByText('None of your notebooks').waitFor();
   });
 
-  test.run();
+  return test;
 }
+
+for (const test of [suiteOf(false), suiteOf(true)]) test.run();
