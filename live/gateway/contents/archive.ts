@@ -27,7 +27,10 @@ export async function downloadFolder(
   const members = await files.members(path, most);
   const large = members.find(({ size }) => size > MAX_FILE_BYTES);
   if (large !== undefined)
-    throw new Refusal(413, `${path}/${large.name} is too large for an archive: move it out, and download it alone`);
+    throw new Refusal(
+      413,
+      `${path}/${large.name} is too large for an archive: move it out, and download it alone`,
+    );
   const pack: Pack = createRequire(import.meta.url)('tar-stream').pack();
   const packed = createGzip({ level: 1 });
   const fill = async (): Promise<void> => {
