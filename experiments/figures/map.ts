@@ -68,7 +68,7 @@ function drawGrid(title: string, fields: MapField[], styles: SeriesStyles): stri
           marginTop: 0,
           marginBottom: 24,
           x: axis('column'),
-          y: { ...axis('row'), tickFormat: (row: string) => row.replace(' ', '\n') },
+          y: { ...axis('row'), tickFormat: (row: string) => row.replace('/', '\nper ') },
           marks: [
             Plot.cell(fields, { ...at, fill, fillOpacity: 0.3 }),
             Plot.cell(
