@@ -40,6 +40,7 @@ export type Event =
   | GpusMeasured
   | GpuVacated
   | MemoryExhausted
+  | SessionReset
   | KernelStored
   | KernelAway
   | ReplicaAdopted
@@ -365,6 +366,12 @@ export interface GpuVacated {
   kind: 'gpu-vacated';
   at: number;
   container: number;
+}
+/** The user has restarted the kernel, so what was learned about its GPU memory no longer holds. */
+export interface SessionReset {
+  kind: 'session-reset';
+  at: number;
+  session: number;
 }
 /** The session's cell ran out of memory on a GPU that it shared. Its next run gets more room. */
 export interface MemoryExhausted {

@@ -61,6 +61,14 @@ export function raisedClaim({ needMb, spareMb }: Claim, peakMb: number): Claim {
   return { needMb: raisedMb, spareMb: Math.max(0, spareMb - (raisedMb - needMb)) };
 }
 
+/** The room owed after an out-of-memory error stays, because users often restart after one. */
+export function forgetPeak({ sessions }: State, session: number): void {
+  const use = sessions[session]?.gpuUse;
+  if (use === undefined) return;
+  use.peakMb = 0;
+  use.earlierPeakMb = 0;
+}
+
 export function noteStart(session: Session): void {
   const use = gpuUseOf(session);
   use.earlierPeakMb = use.peakMb;

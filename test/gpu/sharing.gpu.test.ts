@@ -88,6 +88,27 @@ onPretend(test, 'an error that sharing has caused says so, and the next run has 
   assert.not.match(await bob.failure(code), 'shared', 'this error is its own');
 });
 
+onPretend(test, 'a tensor that is larger than the GPU is not blamed on neighbours', async () => {
+  await lab.notebook(500);
+  const bob = await lab.notebook();
+  const error = await bob.failure("import torch; torch.empty(10 << 30, device='cuda')");
+  assert.match(error, 'out of memory');
+  assert.not.match(error, 'on a GPU that it shared');
+});
+
+onPretend(
+  test,
+  'a restart forgets the peak, so a small cell leaves its neighbour alone',
+  async () => {
+    const bob = await lab.notebook(7_000);
+    await lab.host.system.json(`/api/kernels/${bob.id}/restart`, { method: 'POST' });
+    const ann = await lab.notebook(1_000);
+    await bob.printed('import tiny; model = tiny.load(10)');
+    assert.equal(await statesOf(ann), ['resident']);
+    assert.not.match(await lab.journal(), /"session-reset".*"parkings":[1-9]/s);
+  },
+);
+
 onPretend(test, 'idle neighbours are parked while a cell grows', async () => {
   const ann = await lab.notebook(3_000);
   const bob = await lab.notebook();

@@ -11,6 +11,13 @@ import type { Cell } from './state.ts';
 const OUT_OF_MEMORY = /out.?of.?memory|resource.?exhausted|ALLOC_FAILED|cudaErrorMemoryAllocation/i;
 /** A script's failure does not fail the cell that runs it, and shows only in the output. */
 const PRINTED_BY_SCRIPT = 'CUDA out of memory';
+const TORCH_SIZES = /Tried to allocate ([\d.]+) GiB.*?total capacity of ([\d.]+) GiB/;
+
+/** Whether PyTorch's error is about one allocation that even an empty GPU could not serve. */
+function exceedsGpu(error: string): boolean {
+  const [, wanted, total] = TORCH_SIZES.exec(error) ?? [];
+  return Number(wanted) > Number(total);
+}
 /** How long a cell's reply waits for the driver's reading. */
 const MAX_READ_MS = 500;
 const CHECK_MS = 500;
@@ -81,6 +88,7 @@ export class SharedRun {
       await isOverWithin(devices.read(), MAX_READ_MS);
     this.#noteNeighbours();
     if (!hasFailed || now() - this.#neighbours.at > NEIGHBOUR_MS + captureMs) return;
+    if (exceedsGpu(String(evalue))) return;
     this.isExhausted = true;
     const text = `NotebookOS: this cell ran out of memory on a GPU that it shared. Other notebooks had ${gbText(this.#neighbours.mb)} of it. Run the cell again, and it gets the whole GPU.\n`;
     const message = streamNote(text, bytesOf(this.cell.submit.header), kernel);

@@ -1,4 +1,4 @@
-import type { Context } from './context.ts';
+import { type Context, tellCore } from './context.ts';
 import { isListed } from './status.ts';
 
 /**
@@ -41,7 +41,9 @@ export function beginEmpty(context: Context): void {
 }
 
 /** Marks the kernel's restart as finished, and tells clients the kernel's state. */
-export function restarted({ kernel, effects }: Context): void {
+export function restarted(context: Context): void {
+  const { kernel, view, effects } = context;
   kernel.life.restart = undefined;
+  if (view.core.sharesGpus) tellCore(context, { kind: 'session-reset', session: kernel.session });
   effects.push({ kind: 'tell-state' });
 }
