@@ -11,7 +11,9 @@ import { State } from './state.tsx';
 
 const opened = signal('');
 
-/** JupyterLab's address. It is absolute, because the page's base may hold an administrator's key. */
+/**
+ * JupyterLab's address. It is absolute, because the page's base may hold an administrator's key.
+ */
 export function labUrl(path = ''): string {
   const tree = path && `/tree/${path.split('/').map(encodeURIComponent).join('/')}`;
   return new URL(`lab${tree}`, location.href).href;
@@ -90,10 +92,14 @@ function FreeGpus({
   gpuMemory,
 }: HostStatus) {
   const free = Math.max(0, Math.floor(gpus - gpusCommitted - excludedGpus.length));
+  // A real GPU that is in use may still have room for a cell, as its bar shows.
+  const count =
+    gpuMemory?.length && free < gpus && excludedGpus.length === 0
+      ? `${gpus - free} of ${gpus} in use`
+      : `${free} of ${gpus} free`;
   return (
     <article>
-      {id}:{' '}
-      <b>{state === 'up' || state === 'idle' ? `${free} of ${gpus} free` : 'out of service'}</b>
+      {id}: <b>{state === 'up' || state === 'idle' ? count : 'out of service'}</b>
       <small>{gpuModels.join('; ')}</small>
       <GpuMemory gpus={gpuMemory} />
     </article>

@@ -201,6 +201,7 @@ check('the trash is shown, restores a file, and is emptied', async () => {
   await ann.getByText('Restored as ann/data.bin').waitFor();
   const emptied = ann.waitForResponse(`${site.url}/nbos/trash`);
   await ann.getByRole('button', { name: 'Empty the trash' }).click();
+  await ann.getByRole('button', { name: 'Delete permanently' }).click();
   assert.is((await emptied).status(), 204);
   const trash = readdirSync(join(site.work, 'ann')).find((name) => name.startsWith('.nbos-trash'));
   assert.equal(readdirSync(join(site.work, 'ann', trash!)), []);

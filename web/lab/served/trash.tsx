@@ -26,7 +26,11 @@ export async function showTrash(lab: Lab, browser: FileBrowser, base: string): P
     body,
   );
   if (entries.length === 0) await dialog(lab, 'Trash', body);
-  else if (await dialog(lab, 'Trash', body, 'Empty the trash')) await ask(url, 'DELETE');
+  else if (await dialog(lab, 'Trash', body, 'Empty the trash')) {
+    const warning = 'Nothing in the trash can be restored afterwards.';
+    if (await dialog(lab, 'Empty the trash?', warning, 'Delete permanently'))
+      await ask(url, 'DELETE');
+  }
 }
 
 function Row({ entry, restore }: { entry: TrashEntry; restore: () => Promise<string> }) {
