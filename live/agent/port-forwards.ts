@@ -36,7 +36,11 @@ export class PortForwards {
     if (connection?.kernel !== kernel) refuse('the connection is closed, or the kernel has moved');
     connection.expiry.refresh();
     if (request.step === 'read') {
-      const chunk = await read(connection, POLL_MS);
+      const chunk = await read(connection, POLL_MS).catch((error: unknown) => {
+        // Closing a connection cuts off its pending read, which is no fault.
+        if (!this.#connections.has(request.connection)) refuse('the connection is closed');
+        throw error;
+      });
       return { data: chunk?.toString('base64') ?? null };
     }
     if (request.step === 'write') await write(connection, request.data);

@@ -32,7 +32,7 @@ import { outlookOf } from './outlook.ts';
 const POLL_MS = 500;
 const PROCESS_LOST: readonly AbortReason[] = ['executor-died', 'host-lost', 'fenced'];
 const SLOW_START = 'On a busy server, that can take some minutes.';
-const WAITS_FOR_PIN = 'It cannot use other GPUs, because a new process would lack ';
+const WAITS_FOR_PIN = 'It cannot use other GPUs, because its process must stay: ';
 
 /** Why a cell waits. `lead` makes a sentence of it where nothing else says that the cell waits. */
 interface Wait {

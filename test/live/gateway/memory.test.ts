@@ -261,7 +261,7 @@ for (const report of [SOCKET, caveat('graph')])
     }
     const shown = await run();
     assert.is.not(kernel.front()!.host, host);
-    for (const text of ['a new process would lack s: socket', 'moved to another host. Lost with'])
+    for (const text of ['its process must stay: s: socket', 'moved to another host. Lost with'])
       assert.is(shown.includes(text), report === SOCKET, shown);
   });
 
