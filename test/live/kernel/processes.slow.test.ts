@@ -167,7 +167,8 @@ testWithPart(test, MISSING_PYTHON, 'a kernel of another language runs without he
 });
 
 testWithPart(test, MISSING_PYTHON, 'a process whose helper is late is not used', async () => {
-  const factory = new KernelFactory({ ...quietHost(folder), limits: { answerMs: 1 } });
+  const limits = { answerMs: 1, coreWaitMs: 0 };
+  const factory = new KernelFactory({ ...quietHost(folder), limits });
   const slow = "--IPKernelApp.exec_lines=exec = lambda *_: __import__('time').sleep(60)";
   const kernel = new TestKernel({ argv: [...metaOf(folder).argv, slow] }, {}, folder, factory);
   const outcome = await kernel.runtime.start().catch((error: Error) => error.message);
