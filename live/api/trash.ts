@@ -4,7 +4,7 @@ export interface TrashEntry {
   name: string;
   /** its path in the trash, relative to the workspace */
   path: string;
-  /** its path before deletion, if that is known */
+  /** the path that the file or folder had before it was deleted, if known */
   from?: string;
   /** in ISO 8601 format */
   deletedAt: string;

@@ -27,7 +27,7 @@ export function digestOf(secret: string): string {
   return createHash('sha256').update(secret).digest('hex');
 }
 
-/** Carries a login over to the apps' origin, as a secret that is worthless at the gateway. */
+/** Signs browsers in to users' web apps, with a cookie that the gateway's API rejects. */
 export class Visits {
   readonly #users: Pick<Users, 'cookieFor' | 'withCookie'>;
   readonly #tickets = new Map<string, Ticket>();

@@ -61,7 +61,7 @@ export async function membersOf(
   return listed;
 }
 
-/** @throws Refusal 409 if the file has become shorter */
+/** Reads from a file for an archive. @throws Refusal 409 if it shrank since it was listed */
 export async function readMember(
   folder: OpenFolder,
   [name = '', ...below]: readonly string[],

@@ -43,7 +43,7 @@ export interface Installation {
   main: string;
   /** prebuilt extensions, as the page's configuration lists them */
   extensions: { name: string }[];
-  /** the directory of each of them, by name */
+  /** the directory of each JupyterLab extension, by its name */
   folders: Map<string, string>;
   /** why other extensions are not served */
   warnings: string[];
