@@ -1,4 +1,6 @@
 // time-limit: 600 s
+import { existsSync, rmSync } from 'node:fs';
+import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { ifParking, LAGGING, OneHost } from './one-host.ts';
@@ -27,6 +29,46 @@ ifParking(test)('a neighbour does not wait until a parked model is written', asy
     await host.system.until('the parked process has saved', async () => !(await lags()));
     assert.is((await host.system.nbos(['sleep', ann.id])).status, 0);
     assert.is(await ann.printed('print(w.is_cuda, w.cpu().min().item())'), 'True 1.0');
+  } finally {
+    await host.stop();
+  }
+});
+
+/** While the file `hold` exists, writing this takes a quarter of an hour. Copying takes no time. */
+const HELD = `import os, sys, time
+class Slow:
+    def __reduce__(self):
+        frame = sys._getframe()
+        while frame and frame.f_code.co_name != 'handle_collect': frame = frame.f_back
+        if frame and os.path.exists('hold'):
+            open('saving', 'w').close()
+            time.sleep(0.05)
+        return Slow, (bytes(1000),)
+    def __init__(self, padding=None): pass
+held = [Slow() for _ in range(20_000)]
+open('hold', 'w').close()`;
+
+ifParking(test)('the write of a model gives way to cells, and keeps no outdated copy', async () => {
+  const options = ['gpuSyncMb=1', 'saveWithCellMs=60000', 'saveShare=0.001', 'saveIdleMs=1h'];
+  const host = await OneHost.up(options, 1, []);
+  try {
+    const ann = await host.notebook();
+    const folder = await ann.printed('import os, torch; print(os.getcwd())');
+    const untilSaving = async (): Promise<void> => {
+      rmSync(join(folder, 'saving'), { force: true });
+      await host.system.until('a write has begun', async () => existsSync(join(folder, 'saving')));
+    };
+    await ann.printed(`w = torch.zeros(1 << 20).cuda()\n${HELD}`);
+    await untilSaving();
+    await ann.printed('w.copy_(torch.ones(1 << 20)); pass');
+    await host.evict();
+    await untilSaving();
+    await ann.printed('step = 2');
+    // The parked process has kept its copies, so the write begins again.
+    await untilSaving();
+    rmSync(join(folder, 'hold'));
+    assert.is((await host.system.nbos(['sleep', ann.id])).status, 0);
+    assert.is(await ann.printed('print(step, w.is_cuda, w.cpu().min().item())'), '2 True 1.0');
   } finally {
     await host.stop();
   }

@@ -348,7 +348,11 @@ export class HelperCuda implements KernelCuda {
     const python = answer['checkWith'];
     if (reason === '' && typeof python === 'string')
       ({ reason } = answerOf(await this.#deps.checkpoint(python, { action: 'check' }, CHECK_MS)));
-    this.#facts = { ...this.#facts, usedMb, canPark: reason === '' };
+    // A widget's callback may have outdated the copies since the helper last reported them.
+    let { unsaved } = this.#facts;
+    if (unsaved === 'copied')
+      unsaved = UNSAVED.find((each) => each === answer['unsaved']) ?? unsaved;
+    this.#facts = { ...this.#facts, usedMb, unsaved, canPark: reason === '' };
     return { usedMb, reason, ...(answer['isInCallback'] === true && { isInCallback: true }) };
   }
 

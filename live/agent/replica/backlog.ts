@@ -33,6 +33,8 @@ export class Backlog {
   readonly #deps: BacklogDependencies;
   /** Duration of the last save of a large GPU state. */
   #saveMs = 0;
+  /** Whether that save gave way to the user, so that copying the state was for nothing. */
+  #wasCutShort = false;
   /** Total running time of cells since the last save of a large GPU state began. */
   #ranMs = 0;
   /** How long the last cell spent copying its state to host memory. */
@@ -58,7 +60,7 @@ export class Backlog {
   /** Builds the Python helper's parameters for a cell: its GPUs, and when to save its changes. */
   forCell(gpus: readonly number[], earlierNotes: readonly string[]): GpuParameters {
     const { limits, changes } = this.#deps;
-    if (!this.#waitsForPause) this.#lagsSince = undefined;
+    if (!this.#lags) this.#lagsSince = undefined;
     // The other half of the share is for saves that are overdue.
     const budget = { leastMs: limits.saveWithCellMs, share: limits.saveShare / 2 };
     return { ...this.#forGpus(gpus, earlierNotes), ...(changes.mayLag && { budget }) };
@@ -90,11 +92,15 @@ export class Backlog {
     return [`the kernel's process ended before it had saved ${lostCells}. Run from there again.`];
   }
 
-  /** Whether cells are not saved, and GPU state with its own schedule is not the cause. */
+  /** Whether cells are not saved, in a kernel whose saves give way to its user. */
+  get #lags(): boolean {
+    const { table, changes } = this.#deps;
+    return changes.mayLag && lagOf(table.log) !== '' && changes.lostCells === '';
+  }
+
+  /** Whether a pause can save those cells. Large GPU state must have been copied for that. */
   get #waitsForPause(): boolean {
-    const { table, process, changes } = this.#deps;
-    if (!changes.mayLag || lagOf(table.log) === '' || changes.lostCells !== '') return false;
-    return ['nothing', 'unchecked', 'until-pause'].includes(process.cuda.unsaved);
+    return this.#lags && this.#deps.process.cuda.unsaved !== 'cells';
   }
 
   /**
@@ -118,7 +124,8 @@ export class Backlog {
     const from = now();
     const insistMs = this.#insistMs;
     if (insistMs > 0) this.#lagsSince = from;
-    const around: CollectOptions['around'] = (request) => devices.withAccess(process.pid, request);
+    const around: CollectOptions['around'] = (request) =>
+      process.cuda.unsaved === 'copied' ? request() : devices.withAccess(process.pid, request);
     const isSaved = await changes.collect({ insistMs, around });
     // Allow for twice the time, because a save that has to give up may have been for nothing.
     if (isSaved || insistMs > 0) this.#neededMs = 2 * (now() - from);
@@ -129,7 +136,7 @@ export class Backlog {
   /** How long a cell must run before saving a large state is worth the time. */
   get #saveAfterMs(): number {
     const { gpuSaveFreeMs, saveShare } = this.#deps.limits;
-    if (this.#saveMs <= gpuSaveFreeMs) return 0;
+    if (this.#insistMs > 0 || (this.#saveMs <= gpuSaveFreeMs && !this.#wasCutShort)) return 0;
     const earnedAfterMs = Math.min(this.#saveMs / saveShare, Number.MAX_SAFE_INTEGER);
     return Math.max(0, earnedAfterMs - this.#ranMs);
   }
@@ -140,20 +147,21 @@ export class Backlog {
    */
   afterCell({ runMs, captureMs }: CellTimings): void {
     const { process, log, kernel, now } = this.#deps;
-    this.#lagsSince = this.#waitsForPause ? (this.#lagsSince ?? now()) : undefined;
-    // Do not wait for a tick: in a Run All, the next cell would start first.
-    if (this.#insistMs > 0)
-      inBackground(log, 'cells were not saved', this.saveInPause(), { kernel });
+    this.#lagsSince = this.#lags ? (this.#lagsSince ?? now()) : undefined;
     this.#ranMs += runMs - captureMs;
     this.#copyMs = captureMs;
-    if (process.cuda.unsaved === 'copied' && process.cuda.state !== 'broken')
-      this.#write(captureMs);
+    const { unsaved, state } = process.cuda;
+    const hasCopies = unsaved === 'copied' || (unsaved === 'partly-copied' && this.#lags);
+    if (hasCopies && state !== 'broken') this.#write(captureMs);
+    // Do not wait for a tick: in a Run All, the next cell would start first.
+    else if (this.#waitsForPause && this.#insistMs > 0)
+      inBackground(log, 'cells were not saved', this.saveInPause(), { kernel });
   }
 
   #write(copyMs: number): void {
-    const { changes, log, kernel, table } = this.#deps;
+    const { log, kernel, table } = this.#deps;
     const isLagging = lagOf(table.log) !== '';
-    const saved = isLagging ? this.#timed(changes.collect(), copyMs) : changes.collect();
+    const saved = isLagging ? this.#timed(this.saveInPause(), copyMs) : this.saveInPause();
     this.written = Promise.allSettled([saved]);
     inBackground(log, 'the state on the GPUs was not saved', saved, { kernel });
   }
@@ -171,8 +179,10 @@ export class Backlog {
   }
 
   /** Saves the last cell's changes, of which some are still only on the GPUs. */
-  finishSave(): Promise<void> {
+  async finishSave(): Promise<void> {
     const { process, changes, devices } = this.#deps;
+    // `afterCell` saves these in the background, where a cell or a neighbour can stop the save.
+    if (this.#lags) return;
     const saved = devices.withAccess(process.pid, () => changes.collect());
     return this.#timed(saved, this.#copyMs);
   }
@@ -201,10 +211,10 @@ export class Backlog {
     await this.#deps.verifier.verify();
   }
 
-  async #timed(saved: Promise<unknown>, copyMs: number): Promise<void> {
+  async #timed(saved: Promise<boolean>, copyMs: number): Promise<void> {
     const from = this.#deps.now();
     this.#ranMs = 0;
-    await saved;
+    this.#wasCutShort = !(await saved);
     this.#saveMs = copyMs + this.#deps.now() - from;
   }
 }

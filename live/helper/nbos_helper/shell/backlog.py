@@ -5,6 +5,7 @@ of an earlier cell, whole. There are two causes:
 
 * Large state on a card. It is copied to host memory while the cell has its lease, and a later
   `collect` hashes and writes it. Where that takes too large a share of the time, it is not copied.
+  If the `collect` gives way to the user, the copies are dropped once the card may have changed.
 * The capture has exceeded the budget that the agent gave the cell. A `collect` in the next pause
   repeats it, and gives way when the user needs the kernel.
 """
@@ -76,7 +77,8 @@ class Backlog:
         self.code = ''
 
     def begin_cell(self, registry: Any, code: str) -> None:
-        self.copies, self.began, self.code = None, time.monotonic(), code
+        self.began, self.code = time.monotonic(), code
+        self.before_user_code()
         on_cards = {key for key, record in registry.index.notable.items() if record.cards}
         # Without a lease, a cell can still change the values of a process that is not parked.
         if not on_cards or not (CARDS.lease or (CARDS.has_started and not CARDS.is_parked)):
@@ -89,11 +91,17 @@ class Backlog:
         if has_threads or 'import' in code or any(type(each) not in SCALARS for each in values):
             self.unchecked |= {key for key in on_cards if not registry.units[key].is_waiting}
 
+    def before_user_code(self) -> None:
+        """Drops the copies that the code could outdate. A parked process keeps its copies: its GPU
+        memory cannot change, and cannot be read again either."""
+        if not CARDS.is_parked:
+            self.copies = None
+
     def for_cell(self, registry: Any, cell: dict) -> tuple[Copies, Limit | None]:
         """Raises PutOff when the cell is too short to pay for saving those before it."""
         ran_seconds = time.monotonic() - self.began
         is_due = ran_seconds * 1000 >= cell.get('saveAfterMs', 0)
-        if self.is_on_cards and not (is_due and CARDS.lease):
+        if self.copies is not None or (self.is_on_cards and not (is_due and CARDS.lease)):
             raise PutOff
         sync_bytes = cell.get('syncBytes', sys.maxsize)
         # A few small values must not keep the process on its GPU while a large one is written.
@@ -114,8 +122,13 @@ class Backlog:
         """Raises PutOff when large state on a card is not saved, and its turn has not come."""
         if self.is_on_cards and self.copies is None and not is_flush:
             raise PutOff
-        wanted = self.reached | self.unchecked if is_flush else self.reached
-        return Copies(wanted, staged=self.copies and self.copies.staged)
+        return self.for_units(self.reached | self.unchecked if is_flush else self.reached)
+
+    def for_units(self, wanted: set[str] | None) -> Copies:
+        """A capture of these units on cards, or of all, which reuses the existing copies."""
+        # A callback in another thread may drop the copies at any time.
+        copies = self.copies
+        return Copies(wanted, staged=copies and copies.staged)
 
     def for_copy(self) -> Copies:
         """A capture that is put off from its start only copies: it hashes and writes nothing."""
@@ -158,8 +171,8 @@ class Backlog:
 
     def need(self) -> str:
         """See `unsaved` of `CudaFacts` in live/agent/kernel/cuda.ts."""
-        if self.copies is not None:
-            is_all = self.copies.is_complete and self.unchecked <= self.reached
+        if (copies := self.copies) is not None:
+            is_all = copies.is_complete and self.unchecked <= self.reached
             return 'copied' if is_all else 'partly-copied'
         if self.is_on_cards:
             return 'cells'

@@ -18,7 +18,7 @@ from ..process_tree import mark_descendants
 from ..support import ON_TAKEOVER
 from .activity import Background
 from .ahead import Loaded, loaded_record, tell_imports
-from .backlog import Pauses
+from .backlog import BACKLOG, Pauses
 from ..buffers.blobs import room_fields
 from ..process.ambient import remember_start
 from ..process.directories import NotebookFolder
@@ -189,6 +189,7 @@ def wrap_execute_request(original):
         if not isinstance(cell, dict) or not on_main_thread():
             # Not sent by the agent as a cell: found when the kernel is idle.
             HELPER.verified, HELPER.foreign = False, True
+            BACKLOG.before_user_code()
             await finished(original(stream, ident, parent))
             return
         HELPER.cell = cell

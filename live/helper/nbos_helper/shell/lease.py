@@ -68,6 +68,7 @@ def in_callback(message: dict) -> Iterator[None]:
     lease = (message.get('metadata') or {}).get('nbos')
     is_lent = isinstance(lease, dict) and lease.get('devices') and HELPER.cell is None
     Unleased.callbacks.append(threading.current_thread())
+    BACKLOG.before_user_code()
     try:
         with lent_for(lease) if lease and is_lent else contextlib.nullcontext():
             yield
@@ -158,7 +159,8 @@ def handle_park(content: dict) -> dict:
 
 
 def handle_measure(content: dict) -> dict:
-    return {**measure(content.get('heldMb', 0)), 'isInCallback': bool(Unleased.callbacks)}
+    return {**measure(content.get('heldMb', 0)), 'isInCallback': bool(Unleased.callbacks),
+            'unsaved': BACKLOG.need()}
 
 
 def handle_restore(content: dict) -> dict:
@@ -169,6 +171,7 @@ def handle_restore(content: dict) -> dict:
         GUARD.remember()
         GUARD.disarm()
         BACKLOG.reached |= set(REGISTRY.units)
+        BACKLOG.copies = None
         HELPER.verified, HELPER.foreign = False, True
     return {}
 
@@ -198,7 +201,7 @@ def not_while_parked(do_inspect: Callable) -> Callable:
 
     @functools.wraps(do_inspect)
     def inspect(code: str, *arguments: Any, **named: Any) -> Any:
-        if CARDS.is_parked and cards_needed(REGISTRY, code) > 0:
+        if CARDS.is_parked and (BACKLOG.cells or cards_needed(REGISTRY, code) > 0):
             return {'status': 'ok', 'found': False, 'data': {}, 'metadata': {}}
         return do_inspect(code, *arguments, **named)
 

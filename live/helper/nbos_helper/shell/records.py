@@ -47,7 +47,6 @@ from ..process.untested import find_untested, untested_libraries
 from ..process.world import Drift
 from ..support import PLACES
 from ..gpu.cards import CARDS
-from ..gpu.copies import Copies
 from ..gpu.parking import Parking, why_not_park
 from ..gpu.unleased import Unleased
 from .told import NAMES_SHOWN, Told, note_remarks
@@ -204,7 +203,7 @@ def delta_inside_cell(reached):
     if CARDS.error:
         raise PutOff('CUDA error: ' + CARDS.error)
     wanted = None if CARDS.lease else BACKLOG.reached
-    return with_unsent(capture_delta(reached, Copies(wanted), goes_on=True))
+    return with_unsent(capture_delta(reached, BACKLOG.for_units(wanted), goes_on=True))
 
 
 def delta_after_cell(reached):
