@@ -5,17 +5,14 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import { testWithPart } from '../skip.ts';
 import { buildDriver, missingMachine, passOnPretendMachine } from './pretend-machine.ts';
+import { OTHER_FILES } from './sharing-files.ts';
 
 testWithPart(test, missingMachine, 'the tests of real cards pass on the pretend driver', () =>
-  passOnPretendMachine([]),
+  passOnPretendMachine(OTHER_FILES),
 );
 
 testWithPart(test, missingMachine, 'a driver that cannot park gives way by restarting', () =>
   passOnPretendMachine(['gpu/libraries'], { driver: 565 }),
-);
-
-testWithPart(test, missingMachine, 'GPUs of different sizes are shared', () =>
-  passOnPretendMachine(['gpu/two-shared'], { cardMb: [4_096, 8_192] }),
 );
 
 testWithPart(test, missingMachine, 'a machine can be built again in its folder', () => {

@@ -1,0 +1,15 @@
+// time-limit: 1800 s
+import { test } from 'uvu';
+import { testWithPart } from '../skip.ts';
+import { missingMachine, passOnPretendMachine } from './pretend-machine.ts';
+import { SHARING_FILES } from './sharing-files.ts';
+
+testWithPart(test, missingMachine, 'the tests of shared GPUs pass on the pretend driver', () =>
+  passOnPretendMachine(SHARING_FILES),
+);
+
+testWithPart(test, missingMachine, 'GPUs of different sizes are shared', () =>
+  passOnPretendMachine(['gpu/two-shared'], { cardMb: [4_096, 8_192] }),
+);
+
+test.run();
