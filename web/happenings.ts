@@ -48,9 +48,23 @@ export interface Line {
 export function linesOf(happenings: readonly Happening[]): Line[] {
   const placeOf = ({ at, host }: Happening): string => `${at} ${host}`;
   const lost = new Set(happenings.filter(({ kind }) => kind === 'host-down').map(placeOf));
-  return happenings
+  return withoutChecks(happenings)
     .filter((each) => each.kind !== 'replica-lost' || !lost.has(placeOf(each)))
     .flatMap(lineOf);
+}
+
+/**
+ * The scheduler starts a cell without GPUs so that the kernel can check its code, and starts it
+ * again if it needs some. Drops the first of those two starts from events that are newest first.
+ */
+function withoutChecks(happenings: readonly Happening[]): Happening[] {
+  const startsLater = new Set<string>();
+  return happenings.filter(({ kind, notebook, gpus }) => {
+    const isCheck = kind === 'start' && gpus === 0 && startsLater.has(notebook);
+    if (kind === 'start' || kind === 'wait') startsLater.add(notebook);
+    else if (kind === 'reply') startsLater.delete(notebook);
+    return !isCheck;
+  });
 }
 
 /** Converts an event to a log line, or to none if the user may not see the event's notebook. */

@@ -106,6 +106,8 @@ export interface NotebookStatus {
     isOnDemand?: true;
     /** whether the notebook has asked for whole GPUs; absent where cells get those anyway */
     isWhole?: boolean;
+    /** other notebooks' cells may run on the GPU of the running cell */
+    isShared?: true;
   };
   /**
    * GPU memory in MB. While a cell holds whole GPUs, `mb` is in use out of a total of `ofMb`.

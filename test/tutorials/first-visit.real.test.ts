@@ -47,7 +47,7 @@ async function follow(server: Server, browser: Browser): Promise<void> {
   await kernelIsIdle(page, WAIT_MS);
   await run(page, training.code);
   await page.getByText(/: weight 3\.0/).waitFor();
-  await page.getByText('Holding 1 GPU').waitFor();
+  await page.getByText('On a shared GPU').waitFor();
   await choose(page, 'File', 'Save Notebook');
   await page.getByRole('dialog').getByRole('textbox').fill('train.ipynb');
   await page

@@ -26,11 +26,12 @@ export function toneOf({ state, gpus }: NotebookStatus): 'holds' | 'waits' | 'no
   return gpus.held > 0 ? 'holds' : 'none';
 }
 
-function stateText({ state, waitsForHost, gpus: { held, asked, each } }: NotebookStatus): string {
+function stateText({ state, waitsForHost, gpus }: NotebookStatus): string {
+  const { held, asked, each, isShared } = gpus;
   if (waitsForHost) return 'Waiting for its host';
   if (state === 'waiting') return asked > 0 ? `Waiting for ${gpusText(asked)}` : 'Waiting';
   if (state === 'suspended') return 'Suspended';
-  if (held > 0) return `Holding ${gpusText(held)}`;
+  if (held > 0) return isShared ? 'On a shared GPU' : `Holding ${gpusText(held)}`;
   if (state === 'hibernated') return 'Hibernated';
   if (state === 'starting') return 'Starting';
   return state === 'running' || each === 0 ? 'No GPU' : `${gpusText(each)} on demand`;
@@ -65,7 +66,7 @@ export function summaryOf(status: NotebookStatus): string[] {
   const most = hours.left === null ? '' : ` of ${hoursText(hours.used + hours.left)}`;
   return [
     stateText(status),
-    ...(gpuMemory === null ? [] : [memoryText(gpuMemory)]),
+    ...(gpuMemory === null ? [] : [`${memoryText(gpuMemory)}${gpuMemory.parked ? ' parked' : ''}`]),
     saved,
     // A segment of its own, so that a narrow toolbar hides only the reason.
     saved === SAVING_LABELS.pinned ? briefly(status.variables.pin) : '',
@@ -102,6 +103,7 @@ function stateSentence({ state, reason, host, gpus, slept }: NotebookStatus): st
   if (state === 'hibernated') return `${why}The next cell wakes this kernel with its variables.`;
   if (state === 'starting') return 'The kernel is starting.';
   const on = host === '' ? '' : ` on ${host}`;
+  if (gpus.isShared) return `A cell is running${on}. Other notebooks may use the same GPU.`;
   if (gpus.held > 0) return `This notebook holds ${gpusText(gpus.held)}${on}.`;
   if (state === 'running') return `A cell is running${on} without a GPU.`;
   return `Idle${on}. GPUs are held only while a cell runs.`;

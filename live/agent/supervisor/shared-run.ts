@@ -90,7 +90,7 @@ export class SharedRun {
     if (!hasFailed || now() - this.#neighbours.at > NEIGHBOUR_MS + captureMs) return;
     if (exceedsGpu(String(evalue))) return;
     this.isExhausted = true;
-    const text = `NotebookOS: this cell ran out of memory on a GPU that it shared. Other notebooks had ${gbText(this.#neighbours.mb)} of it. Run the cell again, and it gets the whole GPU.\n`;
+    const text = `NotebookOS: this cell ran out of memory on a GPU that it shared. Other notebooks had used or booked ${gbText(this.#neighbours.mb)} of it. Run the cell again, and it gets the whole GPU.\n`;
     const message = streamNote(text, bytesOf(this.cell.submit.header), kernel);
     tell({ type: 'message', channel: 'iopub', message });
   }

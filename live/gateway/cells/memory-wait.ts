@@ -3,7 +3,7 @@ import { sharesGpu } from '../../../core/gpus/keeping.ts';
 import { claimOf } from '../../../core/sharing/need.ts';
 import { type Place, placesOfCell, sizeMb } from '../../../core/sharing/places.ts';
 import type { Execution } from '../../../core/state/execution.ts';
-import { isShareable } from '../../../core/state/gpu.ts';
+import { hasCuda, isShareable } from '../../../core/state/gpu.ts';
 import { canShare } from '../../../core/state/host.ts';
 import type { State } from '../../../core/state/state.ts';
 import { gbText } from '../../wire/gpu-memory.ts';
@@ -28,7 +28,16 @@ export function memoryWait(state: State, hosts: Hosts, cell: Execution): string 
     needMb === 0
       ? 'Its need for GPU memory is not known yet'
       : `It needs ${gbText(needMb)} of GPU memory`;
-  return `${needs}, and ${gbText(freeMb(best))} of ${gbText(sizeMb(best))} are free.${holderOf(best, cell)}`;
+  return `${needs}, and ${gbText(freeMb(best))} of ${gbText(sizeMb(best))} are free.${originOf(state, best, cell)}${holderOf(best, cell)}`;
+}
+
+/** Explains a need that is much larger than the memory which the notebook holds now. */
+function originOf({ sessions }: State, { proc }: Place, cell: Execution): string {
+  const { roomyRuns = 0, peakMb = 0 } = sessions[cell.session]!.gpuUse ?? {};
+  if (roomyRuns > 0) return ' It gets a whole GPU, because an earlier cell ran out of memory.';
+  return hasCuda(proc) && peakMb > 2 * proc.keptMb
+    ? " The need is this notebook's peak so far, which a restart of the kernel resets."
+    : '';
 }
 
 /** Names what is in the way if that is not a running cell, which other sentences explain. */

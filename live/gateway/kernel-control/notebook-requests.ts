@@ -1,6 +1,7 @@
 import { z } from 'zod';
 import { NbosError } from '../../../core/errors.ts';
 import { heldGpus } from '../../../core/gpus/keeping.ts';
+import { processIn } from '../../../core/state/gpu.ts';
 import {
   CELL_OUTPUTS,
   NOTEBOOK_REPLY,
@@ -16,7 +17,7 @@ import { caveatsOf, lagOf, withoutCaveats } from '../../log/pins.ts';
 import { framesOf } from '../../wire/codec.ts';
 import type { ForkAnswer, ForkRequest } from '../../wire/fork.ts';
 import type { Allowance } from '../cells/allowance.ts';
-import { isSuspended } from '../cells/core-terms.ts';
+import { executionOf, isSuspended } from '../cells/core-terms.ts';
 import type { SuspensionNotices } from '../cells/suspension-notices.ts';
 import type { WaitNotices } from '../cells/wait-notices.ts';
 import { answerOf } from '../delivery/answers.ts';
@@ -213,7 +214,12 @@ export class NotebookRequests {
     );
     const onDemand = each > 0 && allowance.isOnDemand(kernel) ? { isOnDemand: true as const } : {};
     const whole = state.sharesGpus && { isWhole: meta.wholeGpus === true };
-    return { each, asked, held, most: allowance.most(kernel), canChange, ...onDemand, ...whole };
+    const execution = running && executionOf(loop, running);
+    const host = execution && state.hosts[execution.host];
+    const shared = host &&
+      processIn(host, execution.container)?.claim && { isShared: true as const };
+    const most = allowance.most(kernel);
+    return { each, asked, held, most, canChange, ...onDemand, ...whole, ...shared };
   }
 }
 
