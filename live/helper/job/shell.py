@@ -12,11 +12,11 @@ from typing import Any
 PR_SET_CHILD_SUBREAPER = 36
 SAMPLE_S = 1
 MAX_NAMES = 16
-# A shell that uses this share of a core runs a loop of its own.
+# A shell that uses this fraction of a core counts as busy, for example with a shell loop.
 BUSY_SHARE = 0.05
 SHELLS = {'sh', 'ash', 'dash', 'bash', 'zsh', 'fish', 'ksh', 'csh', 'tcsh'}
 MULTIPLEXERS = {'tmux', 'screen'}
-# Profiles and prompts start these. They are nobody's work.
+# Daemons that shell profiles and prompts start. They do not count as user activity.
 AGENTS = ('ssh-agent', 'gpg-agent', 'dbus-', 'gitstatusd')
 
 # Debian's /etc/profile replaces PATH, which would hide the Python of notebooks.
@@ -109,7 +109,7 @@ class Shell:
                 is_busy = is_busy or not (is_prompt or name in MULTIPLEXERS)
                 if each.pid != shell or not is_prompt:
                     names.add(name.encode(errors='replace').decode()[:32])
-        # A zombie that is seen twice was adopted: nobody else waits for it.
+        # Reap zombies seen in two samples in a row: they are adopted orphans that nobody waits for.
         for pid in (zombies & self.zombies) - {shell}:
             with contextlib.suppress(OSError):
                 os.waitpid(pid, os.WNOHANG)

@@ -1,7 +1,7 @@
-"""Runs nbconvert or nbgitpuller for a page, with the rights and in the place of the user's kernels.
+"""Runs nbconvert or nbgitpuller for a browser's request, isolated like the user's kernels.
 
-Arguments: this text, the package, its arguments as JSON, and other Pythons that may have the
-package. The result goes to stdout through gzip, whose checksum reveals lost output.
+Arguments: this file's source, the package, its arguments as JSON, and other Pythons that may have
+the package. The result goes to stdout through gzip, whose checksum reveals lost output.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
-"""How long a capture may go on, where saving may lag behind the cells.
+"""Limits the duration of a capture, for kernels whose saving may lag behind their cells.
 
-Code that can run for long reports its work here, and `PutOff` ends the capture at that point.
+Long-running code reports its work to `BUDGET`, which raises `PutOff` when the limit is exceeded.
 """
 
 from __future__ import annotations
@@ -9,11 +9,11 @@ import math
 import time
 from collections.abc import Callable
 
-# A capture that has done less work is limited by its CPU time alone. A busy machine or a slow disk
-# then does not keep a small state from being saved with its cell.
+# Up to this many bytes, only CPU time counts against a capture's limit. A small state is thus saved
+# with its cell even on a busy machine or a slow disk.
 SMALL_BYTES = 1 << 20
-# Limits of a cell's capture, for each second of its budget. Objects get about a quarter of that
-# time, because every cell that names a variable pays for them, even if it only reads.
+# Bytes that a cell's capture may process per second of its budget. Python objects get about a
+# quarter of the time, because even a cell that only reads a variable pays for its objects.
 MAX_OBJECT_BYTES_A_SECOND = 8 << 20
 MAX_BUFFER_BYTES_A_SECOND = 400 << 20
 
@@ -23,7 +23,7 @@ class PutOff(Exception):
 
 
 class Limit:
-    """A capture gives up after `seconds`. One in a pause goes on until `is_awaited` says so too."""
+    """A capture's time limit. With `is_awaited`, the limit applies only once that returns True."""
 
     def __init__(self, seconds: float, is_awaited: Callable[[], bool] | None = None) -> None:
         self.seconds = seconds
@@ -35,7 +35,7 @@ class Limit:
 
 
 class Budget:
-    """What the running capture has used of its limit. There is one, `BUDGET`."""
+    """Tracks the running capture's work against its limit. The only instance is `BUDGET`."""
 
     def __init__(self) -> None:
         self.begin(None)

@@ -12,7 +12,7 @@ from typing import Any
 # (inode, time of creation or 0, size, time of the last write), with times in nanoseconds. A deleted
 # file's inode is often given to the next file, so the inode alone is not enough.
 FileIdentity = tuple
-# Of a file that had been deleted when it was saved.
+# The identity of a file that was already deleted when its file object was saved.
 DELETED: FileIdentity = ()
 STATX = getattr(ctypes.CDLL(None), 'statx', None)
 AT_FDCWD = -100
@@ -71,7 +71,7 @@ def is_at_its_name(file: Any) -> bool:
 
 
 def has_file_returned() -> bool:
-    """Whether a file in `ASTRAY` is back, so that it can be saved again. True once for each."""
+    """Whether a file in `ASTRAY` is back at its path. Removes such files from `ASTRAY`."""
     returned = [file for file in ASTRAY if is_at_its_name(file)]
     ASTRAY.difference_update(returned)
     return bool(returned)

@@ -97,7 +97,7 @@ class MemoTable:
         return memoryview(buffer_at(self.start, 2 * WORD * self.slots)).cast('B').cast('Q')
 
     def ids(self, start: int, end: int) -> list[int]:
-        """Of the objects in a range of slots."""
+        """Returns the ids of the objects in a range of slots."""
         return list(filter(None, self.words[2 * start:2 * end:2].tolist()))
 
     def objects(self, ids: Collection[int]) -> list:
@@ -117,7 +117,10 @@ class MemoTable:
 
 @functools.cache
 def is_memo_known() -> bool:
-    """Follows the pointer only if it is the one field that a new memo changes."""
+    """Whether the C pickler's memo has the layout that `MemoTable` expects.
+
+    Dereferences the memo pointer only after checking that a new memo changes exactly that field.
+    """
     pickler = pickle.Pickler(io.BytesIO())
     before = words_of(pickler)[:]
     pickler.memo = {}
@@ -134,7 +137,7 @@ def is_memo_known() -> bool:
 
 
 def memo_table(pickler: pickle.Pickler, least_slots: int) -> MemoTable | None:
-    """None if the memo is smaller, or cannot be read in place."""
+    """The pickler's memo, or None if it is smaller than `least_slots` or its layout is unknown."""
     # Asking for the size is safe, and spares small states the check of the layout.
     if pickle.Pickler.__sizeof__(pickler) < least_slots * 2 * WORD:
         return None

@@ -100,7 +100,8 @@ def restrict(scratch: str, version: int) -> None:
 
 def confine(scratch: str) -> None:
     """Without Landlock, only what Python code does is refused."""
-    # Not resolved: a kernel with an account of its own reaches it only through a descriptor.
+    # Do not resolve symlinks: a kernel with its own account can reach the scratch directory only
+    # through a file descriptor's path.
     Sandbox.scratch = os.path.abspath(scratch)
     temporary = os.path.join(Sandbox.scratch, 'tmp')
     os.makedirs(temporary, exist_ok=True)
@@ -166,7 +167,8 @@ def is_cache(path: str) -> bool:
 def describe(event: str, arguments: tuple) -> tuple[str, str]:
     """What a call would do, or '' if it is harmless, and the path that it would change."""
     if event in PROGRAMS:
-        # Its writes would fail unseen. Libraries run programs to ask about the machine.
+        # Refuse programs that user code starts, because their writes would fail unnoticed.
+        # Libraries may start programs, which they do to query the machine.
         caller = sys._getframe(2)
         while caller.f_back and caller.f_globals.get('__name__') in ('subprocess', 'os'):
             caller = caller.f_back

@@ -44,9 +44,9 @@ class NoRoom(OSError):
 
 
 class Unrecorded:
-    """The files of the spool that no record names, because their capture was put off or still runs.
+    """Spool files that no record lists, because their capture was postponed or is still running.
 
-    A later capture uses those whose content it needs. `HASH.part` has the first bytes of a blob.
+    A later capture reuses the files that it needs. `HASH.part` holds the first bytes of a blob.
     """
 
     paths: set[str] = set()
@@ -153,7 +153,11 @@ def spool(view, content_hash, is_still):
 
 
 def append_to_part(view: memoryview, begun: str, part: str, is_still: Callable[[], bool]) -> None:
-    """Writes `view` to `part`. Goes on from `begun`, and leaves that behind if it is put off."""
+    """Writes `view` to the file `part`, resuming from the partial file `begun` if that exists.
+
+    If the capture is postponed and `is_still()` holds, the bytes written so far are kept in
+    `begun`.
+    """
     written = 0
     if begun in Unrecorded.paths and os.path.exists(begun):
         written = os.path.getsize(begun)

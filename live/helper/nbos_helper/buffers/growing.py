@@ -25,7 +25,7 @@ class Fields(NamedTuple):
 
 
 def let_grow(tensor: Any) -> bool:
-    """False if that is not possible, as without NumPy."""
+    """Makes a tensor's storage resizable. Returns False if that fails, as without NumPy."""
     fields = find_fields()
     if fields is not None:
         address = untyped_storage(tensor)._cdata

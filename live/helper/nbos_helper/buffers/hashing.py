@@ -18,7 +18,7 @@ from ..budget import BUDGET, PutOff
 MOST_THREADS = min(4, os.cpu_count() or 1) - 1
 # Less than this is hashed in about the time that a thread takes to start.
 BYTES_A_THREAD = 4 << 20
-# The budget is checked after so many bytes, and after so long a wait for another thread.
+# Check the budget after each chunk, and at this interval while waiting for another thread.
 CHUNK_BYTES = 4 << 20
 WAIT_SECONDS = 0.02
 
@@ -74,7 +74,7 @@ class Hashers:
         self.threads: list[threading.Thread] = []
 
     def begin(self, digests: list[Digest]) -> None:
-        """Threads take the largest first, so ask for the smallest."""
+        """Starts hashing in threads, largest buffer first. Read the smallest digest first."""
         self.begun += digests
         self.waiting += sorted(digests, key=lambda each: each.view.nbytes)
         self.threads = [thread for thread in self.threads if thread.is_alive()]
@@ -93,7 +93,7 @@ class Hashers:
         self.cpu_seconds += time.thread_time()
 
     def finish(self) -> None:
-        """Leaves no thread or view. All digests are then known, unless the budget is over."""
+        """Completes all digests if the budget allows, joins the threads, and drops the views."""
         with contextlib.suppress(PutOff):
             BUDGET.raise_if_over()
             for digest in self.begun:

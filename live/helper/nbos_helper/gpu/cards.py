@@ -39,7 +39,7 @@ class Cards:
         self.used_bytes = 0
         # The agent learns the memory of each process from the driver.
         self.is_metered = False
-        # The cards that children find between cells, once CUDA has started on a shared one.
+        # The GPUs visible to child processes between cells, once CUDA has started on a shared GPU.
         self.home: Sequence[int] = ()
         # Held by the helper around its own CUDA calls, which would block in a parked process.
         self.lock = threading.RLock()
@@ -99,7 +99,7 @@ class Cards:
             self.used_bytes = on_cards if own is None else own
 
     def own_bytes(self) -> int | None:
-        """PyTorch's memory. None if all memory in use on the cards has to count instead."""
+        """The GPU memory that PyTorch has reserved, or None if the GPUs' total use must count."""
         cuda = torch_cuda()
         if not self.is_metered and (cuda is None or not OTHER_LIBRARIES.isdisjoint(sys.modules)):
             return None

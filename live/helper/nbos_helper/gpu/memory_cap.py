@@ -11,11 +11,11 @@ from .cards import CARDS, torch_cuda
 
 
 class MemoryCap:
-    """There is one, `MEMORY_CAP`."""
+    """Limits PyTorch's GPU memory in this process. The only instance is `MEMORY_CAP`."""
 
     def __init__(self) -> None:
         self.limit_mb: int | None = None
-        # The fraction that this class has set. Any other is the user's own, and stays.
+        # The memory fraction that this class last set. A fraction that the user set is left alone.
         self.fraction = 1.0
         self.is_queued = False
 

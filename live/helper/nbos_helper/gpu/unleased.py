@@ -17,7 +17,7 @@ IN_THREAD = ('NotebookOS: a thread has looked for a GPU between cells, and finds
 
 
 class Unleased:
-    # Whether a cell of this process has had a real GPU. Otherwise the CPU is no surprise.
+    # Whether a cell of this process has had a real GPU. If not, the user expects to run on the CPU.
     has_had_gpu = False
     # The threads in which a widget's callback is running.
     callbacks: list[threading.Thread] = []

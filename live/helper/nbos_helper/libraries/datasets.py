@@ -25,6 +25,6 @@ def reduce_mapped_table(pickler: Any, table: Any) -> tuple:
 
 @reduces('datasets.iterable_dataset.IterableDataset')
 def reduce_stream(pickler: Any, stream: Any) -> Any:
-    """Loading puts its epoch into shared memory, which a sandbox does not allow."""
+    """Loading a stream writes its epoch to shared memory, which the sandbox does not allow."""
     pickler.findings.load_writes = True
     return reduce_whole(pickler, stream)

@@ -8,8 +8,9 @@ from ..support import reduces
 
 @reduces('statsmodels.base.data.ModelData')
 def reduce_model_data(pickler: Any, data: Any) -> tuple:
-    """Its own pickle evaluates the formula again, on a frame that may have changed since the fit.
+    """Saves the attributes directly, because statsmodels' own pickle evaluates the formula again.
 
-    What `center(x)` or `C(k)` has learnt would then differ, and with it every prediction.
+    The data frame may have changed since the fit. Transforms such as `center(x)` or `C(k)` would
+    then learn other parameters, which changes every prediction.
     """
     return with_attributes(data)

@@ -54,7 +54,7 @@ class LoadActs(Exception):
 
 
 class NeedsWrites(Exception):
-    """In a sandbox, a library could not load a value. It may well do so elsewhere."""
+    """A library needs write access to load a value, so the load may succeed outside the sandbox."""
 
 
 class Load:
@@ -139,12 +139,12 @@ class LoadedUnit:
 
     def __init__(self, unit: dict) -> None:
         self.unit = unit
-        # What is known of a unit that cannot be read.
+        # The unit's unpickled skeleton. This default remains if the unit cannot be read.
         self.outer: dict[str, Any] = {'classes': []}
         self.is_read = self.busy = False
         self.items = self.error = None
         self.patch = b''
-        # After a salvage: the names that are not loaded, and the entries of places.
+        # After a salvage: (names, entries of places) that are still not loaded.
         self.left: tuple[list, dict] | None = None
 
     def read(self, read_blob: Any) -> None:
@@ -162,7 +162,7 @@ class LoadedUnit:
         self.outer, self.is_read = outer, True
 
     def part(self, places: Any) -> Part:
-        """What counts of the unit. A remainder that was not read has only its list of names."""
+        """The unit's valid names and entries. For an unread remainder, only names are known."""
         names = [name.removesuffix(NOT_LOADED) for name in self.unit['names']]
         return self.unit.get('part') or Part(
             [name for name in names if name not in places],
@@ -191,7 +191,11 @@ class LoadedUnit:
             self.blame(Sandbox.attempts[attempts:])
 
     def blame(self, refused: list[Attempt]) -> None:
-        """Tells a write that a wake must not repeat from a library's need for its own files."""
+        """Sets `error` according to the operations that the sandbox refused during the load.
+
+        LoadActs means a side effect that waking the kernel must not repeat. NeedsWrites means that
+        a library only needed to write its own files.
+        """
         acts = [each.what for each in refused if each.is_users]
         has_failed = type(self.error) not in (type(None), ImportRefused, NeedsCards)
         if acts and not self.outer.get('loadWrites'):
@@ -280,7 +284,7 @@ def bring(unit: dict, read_blob: Any) -> LoadedUnit:
 
 
 def with_classes_arriving(registry: Any, arriving: set[str]) -> list[dict]:
-    """The units of earlier updates that have failed for want of a class which is here now."""
+    """The units of earlier updates that failed to load without a class that is now available."""
     load = wire.LOADING
 
     def has_class(error: BaseException) -> bool:
@@ -326,7 +330,7 @@ def settle_unit(each: LoadedUnit, update: dict, read_blob: Any, result: dict) ->
     if cards:
         record = leave_unloaded(user_ns, registry, each, Unloaded(unit, WAITS_FOR_GPU), '')
         record.cards, record.is_waiting, record.reasons = cards, True, {}
-        # Until a name is assigned, the agent gives the whole unit again.
+        # The agent resends the whole unit, so no remainder is needed until the user assigns a name.
         record.unloaded.has_shrunk = False
         registry.waiting_classes.update((key, cards) for key, _ in each.outer['classes'])
         result['waiting'].append(unit['id'])
@@ -375,7 +379,7 @@ def values_in(items: list) -> dict[str, Any]:
 
 
 def chosen_entries(place: str, values: dict, part: Part) -> dict[int, tuple]:
-    """The entries of a place that count, by position."""
+    """The entries of a place that `part` selects, by position."""
     value, positions = values.get(place), part.entries[place]
     entries = flattened(place, value) if isinstance(value, dict) else []
     return {at: each for at, each in enumerate(entries) if positions is None or at in positions}
@@ -399,7 +403,8 @@ def leave_unloaded(user_ns: dict, registry: Any, loaded: LoadedUnit, unloaded: U
     unit, part = loaded.unit, loaded.part(registry.places)
     names, unloaded.entries = loaded.left or (part.names, {
         place: None for place in part.entries if place != LAST_ERROR})
-    # The next capture saves the places as this process has them, so the unit must give them up.
+    # The next capture saves this process's version of each place, so this unit must be saved again
+    # as a remainder that no longer owns those places.
     unloaded.has_shrunk = bool(part.entries) or 'part' in unit
     earlier = registry.units.get(unit['id'])
     if earlier is not None and earlier.unloaded:
@@ -461,7 +466,7 @@ def take_unit(user_ns, registry, loaded):
     roots = [('c', class_id) for class_id, _ in outer['classes']]
     roots += [('n', name) for name in names]
     record = UnitRecord(unit['id'], unit['version'], tuple(sorted(roots)))
-    # The next capture replaces a remainder with the pickle of what is left of it.
+    # A loaded remainder gets no digest, so that the next capture pickles its values anew.
     record.digest = None if part else unit['skeleton']['hash']
     record.values = {} if part else dict(zip(unit['names'], unit.get('values', ())))
     record.hashes = [blob['hash'] for blob in unit['buffers']]

@@ -151,7 +151,8 @@ def capture(user_ns, reached, registry, tracker, limits):
         for name, value in run.names.items():
             if id(value) in EXPORTS:
                 leave_in_library(run, name, value)
-        # Only now: finding the names cannot be put off, and takes long after a large import.
+        # Start the budget only now: finding the names cannot be postponed, and is slow after a
+        # large import.
         BUDGET.begin(limits.get('limit'))
         dumps = dump_all(question)
         if run.copies.is_put_off:
@@ -206,7 +207,7 @@ def record_units(run: Pass, question: Question, dumps: list, limits: dict) -> tu
     dropped += keep_limits(registry, units, limits)
     travelling = [each for each in units if each.travels and registry.units.get(each.id) is each]
     if Unrecorded.paths:
-        # Before writing, so that saves which are put off again and again do not fill the disk.
+        # Delete stale spool files first, so that repeatedly postponed saves do not fill the disk.
         Unrecorded.keep_only({hex_of(each) for record in travelling
                               for each in (record.digest, *record.hashes)})
     changed = [unit_of(run, record) for record in travelling] + remainders(run)
@@ -232,7 +233,7 @@ def shrink_unloaded(user_ns: dict, registry: Registry) -> None:
 
 
 def remainders(run: Pass) -> list[dict]:
-    """Call last, because a capture that is put off later would not take this back."""
+    """Writes the remainders of units that have shrunk. Call last: PutOff does not undo this."""
     clock = run.registry.clock
     shrunk = [record for record in run.registry.unloaded() if record.unloaded.has_shrunk]
     units = [record.unloaded.remainder(clock, run.tracker.write_blob) for record in shrunk]

@@ -108,7 +108,7 @@ class UnitRecord:
         self.calls_cuda = False
         # name -> short hash of its value when pickled alone, where that is known
         self.values = {}
-        # of unloaded.py, if this process has not loaded the unit
+        # an `Unloaded` (see unloaded.py) if this process has not loaded the unit, else None
         self.unloaded = None
         # path -> FileIdentity, of the files that it has open or mapped
         self.files = {}
@@ -130,11 +130,11 @@ class Registry:
         self.to_attach = {}
         # name -> value of the places as they were loaded, for verification; a capture clears it
         self.loaded_places = {}
-        # (place, entries) of remainders, to be added to what the places have
+        # (place, entries) loaded from remainders, to be merged into each place's current value
         self.to_merge = []
         # ids of the units that were loaded since the last cell began
         self.newly_loaded = set()
-        # name -> the `opaque` of its last pickle's findings, if there were any
+        # name -> the classes of untested libraries in its last pickle (`findings.opaque`), if any
         self.opaque = {}
         self.units = {}
         self.index = UnitIndex()
@@ -159,7 +159,7 @@ class Registry:
         self.remarks = {}
         # units whose pickle the last capture found unchanged, although their objects may differ
         self.rechecks = set()
-        # whether a capture that was put off had found a reason to look at all names
+        # whether the next capture must check all names, because a postponed capture had to
         self.owes_all = False
         # classes of the objects in units that are not loaded: nothing else may hold them
         self.held_classes = []
@@ -210,7 +210,10 @@ class Registry:
 
     @contextlib.contextmanager
     def undone_if_put_off(self) -> Iterator[None]:
-        """Inside, replace the record of a unit. Do not change it."""
+        """Rolls the unit tables back if the block raises PutOff.
+
+        The backup is shallow, so the block must replace records instead of mutating them.
+        """
         tables = () if BUDGET.limit is None else ('units', 'unit_of', 'index', 'blobs')
         before = {name: getattr(self, name).copy() for name in tables}
         try:

@@ -112,7 +112,7 @@ class Salvager(pickle._Unpickler):
 
 
 def can_change(obj: object) -> bool:
-    """False for what an import gives to each process, and for values that compare by content."""
+    """Whether `obj` counts as mutable. Classes, modules and values hashed by content do not."""
     is_shared = issubclass(type(obj), (type, types.ModuleType, enum.Enum, logging.Logger, Broken))
     is_hashed_by_content = type(obj).__hash__ not in (None, object.__hash__)
     return not (is_shared or is_hashed_by_content or type(obj) in FUNCTIONS)

@@ -17,7 +17,7 @@ class UnitIndex:
         self.pieces = 0
         # unit id -> what it adds to those sums
         self.counted: dict[str, tuple[int, int]] = {}
-        # unit id -> record, of the units with any of the fields that `update` tests
+        # unit id -> record, of units with GPU state, buffers, files or problems; see `update`
         self.notable: dict[str, Any] = {}
         # unit id -> record, of the units that this process has not loaded
         self.unloaded: dict[str, Any] = {}

@@ -203,7 +203,8 @@ def dump_all(question):
     while True:
         waiting = [unit_id for unit_id in question.units if unit_id not in done]
         done.update(waiting)
-        # Large state on a GPU has its own rule for saving later, so it must be met first.
+        # Pickle GPU units first, so that the rule for postponing large GPU state applies before the
+        # time budget runs out.
         waiting.sort(key=lambda unit_id: not question.units[unit_id].cards)
         waiting = [unit_id for unit_id in waiting if not question.find_unchanged(unit_id)]
         fresh = sorted(question.fresh - done)
@@ -228,7 +229,11 @@ def dump_all(question):
 
 
 def note_opaque(registry: Any, dump: Any) -> None:
-    """A dump of several names cannot tell which of them holds what, so earlier answers stand."""
+    """Records which variables hold objects that an untested library pickles itself.
+
+    A dump of several variables does not show which of them holds the objects, so earlier entries
+    for those variables are kept.
+    """
     names, found = [key for kind, key in dump.roots if kind == 'n'], dump.findings.opaque
     if not found:
         for name in names if registry.opaque else ():
@@ -373,7 +378,7 @@ def shared_objects(run: Any, dumps: list) -> Iterator[tuple[int, int]]:
             shared.update(seen.intersection(ids))
             if dump is not largest:
                 seen.update(ids)
-    # id -> whether the object joins; most are classes and functions, which many dumps meet
+    # id -> cached result of `joins`; many dumps contain the same classes and functions
     verdicts = {key: True for dump in dumps for key in dump.findings.also}
     shared.difference_update(run.frozen)
     shared.update(verdicts)

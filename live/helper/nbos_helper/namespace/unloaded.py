@@ -24,10 +24,10 @@ NOT_LOADED = ' (not loaded)'
 
 
 class Part(NamedTuple):
-    """What counts of a unit."""
+    """The names and place entries of a saved unit that are still valid."""
 
     names: list[str]
-    # place → the positions of its entries that count, or None for all of them
+    # place → the positions of its valid entries, or None if all are valid
     entries: dict[str, list[int] | None]
 
 
@@ -72,7 +72,7 @@ def kept_blob(blob: dict, read_blob: Callable) -> dict:
 
 
 class Unloaded:
-    """The part of one unit that waits."""
+    """The names and place entries of one unit that this process has yet to load."""
 
     def __init__(self, unit: dict, message: str, error: BaseException | None = None) -> None:
         self.unit = unit
@@ -82,11 +82,12 @@ class Unloaded:
         self.placeholders: dict[str, Placeholder] = {}
         # place → position → the keys of an entry. None stands for all entries, with unknown keys.
         self.entries: dict[str, dict[int, tuple] | None] = {}
-        # (place, position) → what this process has there instead, such as a module's new object
+        # (place, position) → the value that stands in for an unloaded entry, such as an object that
+        # importing a module has created
         self.stand_ins: dict[tuple[str, int], Any] = {}
-        # Whether the log has a larger part of the unit than the one that waits.
+        # Whether the unit has lost names or entries since its last save, and needs a new remainder.
         self.has_shrunk = False
-        # Whether this process has saved the remainder. The agent then takes it for loaded.
+        # Whether this process has saved the remainder. The agent then treats the unit as loaded.
         self.is_resaved = False
 
     def names(self) -> list[str]:
@@ -105,14 +106,14 @@ class Unloaded:
         return Part(list(self.placeholders), entries)
 
     def present(self, place: str) -> dict[int, Any]:
-        """What this process has in the place of the waiting entries."""
+        """This process's current values for the unloaded entries of `place`, by position."""
         keys = self.entries[place] or {}
         live = dict(flattened(place, PLACES[place].take())) if keys else {}
         found = {at: live.get(each, Absent) for at, each in keys.items()}
         return {at: each for at, each in found.items() if each is not Absent and not is_blank(each)}
 
     def accept_stand_ins(self) -> None:
-        """Call after a load or an import: what those have set is no assignment by the user."""
+        """Call after a load or an import, so that its values do not count as user assignments."""
         for place in self.entries:
             for at, value in self.present(place).items():
                 self.stand_ins.setdefault((place, at), value)
@@ -130,7 +131,7 @@ class Unloaded:
         self.has_shrunk |= self.part() != before
 
     def remainder(self, version: int, write_blob: Callable) -> dict:
-        """The unit as it travels."""
+        """Writes the remainder's blobs, and returns the remainder as a unit for a delta."""
         skeleton = pickle.dumps({'v': REMAINDER_FORMAT, **self.part()._asdict()}, 5)
         buffers = [write_blob(base64.b64decode(blob['inline']), blob['hash']) if 'inline' in blob
                    else {key: blob[key] for key in ('hash', 'bytes', 'mac')}

@@ -56,7 +56,7 @@ ATTRIBUTES = attrgetter('__dict__')
 MANY = 1000
 # Objects that are looked at together.
 PIECE = 1000
-# For the budget: the bytes pickled in the time of the first look at an object, and of a later one.
+# The budget cost, in pickled bytes, of inspecting an object the first time and each later time.
 FIRST_LOOK_BYTES = 100
 LOOK_BYTES = 10
 
@@ -266,7 +266,7 @@ class Witness:
     """What a unit consisted of, level by level."""
 
     def __init__(self, run, values, memo):
-        """`memo`: of the pickle. Raises Unsuitable and PutOff."""
+        """`memo` is the memo of the unit's pickle. Raises Unsuitable and PutOff."""
         builder = Builder(run)
         self.levels = []
         groups = {'names': list(values)}
@@ -292,9 +292,9 @@ class Witness:
         self.classes = [weakref.ref(each) for each in {id(each): each for each in classes}.values()]
         # Pieces that are others than in the pickle.
         self.changed = set()
-        # Whether a look has seen changes that no record has, as when its capture was put off.
+        # Whether `look` has found changes that are not saved yet, as after a postponed capture.
         self.has_news = False
-        # Whether a look has failed. The pieces may then describe a state that was never saved.
+        # Whether `look` has failed. The pieces may then describe a state that was never saved.
         self.has_failed = False
         self.objects = len(builder.seen)
 

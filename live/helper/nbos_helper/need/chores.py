@@ -15,9 +15,10 @@ PROGRAMS = frozenset('''
 '''.split())
 SEPARATORS = frozenset(('&&', '||', ';', '|'))
 REDIRECTIONS = frozenset(('>', '>>', '<', '>&', '&>'))
-# Text that IPython or the shell evaluates, and servers that may compute on this host.
+# Matches text that IPython or the shell expands, and addresses of local servers, which may use a
+# GPU.
 NOT_LITERAL = re.compile(r'[{$`\n]|localhost|127\.0\.0\.1')
-# Words with which one of the programs runs a command of the user's.
+# Arguments that make git or tar run an arbitrary command.
 RUNS_COMMAND = re.compile(r'(bisect|rebase|foreach|--to-command|--checkpoint-action)(=|$)')
 
 
@@ -45,7 +46,7 @@ def is_chore_magic(name: str, line: str, magic: object) -> bool:
     if name in ('load_ext', 'reload_ext'):
         return line.strip() == 'autoreload'
     if name == 'autoreload':
-        # Without a mode, it reloads at once.
+        # Without a mode, %autoreload reloads modules at once, which runs user code.
         return line.strip() in ('0', '1', '2', '3', 'off', 'explicit', 'all', 'complete')
     if type(magic).__module__ == 'IPython.core.alias':
         return is_chore(f'{vars(magic)["cmd"]} {line}')

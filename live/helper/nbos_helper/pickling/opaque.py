@@ -29,7 +29,7 @@ def deciding_package(cls: type) -> str:
 
 
 def noting_opaque(cls: type, handler: Callable | None) -> Callable | None:
-    """The handler of a type, which also notes its objects if they are not known to be whole."""
+    """Wraps `handler` to add `cls` to `findings.opaque`, if an untested library pickles `cls`."""
     package = deciding_package(cls)
     if not package:
         return handler

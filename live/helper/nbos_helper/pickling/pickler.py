@@ -34,7 +34,7 @@ CHANGED_TRIES = 3
 UNIT_SECONDS = 2.0
 # The start of the stored reason for an object that has no description of its own.
 UNPICKLABLE = 'object of type '
-# The budget is checked after so many objects that need a reducer. They count as so many bytes.
+# After every REDUCED_A_CHECK objects that need a reducer, the budget is charged REDUCED_BYTES.
 REDUCED_A_CHECK = 64
 REDUCED_BYTES = 64 * REDUCED_A_CHECK
 # The C pickler writes frames of about this size. A larger piece is one long string.
@@ -90,7 +90,7 @@ class Findings:
 
 
 class CountedFile(io.BytesIO):
-    """Lets the budget end a pickle of plain containers, about which the pickler never asks."""
+    """Checks the budget on writes, because the C pickler calls no hook for plain containers."""
 
     unspent = 0
 
@@ -225,7 +225,7 @@ class PatientPickler(ReducerOverride, pickle._Pickler):
 
 
 class Dump:
-    """Roots as pickle: `body`, what the pickler found, and the objects that it met."""
+    """The result of pickling roots: the bytes (`body`), the pickler's findings and its memo."""
 
     __slots__ = (
         'roots', 'body', 'findings', 'pickler', 'careful', 'skeleton', 'digest', 'hashes', 'views',

@@ -146,7 +146,7 @@ def reset_ambient():
 
 @adapter('start-path', early=True)
 class StartPath:
-    """`sys.path` as Python had it at its start, which tells its entries from the user's."""
+    """Saves the initial `sys.path`, to distinguish Python's own entries from the user's."""
 
     saved: list[str] = []
 
@@ -296,7 +296,7 @@ def import_waiting() -> None:
 
 @contextlib.contextmanager
 def keeping_settings() -> Iterator[None]:
-    """Takes back what the enclosed imports do to seeds and settings."""
+    """Restores the random seeds and settings that imports inside the block have changed."""
     before = []
     for name, take, give, _ in ADAPTERS:
         with restoring(state_name(name)):

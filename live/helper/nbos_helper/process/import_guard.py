@@ -85,7 +85,7 @@ class Trial:
             'modules': [(name, found_again(ran_in[name]) if name in ran_in else getcwd())
                         for name in names],
         }
-        # A name that the helper's files have, so that the sandbox does not blame the program.
+        # Compile under a helper file name, so that the sandbox does not take this for user code.
         program = f'exec(compile({source_of(trial_import)!r}, "nbos_helper/trial", "exec"))'
         environment = {**os.environ, 'CUDA_VISIBLE_DEVICES': '', 'MPLBACKEND': 'agg'}
         with tempfile.TemporaryFile('w+', dir=self.scratch) as given, \
@@ -120,21 +120,24 @@ class Trial:
 
 
 class ImportGuard:
-    """A finder for `sys.meta_path` that finds nothing, or raises. There is one, `IMPORT_GUARD`."""
+    """A `sys.meta_path` finder that raises for refused imports, and passes all others on.
+
+    The only instance is `IMPORT_GUARD`.
+    """
 
     def __init__(self) -> None:
-        # The thread that loads state, and so imports unasked.
+        # Id of the thread that is loading state. Only this thread's imports are guarded.
         self.thread: int | None = None
         self.trial: Trial | None = None
         # The modules that have passed since the load began, and those that are still to be tried.
         self.passed: set[str] = set()
         self.expected: list[str] = []
-        # Refusals hold until `surroundings` gives another result than `refused_in`.
+        # Refusals are cached until the result of `surroundings()` differs from `refused_in`.
         self.refused: dict[str, Refusal] = {}
         self.refused_in: object = None
 
     def expect(self, names: Iterable[str]) -> None:
-        """Begins one trial for those of these modules that are the user's."""
+        """Starts a single trial import for the user's own modules among `names`."""
         self.expected = [name for name in names
                          if name in IMPORT_FOLDERS.ran_in and not self.is_decided(name)]
         if self.expected and self.trial is None and sandbox.landlock_version():
@@ -171,7 +174,7 @@ class ImportGuard:
             raise ImportRefused(self.refused[name].message, self.refused[name].kind, name)
 
     def surroundings(self) -> object:
-        """Changes when an import that has failed may succeed."""
+        """A fingerprint of files, path and environment. Retry failed imports when it changes."""
         stems = [os.path.join(folder, *name.split('.')) for name in IMPORT_FOLDERS.ran_in
                  for folder in IMPORT_FOLDERS.folders_of(name.partition('.')[0])]
         paths = [*(stem + end for stem in stems for end in ('.py', '/__init__.py')),
@@ -184,7 +187,7 @@ class ImportGuard:
 
     @contextlib.contextmanager
     def importing_unasked(self) -> Iterator[None]:
-        """Inside, modules come from where they were before, and the user's need a trial."""
+        """Imports in the block use their original directories, and user modules need a trial."""
         if self.thread is not None:
             yield
             return

@@ -27,7 +27,8 @@ EDITED = 'the variables of the module %s do not have its latest edits'
 RAN: dict[str, tuple[object, float | None, tuple[int | None, bytes]]] = {}
 # The modules that have just got saved variables, each with the text that was saved too.
 LOADED: dict[str, tuple[int | None, bytes]] = {}
-# The modules whose edits world.py names. Up to release 0.4.0, states have no hashes.
+# The modules whose saved state has a hash of their file, so that world.py reports their edits.
+# States saved by releases up to 0.4.0 have no hashes.
 LOADED_WITH_HASH: set[str] = set()
 DEFINITIONS = (ast.FunctionDef, ast.AsyncFunctionDef, ast.Import, ast.ImportFrom)
 

@@ -135,7 +135,7 @@ def update_modules() -> None:
 
 
 def place_waiting_values() -> None:
-    """Gives their saved values to the modules that could be imported only now."""
+    """Restores the saved values of modules whose import was delayed."""
     for each in (OwnValues, ModuleValues):
         if each.unplaced:
             each.give(each.unplaced)

@@ -41,7 +41,7 @@ def not_imported() -> dict[str, BaseException]:
 
 
 def is_unavailable(name: str) -> bool:
-    """Whether it is a module of the user that is not imported here, as when its file is gone."""
+    """Whether `name` is a user module that cannot be imported here, as when its file is gone."""
     if name in sys.modules or name.partition('.')[0] not in (IMPORT_FOLDERS.loaded or ()):
         return False
     if name not in NOT_IMPORTED:

@@ -65,7 +65,7 @@ def main() -> None:
     for name, directory in orders['modules']:
         report = try_import(name, directory, sandbox.Sandbox.attempts)
         print(json.dumps(report), file=reports, flush=True)
-    # Without waiting for the modules' threads, or running their exit handlers.
+    # Exit without waiting for the modules' threads or running their exit handlers.
     os._exit(0)
 
 

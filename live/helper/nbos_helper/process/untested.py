@@ -58,7 +58,7 @@ class Untested:
 
     @staticmethod
     def take() -> tuple[list[str], ...] | None:
-        # Release 0.4.0 expects the libraries that a note has named in the middle.
+        # The middle element is unused, but release 0.4.0 expects three elements.
         value = tuple(map(sorted, (Untested.used, (), Untested.expected)))
         return value if any(value) else ABSENT
 
@@ -99,7 +99,7 @@ def untested_libraries() -> list[str]:
 
 
 def take_caveat_notes() -> list[str]:
-    """For the cell that begins: the variables that were just loaded, and may not be whole."""
+    """Returns notes for the starting cell about newly loaded variables that may be incomplete."""
     records = filter(None, map(REGISTRY.units.get, REGISTRY.newly_loaded))
     loaded = {name for record in records for _, name in record.roots}
     opaque = [f'`{name}` ({cls})' for name, cls in opaque_variables().items() if name in loaded]

@@ -33,7 +33,7 @@ MAX_NAMED = 10
 
 
 def is_autoreloaded(name: str) -> bool:
-    """A plain kernel would then apply the module's edits too."""
+    """Whether %autoreload covers the module, so that a plain kernel would apply its edits too."""
     reloader = Autoreload.reloader()
     return Autoreload.is_on() and name not in reloader.skip_modules and (
         reloader.check_all or name in reloader.modules)
@@ -43,11 +43,11 @@ def is_autoreloaded(name: str) -> bool:
 class Versions:
     """{'python': its version, 'packages': {top-level name: version}}"""
 
-    # The last process's value, until the first cell has told of the differences.
+    # The previous process's versions, kept until the first cell has reported the differences.
     saved: dict[str, Any] = {}
-    # The saved versions that no note has covered yet. They stay saved until then.
+    # Saved package versions not yet compared with this process's. Each save carries them over.
     uncompared: dict[str, str] = {}
-    # The number of packages at the last look, and what it gave.
+    # The cache of `of_packages`: (number of loaded packages, result).
     seen: tuple[int, dict[str, str]] = (-1, {})
 
     @staticmethod
@@ -103,7 +103,7 @@ class Sources:
     """Each of the user's modules → the hash of its file."""
 
     here: dict[str, Source] = {}
-    # The saved hashes that no note has covered yet. They stay saved until then.
+    # Saved hashes not yet compared with this process's modules. Each save carries them over.
     saved: dict[str, str] = {}
 
     @staticmethod
@@ -160,12 +160,16 @@ class Drift:
 
     reasons: list[str] = []
     files: dict[str, str] = {}
-    # For the note under the first cell: a save before it forgets the files of placeholders.
+    # Changed files to report under the first cell. They are kept here because a save before that
+    # cell forgets the files of placeholders.
     untold: dict[str, str] = {}
 
     @staticmethod
     def look() -> bool:
-        """Whether the result is new. Reads the status of many files, so no cell waits for it."""
+        """Returns whether modules, packages or open files have changed since the last call.
+
+        Calls stat on many files, so do not call it while a cell waits.
+        """
         LOADED_PACKAGES.look()
         packages = sorted(LOADED_PACKAGES.outdated & Versions.of_packages().keys())
         modules = [name for name in Sources.edited_on_disk() if not is_autoreloaded(name)]
@@ -193,7 +197,7 @@ def has_uncompared() -> bool:
 def take_change_notes() -> list[str]:
     """Call before a cell, and after modules that had to wait were imported."""
     edited = Sources.take_edited()
-    # A file that was missing only for a while is no news.
+    # Do not report a file that was missing but has returned.
     untold = {path: how for path, how in Drift.untold.items()
               if how == 'replaced' or not os.path.exists(path)}
     files, Drift.untold = sorted({**untold, **changed_under_loaded()}.items()), {}

@@ -25,7 +25,7 @@ from .pins import Pin
 
 # Keep this wording: agents and gateways of 0.2 recognize the pin by it.
 LAG = 'the saved state lags: '
-# A capture in a pause may take so long although a cell waits, so that a small state is saved.
+# A capture between cells may run this long even if a cell waits, so that a small state gets saved.
 GRACE_SECONDS = 0.05
 SCALARS = (int, float, str, bool, bytes, type(None))
 
@@ -50,19 +50,19 @@ class Pauses:
 
 
 def size_of(registry: Any, unit_ids: set[str]) -> int:
-    """The bytes that those of the units that are on cards had when they were last saved."""
+    """The total size in bytes, at their last save, of the GPU units among `unit_ids`."""
     return sum(each.nbytes for each in map(registry.units.get, unit_ids) if each and each.cards)
 
 
 class Backlog:
-    """What the process may hold that no record has. There is one, `BACKLOG`."""
+    """Tracks the changes in this process that may be unsaved. The only instance is `BACKLOG`."""
 
     def __init__(self) -> None:
         # Execution counts of the first and the last cell that is not saved; empty for none.
         self.cells: tuple[int, ...] = ()
-        # Whether large state on a card is a cause of that, and whether one of them had a lease.
+        # Whether large GPU state has postponed the save, and whether an unsaved cell had a lease.
         self.is_on_cards = self.had_lease = False
-        # The largest budget, in seconds, that did not suffice for them.
+        # The largest budget, in seconds, that was too small to save the unsaved cells.
         self.failed_seconds = 0.0
         # After an error, cells have no budget until a capture succeeds, so that they report it.
         self.has_failed = False
@@ -119,13 +119,13 @@ class Backlog:
         return copies, Limit(seconds)
 
     def for_collect(self, is_flush: bool) -> Copies:
-        """Raises PutOff when large state on a card is not saved, and its turn has not come."""
+        """Raises PutOff if unsaved large GPU state has no copy in host memory, unless flushing."""
         if self.is_on_cards and self.copies is None and not is_flush:
             raise PutOff
         return self.for_units(self.reached | self.unchecked if is_flush else self.reached)
 
     def for_units(self, wanted: set[str] | None) -> Copies:
-        """A capture of these units on cards, or of all, which reuses the existing copies."""
+        """The `Copies` for capturing the GPU units `wanted` (None: all). Reuses existing copies."""
         # A callback in another thread may drop the copies at any time.
         copies = self.copies
         return Copies(wanted, staged=copies and copies.staged)
@@ -161,11 +161,11 @@ class Backlog:
             self.copies = copies
 
     def cards_failed(self) -> None:
-        """A `collect` could not read the cards."""
+        """Call when a `collect` could not read GPU memory."""
         self.copies, self.is_on_cards = None, bool(self.cells)
 
     def may_need_cards(self, registry: Any) -> bool:
-        """Whether the cells that are not saved may have made something that leads to a card."""
+        """Whether the unsaved cells may have created a value that refers to GPU memory."""
         return self.is_on_cards or bool(self.cells) and (
             CARDS.has_started or any(each.cards for each in registry.index.notable.values()))
 

@@ -237,13 +237,13 @@ def begin_cell(record):
 
 
 def take_over() -> None:
-    """Before a cell's code runs, which may change what the notes are about."""
+    """Retries failed loads and prepares notes. Call before the cell's code can change the state."""
     retry_before_cell()
     note_new_process()
 
 
 def note_new_process() -> None:
-    """Names what may differ from the last process. This waits for a cell that a person watches."""
+    """Queues notes on how this process differs from the last one, if a user watches the cell."""
     if not HELPER.is_watched:
         return
     with noting('the saved state could not be compared with this process'):

@@ -379,7 +379,7 @@ def apply_update(update):
         import_waiting()
         due = load_set_up(units)
         update_modules()
-        # A module that is loaded, and may not be loaded again, has other code than the executor's.
+        # An imported module whose reload was refused has different code than in the executor.
         stale = sorted(IMPORT_GUARD.refused.keys() & sys.modules.keys() - known_stale)
         if stale and not update.get('keepsExcluded'):
             return {'failed': [], 'outdated': stale}

@@ -1,6 +1,6 @@
-"""The notes that wait for the end of a cell, and those that were said already.
+"""Notes for the user: queues them until a cell ends, and remembers which were already shown.
 
-Pins get no note here. The toolbar shows them, and the gateway says when one has had an effect.
+Pins get no note here. The toolbar shows pins, and the gateway reports when a pin has had an effect.
 """
 
 from ..gpu.cards import CARDS
@@ -29,7 +29,7 @@ class Told:
     names = frozenset()
     # What the next cell that ends has to say.
     waiting = []
-    # Process ids of the detached processes that were told of.
+    # Ids of the detached processes that a note has already reported.
     jobs = set()
 
     @staticmethod

@@ -40,14 +40,14 @@ NOT_RETRIED = 'the values that are not loaded could not be tried again'
 
 
 class Retry:
-    # The result of `surroundings` at the last attempt, and the wanted modules that did not help.
+    # As of the last attempt: the result of `surroundings`, and the wanted modules already imported.
     seen: object = None
     imported: set = set()
     # The modules whose import the agent has given up.
     hung_imports: Collection[str] = ()
     # The units whose next attempt waits for a cell with enough GPUs.
     awaiting_lease: set[str] = set()
-    # Why saved values are missing, as far as this process has said it.
+    # The causes of missing values that this process has already reported to the user.
     told: set[str] = set()
 
 
@@ -60,7 +60,7 @@ def has_work() -> bool:
 
 
 def surroundings() -> object:
-    """Changes when a load that has failed may succeed."""
+    """A fingerprint of everything that failed loads depend on. They are retried when it changes."""
     errors = [each.unloaded.error for each in failed_records()]
     files = [each.filename for each in errors if isinstance(each, OSError)]
     missing = [each.name for each in errors if isinstance(each, ImportError) and each.name]
@@ -155,10 +155,10 @@ def load_again(records: set[Any]) -> None:
 
 
 def reload_repaired() -> None:
-    """For a module that imports, but whose class was missing or could not load its objects.
+    """Reloads edited modules that failed units refer to, in case the edit has repaired a class.
 
-    Only new names, and the definitions that the waiting values name, come from the edited file. All
-    else stays as the cells have left it.
+    Only new names, and the definitions that the unloaded values refer to, come from the edited
+    file. The module's other attributes keep their current values.
     """
     edited = Sources.edited_on_disk()
     skeletons = [bytes(TRACKER.read_blob(each.unloaded.unit['skeleton']))
@@ -188,7 +188,7 @@ def reload_repaired() -> None:
 
 
 def names_of(unloaded: Any) -> list[str]:
-    """What a unit lacks, as its user would write it."""
+    """The names of a unit's unloaded values, formatted for a note to the user."""
     names = [f'`{name}`' for name in unloaded.placeholders if not is_output(name)]
     for place, keys in unloaded.entries.items():
         if place == OWN_VALUES and keys:

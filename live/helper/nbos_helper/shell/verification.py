@@ -36,7 +36,7 @@ from .unloaded import retry_before_cell
 REASON_CHARS = 200
 # Beside the units in `copies`: the places and adapters that the other process could not restore.
 UNRESTORED_KEY = 'unrestored'
-# Also beside them: the user's modules that write or connect at their import.
+# The key in `copies` for the user's modules that write files or open connections when imported.
 IMPORTS_KEY = 'imports'
 # A note in the new process is enough for these. Hosts need not share their directories.
 MAY_FAIL = (state_name('cwd'), state_name('warnings'), LAST_ERROR)
@@ -86,12 +86,12 @@ def handle_describe(request: dict) -> dict:
 
 
 def describe_failure(unloaded: Any) -> dict:
-    """Empty, and so unverified, where the sandbox or its absence is the cause."""
+    """Describes a failed load. Returns {} (unverified) if the sandbox or its absence caused it."""
     error = unloaded.error
     kind = error.kind if isinstance(error, ImportRefused) else ''
     if kind == 'untried' or isinstance(error, NeedsWrites):
         return {}
-    # One pin then names the module.
+    # A module with side effects gets a single pin, so do not list each variable.
     names = [] if kind == 'acts' else list(unloaded.placeholders)
     return {'error': '' if kind == 'acts' else unloaded.message, 'names': names}
 
@@ -159,7 +159,7 @@ def handle_compare(request: dict) -> dict:
 
 
 def check_unit(record: Any, described: dict, namespace: dict, variables: dict[int, str]) -> str:
-    # The saved pickle of a unit that is not loaded here is its only original.
+    # An unloaded unit has no live values in this process to compare with.
     values = {} if record.unloaded else values_of(record, namespace)
     if not described:
         return 'skipped' if values else 'checked'

@@ -31,7 +31,7 @@ class Failure(NamedTuple):
     # A failure lasts while the variable has the same object, or the same saved content.
     object_id: int
     unit: tuple[str, int]
-    # False if the other process could not load it at all.
+    # True if the loaded copy differs; False if the verifying process could not load the value.
     differs: bool
 
 
@@ -98,7 +98,7 @@ def remedy_for(name: str) -> str:
 def take_notes(registry: Any) -> list[str]:
     """One note for each failure that the user has not been told of."""
     inherited, Failures.inherited = Failures.inherited, {}
-    # Another note is about these, and they are not damaged.
+    # Skip unloaded values: they are not damaged, and shell/unloaded.py reports them.
     unloaded = {name.removesuffix(NOT_LOADED) for record in registry.unloaded()
                 for name in record.unloaded.names()}
     # While a module is being edited, failures are to be expected. They pin without a note.

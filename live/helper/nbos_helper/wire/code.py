@@ -8,7 +8,7 @@ import sys
 import types
 from importlib.util import MAGIC_NUMBER
 
-# Follows the marshalled code, where `marshal.loads` of earlier releases ignores it.
+# The trailer follows the marshalled code, so that `marshal.loads` in earlier releases ignores it.
 MARK = b'\0nbos'
 VERSION = bytes(sys.version_info[:2])
 TRAILER = MARK + MAGIC_NUMBER + VERSION
@@ -33,7 +33,7 @@ def load_code(content: bytes) -> types.CodeType:
     here = 'and this is Python %d.%d' % tuple(VERSION)
     if trailer.startswith(MARK):
         raise OtherPython('it has code that Python %d.%d compiled, ' % tuple(trailer[-2:]) + here)
-    # Up to release 0.4.0, only the code itself shows where it was compiled.
+    # Code saved by releases up to 0.4.0 has no trailer, so check the bytecode itself.
     try:
         code = marshal.loads(content)
         if is_well_formed(code, content):

@@ -21,7 +21,7 @@ SAVED_FILES: dict[str, FileIdentity] = {}
 REPLACED = 'another file has taken its place'
 NOT_KEPT = 'what you write to it is not kept'
 GOES_ON = 'writing goes on at its end'
-# Restored files that their process had written up to their end → that position.
+# Restored file object → its saved position, if it was writing at the end of its file.
 AT_END: weakref.WeakKeyDictionary[Any, int] = weakref.WeakKeyDictionary()
 
 
@@ -72,9 +72,9 @@ def open_again(name: Any, mode: str, again: str, place: int, options: dict) -> A
 
 
 def skip_later_writes() -> None:
-    """Keeps what a cell wrote before its process died, which the saved position would overwrite.
+    """Seeks to the end of restored files that grew after the save, so that no data is overwritten.
 
-    Not at the load, because a standby or a verifying process loads while later cells write.
+    This runs at takeover, because a standby or a verifying process loads while cells still write.
     """
     for file, place in list(AT_END.items()):
         if not file.closed and file.tell() == place < os.fstat(file.fileno()).st_size:
