@@ -62,7 +62,7 @@ async function recall(folder: string, { devices }: GpuSelection): Promise<Gpu[]>
   return gpus.sort((a, b) => a.index - b.index);
 }
 
-/** Keeps the recalled GPUs out of use until the driver lists the very same ones. */
+/** Keeps the last known GPUs out of use until the driver lists exactly the same GPUs again. */
 export class RecalledGpuAccess extends HostGpuAccess {
   readonly #gpus: readonly Gpu[];
   readonly #places: NvidiaPlaces | undefined;
@@ -87,7 +87,10 @@ export class RecalledGpuAccess extends HostGpuAccess {
     return this.#isBack ? super.usedBy(kernels) : kernels.map(() => []);
   }
 
-  /** A container that asked for GPUs would not start. It cannot be given them later either. */
+  /**
+   * Creates containers without GPUs, because a request for GPUs fails while the driver is broken.
+   * GPUs cannot be added to a container later.
+   */
   override creation(): GpuCreation {
     return { devices: [], deviceRequests: [], env: { CUDA_VISIBLE_DEVICES: '' } };
   }

@@ -150,7 +150,10 @@ export interface Replica {
   /** Pauses the cell with this attempt number and frees its GPUs, unless it uses over `mostMb`. */
   suspend(attempt: number, mostMb: number): Promise<SuspendAnswer>;
   resume(attempt: number, claim?: Claim): Promise<ResumeAnswer>;
-  /** Replaces the idle process if that loses nothing and no cell comes first. Says whether. */
+  /**
+   * Replaces the idle process, unless that would lose state or a cell arrives first. Resolves true
+   * if the process was replaced.
+   */
   vacateGpu(): Promise<boolean>;
   /** Resolves when all outputs from number `from` on have been sent. */
   resendOutputs(from: number): Promise<void>;

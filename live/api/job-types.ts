@@ -36,7 +36,10 @@ export const END_CAUSES = [
 ] as const;
 export type EndCause = (typeof END_CAUSES)[number];
 
-/** `shell` is `nbos shell`, the terminals are JupyterLab's, and a `tool` does a page's request. */
+/**
+ * `shell` is `nbos shell`, and the terminals are JupyterLab's. A `tool` job serves a browser's
+ * request, such as a notebook export.
+ */
 export type JobRole = 'batch' | 'shell' | 'terminal' | 'gpu-terminal' | 'tool';
 
 /** Why the site closes a shell that stands at its prompt. */

@@ -58,7 +58,7 @@ export const CHECKS: readonly Check[] = [
   CLOCK,
 ];
 
-/** The checks of what changes while a server runs. They start no kernel. */
+/** Checks of conditions that can change while a server runs. None of them starts a kernel. */
 export const QUICK_CHECKS: readonly Check[] = [
   INSTALLATION,
   DISK,

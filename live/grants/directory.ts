@@ -6,7 +6,7 @@ const UNKNOWN_CACHE_MS = 1_000;
 const DAY_MS = 86_400_000;
 /** The exit status of getent for a name that it does not know. */
 const UNKNOWN = 2;
-/** The same status of id. */
+/** The exit status of `id` for a name that it does not know. */
 const UNKNOWN_TO_ID = 1;
 /** Names that getent takes for a uid or gid. */
 const NUMBER = /^\s*[+-]?\d+$/;
@@ -105,7 +105,7 @@ export function cached(directory: Directory, ms: number): Directory {
       const answer = ask(name);
       answers.set(name, answer);
       const forget = (): void => void answers.delete(name);
-      // An operator who was told that an account is missing creates it, and tries again at once.
+      // Cache a missing account only briefly: the operator may create it and retry at once.
       const keptMs = (found: T): number =>
         found === undefined ? Math.min(ms, UNKNOWN_CACHE_MS) : ms;
       answer.then((found) => setTimeout(forget, keptMs(found)).unref(), forget);

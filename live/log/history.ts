@@ -329,7 +329,7 @@ function firstLine(code: string): string {
 /** Unnamed states may take this share of the disk space that would be free without them. */
 const UNNAMED_DISK_SHARE = 0.25;
 
-/** The most bytes of unnamed states on a disk that has `heldBytes` of them now. */
+/** The size limit for unnamed undo states, which now take `heldBytes` of the disk. */
 export function unnamedBudget(heldBytes: number, freeBytes: number): number {
   return Math.floor(UNNAMED_DISK_SHARE * (heldBytes + freeBytes));
 }

@@ -11,7 +11,10 @@ interface PinRules {
   readonly cost: 'loss' | 'caveat' | 'none';
   /** A host that is short of memory ends kernels with lower numbers first. No pin counts as 0. */
   readonly keepLevel?: number;
-  /** Lists begin with lower numbers, by default 0. Users end threads through their variables. */
+  /**
+   * Sort key for lists shown to users; 0 by default. Variables come before threads, because users
+   * stop a thread through its variable.
+   */
   readonly listedAt?: number;
 }
 
@@ -65,7 +68,7 @@ export interface PinFields {
   readonly pinVariables?: readonly string[] | undefined;
 }
 
-/** Spread over a state, this removes its pins. */
+/** Spread this object into a state to clear the state's pins. */
 export const NO_PINS = { pinned: [], pinKinds: undefined, pinVariables: undefined } as const;
 
 type Held = PinFields & Pick<Delta, 'unreplicated'>;

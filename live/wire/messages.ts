@@ -120,8 +120,8 @@ export type GatewayRequest =
   /** Resumes a suspended cell. Answered once the cell has its GPUs back and runs. */
   | { t: 'resume-cell'; kernel: string; member: number; attempt: number; claim?: Claim }
   /**
-   * Replaces an idle process once that loses nothing, so that its next cell can have another GPU.
-   * Answers whether it did. Only for agents that send a `gpuReport`.
+   * Replaces an idle process as soon as no state would be lost, so that the next cell can use
+   * another GPU. Answers whether the process was replaced. Only for agents that send a `gpuReport`.
    */
   | { t: 'vacate-gpu'; kernel: string; member: number }
   | { t: 'start-pooled'; pooled: string; spec: string; argv: readonly string[] }

@@ -175,9 +175,9 @@ export class HostGpus {
     return devices[0] === cards[0] && cards.length > devices.length ? cards : devices;
   }
 
-  /** A shared cell follows the scheduler, unless its process would lose something by moving. */
+  /** Chooses a shared cell's GPU: the assigned GPU, unless moving the process would lose state. */
   #chooseShared(kernel: string, assigned: number): Taken {
-    // A cell with whole GPUs may have got this GPU in place of the one that the scheduler gave it.
+    // A whole-GPU lease may have swapped its own GPU for `assigned`. If so, use the GPU it left.
     const holder = this.leases.find(({ shared, devices }) => !shared && devices.includes(assigned));
     const gpu = holder?.allocated.find((id) => !holder.devices.includes(id)) ?? assigned;
     if (this.isDead(gpu)) return 'busy';

@@ -66,7 +66,7 @@ export class SharedGpus {
       const { needMb, spareMb } = raisedClaim(claim, this.#meter.peakMb(kernel));
       lease.claim = { needMb, spareMb: isLong ? 0 : spareMb };
       this.#gpus.withdraw(kernel);
-      // A single rise is a model that has been loaded, and says nothing about the next.
+      // A single rise in memory is usually a model being loaded, and predicts no further growth.
       const growth = this.#meter.growth(kernel);
       if (growth.length < 2) continue;
       const mostMb = MAX_SPARE_SHARE * this.#meter.gpus()[devices[0]!]!.memoryMb;
@@ -168,7 +168,8 @@ export class SharedGpus {
       for (const kernel of residents)
         use[running.includes(kernel) ? 'runningMb' : 'idleMb'] += meter.heldMb(kernel, gpu);
       if (meter.tellsProcesses) return use;
-      // Such a GPU has one kernel at a time, which is taken to hold all that is in use.
+      // Without per-process figures, a GPU has one kernel at a time. Attribute all used memory to
+      // that kernel.
       const part = running.length > 0 ? 'runningMb' : residents.length > 0 ? 'idleMb' : 'outsideMb';
       return { ...use, [part]: meter.usedMb(gpu) };
     });

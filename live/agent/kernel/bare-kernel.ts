@@ -56,7 +56,7 @@ export interface KernelOwner {
 const LISTEN_MS = 10;
 const FIRST_NUDGE_MS = 30;
 const NUDGE_GROWTH = 1.3;
-/** Loading the helper may wait this many times as long for a CPU as the start before it. */
+/** The timeout for loading the helper grows by this multiple of the process's CPU wait so far. */
 const HELPER_WAIT_FACTOR = 3;
 const MAX_NUDGE_MS = 500;
 /** After a process dies, its outputs count as drained once none has arrived for this long. */

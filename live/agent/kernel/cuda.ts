@@ -53,7 +53,7 @@ export const NO_CUDA: CudaFacts = { state: 'off', usedMb: 0, canPark: false, uns
 /** A kernel's measured GPU memory, and whether it can be moved to host memory. */
 export interface Size {
   readonly usedMb: number;
-  /** Why the GPU state of the kernel's processes cannot be moved there, or '' if it can. */
+  /** Why the kernel's GPU state cannot be moved to host memory, or '' if it can. */
   readonly reason: string;
   /** A widget's callback is running, and may occupy the shell for long. */
   readonly isInCallback?: boolean;
@@ -85,7 +85,7 @@ export interface KernelCuda {
   needs(code: string, onDemand: boolean): Promise<GpuNeed>;
   /** Whether the cell that runs in the parked process `pid` waits in a call of CUDA. */
   isBlocked(pid: number): Promise<boolean>;
-  /** The same question between cells. */
+  /** Which thread of the parked process, if any, is blocked in a CUDA call between cells. */
   waiter(): Promise<Waiter>;
   /** Changes the GPU memory that PyTorch may take in the running cell. */
   limit(limitMb: number): Promise<void>;
@@ -93,7 +93,7 @@ export interface KernelCuda {
    * Whether the process can use these GPUs. False if CUDA has already started with none visible.
    */
   finds(shown: ShownDevices): Promise<boolean>;
-  /** Copies the unsaved GPU variables to host memory. `unsaved` is then `copied`, if all were. */
+  /** Copies unsaved GPU variables to host memory. If all are copied, `unsaved` becomes `copied`. */
   copy(): Promise<void>;
   /**
    * Moves the GPU state of all of the kernel's CUDA processes to host memory, or of none. During a
@@ -244,7 +244,7 @@ export class HelperCuda implements KernelCuda {
 
   async waiter(): Promise<Waiter> {
     const answer = await this.#askBriefly('blocked', { parked: this.#tree?.parked }, BLOCKED_MS);
-    // Without an answer, a waiting thread has the GIL, and so blocks the shell too.
+    // No answer means that a blocked thread holds the GIL, which blocks the shell too.
     if (answer === undefined || answer['isShellBlocked'] === true) return 'shell';
     return answer['isBlocked'] === true ? 'thread' : 'none';
   }

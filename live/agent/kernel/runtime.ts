@@ -172,7 +172,10 @@ export interface CellRun {
   devices: readonly number[];
   /** Parameters for the helper when the GPUs are real; see docs/reference/helper-protocol.md. */
   cards?: object;
-  /** Saving may add `leastMs` to the cell, or `share` of its time. Absent: saving has no limit. */
+  /**
+   * The time that saving may add to the cell: the larger of `leastMs` and `share` of the cell's run
+   * time. If absent, saving has no time limit.
+   */
   budget?: { readonly leastMs: number; readonly share: number };
   request: SubmitEntry;
 }

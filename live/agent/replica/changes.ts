@@ -25,10 +25,7 @@ export interface ChangesDependencies {
 export interface CollectOptions {
   /** Also checks the GPU state that no cell has named, and large GPU state that lags. */
   readonly flush?: boolean;
-  /**
-   * If given, the process gives way to a cell or a client's message, once it has been saving for so
-   * long.
-   */
+  /** If given, a cell or a client's message cancels the save once the save has run this long. */
   readonly insistMs?: number | undefined;
   /** Wraps the request to the process, to give it access to its GPUs. */
   around?<Result>(request: () => Promise<Result>): Promise<Result>;
@@ -157,7 +154,7 @@ export class Changes {
       .finally(() => {
         this.#asking = false;
         const pauseMs = Math.min((this.#lastCollect?.cpuMs ?? 0) / IDLE_CPU_SHARE, MOST_PAUSE_MS);
-        // Cells that are not saved cannot wait for as long as a mere check for changes.
+        // Retry an interrupted save of unsaved cells sooner than a routine check for changes.
         if (gaveWay && lagOf(table.log) !== '') this.expectChange();
         else if (gaveWay || isPinned(table.log) || this.#failures > 0 || this.isAhead)
           this.#at ??= now() + Math.max(pauseMs, backoffMs(limits.collectEveryMs, this.#failures));

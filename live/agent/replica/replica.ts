@@ -515,7 +515,7 @@ export class KernelReplica implements Replica, GroupMachine {
     return this.#supervisor.resume(attempt, claim);
   }
 
-  /** Leaves verification in the background, where a cell cancels it, instead of demanding it. */
+  /** Waits for background verification instead of forcing it, so that a new cell can cancel it. */
   async vacateGpu(): Promise<boolean> {
     const { now, devices } = this.#options;
     const { nextAttempt } = this.#log;
@@ -691,8 +691,8 @@ export class KernelReplica implements Replica, GroupMachine {
   }
 
   /**
-   * Call before the agent stops, while it still works. Saves the cells that a kernel's only replica
-   * has not saved yet. A running cell is interrupted first, because it would take them with it.
+   * Saves the unsaved cells of a kernel's only replica. Call before the agent begins to shut down.
+   * Interrupts a running cell first, because killing its process would lose the unsaved cells.
    */
   async saveLast(): Promise<void> {
     const { mayLag, lostCells } = this.#changes;

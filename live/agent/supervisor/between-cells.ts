@@ -67,7 +67,10 @@ export class BetweenCells {
       this.#isInCallback = readField(content, 'execution_state') === 'busy';
   }
 
-  /** A save that queued behind such a callback would keep the process from taking turns. */
+  /**
+   * Whether a widget's callback is running in a process that has GPU state. No save starts then:
+   * queued behind the callback, the save would keep the process from yielding its GPU.
+   */
   get isInGpuCallback(): boolean {
     return this.#isInCallback && this.#deps.devices.kept() !== undefined;
   }

@@ -303,7 +303,10 @@ export class KernelProcess {
     });
   }
 
-  /** Ends a pause, and queues work that needs the process to itself. Rejects ProcessEnded. */
+  /**
+   * Ends the current pause, and queues work that needs exclusive use of the process. Rejects with
+   * ProcessEnded.
+   */
   use<Result>(work: (runtime: KernelRuntime) => Promise<Result>): Promise<Result> {
     this.#endPause();
     return this.useInTurn(work);
@@ -320,7 +323,7 @@ export class KernelProcess {
     this.#pause = undefined;
   }
 
-  /** As `use`, but lets the work of a pause finish first. */
+  /** Like `use`, but waits for a save that runs between cells instead of cancelling it. */
   useInTurn<Result>(work: (runtime: KernelRuntime) => Promise<Result>): Promise<Result> {
     const life = this.#life;
     if (life !== undefined) return life.lane.use(() => work(life.runtime));
@@ -450,7 +453,8 @@ export class KernelProcess {
   }
 
   send(channel: ClientChannel, message: JupyterMessage): void {
-    // The control channel answers beside a save, and some clients poll it all the time.
+    // Control messages must not cancel a save: the kernel answers them concurrently, and some
+    // clients poll that channel constantly.
     if (channel === 'shell') this.#endPause();
     if (this.#up !== undefined) this.#up.send(channel, message);
     else if (isFull(this.#queued, this.#deps.limits)) {

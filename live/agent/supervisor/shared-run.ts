@@ -52,7 +52,10 @@ export class SharedRun {
     return this.isExhausted || JSON.stringify(this.#deps.devices.kept()) !== this.#before.kept;
   }
 
-  /** Call while the cell runs and no task is under way. Its limit follows the earlier cells. */
+  /**
+   * Updates the cell's memory limit, which depends on the cells that started earlier on its GPU.
+   * Call while the cell runs and no task is under way.
+   */
   tick(): void {
     const { devices, now, log, kernel } = this.#deps;
     if (now() < this.#checkAt) return;

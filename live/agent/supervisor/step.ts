@@ -120,7 +120,7 @@ function interrupt(context: Context): void {
   if (cell?.phase.is === 'preparing') {
     const message = 'interrupted while it waited; nothing of it ran';
     conclude(context, { type: 'abort', reason: 'interrupted', message });
-    // The user means the callback for which the gateway has sent this cell.
+    // This empty cell only gets a lease for a widget's callback, so interrupt the callback too.
     if (isReturn(cell.submit)) context.effects.push({ kind: 'interrupt' });
   } else if (cell?.suspendedAt !== undefined) cell.isInterrupted = true;
   else context.effects.push({ kind: 'interrupt' });

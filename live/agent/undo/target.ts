@@ -58,7 +58,10 @@ export function targetBefore(log: KernelLog, cellId: string): Target {
   throw notKept(log, 'That cell has not run in this kernel, or the state before it');
 }
 
-/** For a state that lacks whole cells, a sentence on the nearest earlier one that does not, or ''. */
+/**
+ * If the target state lacks the changes of unsaved cells, returns a sentence that names the nearest
+ * earlier complete state. Otherwise returns ''.
+ */
 export function wholeStateBefore({ history }: KernelLog, target: Target): string {
   if (lagOf(target.condition) === '') return '';
   const count = history.states.findLast(

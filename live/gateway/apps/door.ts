@@ -107,7 +107,10 @@ function belowReferrer(
   );
 }
 
-/** Several frames may enter at once, so each state has a cookie. `__Host-` keeps other hosts out. */
+/**
+ * Several frames may sign in at once, so each `state` has its own cookie. The prefix `__Host-`
+ * prevents other hosts from setting the cookie.
+ */
 function cookieName(origin: string, state = ''): string {
   const { protocol, port } = new URL(origin);
   return `${protocol === 'https:' ? '__Host-' : ''}nbos-apps-${state.slice(0, 16) || port}`;

@@ -7,7 +7,10 @@ import type { Target } from './target.ts';
 const HOP_BY_HOP = /^(connection|keep-alive|proxy-.*|te|trailer|upgrade|expect)$/;
 /** A proxy in front may put the visitor's credentials into these. */
 const OF_PROXIES = /^(forwarded|x-forwarded-.*|x-auth-request-.*)$/;
-/** These would act on the whole host name or on a proxy in front, or open the app to other sites. */
+/**
+ * Response headers that an app must not set: they would affect the whole host name or a reverse
+ * proxy, or open the app to other sites.
+ */
 const BEYOND_THE_APP =
   /^(access-control-.*|alt-svc|clear-site-data|nel|report-to|reporting-endpoints|service-worker-allowed|strict-transport-security|x-accel-.*|x-sendfile)$/;
 const REPLACED = /^(transfer-encoding|x-frame-options)$/;

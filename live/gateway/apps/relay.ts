@@ -41,7 +41,8 @@ export function relay(agent: UserPorts, exchange: Exchange): Promise<unknown> {
     };
     outgoing.on('error', fail);
     outgoing.on('response', (answer) => {
-      // After a false 101, a proxy in front would pass the browser's next requests on unread.
+      // Reject 1xx responses. After a bogus 101, a reverse proxy would tunnel the browser's later
+      // requests without inspecting them.
       if (answer.statusCode! < 200) fail(new Error(`status ${answer.statusCode}`));
       else passOn(answer).then(resolve, fail);
     });

@@ -14,7 +14,7 @@ const MAX_LISTING_CHARS = 65_536;
 const LISTING_MS = 10_000;
 const LISTINGS_AT_ONCE = 4;
 const MAX_REMEMBERED = 10_000;
-/** Each connection is a process beside the kernel, which can have 32. */
+/** Each connection needs a bridge process on the kernel's host, which allows 32 per kernel. */
 const MAX_CONNECTIONS_PER_APP = 12;
 /** Servers such as uvicorn close an idle connection after five seconds. */
 const IDLE_MS = 3_000;
@@ -51,7 +51,7 @@ export class UserPorts extends Agent {
     return `${target.prefix} ${user}`;
   }
 
-  /** Returns the link before it is connected, because only then does the pool count it. */
+  /** Returns the link before it connects, so that it counts against the pool's limit at once. */
   override createConnection(request: PortRequest): PortLink {
     return new PortLink(() => this.#connect(request));
   }

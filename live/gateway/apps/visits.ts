@@ -8,7 +8,7 @@ const MAX_PER_USER = 100;
 /** A browser's right to see one user's apps. It lasts no longer than the login that it came from. */
 interface Visit {
   user: string;
-  /** stands for that login, and never leaves the gateway */
+  /** a cookie value for the user's login; it never leaves the gateway */
   login: string;
 }
 

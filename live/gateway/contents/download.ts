@@ -22,8 +22,9 @@ const MEDIA = /^(image|audio|video)\//;
 const SANDBOX = 'sandbox allow-scripts allow-popups allow-downloads; ';
 
 /**
- * The types that a browser may show as a page, each with its Content-Security-Policy. A sandbox
- * would keep the browser's own viewers from loading the file. They run no script in our origin.
+ * The types that a browser may show as a page, each with its Content-Security-Policy. Audio, video
+ * and PDF get no sandbox, which would break the browser's built-in viewers. Those viewers run no
+ * script in the gateway's origin.
  */
 const SHOWN: readonly [RegExp, string][] = [
   [/^(text\/(html|plain)|image\/)/, SANDBOX],

@@ -28,7 +28,7 @@ function trashIn(folder: OpenFolder): Named {
   return { folder, name: `.nbos-trash-${process.getuid?.() ?? 0}` };
 }
 
-/** The time identifies a deletion, so no two get the same: one file would replace the other. */
+/** Returns a unique timestamp, so that two deleted files never get the same name in the trash. */
 export function deletionTime(): number {
   lastTime = Math.max(Date.now(), lastTime + 1);
   return lastTime;

@@ -2,11 +2,14 @@
 
 /** Memory is short when less than this share of it is available. */
 const RESERVE_SHARE = 0.1;
-/** A kernel that was used more recently is in use, and would only be woken again. */
+/** Kernels idle for less than this keep their processes, because they would soon be woken again. */
 export const MIN_IDLE_MS = 60_000;
 /** Room for a verification is less urgent, so two people who take turns do not evict each other. */
 const MIN_IDLE_FOR_VERIFYING_MS = 600_000;
-/** Ending all candidates may not end a shortage. It must then add this share to what is left. */
+/**
+ * If ending all candidates cannot resolve a shortage, they end only if that raises the available
+ * memory by at least this fraction.
+ */
 const MIN_GAIN_SHARE = 0.5;
 
 /** Processes that can end together. */
@@ -40,7 +43,7 @@ export function chooseToEnd<Each extends Candidate>(
       .sort((a, b) => a.keepLevel - b.keepLevel || b.idleMs - a.idleMs);
   const reserveMb = totalMb * RESERVE_SHARE;
   const longIdle = idleFor(MIN_IDLE_FOR_VERIFYING_MS);
-  // A verification gains nothing from a part of its memory, so aim at the largest that can fit.
+  // A verification needs all of its memory at once, so make room for the largest one that can fit.
   const goals = verifyMb.flatMap((mb) => [mb + reserveMb, mb]);
   const goalMb = Math.max(0, ...goals.filter((mb) => mb <= availableMb + sizeOf(longIdle)));
   if (goalMb > reserveMb) return fewest(longIdle, goalMb - availableMb);
@@ -51,7 +54,7 @@ export function chooseToEnd<Each extends Candidate>(
   return gains ? fewest(idle, lackingMb) : [];
 }
 
-/** Spares each candidate, from the last to the first, without which the rest frees enough. */
+/** Chooses candidates that free `lackingMb`. Spares unneeded candidates, starting from the last. */
 function fewest<Each extends Candidate>(ordered: readonly Each[], lackingMb: number): Each[] {
   let spareMb = sizeOf(ordered) - lackingMb;
   const chosen: Each[] = [];

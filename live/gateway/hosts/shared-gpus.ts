@@ -10,7 +10,7 @@ import type { Hosts, LiveHost } from './hosts.ts';
 /** Smaller changes are not told to the scheduler, because each event is written to the journal. */
 const OUTSIDE_STEP_MB = 64;
 const PARKABLE_STEP_SHARE = 0.1;
-/** A simulated GPU, or one of an older agent. It has one cell at a time. */
+/** For simulated GPUs, and if an agent reports no memory. Such a GPU runs one cell at a time. */
 const UNMEASURED: GpuMemory = { memoryMb: 0, outsideMb: 0, isExclusive: true };
 
 /** Tells the scheduler the memory of a host's GPUs, if it shares them and that has changed. */

@@ -20,7 +20,7 @@ export function pageAfterLogin(target: string): string {
   const { pathname, searchParams } = new URL(target, 'http://gateway');
   const path = routingPath(pathname);
   if (LAB_PAGE.test(path)) return path;
-  // An app's address has led here. Its way in starts anew after the login.
+  // For an app's ticket request, return to the app's address, which restarts the app's sign-in.
   const app = path === '/nbos/apps/ticket' ? (searchParams.get('path') ?? '') : path;
   const [prefix] = /^\/proxy\/[\w-]+/.exec(app) ?? [];
   if (prefix !== undefined) return `${prefix}/`;

@@ -4,25 +4,26 @@ import type { JobRecord } from './record.ts';
 /** How the site treats the jobs of one role. */
 interface Rules {
   /**
-   * A person waits at it. It is scheduled like a notebook's cell, books no default cores, may take
-   * its user's last kernels, and starts on a full workspace, so that its user can make room.
+   * A user is waiting for the job. The job is scheduled like a notebook's cell, reserves no default
+   * cores, and may use up the user's kernel quota. It starts even if the workspace is full, so that
+   * the user can delete files.
    */
   readonly isInteractive: boolean;
   /** Open and finished jobs are counted for each group, so that none crowds another out. */
   readonly group: 'jobs' | 'terminals' | 'tools';
-  /** It also runs while jobs are switched off. */
+  /** The role is available even if the site has disabled jobs. */
   readonly isAlwaysOffered: boolean;
-  /** A page can return to it, so it times out only at an idle prompt. */
+  /** A browser can reconnect to the job, so the job times out only at an idle prompt. */
   readonly canReattach: boolean;
-  /** How long it waits for its client; `jobClientMs` if omitted. */
+  /** How long the job waits for its client; `jobClientMs` if omitted. */
   readonly clientMs?: number;
-  /** It reads the site's and the user's profile, and has no active virtual environment. */
+  /** The shell reads the site's and the user's profile, and has no active virtual environment. */
   readonly isLogin: boolean;
   /** Programs such as tmux go on after the shell has ended. */
   readonly outlivesShell: boolean;
-  /** How long its owner can at least read its output if the site has closed it. */
+  /** The minimum time for which a job's output is kept after the site has closed the job. */
   readonly unseenMs: number;
-  /** The first line of its output. */
+  /** The first line of the job's output. */
   readonly greeting?: string;
 }
 

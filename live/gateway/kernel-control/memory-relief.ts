@@ -10,7 +10,10 @@ import { cannotSleep } from '../kernels/lifecycle/status.ts';
 
 /** How long after a process has ended its host's heartbeats may still show its memory as used. */
 const SETTLE_MS = 3_000;
-/** The level of kernels that cannot hibernate, in the question whether they are in the way. */
+/**
+ * The `keepLevel` of kernels that cannot hibernate. They are candidates only to detect that a pin
+ * withholds memory which the host needs.
+ */
 const PINNED = Number.MAX_SAFE_INTEGER;
 
 interface Processes extends Candidate {
@@ -99,7 +102,7 @@ function addProcess(pool: Pool, kernel: LiveKernel, replica: Member, moment: Mom
   const isFront = replica === kernel.front();
   const isPending = kernel.isUnverified && kernel.report.verification === 'pending';
   const hasStandby = [...kernel.members.values()].some((each) => each !== replica && each.ready);
-  // A second process that already runs is part of the host's figures.
+  // A verification that is already running is included in the host's reported memory use.
   const awaitsRoom = isFront && isPending && !hasStandby && !position!.isVerifying;
   if (awaitsRoom && !kernel.isNeeded) pool.verifyMb.push(mb);
 

@@ -229,7 +229,7 @@ export class LiveKernel {
     return this.members.get(this.executor)?.rest.endingSince !== undefined;
   }
 
-  /** The last report, less the caveats that hibernation has ended since. */
+  /** The last report. Omits caveats while the kernel hibernates: they ended with its process. */
   get currentReport(): LiveKernel['report'] {
     const rest = withoutCaveats(this.report);
     return rest !== this.report && this.isAsleep ? rest : this.report;

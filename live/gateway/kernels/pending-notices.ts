@@ -2,7 +2,7 @@ import { LAST_WORDS } from '../../exit-diagnosis.ts';
 
 /** Something that happened to a kernel between cells, and that its user must learn. */
 export type KernelNotice =
-  /** Worded by the part that has checked the kernel's directory, secrets or memory. */
+  /** `text` comes from the component that checked the kernel's directory, secrets or memory. */
   | { kind: 'folder' | 'guessed-folder' | 'secrets' | 'memory'; text: string }
   /** A kernel of another language than Python gets a new process for each cell. */
   | { kind: 'forgets' }
@@ -18,7 +18,7 @@ export type KernelNotice =
   | { kind: 'new-process'; host: string }
   /** A pin has kept the kernel from hibernating: for the memory of `host`, or else by the timer. */
   | { kind: 'stayed-awake'; pin: string; host: string | undefined }
-  /** The cell runs in another process than the one that had these values. */
+  /** The cell runs in a new process, which lacks the unsaved values that `lost` describes. */
   | { kind: 'left-behind'; lost: string; hasMoved: boolean }
   | HostsLost;
 
@@ -91,19 +91,22 @@ export class PendingNotices {
     this.add({ kind: 'stayed-awake', pin, host });
   }
 
-  /** Records what only this process has. A later process cannot take back its predecessor's loss. */
+  /**
+   * Records the unsaved values that would be lost with this process. Ignores a later process while
+   * an earlier process's loss has not been reported.
+   */
   heldBy(process: Process | undefined, lost: string): void {
     if (process === undefined || (this.#holder && !isSame(this.#holder, process))) return;
     const { member, announcedPid } = process;
     this.#holder = lost === '' ? undefined : { member, announcedPid, lost };
   }
 
-  /** Call when the user has given the unsaved values up, or is told of their loss otherwise. */
+  /** Call when the user has discarded the unsaved values, or another message reports the loss. */
   forgetHeld(): void {
     this.#holder = undefined;
   }
 
-  /** Updates the notices about pins. `isLossTold`: the notice of a wake names the losses. */
+  /** Updates the notices about pins. `isLossTold`: the wake-up notice already lists lost values. */
   cellStarts(process: Process | undefined, isLossTold: boolean): void {
     this.#isEmptied = false;
     const holder = this.#holder;

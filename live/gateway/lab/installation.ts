@@ -15,7 +15,7 @@ const EXTENSION = z.object({
     disabledExtensions: z.array(z.string()).default([]),
   }),
 });
-/** These replace JupyterLab's access to files, and do not declare their server part. */
+/** Extensions that replace JupyterLab's file access, and need an undeclared server extension. */
 const NEEDS_SERVER = /\/@jupyter\/(collaboration|docprovider)-extension$/;
 const SCHEMA = z.looseObject({ properties: z.record(z.string(), z.unknown()).default({}) });
 const OVERRIDES = z.record(z.string(), ANY_OBJECT);

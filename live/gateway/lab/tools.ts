@@ -14,7 +14,7 @@ const START_MS = 120_000;
 const RUN_MS = 480_000;
 const MAX_WAITING = 8;
 const MAX_ERROR_CHARS = 2_000;
-/** A person waits at a page, who must act on these or come back later. */
+/** Causes of waiting that will not clear soon, so the browser's request fails at once. */
 const LASTING: readonly WaitCause[] = ['quota', 'start-failed', 'not-stored'];
 
 /**

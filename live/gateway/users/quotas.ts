@@ -205,8 +205,9 @@ export class Quotas {
   }
 
   /**
-   * Call before a kernel is shut down. The store's copy cannot be trimmed later, so its unnamed
-   * states must fit now, with those of other closed notebooks, into their share of the disk.
+   * Trims a kernel's unnamed undo states so that, with the states of other closed notebooks, they
+   * fit their share of the disk. Call before shutdown, because the store's copy cannot be trimmed
+   * later.
    */
   trimBeforeClosing(id: string, freeBytes: number): void {
     const { table, propose } = this.#options;

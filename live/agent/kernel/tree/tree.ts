@@ -5,7 +5,7 @@ import type { Socket } from 'node:net';
 /** Longest wait for killed processes. One that hangs in a driver or on NFS may never end. */
 export const END_MS = 5_000;
 
-/** Begins the name of a user's cgroup. The helper's cgroups.py and job/memory.py know it too. */
+/** Name prefix of a user's cgroup. Keep in sync with the helper's cgroups.py and job/memory.py. */
 export const USER_CGROUP = 'nbos-user-';
 
 /** The command, environment and file descriptors with which a kernel's process is spawned. */

@@ -48,7 +48,7 @@ export type LifeEvent =
   /** A cell or a message waits for a process. */
   | { kind: 'needed' }
   | { kind: 'sleep-asked'; force: boolean }
-  /** The host is short of memory, and needs that of this kernel; see `Life.relief`. */
+  /** The host is short of memory, and asks this kernel to free its memory; see `Life.relief`. */
   | { kind: 'memory-needed'; host: string; keepLevel: number }
   /** The host would need this kernel's memory, but a pin keeps the kernel awake. */
   | { kind: 'memory-withheld'; host: string }
