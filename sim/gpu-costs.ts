@@ -9,7 +9,7 @@ import type { Run } from './run.ts';
 const BYTES_PER_MB = 1e6;
 
 /**
- * Puts a price on the steps of `planHandover`, and on saving. Assumes that every GPU cell changes
+ * Computes how long saves and the steps of `planHandover` take. Assumes that every GPU cell changes
  * its whole model.
  */
 export class GpuCosts {

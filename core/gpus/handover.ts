@@ -144,8 +144,9 @@ class Plan<P extends GpuProcess> {
       if (freeMb < neededMb && !this.#leaves(other) && this.#evict(other, budgetMb, true))
         freeMb += occupiedMb(other);
     if (freeMb >= neededMb) return;
-    // A cell that is alone takes what there is: waiting frees no memory of outside programs. Nor
-    // does a resident process wait for idle ones that cannot leave, as they may be waiting for it.
+    // A cell that is alone on the GPU starts anyway, because waiting frees no memory of outside
+    // programs. A resident process also does not wait for idle processes that cannot be evicted,
+    // because that could deadlock.
     const staying = this.#remainingOn(gpu).filter((each) => occupiedMb(each) > 0);
     if (!occupies(this.#own, gpu) || staying.some((each) => each.claim !== undefined))
       this.blockers.push(...staying);

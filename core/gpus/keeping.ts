@@ -25,7 +25,7 @@ import { type KeptGpus, type ProcessFacts, peakMbOf } from './kept.ts';
 const NOBODY: readonly number[] = [];
 const AS_IT_IS: GpuPlan = { start: 'kept', steps: [] };
 
-/** The part of a host's memory for parked processes, if neither an option nor the host says. */
+/** The fraction of host memory for parked processes, unless `parkedMb` or the host sets a size. */
 export const PARKED_SHARE = { wholeGpus: 0.25, sharedGpus: 0.75 };
 
 function parkedBudgetMb({ config, sharesGpus }: State, { spec, parkableMb }: Host): number {
@@ -218,8 +218,8 @@ function enterRun(
   const cards = devicesIn(stays && hasCuda(own) ? own.devices : leased);
   const view = gpuHostOf(state, host);
   const { claim } = execution;
-  // Nobody gives way under plain sharing. For a fixed fraction of a GPU, only the host's agent
-  // checks whether the cell's memory fits beside the others.
+  // Plain sharing evicts no process. For a fixed fraction of a GPU, only the host's agent checks
+  // whether the cell's memory fits beside the other processes.
   const isUnchecked = claim ? state.config.gpuSharing === 'plain' : need.gpuMillis < 1000;
   const handover = planHandover(isUnchecked ? { ...view, processes: [] } : view, own, cards, claim);
   const plan = assumeHandover(state, host, own, cards, handover);

@@ -66,7 +66,8 @@ function place(state: State, session: Session): void {
   const isFull = state.placementQueue.length >= state.config.placementQueueLimit;
   const hasNone = session.replicas.every((replica) => replica.state === 'missing');
   if (isFull && hasNone && session.migrations.length === 0) {
-    // A booting host releases only kernels in the queue, so this one would wait for it forever.
+    // A host that finishes booting ends only the nominations of queued kernels. This kernel is not
+    // queued, so its nomination would never end.
     if (state.config.schedulerRevision >= 3) endNomination(state, session);
     giveUp(state, session, 'rejected-queue-full');
     return;

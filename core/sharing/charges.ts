@@ -4,8 +4,8 @@ import { chargeProcess } from '../state/share.ts';
 import type { State } from '../state/state.ts';
 
 /**
- * The thousandths of a GPU that a process uses without having a GPU to itself: an equal part with
- * the others that work there. It is 0 until CUDA has started, and includes work between cells.
+ * The thousandths of a GPU that a process is charged for shared GPUs. Each GPU is split equally
+ * among the processes that work on it, also between cells. The charge is 0 until CUDA has started.
  */
 export function sharedGpuMillis(state: State, host: Host, proc: TrackedProcess): number {
   // A cell has all of a GPU that cannot be shared, whether it uses it or not.

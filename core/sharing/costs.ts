@@ -7,7 +7,7 @@ import type { State } from '../state/state.ts';
 
 /** The scheduler's estimates of the time that it takes to get a process off its GPU and back. */
 
-/** A save counts as possibly still in progress for this many times as long as it takes alone. */
+/** When concurrent saves are counted, each is assumed to take this multiple of its time alone. */
 const SAVE_OVERLAP = 10;
 
 /** Parking the process and restoring it. */

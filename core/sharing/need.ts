@@ -61,7 +61,10 @@ export function raisedClaim({ needMb, spareMb }: Claim, peakMb: number): Claim {
   return { needMb: raisedMb, spareMb: Math.max(0, spareMb - (raisedMb - needMb)) };
 }
 
-/** The room owed after an out-of-memory error stays, because users often restart after one. */
+/**
+ * Forgets a notebook's peak memory. Keeps `roomyRuns`, because users often restart the kernel after
+ * an out-of-memory error, and the repeated cell still needs a whole GPU.
+ */
 export function forgetPeak({ sessions }: State, session: number): void {
   const use = sessions[session]?.gpuUse;
   if (use === undefined) return;
@@ -79,7 +82,7 @@ export function noteEnd(session: Session, ranMs: number): void {
   const use = gpuUseOf(session);
   use.usualRunMs = Math.min(use.lastRunMs, ranMs);
   use.lastRunMs = ranMs;
-  // The full count means that this very cell has run out of memory.
+  // `roomyRuns` equals ROOMY_RUNS only if the cell that just ended ran out of memory.
   if (use.roomyRuns < ROOMY_RUNS && use.peakMb > use.earlierPeakMb) use.roomyRuns = 0;
 }
 

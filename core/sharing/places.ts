@@ -73,8 +73,9 @@ export function isOpenTo(state: State, { id }: Execution, { host, gpu, proc }: P
   if (reservedFor !== -1 && reservedFor !== id) return false;
   if (!canShare(host, gpu)) return false;
   if (host.reservedFor === -1 || host.reservedFor === id) return true;
-  // A cell waits for whole GPUs of this host. Under fair sharing it has reserved the busy ones that
-  // it needs. It may also be waiting for this very process to finish.
+  // Another cell has reserved this host and waits for whole GPUs. Under fair sharing, that cell has
+  // also reserved the busy GPUs that it needs, so other busy GPUs stay open. A process may use a
+  // GPU that it already holds, because the waiting cell may need that process to finish.
   return (cells > 0 && state.isFairShare) || (proc.held & (1 << gpu)) !== 0;
 }
 
@@ -86,7 +87,7 @@ export function cellsOn(state: State, host: Host, gpu: number): Execution[] {
   });
 }
 
-/** The time for which a cell is expected to go on: as long as it has run, or its notebook's do. */
+/** A cell's expected remaining time: its time so far, or its notebook's usual time if longer. */
 export function expectedMs({ now, sessions }: State, cell: Execution): number {
   return Math.max(now - cell.executedAt, sessions[cell.session]!.gpuUse?.usualRunMs ?? 0);
 }

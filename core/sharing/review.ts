@@ -42,7 +42,7 @@ function shouldLeave(state: State, host: Host, proc: TrackedProcess): boolean {
   if (!hasCuda(proc) || !proc.canRestart || proc.cards.length !== 1) return false;
   const session = state.sessions[proc.session]!;
   if (session.active !== -1 || session.pinned || session.stays !== undefined) return false;
-  // One request for each pause is enough.
+  // Ask a process to leave at most once in each idle period.
   if (proc.isWorking || (proc.askedToLeaveAt ?? -1) >= session.lastActiveAt) return false;
   const gpu = proc.cards[0]!;
   const cells = cellsOn(state, host, gpu).filter((each) =>

@@ -6,7 +6,7 @@ import { longCellsOn, type Place } from './places.ts';
 import { plainOffer } from './plain.ts';
 import { hasCome } from './review.ts';
 
-/** The offer on which the cell starts now. If one is ready only later, sets a timer for then. */
+/** The offer that lets the cell start now, if any. Sets a timer if an offer will be ready later. */
 export function readyOffer(
   state: State,
   cell: Execution,

@@ -64,7 +64,7 @@ function overflowAt(state: State, cell: Execution, { host, proc }: Place): numbe
   );
   const typical = typicalOf(state, inUse);
   if (typical === undefined || typical.keptMb === 0) return undefined;
-  // A notebook that is new or still grows will probably become like the others.
+  // Assume that a new or growing notebook will reach at least the typical size on this host.
   const sizeMb = (each: TrackedProcess): number => {
     const use = gpuUseOf(state.sessions[each.session]!);
     const mb = each.keptMb || use.peakMb;
@@ -121,7 +121,7 @@ function unusedAt(state: State, proc: TrackedProcess): number {
     : Infinity;
 }
 
-/** The GPU's free memory, less that of parked processes that will return, and of growing ones. */
+/** The GPU's free memory, minus what parked processes need to return and running cells to grow. */
 export function uncommittedMb({ host, gpu, proc }: Pick<Place, 'host' | 'gpu' | 'proc'>): number {
   let mb = roomMb(host, gpu, proc);
   for (const other of host.processes) {

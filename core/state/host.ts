@@ -62,7 +62,7 @@ export interface Host {
   parkableMb?: number | undefined;
   /** when the host's latest `sharing` timer fires */
   reviewAt: number;
-  /** when it last took a notebook beyond those that it can hold; see sharing/thrashing.ts */
+  /** when the host last admitted a notebook beyond its capacity; see sharing/thrashing.ts */
   overflowedAt?: number;
   /** records of the replica processes that have used this host's GPUs */
   readonly processes: TrackedProcess[];

@@ -86,7 +86,7 @@ const HABITS = {
 type Work = (request: PeopleRequest, fromMs: number, leavesMs: number, uniform: Uniform) => Cell[];
 
 interface PeopleProfile {
-  /** Profiles at the same place have the same visits under the same seed. */
+  /** With the same `place` and seed, users arrive and leave at the same times in every profile. */
   readonly place: keyof typeof HABITS;
   readonly work: Work;
   /** whether the trace gives each session its own GPU memory */

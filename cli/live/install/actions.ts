@@ -100,7 +100,7 @@ export async function install(given: Arguments): Promise<void> {
   try {
     if (!isInstalled && site.workspace) makeShared(machine, site.workspace);
   } catch (error) {
-    // A file server may refuse root.
+    // The workspace may be on a file server that denies root access, as with NFS root squashing.
     warn(`users have no shared folder: ${(error as Error).message}`);
   }
   machine.run(['systemctl', 'daemon-reload']);

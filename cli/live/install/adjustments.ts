@@ -54,7 +54,7 @@ export function revertMachine(machine: Machine): void {
   if (!machine.isChanged(SUDO_COMMAND)) machine.remove(SUDO_COMMAND);
 }
 
-/** What an installed server lacks, for example because an earlier version has installed it. */
+/** Describes each adjustment that an installed server lacks, and the resulting risk. */
 export function missingAdjustments(): string[] {
   const missing = DROP_INS.filter(({ path }) => !existsSync(path));
   const lacks = missing.map(({ path, risk }) => `without ${path}, ${risk}`);

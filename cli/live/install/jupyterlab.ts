@@ -19,7 +19,7 @@ const TOOLS = {
   ipython: 'ipython',
 };
 
-/** live/swarm/Dockerfile has the same. */
+/** Keep in sync with the packages in live/swarm/Dockerfile. */
 export const LAB_PACKAGES = Object.keys(STATIC_FILES);
 
 /**
@@ -36,7 +36,7 @@ export function provideJupyterLab(machine: Pick<Machine, 'run'>, folder = LAB_EN
   };
   try {
     if (!existsSync(pip)) machine.run(['/usr/bin/python3', '-m', 'venv', folder]);
-    // None of their Python runs, so the system's Python may be older than they ask for.
+    // Only the static files of these packages are used, so ignore their required Python version.
     install(STATIC_FILES, 'share/jupyter', '--no-deps', '--no-compile', '--ignore-requires-python');
     install(TOOLS, 'bin', '--no-warn-conflicts');
     return '';

@@ -199,7 +199,8 @@ async function describedHosts(
   const count = given.hosts ?? before?.hosts.length ?? DEFAULT_HOSTS;
   const gpus = given['gpus-per-host'];
   const shared = await sharedDevices(given, count).catch((error: NbosError) => {
-    // While the driver is broken, hosts keep the GPUs of the last start. Their agents report it.
+    // While the driver is broken, hosts keep the GPUs of the last start. Their agents report the
+    // driver's failure.
     const isKnown = before?.hosts.length === count && before.hosts.every(({ devices }) => devices);
     if (error.code === 'gpu-unusable' && isKnown) return undefined;
     throw error;
@@ -256,7 +257,7 @@ export function describedOptions(given: Settings): { config: PartialConfig; limi
 }
 
 /**
- * An operator who sets `hibernateAfterMin` gets it, whatever `keepAwakeDays` the site had before.
+ * If `hibernateAfterMin` is given, resets the site's `keepAwakeDays`, which would override it.
  * @throws NbosError config-bad-value
  */
 function withOneTimer(given: GivenLimits): GivenLimits {

@@ -4,7 +4,8 @@ import { createSecureContext } from 'node:tls';
 
 /**
  * A child process that stays root to read the gateway's certificate, which certbot keeps in a
- * directory that only root may enter. It takes one order, while the gateway is still root.
+ * directory that only root may enter. The child accepts a single `WatchOrder`, which the gateway
+ * sends before dropping root.
  */
 
 export interface WatchOrder {
@@ -23,7 +24,8 @@ async function read(paths: WatchOrder): Promise<Reading> {
       key: await readFile(paths.key, 'utf8'),
     };
     if (tls.cert === '' || tls.key === '') return { failure: 'one of the files is empty' };
-    // Pass on only a matching pair, so that a link cannot show the gateway other files of root's.
+    // Check that the files are a certificate and its key, so that a symlink cannot leak other
+    // root-only files to the gateway.
     createSecureContext(tls);
     return { tls };
   } catch (error) {

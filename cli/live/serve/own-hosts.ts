@@ -3,7 +3,7 @@ import type { ClusterFile } from '../options/cluster-file.ts';
 import { readSite } from '../settings/site-file.ts';
 import type { AgentPlace } from './run-agent.ts';
 
-/** The hosts that `nbos up` runs. Once other machines may join a server, that is only its first. */
+/** The hosts that `nbos up` runs: all hosts, or only the first if other machines may join. */
 export function ownHosts({
   hosts,
   joins,
@@ -13,7 +13,7 @@ export function ownHosts({
   if (joins === undefined || site === undefined) return hosts.map((host) => ({ host }));
   const advertise = access?.url ? unbracketed(new URL(access.url).hostname) : joins.host;
   const reach = { listen: joins.host, port: 0, advertise, advertisePort: 0 };
-  // A gateway that others join looks for no GPUs, so the stored ones may be out of date.
+  // A gateway that other machines join does not detect GPUs, so its stored list may be out of date.
   const devices = readSite(site.path).gateway['gpu-device'] ?? [];
   return [{ host: hosts[0]!, joinable: { reach, devices } }];
 }

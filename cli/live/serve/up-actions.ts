@@ -59,7 +59,7 @@ export async function serveAll(typed: Arguments, load: LoadPolicy): Promise<void
     );
   const warn = (text: string): void => printNote(typed, `warning: ${text}`);
   const lendsOwn = isNew && !isSet(typed, 'split');
-  // A gateway that others join ignores the site's Python, but this one's own host needs it.
+  // A gateway that other machines join ignores the site file's Python, but the local host needs it.
   const python = isFirstOfSeveral && site?.hosts.python;
   const given = {
     ...typed,

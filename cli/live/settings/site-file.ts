@@ -100,7 +100,10 @@ function linkTo({ listen = '', url }: Settings): Pick<Settings, 'join'> {
   return url === undefined ? {} : { join: [`${new URL(url).hostname}:${address.port}`] };
 }
 
-/** Whether the gateway's machine runs kernels. Where others join, `gpuDevice` says that it does. */
+/**
+ * Whether the gateway's machine runs kernels. If other machines may join, it does so only when
+ * `gpuDevice` is set.
+ */
 export function isOwnHost(gateway: Settings): boolean {
   return gateway.listen === undefined || gateway['gpu-device'] !== undefined;
 }

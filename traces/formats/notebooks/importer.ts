@@ -111,7 +111,10 @@ interface Attributed {
   readonly notBeforeMs: number;
 }
 
-/** A user is a Colab account, or else a file's owner. With only one owner, each notebook is one. */
+/**
+ * Assigns each sitting to a user: its Colab account, or else the file's owner. If all files without
+ * an account have the same owner, each of them counts as a separate user.
+ */
 function attributedSittings({ notes, options }: ImportContext, files: readonly NotebookFile[]) {
   const gapMs = (options.splitGapHours || DEFAULT_GAP_HOURS) * HOUR_MS;
   const unsigned = files.filter(({ runs }) => runs.some(({ account }) => account === ''));
