@@ -301,11 +301,13 @@ def keeping_settings() -> Iterator[None]:
     for name, take, give, _ in ADAPTERS:
         with restoring(state_name(name)):
             before += [] if name in ABOUT_IMPORTS else [(name, take(), take, give)]
-    yield
-    for name, value, take, give in before:
-        with restoring(state_name(name)):
-            if value is not ABSENT and take() != value:
-                give(value)
+    try:
+        yield
+    finally:
+        for name, value, take, give in before:
+            with restoring(state_name(name)):
+                if value is not ABSENT and take() != value:
+                    give(value)
 
 
 @adapter('import-folders', early=True)
