@@ -43,6 +43,8 @@ export class Backlog {
   #lagsSince: number | undefined;
   /** How long the next save of such cells is allowed to hold up a cell, at least. */
   #neededMs = 0;
+  /** Why the process that ran the last cell has died, or ''. */
+  #exit = '';
   /** Settles when the copies of GPU state in host memory have been written, or that has failed. */
   written: Promise<unknown> = Promise.resolve();
 
@@ -86,10 +88,18 @@ export class Backlog {
     };
   }
 
+  /** Call when the kernel's process has died. */
+  died(exit: string): void {
+    this.#exit ||= exit;
+  }
+
   #lostCells(): string[] {
     const { lostCells } = this.#deps.changes;
     if (lostCells === '') return [];
-    return [`the kernel's process ended before it had saved ${lostCells}. Run from there again.`];
+    const cause = this.#exit && ` The cause: ${this.#exit}.`;
+    return [
+      `the kernel's process ended before it had saved ${lostCells}. Run from there again.${cause}`,
+    ];
   }
 
   /** Whether cells are not saved, in a kernel whose saves give way to its user. */
@@ -150,6 +160,7 @@ export class Backlog {
     this.#lagsSince = this.#lags ? (this.#lagsSince ?? now()) : undefined;
     this.#ranMs += runMs - captureMs;
     this.#copyMs = captureMs;
+    this.#exit = '';
     const { unsaved, state } = process.cuda;
     const hasCopies = unsaved === 'copied' || (unsaved === 'partly-copied' && this.#lags);
     if (hasCopies && state !== 'broken') this.#write(captureMs);
@@ -214,6 +225,9 @@ export class Backlog {
   async #timed(saved: Promise<boolean>, copyMs: number): Promise<void> {
     const from = this.#deps.now();
     this.#ranMs = 0;
+    // The cell that stops this save is prepared before the save has returned.
+    this.#wasCutShort = this.#deps.changes.mayLag;
+    this.#saveMs = Math.max(this.#saveMs, copyMs);
     this.#wasCutShort = !(await saved);
     this.#saveMs = copyMs + this.#deps.now() - from;
   }

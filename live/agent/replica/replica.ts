@@ -225,6 +225,7 @@ export class KernelReplica implements Replica, GroupMachine {
         this.#reporter.tellState();
         break;
       case 'died':
+        this.#backlog.died(event.exit);
         tell({ t: 'process-died', kernel, member, exit: event.exit });
         break;
       case 'failed': {

@@ -117,6 +117,7 @@ onSite(
     assert.is((await site.system.nbos(['sleep', notebook.id])).stderr, '');
     const after = await notebook.run("print(step, 'rows' in dir())");
     assert.match(after, /1 False\n.*ended before it had saved cells 2 to 3\. Run from there again/);
+    assert.match(after, /The cause: .*SIGKILL/);
     assert.not.match(after, 'GPU');
 
     await notebook.run(`step = 5; ${LARGE}`);

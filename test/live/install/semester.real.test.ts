@@ -166,6 +166,10 @@ testWithPart(
       assert.match(await greedy, /workers [4-8]$/m);
       const large = 'len(b"x" * 700_000_000)';
       assert.match(await server.cell(max, large), /limit for all your notebooks.*600 MB/);
+      // These strings fit into the limit, but not together with their pickle.
+      await server.cell(max, 'rows = [str(n) * 8 for n in range(3_000_000)]');
+      await server.until('nbos status --json | grep "too little memory is free to save it"');
+      assert.match(await server.cell(max, 'print(len(rows)); del rows'), '3000000');
       await server.run('nbos quota max --memory-mb default');
       await server.until(
         `! grep -rx ${600 * 2 ** 20} /sys/fs/cgroup --include 'memory.limit*' --include memory.max`,

@@ -20,6 +20,7 @@ from .made_again import leave_in_library, plain_reduction
 from .memo import Memo
 from ..budget import BUDGET
 from ..buffers.memory import PICKLE_PROTOCOL
+from ..cgroups import host_room
 from ..naming import type_name
 from .set_order import FROZENSET_IN_PICKLE, SET_IN_PICKLE, orders_of_sets
 from ..wire import Placeholder, user_namespace
@@ -39,6 +40,14 @@ REDUCED_A_CHECK = 64
 REDUCED_BYTES = 64 * REDUCED_A_CHECK
 # The C pickler writes frames of about this size. A larger piece is one long string.
 FRAME_BYTES = 64 * 1024
+# Free memory is read each time that a pickle has grown by this much.
+ROOM_CHECK_BYTES = 1 << 20
+# The share of the free memory that one pickle may take. The rest allows for the pickler's memo,
+# which doubles in one step, and for a copy of the pickle.
+MAX_ROOM_SHARE = 1 / 3
+# With its memo, a pickle takes at most about this multiple of its size. Any further loss of free
+# memory has another cause, such as copies of GPU state or other processes.
+MAX_MEMORY_A_BYTE = 32
 OWN_PACKAGE = __name__.partition('.')[0]
 PLAIN_TYPES = frozenset(pickle._Pickler.dispatch) - {types.FunctionType, type}
 
@@ -49,6 +58,10 @@ class TooSlow(BaseException):
 
 class SharedLate(Exception):
     """Found too late that two things share memory; the next attempt knows."""
+
+
+class NoRoom(Exception):
+    """Going on with this pickle could get the process killed for lack of memory."""
 
 
 class Findings:
@@ -90,11 +103,25 @@ class Findings:
 
 
 class CountedFile(io.BytesIO):
-    """Checks the budget on writes, because the C pickler calls no hook for plain containers."""
+    """Checks time and memory on writes, because the C pickler calls no hook for containers."""
 
     unspent = 0
+    check_at = ROOM_CHECK_BYTES
+    first_room: 'int | None' = None
+
+    def check_room(self, nbytes: int) -> None:
+        room = host_room()
+        if self.first_room is None:
+            self.first_room = room
+        taken = min(self.first_room - room, MAX_MEMORY_A_BYTE * self.tell())
+        if taken + nbytes > MAX_ROOM_SHARE * self.first_room:
+            raise NoRoom('too little memory is free to save it')
+        self.check_at = self.tell() + nbytes + ROOM_CHECK_BYTES
 
     def write(self, content) -> int:
+        nbytes = memoryview(content).nbytes
+        if self.tell() + nbytes >= self.check_at:
+            self.check_room(nbytes)
         written = super().write(content)
         self.unspent += min(written, FRAME_BYTES)
         if self.unspent >= FRAME_BYTES:
@@ -212,7 +239,7 @@ class PatientPickler(ReducerOverride, pickle._Pickler):
             super().save(obj, save_persistent_id)
         except RecursionError:
             raise
-        except SharedLate:
+        except (SharedLate, NoRoom):
             raise
         except BaseException as error:
             BUDGET.raise_if_over()
@@ -260,19 +287,27 @@ def dump_roots(run, roots, items, careful):
         try:
             body, pickler = try_again(step, run, items)
             break
+        except NoRoom as raised:
+            body, pickler = pickle_placeholders(run, items, str(raised))
+            break
         except BaseException as raised:
             BUDGET.raise_if_over()
             error = f'{type(raised).__name__}: {raised}'[:300]
     else:
         if len(roots) == 1:
             hopeless[roots[0]] = (id(items[0][2]), error)
-        items = [(kind, key, Placeholder('value of ' + key, error)) for kind, key, _ in items]
-        body, pickler = pickle_with(StatePickler, run, items, True)
-        pickler.findings.has_refused = True
+        body, pickler = pickle_placeholders(run, items, error)
     BUDGET.check()
     result = Dump(roots, body, pickler)
     run.dumps.append((result, items))
     return result
+
+
+def pickle_placeholders(run: object, items: list, reason: str) -> tuple:
+    stand_ins = [(kind, key, Placeholder('value of ' + key, reason)) for kind, key, _ in items]
+    body, pickler = pickle_with(StatePickler, run, stand_ins, True)
+    pickler.findings.has_refused = True
+    return body, pickler
 
 
 THOROUGHLY = (
@@ -299,7 +334,7 @@ def is_changing(error):
 
 
 def pickle_with(kind, run, items, careful):
-    file = io.BytesIO() if BUDGET.limit is None else CountedFile()
+    file = CountedFile()
     pickler = kind(run, file, careful)
     before, run.watch.working = run.watch.working, True
     try:
