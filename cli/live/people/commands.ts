@@ -10,7 +10,7 @@ import {
 
 const SEMESTER_DAYS = 183;
 const NAMES: OptionTable = { names: { type: 'string', array: true, describe: 'names of users' } };
-const FROM = { from: word('file with one name on each line, or in the first column of CSV') };
+const FROM = { from: word('file with one name on each line, or CSV with a column "username"') };
 const DAYS = {
   days: count('days', 1, 'days for which the links work', { default: SEMESTER_DAYS }),
 };

@@ -4,7 +4,15 @@ import { NbosError } from '../../../core/errors.ts';
 import { checkName, foldedName } from '../../../live/gateway/index.ts';
 import { type Arguments, textOf, wordsOf } from '../../arguments.ts';
 
-const HEADING = /^(name|user|username|login|account|e-?mail|id)$/i;
+/** Headings of the column with the users' names, best first, without spaces and punctuation. */
+const ACCOUNT_HEADINGS = [
+  /^(user(name|id)|(sis)?login(name|id)?|account(name)?|netid|uid)$/,
+  /^(student|matriculation)(id|no|number)$/,
+];
+/** These count only above the first column. */
+const FIRST_HEADING = /^(name|user|email|id)$/;
+/** Headings that show the row to be no person. */
+const OTHER_HEADING = /^((sur|first|last|full|given|family)?name|email(address)?)$/;
 
 /**
  * The names on the command line and in the file of --from. All are checked before any is used.
@@ -36,8 +44,27 @@ function namesIn(file: string): string[] {
       `--from: ${file} cannot be read: ${(error as Error).message}`,
     );
   }
-  if (HEADING.test(rows[0]?.record[0] ?? '')) rows.shift();
-  return rows.map(({ record, info }) => checked(record[0]!, `${file}, line ${info.lines}: `));
+  const column = headedColumn(rows[0]?.record ?? [], file);
+  if (column !== undefined) rows.shift();
+  return rows.map(({ record, info }) =>
+    checked(record[column ?? 0] ?? '', `${file}, line ${info.lines}: `),
+  );
+}
+
+/** The column with the users' names, or undefined if the first row has no headings. */
+function headedColumn(row: readonly string[], file: string): number | undefined {
+  const words = row.map((text) => text.toLowerCase().replace(/[\s._-]/g, ''));
+  for (const heading of ACCOUNT_HEADINGS) {
+    const column = words.findIndex((word) => heading.test(word));
+    if (column !== -1) return column;
+  }
+  if (FIRST_HEADING.test(words[0] ?? '')) return 0;
+  if (!words.some((word) => OTHER_HEADING.test(word))) return undefined;
+  throw new NbosError(
+    'usage',
+    `${file}: none of the headings "${row.join(', ')}" is known to stand for user names`,
+    'Give that column the heading "username". Nothing was changed.',
+  );
 }
 
 function checked(text: string, place: string): string {
