@@ -100,6 +100,7 @@ function FreeGpus({
   return (
     <article>
       {id}: <b>{state === 'up' || state === 'idle' ? count : 'out of service'}</b>
+      {excludedGpus.length > 0 && `, ${excludedGpus.length} out of use`}
       <small>{gpuModels.join('; ')}</small>
       <GpuMemory gpus={gpuMemory} />
     </article>

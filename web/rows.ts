@@ -143,7 +143,10 @@ export function notebookRows(
       ...ofKernel(kernel),
     };
   });
-  return [...rows, ...[...kernels.values()].map(liveNotebook)];
+  // The scheduler also has the closed notebooks whose variables are retained.
+  const isNow = status !== undefined && !view?.isPast;
+  const open = rows.filter(({ state, kernel }) => !isNow || state !== 'asleep' || kernel);
+  return [...open, ...[...kernels.values()].map(liveNotebook)];
 }
 
 /** The replicas' hosts, sorted. Replicas that still wait for a host are skipped. */

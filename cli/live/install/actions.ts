@@ -55,6 +55,7 @@ export async function install(given: Arguments): Promise<void> {
   const site = wantedSite(machine, given);
   const { url, tlsCert, data = DATA } = site.gateway as Record<string, string | undefined>;
   if (url !== undefined) await checkName(url);
+  const formerUrl = existsSync(SITE_FILE) ? readSite(SITE_FILE).gateway.url : undefined;
   if (!site.docker && !machine.isChanged(SITE_FILE))
     site.python = await sharedPython(machine, site.python);
   if (site.python) printNote(given, `kernels use ${site.python} (--python names another)`);
@@ -112,6 +113,10 @@ export async function install(given: Arguments): Promise<void> {
       `the certificate is self-signed, so browsers warn, and other clients need a copy of ${tlsCert}.\n` +
         `  Its SHA-256 fingerprint is ${certificateIn(SELF_SIGNED.tlsCert)?.fingerprint256}.\n` +
         '  To replace it: sudo nbos install --tls-cert FILE --tls-key FILE',
+    );
+  if (isInstalled && formerUrl !== undefined && formerUrl !== url)
+    warn(
+      `existing sign-in links begin with ${formerUrl}. Tell their owners to change that to ${url}; the tokens stay valid.`,
     );
   if (wasRunning && (hasNewSite || hasNewUnit))
     return printResult(given, RESTART_TEXT, { url, needsRestart: true });

@@ -225,6 +225,6 @@ export function unusable({ program }: NvidiaPlaces, reason: string): NbosError {
   return new NbosError(
     'gpu-unusable',
     `the NVIDIA driver of this host: ${program}: ${reason}`,
-    'Run `nvidia-smi` by hand, or leave its GPUs out with --gpus-per-host 0.',
+    'After a driver update, reboot. Otherwise run `nvidia-smi` by hand, or leave its GPUs out with --gpus-per-host 0 (gpusPerHost in a site file).',
   );
 }

@@ -66,20 +66,29 @@ export function lossOf({ id, unfit }: LiveHost, device: number): string {
 /** Sentences on the excluded GPUs, for a cell that waits for one. */
 export function unfitNotices(hosts: readonly LiveHost[]): string[] {
   const all = hosts.flatMap(({ id, unfit }) =>
-    Array.from(
-      unfit.values(),
-      ({ gpu, reason }) => `GPU ${gpu} of ${id} is out of use: ${reason}.`,
-    ),
+    outOfUse([...unfit.values()], ` of ${id}`).map((text) => `${text}.`),
   );
   if (all.length <= MOST_NAMED) return all;
-  return [...all.slice(0, MOST_NAMED), `In all, ${all.length} GPUs are out of use.`];
+  const count = hosts.reduce((sum, { unfit }) => sum + unfit.size, 0);
+  return [...all.slice(0, MOST_NAMED), `In all, ${count} GPUs are out of use.`];
+}
+
+/** One clause for each reason, because a broken driver gives all GPUs the same. */
+function outOfUse(unfit: readonly { gpu: number; reason: string }[], place: string): string[] {
+  return Array.from(new Set(unfit.map(({ reason }) => reason)), (reason) => {
+    const gpus = unfit.filter((each) => each.reason === reason).map(({ gpu }) => gpu);
+    const subject =
+      gpus.length === 1 ? `GPU ${gpus[0]}${place} is` : `GPUs ${gpus.join(', ')}${place} are`;
+    return `${subject} out of use: ${reason}`;
+  });
 }
 
 /** Describes the host's unusable GPUs, for its status. */
 export function unfitNote({ unfit }: LiveHost): string {
-  return Array.from(unfit.values(), ({ gpu, device, reason }) =>
-    device === -1
-      ? `GPU ${gpu} goes out of use as soon as a cell leaves one: ${reason}`
-      : `GPU ${gpu} is out of use: ${reason}`,
-  ).join('; ');
+  const all = [...unfit.values()];
+  const excluded = all.filter(({ device }) => device !== -1);
+  const pending = all
+    .filter(({ device }) => device === -1)
+    .map(({ gpu, reason }) => `GPU ${gpu} goes out of use as soon as a cell leaves one: ${reason}`);
+  return [...outOfUse(excluded, ''), ...pending].join('; ');
 }

@@ -65,7 +65,8 @@ export function loginPage(
     <p>
       Use the token that <code>nbos up</code> printed or that an administrator gave you. If your
       JupyterLab has the variable <code>NBOS_TOKEN</code>, that is your token. With a Unix account
-      on the server, try <code>nbos login</code> there.
+      on the server, try <code>nbos login</code> there. If your sign-in link has expired, ask an
+      administrator to renew it.
     </p>`;
   return page(context, 403, content);
 }
