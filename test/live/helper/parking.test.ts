@@ -20,4 +20,16 @@ testWithPart(
   },
 );
 
+testWithPart(
+  test,
+  missingPython || (process.platform === 'linux' ? '' : 'it needs Linux'),
+  'a shell does not see that its job was stopped for a suspension',
+  async () => {
+    const argv = ['test/live/helper/stopping_case.py', 'live/helper'].map((each) =>
+      join(PROJECT_ROOT, each),
+    );
+    assert.is(await runPython(process.env['NBOS_PYTHON'] ?? 'python3', argv), 'ended\n');
+  },
+);
+
 test.run();

@@ -28,6 +28,8 @@ OUT_OF_MEMORY = 2
 MOST_ROUNDS = 10
 # Time for a SIGSTOP to reach the threads that run on other CPUs.
 STOP_S = 0.01
+# The longest wait for parents to stop before their children are stopped.
+PARENTS_S = 1
 # A call fails for a process that is exiting, which may take this long to disappear.
 EXIT_S = 1
 
@@ -130,6 +132,22 @@ def check() -> dict:
     return {'state': 'refused' if reason else 'done', 'reason': reason}
 
 
+def stop_in_order(pids: Sequence[int]) -> None:
+    """Stops each process only after its parent has stopped. `pids` lists parents first.
+
+    A shell that has yet to act on its own SIGSTOP would see its foreground job stop, and would take
+    the terminal back from that job.
+    """
+    deadline = time.monotonic() + PARENTS_S
+    signalled: set[int] = set()
+    for pid in pids:
+        for parent in signalled.intersection(map(int, stat_of(pid)[1:2])):
+            while stat_of(parent)[:1] in ([b'R'], [b'S']) and time.monotonic() < deadline:
+                time.sleep(STOP_S)
+        send([pid], signal.SIGSTOP)
+        signalled.add(pid)
+
+
 def stop_others(roots: Sequence[int], known: Sequence[int]) -> list[int]:
     """Stops the processes without CUDA, which could else start it before the agent pauses them."""
     stopped: list[int] = []
@@ -139,7 +157,7 @@ def stop_others(roots: Sequence[int], known: Sequence[int]) -> list[int]:
                   if pid not in skipped and not uses_cuda(pid) and not is_stopped(pid)]
         if not others:
             break
-        send(others, signal.SIGSTOP)
+        stop_in_order(others)
         stopped += others
         time.sleep(STOP_S)
     # The driver needs a running thread in each process that it parks.
