@@ -54,8 +54,11 @@ async function inTrash(top: OpenFolder, use: (trash: OpenFolder) => Promise<void
  * Moves an entry into the trash of the directory `top`. Rejects if that trash cannot be used, for
  * example because it is on another file system.
  */
-export function moveToTrash(place: Named, time: number, top: OpenFolder): Promise<void> {
+export async function moveToTrash(place: Named, time: number, top: OpenFolder): Promise<void> {
   const { folder, name } = place;
+  // Check first, so that no empty trash is left behind.
+  if ((await top.stat()).dev !== (await folder.stat()).dev)
+    throw new Refusal(400, `${name} is on another file system than this trash`);
   const move = (trash: OpenFolder) => rename(folder.at(name), trash.at(deletedName(name, time)));
   return inTrash(top, move).catch((error) => {
     // A full disk has no room for a new trash, and emptying the trash must still find the entry.

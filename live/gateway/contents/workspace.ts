@@ -353,12 +353,14 @@ export class Workspace {
   }
 
   /**
-   * Moves an entry to the user's own trash, or else to the trash of its top-level directory, such
-   * as `shared/`. If both fail, gives it a hidden name. Returns the directory that holds it.
+   * Moves an entry to the user's own trash, or else to a trash in the highest directory above it
+   * that can take it, such as `shared/` or a linked disk. If all fail, gives it a hidden name.
+   * Returns the directory that holds it.
    */
   async #putAway(place: Named, parts: readonly string[], time: number): Promise<string> {
     const above = parts.slice(0, -1);
-    for (const top of [this.#home, ...above.slice(0, 1)])
+    const ancestors = above.map((_, at) => above.slice(0, at + 1).join('/'));
+    for (const top of [this.#home, ...ancestors])
       if (await succeeds(this.#inFolder(top, (folder) => moveToTrash(place, time, folder))))
         return top;
     await hideIn(place.folder, place, time);
@@ -598,7 +600,11 @@ function refusalFor(path: string, error: unknown): Refusal {
   if (['ENOENT', 'ENOTDIR', 'ELOOP', 'ENXIO'].includes(code)) return missing([path]);
   if (code === 'ENOTEMPTY') return new Refusal(400, `Directory ${path} not empty`);
   if (code === 'EINVAL') return new Refusal(400, `${path} cannot be moved into itself`);
-  if (code === 'EXDEV') return new Refusal(400, `${path} is on another file system: copy instead`);
+  if (code === 'EXDEV')
+    return new Refusal(
+      400,
+      `${path} is on another file system: copy instead, or use mv in a terminal`,
+    );
   if (code === 'ENOSPC' || code === 'EDQUOT')
     return new Refusal(507, `No space is left to save ${path}`);
   if (['EIO', 'ESTALE', 'EMFILE', 'ENFILE'].includes(code))

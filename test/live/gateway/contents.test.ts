@@ -230,14 +230,18 @@ test('a timer removes deleted directories after a week', async () => {
 
 test('a directory goes to another trash where the first one cannot be used', async () => {
   const trash = `.nbos-trash-${process.getuid!()}`;
-  for (const name of ['a/b/c/d', 'a/b/e/f']) await mkdir(at(name), { recursive: true });
+  for (const name of ['a/b/c/d', 'a/b/e/f', 'a/g/h/i/j'])
+    await mkdir(at(name), { recursive: true });
   await writeFile(at(trash), 'no directory');
   await ask('DELETE', 'a/b/c');
   assert.match((await readdir(at(`a/${trash}`))).join(), /^\d+-c$/);
   await rename(at(`a/${trash}`), at('a/moved'));
   await symlink('moved', at(`a/${trash}`));
+  await ask('DELETE', 'a/g/h/i');
+  assert.match((await readdir(at(`a/g/${trash}`))).join(), /^\d+-i$/);
+  await writeFile(at(`a/b/${trash}`), 'no directory');
   await ask('DELETE', 'a/b/e');
-  assert.match((await readdir(at('a/b'))).join(), /^\.nbos-deleted-\d+-e$/);
+  assert.match((await readdir(at('a/b'))).sort()[0]!, /^\.nbos-deleted-\d+-e$/);
 });
 
 test('a file of any size is downloaded, as an attachment', async () => {
