@@ -1,5 +1,5 @@
 import { stat } from 'node:fs/promises';
-import { delimiter } from 'node:path';
+import { delimiter, join } from 'node:path';
 import { NbosError } from '../../../../core/errors.ts';
 import type { Launch, LaunchOptions, Log } from '../place.ts';
 import { OPERATOR, placeOf, type UserPlace } from '../user-place.ts';
@@ -61,6 +61,9 @@ export async function launchOf(
     userSite: place === undefined ? userSite : '',
     ...(place === undefined ? {} : { place }),
   });
+  // Gradio's default, /tmp/gradio, belongs to the first account that uses it, and all can read it.
+  if (rights.account?.home || rights.account?.folder)
+    env['GRADIO_TEMP_DIR'] ??= join(env['HOME']!, '.cache/gradio');
   // Users without accounts have the operator's home, whose kernelspecs are offered to everybody.
   if (rights.account === undefined && options.folders !== undefined && workspace !== '') {
     const ofOperator = env['JUPYTER_DATA_DIR'] ?? jupyterData(env['HOME'] ?? '/');
