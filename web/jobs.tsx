@@ -43,6 +43,14 @@ export function Jobs(props: JobsProps) {
   );
 }
 
+function cancelQuestion({ kind, leftRunning }: JobStatus): string {
+  if (kind !== 'shell') return 'Cancel this job?';
+  const question = 'End all programs of this terminal?';
+  return leftRunning.includes('tmux')
+    ? `${question} That includes all sessions of its tmux, also those that you started in other terminals.`
+    : question;
+}
+
 function Job({ job, base, opened, isShown }: JobsProps & { job: JobStatus }) {
   const { id, kind, command, state, gpus, reason, exitCode, submittedAt, endedAt } = job;
   const [outcome, setOutcome] = useState('');
@@ -79,7 +87,10 @@ function Job({ job, base, opened, isShown }: JobsProps & { job: JobStatus }) {
         </button>
       )}{' '}
       {endedAt === null && (
-        <button type="button" onClick={() => act('cancel', 'Cancelling…')}>
+        <button
+          type="button"
+          onClick={() => confirm(cancelQuestion(job)) && act('cancel', 'Cancelling…')}
+        >
           Cancel
         </button>
       )}

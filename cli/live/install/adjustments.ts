@@ -33,6 +33,11 @@ const DROP_INS: readonly DropIn[] = [
     risk: "an ssh logout deletes the shared memory of that user's running cells",
     service: 'systemd-logind',
   },
+  {
+    path: '/etc/profile.d/nbos.sh',
+    text: '[ -z "$TMUX" ] || [ -z "$NOTEBOOKOS_PATH" ] || PATH=$NOTEBOOKOS_PATH:$PATH',
+    risk: "tmux in JupyterLab's terminals does not find the Python of notebooks",
+  },
 ];
 
 /** Makes the changes that are missing. `program` is the command line of `nbos`. */

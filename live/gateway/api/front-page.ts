@@ -50,7 +50,9 @@ export function openLoginRoute(app: Hono<ApiEnvironment>, admission: Admission):
   app.post('/', bodyLimit({ maxSize: FORM_BYTES, onError: tooLarge }), async (context) => {
     context.set('route', '/');
     const form = new URLSearchParams(await context.req.text());
-    const [token, page] = [form.get('token') ?? '', pageAfterLogin(form.get('page') ?? '')];
+    // People paste their whole sign-in link.
+    const token = (form.get('token') ?? '').replace(/^\s*https?:\/\/[^?]*\?token=/, '');
+    const page = pageAfterLogin(form.get('page') ?? '');
     try {
       context.header('set-cookie', await admission.logIn(context.env.incoming, token.trim()));
     } catch (error) {

@@ -79,6 +79,7 @@ export class TerminalRelay {
         await this.#send('stdout', stream === 'note' ? text.replaceAll('\n', '\r\n') : text);
       }
       if (reason !== '' && told !== state) await this.#note(reason);
+      else if (told === 'suspended' && state === 'running') await this.#note('running again.');
       told = reason && state;
       if ((endedAt !== null || isHungUp) && from >= end) {
         await this.#send('disconnect', 1);

@@ -63,7 +63,7 @@ export function loginPage(
       <button>Log in</button>
     </form>
     <p>
-      Use the token that <code>nbos up</code> printed or that an administrator gave you. If your
+      Paste the link or token that an administrator gave you or <code>nbos up</code> printed. If your
       JupyterLab has the variable <code>NBOS_TOKEN</code>, that is your token. With a Unix account
       on the server, try <code>nbos login</code> there. If your sign-in link has expired, ask an
       administrator to renew it.

@@ -19,10 +19,11 @@ MULTIPLEXERS = {'tmux', 'screen'}
 # Daemons that shell profiles and prompts start. They do not count as user activity.
 AGENTS = ('ssh-agent', 'gpg-agent', 'dbus-', 'gitstatusd')
 
-# Debian's /etc/profile replaces PATH, which would hide the Python of notebooks.
+# Debian's /etc/profile replaces PATH, which would hide the Python of notebooks. The variable stays
+# set for the login shells of tmux, where /etc/profile.d/nbos.sh of `nbos install` reads it.
 RESTORE_PATH = """
 PATH=$NOTEBOOKOS_PATH:$PATH
-unset ENV NOTEBOOKOS_PATH
+unset ENV
 """
 # In POSIX mode, bash reads only the file $ENV. That is the one way to act between the site's
 # profile and the user's, which must have the last word.

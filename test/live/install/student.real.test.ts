@@ -49,7 +49,8 @@ async function setUp(server: Server): Promise<string> {
     echo runs >.gitignore
     ${COMMIT}
     systemd-run git daemon --export-all --base-path=/srv --listen=127.0.0.1`);
-  return (await server.run('nbos token add ann')).trim().split('\n').at(-1)!;
+  // The student pastes this whole link into the login form.
+  return (await server.addPeople('ann'))[0]!.link;
 }
 
 /** NBOS_PICTURES names a folder for a screenshot of each step. */
@@ -109,8 +110,11 @@ async function train(page: Page): Promise<void> {
 
 async function leaveWork(server: Server, page: Page): Promise<void> {
   await server.until('grep -q plotly.v1 /home/ann/course/week1.ipynb');
+  await server.run('test -d /home/ann/.cache/gradio && test ! -e /tmp/gradio');
   await choose(page, 'File', 'New', 'Terminal');
   await typeInTerminal(page, `tmux new -d '${DOWNLOAD}'`);
+  await typeInTerminal(page, `tmux new -d -s py; tmux send -t py 'which python >~/py; exit' Enter`);
+  await server.until('grep .nbos/packages /home/ann/py');
   await typeInTerminal(page, 'nohup streamlit run ~/course/app.py &');
   await server.until('ss -ltn | grep :8501');
   await picture(page, '5-terminal');

@@ -35,7 +35,11 @@ export async function showTrash(lab: Lab, browser: FileBrowser, base: string): P
 
 function Row({ entry, restore }: { entry: TrashEntry; restore: () => Promise<string> }) {
   const [outcome, setOutcome] = useState('');
-  const act = () => restore().then(setOutcome, ({ message }: Error) => setOutcome(message));
+  const act = ({ currentTarget }: { currentTarget: HTMLElement }) => {
+    // This button disappears, and the dialog hears Escape only while it has the focus.
+    currentTarget.closest('.jp-Dialog')?.querySelector<HTMLElement>('.jp-mod-reject')?.focus();
+    return restore().then(setOutcome, ({ message }: Error) => setOutcome(message));
+  };
   return (
     <p class="nbos-Row">
       <span>
