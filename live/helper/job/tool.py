@@ -54,6 +54,10 @@ def main(source: str, package: str, arguments: str, *others: str) -> None:
                 os.execv(python, [
                     python, '-I', '-c', source, source, package, arguments, *others[at + 1:]])
         sys.exit(f'{package} is not installed. Run this in a terminal: pip install {package}')
+    # jsonschema imports this optional package for a format that notebooks do not use. That import
+    # takes longer than the rest of an export.
+    hidden: Any = None
+    sys.modules['rfc3987_syntax'] = hidden
     tool: Any = {'nbconvert': export, 'nbgitpuller': pull}[package]
     try:
         with contextlib.redirect_stdout(sys.stderr):
