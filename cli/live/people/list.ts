@@ -9,9 +9,9 @@ const ACCOUNT_HEADINGS = [
   /^(user(name|id)|(sis)?login(name|id)?|account(name)?|netid|uid)$/,
   /^(student|matriculation)(id|no|number)$/,
 ];
-/** These count only above the first column. */
+/** Ambiguous headings, which mean user names only in the first column. */
 const FIRST_HEADING = /^(name|user|email|id)$/;
-/** Headings that show the row to be no person. */
+/** Headings of other columns. They show that the first row is a header, and not a user. */
 const OTHER_HEADING = /^((sur|first|last|full|given|family)?name|email(address)?)$/;
 
 /**

@@ -348,7 +348,8 @@ export class HelperCuda implements KernelCuda {
     const python = answer['checkWith'];
     if (reason === '' && typeof python === 'string')
       ({ reason } = answerOf(await this.#deps.checkpoint(python, { action: 'check' }, CHECK_MS)));
-    // A widget's callback may have outdated the copies since the helper last reported them.
+    // The helper drops its host-memory copies of GPU variables when a widget's callback runs.
+    // Find that out now, so that the variables are copied again before the process is parked.
     let { unsaved } = this.#facts;
     if (unsaved === 'copied')
       unsaved = UNSAVED.find((each) => each === answer['unsaved']) ?? unsaved;

@@ -33,7 +33,7 @@ export class Backlog {
   readonly #deps: BacklogDependencies;
   /** Duration of the last save of a large GPU state. */
   #saveMs = 0;
-  /** Whether that save gave way to the user, so that copying the state was for nothing. */
+  /** Whether a cell has cancelled the last save of a large GPU state, or may still cancel it. */
   #wasCutShort = false;
   /** Total running time of cells since the last save of a large GPU state began. */
   #ranMs = 0;
@@ -108,7 +108,7 @@ export class Backlog {
     return changes.mayLag && lagOf(table.log) !== '' && changes.lostCells === '';
   }
 
-  /** Whether a pause can save those cells. Large GPU state must have been copied for that. */
+  /** Whether unsaved cells only await a pause. False while large GPU state has no host copy. */
   get #waitsForPause(): boolean {
     return this.#lags && this.#deps.process.cuda.unsaved !== 'cells';
   }
@@ -192,7 +192,7 @@ export class Backlog {
   /** Saves the last cell's changes, of which some are still only on the GPUs. */
   async finishSave(): Promise<void> {
     const { process, changes, devices } = this.#deps;
-    // `afterCell` saves these in the background, where a cell or a neighbour can stop the save.
+    // `afterCell` has started a background save instead, which a cell or a neighbour can cancel.
     if (this.#lags) return;
     const saved = devices.withAccess(process.pid, () => changes.collect());
     return this.#timed(saved, this.#copyMs);
@@ -225,7 +225,7 @@ export class Backlog {
   async #timed(saved: Promise<boolean>, copyMs: number): Promise<void> {
     const from = this.#deps.now();
     this.#ranMs = 0;
-    // The cell that stops this save is prepared before the save has returned.
+    // Assume cancellation for now: the next cell reads these fields before this save returns.
     this.#wasCutShort = this.#deps.changes.mayLag;
     this.#saveMs = Math.max(this.#saveMs, copyMs);
     this.#wasCutShort = !(await saved);

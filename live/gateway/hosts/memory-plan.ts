@@ -7,8 +7,8 @@ export const MIN_IDLE_MS = 60_000;
 /** Room for a verification is less urgent, so two people who take turns do not evict each other. */
 const MIN_IDLE_FOR_VERIFYING_MS = 600_000;
 /**
- * If ending all candidates cannot resolve a shortage, they end only if that raises the available
- * memory by at least this fraction.
+ * If hibernating all idle kernels would still leave a host short of memory, they hibernate only if
+ * that raises the host's available memory by at least this fraction.
  */
 const MIN_GAIN_SHARE = 0.5;
 

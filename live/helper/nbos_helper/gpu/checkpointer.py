@@ -28,7 +28,7 @@ OUT_OF_MEMORY = 2
 MOST_ROUNDS = 10
 # Time for a SIGSTOP to reach the threads that run on other CPUs.
 STOP_S = 0.01
-# The longest wait for parents to stop before their children are stopped.
+# The longest wait for parent processes to act on SIGSTOP before their children get the signal.
 PARENTS_S = 1
 # A call fails for a process that is exiting, which may take this long to disappear.
 EXIT_S = 1
