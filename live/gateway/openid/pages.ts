@@ -63,7 +63,7 @@ export function loginPage(
       <button>Log in</button>
     </form>
     <p>
-      Paste the link or token that an administrator gave you or <code>nbos up</code> printed. If your
+      Paste the link or token that you got from an administrator or <code>nbos up</code>. If your
       JupyterLab has the variable <code>NBOS_TOKEN</code>, that is your token. With a Unix account
       on the server, try <code>nbos login</code> there. If your sign-in link has expired, ask an
       administrator to renew it.
