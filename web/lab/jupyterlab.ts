@@ -192,6 +192,7 @@ export interface Menu extends Widget {
   readonly aboutToClose: Signal;
   addItem(item: { command: string } | { type: 'separator' }): void;
   open(x: number, y: number): void;
+  close(): void;
 }
 
 /** The classes and functions that the extension loads from JupyterLab's and Lumino's packages. */

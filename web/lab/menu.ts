@@ -1,6 +1,6 @@
 import { gpusText } from '../../core/text.ts';
 import type { NotebookRequest, NotebookStatus } from '../../live/api/notebook-status.ts';
-import type { Command, Lab } from './jupyterlab.ts';
+import type { Command, Lab, Menu } from './jupyterlab.ts';
 import { detailsOf } from './wording.ts';
 
 type Change = (request: NotebookRequest) => Promise<void>;
@@ -41,7 +41,17 @@ export function openMenu(
     }
   }
   menu.aboutToClose.connect(() => setTimeout(() => menu.dispose()));
+  closeOnEscape(menu);
   menu.open(x, y);
+}
+
+/** A menu gets keys only while it has the focus, which a notebook takes when it finishes loading. */
+function closeOnEscape(menu: Menu): void {
+  const onKey = ({ key }: KeyboardEvent): void => {
+    if (key === 'Escape') menu.close();
+  };
+  window.addEventListener('keydown', onKey, true);
+  menu.disposed.connect(() => window.removeEventListener('keydown', onKey, true));
 }
 
 function text(label: string): Command {

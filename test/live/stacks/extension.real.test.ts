@@ -164,7 +164,10 @@ testWithPart(
     await button().click();
     await page.locator('.nbos-Menu .lm-mod-toggled').getByText('2 GPUs').waitFor(WAIT);
     await picture('holding');
+    // A notebook that is still loading may take the focus from the open menu at any time.
+    await cell(0).focus();
     await page.keyboard.press('Escape');
+    await page.locator('.nbos-Menu').waitFor({ ...WAIT, state: 'detached' });
     neighbour.execute(held('left again'));
     await says('Suspended');
     await button().click();
