@@ -7,6 +7,7 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { PROJECT_ROOT, testWithPart } from '../../skip.ts';
+import { cpuShareOf, GREEDY, spinning } from './neighbours.ts';
 import { DRIVER_MISMATCH, missingServer, type Person, Server } from './server.ts';
 
 const TOOLS = join(PROJECT_ROOT, '.cache/server-tools');
@@ -29,28 +30,6 @@ def train(name):
         time.sleep(0.1)
     print('result', round(weight.item(), 2), on_gpu.cpu().item(), SharedMemory(cache.name).size)
 `;
-
-/** Starts workers of 100 MB until Linux kills one. Ends at the file `go`. */
-const GREEDY = `# nbos: gpus=0
-import os, subprocess, sys, time
-def crowd(most):
-    code = 'import time; data = b"x" * 100_000_000; print(flush=True); time.sleep(999)'
-    workers = []
-    while len(workers) < most and all(each.poll() is None for each in workers):
-        workers.append(subprocess.Popen([sys.executable, '-c', code], stdout=subprocess.PIPE))
-        workers[-1].stdout.readline()
-    while not os.path.exists('go'): time.sleep(0.1)
-    for each in workers: each.kill(); each.wait()
-    print('workers', len(workers))
-crowd(40)`;
-
-/** Busy loops that compete for one CPU, each in a session of its own. */
-function spinning(count: number): string {
-  return `# nbos: gpus=0
-import os
-loop = f"setsid taskset -c {min(os.sched_getaffinity(0))} sha1sum /dev/zero &"
-for _ in range(${count}): os.system(loop)`;
-}
 
 /** Writes a certificate as certbot does: a new version in a closed directory, and links to it. */
 function renewal(version: number): string {
@@ -84,19 +63,6 @@ async function logInAndOut(server: Server, user: string): Promise<void> {
     '1 users listed',
   );
   await server.until('loginctl list-users | grep "No users"');
-}
-
-/** Each user's share of the CPU time that their busy loops get from now on. */
-async function cpuShareOf(server: Server, user: string, other: string): Promise<number> {
-  const ticks = (users: string): string =>
-    `$(for pid in $(pgrep -u ${users} sha1sum); do cat /proc/$pid/stat; done |
-      awk '{ sum += $14 + $15 } END { print sum }')`;
-  const both = ticks(`${user},${other}`);
-  const read = async () => (await server.run(`echo ${ticks(user)} ${both}`)).split(' ').map(Number);
-  const before = await read();
-  await server.until(`test ${both} -gt ${before[1]! + 500}`);
-  const after = await read();
-  return (after[0]! - before[0]!) / (after[1]! - before[1]!);
 }
 
 testWithPart(
@@ -151,60 +117,32 @@ testWithPart(
     }),
 );
 
-testWithPart(
-  test,
-  missingServer,
-  "a user's memory and CPUs are limited, and disk space is shown",
-  () =>
-    Server.use({ cards: 1 }, async (server) => {
-      await server.run(INSTALL);
-      const [ann, max] = (await server.addPeople('ann max')) as [Person, Person];
-      await server.run('nbos quota max --memory-mb 600');
-      const greedy = server.cell(max, GREEDY);
-      await server.until('grep "your limit of 600 MB" max.a');
-      assert.match(await server.run('nbos users; touch /home/max/go'), /^max .* \d{3} of 600/m);
-      assert.match(await greedy, /workers [4-8]$/m);
-      const large = 'len(b"x" * 700_000_000)';
-      assert.match(await server.cell(max, large), /limit for all your notebooks.*600 MB/);
-      // These strings fit into the limit, but not together with their pickle.
-      await server.cell(max, 'rows = [str(n) * 8 for n in range(3_000_000)]');
-      await server.until('nbos status --json | grep "too little memory is free to save it"');
-      assert.match(await server.cell(max, 'print(len(rows)); del rows'), '3000000');
-      await server.run('nbos quota max --memory-mb default');
-      await server.until(
-        `! grep -rx ${600 * 2 ** 20} /sys/fs/cgroup --include 'memory.limit*' --include memory.max`,
-      );
-      const unlimited = await server.cell(max, large);
-      assert.match(unlimited, '700000000');
+testWithPart(test, missingServer, "a user's disk space is shown and freed", () =>
+  Server.use({ cards: 1 }, async (server) => {
+    await server.run(INSTALL);
+    const [ann, max] = (await server.addPeople('ann max')) as [Person, Person];
+    await server.run('echo {} >a.ipynb', 'ann');
+    for (let cell = 0; cell < 4; cell++)
+      await server.cell(ann, 'import os; x = os.urandom(5_000_000)');
+    const close = async (person: Person): Promise<void> => {
+      const [{ id }] = JSON.parse(await server.ask(person, 'GET /api/sessions'));
+      await server.ask(person, `DELETE /api/sessions/${id}`);
+    };
+    await close(ann);
+    const [{ id, mb }] = JSON.parse(await server.ask(ann, 'GET /nbos/closed'));
+    assert.ok(mb >= 5);
+    assert.match(await server.run('nbos users; nbos closed'), /closed notebooks.*ann\/a.ipynb/s);
+    assert.is(await server.ask(max, 'GET /nbos/closed'), '[]');
+    assert.match(await server.ask(max, `DELETE /nbos/closed/${id}`), 'no closed notebook');
+    const hasValues = 'find /var/lib/nbos -path "*/blobs/*" -size +1M | grep .';
+    await server.run(hasValues);
+    await server.run('nbos login; nbos closed --delete ann/a.ipynb', 'ann');
+    await server.until(`! ${hasValues}`);
 
-      await server.run('echo {} >a.ipynb', 'ann');
-      for (let cell = 0; cell < 4; cell++)
-        await server.cell(ann, 'import os; x = os.urandom(5_000_000)');
-      const close = async (person: Person): Promise<void> => {
-        const [{ id }] = JSON.parse(await server.ask(person, 'GET /api/sessions'));
-        await server.ask(person, `DELETE /api/sessions/${id}`);
-      };
-      await close(ann);
-      const [{ id, mb }] = JSON.parse(await server.ask(ann, 'GET /nbos/closed'));
-      assert.ok(mb >= 5);
-      assert.match(await server.run('nbos users; nbos closed'), /closed notebooks.*ann\/a.ipynb/s);
-      assert.is(await server.ask(max, 'GET /nbos/closed'), '[]');
-      assert.match(await server.ask(max, `DELETE /nbos/closed/${id}`), 'no closed notebook');
-      const hasValues = 'find /var/lib/nbos -path "*/blobs/*" -size +1M | grep .';
-      await server.run(hasValues);
-      await server.run('nbos login; nbos closed --delete ann/a.ipynb', 'ann');
-      await server.until(`! ${hasValues}`);
-
-      await server.cell(ann, `${spinning(1)}\nx = os.urandom(5_000_000)`);
-      await server.cell(max, spinning(1));
-      await server.run('nbos quota max --cpus 0.01');
-      await server.until(
-        `grep -rw 1000 /sys/fs/cgroup --include 'cpu.cfs_quota*' --include cpu.max`,
-      );
-      assert.ok((await cpuShareOf(server, 'max', 'ann')) < 0.25);
-      await server.run(`${hasValues}; nbos users remove ann`);
-      await server.until(`! ${hasValues}`);
-    }),
+    await server.cell(ann, 'import os; x = os.urandom(5_000_000)');
+    await server.run(`${hasValues}; nbos users remove ann`);
+    await server.until(`! ${hasValues}`);
+  }),
 );
 
 test.run();
