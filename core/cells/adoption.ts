@@ -14,7 +14,7 @@ import { claimOf } from '../sharing/need.ts';
 import { newContainer } from '../state/container.ts';
 import { allocateExecution, type Execution, STEP } from '../state/execution.ts';
 import { devicesIn } from '../state/gpu.ts';
-import { canShare, devicesAreFree, devicesServe, type Host } from '../state/host.ts';
+import { canShare, devicesAreFree, devicesServe, type Host, isInService } from '../state/host.ts';
 import { allocate, allocateShared, holdDevices } from '../state/ledger.ts';
 import { markHost, markKernel } from '../state/marks.ts';
 import { fitsIn, ZERO } from '../state/resources.ts';
@@ -85,10 +85,6 @@ export function adoptReturned(state: State, event: ReplicaAdopted): void {
   }
   markKernel(state, id);
   markActive(state, session);
-}
-
-function isInService(host: Host | undefined): boolean {
-  return host?.state === 'up' || host?.state === 'draining';
 }
 
 function adoptReplica(

@@ -17,6 +17,7 @@ const REGRESSIONS = Object.values({
   'a replaced log runs its queue again after a reboot': [100_259],
   'a replaced log returns, whose host had failed unnoticed': [301_900],
   'a cell that a restart has ended is reported as lost with its host': [303_180],
+  'a kernel with a replica on a host that is being released is not adopted': [700_255],
 }).flat();
 const JOB_REGRESSIONS = Object.values({
   'a result changes, or a job runs again, under the next gateway': [1, 17],

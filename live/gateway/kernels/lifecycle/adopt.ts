@@ -1,3 +1,4 @@
+import { isInService } from '../../../../core/state/host.ts';
 import { hasRoomToAdopt } from '../../../../core/state/room-to-adopt.ts';
 import { gracePeriodMs } from '../../../log/grace-period.ts';
 import type { KernelReport } from '../../../wire/messages.ts';
@@ -58,7 +59,9 @@ export function beginAdoption(context: Context, reports: Reports): void {
     // latest cell, then those whose hosts have reported them.
     const rank = ({ member, position }: Member): number =>
       member === kernel.executor ? 0 : position === undefined ? 2 : 1;
-    const chosen = kernel.reachable(view.isUp).sort((a, b) => rank(a) - rank(b));
+    const chosen = kernel
+      .reachable((host) => isInService(view.core.hosts[view.numberOf(host)]))
+      .sort((a, b) => rank(a) - rank(b));
     chosen.splice(replicaCount);
     chosen.sort((a, b) => a.member - b.member);
     for (const [at, replica] of chosen.entries()) replica.container = view.core.nextContainer + at;
@@ -113,6 +116,7 @@ export function adoptRun(context: Context, { cell, submittedAt }: Of<'run-adopte
     if (ms > 0) effects.push({ kind: 'wait', ms, outcome: { kind: 'tick' } });
     return;
   }
+  if (!isInService(view.core.hosts[host])) return;
   if (isPerCell) executor.container = view.core.nextContainer;
   const { container } = executor;
   if (container === -1) return;

@@ -1,3 +1,4 @@
+import { isInService } from '../../../../core/state/host.ts';
 import { fitsIn } from '../../../../core/state/resources.ts';
 import { isBeingMoved } from '../../../../core/state/session.ts';
 import { JOB_SESSION } from '../../../api/job-types.ts';
@@ -160,8 +161,7 @@ function isBack({ life }: LiveKernel, { position }: Member): boolean {
 function vacancyFor({ kernel, view }: Context, replica: Member): number {
   const session = view.core.sessions[kernel.session]!;
   const host = view.core.hosts[view.numberOf(replica.host)]!;
-  if (host.state === 'releasing' || session.migrations.some((each) => each.host === host.id))
-    return -1;
+  if (!isInService(host) || session.migrations.some((each) => each.host === host.id)) return -1;
   const here = session.replicas.findIndex((each) => each.host === host.id);
   if (here === -1 && view.core.reserves && !fitsIn(session.need, host.idle)) return -1;
   if (session.kernel === 'idle') return 0;
