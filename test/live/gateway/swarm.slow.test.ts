@@ -24,6 +24,7 @@ const JOB_REGRESSIONS = Object.values({
   'a full disk, a quota or a broken host fails a waiting job': [2, 9, 11],
   'a move to a broken host leaves a kernel without a majority': [102],
   'a replaced log returns, whose host had failed unnoticed': [300_027],
+  'a terminal outlasts the restore of an older backup': [700_681, 700_682],
 }).flat();
 const DISK_REGRESSIONS = Object.values({
   'the only log is deleted because it fails before its first heartbeat': [134, 572],

@@ -35,6 +35,8 @@ export class Sweep {
   readonly #folder = mkdtempSync(join(tmpdir(), 'nbos-sweep-'));
   readonly #disk = new JobsDisk();
   readonly #expected = new Map<string, Expected>();
+  /** the ids of terminals that were opened after a backup that has been restored */
+  readonly #unlisted = new Set<string>();
   #backup: string | undefined;
   #controlPlane!: ControlPlane;
   #jobs!: Jobs;
@@ -74,6 +76,7 @@ export class Sweep {
     const known = new Map(this.#all().map((job) => [job.record.id, job]));
     for (const [id, expected] of this.#expected) {
       if (!known.has(id)) this.#expected.delete(id);
+      if (!known.has(id) && expected.isBusy !== undefined) this.#unlisted.add(id);
       expected.mostRuns = this.#runs(id);
       if (!known.get(id)?.record.end) expected.shown = undefined;
     }
@@ -198,6 +201,10 @@ export class Sweep {
       this.#expected.get(id)!.mostRuns = this.#runs(id) + 1 + retries;
       job.release();
     }
+    // A shell never ends by itself, so the manual has the operator shut these down.
+    for (const { id, meta, running } of this.#controlPlane.table)
+      if (running && this.#unlisted.has(meta.name))
+        void this.#controlPlane.kernels.remove(id, true);
     const hasKernels = [...this.#controlPlane.table].some(({ meta }) => meta.userId !== 'ann');
     return !hasKernels && this.#all().every((job) => job.status().endedAt !== null);
   }
