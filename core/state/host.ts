@@ -363,8 +363,3 @@ export function countBound(host: Host, gpuMillis: number, at: number): void {
 function fail(host: Allocations, what: string): void {
   assert(false, `host ${host.id} ${what}`);
 }
-
-/** Whether the host may have replicas. One that is being released may not, even if connected. */
-export function isInService(host: Host | undefined): boolean {
-  return host?.state === 'up' || host?.state === 'draining';
-}

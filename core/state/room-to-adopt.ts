@@ -14,3 +14,8 @@ export function hasRoomToAdopt(
   const others = { ...need, gpuMillis: 0, vramMb: 0 };
   return devicesAreFree(host, need.gpuMillis, unheld) && fitsIn(others, host.idle);
 }
+
+/** Whether the host may have replicas. One that is being released may not, even if connected. */
+export function isInService(host: Host | undefined): boolean {
+  return host?.state === 'up' || host?.state === 'draining';
+}

@@ -1,5 +1,4 @@
-import { isInService } from '../../../../core/state/host.ts';
-import { hasRoomToAdopt } from '../../../../core/state/room-to-adopt.ts';
+import { hasRoomToAdopt, isInService } from '../../../../core/state/room-to-adopt.ts';
 import { gracePeriodMs } from '../../../log/grace-period.ts';
 import type { KernelReport } from '../../../wire/messages.ts';
 import { gracePeriodOf } from '../../limits.ts';

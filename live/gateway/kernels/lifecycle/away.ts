@@ -1,5 +1,5 @@
-import { isInService } from '../../../../core/state/host.ts';
 import { fitsIn } from '../../../../core/state/resources.ts';
+import { isInService } from '../../../../core/state/room-to-adopt.ts';
 import { isBeingMoved } from '../../../../core/state/session.ts';
 import { JOB_SESSION } from '../../../api/job-types.ts';
 import { lagOf } from '../../../log/pins.ts';
