@@ -15,7 +15,7 @@ export function hasRoomToAdopt(
   return devicesAreFree(host, need.gpuMillis, unheld) && fitsIn(others, host.idle);
 }
 
-/** Whether the host may have replicas. One that is being released may not, even if connected. */
+/** Whether the scheduler accepts replicas on this host: not once it has begun to release it. */
 export function isInService(host: Host | undefined): boolean {
   return host?.state === 'up' || host?.state === 'draining';
 }

@@ -45,7 +45,7 @@ export function openMenu(
   menu.open(x, y);
 }
 
-/** A menu gets keys only while it has the focus, which a notebook takes when it finishes loading. */
+/** Closes the menu on Escape, even if a loading notebook has taken the keyboard focus from it. */
 function closeOnEscape(menu: Menu): void {
   const onKey = ({ key }: KeyboardEvent): void => {
     if (key === 'Escape') menu.close();
