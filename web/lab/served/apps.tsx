@@ -73,9 +73,21 @@ function redirect(element: Element, base: string, kernel: string | undefined): v
   const isLocal = LOCAL.test(hostname) || element.id.startsWith('tensorboard-frame-');
   if (!isLocal || port === '' || host === location.host) return;
   const href = base + appPath(port, kernel) + pathname.slice(1) + search + hash;
-  element.setAttribute(attribute, href);
+  if (element instanceof HTMLIFrameElement) loadAfresh(element, href);
+  else element.setAttribute(attribute, href);
   if (attribute === 'href' || element.previousElementSibling?.matches('.nbos-AppLink')) return;
   // Only in a tab can a browser ask about a self-signed certificate for the apps' port.
   const link = { href, target: '_blank', className: 'nbos-AppLink', text: 'Open in a new tab' };
   element.before(Object.assign(document.createElement('a'), link));
+}
+
+/**
+ * The frame has already asked the browser's own machine, and Firefox's error page for that request
+ * can replace a later navigation. Removing the frame discards the request with its window.
+ */
+function loadAfresh(frame: HTMLIFrameElement, address: string): void {
+  const { parentNode, nextSibling } = frame;
+  frame.remove();
+  frame.src = address;
+  parentNode?.insertBefore(frame, nextSibling);
 }
