@@ -111,6 +111,12 @@ function serveWhole(
   return 'served';
 }
 
+/** Replicas move one at a time, and a kernel's only one cannot be copied from a silent host. */
+export function canBeginMove(state: State, session: Session): boolean {
+  if (session.migrations.length > 0) return false;
+  return session.replicaCount > 1 || !state.hosts[session.replicas[0]!.host]!.isSuspect;
+}
+
 /** Moves a replica to a host that can run the execution now, if there is one. */
 function migrate(
   state: State,
@@ -119,10 +125,7 @@ function migrate(
   only: Host | null,
   group: WaitClass | null,
 ): Served {
-  if (session.migrations.length > 0) return 'blocked-self';
-  // A kernel's only replica cannot be copied from a silent host.
-  if (session.replicaCount === 1 && state.hosts[session.replicas[0]!.host]!.isSuspect)
-    return 'blocked-self';
+  if (!canBeginMove(state, session)) return 'blocked-self';
   const { need, reserved } = execution;
   const unmovable = group?.unmovable ?? null;
   const isLikeOthers = reserved.length === 0 && !execution.isOverLimit;

@@ -1,3 +1,4 @@
+import { canBeginMove } from '../cells/serve.ts';
 import { gpusToResume, suspend } from '../cells/suspension.ts';
 import { occupies } from '../gpus/handover.ts';
 import { awaitedGpus, isMovable, sharesGpu, suits } from '../gpus/keeping.ts';
@@ -176,7 +177,7 @@ function ownPlaces(state: State, execution: Execution): { places: Place[]; mayMi
     if (isBound && proc.canRestart) places.push({ host, cards: 0, effort: 1 });
   }
   const isWhole = session.replicas.every(({ state: at }) => at !== 'recovering');
-  const mayMigrate = state.policy.migrates === true && session.migrations.length === 0 && isWhole;
+  const mayMigrate = state.policy.migrates === true && canBeginMove(state, session) && isWhole;
   return { places, mayMigrate };
 }
 
