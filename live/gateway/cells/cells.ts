@@ -374,7 +374,8 @@ export class Cells {
       deferred?.executor === cell.executor && (deviceBits(deferred) & deviceBits(cell)) !== 0;
     if (!hasRoom() && !isInTheWay) return;
     const waiting = kernel.waiting().filter(({ ending }) => ending === undefined);
-    this.#stepAll(kernel, waiting, () => ({ kind: 'unqueued' }));
+    // One by one, because the scheduler may give GPUs to the first while it hears of the others.
+    for (const each of waiting.toReversed()) this.step(kernel, each, { kind: 'unqueued' });
     if (hasRoom())
       tellLife(kernel, { kind: 'run-adopted', cell, submittedAt: submittedAtOf(loop, cell) });
     for (const each of waiting) this.step(kernel, each, { kind: 'requeued' });
@@ -418,7 +419,9 @@ export class Cells {
     } else if (entry.type === 'reset') {
       kernel.own.line.epoch = Math.max(kernel.line.epoch, entry.epoch);
       kernel.own.line.count = 0;
-      this.#stepAll(kernel, [...kernel.cells.values()], () => ({ kind: 'reset' }));
+      const isLater = ({ openAt = 0 }: Cell): boolean => openAt >= index;
+      const earlier = [...kernel.cells.values()].filter((each) => !isLater(each));
+      this.#stepAll(kernel, earlier, () => ({ kind: 'reset' }));
       // A cell sent after the restart may already have its execution count.
       kernel.own.line.count = Math.max(0, ...kernel.waiting().map(({ count }) => count));
     }
@@ -516,6 +519,17 @@ export class Cells {
     for (const cell of kernel.waiting())
       if (cell.ending !== undefined)
         this.step(kernel, cell, { kind: 'withdrawn', ...cell.ending, hasLog: false });
+  }
+
+  /** Answers the cells that a failure has stopped before any log has accepted them. */
+  endUnlogged(kernel: LiveKernel): void {
+    for (const cell of kernel.waiting())
+      if (
+        cell.state === 'received' &&
+        cell.ending?.reason === 'stop-on-error' &&
+        !cell.mayHaveBegun
+      )
+        this.step(kernel, cell, { kind: 'given-up', ...cell.ending });
   }
 
   /** Proposes the waiting cells again, because a new log has replaced the one that had them. */

@@ -108,6 +108,8 @@ export class Intake {
     kernel.line.add(cell);
     this.#note(kernel, cell, hints);
     cells.step(kernel, cell, { kind: 'received', isStopped: followsFailure(kernel, cell) });
+    // The restore may fail, and then no log would end a cell that was stopped just now.
+    if (kernel.restoring) cells.endUnlogged(kernel);
   }
 
   /**

@@ -110,6 +110,7 @@ export class Reconciler {
       const isAnswered = cell === undefined && kernel.line.decided.has(open.submit.cell);
       // The gateway has already ended this cell, and the Raft log has yet to record that.
       if (isAnswered) continue;
+      if (cell !== undefined) cell.openAt = report.applied;
       if (cell === undefined) this.#open(kernel, open, report);
       else if (open.attempt > 0 && isUnstarted(cell)) this.#started(kernel, cell, open, report);
       else cells.step(kernel, cell, { kind: 'submitted', isRepeated: false });
@@ -175,6 +176,8 @@ export class Reconciler {
       if (cell.mayHaveBegun) proposals.propose(kernel, abortOf(cell, why, 0, kernel.line.epoch));
       cells.step(kernel, cell, { kind: 'given-up', ...why });
     }
+    // Only this gateway knows of that failure yet. The next one would run the cells behind it.
+    cells.endUnlogged(kernel);
     proposals.wake(kernel);
   }
 
@@ -233,7 +236,7 @@ export class Reconciler {
     );
     const link = dropped === -1 ? undefined : kernel.own.line.dropped.splice(dropped, 1)[0]!.link;
     const cell = newCell(submit, link);
-    Object.assign(cell, { count, devices });
+    Object.assign(cell, { count, devices, openAt: report.applied });
     kernel.own.line.unknown.delete(cell.cell);
     kernel.line.add(cell);
     if (!kernel.audience.positions.has(submit.session)) kernel.audience.expect(submit.session);

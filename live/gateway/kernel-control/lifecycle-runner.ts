@@ -214,6 +214,9 @@ export class LifecycleRunner {
       case 'tell-core':
         loop.post(effect.event);
         break;
+      case 'tell-away':
+        loop.post({ kind: 'kernel-away', session: kernel.session, on: !!kernel.life.awaited });
+        break;
       case 'note-failure':
         this.#options.hosts.noteFailure(effect.host, effect.why);
         break;
@@ -267,6 +270,9 @@ export class LifecycleRunner {
       case 'withdraw-cells': {
         const message = 'the kernel was restarted';
         cells.withdraw(kernel, { first: RESTARTED, behind: RESTARTED, message });
+        // Without a log, no RESET entry will end the running cell.
+        if (kernel.restoring && kernel.running)
+          cells.step(kernel, kernel.running, { kind: 'reset' });
         break;
       }
       case 'tell-state':

@@ -86,6 +86,11 @@ export interface Cell {
   decision: DecidedEntry | undefined;
   /** Raft log index of the cell's END or ABORT entry; 0 if unknown */
   decidedAt: number;
+  /**
+   * Raft log index at which a host's report had the cell as unfinished. A report can overtake the
+   * notice of an earlier restart, which must not end the cell.
+   */
+  openAt?: number;
 
   // The remaining fields are for talking to clients. `step` never reads them.
 

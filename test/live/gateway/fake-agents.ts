@@ -323,6 +323,8 @@ export class FakeAgents {
         await this.#saveNow(request.kernel, request.member);
         return this.isOld ? undefined : { checked: 'read-back' };
       case 'propose':
+        if (!this.#logs.isOn(host, request.kernel))
+          throw new NbosError('kernel-unknown', `no kernel ${request.kernel} here`);
         this.#write(request.kernel);
         for (const entry of request.entries) this.apply(request.kernel, entry);
         return undefined;
@@ -501,7 +503,8 @@ export class FakeAgents {
     const applied = group.log.apply(++group.index, entry);
     const { index, notice } = applied;
     this.#say(() => {
-      const [member, at] = [...group.members].find(([, each]) => this.#hears(each.host)) ?? [0];
+      const heard = [...group.members].filter(([, each]) => this.#hears(each.host));
+      const [member, at] = heard.find(([each]) => group.addresses.has(each)) ?? heard[0] ?? [0];
       const told = { t: 'applied' as const, kernel, member, index, entry: notice };
       if (at !== undefined) this.controlPlane?.notice(at.host, told, []);
     });

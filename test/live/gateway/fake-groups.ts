@@ -12,6 +12,12 @@ export class FakeGroups {
     return [...(this.#former.get(kernel) ?? []), ...(now === undefined ? [] : [now])];
   }
 
+  isOn(host: string, kernel: string): boolean {
+    return this.all(kernel).some(({ members }) =>
+      [...members.values()].some((each) => each.host === host),
+    );
+  }
+
   /** The kernel begins anew. */
   replace(kernel: string, group: FakeGroup): void {
     const before = this.now.get(kernel);

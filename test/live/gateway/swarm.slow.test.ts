@@ -18,6 +18,11 @@ const REGRESSIONS = Object.values({
   'a replaced log returns, whose host had failed unnoticed': [301_900],
   'a cell that a restart has ended is reported as lost with its host': [303_180],
   'a kernel with a replica on a host that is being released is not adopted': [700_255],
+  'a kernel that was reopened while its host was away is retained again': [343_404, 366_560],
+  'a cell behind a failure waits for a restore that has failed': [368_803, 380_677],
+  'a restart ends a later cell, whose report has overtaken it': [367_039],
+  'cells are suspended without end for a kernel on a silent host': [397_163],
+  'a cell is given up although its host is heard again': [341_819],
 }).flat();
 const JOB_REGRESSIONS = Object.values({
   'a result changes, or a job runs again, under the next gateway': [1, 17],
@@ -37,6 +42,10 @@ const DISK_REGRESSIONS = Object.values({
   'a kernel on a draining host is not adopted': [1615],
   'a client misses the outputs of a cell that an earlier gateway had sent': [2286],
   'the source of a move is deleted, and its target waits for ever': [2711],
+  'a restart without a log leaves a cell running, or the kernel waiting': [341_561, 342_083],
+  'a waiting cell gets GPUs while the running one is adopted': [340_481, 342_161],
+  'the next gateway runs the cells behind a failure that no log has': [343_470, 343_538],
+  'a move ends the replica on which an adopted cell runs': [344_329],
 }).flat();
 const FAILURES_SHOWN = 20;
 

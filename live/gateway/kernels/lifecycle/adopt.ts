@@ -7,7 +7,7 @@ import type { LiveKernel } from '../kernel.ts';
 import type { Member } from '../life.ts';
 import { fairShareFieldsOf, wantsWholeGpus } from '../request.ts';
 import { missing, resetApplied, returned } from './agents.ts';
-import { annotated } from './annotation.ts';
+import { annotated, takeLoggedMeta } from './annotation.ts';
 import { dismissSurplus } from './changes.ts';
 import { type Context, tellCore } from './context.ts';
 import type { Of } from './events.ts';
@@ -199,7 +199,7 @@ function firstReported(context: Context, host: string, report: KernelReport): vo
   takeNumbers(kernel, report);
   kernel.line.continueFrom({ count, executed: count });
   kernel.life.resetAt = resetAt;
-  if (!kernel.life.isAnnotatedHere) kernel.life.meta = { ...meta, userId: kernel.meta.userId };
+  takeLoggedMeta(context, meta);
   takeStateReport(context, report);
 }
 

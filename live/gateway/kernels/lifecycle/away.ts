@@ -50,7 +50,7 @@ export function isIrreplaceable(kernel: LiveKernel, replica: Member): boolean {
 /** Begins or ends the kernel's wait for the host of its only log. */
 export function awaitHost(context: Context): void {
   const { kernel, view, effects } = context;
-  const { life, session } = kernel;
+  const { life } = kernel;
   if (!kernel.hasOneLog || life.isFrozen || kernel.moving) return;
   const voters = [...kernel.members.values()].filter(({ joined }) => joined);
   if (voters.some(({ container }) => view.holds(kernel, container))) return;
@@ -61,7 +61,7 @@ export function awaitHost(context: Context): void {
   if (life.awaited !== before) life.askStoreAt = 0;
   if (life.awaited !== undefined) checkStore(context, life.awaited);
   if (life.awaited === before) return;
-  tellCore(context, { kind: 'kernel-away', session, on: life.awaited !== undefined });
+  effects.push({ kind: 'tell-away' });
   if (life.awaited === undefined) return;
   const text = `a kernel waits for ${life.awaited.host}, which has its only up-to-date copy`;
   effects.push({ kind: 'log', level: 'warn', text });
@@ -110,8 +110,10 @@ export function awaitExecutor({ kernel, view, now, effects }: Context): void {
   if (executor?.joined) {
     if (kernel.reachable(view.isUp).includes(executor)) return;
     const voters = [...members.values()].filter(({ joined }) => joined).length;
+    // The cell's own host may be heard again before the scheduler takes it back.
+    const others = kernel.reachable(view.isHeard).filter((each) => each !== executor);
     // Hosts that were away together return together, so the cell's host gets time for that.
-    if (!isPerCell && kernel.reachable(view.isHeard).length * 2 <= voters)
+    if (!isPerCell && others.length * 2 <= voters)
       life.absent.until = Math.max(life.absent.until, now + view.limits.patienceLeastMs);
     if (now < life.absent.until) return;
   }
@@ -146,8 +148,7 @@ export function readopt(context: Context): void {
       state: ready ? 'ready' : 'recovering',
       isExecutor: member === kernel.executor,
     });
-  } else if (life.awaited !== undefined)
-    tellCore(context, { kind: 'kernel-away', session, on: false });
+  } else if (life.awaited !== undefined) effects.push({ kind: 'tell-away' });
   life.awaited = undefined;
   if (runsOn !== 0 && running!.ticket === 0) effects.push({ kind: 'adopt-run' });
 }

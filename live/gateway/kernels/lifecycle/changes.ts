@@ -57,8 +57,8 @@ export function changeMembers(context: Context): void {
   if (change === undefined || change.isBusy || isFrozen || kernel.restoring) return;
   const { add } = change;
   // A kernel's only log is removed by a later change, once its successor is ready.
-  const replaces = add !== undefined && !kernel.hasOneLog && !isMove(context, add);
-  if (replaces && change.remove?.leaving !== true)
+  const swaps = add !== undefined && !kernel.hasOneLog && !isMove(context, add);
+  if (swaps && change.remove?.leaving !== true)
     change.remove = othersOf(context, add).find(({ container }) => container === -1);
   const { remove } = change;
   const voters = votersToAsk(context, remove);
@@ -138,12 +138,23 @@ function awaitFiles({ meta, line: { heardIndex } }: LiveKernel, replica: Member)
  * The replica whose process has the original variables, if a migration replaces it with `replica`.
  * The scheduler ends that process as soon as it hears that `replica` has joined.
  */
-function replacedOriginal({ kernel, view }: Context, replica: Member): Member | undefined {
-  const { original } = kernel;
+function replacedOriginal(context: Context, replica: Member): Member | undefined {
+  const { original } = context.kernel;
+  return replaces(context, replica, original) ? original : undefined;
+}
+
+/** Whether a migration moves `source` to `target`. */
+function replaces({ kernel, view }: Context, target: Member, source: Member | undefined): boolean {
   const { migrations = [], replicas = [] } = view.core.sessions[kernel.session] ?? {};
-  const move = migrations.find(({ container }) => container === replica.container);
-  const isReplaced = move && replicas[move.replica]?.container === original?.container;
-  return isReplaced ? original : undefined;
+  const move = migrations.find(({ container }) => container === target.container);
+  return move !== undefined && replicas[move.replica]?.container === source?.container;
+}
+
+/** The scheduler may begin a move before it learns of a cell that an earlier gateway started. */
+function wouldEndRun(context: Context, target: Member): boolean {
+  const { running, members } = context.kernel;
+  const executor = running?.state === 'running' ? members.get(running.executor) : undefined;
+  return executor !== undefined && executor.container !== -1 && replaces(context, target, executor);
 }
 
 /** A move begins when a cell ends, which can be before the agent reports what the cell has left. */
@@ -160,6 +171,7 @@ export function reportJoined(context: Context): void {
   for (const replica of context.kernel.members.values()) {
     const { catchUp, container, joined, ready } = replica;
     if (catchUp === undefined || (catchUp.container === container && !(joined && ready))) continue;
+    if (wouldEndRun(context, replica)) continue;
     const original =
       catchUp.container === container ? replacedOriginal(context, replica) : undefined;
     if (original !== undefined && catchUp.verification !== 'answered') {

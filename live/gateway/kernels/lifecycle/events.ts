@@ -117,6 +117,8 @@ export type LifeEffect = { outcome?: Outcome } & (
   | { kind: 'wait'; ms: number }
   | { kind: 'propose'; entry: LogEntry }
   | { kind: 'tell-core'; event: Occurrence }
+  /** Tells the scheduler whether the kernel awaits its host, which an earlier effect may change. */
+  | { kind: 'tell-away' }
   /** Records why a host could not start a replica, for the host's status. */
   | { kind: 'note-failure'; host: string; why: string }
   /** Saves the replica's log to the store, and reads it back. */

@@ -1,7 +1,7 @@
-import { annotationOf, type KernelMeta, UNFINISHED_FORK } from '../../../log/entries.ts';
+import { annotationOf, UNFINISHED_FORK } from '../../../log/entries.ts';
 import { adoptRun, beginAdoption, endAdoption, recovered, reported } from './adopt.ts';
 import { heartbeat, hostLost, missing, noticed, resetApplied } from './agents.ts';
-import { annotated } from './annotation.ts';
+import { annotated, takeLoggedMeta } from './annotation.ts';
 import { awaitExecutor, awaitHost, readopt, storeChecked } from './away.ts';
 import { changed, changeMembers, join, reportJoined } from './changes.ts';
 import { type Context, tellCore } from './context.ts';
@@ -100,12 +100,7 @@ const HANDLERS: { [Kind in LifeEvent['kind']]: (context: Context, event: Of<Kind
       kernel.notices.restarted();
       resetApplied(context, index, entry.epoch);
     }
-    if (entry.type !== 'create' || life.annotation !== 'logged') return;
-    // An earlier gateway's metadata may commit late, and must not overwrite newer metadata.
-    const isOlder = (entry.meta.annotatedAt ?? 0) < (kernel.meta.annotatedAt ?? 0);
-    if (!life.isAnnotatedHere && !isOlder)
-      kernel.life.meta = { ...entry.meta, userId: kernel.meta.userId };
-    else if (namesOf(entry.meta) !== namesOf(kernel.meta)) life.annotation = 'due';
+    if (entry.type === 'create') takeLoggedMeta(context, entry.meta);
   },
   position: heartbeat,
   reconciled: readopt,
@@ -245,10 +240,6 @@ function shutDown(context: Context, { isFinal, loss }: Of<'shut-down'>): void {
     ...(loss && { loss }),
   });
   reconcile(context);
-}
-
-function namesOf(meta: KernelMeta): string {
-  return JSON.stringify(annotationOf(meta));
 }
 
 /**
