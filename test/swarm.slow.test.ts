@@ -171,6 +171,9 @@ test('cells that wait for days for a host without a faulty GPU are answered', ()
 test('a kernel that was refused for a full queue asks for a host again', () =>
   run(randomRun(400057)));
 
+test('no host is started for a cell whose kernel is too large for it', () =>
+  run(randomRun(303617)));
+
 test('a parked process moves rather than park a neighbour whose cell runs', () =>
   runWithAgents(randomGpuRun(100190)));
 

@@ -10,7 +10,7 @@ import {
 import { type Execution, enterStep, STEP } from '../state/execution.ts';
 import type { Host } from '../state/host.ts';
 import { markFleet } from '../state/marks.ts';
-import { fitsIn } from '../state/resources.ts';
+import { fitsIn, maxOf } from '../state/resources.ts';
 import { fact, type State } from '../state/state.ts';
 import { noteReason, reject } from './answer.ts';
 import { reserveForGang, withdrawRivalReservations } from './gang-waiting.ts';
@@ -68,11 +68,13 @@ export function keepWaiting(state: State, execution: Execution): void {
  */
 function countOnHosts(state: State, execution: Execution): void {
   if (execution.state === 'suspended') return;
+  const session = state.sessions[execution.session]!;
+  // The kernel moves to the new host with its cell, and may be larger than the cell.
+  const bringsKernel = state.keepsKernels && state.config.schedulerRevision >= 3;
   // Request no host for a background cell, or for a cell that waits for the specific GPUs that its
   // process already uses.
-  const session = state.sessions[execution.session]!;
   if (!awaitsOwnGpu(state, session, execution) && execution.turn?.isBackground !== true)
-    nominate(state, execution);
+    nominate(state, execution, bringsKernel ? maxOf(session.need, execution.need) : execution.need);
   // A fixed cluster does not scale out. In the live system, its pending hosts are slots that no
   // agent has joined yet.
   const scalesOut = execution.nominated !== -1 && !state.config.fixed;

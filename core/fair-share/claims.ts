@@ -177,7 +177,11 @@ function ownPlaces(state: State, execution: Execution): { places: Place[]; mayMi
     if (isBound && proc.canRestart) places.push({ host, cards: 0, effort: 1 });
   }
   const isWhole = session.replicas.every(({ state: at }) => at !== 'recovering');
-  const mayMigrate = state.policy.migrates === true && canBeginMove(state, session) && isWhole;
+  const canMove =
+    state.config.schedulerRevision >= 3
+      ? canBeginMove(state, session)
+      : session.migrations.length === 0;
+  const mayMigrate = state.policy.migrates === true && canMove && isWhole;
   return { places, mayMigrate };
 }
 

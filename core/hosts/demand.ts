@@ -1,7 +1,7 @@
 import { gpuSizesOf } from '../config/config.ts';
 import { newGpu } from '../state/gpu.ts';
 import { type Host, newHost } from '../state/host.ts';
-import { addInto, type ResourceVector, subtractFrom } from '../state/resources.ts';
+import { addInto, fitsIn, type ResourceVector, subtractFrom } from '../state/resources.ts';
 import type { State } from '../state/state.ts';
 import { typeHolds } from './admission.ts';
 
@@ -86,18 +86,19 @@ export interface Claimant {
 
 /**
  * Promises a waiting cell or kernel room on a booting host. Requests a new host if none has room.
+ * The host must be at least as large as `size`.
  */
-export function nominate(state: State, claimant: Claimant): void {
+export function nominate(state: State, claimant: Claimant, size = claimant.need): void {
   if (claimant.nominated !== -1 || state.config.scaling === 'none') return;
   const { need, gpuType } = claimant;
   let host: Host | undefined;
   for (const id of state.pending) {
-    if (hasRoom(state.hosts[id]!, need, gpuType)) {
+    if (hasRoom(state.hosts[id]!, need, gpuType) && fitsIn(size, state.hosts[id]!.spec)) {
       host = state.hosts[id]!;
       break;
     }
   }
-  host ??= provision(state, need, gpuType);
+  host ??= provision(state, size, gpuType);
   if (host === undefined) return;
   addInto(host.nominated, need);
   claimant.nominated = host.id;
