@@ -1,5 +1,5 @@
 import { devicesIn } from './gpu.ts';
-import { canShare, devicesAreFree, type Host } from './host.ts';
+import { canShare, devicesAreFree, devicesServe, type Host } from './host.ts';
 import { fitsIn, type ResourceVector } from './resources.ts';
 
 /** Whether a host still has the devices and resources free that an already running cell uses. */
@@ -13,6 +13,11 @@ export function hasRoomToAdopt(
   const unheld = devices & ~host.heldDevices;
   const others = { ...need, gpuMillis: 0, vramMb: 0 };
   return devicesAreFree(host, need.gpuMillis, unheld) && fitsIn(others, host.idle);
+}
+
+/** Whether a host can reserve the resources of one more kernel. */
+export function hasRoomToReserve(host: Host, need: Readonly<ResourceVector>): boolean {
+  return fitsIn(need, host.idle) && devicesServe(host, need.gpuMillis);
 }
 
 /** Whether the scheduler accepts replicas on this host: not once it has begun to release it. */

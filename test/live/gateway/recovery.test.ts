@@ -3,16 +3,19 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { pino } from 'pino';
 import * as assert from 'uvu/assert';
+import { reservation } from '../../../core/policies/reservation.ts';
 import type { ControlPlane } from '../../../live/gateway/control-plane.ts';
 import { rememberRemoved } from '../../../live/gateway/kernels/removed.ts';
 import { virtualSuite } from '../../virtual-time.ts';
 import {
   Client,
+  controlPlaneOver,
   create,
   type Kit,
   newControlPlane,
   startKit,
   stopKit,
+  USER,
   until,
 } from './control-plane-kit.ts';
 
@@ -64,6 +67,25 @@ test("a cell's reported wait leaves out the time behind its notebook's earlier c
   await kit.controlPlane.kernels.interrupt(all[0]!);
   await client.reply(cell);
   assert.match(JSON.stringify(client.of(cell, 'update_display_data')), /started after \d s/);
+});
+
+test('a kernel for which its host has no GPUs left to reserve waits, with its variables', async () => {
+  stopKit(kit);
+  const config = { replicas: 1 };
+  kit = startKit({ hosts: 1, config });
+  const [first, second] = [await create(kit, { KERNEL_GPUS: '2' }), await create(kit)];
+  const before = new Client('s').attach(kit.controlPlane, second);
+  await before.reply(before.run('set x'));
+  kit.controlPlane.close();
+  kit.controlPlane = controlPlaneOver(kit.agents, { policy: reservation, config });
+  kit.agents.connect(kit.controlPlane);
+  await kit.controlPlane.recovery.done;
+  assert.is(kit.controlPlane.kernels.list(USER).length, 2);
+  const client = new Client('s').attach(kit.controlPlane, second);
+  const cell = client.run('set y');
+  await kit.controlPlane.kernels.remove(first, true);
+  await client.reply(cell);
+  assert.equal([...kit.agents.variablesOf(second)], ['x', 'y']);
 });
 
 test('kernels are known again, idle, with their names', async () => {

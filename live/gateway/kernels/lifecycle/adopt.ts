@@ -1,4 +1,8 @@
-import { hasRoomToAdopt, isInService } from '../../../../core/state/room-to-adopt.ts';
+import {
+  hasRoomToAdopt,
+  hasRoomToReserve,
+  isInService,
+} from '../../../../core/state/room-to-adopt.ts';
 import { gracePeriodMs } from '../../../log/grace-period.ts';
 import type { KernelReport } from '../../../wire/messages.ts';
 import { gracePeriodOf } from '../../limits.ts';
@@ -58,9 +62,11 @@ export function beginAdoption(context: Context, reports: Reports): void {
     // latest cell, then those whose hosts have reported them.
     const rank = ({ member, position }: Member): number =>
       member === kernel.executor ? 0 : position === undefined ? 2 : 1;
-    const chosen = kernel
-      .reachable((host) => isInService(view.core.hosts[view.numberOf(host)]))
-      .sort((a, b) => rank(a) - rank(b));
+    const accepts = (id: string): boolean => {
+      const host = view.core.hosts[view.numberOf(id)];
+      return isInService(host) && (!view.core.reserves || hasRoomToReserve(host!, need));
+    };
+    const chosen = kernel.reachable(accepts).sort((a, b) => rank(a) - rank(b));
     chosen.splice(replicaCount);
     chosen.sort((a, b) => a.member - b.member);
     for (const [at, replica] of chosen.entries()) replica.container = view.core.nextContainer + at;

@@ -1,5 +1,4 @@
-import { fitsIn } from '../../../../core/state/resources.ts';
-import { isInService } from '../../../../core/state/room-to-adopt.ts';
+import { hasRoomToReserve, isInService } from '../../../../core/state/room-to-adopt.ts';
 import { isBeingMoved } from '../../../../core/state/session.ts';
 import { JOB_SESSION } from '../../../api/job-types.ts';
 import { lagOf } from '../../../log/pins.ts';
@@ -164,7 +163,7 @@ function vacancyFor({ kernel, view }: Context, replica: Member): number {
   const host = view.core.hosts[view.numberOf(replica.host)]!;
   if (!isInService(host) || session.migrations.some((each) => each.host === host.id)) return -1;
   const here = session.replicas.findIndex((each) => each.host === host.id);
-  if (here === -1 && view.core.reserves && !fitsIn(session.need, host.idle)) return -1;
+  if (here === -1 && view.core.reserves && !hasRoomToReserve(host, session.need)) return -1;
   if (session.kernel === 'idle') return 0;
   return session.replicas.findIndex(
     ({ container }, index) =>
