@@ -53,6 +53,7 @@ export class LevelStore implements LogStore {
   /** A write has failed. LevelDB refuses further writes until it is reopened. */
   #failed = false;
   #opening: Promise<void> | undefined;
+  readonly #reads = new Set<Promise<unknown>>();
   #full = false;
   /** Number of fsyncs so far, for metrics. */
   syncs = 0;
@@ -70,15 +71,16 @@ export class LevelStore implements LogStore {
   }
 
   async kernels(): Promise<readonly string[]> {
-    await this.#usable();
-    const found = [];
-    for await (const key of this.#db.keys({ gte: 'i/', lt: 'i0' })) found.push(kernelOf(key));
-    return found;
+    const keys = await this.#read(() => this.#db.keys({ gte: 'i/', lt: 'i0' }).all());
+    return keys.map(kernelOf);
   }
 
   async load(kernel: string): Promise<StoredGroup | undefined> {
     await this.#settled();
-    await this.#usable();
+    return this.#read(() => this.#load(kernel));
+  }
+
+  async #load(kernel: string): Promise<StoredGroup | undefined> {
     const keys = keysOf(kernel);
     const [identity, hardState, snapshot] = await this.#db.getMany([
       keys.identity,
@@ -140,8 +142,7 @@ export class LevelStore implements LogStore {
     const known = this.#known.get(kernel) ?? { first: 1, terms: [], broken: false };
     const keys = keysOf(kernel);
     await this.#settled();
-    await this.#usable();
-    const held = await this.#db.keys(rangeOf(kernel)).all();
+    const held = await this.#read(() => this.#db.keys(rangeOf(kernel)).all());
     for (const key of [keys.identity, keys.hardState, keys.snapshot, ...held])
       this.#operations.push({ type: 'del', key });
     this.#known.delete(kernel);
@@ -263,7 +264,16 @@ export class LevelStore implements LogStore {
     await this.#opening;
   }
 
+  /** Keeps the database open while `read` runs, even if another group's write fails meanwhile. */
+  async #read<T>(read: () => Promise<T>): Promise<T> {
+    while (this.#failed) await this.#usable();
+    const reading = read();
+    this.#reads.add(reading);
+    return reading.finally(() => this.#reads.delete(reading));
+  }
+
   async #openAnew(): Promise<void> {
+    await Promise.allSettled(this.#reads);
     await this.#db.close();
     this.#db = await openDatabase(this.#folder);
     this.#failed = false;

@@ -49,6 +49,8 @@ interface Asked {
 
 /** Log errors that a retry cannot fix. */
 const LASTING = ['log-corrupt', 'format-version'];
+/** Log errors that end when the disk has room again. */
+const isOfDisk = (code: string): boolean => code === 'disk-full' || code === 'file-unwritable';
 /** Every Nth heartbeat reports the status of all replicas. Others report only changed replicas. */
 const FULL_REPORT_EVERY_HEARTBEATS = 20;
 
@@ -62,6 +64,8 @@ export class Replicas {
   readonly #stopped = new Set<string>();
   /** kernels whose removal has failed: deleting a log is a write, which a full disk refuses */
   readonly #unremoved = new Set<string>();
+  /** kernels whose replica has stopped here, and that have replicas on other hosts too */
+  readonly #replicated = new Set<string>();
   readonly #work = new KeyedQueue<string>();
   /** Queued starts and stops, by kernel. */
   readonly #asked = new Map<string, Asked[]>();
@@ -133,6 +137,7 @@ export class Replicas {
   start(request: Extract<GatewayRequest, { t: 'start-replica' }>): Promise<void> {
     const { meta, member, members, joins, wakes, niced, pooled } = request;
     return this.#asTold(meta.kernel, { member, comes: true }, async () => {
+      await this.#protectUnread(meta.kernel);
       const before = this.#replicas.get(meta.kernel);
       if (before?.member === member) {
         await this.#resting.remove(meta.kernel);
@@ -184,6 +189,7 @@ export class Replicas {
    */
   stop(kernel: string, member: number, closed: boolean, successor: Successor = {}): Promise<void> {
     return this.#asTold(kernel, { member, comes: false }, async () => {
+      if (!closed) await this.#protectUnread(kernel, (code) => !LASTING.includes(code));
       const replica = this.#replicas.get(kernel);
       if (replica !== undefined && replica.member !== member) return;
       if (!closed) await this.#setAside(kernel, successor);
@@ -220,6 +226,7 @@ export class Replicas {
     const { kernel } = beginning.meta;
     return this.#work.run(kernel, async () => {
       const { store, blobs, options } = this.#deps;
+      await this.#protectUnread(kernel);
       const before = this.#replicas.get(kernel);
       refuseOlder(before, beginning.member);
       if (before === undefined) await this.#purge(kernel);
@@ -292,6 +299,7 @@ export class Replicas {
           if (this.#unremoved.has(kernel)) return this.#purge(kernel);
           const replica = this.#replicas.get(kernel);
           if (replica === undefined && !this.#unusable.has(kernel)) return;
+          if ((replica?.latestMeta?.replicas ?? 1) > 1) this.#replicated.add(kernel);
           this.#replicas.delete(kernel);
           await Promise.resolve(replica?.stop('leave')).finally(() => this.#reopen(kernel));
         }),
@@ -360,6 +368,18 @@ export class Replicas {
     this.#replicas.clear();
   }
 
+  /**
+   * Call before a request that may delete the kernel's log. A log that failed to open may be the
+   * only copy, and its member id is unknown. If its error `mayPass`, this opens it or throws.
+   */
+  async #protectUnread(kernel: string, mayPass = isOfDisk): Promise<void> {
+    const isUnread = (): boolean =>
+      this.#unusable.has(kernel) && mayPass(this.#unusable.get(kernel)!.code);
+    if (!isUnread() || this.#replicated.has(kernel)) return;
+    await this.#reopen(kernel);
+    if (isUnread()) throw this.#unusable.get(kernel);
+  }
+
   async #reopen(kernel: string): Promise<void> {
     const { options, tell } = this.#deps;
     try {
@@ -417,8 +437,7 @@ export class Replicas {
   }
 
   #heardFailure(kernel: string, { code }: Extract<AgentNotice, { t: 'replica-failed' }>): void {
-    if (code === 'replica-stopped' || code === 'disk-full' || code === 'file-unwritable')
-      this.failed(kernel);
+    if (code === 'replica-stopped' || isOfDisk(code)) this.failed(kernel);
   }
 
   /**
@@ -456,6 +475,7 @@ export class Replicas {
     this.#told.delete(kernel);
     this.#pooled.delete(kernel);
     this.#replied.delete(kernel);
+    this.#replicated.delete(kernel);
     try {
       await replica?.stop('purge');
       await store.remove(kernel);

@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import { ClassicLevel } from 'classic-level';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
+import { NbosError } from '../../../core/errors.ts';
 import type { OpenReplica } from '../../../live/agent/agent-options.ts';
 import type { AgentNotice, GatewayRequest } from '../../../live/wire/messages.ts';
 import { errorOf, eventually } from '../wire/eventually.ts';
@@ -291,6 +292,28 @@ test('a replica that fails to open for a passing reason is opened again', async 
   }
   await eventually(() => isOpen);
   await ask({ t: 'resend-outputs', kernel: K1, from: 0 });
+});
+
+test('a log that a full disk keeps closed survives requests about another member', async () => {
+  await ask(start(K1));
+  await one.agent.close();
+  let isFull = true;
+  const openReplica: OpenReplica = async (parts, fresh) => {
+    if (isFull) throw new NbosError('disk-full', 'no space');
+    return PaperReplica.open(parts, fresh);
+  };
+  one = await system.startHost('h1', {}, { openReplica });
+  await eventually(() => system.hellos.length === 2);
+  const stop = { t: 'stop-replica', kernel: K1, member: 2 } as const;
+  const anew = { beyond: 0, after: 0, waiting: [], empty: false, pooled: '' };
+  const restore = { t: 'restore-replica', meta: metaOf(K1), member: 2, ...anew } as const;
+  for (const request of [stop, start(K1, 2), restore])
+    assert.is(await codeOf(ask(request)), 'disk-full');
+  isFull = false;
+  await ask(stop);
+  const [report] = (await ask({ t: 'report' })) as { member: number }[];
+  assert.is(report?.member, 1);
+  assert.equal(await readdir(join(system.folder, 'h1', 'blobs')), [K1]);
 });
 
 test('an agent starts without a gateway, and with what it remembers of the others', async () => {

@@ -160,6 +160,19 @@ test('a full disk stops the groups that wrote, and is over when there is space',
   await store.close();
 });
 
+test("a log is loaded whole while another group's write fails", async () => {
+  const store = await open();
+  const entries = Array.from({ length: 2_000 }, (_, at) => entry(at + 1));
+  await store.create('k', group(entries));
+  const loading = store.load('k');
+  await new Promise(setImmediate);
+  store.setFull(true);
+  assert.is((await store.create('new', group()).catch((error) => error)).code, 'disk-full');
+  const [loaded] = await Promise.all([loading, store.kernels()]);
+  assert.equal(loaded?.entries, entries);
+  await store.close();
+});
+
 test('a second process is refused; damage is told with the place', async () => {
   const path = join(folder, 'damaged');
   const store = await open(path);
