@@ -111,7 +111,10 @@ function serveWhole(
   return 'served';
 }
 
-/** Replicas move one at a time, and a kernel's only one cannot be copied from a silent host. */
+/**
+ * Whether a replica of the kernel may begin to migrate: not during another migration, and not if
+ * the kernel's only replica is on a host that misses heartbeats.
+ */
 export function canBeginMove(state: State, session: Session): boolean {
   if (session.migrations.length > 0) return false;
   return session.replicaCount > 1 || !state.hosts[session.replicas[0]!.host]!.isSuspect;

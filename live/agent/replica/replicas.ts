@@ -49,7 +49,7 @@ interface Asked {
 
 /** Log errors that a retry cannot fix. */
 const LASTING = ['log-corrupt', 'format-version'];
-/** Log errors that end when the disk has room again. */
+/** Whether an error code means that the disk is full or refuses writes. */
 const isOfDisk = (code: string): boolean => code === 'disk-full' || code === 'file-unwritable';
 /** Every Nth heartbeat reports the status of all replicas. Others report only changed replicas. */
 const FULL_REPORT_EVERY_HEARTBEATS = 20;

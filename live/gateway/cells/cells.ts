@@ -374,7 +374,8 @@ export class Cells {
       deferred?.executor === cell.executor && (deviceBits(deferred) & deviceBits(cell)) !== 0;
     if (!hasRoom() && !isInTheWay) return;
     const waiting = kernel.waiting().filter(({ ending }) => ending === undefined);
-    // One by one, because the scheduler may give GPUs to the first while it hears of the others.
+    // Remove the waiting cells from the scheduler's queue one at a time. Each removal can make the
+    // scheduler allocate GPUs to an earlier cell, which must then release them.
     for (const each of waiting.toReversed()) this.step(kernel, each, { kind: 'unqueued' });
     if (hasRoom())
       tellLife(kernel, { kind: 'run-adopted', cell, submittedAt: submittedAtOf(loop, cell) });
@@ -521,7 +522,7 @@ export class Cells {
         this.step(kernel, cell, { kind: 'withdrawn', ...cell.ending, hasLog: false });
   }
 
-  /** Answers the cells that a failure has stopped before any log has accepted them. */
+  /** Answers the cells that are cancelled behind a failed cell, and are in no Raft log yet. */
   endUnlogged(kernel: LiveKernel): void {
     for (const cell of kernel.waiting())
       if (

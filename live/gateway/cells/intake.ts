@@ -108,7 +108,8 @@ export class Intake {
     kernel.line.add(cell);
     this.#note(kernel, cell, hints);
     cells.step(kernel, cell, { kind: 'received', isStopped: followsFailure(kernel, cell) });
-    // The restore may fail, and then no log would end a cell that was stopped just now.
+    // A kernel has no Raft log until its restore from the store succeeds, which may never happen.
+    // So if this cell was cancelled because an earlier one failed, answer it now.
     if (kernel.restoring) cells.endUnlogged(kernel);
   }
 

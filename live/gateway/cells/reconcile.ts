@@ -176,7 +176,8 @@ export class Reconciler {
       if (cell.mayHaveBegun) proposals.propose(kernel, abortOf(cell, why, 0, kernel.line.epoch));
       cells.step(kernel, cell, { kind: 'given-up', ...why });
     }
-    // Only this gateway knows of that failure yet. The next one would run the cells behind it.
+    // The new log does not record the lost cell yet. Answer the cells behind it now, or clients
+    // could resend them to a restarted gateway, which would run them.
     cells.endUnlogged(kernel);
     proposals.wake(kernel);
   }

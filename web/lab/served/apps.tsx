@@ -82,8 +82,8 @@ function redirect(element: Element, base: string, kernel: string | undefined): v
 }
 
 /**
- * The frame has already asked the browser's own machine, and Firefox's error page for that request
- * can replace a later navigation. Removing the frame discards the request with its window.
+ * Changes an iframe's address, and reinserts the iframe to cancel its request to localhost.
+ * Otherwise Firefox's error page for that request can replace the new page.
  */
 function loadAfresh(frame: HTMLIFrameElement, address: string): void {
   const { parentNode, nextSibling } = frame;

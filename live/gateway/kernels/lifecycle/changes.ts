@@ -150,7 +150,10 @@ function replaces({ kernel, view }: Context, target: Member, source: Member | un
   return move !== undefined && replicas[move.replica]?.container === source?.container;
 }
 
-/** The scheduler may begin a move before it learns of a cell that an earlier gateway started. */
+/**
+ * Whether finishing the migration to `target` would stop a replica that runs a cell. The scheduler
+ * may begin a migration before it learns of a cell that an earlier gateway started.
+ */
 function wouldEndRun(context: Context, target: Member): boolean {
   const { running, members } = context.kernel;
   const executor = running?.state === 'running' ? members.get(running.executor) : undefined;
