@@ -1,4 +1,4 @@
-import { hostTypesOf } from '../core/config/config.ts';
+import { hostBoundsOf, hostTypesOf } from '../core/config/config.ts';
 import type { Config, HostType } from '../core/config/options.ts';
 import type { Policy } from '../core/policies/policy.ts';
 import type { State } from '../core/state/state.ts';
@@ -61,6 +61,13 @@ export function overloadWarnings(
             : 'sessions may wait for others to close or be culled'),
       );
     }
+  }
+  const { min, max } = hostBoundsOf(config);
+  if (policy.commit === 'execution' && !policy.migrates && min < max) {
+    warnings.push(
+      `policy ${policy.name} never moves a kernel, so no host is added for its waiting cells: ` +
+        `add --fixed to give it all ${max} hosts`,
+    );
   }
   return warnings;
 }

@@ -71,9 +71,11 @@ function countOnHosts(state: State, execution: Execution): void {
   const session = state.sessions[execution.session]!;
   // The kernel moves to the new host with its cell, and may be larger than the cell.
   const bringsKernel = state.keepsKernels && state.config.schedulerRevision >= 3;
-  // Request no host for a background cell, or for a cell that waits for the specific GPUs that its
-  // process already uses.
-  if (!awaitsOwnGpu(state, session, execution) && execution.turn?.isBackground !== true)
+  // A new host is of no use to a cell whose kernel cannot migrate, or that waits for the specific
+  // GPUs that its process already uses. Background cells only take GPUs that are idle anyway.
+  const staysOnHost =
+    (bringsKernel && !state.policy.migrates) || awaitsOwnGpu(state, session, execution);
+  if (!staysOnHost && execution.turn?.isBackground !== true)
     nominate(state, execution, bringsKernel ? maxOf(session.need, execution.need) : execution.need);
   // A fixed cluster does not scale out. In the live system, its pending hosts are slots that no
   // agent has joined yet.

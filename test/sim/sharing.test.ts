@@ -84,6 +84,14 @@ test('under plain sharing, the user of such a model waits until the other notebo
   assert.ok(cell('b/0').delayMs > 1_800_000);
 });
 
+test('no host is started for a waiting cell whose kernel cannot migrate', async () => {
+  const elastic = { fixed: false, hosts: 4, minHosts: 1, bufferHosts: 0 };
+  const { of, cell, warnings } = await run(BESIDE_TRAINING, 14, elastic, 'plain-sharing');
+  assert.ok(cell('b/0').delayMs > 1_800_000);
+  assert.is(of('hosts_peak'), 1);
+  assert.match(warnings.join(), 'add --fixed to give it all 4 hosts');
+});
+
 test('a model that grows over its first cells gets room without an error', async () => {
   const trace = notebooks(2000, cells(100, 1, 110, 1, 120, 1), cells(300, 1, 310, 1, 320, 1));
   const { of } = await run(trace, 14, { growthCells: 3 });
