@@ -3,13 +3,14 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { PROJECT_ROOT } from '../skip.ts';
-import { inFolder, works } from './nbos.ts';
+import { ended, inFolder, start, works } from './nbos.ts';
 
 const read = (...path: string[]): string => readFileSync(join(...path), 'utf8');
 
 test('the README has the figures and pictures of `npm start`; `npm run figure` draws them anew', () =>
-  inFolder((dir) => {
-    const printed = works(['demo', '--server'], dir);
+  inFolder(async (dir) => {
+    const { status, stdout: printed, stderr } = await ended(start(['demo', '--server'], dir));
+    assert.is(status, 0, stderr);
     for (const name of ['NotebookOS', 'Plain sharing']) {
       const [, mean, low, high] = new RegExp(`^${name} +(\\S+) \\[(\\S+), (\\S+)\\]`, 'm').exec(
         printed,
