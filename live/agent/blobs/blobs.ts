@@ -395,8 +395,8 @@ export class PeerBlobs implements Blobs {
     this.#log.error({ kernel, hash, hosts }, 'a blob is nowhere');
     throw new NbosError(
       'blob-lost',
-      `state ${hash.slice(0, 12)}… of kernel ${kernel} is on none of ${hosts.join(', ') || 'no hosts'}, nor in a store`,
-      'Start a host that had the kernel. Otherwise the kernel continues without these variables.',
+      `the file ${hash.slice(0, 12)}… with saved variables of kernel ${kernel} was not found on ${[this.#host, ...hosts].join(' or ')}, nor in a store`,
+      'Start a host that had the kernel, or restart the kernel to go on without its variables.',
     );
   }
 

@@ -41,6 +41,7 @@ import { forkedState } from '../undo/fork.ts';
 import { Backlog } from './backlog.ts';
 import { Changes } from './changes.ts';
 import { Decider } from './decider.ts';
+import { keepLastCopy } from './last-copy.ts';
 import type { ReplicaOptions } from './options.ts';
 import { OutputGate } from './output-gate.ts';
 import { Reporter } from './report.ts';
@@ -479,8 +480,13 @@ export class KernelReplica implements Replica, GroupMachine {
     return this.#group.proposeHere(entries);
   }
 
-  changeMembers(add: MemberAddress | undefined, remove: number | undefined): Promise<void> {
-    return this.#group.changeMembers(add, remove);
+  async changeMembers(add: MemberAddress | undefined, remove: number | undefined): Promise<void> {
+    const group = this.#group;
+    const { role, config } = group.node;
+    const removesVoter = remove !== undefined && config.voters.includes(remove);
+    if (removesVoter && role === 'leader' && this.#meta.replicas === 1)
+      await keepLastCopy({ ...this.#options, table: this.#table, group }, remove);
+    await group.changeMembers(add, remove);
   }
 
   bridge(port: number): Promise<PortBridge> {

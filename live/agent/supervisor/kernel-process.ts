@@ -52,6 +52,8 @@ export type ClientChannel = 'shell' | 'control' | 'stdin';
  * takes CPU time from cells on the same host.
  */
 const STANDBY_MS = 200;
+/** The longest pause between attempts to fetch missing blob files. */
+const MAX_FETCH_PAUSE_MS = 5_000;
 
 /** The state that belongs to one kernel process, and is discarded when that process ends. */
 interface Life {
@@ -61,6 +63,8 @@ interface Life {
   isSyncing: boolean;
   /** The load of saved variables that is in progress in this process, if any. */
   loading: Loading | undefined;
+  /** How often in a row the variables' blob files could not be fetched, and the last error. */
+  unfetched?: { readonly times: number; readonly why: string } | undefined;
 }
 
 interface Loading {
@@ -184,6 +188,8 @@ export class KernelProcess {
 
   /** Why the kernel's process failed, if it has failed at least twice in a row; otherwise ''. */
   get startFailure(): string {
+    const { times = 0, why } = this.#life?.unfetched ?? {};
+    if (times > 1) return `${why}. To go on without the variables, restart the kernel.`;
     const { failures, failure } = this.#supervised;
     return failures > 1 ? (failure?.why ?? '') : '';
   }
@@ -346,6 +352,7 @@ export class KernelProcess {
     ).then(
       () => {
         life.isSyncing = false;
+        life.unfetched = undefined;
         if (life !== this.#life) return;
         if (!isSpared || !this.isSpared || this.#spare.lacksFiles) this.#sync();
       },
@@ -388,7 +395,10 @@ export class KernelProcess {
   #takeOverFailed(life: Life, error: unknown): void {
     if (life.loading === undefined) {
       this.#warn(error, 'state cannot be had yet');
-      this.#syncAt = this.#deps.now() + this.#deps.limits.restartMs;
+      const { now, limits } = this.#deps;
+      const times = life.unfetched?.times ?? 0;
+      life.unfetched = { times: times + 1, why: messageOf(error) };
+      this.#syncAt = now() + backoffMs(limits.restartMs, times, MAX_FETCH_PAUSE_MS);
     } else if (error instanceof NbosError && error.code === 'kernel-timeout')
       this.#timedOut(life.loading, 'loadMs');
     else {
@@ -432,6 +442,7 @@ export class KernelProcess {
   }
 
   #inStep(life: Life): void {
+    life.unfetched = undefined;
     this.#oneByOne = false;
     if (this.#timeouts > 0) this.#report({ kind: 'failures-explained' });
     this.#timeouts = 0;
