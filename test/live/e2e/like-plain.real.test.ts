@@ -27,6 +27,8 @@ print(_json.dumps([_shown(text) for text in ${JSON.stringify(PROBES.map(({ code 
 
 class Pair {
   readonly notes: string[] = [];
+  /** Whether a cell has changed `nets.best` after the warning that such changes are not kept. */
+  #ignoredWarning = false;
   readonly #system: System;
   readonly #id: string;
   readonly #clients: readonly [ours: NotebookClient, plain: NotebookClient];
@@ -48,6 +50,8 @@ class Pair {
   async cell(code: string): Promise<void> {
     const { reply } = await this.#ours(code);
     if (reply['ename'] === 'NotCarriedError') return;
+    const isWarned = this.notes.some((note) => /a new import provides .*`nets.best`/.test(note));
+    this.#ignoredWarning ||= isWarned && code.includes('nets.best');
     assert.is(reply['status'], 'ok', `${code}: ${reply['evalue']}`);
     assert.is((await this.#clients[1].run(code)).reply['status'], 'ok');
   }
@@ -56,6 +60,7 @@ class Pair {
     const both = [await this.#ours(PROBE_CELL), await this.#clients[1].run(PROBE_CELL)];
     const [ours, plain] = both.map(({ text }) => JSON.parse(/^\[.*\]$/m.exec(text)![0]));
     for (const [at, { code, cause, returns }] of PROBES.entries()) {
+      if (this.#ignoredWarning && code === 'nets.best.weights') continue;
       const isTold = this.notes.some((note) => cause?.test(note));
       if (!isTold || (isRepaired && returns)) assert.is(ours[at], plain[at], code);
     }
@@ -146,7 +151,8 @@ testWithPart(test, missingKernel, 'a notebook is as on a plain kernel, or is tol
   const server = await StockServer.start('python3', workspace);
   const system = await System.up(['--hosts', '1', '--workspace', workspace, ...LONG_HOST_TIMEOUT]);
   try {
-    for (const seed of seedsWith(seedCount(8), [])) await runSeed(system, server, workspace, seed);
+    for (const seed of seedsWith(seedCount(8), [900_005]))
+      await runSeed(system, server, workspace, seed);
   } finally {
     server.stop();
     await system.stop();

@@ -35,6 +35,8 @@ FAILED = '%s could not be loaded in this process (%s). %s'
 WAITS = '%s will be loaded when you run `import %s`. That is left to you, because %s.'
 RETURNS = 'Nothing is lost: remove the cause, and the next cell has the saved values.'
 AFTER_SLEEP = 'Nothing is lost: remove the cause, run `nbos sleep`, and then a cell.'
+STAND_INS = ('Until then, a new import provides %s. Changes inside these temporary values are '
+             'not kept.')
 VARIABLES_OF = 'the variables of the module %s'
 NOT_RETRIED = 'the values that are not loaded could not be tried again'
 
@@ -199,6 +201,13 @@ def names_of(unloaded: Any) -> list[str]:
     return names
 
 
+def stand_in_names() -> set[str]:
+    """The unloaded variables of modules that hold their import's value instead of a placeholder."""
+    return {f'`{variable_name(key)}`' for record in REGISTRY.unloaded()
+            for at, (key,) in (record.unloaded.entries.get(OWN_VALUES) or {}).items()
+            if (OWN_VALUES, at) in record.unloaded.stand_ins}
+
+
 def take_unloaded_notes() -> list[str]:
     """One note for each cause, once in each process."""
     # cause → its errors, and the names that are missing for it
@@ -225,4 +234,6 @@ def note_for(cause: str, errors: list, names: set[str]) -> str:
                if isinstance(each, ImportRefused) and each.kind != 'broken'}
     if modules:
         return WAITS % (shown, ', '.join(sorted(modules)), cause)
-    return FAILED % (shown, cause, AFTER_SLEEP if errors[0] is None else RETURNS)
+    note = FAILED % (shown, cause, AFTER_SLEEP if errors[0] is None else RETURNS)
+    temporary = sorted(names & stand_in_names())
+    return note + ' ' + STAND_INS % listed(temporary, ', ') if temporary else note
