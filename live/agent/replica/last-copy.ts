@@ -14,15 +14,14 @@ export interface LastCopyDependencies {
 }
 
 /**
- * Copies a single-replica kernel's blob files to a host that stays, before the Raft leader removes
- * the member `leaving`. A migration's target votes as soon as it has the log, but fetches the files
- * only once its process runs, and the removed member's host deletes its own. Rejects if the current
- * variables cannot be copied.
+ * Copies the files with a single-replica kernel's saved variables to a host that stays. Call before
+ * removing the Raft member `leaving`: its host then deletes its files, and during a migration the
+ * new host may not have fetched them yet. Rejects if the current variables cannot be copied.
  */
 export async function keepLastCopy(deps: LastCopyDependencies, leaving: number): Promise<void> {
   const { table, group, blobs, log } = deps;
   const { kernel, node } = group;
-  // After a restart, the table lists the files only once the log has been applied again.
+  // A restarted agent knows which files to copy only after it has replayed the kernel's Raft log.
   if (group.applied < Math.min(group.lastAtOpen, node.last))
     throw new NbosError('change-refused', `kernel ${kernel}: its log is still being applied`);
   const copy = async (files: readonly Blob[]): Promise<void> => {

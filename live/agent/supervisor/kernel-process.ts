@@ -54,6 +54,9 @@ export type ClientChannel = 'shell' | 'control' | 'stdin';
 const STANDBY_MS = 200;
 /** The longest pause between attempts to fetch missing blob files. */
 const MAX_FETCH_PAUSE_MS = 5_000;
+const UNFETCHED_ADVICE =
+  'The kernel continues once a host or the store has its files again. ' +
+  'To go on without the variables, restart the kernel.';
 
 /** The state that belongs to one kernel process, and is discarded when that process ends. */
 interface Life {
@@ -186,10 +189,10 @@ export class KernelProcess {
     return watch?.isSlow ? watch.activity : '';
   }
 
-  /** Why the kernel's process failed, if it has failed at least twice in a row; otherwise ''. */
+  /** Why starting the process, or fetching its variables, has failed twice in a row; or ''. */
   get startFailure(): string {
     const { times = 0, why } = this.#life?.unfetched ?? {};
-    if (times > 1) return `${why}. To go on without the variables, restart the kernel.`;
+    if (times > 1) return `${why}. ${UNFETCHED_ADVICE}`;
     const { failures, failure } = this.#supervised;
     return failures > 1 ? (failure?.why ?? '') : '';
   }
