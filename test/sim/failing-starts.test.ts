@@ -15,7 +15,8 @@ for (const policy of Object.values(POLICIES)) {
       const { summary, warnings } = await simulate({ trace: TRACE, policy, config, check: true });
       assert.is(summary['completed'], 0);
       assert.is(summary['rejected'], TRACE.cells.count);
-      assert.equal(warnings, []);
+      if (policy.name !== 'plain-sharing') assert.equal(warnings, []);
+      else assert.match(warnings.join('\n'), /^policy plain-sharing never moves a kernel.*$/);
     }
   });
 }
