@@ -22,10 +22,6 @@ const SAVER_LIMITS: SaverLimits = {
 };
 
 interface Removal {
-  /**
-   * The object that was saving the kernel. Removal from the store waits for its running operation.
-   */
-  readonly saving: SavedKernel | undefined;
   readonly failures: number;
   /**
    * Earliest time to try removing the kernel from the store again, in ms on the monotonic clock.
@@ -44,6 +40,8 @@ export class Saver {
   readonly #kernels = new Map<string, SavedKernel>();
   /** kernels that ended and are to be removed from the store */
   readonly #ended = new Map<string, Removal>();
+  /** Kernels that this host no longer leads, but whose last store operation is still running. */
+  readonly #finishing = new Set<SavedKernel>();
   #running = 0;
   #losses = 0;
   /** The current outage of the store, if any. `until` is the time of the next attempt. */
@@ -137,15 +135,19 @@ export class Saver {
 
   /** Stops saving a kernel that this host no longer leads. */
   forget(kernel: string): void {
-    this.#kernels.get(kernel)?.abandon();
+    const saving = this.#kernels.get(kernel);
+    if (saving === undefined) return;
+    saving.abandon();
     this.#kernels.delete(kernel);
+    if (!saving.isRunning) return;
+    this.#finishing.add(saving);
+    void saving.ended.then(() => this.#finishing.delete(saving));
   }
 
   /** Schedules the removal of a closed kernel from the store. */
   ended(kernel: string): void {
-    const known = this.#kernels.get(kernel);
     this.forget(kernel);
-    this.#ended.set(kernel, { saving: known, failures: 0, notBefore: 0 });
+    this.#ended.set(kernel, { failures: 0, notBefore: 0 });
   }
 
   /** Hashes of the blobs of the running save, which garbage collection must keep. */
@@ -173,7 +175,9 @@ export class Saver {
     }
     for (const [kernel, removal] of this.#ended) {
       if (this.#running >= most) return;
-      if (!removal.saving?.isRunning && removal.notBefore <= now) this.#remove(kernel, removal);
+      // An upload that ended after the removal would stay in the store.
+      const isWriting = [...this.#finishing].some((saving) => saving.kernel === kernel);
+      if (!isWriting && removal.notBefore <= now) this.#remove(kernel, removal);
     }
     // Check stored kernels one at a time and only while nothing else runs, so that saves come
     // first.
@@ -197,7 +201,7 @@ export class Saver {
         if (this.#closed || this.#kernels.has(kernel)) return;
         const { retryMs, maxRetryMs } = this.#limits;
         const notBefore = this.#deps.now() + backoffMs(retryMs, failures, maxRetryMs);
-        this.#ended.set(kernel, { saving: undefined, failures: failures + 1, notBefore });
+        this.#ended.set(kernel, { failures: failures + 1, notBefore });
         if (failures === 0)
           this.#deps.log.warn(
             { err, kernel },

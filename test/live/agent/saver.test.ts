@@ -284,6 +284,28 @@ test('a kernel that ends leaves nothing, also one that is being saved then', asy
   assert.is(world.raw.keys('other').length, 2);
 });
 
+test('a closed kernel is removed after the upload that its stopped replica began', async () => {
+  const world = new SaverWorld();
+  const saveTable = world.store.saveTable.bind(world.store);
+  let finishUpload: (() => void) | undefined;
+  world.store.saveTable = async (...args) => {
+    await new Promise<void>((resolve) => {
+      finishUpload = resolve;
+    });
+    return saveTable(...args);
+  };
+  await new Kernel(world, 'closed').change('x', 70_000);
+  world.now += 5_000;
+  world.saver.tick();
+  await eventually(() => finishUpload !== undefined);
+  world.saver.forget('closed');
+  world.saver.ended('closed');
+  world.saver.tick();
+  finishUpload!();
+  await world.run(1_000);
+  assert.equal(world.raw.keys('closed'), []);
+});
+
 test('a removal that is always refused holds up no save, and is told once', async () => {
   const world = new SaverWorld();
   await new Kernel(world, 'deleted').change('x', 70_000);
