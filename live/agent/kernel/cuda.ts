@@ -212,13 +212,15 @@ export class HelperCuda implements KernelCuda {
   /**
    * Runs `work`, a request to the Python helper. In a parked process, a thread may hold the GIL
    * while it waits for CUDA, so that the helper cannot answer. Returns `blocked()` in that case, so
-   * that waiting for `work` does not delay the restore.
+   * that waiting for `work` does not delay the restore. The process may also be parked after
+   * `work` has begun, because parking does not wait until copied GPU variables are written.
    */
   async unlessBlocked<T>(work: () => Promise<T>, blocked: () => T = refuseBlocked): Promise<T> {
-    if (this.#tree === undefined) return work();
-    if (!(await this.#askBriefly('ping', {}, MEASURE_MS))) return blocked();
+    const isParked = (): boolean => this.#tree !== undefined;
+    if (isParked() && !(await this.#askBriefly('ping', {}, MEASURE_MS))) return blocked();
     const working = work();
-    while (!(await isOverWithin(working, MEASURE_MS)) && this.#tree !== undefined) {
+    while (!(await isOverWithin(working, MEASURE_MS))) {
+      if (!isParked()) continue;
       const answer = await this.#askBriefly('blocked', {}, BLOCKED_MS);
       if (answer === undefined || answer['isShellBlocked'] === true) return blocked();
     }
