@@ -19,6 +19,8 @@ def compute(seconds, library=CDLL, until=lambda: False):
 def job(name):
     compute(0)
     os.symlink(f'/proc/{os.getpid()}/cwd', name)
+    for pipe in (1, 2):
+        os.dup2(os.open(os.devnull, os.O_WRONLY), pipe)
     compute(20)
     os.remove(name)
 
@@ -67,8 +69,9 @@ else:
   job: `jobs = [name for name in jobs if os.path.lexists(name)]
 if len(jobs) < 2:
     jobs.append(f'job-{cells}')
-    os.system(f'''setsid nohup {sys.executable} -c "import gpu; gpu.job('{jobs[-1]}')" >/dev/null 2>&1 &''')
-    while not os.path.lexists(jobs[-1]): time.sleep(0.1)`,
+    said = os.popen(f'''setsid nohup {sys.executable} -c "import gpu; gpu.job('{jobs[-1]}')" 2>&1 &''').read()
+    if not os.path.lexists(jobs[-1]):
+        raise RuntimeError(said.splitlines()[-1] if said else 'a job was killed as it started')`,
 };
 
 export const TORCH_WORK = {

@@ -17,6 +17,7 @@ import { missingMachine, onPretendMachine, setMachine } from '../gpu/pretend-mac
 import { type Message, NotebookClient, textOf } from '../live/e2e/notebook-client.ts';
 import { LONG_HOST_TIMEOUT, System } from '../live/e2e/system.ts';
 import { BUTTON, LIBRARY, TORCH_WORK, WORK } from './gpu-cells.ts';
+import { keepLogs } from './keep-logs.ts';
 
 const USERS = 10;
 /** The others use the driver directly, so that the test fits a small machine. */
@@ -53,7 +54,7 @@ async function work(client: NotebookClient, user: number, until: number): Promis
   const run = async (kind: string, code: string, isRepeated = false): Promise<string> => {
     const { text, reply } = await client.run(code, { limitMs: CELL_MS });
     if (text.includes('on a GPU that it shared') && !isRepeated) {
-      count('cells that ran out of shared memory');
+      count(`cells that ran out of shared memory: ${kind}`);
       return run(kind, code, true);
     }
     if (reply['status'] !== 'ok' || text.includes('process was replaced'))
@@ -173,6 +174,7 @@ async function soak(): Promise<void> {
     await Promise.all([watch(system, until), policy === 'shared' && intrude(until), ...working]);
     await readRecords(system);
   } finally {
+    if (faults.size > 0) keepLogs(system);
     for (const pid of await system.stop()) faults.add(`process ${pid} is left`);
     rmSync(workspace, { recursive: true, force: true });
   }

@@ -4,7 +4,7 @@
  * often or failed without need, when a cell ran after a failed one, or when the system holds more
  * processes, sockets, timers or files at the end than at the start.
  */
-import { cpSync, mkdtempSync, rmSync } from 'node:fs';
+import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -25,6 +25,7 @@ import {
 } from './damage.ts';
 import { growth, type Held, held, probeInto } from './held.ts';
 import { JOB_USERS, SoakJobs } from './jobs.ts';
+import { keepLogs } from './keep-logs.ts';
 import { ARCHIVED_AFTER_MS, ASLEEP_AFTER_MS, Notebook, pick, WORK } from './notebook.ts';
 import { UNDO_STATES } from './time-travel.ts';
 
@@ -210,12 +211,7 @@ try {
   await jobs.check();
   wrong.push(...growth(before, after), ...jobs.wrong);
 } finally {
-  if (wrong.length > 0) {
-    const kept = mkdtempSync(join(tmpdir(), 'nbos-soak-logs-'));
-    for (const name of ['logs', 'gateway/journal'])
-      cpSync(join(system.data, name), join(kept, name), { recursive: true });
-    console.log(`logs and journal: ${kept}`);
-  }
+  if (wrong.length > 0) keepLogs(system);
   const left = await system.stop();
   rmSync(workspace, { recursive: true });
   if (left.length > 0) wrong.push(`processes left behind: ${left.join(' ')}`);
