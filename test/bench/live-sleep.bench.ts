@@ -100,10 +100,10 @@ async function memoryOf(system: System, how: string, processes: number): Promise
   return { name: `memory of ${kernels.length} notebooks, ${how}`, value, unit: 'MB', note };
 }
 
-/** An agent has one other child, which watches its cgroup. */
+/** An agent has other children too, such as its watchdog. */
 function isKernel(pid: number): boolean {
   try {
-    return !readFileSync(`/proc/${pid}/cmdline`, 'utf8').includes('nbos-watcher');
+    return readFileSync(`/proc/${pid}/cmdline`, 'utf8').includes('ipykernel_launcher');
   } catch {
     return false;
   }
