@@ -40,7 +40,7 @@ export class Saver {
   readonly #kernels = new Map<string, SavedKernel>();
   /** kernels that ended and are to be removed from the store */
   readonly #ended = new Map<string, Removal>();
-  /** Kernels that this host no longer leads, but whose last store operation is still running. */
+  /** Kernels that this host has stopped saving, but whose last upload or check is still running. */
   readonly #finishing = new Set<SavedKernel>();
   #running = 0;
   #losses = 0;
@@ -175,7 +175,7 @@ export class Saver {
     }
     for (const [kernel, removal] of this.#ended) {
       if (this.#running >= most) return;
-      // An upload that ended after the removal would stay in the store.
+      // Delete a closed kernel from the store after its last upload, or that upload would remain.
       const isWriting = [...this.#finishing].some((saving) => saving.kernel === kernel);
       if (!isWriting && removal.notBefore <= now) this.#remove(kernel, removal);
     }
