@@ -24,6 +24,8 @@ testWithPart(
   missingKernel,
   "no route refuses another user's request with a 5xx",
   async () => {
+    // The terminal is a login shell, and must not run the developer's profile.
+    process.env['HOME'] = scratchFolder();
     const site = ['--hosts', '1', '--trust-users', '--workspace', scratchFolder()];
     const system = await System.up([...site, ...NO_POOL, ...LONG_HOST_TIMEOUT]);
     const ask = async (token: string, method: string, path: string, json: object) => {

@@ -92,13 +92,20 @@ export class ServedSite {
       ...['agent', '--join', link, '--host', 'h1', '--data', join(folder, 'h1'), ...both],
       ...['--keys', join(folder, 'agents.keys'), '--python', lab, '--trust-network'],
     ];
-    this.#agent = system.spawn(this.#agentWords);
+    this.#startAgent();
     for (const name of ['ann', 'bob', 'boss']) {
       const request = { method: 'POST', body: JSON.stringify({ name, admin: name === 'boss' }) };
       this.tokens[name] = (await system.json<{ token: string }>('/nbos/tokens', request)).token;
     }
     this.#browser = await launchChromium();
     await this.#hostIsUp();
+  }
+
+  /** Terminals are login shells. An empty home keeps them from running the developer's profile. */
+  #startAgent(): void {
+    const home = join(this.#folder, 'home');
+    mkdirSync(home, { recursive: true });
+    this.#agent = this.system.spawn(this.#agentWords, ['env', `HOME=${home}`]);
   }
 
   #hostIsUp() {
@@ -118,7 +125,7 @@ export class ServedSite {
     const both = [this.#gateway, this.#agent];
     for (const each of both) each.kill('SIGKILL');
     await Promise.all(both.map((each) => once(each, 'exit')));
-    this.#agent = this.system.spawn(this.#agentWords);
+    this.#startAgent();
     this.#gateway = await this.system.start(['gateway']);
     await this.#hostIsUp();
   }
