@@ -177,9 +177,12 @@ async function comeBack(server: Server, page: Page): Promise<void> {
   await view.goto(`${URL}/nbconvert/html/ann/course/week1.ipynb`);
   assert.is(await view.evaluate('origin'), 'null');
   await picture(view, '9-export');
-  await view.goto(`${LINK}&targetpath=data`);
-  await view.getByRole('button', { name: 'Fetch and open' }).click();
-  await view.getByText('a folder data that is no copy of').waitFor();
+  // Use another tab: Firefox's driver fails a navigation if an iframe of the page that it leaves
+  // fails to load meanwhile, and the export has the iframes of TensorBoard and Gradio.
+  const fetching = await page.context().newPage();
+  await fetching.goto(`${LINK}&targetpath=data`);
+  await fetching.getByRole('button', { name: 'Fetch and open' }).click();
+  await fetching.getByText('a folder data that is no copy of').waitFor();
 }
 
 const BROWSERS = [
