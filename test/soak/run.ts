@@ -37,6 +37,8 @@ const MOST_POLLS = 10;
 
 async function start(workspace: string, site: Site): Promise<System> {
   probeInto(workspace);
+  // Terminals are login shells, and must not run the developer's profile.
+  process.env['HOME'] = mkdtempSync(join(workspace, '.home-'));
   const options = [
     'maxSubscriptionRatio=1000',
     `hibernateAfterMin=${ASLEEP_AFTER_MS / 60_000}`,
