@@ -5,6 +5,8 @@ import { type Passage, towardsApp, towardsBrowser } from './headers.ts';
 import type { PortRequest, UserPorts } from './user-ports.ts';
 
 const UPGRADE = { connection: 'Upgrade', upgrade: 'websocket' };
+/** Two pipelines on a TLS socket exceed the 10 listeners above which Node warns of a leak. */
+const MAX_SOCKET_LISTENERS = 20;
 
 /** One admitted request. */
 export interface Exchange extends Passage {
@@ -53,6 +55,7 @@ export function relay(agent: UserPorts, exchange: Exchange): Promise<unknown> {
         response.writeHead(101, { ...towardsBrowser(answer.headers, exchange), ...UPGRADE });
         response.flushHeaders();
         socket.write(head);
+        socket.setMaxListeners(MAX_SOCKET_LISTENERS);
         await Promise.race([pipeline(socket, link), pipeline(link, socket)]);
       };
       link.on('error', fail);

@@ -200,6 +200,7 @@ for (const [name, missing, launch] of BROWSERS)
       );
       await server.run(`cd /srv/course && touch week2.md && ${COMMIT}`);
       await followLink(await open(), token, (page) => comeBack(server, page));
+      assert.not.match(await server.run('journalctl --unit nbos'), 'MaxListenersExceededWarning');
     }),
   );
 
