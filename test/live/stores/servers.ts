@@ -134,9 +134,13 @@ async function answers(url: string): Promise<boolean> {
 /**
  * moto says that every multipart upload began in 2010, so the store's sweep would abort uploads
  * that are under way. S3 tells the true time, and no upload of a test is old.
+ *
+ * moto's threads also check If-None-Match and then write without a lock, so two clients can both
+ * create one object. In S3 only one succeeds.
  */
 const MOTO = `
 from datetime import datetime, timezone
+from threading import Lock
 from moto.s3.responses import S3Response
 from moto.server import main
 
@@ -148,7 +152,17 @@ def serialized(self, action):
             upload['Initiated'] = datetime.now(timezone.utc)
     return original(self, action)
 
+writing = Lock()
+
+def atomic(write):
+    def locked(*args, **kwargs):
+        with writing:
+            return write(*args, **kwargs)
+    return locked
+
 S3Response.serialized = serialized
+S3Response.put_object = atomic(S3Response.put_object)
+S3Response._key_response_post = atomic(S3Response._key_response_post)
 main()
 `;
 
