@@ -76,7 +76,7 @@ const MOST_ROUNDS = 3;
 /** Ids of the helper's own bookkeeping, which changes too often to start a verification. */
 const UNVERIFIED = new RegExp(
   '^ambient:(history-\\d+|imports|import-folders|last-outputs|told|un(tested|repeated)|' +
-    'verification|start-path|versions|caveats)$',
+    'verification|start-path|versions|changed-files|caveats)$',
 );
 const UNITS_PER_REQUEST = 200;
 const MOST_DOUBLINGS = 4;

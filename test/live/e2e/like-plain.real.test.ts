@@ -151,7 +151,7 @@ testWithPart(test, missingKernel, 'a notebook is as on a plain kernel, or is tol
   const server = await StockServer.start('python3', workspace);
   const system = await System.up(['--hosts', '1', '--workspace', workspace, ...LONG_HOST_TIMEOUT]);
   try {
-    for (const seed of seedsWith(seedCount(8), [900_005]))
+    for (const seed of seedsWith(seedCount(8), [900_005, 1_100_003]))
       await runSeed(system, server, workspace, seed);
   } finally {
     server.stop();

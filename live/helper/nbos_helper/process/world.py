@@ -155,14 +155,30 @@ def changed_under_loaded() -> dict[str, str]:
     return changed_under(filter(None, map(REGISTRY.units.get, REGISTRY.newly_loaded)))
 
 
+@adapter('changed-files')
+class ChangedFiles:
+    """Path → `deleted` or `replaced`, for the changes that the next cell must report.
+
+    A save before that cell forgets the files of placeholders, and the cell may run in yet another
+    process, so these changes are saved too.
+    """
+
+    untold: dict[str, str] = {}
+
+    @staticmethod
+    def take() -> dict[str, str]:
+        return dict(ChangedFiles.untold)
+
+    @staticmethod
+    def give(value: dict[str, str]) -> None:
+        ChangedFiles.untold = dict(value)
+
+
 class Drift:
     """What has changed on disk since this process loaded it."""
 
     reasons: list[str] = []
     files: dict[str, str] = {}
-    # Changed files to report under the first cell. They are kept here because a save before that
-    # cell forgets the files of placeholders.
-    untold: dict[str, str] = {}
 
     @staticmethod
     def look() -> bool:
@@ -177,7 +193,7 @@ class Drift:
             f'the {kind}{"s" * (len(names) > 1)} {listed(names, ", ")} changed on disk after the '
             'import, so only this process has the old code'
             for kind, names in (('module', modules), ('package', packages)) if names]
-        Drift.untold.update(changed_under_loaded())
+        ChangedFiles.untold.update(changed_under_loaded())
         # The capture that follows refuses the values whose file is gone.
         files = changed_under(list(REGISTRY.index.notable.values()))
         is_new = (reasons, files) != (Drift.reasons, Drift.files)
@@ -191,16 +207,16 @@ def listed(items: list[str], separator: str) -> str:
 
 
 def has_uncompared() -> bool:
-    return bool(Versions.saved or Versions.uncompared or Sources.saved)
+    return bool(Versions.saved or Versions.uncompared or Sources.saved or ChangedFiles.untold)
 
 
 def take_change_notes() -> list[str]:
     """Call before a cell, and after modules that had to wait were imported."""
     edited = Sources.take_edited()
     # Do not report a file that was missing but has returned.
-    untold = {path: how for path, how in Drift.untold.items()
+    untold = {path: how for path, how in ChangedFiles.untold.items()
               if how == 'replaced' or not os.path.exists(path)}
-    files, Drift.untold = sorted({**untold, **changed_under_loaded()}.items()), {}
+    files, ChangedFiles.untold = sorted({**untold, **changed_under_loaded()}.items()), {}
     changes = [*(f'the module {name} was edited' for name in edited),
                *(f'the file {path} was {how}' for path, how in files),
                *Versions.take_differences()]
