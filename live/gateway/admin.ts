@@ -40,7 +40,7 @@ import { type Cell, isUnstarted } from './kernels/cell.ts';
 import { type LiveKernel, replicaId } from './kernels/kernel.ts';
 import type { Member } from './kernels/life.ts';
 import { awayNotice } from './kernels/lifecycle/away.ts';
-import { isWorthKeeping, whyAwake } from './kernels/lifecycle/status.ts';
+import { isWorthRetaining, whyAwake } from './kernels/lifecycle/status.ts';
 import { sourceOf } from './kernels/request.ts';
 import { storeOf } from './kernels/store-standing.ts';
 import { totalsOf } from './kernels/totals.ts';
@@ -115,7 +115,7 @@ export class Admin {
     const problems = (user.admin && this.#options.problems?.()) || [];
     const fullDisks = disks?.nearlyFull() ?? [];
     const kernels = [...controlPlane.table].filter(
-      ({ meta, isKept }) => !isKept && (user.admin || meta.userId === user.id),
+      ({ meta, isRetained }) => !isRetained && (user.admin || meta.userId === user.id),
     );
     return {
       gateway: {
@@ -127,7 +127,7 @@ export class Admin {
       },
       user: { id: user.id, admin: user.admin },
       totals: totalsOf(controlPlane.table),
-      keptKernels: [...controlPlane.table].filter(({ isKept }) => isKept).length,
+      keptKernels: [...controlPlane.table].filter(({ isRetained }) => isRetained).length,
       hosts: controlPlane.hosts.all().map((host) => hostStatus(controlPlane, host, user.admin)),
       ...(fullDisks.length > 0 && { fullDisks }),
       ...(problems.length > 0 && { problems }),
@@ -170,7 +170,7 @@ export class Admin {
       idleMs: kernel.cells.size > 0 ? 0 : Math.max(0, Date.now() - kernel.activity.lastActivityMs),
       ...(kernel.isAsleep && kernel.life.slept && { slept: kernel.life.slept }),
       ...(noSleep === '' ? {} : { noSleep }),
-      ...(keepDeletedDays > 0 && isWorthKeeping(kernel) ? { keptDays: keepDeletedDays } : {}),
+      ...(keepDeletedDays > 0 && isWorthRetaining(kernel) ? { keptDays: keepDeletedDays } : {}),
       devices: [...(kernel.running?.devices ?? [])],
       queue: [...kernel.cells.values()].map((cell, at) => this.#queued(kernel, cell, at)),
     };
@@ -227,7 +227,7 @@ export class Admin {
 
   #known(id: string): LiveKernel {
     const kernel = this.#options.controlPlane.table.get(id);
-    if (kernel !== undefined && !kernel.isKept) return kernel;
+    if (kernel !== undefined && !kernel.isRetained) return kernel;
     throw new NbosError(
       'request-invalid',
       `no kernel is called ${id}`,
@@ -352,7 +352,7 @@ export class Admin {
   closedNotebooks(user: User): ClosedNotebook[] {
     const { table, limits } = this.#options.controlPlane;
     return [...table]
-      .filter(({ meta, isKept }) => isKept && (user.admin || meta.userId === user.id))
+      .filter(({ meta, isRetained }) => isRetained && (user.admin || meta.userId === user.id))
       .map(({ id, meta, report }) => ({
         id,
         user: meta.userId,
@@ -384,13 +384,13 @@ export class Admin {
   /** Ids of a user's kernels that are not shut down. */
   kernelsOf(user: string): string[] {
     const own = [...this.#options.controlPlane.table].filter(({ meta }) => meta.userId === user);
-    return own.filter(({ isKept }) => !isKept).map(({ id }) => id);
+    return own.filter(({ isRetained }) => !isRetained).map(({ id }) => id);
   }
 
   /** Ids of a user's kernels that are shut down, and whose variables are retained. */
   retainedOf(user: string): string[] {
     const own = [...this.#options.controlPlane.table].filter(({ meta }) => meta.userId === user);
-    return own.filter(({ isKept }) => isKept).map(({ id }) => id);
+    return own.filter(({ isRetained }) => isRetained).map(({ id }) => id);
   }
 
   deleteRetained(user: string): void {

@@ -32,7 +32,7 @@ import { Provisioning } from './hosts/provisioning.ts';
 import { reportGpuMemory } from './hosts/shared-gpus.ts';
 import { isAwaited } from './hosts/silence.ts';
 import { TimeLimits } from './hosts/time-limits.ts';
-import { Forgotten, type ForgottenFile } from './kernel-control/forgotten.ts';
+import { type ArchivedFile, ArchivedKernels } from './kernel-control/archived.ts';
 import { forkKernel } from './kernel-control/forks.ts';
 import { Homes, type HomesFile } from './kernel-control/homes.ts';
 import { Kernels, type KernelsOptions } from './kernel-control/kernels.ts';
@@ -87,7 +87,7 @@ export interface ControlPlaneOptions {
     | {
         quotas?: QuotasOptions['file'];
         usage?: QuotasOptions['history'];
-        forgotten?: ForgottenFile;
+        archived?: ArchivedFile;
         homes?: HomesFile;
       }
     | undefined;
@@ -138,7 +138,7 @@ export class ControlPlane {
   readonly #driver: Driver;
   readonly #suspensions: Suspensions;
   readonly #notices: Notices;
-  readonly #forgotten: Forgotten;
+  readonly #archived: ArchivedKernels;
   readonly suspensionNotices: SuspensionNotices;
   readonly quotas: Quotas;
   readonly allowance: Allowance;
@@ -244,8 +244,8 @@ export class ControlPlane {
     });
     const isLost = (host: string): boolean => hosts.get(host)?.isLost === true;
     const savedFirst = new SavedFirst({ ...base, delivery, isLost });
-    const forgotten = new Forgotten({ ...base, file: files?.forgotten });
-    this.#forgotten = forgotten;
+    const archived = new ArchivedKernels({ ...base, file: files?.archived });
+    this.#archived = archived;
     const low = {
       ...base,
       quotas: this.quotas,
@@ -256,7 +256,7 @@ export class ControlPlane {
       savedFirst,
       suspensionNotices,
       prompts: new Prompts(loop),
-      forgotten,
+      archived,
     };
     const cells = new Cells({
       ...low,
@@ -377,7 +377,7 @@ export class ControlPlane {
   start(): void {
     this.loop.post({ kind: 'cluster-started' });
     this.hosts.start();
-    this.#forgotten.recall();
+    this.#archived.recall();
     // Resume draining hosts only after the kernels are rebuilt from the hosts' reports. Until then,
     // a host that has kernels would look empty.
     void this.recovery.done.then(() => {

@@ -30,7 +30,7 @@ import type { KnownHosts, Provisioner } from './hosts/provisioner.ts';
 import { HTTP_LIMITS, type HttpLimits } from './http/limits.ts';
 import { Jobs } from './jobs/jobs.ts';
 import { jobsFile } from './jobs/store.ts';
-import { forgottenFile } from './kernel-control/forgotten.ts';
+import { archivedFile } from './kernel-control/archived.ts';
 import { homesFile } from './kernel-control/homes.ts';
 import { rememberRemoved } from './kernels/removed.ts';
 import type { KernelSpecs } from './kernels/service.ts';
@@ -335,8 +335,8 @@ function change(now: Changeable, options: GatewayOptions, http: HttpServer, limi
 }
 
 function limitsOf({ limits, hasStore }: GatewayOptions): GatewayLimits {
-  const forgets = hasStore ? {} : { forgetAfterDays: 0, keepDeletedDays: 0 };
-  return { ...GATEWAY_LIMITS, ...limits, ...forgets };
+  const withoutStore = hasStore ? {} : { forgetAfterDays: 0, keepDeletedDays: 0 };
+  return { ...GATEWAY_LIMITS, ...limits, ...withoutStore };
 }
 
 /**
@@ -409,7 +409,7 @@ function createControlPlane(
     recording = recordingOf(parts, options, () => links.counts.refused);
     const named: Witness['named'] = (kernel) => {
       recording.named(kernel);
-      if (kernel.isKept || !users.hasLeft(kernel.meta.userId)) return;
+      if (kernel.isRetained || !users.hasLeft(kernel.meta.userId)) return;
       // Shut down this kernel of a removed user. The removal missed the kernel because it was still
       // starting, or its hosts were offline.
       const ended = parts.recovery.done.then(() => parts.kernels.remove(kernel.id));
@@ -431,7 +431,7 @@ function createControlPlane(
     files: {
       quotas: quotasFile(folder, log),
       usage: new UsageHistory({ folder: join(folder, 'usage'), log }),
-      forgotten: forgottenFile(folder, log),
+      archived: archivedFile(folder, log),
       homes: homesFile(folder, log),
     },
     onBroken: (error) => options.onBroken?.(error),

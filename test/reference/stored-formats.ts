@@ -49,7 +49,7 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
       'the host of each kernel with one replica',
     ],
     'live/gateway/hosts/drains.ts': ['`gateway/drained-hosts.json`', 'hosts out of service'],
-    'live/gateway/kernel-control/forgotten.ts': [
+    'live/gateway/kernel-control/archived.ts': [
       '`gateway/stored-kernels.json`',
       'archived kernels',
     ],

@@ -48,7 +48,8 @@ export class GpuReturns {
       withdrawReturn(cells, kernel);
       return;
     }
-    if (kernel.cells.size > 0 || kernel.state !== 'idle' || kernel.isKept || isDraining()) return;
+    if (kernel.cells.size > 0 || kernel.state !== 'idle' || kernel.isRetained || isDraining())
+      return;
     const { count = 0, nextAt = 0 } = this.#tries.get(kernel) ?? {};
     if (loop.now() < nextAt) return;
     const waitMs = backoffMs(RETRY_MS, count, MAX_RETRY_MS);

@@ -36,8 +36,8 @@ function tellOfKill({ table, delivery, log }: UserLoadParts, host: string, load:
     `NotebookOS: one of your processes on ${host} was killed for lack of memory. ${limit} server ` +
     'ran out, which costs its largest user a process. Use fewer workers, or close other notebooks.\n';
   for (const kernel of table) {
-    const { meta, running, notices, isJob, isKept } = kernel;
-    if (meta.userId !== user || isJob || isKept || kernel.front()?.host !== host) continue;
+    const { meta, running, notices, isJob, isRetained } = kernel;
+    if (meta.userId !== user || isJob || isRetained || kernel.front()?.host !== host) continue;
     if (running !== undefined)
       delivery.broadcast(kernel, streamNote(text, headerOf(running), kernel.id), running.cell);
     else if (!notices.has('memory')) notices.add({ kind: 'memory', text });

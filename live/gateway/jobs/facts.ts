@@ -58,7 +58,7 @@ export function factsOf(controlPlane: ControlPlane, record: JobRecord): KernelFa
   const { table, limits, hosts, loop } = controlPlane;
   const kernel = kernelOf(controlPlane, record);
   // A held job's kernel may have been removed after a success, which is no cancellation.
-  if (kernel?.isKept || (table.wasRemoved(record.kernel) && !record.isHeld))
+  if (kernel?.isRetained || (table.wasRemoved(record.kernel) && !record.isHeld))
     return { is: 'removed' };
   if (kernel === undefined) {
     const ranMs = Math.max(0, loop.epochMs - (record.startedAt ?? loop.epochMs));

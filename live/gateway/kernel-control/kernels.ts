@@ -15,13 +15,6 @@ import type { Hosts } from '../hosts/hosts.ts';
 import { hostShortage } from '../hosts/shortage.ts';
 import { lossAtShutdown, outlives } from '../kernels/detached.ts';
 import { guessText } from '../kernels/folders.ts';
-import {
-  formerKernels,
-  isUnused,
-  keptBeyond,
-  kernelToReopen,
-  noteReopened,
-} from '../kernels/kept.ts';
 import { LiveKernel } from '../kernels/kernel.ts';
 import { Life } from '../kernels/life.ts';
 import type { LifeEvent } from '../kernels/lifecycle/events.ts';
@@ -29,6 +22,13 @@ import { scalesToZero } from '../kernels/lifecycle/scale-to-zero.ts';
 import type { Locate } from '../kernels/notebook.ts';
 import type { KernelNotice } from '../kernels/pending-notices.ts';
 import { needOfGpus } from '../kernels/request.ts';
+import {
+  formerKernels,
+  isUnused,
+  kernelToReopen,
+  noteReopened,
+  retainedBeyond,
+} from '../kernels/retained.ts';
 import type {
   Attachment,
   CreateKernel,
@@ -45,7 +45,7 @@ import { KERNEL_ID } from '../kernels/service.ts';
 import type { Uses } from '../shared.ts';
 import type { User } from '../users/people.ts';
 import type { Quotas } from '../users/quotas.ts';
-import type { Forgotten } from './forgotten.ts';
+import type { ArchivedKernels } from './archived.ts';
 import type { LifecycleRunner } from './lifecycle-runner.ts';
 import {
   failed,
@@ -76,7 +76,7 @@ export interface KernelsOptions
   /** whether processes of the default kernelspec are prewarmed */
   isPooled: boolean;
   quotas: Quotas;
-  forgotten: Forgotten;
+  archived: ArchivedKernels;
   lifecycle: LifecycleRunner;
 }
 
@@ -199,7 +199,7 @@ export class Kernels implements KernelService {
   ): Promise<LiveKernel> {
     const { table, loop, log, quotas } = this.#options;
     quotas.admit(meta);
-    this.#delete(keptBeyond(table, meta.userId, quotas.usageOf(meta.userId).kernels.most));
+    this.#delete(retainedBeyond(table, meta.userId, quotas.usageOf(meta.userId).kernels.most));
     const { state } = loop.core;
     const isDeferred =
       scalesToZero(state) &&
@@ -221,7 +221,7 @@ export class Kernels implements KernelService {
       // therefore begins as an empty archived one, and its first cell asks for a host.
       kernel.own.activity.claimedUntil = performance.now() + CLAIM_MS;
       loop.post({ kind: 'session-opened', ...opened, isStored: true });
-      this.#options.forgotten.add(kernel);
+      this.#options.archived.add(kernel);
       return kernel;
     }
     loop.post({ kind: 'session-opened', ...opened });
@@ -249,7 +249,7 @@ export class Kernels implements KernelService {
     user: User,
     guess: string,
   ): Promise<KernelModel> {
-    if (kernel.isKept) this.#options.quotas.admit(kernel.meta);
+    if (kernel.isRetained) this.#options.quotas.admit(kernel.meta);
     kernel.own.activity.claimedUntil = performance.now() + CLAIM_MS;
     kernel.activity.used(Date.now());
     const { path, name, sessionType, jupyterSession, file = '' } = wanted;
@@ -405,13 +405,13 @@ export class Kernels implements KernelService {
 
   #known(id: string): LiveKernel {
     const kernel = this.#options.table.get(id);
-    if (kernel !== undefined && !kernel.isOver && !kernel.isKept) return kernel;
+    if (kernel !== undefined && !kernel.isOver && !kernel.isRetained) return kernel;
     throw new NbosError('kernel-unknown', `kernel does not exist: ${id}`);
   }
 
   async remove(id: string, isFinal = false, successor = ''): Promise<void> {
     const kernel = this.#options.table.get(id);
-    if (kernel === undefined || kernel.isOver || kernel.isKept) return;
+    if (kernel === undefined || kernel.isOver || kernel.isRetained) return;
     const hasMore = kernel.report.hasNamedStates || kernel.life.awaited !== undefined;
     if (successor !== '' && hasMore && kernel.meta.file !== undefined)
       return this.#restartForRelay(kernel);
@@ -419,7 +419,7 @@ export class Kernels implements KernelService {
     if (isFinal) this.#delete(formerKernels(this.#options.table, kernel));
     const mayLoseMore = !isFinal && lagOf(kernel.report) !== '' && kernel.cells.size > 0;
     const loss = mayLoseMore ? await this.#interruptCells(kernel) : lossAtShutdown(kernel);
-    if (kernel.isOver || kernel.isKept) return;
+    if (kernel.isOver || kernel.isRetained) return;
     for (const { host } of isFinal ? [] : kernel.members.values()) {
       const freeBytes = this.#options.hosts.get(host)?.vitals?.diskFreeBytes ?? -1;
       if (freeBytes >= 0) this.#options.quotas.trimBeforeClosing(id, freeBytes);
@@ -465,7 +465,7 @@ export class Kernels implements KernelService {
   async leave(id: string, how: Departure, user: User): Promise<void> {
     const { table, delivery } = this.#options;
     const kernel = table.get(id);
-    if (kernel?.meta.userId !== user.id || kernel.isKept || !outlives(kernel, how))
+    if (kernel?.meta.userId !== user.id || kernel.isRetained || !outlives(kernel, how))
       return this.remove(id);
     for (const link of [...kernel.audience.links]) {
       link.client.send('iopub', statusMessage(id, 'dead'));
@@ -591,8 +591,8 @@ export class Kernels implements KernelService {
   }
 }
 
-function isSeen({ isOver, isKept, meta }: LiveKernel, user: User): boolean {
-  return !isOver && !isKept && (user.admin || meta.userId === user.id);
+function isSeen({ isOver, isRetained, meta }: LiveKernel, user: User): boolean {
+  return !isOver && !isRetained && (user.admin || meta.userId === user.id);
 }
 
 function gpusOf(asked: unknown, usual: number): number {

@@ -16,7 +16,7 @@ import { sleepObstacles } from '../kernels/lifecycle/sleep-cause.ts';
 import { whyAwake } from '../kernels/lifecycle/status.ts';
 import { step } from '../kernels/lifecycle/step.ts';
 import type { Uses } from '../shared.ts';
-import type { Forgotten } from './forgotten.ts';
+import type { ArchivedKernels } from './archived.ts';
 import { reliefEvents } from './memory-relief.ts';
 import type { Router } from './router.ts';
 
@@ -30,7 +30,7 @@ export interface LifecycleRunnerOptions
   proposals: Proposals;
   savedFirst: SavedFirst;
   reconciler: Reconciler;
-  forgotten: Forgotten;
+  archived: ArchivedKernels;
 }
 
 const TICK_MS = 1_000;
@@ -102,7 +102,7 @@ export class LifecycleRunner {
         );
       else this.#follow(kernel, effect, effect.outcome);
     if (event.kind === 'tick' || event.kind === 'restore-ended')
-      this.#options.forgotten.track(kernel);
+      this.#options.archived.track(kernel);
   }
 
   /** Resolves once `holds()` is true or the kernel is over, and at the latest after `ms`. */
@@ -201,7 +201,7 @@ export class LifecycleRunner {
   }
 
   #perform(kernel: LiveKernel, effect: LifeEffect): Promise<unknown> | undefined {
-    const { loop, cells, router, delivery, proposals, forgotten, log } = this.#options;
+    const { loop, cells, router, delivery, proposals, archived, log } = this.#options;
     switch (effect.kind) {
       case 'ask':
         return this.#ask(kernel, effect);
@@ -234,13 +234,13 @@ export class LifecycleRunner {
         for (const member of effect.members) this.#options.table.disown(kernel.id, member);
         break;
       case 'list':
-        forgotten.add(kernel);
+        archived.add(kernel);
         break;
       case 'update-list':
-        forgotten.update(kernel);
+        archived.update(kernel);
         break;
       case 'unlist':
-        forgotten.strike(kernel);
+        archived.strike(kernel);
         break;
       case 'use':
         router.ready(kernel, effect.replica);
@@ -350,13 +350,13 @@ export class LifecycleRunner {
   }
 
   #delete(kernel: LiveKernel): void {
-    const { table, cells, delivery, loop, hosts, forgotten } = this.#options;
+    const { table, cells, delivery, loop, hosts, archived } = this.#options;
     cells.close(kernel);
     const isTold = [...kernel.members.values()].some(({ host }) => hosts.isUp(host));
     if (kernel.life.created && !isTold) this.#unpurged.add(kernel.id);
     this.step(kernel, { kind: 'deleted' });
     delivery.status(kernel, 'dead');
-    forgotten.remove(kernel);
+    archived.remove(kernel);
     loop.post({ kind: 'session-closed', session: kernel.session });
     delivery.forget(kernel);
     table.delete(kernel);

@@ -97,7 +97,7 @@ function addProcess(pool: Pool, kernel: LiveKernel, replica: Member, moment: Mom
   if (rest.isCold && (rest.endingSince !== undefined || now - (rest.endedAt ?? 0) < SETTLE_MS))
     pool.availableMb += rest.freesMb ?? 0;
   const mb = position?.memoryMb;
-  if (mb === undefined || !ready || kernel.isKept || cannotSleep(kernel)) return;
+  if (mb === undefined || !ready || kernel.isRetained || cannotSleep(kernel)) return;
 
   const isFront = replica === kernel.front();
   const isPending = kernel.isUnverified && kernel.report.verification === 'pending';

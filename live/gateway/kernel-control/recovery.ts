@@ -15,7 +15,7 @@ import { scalesToZero } from '../kernels/lifecycle/scale-to-zero.ts';
 import { failedCell, isMissed, kernelOf, repliedIn } from '../kernels/reports.ts';
 import type { Uses } from '../shared.ts';
 import { Waiters } from '../waiters.ts';
-import type { Forgotten } from './forgotten.ts';
+import type { ArchivedKernels } from './archived.ts';
 import type { Homes } from './homes.ts';
 import type { LifecycleRunner } from './lifecycle-runner.ts';
 
@@ -25,7 +25,7 @@ export interface RecoveryOptions
   pools: Pools;
   reconciler: Reconciler;
   delivery: Delivery;
-  forgotten: Forgotten;
+  archived: ArchivedKernels;
   homes: Homes;
   lifecycle: LifecycleRunner;
   /** handles an agent's notice that was buffered until this gateway had taken over its kernel */
@@ -117,7 +117,7 @@ export class Recovery {
     // Otherwise the host's next heartbeat would get that replica discarded.
     for (const report of hello.kernels) {
       const kernel = this.#options.table.get(report.kernel);
-      if (kernel?.isForgotten) this.#options.forgotten.isLeftOver(kernel, report);
+      if (kernel?.isArchived) this.#options.archived.isLeftOver(kernel, report);
     }
     if (this.#options.expected.every((id) => this.#early.has(id))) this.#finish();
     else this.#timer ??= setTimeout(() => this.#finish(), this.#options.limits.recoveryMs);
@@ -170,11 +170,11 @@ export class Recovery {
    * Any other replica stays: it may be the last copy.
    */
   #isDiscarded(host: string, report: KernelReport): boolean {
-    const { table, forgotten, lifecycle } = this.#options;
+    const { table, archived, lifecycle } = this.#options;
     const kernel = table.get(report.kernel);
     const isDeleted = kernel === undefined && table.wasRemoved(report.kernel);
     const isOutdated = isDeleted || table.isDisowned(report.kernel, report.member);
-    if (!isOutdated && !(kernel?.isForgotten && forgotten.isLeftOver(kernel, report))) return false;
+    if (!isOutdated && !(kernel?.isArchived && archived.isLeftOver(kernel, report))) return false;
     lifecycle.discard(host, report.kernel, report.member, isDeleted);
     return true;
   }

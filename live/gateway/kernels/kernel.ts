@@ -111,7 +111,7 @@ export class LiveKernel {
   }
 
   /** Whether the kernel is archived: it exists only in the store. */
-  get isForgotten(): boolean {
+  get isArchived(): boolean {
     return this.life.log.is === 'archived';
   }
 
@@ -141,10 +141,10 @@ export class LiveKernel {
    * because agents notice a lost majority only when an entry is proposed.
    */
   lacksMajority(isUp: (host: string) => boolean): boolean {
-    if (this.life.awaited !== undefined && !this.isKept) return true;
+    if (this.life.awaited !== undefined && !this.isRetained) return true;
     const voters = [...this.members.values()].filter(({ joined }) => joined);
     const away = voters.filter(({ host }) => !isUp(host)).length;
-    const needsThem = !this.isPerCell && !this.restoring && !this.isKept;
+    const needsThem = !this.isPerCell && !this.restoring && !this.isRetained;
     return this.lostQuorum || (needsThem && away > 0 && away * 2 >= voters.length);
   }
 
@@ -192,7 +192,7 @@ export class LiveKernel {
   }
 
   /** Whether the kernel is shut down but retained for its notebook. Clients do not see it. */
-  get isKept(): boolean {
+  get isRetained(): boolean {
     return (this.meta.removedAt ?? 0) > 0;
   }
 
@@ -218,7 +218,7 @@ export class LiveKernel {
       (each) => each.rest.isCold || each.container !== -1,
     );
     const isCold = members.length > 0 && members.every((each) => each.rest.isCold);
-    return (this.isForgotten || isCold) && !this.isNeeded;
+    return (this.isArchived || isCold) && !this.isNeeded;
   }
 
   /**
@@ -276,7 +276,7 @@ export class LiveKernel {
   }
 
   get state(): 'starting' | 'idle' | 'busy' | 'restarting' | 'dead' {
-    if (this.life.isDeleted || this.isKept) return 'dead';
+    if (this.life.isDeleted || this.isRetained) return 'dead';
     if (this.restarting) return 'restarting';
     if (!this.life.everReady) return 'starting';
     return this.cells.size > 0 ? 'busy' : 'idle';

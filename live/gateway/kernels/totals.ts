@@ -5,7 +5,7 @@ import type { LiveKernel } from './kernel.ts';
 export function totalsOf(kernels: Iterable<LiveKernel>): NonNullable<SystemStatus['totals']> {
   const totals = { running: 0, waiting: 0, idle: 0, asleep: 0 };
   for (const kernel of kernels) {
-    if (kernel.isKept) continue;
+    if (kernel.isRetained) continue;
     if (kernel.running !== undefined) totals.running++;
     else if (kernel.cells.size > 0) totals.waiting++;
     else if (kernel.isAsleep) totals.asleep++;

@@ -88,11 +88,11 @@ function gauges({ registry, loop, table, hosts, refused }: MetricsOptions): void
   const { totals } = state;
   const count = (is: (kernel: LiveKernel) => boolean): number => [...table].filter(is).length;
   collected(registry, [
-    ['nbos_kernels', 'Kernels', () => count(({ isKept }) => !isKept)],
+    ['nbos_kernels', 'Kernels', () => count(({ isRetained }) => !isRetained)],
     [
       'nbos_kernels_asleep',
       'Kernels without a process',
-      () => count((each) => each.isAsleep && !each.isKept),
+      () => count((each) => each.isAsleep && !each.isRetained),
     ],
     [
       'nbos_kernels_without_majority',
@@ -116,7 +116,7 @@ function gauges({ registry, loop, table, hosts, refused }: MetricsOptions): void
   collectedBy(registry, 'state', saving, () => [
     ...Object.keys(SAVING_LABELS).map((state) => [state, 0] as const),
     ...[...table]
-      .filter(({ isKept, isAsleep }) => !isKept && !isAsleep)
+      .filter(({ isRetained, isAsleep }) => !isRetained && !isAsleep)
       .map((kernel) => [kernel.saving.state, 1] as const),
   ]);
 }

@@ -41,7 +41,9 @@ export function useMetrics(registry: Registry, loop: CoreLoop, table: KernelTabl
   ];
   for (const [name, help, value] of users)
     collectedBy(registry, 'user', [`nbos_user_${name}`, help], () =>
-      [...table].filter(({ isKept }) => !isKept).map((each) => [each.meta.userId, value(each)]),
+      [...table]
+        .filter(({ isRetained }) => !isRetained)
+        .map((each) => [each.meta.userId, value(each)]),
     );
 }
 

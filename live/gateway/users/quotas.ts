@@ -126,8 +126,8 @@ export class Quotas {
     const { limits, loop } = this.#options;
     if (limits.gpuQuotaCountsKernels === 0 && !loop.core.state.reserves) return 0;
     let sum = 0;
-    for (const { meta, isKept } of this.#options.table)
-      if (meta.userId === name && !isKept) sum += meta.need.gpuMillis;
+    for (const { meta, isRetained } of this.#options.table)
+      if (meta.userId === name && !isRetained) sum += meta.need.gpuMillis;
     return sum;
   }
 
@@ -175,7 +175,9 @@ export class Quotas {
 
   usageOf(name: string): UserUsage {
     const { table } = this.#options;
-    const kernels = [...table].filter(({ meta, isKept }) => meta.userId === name && !isKept);
+    const kernels = [...table].filter(
+      ({ meta, isRetained }) => meta.userId === name && !isRetained,
+    );
     for (const session of this.#held.keys()) this.#count(session);
     const first = Math.floor(Date.now() / DAY_MS) - WEEK_DAYS + 1;
     const days = [...this.#days].filter(([day]) => day >= first);
@@ -211,9 +213,9 @@ export class Quotas {
    */
   trimBeforeClosing(id: string, freeBytes: number): void {
     const { table, propose } = this.#options;
-    const { report, isForgotten } = table.get(id)!;
-    if (!report.unnamedBytes || isForgotten) return;
-    const closed = [...table].filter(({ isKept }) => isKept);
+    const { report, isArchived } = table.get(id)!;
+    if (!report.unnamedBytes || isArchived) return;
+    const closed = [...table].filter(({ isRetained }) => isRetained);
     const bytes = closed.reduce(
       (sum, each) => sum + (each.report.historyBytes ?? 0),
       report.unnamedBytes,
@@ -319,13 +321,16 @@ export class Quotas {
     const { table, propose } = this.#options;
     // An archived kernel has no log to record this. Its turn comes once it is restored.
     for (const [kernel, entry] of planTrims(unnamed, (used - most) * BYTES_PER_MB + 1))
-      if (!table.get(kernel)!.isForgotten) propose(kernel, entry);
+      if (!table.get(kernel)!.isArchived) propose(kernel, entry);
   }
 
   /** The user's kernels with the bytes of their unnamed undo states, longest idle first. */
   #unnamedStates(user: string): [kernel: string, bytes: number][] {
     return [...this.#options.table]
-      .filter(({ meta, isKept, report }) => meta.userId === user && !isKept && report.historyBytes)
+      .filter(
+        ({ meta, isRetained, report }) =>
+          meta.userId === user && !isRetained && report.historyBytes,
+      )
       .sort((a, b) => a.activity.lastActivityMs - b.activity.lastActivityMs)
       .map((kernel) => [kernel.id, kernel.report.unnamedBytes ?? 0]);
   }

@@ -124,9 +124,9 @@ test('the limits on detached cells and kernels hold under the next gateway', asy
   const adopted = kit.controlPlane.table.get(id)!;
   assert.is(adopted.cells.size, 2);
   await pause(8_000);
-  assert.equal([adopted.cells.size, adopted.isKept], [0, false]);
+  assert.equal([adopted.cells.size, adopted.isRetained], [0, false]);
   await pause(15_000);
-  assert.ok(adopted.isKept);
+  assert.ok(adopted.isRetained);
 });
 
 test('a page that reattaches gets all output of a long cell, until the notebook is saved', async () => {

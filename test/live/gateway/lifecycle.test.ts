@@ -23,7 +23,7 @@ const OUTAGE = new NbosError('store-unreachable', 'no answer');
 
 /** A kernel that has run `set a`. */
 async function used(more: KitOptions) {
-  const options = { files: { forgotten: storedList() }, locate: locateNowhere, ...more };
+  const options = { files: { archived: storedList() }, locate: locateNowhere, ...more };
   const kit = startKit(options);
   const { agents } = kit;
   const id = await create(kit);
@@ -156,7 +156,7 @@ scenario(
     agents.apply(id, late);
     const { log } = agents.groups.get(id)!;
     await until(() => log.meta!.removedAt! > 0, 'the log has the shutdown again');
-    assert.ok(kernel.isKept);
+    assert.ok(kernel.isRetained);
   },
 );
 

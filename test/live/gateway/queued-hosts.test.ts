@@ -48,7 +48,7 @@ function start(limits: { provisionMs?: number } = { provisionMs: PROVISION_MS })
     },
     limits: { ...limits, beatMs: 500, suspectMs: 2_000, patienceLeastMs: 5_000 },
     provisioner: queue,
-    files: { forgotten: storedList() },
+    files: { archived: storedList() },
     connected: [],
   });
 }

@@ -71,7 +71,7 @@ test('a notebook whose kernel was shut down gets it back, without a process unti
   assert.is(kit.controlPlane.kernels.get(id, OWNER), undefined);
   assert.equal(kit.controlPlane.kernels.list(OWNER), []);
   assert.throws(() => kit.controlPlane.kernels.attach(id, client), /does not exist/);
-  await until(() => kit.controlPlane.table.get(id)!.isForgotten, 'its hosts are free');
+  await until(() => kit.controlPlane.table.get(id)!.isArchived, 'its hosts are free');
   await until(() => (kit.agents.groups.get(id)?.members.size ?? 0) === 0, 'no log is left there');
 
   assert.is(await open(), id);
@@ -167,13 +167,13 @@ test('a notebook is known under a new name, and a new one is not taken for it', 
 });
 
 test('the next gateway keeps what was shut down, and gives it back', async () => {
-  const files = { forgotten: storedList() };
+  const files = { archived: storedList() };
   start({}, files);
   const [id, inStore] = [await open(), await open('b.ipynb')];
   await use(id);
   await use(inStore);
   await kit.controlPlane.kernels.remove(inStore);
-  await until(() => files.forgotten.kernels.length === 1, 'one is in the store');
+  await until(() => files.archived.kernels.length === 1, 'one is in the store');
   await kit.controlPlane.kernels.remove(id);
   kit.controlPlane.close();
   kit.controlPlane = controlPlaneOver(kit.agents, { files });
@@ -219,7 +219,7 @@ test('the time for which kernels are kept can be changed while the gateway serve
   await use(id);
   Object.assign(kit.controlPlane.limits, { keepDeletedDays: 1 });
   await kit.controlPlane.kernels.remove(id);
-  assert.ok(kit.controlPlane.table.get(id)?.isKept);
+  assert.ok(kit.controlPlane.table.get(id)?.isRetained);
 });
 
 test('a kernel without a notebook that is there is gone at once', async () => {
@@ -463,13 +463,13 @@ test('the undo history of a closing notebook is trimmed only if the disk is shor
     Object.assign(kit.controlPlane.table.get(id)!.report, { unnamedBytes: 1e9 });
     Object.assign(kit.controlPlane.hosts.get(hostsOf(id)[0]!)!, { vitals: { diskFreeBytes } });
     await kit.controlPlane.kernels.remove(id);
-    await until(() => kit.controlPlane.table.get(id)!.isForgotten, 'it is archived');
+    await until(() => kit.controlPlane.table.get(id)!.isArchived, 'it is archived');
     assert.equal(JSON.stringify(kit.agents.requests).match(/"unnamedBytes":\d+/g), trims);
   }
 });
 
 test('the restart of an archived kernel frees its share of the quota', async () => {
-  const files = { forgotten: storedList() };
+  const files = { archived: storedList() };
   start({ ...LONG_TIMEOUTS, userStateMb: 100 }, files);
   const id = await open();
   await use(id);
@@ -478,11 +478,11 @@ test('the restart of an archived kernel frees its share of the quota', async () 
   assert.is(await open('b.ipynb').catch(({ code }) => code), 'quota');
   await kit.controlPlane.kernels.restart(id);
   await open('b.ipynb');
-  assert.is(files.forgotten.kernels[0]!.stateBytes, 0);
+  assert.is(files.archived.kernels[0]!.stateBytes, 0);
 });
 
 test('a shutdown holds that comes while the store is being read', async () => {
-  const files = { forgotten: storedList() };
+  const files = { archived: storedList() };
   start(LONG_TIMEOUTS, files);
   const id = await open();
   const { client } = await use(id);
@@ -491,7 +491,7 @@ test('a shutdown holds that comes while the store is being read', async () => {
   client.run('print 1');
   await until(() => kit.agents.requests.some(({ t }) => t === 'restore-replica'), 'it is read');
   await kit.controlPlane.kernels.remove(id);
-  assert.ok(files.forgotten.kernels[0]!.meta.removedAt! > 0);
+  assert.ok(files.archived.kernels[0]!.meta.removedAt! > 0);
 });
 
 test('a host that reports a deleted kernel late removes it from the store too', async () => {

@@ -370,26 +370,26 @@ scenario(
     const client = new Client('s').attach(kit.controlPlane, id);
     await client.reply(client.run('print 1'));
     kit.controlPlane.close();
-    const forgotten = storedList();
-    kit.controlPlane = controlPlaneOver(kit.agents, { limits: FORGET, files: { forgotten } });
+    const archived = storedList();
+    kit.controlPlane = controlPlaneOver(kit.agents, { limits: FORGET, files: { archived } });
     kit.agents.connect(kit.controlPlane);
-    await until(() => kit.controlPlane.table.get(id)?.isForgotten === true, 'it is in the store');
+    await until(() => kit.controlPlane.table.get(id)?.isArchived === true, 'it is in the store');
     await until(() => logsOf(kit, id) === 0, 'no host has a log');
     assert.equal(
-      forgotten.kernels.map(({ meta }) => meta.kernel),
+      archived.kernels.map(({ meta }) => meta.kernel),
       [id],
     );
 
     kit.controlPlane.close();
-    kit.controlPlane = controlPlaneOver(kit.agents, { limits: SOON, files: { forgotten } });
+    kit.controlPlane = controlPlaneOver(kit.agents, { limits: SOON, files: { archived } });
     kit.agents.connect(kit.controlPlane);
     await kit.controlPlane.recovery.done;
     const kernel = kit.controlPlane.table.get(id)!;
-    assert.ok(kernel.isAsleep && kernel.isForgotten, 'the next gateway knows it');
+    assert.ok(kernel.isAsleep && kernel.isArchived, 'the next gateway knows it');
     assert.is(logsOf(kit, id), 0);
     const again = new Client('t').attach(kit.controlPlane, id);
     assert.is((await again.reply(again.run('print 1')))['execution_count'], 2);
-    assert.equal(forgotten.kernels, []);
+    assert.equal(archived.kernels, []);
   },
 );
 
@@ -405,12 +405,12 @@ scenario(
     const ids = [client.run('print 1'), client.run('print 1')];
     for (const each of ids) await client.reply(each);
     kit.controlPlane.close();
-    const forgotten = storedList([{ meta, ...numbers }]);
-    kit.controlPlane = controlPlaneOver(kit.agents, { files: { forgotten } });
+    const archived = storedList([{ meta, ...numbers }]);
+    kit.controlPlane = controlPlaneOver(kit.agents, { files: { archived } });
     kit.agents.connect(kit.controlPlane);
     await kit.controlPlane.recovery.done;
-    assert.not.ok(kit.controlPlane.table.get(id)!.isForgotten);
-    assert.equal([logsOf(kit, id), forgotten.kernels], [3, []]);
+    assert.not.ok(kit.controlPlane.table.get(id)!.isArchived);
+    assert.equal([logsOf(kit, id), archived.kernels], [3, []]);
     const again = new Client('t').attach(kit.controlPlane, id);
     assert.is((await again.reply(again.run('print 1')))['execution_count'], 3);
   },
@@ -422,16 +422,16 @@ scenario('a kernel whose list cannot be written stays on its hosts', async () =>
     asked++;
     throw new Error('no space');
   };
-  kit = startKit({ limits: FORGET, files: { forgotten: { ...storedList(), write } } });
+  kit = startKit({ limits: FORGET, files: { archived: { ...storedList(), write } } });
   const id = await create(kit);
   await until(() => asked > 0, 'the list was to be written');
-  assert.not.ok(kit.controlPlane.table.get(id)!.isForgotten);
+  assert.not.ok(kit.controlPlane.table.get(id)!.isArchived);
   assert.is(logsOf(kit, id), 3);
 });
 
 /** A kernel that has run a cell, under a gateway whose list of stored kernels outlives it. */
 async function used(options: KitOptions = {}) {
-  const files = { forgotten: storedList() };
+  const files = { archived: storedList() };
   kit = startKit({ ...options, files });
   const id = await create(kit);
   const kernel = kit.controlPlane.table.get(id)!;
@@ -538,8 +538,8 @@ scenario(
     client.attachment!.detach();
     const other = kit.controlPlane.table.get(await create(kit))!;
     for (const each of [kernel, other]) each.own.activity.lastActivityMs = 0;
-    await until(() => other.isForgotten, 'a kernel that nobody opened is in the store');
-    assert.not.ok(kernel.isForgotten);
+    await until(() => other.isArchived, 'a kernel that nobody opened is in the store');
+    assert.not.ok(kernel.isArchived);
   },
 );
 
@@ -567,7 +567,7 @@ scenario(
   async () => {
     const kernel = await fallingAsleep(() => new Promise(() => {}));
     await archive(kit, kernel);
-    assert.not.ok(kernel.isForgotten);
+    assert.not.ok(kernel.isArchived);
     // No host has room for the cell, so all replicas would be woken.
     kernel.own.life.meta = { ...kernel.meta, need: { ...kernel.meta.need, gpuMillis: 1e6 } };
     new Client('t').attach(kit.controlPlane, kernel.id).run('print 1', { nbos: { gpus: 1 } });

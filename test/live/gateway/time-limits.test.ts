@@ -40,7 +40,7 @@ test.before.each(async () => {
       emptyHostHoldMs: 500,
     },
     provisioner: (hosts) => new HostPool(hosts),
-    files: { forgotten: storedList() },
+    files: { archived: storedList() },
     connected: [],
   };
   kit = startKit(options);
@@ -75,7 +75,7 @@ test('without a successor, the cell is interrupted and the kernel is archived', 
   assert.match(client.text(cell), 'time limit');
   await pause(100);
   minutesLeft(3);
-  await until(() => kit.controlPlane.table.get(id)!.isForgotten, 'the kernel is archived');
+  await until(() => kit.controlPlane.table.get(id)!.isArchived, 'the kernel is archived');
   kit.agents.hello('h2');
   await runs();
 });
@@ -90,10 +90,10 @@ test('the next gateway knows an awake kernel, and adopts it if its host lives', 
   await pause(1_500);
   kit.controlPlane.close();
   kit.controlPlane = controlPlaneOver(kit.agents, options);
-  assert.ok(kit.controlPlane.table.get(id)!.isForgotten);
+  assert.ok(kit.controlPlane.table.get(id)!.isArchived);
   kit.agents.connect(kit.controlPlane, ['h1']);
   await kit.controlPlane.recovery.done;
-  assert.not.ok(kit.controlPlane.table.get(id)!.isForgotten);
+  assert.not.ok(kit.controlPlane.table.get(id)!.isArchived);
   client = new Client('t').attach(kit.controlPlane, id);
   await runs();
 });

@@ -97,7 +97,7 @@ export function heartbeat(context: Context, { host, position }: Of<'position'>):
   const replica = kernel.members.get(member);
   if (kernel.life.isUnreported && !kernel.moving) return;
   if (replica?.host === host) positioned(context, replica, position);
-  const isKnown = kernel.hasLog(view.isUp) || kernel.isForgotten;
+  const isKnown = kernel.hasLog(view.isUp) || kernel.isArchived;
   if (replica !== undefined || !isKnown || kernel.life.minority !== undefined) return;
   // An unknown replica, from a start or restore that an earlier gateway had requested.
   if (strangers.get(host) !== member)

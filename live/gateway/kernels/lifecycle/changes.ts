@@ -32,11 +32,11 @@ export function dismiss({ kernel: { life } }: Context, remove: Member): void {
 export function dismissSurplus(context: Context): void {
   const { members, meta, isPerCell } = context.kernel;
   if (isPerCell) return;
-  const forgotten = [...members.values()].filter(({ container }) => container === -1);
+  const unplaced = [...members.values()].filter(({ container }) => container === -1);
   const used = [...members.values()].filter(({ joined, container }) => joined && container !== -1);
-  const surplus = Math.max(0, used.length + forgotten.length - meta.replicas);
-  forgotten.sort((a, b) => Number(a.joined) - Number(b.joined));
-  for (const replica of forgotten.slice(0, surplus)) dismiss(context, replica);
+  const surplus = Math.max(0, used.length + unplaced.length - meta.replicas);
+  unplaced.sort((a, b) => Number(a.joined) - Number(b.joined));
+  for (const replica of unplaced.slice(0, surplus)) dismiss(context, replica);
 }
 
 /** Whether this replica is the target of a migration in the scheduler. */

@@ -39,7 +39,7 @@ function hibernate(context: Context): void {
   const { kernel } = context;
   const { life, isUnverified } = kernel;
   const { verification } = kernel.report;
-  if (!isUnverified || kernel.isKept || life.sleep === 'forced') restAll(context);
+  if (!isUnverified || kernel.isRetained || life.sleep === 'forced') restAll(context);
   else if (verification === 'pending') verifyNow(context);
   else if (life.sleep === 'asked') life.sleep = 'when-idle';
   else restAll(context);
@@ -118,19 +118,19 @@ function wake(context: Context, replica: Member): void {
  */
 function restAll(context: Context, except?: Member): void {
   const { kernel, view, now } = context;
-  const { life, isKept } = kernel;
+  const { life, isRetained } = kernel;
   const isMigrating = (view.core.sessions[kernel.session]?.migrations.length ?? 0) > 0;
-  if ((!isKept && now < life.sleepAgainAt) || isMigrating) return;
+  if ((!isRetained && now < life.sleepAgainAt) || isMigrating) return;
   const warm = kernel
     .reachable(view.isHeard)
     .filter((each) => each !== except && each.ready && !each.rest.isCold && !each.leaving);
   // Limit how many processes a host stops at once. The limit ignores processes that hang, and does
   // not apply to a shutdown or to a requested hibernation.
-  const isAsked = isKept || life.sleep !== 'when-idle';
+  const isAsked = isRetained || life.sleep !== 'when-idle';
   const hasRoom = ({ host }: Member): boolean =>
     view.endingOn(host, now - GRACE_MS) < view.limits.sleepsAtOnce;
   if (!isAsked && !warm.every(hasRoom)) return;
-  const force = isKept || kernel.holds !== '' || life.sleep === 'forced';
+  const force = isRetained || kernel.holds !== '' || life.sleep === 'forced';
   const why = except === undefined ? sleepCause(context) : undefined;
   if (why !== undefined && warm.length > 0) {
     life.slept = { cause: why.cause, reason: why.reason };

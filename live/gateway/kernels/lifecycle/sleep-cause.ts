@@ -55,7 +55,7 @@ export function sleepCause(context: Context): SleepCause | undefined {
   const { limits } = view;
   const { sleep, relief } = kernel.life;
   const { lastActivityMs } = kernel.activity;
-  if (kernel.isKept) return { cause: 'closed', reason: 'its notebook was shut down' };
+  if (kernel.isRetained) return { cause: 'closed', reason: 'its notebook was shut down' };
   if (sleep !== 'when-idle') return { cause: 'asked', reason: 'it was asked to' };
   // Count idle time from this gateway's start at the earliest. After a gateway restart, the time of
   // the last cell is known, but not that of the last widget use.

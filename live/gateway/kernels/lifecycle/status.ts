@@ -34,7 +34,7 @@ export function whyAwake(kernel: LiveKernel): string {
 }
 
 /** Whether the kernel may have variables, and has a notebook that may be opened again. */
-export function isWorthKeeping({ meta, line, isPerCell, life, report }: LiveKernel): boolean {
+export function isWorthRetaining({ meta, line, isPerCell, life, report }: LiveKernel): boolean {
   // A minority of the replicas may not know of the cells that have run.
   const mayHaveState =
     line.count > 0 || report.hasNamedStates === true || life.minority !== undefined;

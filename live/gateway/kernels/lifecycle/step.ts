@@ -11,7 +11,7 @@ import { evict, leave, newReplica } from './replica.ts';
 import { beginEmpty, restart, restarted } from './restart.ts';
 import { askStore, restoreAsked, restoring } from './restore.ts';
 import { founded, started, startReplicas, stop, woken } from './starts.ts';
-import { hasLivingLog, isWorthKeeping } from './status.ts';
+import { hasLivingLog, isWorthRetaining } from './status.ts';
 import { verified } from './verification.ts';
 
 const HANDLERS: { [Kind in LifeEvent['kind']]: (context: Context, event: Of<Kind>) => void } = {
@@ -165,16 +165,16 @@ function settle(context: Context): void {
 
 function tick(context: Context): void {
   const { kernel, effects } = context;
-  const { life, isKept } = kernel;
+  const { life, isRetained } = kernel;
   const { links } = kernel.audience;
   readopt(context);
-  if (links.size > 0 && !isKept) kernel.activity.seenOpen(context.dateMs);
+  if (links.size > 0 && !isRetained) kernel.activity.seenOpen(context.dateMs);
   if (life.restart !== undefined && context.now > life.restart.until) restarted(context);
   // A kernel with a process per cell has lost its Raft log during a restart. No host would commit
   // the restart before the next cell, so finish it here.
   if (life.restart !== undefined && kernel.isPerCell && life.log.is === 'lost') beginEmpty(context);
   // The previous gateway shut the kernel down, but exited before it had ended the cells.
-  if (isKept && (kernel.running !== undefined || kernel.waiting().length > 0))
+  if (isRetained && (kernel.running !== undefined || kernel.waiting().length > 0))
     effects.push({ kind: 'dismiss' });
   if (isInterruptedFork(context)) effects.push({ kind: 'delete' });
   else if (isAbandoned(context)) shutDown(context, { kind: 'shut-down', isFinal: false });
@@ -227,7 +227,7 @@ function needed(context: Context): void {
  */
 function shutDown(context: Context, { isFinal, loss }: Of<'shut-down'>): void {
   const { kernel, view, effects } = context;
-  if (isFinal || view.limits.keepDeletedDays === 0 || !isWorthKeeping(kernel)) {
+  if (isFinal || view.limits.keepDeletedDays === 0 || !isWorthRetaining(kernel)) {
     effects.push({ kind: 'delete' });
     return;
   }

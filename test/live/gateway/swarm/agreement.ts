@@ -37,9 +37,9 @@ function* ofKernel({ loop, hosts }: ControlPlane, kernel: LiveKernel): Generator
   const { sessions, containers } = loop.core.state;
   const session = sessions[kernel.session];
   if (session?.state !== 'open') return yield 'its session is not open';
-  if (kernel.isForgotten && [...kernel.members.values()].some(({ joined }) => joined))
+  if (kernel.isArchived && [...kernel.members.values()].some(({ joined }) => joined))
     yield 'it is archived and has a log';
-  if (kernel.isKept && kernel.audience.links.size > 0) yield 'it is retained and has clients';
+  if (kernel.isRetained && kernel.audience.links.size > 0) yield 'it is retained and has clients';
   for (const { member, container, host } of kernel.members.values()) {
     if (container === -1) continue;
     const allocated = containers.get(container);

@@ -122,7 +122,7 @@ export class Swarm {
       ...kind,
       config: { ...kind.config, replicas, gpusPerHost: this.agents.gpus },
       limits,
-      files: { forgotten: storedList(), homes: fileInMemory() },
+      files: { archived: storedList(), homes: fileInMemory() },
       locate: locateNowhere,
       log: pino(
         { level: process.env['NBOS_LOG'] ?? 'error' },
@@ -463,7 +463,7 @@ export class Swarm {
     for (const notebook of this.#notebooks) {
       const kernel = this.#controlPlane.table.get(notebook.kernel);
       const isListed = this.#options
-        .files!.forgotten!.read()!
+        .files!.archived!.read()!
         .kernels.some(({ meta }) => meta.kernel === notebook.kernel);
       if (kernel !== undefined && isListed) notebook.excuse();
     }
@@ -476,8 +476,8 @@ export class Swarm {
     const before = this.#controlPlane;
     // Before a host has its log, a kernel ends with its gateway.
     const isNowhere = ({ kernel }: Notebook): boolean => {
-      const { isForgotten, life } = before.table.get(kernel) ?? {};
-      return !isForgotten && (this.agents.logsOf(kernel).length === 0 || !!life?.beginsEmpty);
+      const { isArchived, life } = before.table.get(kernel) ?? {};
+      return !isArchived && (this.agents.logsOf(kernel).length === 0 || !!life?.beginsEmpty);
     };
     if (this.#inState('open').some(isNowhere)) return;
     this.#sweep?.stop();
@@ -501,7 +501,7 @@ export class Swarm {
       await pause(this.#draw(2_000));
       for (const notebook of this.#inState('open')) {
         const kernel = controlPlane.table.get(notebook.kernel);
-        if (!kernel?.life.isUnreported || kernel.isKept || attached.has(notebook)) continue;
+        if (!kernel?.life.isUnreported || kernel.isRetained || attached.has(notebook)) continue;
         attached.add(notebook);
         notebook.attach(controlPlane);
         notebook.sendAgain();
@@ -517,9 +517,9 @@ export class Swarm {
       const isKnown = (): boolean => this.#deleted.has(kernel) || !!controlPlane.table.get(kernel);
       await this.#until(isKnown, `kernel ${kernel} is known`);
       // A shutdown or reopening that no majority had taken is lost with its gateway.
-      const isKept = controlPlane.table.get(kernel)?.isKept ?? true;
-      if (notebook.state === 'retained' && !isKept) await controlPlane.kernels.remove(kernel);
-      else if (notebook.state === 'open' && isKept) notebook.state = 'retained';
+      const isRetained = controlPlane.table.get(kernel)?.isRetained ?? true;
+      if (notebook.state === 'retained' && !isRetained) await controlPlane.kernels.remove(kernel);
+      else if (notebook.state === 'open' && isRetained) notebook.state = 'retained';
       if (notebook.state !== 'open' || attached.has(notebook)) continue;
       notebook.attach(controlPlane);
       notebook.sendAgain();
@@ -618,7 +618,7 @@ export class Swarm {
         // The endless cells of others may hold all GPUs.
         const isCrowded = this.#isFairShare || this.agents.hosts.length === 1;
         for (const each of isCrowded ? this.#controlPlane.table : [kernel])
-          if (each.running !== undefined && !each.isKept && each.meta.userId === USER.id)
+          if (each.running !== undefined && !each.isRetained && each.meta.userId === USER.id)
             void this.#controlPlane.kernels.interrupt(each.id);
         return notebook.unanswered().length + kernel.cells.size !== open;
       }, `the cells of kernel ${kernel.id} are answered`);

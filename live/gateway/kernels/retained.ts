@@ -34,9 +34,9 @@ export function kernelToReopen(
  * path of its Jupyter session. That path is outdated if the notebook's file was moved, as by `mv`.
  */
 function isFree(kernel: LiveKernel, wanted: KernelMeta, { file }: Notebook): boolean {
-  const { isOver, isKept, meta, lostQuorum } = kernel;
+  const { isOver, isRetained, meta, lostQuorum } = kernel;
   if (isOver || lostQuorum) return false;
-  if (isKept || (kernel.isDetached && meta.jupyterSession === '')) return true;
+  if (isRetained || (kernel.isDetached && meta.jupyterSession === '')) return true;
   const isMoved = file !== '' && file === meta.file && wanted.path !== meta.path;
   // JupyterLab abandons a session when a change of the kernel fails, and then asks for a new one.
   const isAbandoned =
@@ -58,7 +58,7 @@ export function noteReopened(kernel: LiveKernel, file: string, path: string): vo
   // Keep the pending notices if the notebook was moved or replaced while its kernel went on. They
   // may report a loss.
   const isUntouched = file === meta.file && path === meta.path;
-  if (kernel.isKept || (meta.jupyterSession === '' && isUntouched)) notices.take();
+  if (kernel.isRetained || (meta.jupyterSession === '' && isUntouched)) notices.take();
   if (!restarting && (line.count > 0 || meta.loss))
     notices.add({ kind: 'reopened', loss: meta.loss, isByName: file === '' || file !== meta.file });
 }
@@ -70,16 +70,16 @@ export function noteReopened(kernel: LiveKernel, file: string, path: string): vo
 export function formerKernels(table: KernelTable, { meta }: LiveKernel): LiveKernel[] {
   if (meta.file === undefined) return [];
   const notebook = { file: meta.file, isBlank: false };
-  return [...table].filter((each) => each.isKept && isSameNotebook(each.meta, meta, notebook));
+  return [...table].filter((each) => each.isRetained && isSameNotebook(each.meta, meta, notebook));
 }
 
 /**
  * The user's oldest shut-down but retained kernels that must be deleted so that a new kernel fits
  * into the quota of `most` kernels. A quota of 0 means no limit.
  */
-export function keptBeyond(table: KernelTable, user: string, most: number): LiveKernel[] {
+export function retainedBeyond(table: KernelTable, user: string, most: number): LiveKernel[] {
   const own = [...table].filter(({ meta }) => meta.userId === user);
-  const kept = own.filter(({ isKept }) => isKept);
-  kept.sort((a, b) => a.meta.removedAt! - b.meta.removedAt!);
-  return most === 0 ? [] : kept.slice(0, Math.max(0, own.length + 1 - most));
+  const retained = own.filter(({ isRetained }) => isRetained);
+  retained.sort((a, b) => a.meta.removedAt! - b.meta.removedAt!);
+  return most === 0 ? [] : retained.slice(0, Math.max(0, own.length + 1 - most));
 }

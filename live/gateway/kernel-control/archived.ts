@@ -10,24 +10,24 @@ import { kernelOf } from '../kernels/reports.ts';
 import type { Uses } from '../shared.ts';
 import { type StateFile, stateFile } from '../state-file.ts';
 
-export interface ForgottenOptions extends Uses<'loop' | 'table' | 'log' | 'onNamed'> {
+export interface ArchivedOptions extends Uses<'loop' | 'table' | 'log' | 'onNamed'> {
   /** stores the list of archived kernels; if undefined, the list is not persisted */
-  file: ForgottenFile | undefined;
+  file: ArchivedFile | undefined;
 }
 
 /** The file that lists the archived kernels. */
-export type ForgottenFile = StateFile<{ v: 1; kernels: readonly StoredKernel[] }>;
+export type ArchivedFile = StateFile<{ v: 1; kernels: readonly StoredKernel[] }>;
 
 /**
  * The list of archived kernels: idle for so long that their logs and variables are only in the
  * store. A kernel leaves the list only once a host has its log again, so the next gateway always
  * finds it in one place or the other.
  */
-export class Forgotten {
-  readonly #options: ForgottenOptions;
+export class ArchivedKernels {
+  readonly #options: ArchivedOptions;
   #kernels = new Map<string, StoredKernel>();
 
-  constructor(options: ForgottenOptions) {
+  constructor(options: ArchivedOptions) {
     this.#options = options;
   }
 
@@ -159,9 +159,9 @@ const STORED = z.object({
 });
 
 /** Gives access to stored-kernels.json, which lists the kernels that are archived in the store. */
-export function forgottenFile(folder: string, log: Logger): ForgottenFile {
+export function archivedFile(folder: string, log: Logger): ArchivedFile {
   const file = stateFile(join(folder, 'stored-kernels.json'), STORED, (fields) =>
     log.error(fields, 'kernels in the store are not known'),
   );
-  return file as unknown as ForgottenFile;
+  return file as unknown as ArchivedFile;
 }
