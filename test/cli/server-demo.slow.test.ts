@@ -7,7 +7,7 @@ import { ended, inFolder, start, works } from './nbos.ts';
 
 const read = (...path: string[]): string => readFileSync(join(...path), 'utf8');
 
-test('the README has the figures and pictures of `npm start`; `npm run figure` draws them anew', () =>
+test('the manual has the figures and pictures of `npm start`; `npm run figure` draws them anew', () =>
   inFolder(async (dir) => {
     const { status, stdout: printed, stderr } = await ended(start(['demo', '--server'], dir));
     assert.is(status, 0, stderr);
@@ -15,10 +15,6 @@ test('the README has the figures and pictures of `npm start`; `npm run figure` d
       const [, mean, low, high] = new RegExp(`^${name} +(\\S+) \\[(\\S+), (\\S+)\\]`, 'm').exec(
         printed,
       )!;
-      assert.match(
-        read(PROJECT_ROOT, 'README.md'),
-        new RegExp(`${mean}\\b[^(]*\\([^)]*${low} to ${high}\\)`),
-      );
       assert.match(read(PROJECT_ROOT, 'docs/performance.md'), `| ${mean} [${low}, ${high}] |`);
     }
     for (const file of ['day-auto.svg', 'day-plain-sharing.svg'])

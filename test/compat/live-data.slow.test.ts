@@ -7,6 +7,7 @@ import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { Following } from '../../live/agent/links/following.ts';
+import type { EffectiveSettings } from '../../live/api/admin-types.ts';
 import { storedLogin } from '../../live/client/login.ts';
 import { Homes, homesFile } from '../../live/gateway/kernel-control/homes.ts';
 import { PreferenceFiles } from '../../live/gateway/lab/preferences.ts';
@@ -17,6 +18,7 @@ import { PROJECT_ROOT, testWithPart } from '../skip.ts';
 import {
   CHECK,
   FILE_TEXT,
+  GPU_COSTS,
   LAB_SETTING,
   LAB_WORKSPACE,
   SECRET,
@@ -141,6 +143,11 @@ for (const release of readdirSync(RELEASES).filter((each) =>
 
       await assertPreferences(site);
       await assertSingleHost(site, site.single);
+      if (!existsSync(join(system.data, 'gpu-costs.json'))) return;
+
+      const { settings } = await system.json<EffectiveSettings>('/nbos/settings');
+      for (const [name, value] of Object.entries(GPU_COSTS))
+        assert.is(settings.find((each) => each.name === name)?.value, value, name);
     }),
   );
 

@@ -19,6 +19,7 @@ export interface SiteFacts {
   readonly single?: string;
 }
 
+export const GPU_COSTS = { parkMs: 1_234, parkGbPerS: 5.5 };
 export const FILE_TEXT = 'written by ann\n';
 export const SECRET = 'only test data';
 /** Tokens, jobs and invitations must outlive the test that uses them. */

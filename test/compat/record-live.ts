@@ -15,6 +15,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import type { Following } from '../../live/agent/links/following.ts';
+import type { recordCosts } from '../../live/doctor/gpu/costs.ts';
 import type { InvitationList } from '../../live/keys/invitation-list.ts';
 import { NotebookClient } from '../live/e2e/notebook-client.ts';
 import { LONG_HOST_TIMEOUT, System } from '../live/e2e/system.ts';
@@ -22,6 +23,7 @@ import { PROJECT_ROOT } from '../skip.ts';
 import {
   CELLS,
   FILE_TEXT,
+  GPU_COSTS,
   LAB_SETTING,
   LAB_WORKSPACE,
   LIFE_DAYS,
@@ -123,6 +125,14 @@ async function personalize(token: string): Promise<void> {
   execFileSync(process.execPath, [system.program, 'login', system.url], { env, input: token });
 }
 
+/** Has the release store what its doctor measures on a GPU, if it can. */
+async function measureGpu(): Promise<void> {
+  const module = join(checkout, 'dist/live/doctor/gpu/costs.js');
+  if (!existsSync(module)) return;
+  const release: { recordCosts: typeof recordCosts } = await import(pathToFileURL(module).href);
+  await release.recordCosts(system.data, GPU_COSTS);
+}
+
 /** Runs a site of one host, whose gateway lists the host of each kernel. Returns its kernel. */
 async function runSingleHost(): Promise<string> {
   const single = System.on(join(site, 'single'));
@@ -184,6 +194,7 @@ try {
   const job = hasJobs ? { job: await runJob(token) } : {};
   const kernels = { admin, ann, ...(hasUpkeep ? { archived: await keepUp() } : {}) };
   if (hasLab) await personalize(token);
+  await measureGpu();
   const single = hasLab ? { single: await runSingleHost() } : {};
   const facts: SiteFacts = { token, file, kernels, hasUpkeep, ...job, ...single };
   writeFileSync(join(site, 'facts.json'), JSON.stringify(facts));

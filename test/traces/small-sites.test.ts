@@ -143,17 +143,18 @@ test("the recorder's heartbeats and repeated files count once", async () => {
   await refuses(() => loadTrace(later), 'trace-bad-value', /later.jsonl:5.*version 1/);
 });
 
-test("the logs of each release's recorder are read", async () => {
-  const loaded = await loadTrace(dataFile('releases/1d5c794e/recorder/cells.jsonl'));
-  assert.is(
-    cellsOf(loaded)
-      .map((cell) => cell.map(Math.round))
-      .join(' '),
-    '0,0 2,1 1,1',
-  );
-  assert.is(loaded.site?.modelMb, 500);
-  assert.is(codesOf(loaded), 'gpu-use-assumed');
-});
+for (const release of ['1d5c794e', '19b1e0f4'])
+  test(`the logs of the recorder of ${release} are read`, async () => {
+    const loaded = await loadTrace(dataFile(`releases/${release}/recorder/cells.jsonl`));
+    assert.is(
+      cellsOf(loaded)
+        .map((cell) => cell.map(Math.round))
+        .join(' '),
+      '0,0 2,1 1,1',
+    );
+    assert.is(loaded.site?.modelMb, 500);
+    assert.is(codesOf(loaded), 'gpu-use-assumed');
+  });
 
 test('lines that are cut off are dropped and counted on request, wherever they are', async () => {
   const row = (cell: number) => ({

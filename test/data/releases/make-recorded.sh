@@ -60,3 +60,12 @@ rm -rf "$out/recorded-parts" "$out/recorded-trace"
 [[ ! -d parts ]] || cp -r parts "$out/recorded-parts"
 mkdir "$out/recorded-trace"
 cp trace/*.csv trace/trace.json "$out/recorded-trace"
+
+# A class whose models do not fit together, for the decisions on shared GPUs. From 0.5.0 on.
+[[ -f $checkout/dist/core/policies/shared.js ]] || exit 0
+nbos trace synthesize --profile class-mixed --users 14 --hours 24 --out class
+nbos simulate --trace class --policy shared --fixed --hosts 1 --set gpusPerHost=2 timelineMs=2h --out shared
+rm -rf "$out/recorded-class" "$out/recorded-shared" shared/figures shared/report.html
+sed -i "s|$work|/gone|g" shared/run.json
+cp -r class "$out/recorded-class"
+cp -r shared "$out/recorded-shared"
