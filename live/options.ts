@@ -18,11 +18,12 @@ export const DEPRECATED_OPTIONS = {
   ...optionsOf('kernel', { headStartMs: [500, NO_EFFECT, OR_ZERO] }),
 };
 
+/** The options that only the gateway reads. */
+const OF_GATEWAY = { ...GATEWAY_OPTIONS, ...HTTP_OPTIONS, ...WORKLOAD_OPTIONS };
+
 /** All configurable limits of the gateway, hosts and kernels, by their unique option names. */
 export const LIVE_OPTIONS = {
-  ...GATEWAY_OPTIONS,
-  ...HTTP_OPTIONS,
-  ...WORKLOAD_OPTIONS,
+  ...OF_GATEWAY,
   ...AGENT_OPTIONS,
   ...ENGINE_OPTIONS,
   ...REPLICA_OPTIONS,
@@ -34,6 +35,16 @@ export const LIVE_OPTIONS = {
 
 /** Values that override the defaults of a live system's limits, by option name. */
 export type GivenLimits = Readonly<Record<string, number>>;
+
+/** Those of a site's limits that its hosts read. */
+export function limitsOfHosts(limits: GivenLimits): GivenLimits {
+  return Object.fromEntries(Object.entries(limits).filter(([name]) => !(name in OF_GATEWAY)));
+}
+
+/** Whether a host reads this option whenever it opens a replica, and not only when it starts. */
+export function isReadForEachReplica(name: string): boolean {
+  return name in REPLICA_OPTIONS || name in GROUP_OPTIONS;
+}
 
 /** Each row requires limit ≥ factor × other limit, and says what would go wrong otherwise. */
 const AT_LEAST = [
@@ -64,4 +75,18 @@ export function consistentLimits(given: GivenLimits): GivenLimits {
       );
   }
   return given;
+}
+
+/**
+ * If `hibernateAfterMin` is given, resets the site's `keepAwakeDays`, which would override it.
+ * @throws NbosError config-bad-value
+ */
+export function withOneTimer(given: GivenLimits): GivenLimits {
+  if (!('hibernateAfterMin' in given)) return given;
+  if (!given['keepAwakeDays']) return { ...given, keepAwakeDays: 0 };
+  throw new NbosError(
+    'config-bad-value',
+    'keepAwakeDays replaces hibernateAfterMin, but both are set',
+    'Remove one of them from the flags or the site file.',
+  );
 }

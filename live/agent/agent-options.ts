@@ -3,7 +3,7 @@ import type { KeyPair } from '../keys/keys.ts';
 import type { Gatekeeper } from '../keys/zap.ts';
 import type { KernelMeta } from '../log/entries.ts';
 import type { KernelStore } from '../stores/kernel-store.ts';
-import type { HostAddress, MemberAddress } from '../wire/messages.ts';
+import type { HostAddress, HostOptions, MemberAddress } from '../wire/messages.ts';
 import type { Nearby } from '../wire/nearby.ts';
 import type { GpuAccess } from './gpu/access.ts';
 import type { KernelDevices } from './gpu/device-guard.ts';
@@ -13,10 +13,11 @@ import type { GatewayPlace } from './links/gateway-link.ts';
 import type { Blobs, LogStore, Peers, Replica, Room, Tell } from './ports.ts';
 import type { Saver } from './saving/saver.ts';
 
-/** The system's hosts, and the revoked public keys. */
+/** The system's hosts, the revoked public keys, and the options that the gateway has sent. */
 export interface HostsKnown {
   readonly hosts: readonly HostAddress[];
   readonly revoked: readonly string[];
+  readonly options?: HostOptions | undefined;
 }
 
 /** The resources that a host offers to kernels. */

@@ -154,7 +154,7 @@ class RunningAgent implements Agent {
     });
     this.#replicas = replicas;
     this.#restarts = new Restarts(replicas, folder, log, now, this.#limits);
-    this.#known = { hosts: memory.hosts, revoked: memory.revoked ?? [] };
+    this.#known = { hosts: memory.hosts, revoked: memory.revoked ?? [], options: memory.options };
     peers.setHosts(memory.hosts);
     this.#options.onHosts?.(this.#known, 'memory');
     await rememberHost(folder, { v: 1, peer: peers.endpoint, ...this.#known });

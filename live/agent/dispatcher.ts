@@ -149,7 +149,11 @@ export class Dispatcher {
     const { replicas, processes, grants, log } = this.#deps;
     switch (notice.t) {
       case 'hosts':
-        this.#deps.setHosts({ hosts: notice.hosts, revoked: notice.revoked ?? [] });
+        this.#deps.setHosts({
+          hosts: notice.hosts,
+          revoked: notice.revoked ?? [],
+          options: notice.options,
+        });
         grants?.greeted(notice.grants === true);
         return;
       case 'grant':

@@ -2,7 +2,7 @@ import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { parseStored } from '../files/format-version.ts';
 import { writeWhole } from '../files/write-whole.ts';
-import type { HostAddress } from '../wire/messages.ts';
+import type { HostAddress, HostOptions } from '../wire/messages.ts';
 
 /** What an agent stores beside its logs, so that it can find its peers without a gateway. */
 export interface HostMemory {
@@ -12,6 +12,8 @@ export interface HostMemory {
   hosts: readonly HostAddress[];
   /** Revoked public keys, if any. */
   revoked?: readonly string[];
+  /** The options that the gateway last sent, if any. */
+  options?: HostOptions | undefined;
 }
 
 const NOTHING: HostMemory = { v: 1, peer: '', hosts: [] };

@@ -32,6 +32,7 @@ export { failedTrial, recordTrial, withoutFailed } from './gpu/switched-off.ts';
 export { accountPlace, findSetpriv } from './grants/account-place.ts';
 export { checkedPlace } from './grants/checked-place.ts';
 export { openUserGroups } from './grants/open-user-groups.ts';
+export { recallHost } from './host-files.ts';
 export {
   inheritedEnvironment,
   isReserved,

@@ -1,5 +1,6 @@
 import { within } from '../async/within.ts';
 import { CERTIFICATE } from './checks/certificate.ts';
+import { DEFAULTS } from './checks/defaults.ts';
 import { DISK, SHARED_MEMORY } from './checks/disk.ts';
 import { CGROUPS, ENGINE, ENGINE_LIMITS, NETWORK, SECCOMP, STORAGE } from './checks/engine.ts';
 import { PORTS } from './checks/free-ports.ts';
@@ -25,6 +26,7 @@ import type { Subject } from './subject.ts';
 export const CHECKS: readonly Check[] = [
   NODE,
   UNUSED_OPTIONS,
+  DEFAULTS,
   INSTALLATION,
   OPEN_FILES,
   DISK,
@@ -60,6 +62,7 @@ export const CHECKS: readonly Check[] = [
 
 /** Checks of conditions that can change while a server runs. None of them starts a kernel. */
 export const QUICK_CHECKS: readonly Check[] = [
+  DEFAULTS,
   INSTALLATION,
   DISK,
   PYTHON,

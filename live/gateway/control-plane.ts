@@ -4,7 +4,7 @@ import type { Effect } from '../../core/effects.ts';
 import type { Event } from '../../core/events.ts';
 import type { Policy } from '../../core/policies/policy.ts';
 import { Core } from '../../core/scheduler.ts';
-import type { AgentHello, AgentNotice } from '../wire/messages.ts';
+import type { AgentHello, AgentNotice, HostOptions } from '../wire/messages.ts';
 import { Allowance } from './cells/allowance.ts';
 import { CellLimits } from './cells/cell-limits.ts';
 import { Cells } from './cells/cells.ts';
@@ -82,6 +82,7 @@ export interface ControlPlaneOptions {
   onBroken: (error: unknown) => void;
   /** Public keys of revoked hosts. */
   revoked: () => readonly string[];
+  hostOptions?: HostOptions | undefined;
   /** State that survives a gateway restart. Nothing is persisted if omitted. */
   files?:
     | {
@@ -191,6 +192,7 @@ export class ControlPlane {
       ...base,
       monotone: () => performance.now(),
       revoked: options.revoked,
+      hostOptions: options.hostOptions,
       events: this.#hostEvents(),
     });
     this.hosts = hosts;

@@ -13,7 +13,7 @@ import { AllowList, keyPair, revoke, revokedKeys } from '../keys/keys.ts';
 import { consistentLimits } from '../options.ts';
 import { endpointOf } from '../wire/addresses.ts';
 import { AgentLinks } from '../wire/agent-links.ts';
-import type { AgentHello } from '../wire/messages.ts';
+import type { AgentHello, HostOptions } from '../wire/messages.ts';
 import type { Nearby } from '../wire/nearby.ts';
 import { Admin, type AdminService } from './admin.ts';
 import { type HttpOptions, type HttpServer, serveHttp } from './api/serve.ts';
@@ -99,6 +99,8 @@ export interface GatewayOptions {
   trustUsers: boolean;
   /** whether a Docker network that does not keep users apart is refused, or only logged */
   refusesOpenNetworks?: boolean | undefined;
+  /** the options in force, which each host is sent when it connects */
+  hostOptions?: HostOptions | undefined;
   specs: () => Promise<KernelSpecs>;
   /** the Unix accounts, environments and data sets that kernels get; none if omitted */
   grants?: GrantOptions;
@@ -435,6 +437,7 @@ function createControlPlane(
       homes: homesFile(folder, log),
     },
     onBroken: (error) => options.onBroken?.(error),
+    hostOptions: options.hostOptions,
     revoked: () => revokedKeys(join(options.data, 'keys')),
     provisioner: elastic && provisionerOf(elastic, limits.provisionCommandMs, log),
     takeGpus: options.takeGpus,

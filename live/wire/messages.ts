@@ -272,14 +272,23 @@ export type AgentFault =
 
 // Gateway → agent, without an answer.
 
+/** Values of the options that hosts read, by name. */
+export type HostOptions = Readonly<Record<string, number>>;
+
 /** A one-way message from the gateway to a host's agent. */
 export type GatewayNotice =
   /**
    * Lists all hosts and the `revoked` public keys. Sent first when an agent connects, and again on
    * every change. `grants` means that the agent can ask this gateway for a kernel process's rights
-   * and secrets, with `want-grant`.
+   * and secrets, with `want-grant`. `options` are the site's options for hosts, from 0.6.0 on.
    */
-  | { t: 'hosts'; hosts: readonly HostAddress[]; revoked?: readonly string[]; grants?: true }
+  | {
+      t: 'hosts';
+      hosts: readonly HostAddress[];
+      revoked?: readonly string[];
+      grants?: true;
+      options?: HostOptions;
+    }
   /**
    * The answer to `want-grant`: either the rights and secrets for a new kernel process (`grant`),
    * or the reason why the process may not start (`refusal`).

@@ -67,7 +67,7 @@ test('a new site with real GPUs gets auto, and other sites keep their policy', a
     'lcp',
     'lcp',
   ]);
-  assert.equal(await policiesAfter('old', {}, REAL, { policy: 'auto' }), [
+  assert.equal(await policiesAfter('old', { defaults: '0.5.0' }, REAL, { policy: 'auto' }), [
     'notebookos',
     'notebookos',
     'shared',
@@ -78,15 +78,6 @@ test('a new site with real GPUs gets auto, and other sites keep their policy', a
   const cluster = await describedCluster(REAL, join(folder, 'told'));
   const text = connectText({ url: 'http://127.0.0.1', token: 't', cluster, replicas: 1, data: '' });
   assert.match(text, 'auto chose shared, as the cluster cannot grow');
-});
-
-test('a site for which auto has chosen fair shares no GPU until it is told to', async () => {
-  const data = join(folder, 'before');
-  await policiesAfter('before', REAL);
-  writeCluster(data, { ...(await describedCluster({}, data)), policy: 'fair' });
-  for (const given of [{}, { policy: 'auto' }])
-    assert.is((await describedCluster(given, data)).policy, 'fair');
-  assert.is((await describedCluster({ policy: 'shared' }, data)).policy, 'shared');
 });
 
 test.run();

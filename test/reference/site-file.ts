@@ -1,6 +1,7 @@
 import { z } from 'zod';
 import { siteSchema } from '../../cli/live/settings/schema.ts';
 import { ALL_OPTIONS, membersAt } from '../../cli/live/settings/site-file.ts';
+import { DEFAULT_ROWS } from '../../live/site-defaults.ts';
 import { schemaOf } from '../../traces/files/config-schema.ts';
 import { code, page, table } from './markdown.ts';
 
@@ -25,6 +26,16 @@ export function sitePage(): string {
       "a flag of the same name (`--tls-cert` for `tlsCert`), which wins. Relative paths start at the file's directory. " +
       'For an editor, set `$schema` to the path of [site.schema.json](site.schema.json).',
     table(['Setting', 'Meaning'], rowsAt([])),
+    '## Defaults by release',
+    'A site has the defaults up to [the release that it follows](../upgrading.md#newer-defaults).',
+    table(
+      ['Release', 'Default', 'Effect'],
+      DEFAULT_ROWS.map(({ release, name, value, effect }) => [
+        release,
+        typeof value === 'boolean' ? '' : code(`${name}=${value}`),
+        effect,
+      ]),
+    ),
   ]);
 }
 

@@ -73,13 +73,17 @@ const CLUSTER = z.object({
     .object({ host: z.string().min(1), most: z.int().min(1), gpusPerHost: z.int().min(0) })
     .exactOptional(),
   hosts: z.array(HOST),
+  /** the release whose defaults the site follows; absent in files from before 0.6.0 */
+  defaults: z.string().exactOptional(),
+  /** names of the limits and settings that the operator chose, which no default replaces */
+  chosen: WORDS.exactOptional(),
   /** name of a built-in scheduling policy, or absolute path of a policy file */
   policy: z.string().min(1),
   /** set if `auto` chooses `policy` at each start; 0.3.0 ignores it, and keeps the last choice */
   isPolicyAuto: z.literal(true).exactOptional(),
   /** scheduler options that override the defaults of the policy and of live systems */
   config: z.record(z.string(), z.unknown()).transform((options) => options as PartialConfig),
-  /** timeouts, sizes and quotas of the gateway and hosts that the operator set, by option name */
+  /** timeouts, sizes and quotas of the gateway and hosts from the operator or the defaults */
   limits: z.record(z.string(), z.number()).default({}),
   /** path of the Python interpreter that runs kernels; '' to search for an interpreter */
   python: z.string(),
@@ -131,6 +135,10 @@ export function servedFolder(given: string | undefined): string {
 
 function fileOf(data: string): string {
   return join(data, 'cluster.json');
+}
+
+export function hasCluster(data: string): boolean {
+  return existsSync(fileOf(data));
 }
 
 /**

@@ -2,13 +2,16 @@ import { readFileSync, statSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import type { Config, PartialConfig } from '../../../core/config/options.ts';
 import { NbosError } from '../../../core/errors.ts';
-import { AUTO, autoPolicy } from '../../../core/policies/auto.ts';
 import type { Policy } from '../../../core/policies/policy.ts';
-import { shared } from '../../../core/policies/shared.ts';
 import { AGENT_LIMITS, type AgentLimits, GPU_LIMITS } from '../../../live/agent/index.ts';
 import { plainUrl } from '../../../live/client/running.ts';
 import { TAKE_GPUS } from '../../../live/gateway/index.ts';
-import { consistentLimits, type GivenLimits, LIVE_OPTIONS } from '../../../live/options.ts';
+import {
+  consistentLimits,
+  type GivenLimits,
+  LIVE_OPTIONS,
+  withOneTimer,
+} from '../../../live/options.ts';
 import { CheckedStore } from '../../../live/stores/checked-store.ts';
 import { KernelStore } from '../../../live/stores/kernel-store.ts';
 import { absoluteStore, openStore } from '../../../live/stores/open-store.ts';
@@ -25,6 +28,7 @@ import { describedElastic } from './elastic-options.ts';
 import { sharedDevices } from './gpu-options.ts';
 import { describedGrants } from './grant-options.ts';
 import { describedKernelEnv } from './kernel-env.ts';
+import { withDefaults } from './release-defaults.ts';
 import { describedSecond } from './second-gateway.ts';
 
 /**
@@ -40,19 +44,6 @@ const DEFAULT_HOSTS = 4;
 const REPLICAS = 3;
 /** Default limit on the number of hosts that join; --hosts overrides it. */
 const MOST_HOSTS = 16;
-/** Stored in a new data directory only. */
-export const NEW_SITE_LIMITS: Record<string, number> = {
-  // Autograd graphs do not delay hibernation.
-  hibernateGraphAfterMin: 0.001,
-  // Kernels on fixed hosts hibernate for memory.
-  keepAwakeDays: 3,
-  // Large state of a kernel with one replica is saved in pauses.
-  saveWithCellMs: 500,
-  // A terminal's output is deleted when it closes.
-  keptTerminals: 0,
-  // The GPU quota limits running cells, not open notebooks.
-  gpuQuotaCountsKernels: 0,
-};
 /** Value of --store that keeps kernel state on the hosts only. */
 export const NO_STORE = 'none';
 
@@ -81,14 +72,14 @@ export async function describedCluster(given: Settings, data: string): Promise<C
     'kernel-env': describedKernelEnv(given),
   };
   const top = mergedSection('', checked, before);
-  if (!TAKE_GPUS.includes(top.takeGpus))
-    throw new NbosError(
-      'config-bad-value',
-      `--take-gpus (gateway.takeGpus): expected one of ${TAKE_GPUS.join(', ')}, found "${top.takeGpus}"`,
-    );
-  // A site for which `auto` has chosen whole GPUs keeps them until its operator names `shared`.
-  const keepsWhole = before?.isPolicyAuto === true && before.policy !== shared.name;
-  const gpuSharing = keepsWhole ? 'none' : 'managed';
+  const choices = {
+    defaults: given.defaults,
+    policy: checked.policy,
+    takeGpus: describedTakeGpus(given),
+    limits: options.limits,
+  };
+  const inForce = withDefaults(choices, before, { ...link, hosts, elastic });
+  consistentLimits(inForce.limits);
   return {
     ...top,
     v: 1,
@@ -97,13 +88,8 @@ export async function describedCluster(given: Settings, data: string): Promise<C
     http: mergedSection('http', checked, before?.http),
     ...link,
     hosts,
-    ...(wantsAuto(given, before, { ...link, hosts }) && {
-      policy: autoPolicy({ hosts: most, minHosts: elastic?.minHosts ?? most, gpuSharing }).name,
-      isPolicyAuto: true,
-    }),
-    ...((before === undefined || before.refusesOpenNetworks) && { refusesOpenNetworks: true }),
+    ...inForce,
     config: { ...before?.config, ...options.config },
-    limits: consistentLimits({ ...(before?.limits ?? NEW_SITE_LIMITS), ...options.limits }),
     ...(joins && before?.hostStores ? { hostStores: before.hostStores } : {}),
     ...(docker === undefined ? {} : { docker }),
     ...(Object.values(grants).some(Boolean) ? { grants } : {}),
@@ -112,20 +98,13 @@ export async function describedCluster(given: Settings, data: string): Promise<C
   };
 }
 
-/**
- * Whether `auto` chooses the policy. That is the default of a new site with real GPUs. The GPUs of
- * hosts that will join from other machines are taken to be real.
- */
-function wantsAuto(
-  { policy, 'min-hosts': minHosts }: Settings,
-  before: ClusterFile | undefined,
-  { hosts, joins }: Pick<ClusterFile, 'hosts' | 'joins'>,
-): boolean {
-  if (policy !== undefined) return policy === AUTO.name;
-  if (before !== undefined) return before.isPolicyAuto === true;
-  // A site that scales to zero, as on Slurm, does not want the idle hosts that `ahead` keeps.
-  if (minHosts === 0) return false;
-  return (joins?.gpusPerHost ?? 0) > 0 || hosts.some(({ devices = [] }) => devices.length > 0);
+function describedTakeGpus({ 'take-gpus': given }: Settings): ClusterFile['takeGpus'] | undefined {
+  const known = TAKE_GPUS.find((each) => each === given);
+  if (known === given) return known;
+  throw new NbosError(
+    'config-bad-value',
+    `--take-gpus (gateway.takeGpus): expected one of ${TAKE_GPUS.join(', ')}, found "${given}"`,
+  );
 }
 
 /** Where the gateway listens for agents. --listen opens the system to other machines. */
@@ -254,20 +233,6 @@ export function describedOptions(given: Settings): { config: PartialConfig; limi
       Object.fromEntries(ofAgents.map(([name, value]) => [name, Number(value)])),
     ),
   };
-}
-
-/**
- * If `hibernateAfterMin` is given, resets the site's `keepAwakeDays`, which would override it.
- * @throws NbosError config-bad-value
- */
-function withOneTimer(given: GivenLimits): GivenLimits {
-  if (!('hibernateAfterMin' in given)) return given;
-  if (!given['keepAwakeDays']) return { ...given, keepAwakeDays: 0 };
-  throw new NbosError(
-    'config-bad-value',
-    'keepAwakeDays replaces hibernateAfterMin, but both are set',
-    'Remove one of them from the flags or the site file.',
-  );
 }
 
 /**

@@ -11,6 +11,7 @@ import {
   type GpuAccess,
   type Reach,
   type RuntimeFactory,
+  recallHost,
   replicaOpener,
   startAgent,
   withoutFailed,
@@ -44,6 +45,7 @@ import {
 } from '../options/system-options.ts';
 import type { Settings } from '../settings/settings.ts';
 import { hostId } from '../site/host-id.ts';
+import { HostLimits } from '../site/host-limits.ts';
 import { openLog } from './log.ts';
 import { processesOf } from './run-agent.ts';
 import { untilInterrupted } from './until-interrupted.ts';
@@ -63,6 +65,7 @@ interface Joining {
   gateways: HostPort[];
   reach: Reach;
   workspace: string;
+  hostLimits: HostLimits;
   log: Logger;
 }
 
@@ -81,10 +84,12 @@ export async function joinSystem(
   const workspace = workspaceOf(given.workspace);
   const docker = describedDocker(given, undefined);
   refuseOwnFolders(data, { workspace, docker, store: given.store });
-  const limits = consistentLimits(describedOptions(given).limits);
+  const { options: stored } = await recallHost(resolve(data, 'hosts', id));
+  const hostLimits = new HostLimits(consistentLimits(describedOptions(given).limits), stored);
+  const limits = hostLimits.atStart;
   const reach = await reachOf(given, gateways[0]!);
   const log = openLog(data, id, limits);
-  const place = { id, data, keys, gateways, reach, workspace, log };
+  const place = { id, data, keys, gateways, reach, workspace, hostLimits, log };
   const gpus = await gpusOf(describedGpus(given), docker, log, limits, resolve(data, 'hosts', id));
   const runtimes = await runtimesOf(given, place, gpus.gpuAccess).catch(async (error) => {
     // Build the default image here, so that an invited host joins with a single command.
@@ -107,14 +112,14 @@ export async function joinSystem(
 
 async function startJoined(
   given: Settings,
-  { id, data, keys, gateways, reach, workspace, log }: Joining,
+  { id, data, keys, gateways, reach, workspace, hostLimits, log }: Joining,
   { gpus, runtimes }: { gpus: HostGpus; runtimes: RuntimeFactory },
   wait: Acceptance,
 ): Promise<Agent> {
   const allowed = new KnownHosts(keys);
   const [endpoint = '', ...others] = gateways.map(endpointOf);
   const store = describedStore(given.store) ?? 'none';
-  const { limits } = describedOptions(given);
+  const limits = hostLimits.atStart;
   return startAgent({
     host: id,
     folder: join(data, 'hosts', id),
@@ -123,9 +128,14 @@ async function startJoined(
     keys: keys.pair,
     ...{ allowed, reach, runtimes, workspace, log },
     asksGrants: true,
-    onHosts: ({ hosts, revoked }, from) => {
+    onHosts: ({ hosts, revoked, options }, from) => {
       allowed.learn(hosts, revoked);
-      if (from === 'gateway') wait.accepted();
+      if (from !== 'gateway') return;
+      const pending = hostLimits.update(options);
+      // Logged as an error, because warnings do not reach the terminal.
+      if (pending.length > 0)
+        log.error(`restart this agent to apply the gateway's ${pending.join(', ')}`);
+      wait.accepted();
     },
     onAbandoned: () => {
       if (!interruption.signal.aborted) log.error('no gateway within withoutGatewayMs: exiting');
@@ -134,7 +144,7 @@ async function startJoined(
     onRefused: (why) => wait.refused(why),
     ...gpus,
     limits: await withoutFailed(limits, data, log),
-    openReplica: replicaOpener(limits),
+    openReplica: (parts, fresh) => replicaOpener(hostLimits.current)(parts, fresh),
     store: kernelStoreAt(store, new Seal(Buffer.from(keys.seal, 'hex')), limits),
     storeUrl: store === 'none' ? store : sharedUrl(store),
   });
@@ -166,7 +176,7 @@ async function runtimesOf(
 ): Promise<RuntimeFactory> {
   const { id, data, keys, reach, workspace, log } = place;
   const docker = describedDocker(given, undefined);
-  const { limits } = describedOptions(given);
+  const limits = place.hostLimits.atStart;
   const kernelEnv = describedKernelEnv(given) ?? [];
   checkKernelEnv(kernelEnv, log);
   const grants = describedGrants(given);

@@ -29,9 +29,10 @@ import {
 } from '../../../live/gateway/index.ts';
 import { offerLogin } from '../../../live/grants/login-proof.ts';
 import { installGatewayKeys } from '../../../live/keys/gateway-keys.ts';
-import type { GivenLimits } from '../../../live/options.ts';
+import { type GivenLimits, limitsOfHosts } from '../../../live/options.ts';
 import { endpointOf } from '../../../live/wire/addresses.ts';
 import type { Nearby } from '../../../live/wire/nearby.ts';
+import { parseSettings } from '../../../traces/files/config.ts';
 import { type Arguments, printNote } from '../../arguments.ts';
 import { clusterOf } from '../cluster-api.ts';
 import { connectText } from '../inspect/connect-text.ts';
@@ -45,6 +46,7 @@ import { checkWorkspace, plainSpecs } from '../options/docker-options.ts';
 import { changedGrants, checkGrants, withEnvironments } from '../options/grant-options.ts';
 import { labPlaces } from '../options/lab-places.ts';
 import { ownFolders, refuseOwnFolders } from '../options/own-folders.ts';
+import { defaultsOfSite } from '../options/release-defaults.ts';
 import { signInSettings } from '../options/sign-in.ts';
 import {
   describedCluster,
@@ -55,7 +57,7 @@ import {
   NO_STORE,
 } from '../options/system-options.ts';
 import type { Settings } from '../settings/settings.ts';
-import { readSite, type Site } from '../settings/site-file.ts';
+import { ALL_OPTIONS, readSite, type Site } from '../settings/site-file.ts';
 import { effectiveSettings } from '../site/effective.ts';
 import { gatewayStart, outsideFiles } from '../site/remembered.ts';
 import { followFiles, startCertificateWatcher } from './changed-files.ts';
@@ -120,7 +122,10 @@ export async function runGateway(
     const specs = await kernelspecs(described, find, log);
     warnOfWorkspace(described, log);
     const siteNow = start.site && currentSite(start.site);
-    const site = joins && kept.site && siteNow && (() => siteNow().portable);
+    const { sendsOptionsToHosts } = defaultsOfSite(described);
+    const flagOptions = sendsOptionsToHosts && parseSettings(given.set ?? [], ALL_OPTIONS);
+    const site =
+      joins && kept.site && siteNow && (() => ({ ...siteNow().portable, ...flagOptions }));
     let reloaded: GivenLimits = {};
     const refused = new Map<string, string>();
     const settings = (): EffectiveSettings =>
@@ -157,6 +162,7 @@ export async function runGateway(
         if (isWritten && cluster !== before) rewrite(() => write(cluster), log);
       },
       site,
+      hostOptions: sendsOptionsToHosts ? limitsOfHosts(described.limits) : undefined,
       settings,
       elastic: described.elastic,
       leadership: leadershipOf(described, reached.data, typed, log),

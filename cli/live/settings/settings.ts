@@ -1,4 +1,5 @@
 import { STANDARD_DOCKER } from '../../../live/agent/container/docker-settings.ts';
+import { NEWEST_DEFAULTS } from '../../../live/site-defaults.ts';
 
 /**
  * The table of all settings of a live system. Flags, the site file, its JSON Schema, the
@@ -191,6 +192,11 @@ export const GATEWAY = {
     "Python environment whose JupyterLab is served at /lab, or none (default: the kernels', or that on the PATH)",
     { whenDeleted: '', stored: 'jupyterlab' },
   ),
+  defaults: setting(
+    'text',
+    'release whose defaults the site follows (default: the release that created the site)',
+    { stored: 'defaults' },
+  ),
   policy: setting(
     'nameOrPath',
     'name of a policy, or path of a .ts or .js file; a new site with real GPUs gets auto',
@@ -219,7 +225,7 @@ export const GATEWAY = {
   'take-gpus': setting(
     'text',
     'when cells take GPUs: when-needed, always (sites from before 0.4), or auto: when-needed if GPUs are real',
-    { default: 'auto', stored: 'takeGpus' },
+    { default: NEWEST_DEFAULTS.takeGpus, stored: 'takeGpus' },
   ),
   'kernel-spec': setting('text', 'kernelspec for clients that name none', { stored: 'kernelSpec' }),
   'shared-workspace': setting(

@@ -9,8 +9,8 @@ import { DEPRECATED_OPTIONS, type GivenLimits } from '../../../live/options.ts';
 import { bracketed } from '../../../live/wire/addresses.ts';
 import { parseSettings } from '../../../traces/files/config.ts';
 import type { ClusterFile } from '../options/cluster-file.ts';
+import { defaultsOfSite, newerDefaults } from '../options/release-defaults.ts';
 import { SIMULATOR_OPTIONS } from '../options/simulator-options.ts';
-import { NEW_SITE_LIMITS } from '../options/system-options.ts';
 import {
   AGENT,
   memberOf,
@@ -80,7 +80,8 @@ export function effectiveSettings(inForce: InForce): EffectiveSettings {
     ...grantRows(inForce),
     ...optionRows(inForce, warn).map((row) => ({ ...row, siteName: row.name })),
   ];
-  return { settings, warnings };
+  const newer = newerDefaults(inForce.cluster);
+  return { settings, warnings, ...(newer && { newerDefaults: newer }) };
 }
 
 type Warn = (name: string, text: string) => void;
@@ -191,7 +192,7 @@ function optionRows(inForce: InForce, warn: Warn): EffectiveSetting[] {
       return [{ name, value, from: 'default' }];
     }
     const from = name in flags ? 'flag' : isInFile ? 'site file' : 'remembered';
-    if (from === 'remembered' && value === NEW_SITE_LIMITS[name])
+    if (from === 'remembered' && value === defaultsOfSite(cluster).limits[name])
       return [{ name, value, from: 'default' }];
     if (from === 'remembered' && (SIMULATOR_OPTIONS.has(name) || name in DEPRECATED_OPTIONS)) {
       const remedy = `To forget it, start once with --set ${name}=${flagValue(option.default)}`;

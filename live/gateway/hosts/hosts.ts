@@ -2,7 +2,13 @@ import type { Logger } from 'pino';
 import { backoffMs } from '../../../core/backoff.ts';
 import { Periodic } from '../../async/periodic.ts';
 import type { GpuReport } from '../../wire/gpu-memory.ts';
-import type { AgentHello, HostMemory, HostVitals, KernelPosition } from '../../wire/messages.ts';
+import type {
+  AgentHello,
+  HostMemory,
+  HostOptions,
+  HostVitals,
+  KernelPosition,
+} from '../../wire/messages.ts';
 import type { UnfitGpu } from '../../wire/unfit-gpu.ts';
 import type { CoreLoop } from '../core-loop.ts';
 import type { GatewayLimits } from '../limits.ts';
@@ -26,6 +32,7 @@ export interface HostsOptions
   monotone: () => number;
   /** public keys of revoked hosts, which are sent to the other hosts */
   revoked: () => readonly string[];
+  hostOptions?: HostOptions | undefined;
   events: HostEvents;
 }
 
@@ -433,7 +440,9 @@ export class Hosts {
     // A host whose key was renewed works with the old key until its link to the gateway ends.
     const inUse = new Set(this.all().map(({ linked, hello }) => linked && hello?.key));
     const revoked = this.#options.revoked().filter((key) => !inUse.has(key));
+    const { links, hostOptions: options } = this.#options;
     for (const { id, linked } of this.#hosts.values())
-      if (linked) this.#options.links.tell(id, { t: 'hosts', hosts, revoked, grants: true });
+      if (linked)
+        links.tell(id, { t: 'hosts', hosts, revoked, grants: true, ...(options && { options }) });
   }
 }

@@ -1,4 +1,5 @@
 // time-limit: 240 s
+
 import { randomBytes } from 'node:crypto';
 import { readdir, rename, rm, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -8,6 +9,7 @@ import type { Agent } from '../../../live/agent/agent-options.ts';
 import { KernelFactory } from '../../../live/agent/kernel/processes.ts';
 import { replicaOpener } from '../../../live/agent/replica/open.ts';
 import type { KernelMeta } from '../../../live/log/entries.ts';
+import { NEWEST_DEFAULTS } from '../../../live/site-defaults.ts';
 import { CheckedStore } from '../../../live/stores/checked-store.ts';
 import { FileStore } from '../../../live/stores/file-store.ts';
 import { KernelStore } from '../../../live/stores/kernel-store.ts';
@@ -45,7 +47,7 @@ async function start(host: string): Promise<Agent> {
     {},
     {
       runtimes: new KernelFactory(quietHost('')),
-      openReplica: replicaOpener(),
+      openReplica: replicaOpener(NEWEST_DEFAULTS.limits),
       store: new KernelStore(new CheckedStore(new FileStore(shelf()), { tries: 1 }), seal),
     },
   );

@@ -12,6 +12,8 @@ import { GATEWAY_LIMITS, type GatewayLimits } from '../../../live/gateway/limits
 import type { StateFile } from '../../../live/gateway/state-file.ts';
 import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
 import type { Channel, JupyterMessage } from '../../../live/jupyter/message.ts';
+import { withOneTimer } from '../../../live/options.ts';
+import { type DefaultsRelease, NEWEST_RELEASE, siteDefaults } from '../../../live/site-defaults.ts';
 import type { StoredKernel } from '../../../live/wire/messages.ts';
 import { isTimeVirtual } from '../../virtual-time.ts';
 import { FakeAgents } from './fake-agents.ts';
@@ -41,6 +43,8 @@ export interface Kit {
 
 export interface KitOptions {
   hosts?: number;
+  /** only for a test about the defaults of an older release */
+  defaults?: DefaultsRelease;
   config?: PartialConfig;
   limits?: Partial<GatewayLimits>;
   witness?: ControlPlaneOptions['witness'];
@@ -77,6 +81,7 @@ export function newControlPlane(
 /** The same, with the options by name. */
 export function controlPlaneOver(agents: FakeAgents, options: KitOptions): ControlPlane {
   const { config = {}, limits = {}, witness, provisioner, policy = notebookos, files } = options;
+  const defaults = siteDefaults(options.defaults ?? NEWEST_RELEASE);
   const layers: PartialConfig[] = [
     policy.defaults,
     policy === notebookos ? { prewarmPool: 'none' } : {},
@@ -89,13 +94,13 @@ export function controlPlaneOver(agents: FakeAgents, options: KitOptions): Contr
     provisioner,
     links: agents.links,
     log: options.log ?? LOG,
-    limits: { ...GATEWAY_LIMITS, ...FAST, ...limits },
+    limits: { ...GATEWAY_LIMITS, ...defaults.limits, ...FAST, ...withOneTimer(limits) },
     hosts: agents.hosts,
     specs: () => Promise.resolve(SPECS),
     ownSpecs: async () => [{ ...SPECS.specs['python3']!, name: 'mine', isOwn: true }],
     locate: options.locate ?? (isTimeVirtual() ? locateNowhere : locateIn(WORKSPACE)),
     defaultGpus: 1,
-    takeGpus: options.takeGpus,
+    takeGpus: options.takeGpus ?? defaults.takeGpus,
     clock: Date.now,
     witness,
     files,

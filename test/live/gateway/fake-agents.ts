@@ -274,6 +274,7 @@ export class FakeAgents {
       store: this.hasStore ? 'shelf:' : 'none',
       suspends: !this.isOld,
       checksNeed: !this.isOld,
+      hasSimulatedGpus: true,
       pooled: [...this.pooled.get(host)!],
     };
   }

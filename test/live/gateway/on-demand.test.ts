@@ -16,7 +16,7 @@ import {
 
 /** Cells start without GPUs. The fake agents ask for some if a cell `reaches N cards`. */
 const test = virtualSuite();
-const SITE: KitOptions = { hosts: 1, config: { replicas: 1 }, takeGpus: 'auto' };
+const SITE: KitOptions = { hosts: 1, config: { replicas: 1 }, takeGpus: 'when-needed' };
 const GPU = 'reaches 1 cards\n';
 let kit: Kit;
 /** The status and the GPUs of each cell, as the scheduler reports them. */

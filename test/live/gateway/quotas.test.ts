@@ -4,7 +4,6 @@ import { join } from 'node:path';
 import { pino } from 'pino';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import { NEW_SITE_LIMITS } from '../../../cli/live/options/system-options.ts';
 import type { NbosError } from '../../../core/errors.ts';
 import type { ControlPlane } from '../../../live/gateway/control-plane.ts';
 import type { GatewayLimits } from '../../../live/gateway/limits.ts';
@@ -59,14 +58,14 @@ test('one kernel too many is refused: which limit, what is used, who can change 
 });
 
 test('on a new site, the GPU quota does not count open notebooks', async () => {
-  start({ ...NEW_SITE_LIMITS, gpusPerUser: 1 });
+  start({ gpusPerUser: 1 });
   for (let notebooks = 0; notebooks < 2; notebooks++) await create(kit, { KERNEL_GPUS: '1' });
   assert.is(kit.controlPlane.quotas.usageOf('ann').gpus.used, 0);
   assert.match(await refusal({ KERNEL_GPUS: '2' }), 'this kernel takes 2');
 });
 
 test('GPUs of all kernels count together, and kernels without any go on', async () => {
-  start({ gpusPerUser: 2 });
+  start({ gpusPerUser: 2, gpuQuotaCountsKernels: 1 });
   await create(kit, { KERNEL_GPUS: '2' });
   const expected = /^ann has 2 of 2 GPUs in all kernels, and this kernel takes 1 more/;
   assert.match(await refusal({ KERNEL_GPUS: '1' }), expected);

@@ -442,7 +442,7 @@ test('without a majority a rename is answered, and a restart is answered as pend
 });
 
 test('a notebook that is opened again counts against the quota', async () => {
-  start({ gpusPerUser: 1 });
+  start({ gpusPerUser: 1, gpuQuotaCountsKernels: 1 });
   const id = await open();
   await use(id);
   await kit.controlPlane.kernels.remove(id);

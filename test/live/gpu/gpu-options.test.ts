@@ -40,25 +40,6 @@ test('a host has its devices, so many pretend ones, or none of an engine elsewhe
   assert.match(await refusal(wrong), /usage: --gpu-device: .* engine at tcp:\/\/10\.0\.0\.9:2375/);
 });
 
-test('only a new data directory has cells take GPUs when they need them', () =>
-  inFolder(async (data) => {
-    const { takeGpus, ...earlier } = await describedCluster({}, data);
-    assert.is(takeGpus, 'auto');
-    writeFileSync(join(data, 'cluster.json'), JSON.stringify(earlier));
-    assert.is((await describedCluster({}, data)).takeGpus, 'always');
-    assert.is((await describedCluster({ 'take-gpus': 'auto' }, data)).takeGpus, 'auto');
-    const wrong = describedCluster({ 'take-gpus': 'yes' }, data);
-    assert.match(await refusal(wrong), 'expected one of auto, when-needed, always');
-  }));
-
-test('only in a new data directory do autograd graphs not delay hibernation', () =>
-  inFolder(async (data) => {
-    const fresh = await describedCluster({}, data);
-    assert.is(fresh.limits['hibernateGraphAfterMin'], 0.001);
-    writeFileSync(join(data, 'cluster.json'), JSON.stringify({ ...fresh, limits: {} }));
-    assert.equal((await describedCluster({}, data)).limits, {});
-  }));
-
 test('a new site hibernates for memory, unless its operator names a time', () =>
   inFolder(async (data) => {
     const daysWith = async (...set: string[]) =>

@@ -188,6 +188,7 @@ test('every setting with a place in cluster.json is remembered there', async () 
     docker: 'unix:///engine',
     'container-user': '5:5',
     'take-gpus': 'always',
+    defaults: '0.4.0',
     'workspace-mount': 'volume:work',
     'kernel-env': ['NAME'],
     traces: [folder],

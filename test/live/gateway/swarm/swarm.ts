@@ -119,6 +119,7 @@ export class Swarm {
       keepDeletedDays: draw(4) === 0 ? 3 * SECOND.days : 7,
     };
     this.#options = {
+      defaults: '0.3.0',
       ...kind,
       config: { ...kind.config, replicas, gpusPerHost: this.agents.gpus },
       limits,
