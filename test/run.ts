@@ -19,6 +19,7 @@ Without a kind it runs the quick files; with part of a name, the slow files of t
   --real      the files that need real parts (*.real.test)
   --gpu       the files that need an NVIDIA card (*.gpu.test); without one it fails at once
   --tier NAME the slow and real files of that tier in test/tiers.json; may be repeated
+  --file NAME exactly that file, of whatever kind
   --few-seeds fewer seeds in random tests, as in CI's gate
   --jobs N    files at once (default 4, since many wait more than they work); with --real, more
               files than cores start only while CPU time is spare
@@ -53,6 +54,7 @@ interface Options {
   scale: number;
   record: boolean;
   filters: string[];
+  file?: string;
 }
 
 interface Outcome {
@@ -82,6 +84,7 @@ function readOptions(words: readonly string[]): Options {
   for (let word = queue.shift(); word !== undefined; word = queue.shift()) {
     if (['--slow', '--real', '--gpu'].includes(word)) options.kinds.push(word.slice(2) as Kind);
     else if (word === '--tier') options.tiers.push(queue.shift() ?? '');
+    else if (word === '--file') options.file = queue.shift() ?? '';
     else if (word === '--few-seeds') options.fewSeeds = true;
     else if (word === '--jobs') options.jobs = Number(queue.shift());
     else if (word === '--scale') options.scale = Number(queue.shift());
@@ -95,6 +98,7 @@ function readOptions(words: readonly string[]): Options {
   if (!(options.scale >= 1)) throw new Error(`--scale wants a number from 1\n\n${USAGE}`);
   if (!options.tiers.every((tier) => Object.hasOwn(TIERS, tier)))
     throw new Error(`--tier wants one of ${Object.keys(TIERS).join(', ')}`);
+  if (options.file !== undefined) options.kinds = [kindOf(`${options.file}.test.js`)];
   if (options.kinds.length === 0 && options.tiers.length > 0) options.kinds = ['slow', 'real'];
   if (options.kinds.length === 0)
     options.kinds = options.filters.length > 0 ? ['quick', 'slow'] : ['quick'];
@@ -275,7 +279,8 @@ async function runAll(options: Options): Promise<boolean> {
   const built = testFiles(options.dir);
   const mistakes = tiers.length > 0 ? tierMistakes(TIERS, built.map(nameOf)) : [];
   if (mistakes.length > 0) throw new Error(mistakes.join('\n'));
-  const all = built.filter(wanted).filter(isInTier);
+  const named = built.filter((file) => (options.file ?? nameOf(file)) === nameOf(file));
+  const all = named.filter(wanted).filter(isInTier);
   const files = all.filter((file) => kinds.includes(kindOf(file)));
   // The longest files begin first, so that none is left over at the end.
   const times = recordedTimes();

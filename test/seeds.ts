@@ -1,11 +1,5 @@
-import { readFileSync } from 'node:fs';
-import { join } from 'node:path';
-import { PROJECT_ROOT } from './skip.ts';
-
-const GATE = JSON.parse(readFileSync(join(PROJECT_ROOT, '.ci', 'gate.json'), 'utf8'));
-
-/** The first seed of every random test. `.ci/run --next` changes it, and NBOS_SEED repeats one. */
-export const FIRST_SEED = Number(process.env['NBOS_SEED'] ?? GATE.firstSeed);
+/** The first seed of every random test. It is fixed, so that CI repeats; `npm run nightly` draws others. */
+export const FIRST_SEED = Number(process.env['NBOS_SEED'] ?? 1_200_001);
 
 /**
  * How many seeds a random test tries: NBOS_SEEDS, or one with NBOS_SEED. Otherwise it is `usual`,

@@ -4,15 +4,17 @@ on:
   push:
     branches: [main]
   pull_request:
+  schedule:
+    - cron: '17 2 * * *'
 
 permissions:
   contents: read
 
 jobs:
   readme:
-    name: The README's commands on Node ${{ matrix.node }}
+    name: Lint, types and the README's commands on Node ${{ matrix.node }}
     runs-on: ubuntu-24.04
-    timeout-minutes: 20
+    timeout-minutes: 60
     strategy:
       matrix:
         node: ['20.19', '24']
@@ -27,6 +29,9 @@ jobs:
       - uses: actions/setup-python@v6
         with:
           python-version: '3.11'
-      - run: grep -E '^(ipykernel|numpy|pandas)==' .ci/parts/jupyter-requirements.txt | xargs pip install
+      - run: grep -E '^(ipykernel|numpy|pandas|ruff)==' .ci/parts/jupyter-requirements.txt | xargs pip install
       - run: npm ci && npm start
+      - run: npm run types && npm run lint && ruff check .
       - run: npm test
+      - if: github.event_name == 'schedule'
+        run: npm run nightly -- 30

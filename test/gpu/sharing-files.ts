@@ -2,7 +2,9 @@ import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { PROJECT_ROOT } from '../skip.ts';
 
-/** The GPU test files in two groups, which CI runs in different slices. */
+export const GATE_FILE = 'gpu/new-site.gpu';
+
+/** The other GPU test files in two groups, which CI runs in different slices. */
 export const SHARING_FILES = ['sharing', 'shared-turns', 'two-shared', 'between-cells'].map(
   (name) => `gpu/${name}.gpu`,
 );
@@ -11,4 +13,4 @@ export const OTHER_FILES = readdirSync(join(PROJECT_ROOT, 'test'), { recursive: 
   .map(String)
   .filter((path) => path.endsWith('.gpu.test.ts'))
   .map((path) => path.replace('.test.ts', ''))
-  .filter((name) => !SHARING_FILES.includes(name));
+  .filter((name) => ![GATE_FILE, ...SHARING_FILES].includes(name));

@@ -26,7 +26,7 @@ let system: System;
 
 function nightly(name: string, body: () => Promise<void>): void {
   if (WANTED) test(name, body);
-  else skipAloud(test, name, 'runs in npm run nightly, or with NBOS_KEYCLOAK=1');
+  else skipAloud(test, name, 'runs in npm run nightly:parts, or with NBOS_KEYCLOAK=1');
 }
 
 async function start(): Promise<void> {

@@ -1,0 +1,31 @@
+// The gate's one path through a shared GPU, on the defaults of a new site.
+import { suite } from 'uvu';
+import * as assert from 'uvu/assert';
+import { Lab } from './lab.ts';
+import { onPretend } from './one-host.ts';
+
+const test = suite('a new site');
+
+onPretend(test, 'a newcomer runs beside a training, within a cap, and then gives way', async () => {
+  // With a time slice of an hour, a cell that ends beside a training has run at the same time.
+  const lab = await Lab.up(1, ['timeSliceMs=1h']);
+  try {
+    const ann = await lab.notebook(2_000);
+    const stop = await lab.train(ann);
+    const bob = await lab.notebook();
+    const fraction = await bob.printed(`import torch
+weights = torch.arange(4).cuda()
+print(torch.cuda.get_per_process_memory_fraction())`);
+    assert.ok(Number(fraction) < 1 - 2_000 / 8_192, `the newcomer may take ${fraction}`);
+    await stop();
+    assert.not.match(await lab.journal(), 'parked"');
+
+    await ann.printed('%%gpus 1\ntiny.step()');
+    await lab.untilState(bob, 'parked');
+    assert.is(await bob.printed('print(weights.cpu().tolist())'), '[0, 1, 2, 3]');
+  } finally {
+    await lab.stop();
+  }
+});
+
+test.run();

@@ -1,0 +1,10 @@
+import { test } from 'uvu';
+import { testWithPart } from '../skip.ts';
+import { missingMachine, passOnPretendMachine } from './pretend-machine.ts';
+import { GATE_FILE } from './sharing-files.ts';
+
+testWithPart(test, missingMachine, 'a new site shares a pretend GPU', () =>
+  passOnPretendMachine([GATE_FILE], { cards: 1 }),
+);
+
+test.run();
