@@ -41,6 +41,7 @@ import { Vitals } from './vitals.ts';
  */
 export async function startAgent(options: AgentOptions): Promise<Agent> {
   const limits = { ...AGENT_LIMITS, ...options.limits };
+  if (options.gpuAccess?.isUnified) limits.parking = 0;
   const { folder, log, runtimes } = options;
   const root = join(options.runtimeDir, options.host);
   for (const part of ['blobs', 'resting'])

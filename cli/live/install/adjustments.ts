@@ -34,6 +34,12 @@ const DROP_INS: readonly DropIn[] = [
     service: 'systemd-logind',
   },
   {
+    path: `${UNIT_FILE}.d/persistence-mode.conf`,
+    // A missing or hanging driver must not keep the service from starting.
+    text: '[Service]\nExecStartPre=-/usr/bin/timeout 60 nvidia-smi -pm 1',
+    risk: "the GPUs' persistence mode may be off, so that the driver answers slowly and parking fails",
+  },
+  {
     path: '/etc/profile.d/nbos.sh',
     text: '[ -z "$TMUX" ] || [ -z "$NOTEBOOKOS_PATH" ] || PATH=$NOTEBOOKOS_PATH:$PATH',
     risk: "tmux in JupyterLab's terminals does not find the Python of notebooks",

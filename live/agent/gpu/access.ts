@@ -44,6 +44,8 @@ export interface GpuAccess {
   readonly numbers: readonly number[];
   /** NVIDIA UUID of each device. */
   readonly uuids?: readonly string[];
+  /** Whether the GPU uses the host's memory, so that parking would free nothing. */
+  readonly isUnified?: boolean;
   /** Whether kernels run in containers. */
   readonly isContained?: boolean;
   /** The mechanism that keeps kernels from opening devices without a lease. */

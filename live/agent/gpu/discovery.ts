@@ -12,6 +12,8 @@ export interface Gpu {
   readonly uuid: string;
   /** Total memory of the GPU in MB, or 0 if unknown. */
   readonly memoryMb: number;
+  /** Set if the GPU has no memory of its own. `memoryMb` is then the host's. */
+  readonly isUnified?: true;
   /** The device file. Undefined for a simulated GPU without one, and on WSL2. */
   readonly node: DeviceNode | undefined;
 }

@@ -9,6 +9,9 @@ export interface HealthLimits {
   readonly gpuForeignMb: number;
 }
 
+/** A host with healthy GPUs and no kernel is checked this many times less often. */
+const IDLE_FACTOR = 6;
+
 /** Results of the recent health checks of one GPU. */
 interface Judgement {
   /**
@@ -32,7 +35,7 @@ export class GpuHealth {
   readonly #limits: HealthLimits;
   readonly #log: Logger;
   readonly #gpus: Judgement[];
-  #nextPollAt = 0;
+  #polledAt = Number.NEGATIVE_INFINITY;
   #isPolling = false;
 
   constructor(
@@ -53,11 +56,13 @@ export class GpuHealth {
   /** Returns the unfit GPUs for a heartbeat, and starts a check when one is due. */
   next(): { unfitGpus?: readonly UnfitGpu[] } {
     const { gpuCheckMs } = this.#limits;
-    if (gpuCheckMs > 0 && !this.#isPolling && performance.now() >= this.#nextPollAt) {
+    const isWell = this.#gpus.every(({ latest, told }) => (latest ?? told) === undefined);
+    const pauseMs = gpuCheckMs * (isWell && this.#guard.users().length === 0 ? IDLE_FACTOR : 1);
+    if (gpuCheckMs > 0 && !this.#isPolling && performance.now() - this.#polledAt >= pauseMs) {
       this.#isPolling = true;
       void this.poll().finally(() => {
         this.#isPolling = false;
-        this.#nextPollAt = performance.now() + gpuCheckMs;
+        this.#polledAt = performance.now();
       });
     }
     const unfit = this.#gpus.flatMap(({ told }, gpu) =>

@@ -1,5 +1,6 @@
 import { existsSync, readlinkSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
+import { freemem } from 'node:os';
 import { join } from 'node:path';
 import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
@@ -27,9 +28,9 @@ import {
   nvidiaNumbers,
   nvidiaUsers,
   nvidiaWorkers,
-  tellsHostPids,
 } from './nvidia.ts';
 import { NvidiaHealth, type NvidiaProgram, nvidiaPrograms } from './nvidia-health.ts';
+import { listsOwnPids } from './nvidia-pids.ts';
 import { descendants, openDevices } from './open-devices.ts';
 
 /** Device files that CUDA opens beside those of its GPUs. */
@@ -62,6 +63,7 @@ export class HostGpuAccess implements GpuAccess {
   readonly count: number;
   readonly memoryMb: readonly number[];
   readonly isContained: boolean;
+  readonly isUnified: boolean;
   readonly #inventory: GpuInventory;
   readonly #nodes: readonly DeviceNode[];
   readonly #log: Logger;
@@ -78,6 +80,7 @@ export class HostGpuAccess implements GpuAccess {
   #foreignPrograms: readonly NvidiaProgram[] = [];
   /** Whether the driver has ever listed a process without its memory. */
   #hidesMemory = false;
+  #listsOwnPids: Promise<boolean> | undefined;
   #reason: string;
   /** Whether changing a container's cgroup has ever succeeded on this host. */
   #proven = false;
@@ -89,6 +92,7 @@ export class HostGpuAccess implements GpuAccess {
     this.count = inventory.gpus.length;
     this.memoryMb = inventory.gpus.map(({ memoryMb }) => memoryMb);
     this.isContained = contained;
+    this.isUnified = inventory.gpus.some(({ isUnified }) => isUnified);
     this.#log = log;
     this.#files = files;
     this.#nvidia = nvidia;
@@ -225,7 +229,8 @@ export class HostGpuAccess implements GpuAccess {
     const canTell = !this.#hidesMemory && this.#nodes.length > 0 && !(await this.#hasForeignPids());
     const trees = canTell && programs.length > 0 ? await this.#processesOf(containers) : [];
     return this.uuids.map((uuid) => {
-      const [, free, mode = ''] = gpus.find(([each]) => each === uuid) ?? [];
+      const [, listedFree, mode = ''] = gpus.find(([each]) => each === uuid) ?? [];
+      const free = this.isUnified ? Math.floor(freemem() / 2 ** 20) : listedFree;
       const heldMb = new Map<string, number>();
       let foreignMb = 0;
       for (const [, pid, text] of programs.filter(([each]) => canTell && each === uuid)) {
@@ -277,7 +282,9 @@ export class HostGpuAccess implements GpuAccess {
    * unusable, because one could equal a kernel's pid by chance.
    */
   async #hasForeignPids(): Promise<boolean> {
-    return !seesAllProcesses(this.#files) && (await tellsHostPids(this.#nvidia));
+    if (this.seesForeignProcesses) return false;
+    this.#listsOwnPids ??= listsOwnPids(this.uuids, this.#nvidia);
+    return !(await this.#listsOwnPids);
   }
 
   async check(

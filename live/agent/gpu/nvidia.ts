@@ -1,6 +1,7 @@
 import { execFile } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { readdir, readFile } from 'node:fs/promises';
+import { totalmem } from 'node:os';
 import { join } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
 
@@ -11,6 +12,7 @@ export interface NvidiaGpu {
   readonly uuid: string;
   /** Total memory of the GPU in MB, or 0 if the driver does not report it. */
   readonly memoryMb: number;
+  readonly isUnified?: true;
   readonly name: string;
   /** Path of the GPU's device file, /dev/nvidiaN. */
   readonly path: string;
@@ -25,6 +27,8 @@ export interface NvidiaPlaces {
   readonly cards: string;
   /** The Linux kernel log; defaults to /dev/kmsg. */
   readonly kernelLog?: string;
+  /** The Python that starts CUDA for a probe; defaults to python3. */
+  readonly python?: string;
 }
 
 /** WSL adds this directory to the PATH of login shells, but not to that of services or sudo. */
@@ -46,8 +50,8 @@ const FORMAT = '--format=csv,noheader,nounits';
 const MOST_OUTPUT_BYTES = 1_048_576;
 /** Matches the error that replaces nvidia-smi's whole output when one GPU is lost. */
 const ONE_IS_LOST = /Unable to determine the device handle|GPU is lost/i;
-/** From this version on, the driver reports pids in the caller's namespace. */
-const OWN_PIDS_SINCE = 595;
+/** What the driver reports as the memory of a GPU that uses the host's, as on DGX Spark. */
+const NO_OWN_MEMORY = /N\/A|Not Supported/;
 
 /** A GPU that cannot be used. */
 export interface LeftOutGpu {
@@ -76,6 +80,9 @@ export async function detectNvidiaGpus(places = NVIDIA_PLACES): Promise<Detected
   const fields = '--query-gpu=index,uuid,pci.bus_id,memory.total,name';
   const { text = '', lost } = await askAroundLost(places, fields);
   const all = await Promise.all(linesOf(text).map((line) => gpuOf(places, line)));
+  // Several GPUs would each count the same memory.
+  if (all.length === 1 && NO_OWN_MEMORY.test(fieldsOf(text)[3] ?? ''))
+    all[0] = { ...all[0]!, memoryMb: Math.floor(totalmem() / 2 ** 20), isUnified: true };
   const divided = all.length === 0 ? [] : await dividedGpus(places);
   const leftOut = [
     ...lost.map((gpu): LeftOutGpu => ({ kind: 'lost', gpu })),
@@ -111,12 +118,6 @@ async function dividedGpus(places: NvidiaPlaces): Promise<string[]> {
   });
   const modes = linesOf(answer ?? '').map(fieldsOf);
   return modes.flatMap(([uuid, mode]) => (mode === 'Enabled' ? [uuid!] : []));
-}
-
-/** Whether the driver reports pids of the root namespace, regardless of the caller's. */
-export async function tellsHostPids({ cards }: NvidiaPlaces): Promise<boolean> {
-  const text = await readFile(join(cards, '../version'), 'utf8').catch(() => '');
-  return Number(/ (\d{3})\.\d+/.exec(text)?.[1]) < OWN_PIDS_SINCE;
 }
 
 /** UUIDs of the GPUs that each process uses, by the pid that the driver reports. */

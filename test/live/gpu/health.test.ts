@@ -61,6 +61,7 @@ esac`;
     nvidia: {
       ...{ program: file('nvidia-smi'), limitMs: 5_000, cards: file('none') },
       kernelLog: file('kmsg'),
+      python: file('python'),
     },
   });
   return { access, says, file };
@@ -164,20 +165,23 @@ test('under an older driver, memory errors that are gone show that the GPU was r
   assert.is(await withErrors(0), 'nothing');
 });
 
-test('process ids of a driver before 595 mean nothing in another pid namespace', async () => {
-  const { access, file } = twoGpus();
-  writeFileSync(file('programs'), '41, GPU-bb\n');
-  const used = async (version: string): Promise<unknown> => {
+test("in another pid namespace, an older driver's pids count only if it lists a probe's", async () => {
+  const used = async (version: string, probe: string): Promise<unknown> => {
+    const { access, file } = twoGpus();
+    rmSync(file('proc/self/ns/pid'));
+    symlinkSync('pid:[4026532000]', file('proc/self/ns/pid'));
+    assert.not(access.seesForeignProcesses);
+    writeFileSync(file('programs'), '41, GPU-bb\n');
+    if (probe)
+      writeFileSync(file('python'), `#!/bin/sh\ncd ${file('')}\n${probe}`, { mode: 0o755 });
     const line = `NVRM version: NVIDIA UNIX Open Kernel Module for x86_64  ${version}  Release\n`;
     writeFileSync(file('version'), line);
     return (await access.usedBy([{ id: 'k', pid: 41 }]))[0];
   };
-  assert.equal(await used('580.105.08'), [1]);
-  assert.ok(access.seesForeignProcesses);
-  rmSync(file('proc/self/ns/pid'));
-  symlinkSync('pid:[4026532000]', file('proc/self/ns/pid'));
-  assert.not(access.seesForeignProcesses);
-  assert.equal([await used('580.105.08'), await used('595.45.04')], [[], [1]]);
+  assert.equal(await used('595.45.04', ''), [1]);
+  assert.equal(await used('580.105.08', 'echo 7, GPU-aa >>programs; echo 7; cat'), [1]);
+  for (const probe of ['echo 9007, GPU-aa >>programs; echo 7; cat', 'echo 41; cat', 'exit 1', ''])
+    assert.equal(await used('580.105.08', probe), [], probe);
 });
 
 test('programs that are no kernels of ours are foreign when they hold memory', async () => {

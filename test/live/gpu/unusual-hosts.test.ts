@@ -1,5 +1,5 @@
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { tmpdir, totalmem } from 'node:os';
 import { join } from 'node:path';
 import { pino } from 'pino';
 import { test } from 'uvu';
@@ -91,6 +91,14 @@ test('a GPU that is lost later is dead, and new containers do not ask for it', a
   const [request] = access.creation().deviceRequests as { DeviceIDs: string[] }[];
   assert.equal(request!.DeviceIDs, ['GPU-a', 'GPU-c']);
   assert.is(access.numbers[2], 1);
+});
+
+test("a GPU without memory of its own has the host's", async () => {
+  const nvidia = hostWith('0, GPU-a, 0000000F:01:00.0, [N/A], NVIDIA GB10, [N/A]');
+  const access = new HostGpuAccess(await findGpus(ALL, nvidia), log, { nvidia });
+  assert.equal([access.isUnified, access.memoryMb], [true, [Math.floor(totalmem() / 2 ** 20)]]);
+  const [reading] = await access.read([]);
+  assert.ok(reading!.freeMb > 0 && reading!.freeMb < access.memoryMb[0]!);
 });
 
 test('WSL2 has its GPU, and leases are not enforced', async () => {
