@@ -31,6 +31,7 @@ import { KERNEL_LIMITS, type KernelLimits } from './limits.ts';
 import { tellLoaded } from './loaded-ahead.ts';
 import type { KernelPlace, Log } from './place.ts';
 import { removeTree } from './remove-tree.ts';
+import { RoomChannel } from './room/channel.ts';
 import type {
   ApplyResult,
   CellResult,
@@ -92,6 +93,7 @@ export class ProcessRuntime implements KernelRuntime {
   #kernel: BareKernel | undefined;
   #taken: BareKernel | undefined;
   #exchange: StateExchange | undefined;
+  #gpuRoom: Promise<RoomChannel | undefined> | undefined;
   #state: KernelRuntime['state'] = 'starting';
   #running: Running | undefined;
   #helper = false;
@@ -238,7 +240,12 @@ export class ProcessRuntime implements KernelRuntime {
     const folders = await kernel.process!.folders(blobs);
     const meta = latestMeta?.() ?? this.#options.meta;
     this.#exchange = new StateExchange(folders, blobs, this.#limits.recordBytes);
+    const { allocationFailed } = this.#options.events;
+    if (allocationFailed && !this.#stopping)
+      this.#gpuRoom = RoomChannel.open(folders, allocationFailed, this.#host.log);
     const content = {
+      gpuRoom: (await this.#gpuRoom)?.path,
+      hostGpus: meta.sessionType === JOB_SESSION ? 0 : this.#options.hostGpus,
       key: meta.stateKey,
       directory: (folders.inside ?? folders).home,
       blobs: (folders.inside ?? folders).shown,
@@ -655,6 +662,7 @@ export class ProcessRuntime implements KernelRuntime {
     } catch {
       kernel.process?.signal('SIGINT');
     }
+    (await this.#gpuRoom)?.refuseAll();
   }
 
   pause(sparesServers = false): void {
@@ -691,6 +699,7 @@ export class ProcessRuntime implements KernelRuntime {
     if (isJob || (now && !this.#exits)) await kernel?.kill();
     else await kernel?.shutdown();
     this.#state = 'dead';
+    await (await this.#gpuRoom)?.close();
     await this.#exchange?.folders.remove();
     await removeTree(this.#options.directory);
   }

@@ -115,6 +115,8 @@ export interface KernelEvents {
   /** Receives changes during a cell: a save by the user, or newly imported modules. */
   saved(delta: Delta): void;
   died(exit: string): void;
+  /** Resolves true once there is room for a GPU allocation. Without it, the process never asks. */
+  allocationFailed?(mb: number, signal: AbortSignal): Promise<boolean>;
 }
 
 /** Settings for creating the KernelRuntime of one kernel process. */
@@ -141,6 +143,8 @@ export interface RuntimeOptions {
   watchdog?: StallWatchdog | undefined;
   /** The process only verifies saved variables, so that its death loses nothing. */
   isTemporary?: boolean;
+  /** How many GPUs a cell could ask for on this host. */
+  hostGpus?: number;
   /**
    * Frees disk space for a file of `bytes`, or with 0 for the log. Frees more to spare after more
    * `failures`. Resolves false if nothing was freed.

@@ -423,6 +423,7 @@ export class Replicas {
             niced: nicedNow,
             events,
             watchdog: this.#watchdog,
+            hostGpus: options.gpuAccess?.count ?? 0,
             makeRoom: (bytes: number, failures: number) =>
               this.#deps.diskRoom.onDisk(kernel, bytes, failures),
           };

@@ -42,6 +42,13 @@ def add_startup_folder() -> None:
         os.environ['PYTHONPATH'] = f'{folder}{os.pathsep}{given}' if given else str(folder)
 
 
+def offer_room(socket: str) -> None:
+    """Lets this process and its children ask for GPU memory. Call with `add_startup_folder`."""
+    # Children do not inherit the descriptor through which a kernel reaches its directories.
+    os.environ[numbering.ROOM] = socket.replace('/proc/self/', f'/proc/{os.getpid()}/')
+    numbering.wrap_allocations()
+
+
 @functools.cache
 def number_gpus_in_children() -> None:
     """Where this fails, the agent names the variable when a child uses a neighbour's GPU."""

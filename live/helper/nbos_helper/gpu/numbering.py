@@ -12,6 +12,8 @@ VISIBLE = 'CUDA_VISIBLE_DEVICES'
 LEASED = 'CUDA_LEASED_DEVICES'
 # The last value of VISIBLE that is in CUDA's numbers already.
 MAPPED = 'CUDA_MAPPED_DEVICES'
+# The socket on which this kernel's processes ask for GPU memory.
+ROOM = 'NOTEBOOKOS_GPU_ROOM'
 
 
 class LeasedEnvironment(os._Environ):
@@ -62,8 +64,19 @@ def put(environment: os._Environ, value: str, *keys: str) -> None:
         os._Environ.__setitem__(environment, key, value)
 
 
+def wrap_allocations() -> None:
+    """Loads ask_for_room.c, whose cudaMalloc all libraries get that are loaded afterwards."""
+    try:
+        __import__('_ctypes').dlopen(os.environ[ROOM] + '.so', os.RTLD_GLOBAL)
+    except (KeyError, ImportError, AttributeError, OSError):
+        # A failed allocation then gives its usual error. `nbos doctor --gpu` shows that.
+        return
+
+
 def start_child() -> None:
     """Also maps a value that the child was started with, as in `CUDA_VISIBLE_DEVICES=0 python`."""
+    if ROOM in os.environ:
+        wrap_allocations()
     os.environ.__class__ = LeasedEnvironment
     if VISIBLE in os.environ:
         os.environ[VISIBLE] = os.environ[VISIBLE]

@@ -181,3 +181,11 @@ def all_reduce() -> None:
 
 if __name__ == '__main__':
     all_reduce()
+
+
+def exceed_free_memory(mb: int) -> None:
+    """Succeeds only if a neighbour gives way during the allocation."""
+    import torch
+
+    torch.empty(torch.cuda.mem_get_info()[0] + (mb << 20), dtype=torch.uint8, device='cuda')
+    torch.cuda.empty_cache()

@@ -28,7 +28,8 @@ from ..process.secrets import take_secrets
 from ..process.history import begin_input
 from ..kernel import HELPER, on_main_thread
 from ..gpu.cards import CARDS, guard_environment
-from ..gpu.children import add_startup_folder
+from ..gpu.children import add_startup_folder, offer_room
+from ..gpu.second_gpu import SecondGpu
 from .container_limits import ContainerLimits
 from .interrupts import defer_interrupts, run_interruptibly
 from .lifetime import end_with_agent, volunteer_for_oom_killer
@@ -79,6 +80,7 @@ def handle_setup(content):
     HELPER.key = bytes.fromhex(content['key'])
     HELPER.directory = content['directory']
     HELPER.blobs = content['blobs']
+    SecondGpu.host_gpus = content.get('hostGpus', 0)
     HELPER.quota_bytes = content.get('quotaBytes') or 0
     HELPER.output_bytes = content.get('outputBytes', sys.maxsize)
     HELPER.output_buffers = content.get('outputBuffers', sys.maxsize)
@@ -103,6 +105,8 @@ def handle_setup(content):
         guard_environment()
         search_user_site()
         add_startup_folder()
+        if content.get('gpuRoom'):
+            offer_room(content['gpuRoom'])
         mark_descendants(content.get('tree') or {})
         if content.get('isTemporary'):
             confine(os.path.join(HELPER.directory, 'spool'))

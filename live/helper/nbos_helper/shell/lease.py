@@ -17,6 +17,7 @@ from ..gpu.guard import GUARD, HAD_NONE, GpuNeeded
 from ..gpu.imports import GPU_IMPORTS
 from ..gpu.memory_cap import MEMORY_CAP
 from ..gpu.parking import Parking, measure, prepare, unparked
+from ..gpu.second_gpu import SecondGpu
 from ..gpu.torch_settings import DefaultDevice
 from ..gpu.unleased import Unleased
 from ..kernel import HELPER, no_interrupts, no_output
@@ -100,6 +101,7 @@ def prepare_cards(cell: dict) -> None:
 
 def begin_on_cards(code: str) -> None:
     BACKLOG.begin_cell(REGISTRY, code)
+    SecondGpu.code = code
     if HELPER.cell.get('onDemand'):
         GUARD.begin(code, CARDS.has_started)
         if 'nvidia-smi' in code and HELPER.kernel.nbos_limits is not None:
@@ -112,6 +114,7 @@ def end_on_cards(reply: dict) -> None:
     CARDS.look(may_have_tried=not CARDS.lease)
     if GUARD.end(reply, has_loaded_driver=CARDS.driver is not None and not had_driver):
         CARDS.notes.append(HAD_NONE)
+    CARDS.notes += SecondGpu.notes(len(CARDS.lease), reply, HELPER.shell.user_ns)
     CARDS.synchronize()
     MEMORY_CAP.set(None)
     if not CARDS.error:

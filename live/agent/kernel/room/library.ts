@@ -1,0 +1,37 @@
+import { execFile } from 'node:child_process';
+import { mkdtemp, readFile, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { promisify } from 'node:util';
+import { helperFolder } from '../../../files/helper-folder.ts';
+
+const MAX_BUILD_MS = 60_000;
+/** Without a link to the host's C library, the result also loads in images that have another. */
+const FLAGS = '-O2 -shared -fPIC -nostdlib -fno-stack-protector -U_FORTIFY_SOURCE'.split(' ');
+
+export type RoomLibrary = { bytes: Uint8Array } | { failure: string };
+
+let built: Promise<RoomLibrary> | undefined;
+
+/** The wrapper of cudaMalloc, compiled once with this host's `cc`. Never rejects. */
+export function roomLibrary(): Promise<RoomLibrary> {
+  built ??= build().catch(({ code, syscall, stderr, message }) => ({
+    failure:
+      code === 'ENOENT' && syscall === 'spawn cc'
+        ? 'this host has no C compiler (cc)'
+        : `its library was not compiled: ${String(stderr || message).split('\n')[0]}`,
+  }));
+  return built;
+}
+
+async function build(): Promise<RoomLibrary> {
+  const folder = await mkdtemp(join(tmpdir(), 'nbos-room-'));
+  try {
+    const library = join(folder, 'room.so');
+    const words = [...FLAGS, '-o', library, join(helperFolder(), 'ask_for_room.c')];
+    await promisify(execFile)('cc', words, { cwd: folder, timeout: MAX_BUILD_MS });
+    return { bytes: await readFile(library) };
+  } finally {
+    await rm(folder, { recursive: true, force: true });
+  }
+}
