@@ -10,7 +10,7 @@ import { NbosError } from './errors.ts';
 import type { Event, EventKind, SessionOpened } from './events.ts';
 import { setPrompt } from './fair-share/prompts.ts';
 import { armTurnTimer, setShare } from './fair-share/ranks.ts';
-import { noteKept } from './gpus/keeping.ts';
+import { noteKept } from './gpus/processes.ts';
 import { couldEverFit } from './hosts/admission.ts';
 import { provision } from './hosts/demand.ts';
 import { countFailedStart } from './hosts/failing.ts';

@@ -46,7 +46,7 @@ export class Engine {
   effects = 0;
   replies = 0;
   private readonly trace: Trace;
-  private readonly heap = new EventHeap();
+  readonly heap = new EventHeap();
   private readonly faults: FaultPlan;
   private readonly check: boolean;
   private readonly endsWithUsers: boolean;

@@ -2,6 +2,7 @@ import { hostTypesOf } from '../core/config/config.ts';
 import type { Config, HostType, PartialConfig, ScheduledFault } from '../core/config/options.ts';
 import { hash4 } from '../core/hash.ts';
 import { PLACEMENTS } from '../core/placements/index.ts';
+import { autoPolicy } from '../core/policies/auto.ts';
 import { fair } from '../core/policies/fair.ts';
 import { POLICIES } from '../core/policies/index.ts';
 import type { Policy, PolicyAction } from '../core/policies/policy.ts';
@@ -162,6 +163,44 @@ export function randomSharingRun(seed: number): RandomRun {
       peakShare: dice.of([0, 0.3, 2]),
     },
   };
+}
+
+/** What a new site runs: the default policy on fixed servers with unequal GPUs, and often little RAM. */
+export function randomNewSiteRun(seed: number): RandomRun {
+  const dice = new Dice(seed ^ 0x517e);
+  const cluster = { hosts: dice.of([1, 1, 2, 3]), fixed: true, gpusPerHost: dice.of([1, 2, 4]) };
+  const policy = autoPolicy(cluster);
+  const gpuSizesMb = Array.from({ length: cluster.gpusPerHost }, () =>
+    dice.of([8_000, 24_000, 24_000]),
+  );
+  const config = configFor(policy, cluster, dice.chance(30) ? randomFaults(dice) : {}, {
+    hostTypes: [{ ...hostTypesOf(configFor(policy, cluster))[0]!, gpuSizesMb }],
+    replicas: cluster.hosts === 3 ? 3 : 1,
+    parking: dice.chance(80),
+    parkedMb: dice.of([-1, -1, 8_000, 30_000]),
+    pinnedShare: dice.of([0, 0.7]),
+    unparkableShare: dice.of([0, 0, 0.3]),
+    seed,
+  });
+  const builder = new TraceBuilder();
+  for (let count = dice.between(3, 10); count > 0; count--) {
+    const user = dice.of(['ann', 'ann', 'bob', 'cy']);
+    const gpuMemoryMb = dice.of([100, 3_000, 7_000, 14_000]);
+    const session = builder.addSession({
+      id: `s${count}`,
+      user,
+      startMs: 0,
+      endMs: HOUR_MS,
+      gpuMemoryMb,
+    });
+    const shape = dice.chance(80) ? vectorForGpus(1000) : gpuMillis(dice, cluster.gpusPerHost);
+    const times = Array.from({ length: dice.between(1, 5) }, () => dice.between(0, 20 * MINUTE_MS));
+    for (const submitMs of times.sort((a, b) => a - b)) {
+      const durationMs = dice.between(0, dice.of([10_000, 15 * MINUTE_MS]));
+      builder.addCell({ session, submitMs, durationMs, shape });
+    }
+  }
+  return { trace: builder.build({ name: 'random', source: 'drawn from a seed' }), policy, config };
 }
 
 /** As `randomRun`, under a policy that spreads jobs, with many that need several hosts. */

@@ -15,11 +15,14 @@ import {
   randomFairShareRun,
   randomGangRun,
   randomGpuRun,
+  randomNewSiteRun,
   randomRun,
   randomSharingRun,
 } from './random-run.ts';
 import { FIRST_SEED, seedCount } from './seeds.ts';
 import { markBackground } from './sim/fair-share-kit.ts';
+import { markCells, takeGpusOnDemand } from './sim/live-cells.ts';
+import { SuspensionsServe } from './support/suspensions-serve.ts';
 
 /** No run of this size comes near it: more is a loop that does not end. */
 const MOST_EVENTS = 200_000;
@@ -72,10 +75,15 @@ function runWithAgents({ trace, policy, config }: RandomRun): void {
 }
 
 /** Some cells are background ones, and users interrupt and drain. No work is lost or done twice. */
-function runWithFairShare({ trace, policy, config }: RandomRun): void {
+function runWithFairShare(
+  { trace, policy, config }: RandomRun,
+  prepare?: (engine: Engine) => void,
+): void {
+  const serving = new SuspensionsServe();
   const client = new Client();
   const after = (event: Event, effects: readonly Effect[]): void => {
     client.after(event, effects);
+    if (event.at > 0) serving.after(engine.core.state, event, effects);
     for (const effect of effects) {
       if (effect.kind !== 'reply' || effect.status !== 'completed') continue;
       const durationMs =
@@ -88,13 +96,14 @@ function runWithFairShare({ trace, policy, config }: RandomRun): void {
       suspensions += effect.execution.suspensions;
     }
   };
-  const engine = new Engine(
+  const engine: Engine = new Engine(
     trace,
     policy,
     config,
     { before() {}, after },
     { check: true, facts: true },
   );
+  prepare?.(engine);
   markBackground(engine, (session, cell) => (session + cell + config.seed) % 5 === 0);
   const dice = new Dice(config.seed);
   const { state } = engine.core;
@@ -103,12 +112,17 @@ function runWithFairShare({ trace, policy, config }: RandomRun): void {
     const prompting = state.executions.slots.findLast(isUnderWay);
     if (prompting !== undefined && !state.inBatch && dice.chance(10)) {
       const on = prompting.turn?.prompt !== 'open';
-      engine.dispatch({ kind: 'cell-prompted', at: state.now, session: prompting.session, on });
-      if (state.inBatch) engine.dispatch({ kind: 'batch-ended', at: state.now });
+      engine.dispatch({
+        kind: 'cell-prompted',
+        at: engine.heap.atMs,
+        session: prompting.session,
+        on,
+      });
+      if (state.inBatch) engine.dispatch({ kind: 'batch-ended', at: engine.heap.atMs });
     }
     const waiting = state.executions.slots.find((each) => each.state === 'suspended');
     if (waiting === undefined || state.inBatch || !dice.chance(10)) continue;
-    const { now: at } = state;
+    const at = engine.heap.atMs;
     const { session, ranOn: host } = waiting;
     if (dice.chance(70)) engine.dispatch({ kind: 'cell-interrupted', at, session });
     else for (const on of [true, false]) engine.dispatch({ kind: 'drain-requested', at, host, on });
@@ -117,6 +131,17 @@ function runWithFairShare({ trace, policy, config }: RandomRun): void {
   checkDrained(state);
   assert.is(client.answered.size, trace.cells.count, 'a cell was never answered');
   for (const { charged } of state.shares.values()) assert.ok(charged < 1e-6, 'a user is charged');
+}
+
+/** Cells take GPUs on demand. Some notebooks ask for whole GPUs, and some are jobs. */
+function runAsNewSite(drawn: RandomRun): void {
+  runWithFairShare(drawn, (engine) => {
+    takeGpusOnDemand(engine);
+    markCells(engine, ({ session }) => {
+      const dice = new Dice(100 * drawn.config.seed + session);
+      return { wholeGpus: dice.chance(25), isJob: dice.chance(15) };
+    });
+  });
 }
 
 function checkDrained(state: State): void {
@@ -143,11 +168,12 @@ function checkDrained(state: State): void {
 }
 
 for (const [kind, draw, play, count] of [
-  ['runs', randomRun, run, seedCount(500)],
-  ['runs with jobs over several hosts', randomGangRun, run, seedCount(200)],
-  ['runs with pinned kernels on crowded cards', randomGpuRun, runWithAgents, seedCount(200)],
-  ['runs in which users take turns', randomFairShareRun, runWithFairShare, seedCount(200)],
-  ['runs on shared GPUs', randomSharingRun, runWithFairShare, seedCount(200)],
+  ['runs', randomRun, run, seedCount(300)],
+  ['runs with jobs over several hosts', randomGangRun, run, seedCount(100)],
+  ['runs with pinned kernels on crowded cards', randomGpuRun, runWithAgents, seedCount(100)],
+  ['runs in which users take turns', randomFairShareRun, runWithFairShare, seedCount(100)],
+  ['runs on shared GPUs', randomSharingRun, runWithFairShare, seedCount(100)],
+  ['runs of a new site', randomNewSiteRun, runAsNewSite, seedCount(700)],
 ] as const)
   test(`${count} random ${kind} from seed ${FIRST_SEED}`, () => {
     const failures: string[] = [];

@@ -1,6 +1,6 @@
 import type { HostType } from '../config/options.ts';
 import { warmGpuMillis } from '../gpus/between-cells.ts';
-import { usedMbOf } from '../gpus/keeping.ts';
+import { usedMbOf } from '../gpus/processes.ts';
 import { ratioWith } from '../hosts/subscription.ts';
 import type { ExecutorView, NotebookView } from '../policies/views.ts';
 import { processIn, type TrackedProcess } from '../state/gpu.ts';

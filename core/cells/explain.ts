@@ -1,11 +1,11 @@
+import { sharesGpu } from '../gpus/choice.ts';
 import { roomMb } from '../gpus/handover.ts';
-import { sharesGpu } from '../gpus/keeping.ts';
 import { shutOut } from '../gpus/own-gpu.ts';
 import { refusalOf } from '../hosts/admission.ts';
 import { shareOf } from '../hosts/spread.ts';
 import type { Refusal } from '../reasons.ts';
+import { type Candidate, candidatesOfCell, isOpenTo } from '../sharing/candidates.ts';
 import { gpuUseOf } from '../sharing/need.ts';
-import { isOpenTo, type Place, placesOfCell } from '../sharing/places.ts';
 import type { Execution } from '../state/execution.ts';
 import type { Replica } from '../state/session.ts';
 import { fact, type State } from '../state/state.ts';
@@ -13,10 +13,10 @@ import { fact, type State } from '../state/state.ts';
 /** For the cell named by the option `explain`, records why each host cannot serve it. */
 export function explainRefusals(state: State, execution: Execution): void {
   if (!isExplained(state, execution)) return;
-  const places = sharesGpu(state, execution) ? placesOfCell(state, execution) : [];
-  for (const place of places) {
-    const { id, idle } = place.host;
-    const detail = `replica: ${memoryText(state, execution, place)}`;
+  const candidates = sharesGpu(state, execution) ? candidatesOfCell(state, execution) : [];
+  for (const candidate of candidates) {
+    const { id, idle } = candidate.host;
+    const detail = `replica: ${memoryText(state, execution, candidate)}`;
     fact(state, 'refuse', id, execution.session, execution.cell, idle.gpuMillis, detail);
   }
   const session = state.sessions[execution.session]!;
@@ -26,7 +26,7 @@ export function explainRefusals(state: State, execution: Execution): void {
   const asked = isGang ? { ...execution, need: shareOf(execution.need, 1) } : execution;
   const could = isGang ? 'could serve a part of it' : 'could serve it';
   for (const host of state.hosts) {
-    if (host.state === 'gone' || places.some((place) => place.host === host)) continue;
+    if (host.state === 'gone' || candidates.some((candidate) => candidate.host === host)) continue;
     const replica = session.replicas.find((each) => each.host === host.id);
     const holds = replica !== undefined;
     const asMigration = keepsKernels && !holds;
@@ -49,9 +49,10 @@ function isExplained({ explain }: State, { session, cell }: Execution): boolean 
   return explain !== null && explain.session === session && explain.cell === cell;
 }
 
-function memoryText(state: State, execution: Execution, place: Place): string {
-  const { host, gpu, proc } = place;
-  if (!isOpenTo(state, execution, place)) return `GPU ${gpu} is held or reserved by another cell`;
+function memoryText(state: State, execution: Execution, candidate: Candidate): string {
+  const { host, gpu, proc } = candidate;
+  if (!isOpenTo(state, execution, candidate))
+    return `GPU ${gpu} is held or reserved by another cell`;
   const gb = (mb: number): string => `${(Math.max(0, mb) / 1000).toFixed(1)} GB`;
   const { peakMb } = gpuUseOf(state.sessions[execution.session]!);
   const need = peakMb === 0 ? 'an unknown amount' : `at least ${gb(peakMb)}`;

@@ -1,5 +1,5 @@
 import type { DeviceExcluded } from '../events.ts';
-import { endProcess } from '../gpus/keeping.ts';
+import { endProcess } from '../gpus/processes.ts';
 import { forgetContainer, stopOtherParts } from '../hosts/containers.ts';
 import { hasBetterHosts } from '../hosts/failing.ts';
 import { hostFailed, hostGone } from '../hosts/lifecycle.ts';

@@ -7,7 +7,7 @@ import type {
   ExecutionYielded,
   MemoryExhausted,
 } from '../events.ts';
-import { noteProcess, restartLastExecutor } from '../gpus/keeping.ts';
+import { noteProcess, restartLastExecutor } from '../gpus/processes.ts';
 import { stopContainer, stopOtherParts } from '../hosts/containers.ts';
 import { gpuUseOf, noteEnd, noteExhausted } from '../sharing/need.ts';
 import { reactToError } from '../sharing/plain.ts';

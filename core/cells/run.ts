@@ -1,5 +1,5 @@
 import { leaveGpus } from '../gpus/between-cells.ts';
-import { takeGpus } from '../gpus/keeping.ts';
+import { takeGpus } from '../gpus/taking.ts';
 import { stopContainer, unplaceContainer } from '../hosts/containers.ts';
 import { noteHeld, returnToPool } from '../hosts/pool.ts';
 import type { Container } from '../state/container.ts';

@@ -1,13 +1,13 @@
 import { askPlace, askTarget } from '../asking/choices.ts';
-import { chooseGpus, sharesGpu } from '../gpus/keeping.ts';
+import { chooseGpus, sharesGpu } from '../gpus/choice.ts';
 import { awaitsOwnGpu, homeOf } from '../gpus/own-gpu.ts';
 import { admitsExecution, admitsMigration, chooseHost, isBarredFrom } from '../hosts/admission.ts';
 import { placeContainer, startContainer } from '../hosts/containers.ts';
 import { obtainContainer } from '../hosts/pool.ts';
 import { mostClaimed } from '../hosts/subscription.ts';
 import { startMove } from '../kernels/moves.ts';
+import { type Candidate, candidatesOfCell } from '../sharing/candidates.ts';
 import { noteStart } from '../sharing/need.ts';
-import { type Place, placesOfCell } from '../sharing/places.ts';
 import { readyOffer, wantsOtherHost } from '../sharing/start.ts';
 import { type Execution, enterStep, STEP } from '../state/execution.ts';
 import { hasCuda } from '../state/gpu.ts';
@@ -46,10 +46,10 @@ export function serve(
     beginRun(state, session, execution, 0, state.containers.get(replica.container)!);
     return 'served';
   }
-  const places = sharesGpu(state, execution) ? placesOfCell(state, execution) : [];
+  const candidates = sharesGpu(state, execution) ? candidatesOfCell(state, execution) : [];
   const served =
-    places.length > 0
-      ? serveShared(state, session, execution, places)
+    candidates.length > 0
+      ? serveShared(state, session, execution, candidates)
       : serveWhole(state, session, execution, only, group);
   // A cell of the same size may still fit on a shared GPU.
   const mayOthersFit = state.sharesGpus && execution.need.gpuMillis <= 1000;
@@ -61,13 +61,13 @@ function serveShared(
   state: State,
   session: Session,
   execution: Execution,
-  places: readonly Place[],
+  candidates: readonly Candidate[],
 ): Served {
-  const offer = readyOffer(state, execution, places);
-  const migrates = wantsOtherHost(state, execution, places, offer);
+  const offer = readyOffer(state, execution, candidates);
+  const migrates = wantsOtherHost(state, execution, candidates, offer);
   if (migrates && migrate(state, session, execution, null, null) === 'served') return 'served';
   if (offer === undefined) return 'blocked-self';
-  const { host, gpu, replica, proc } = offer.place;
+  const { host, gpu, replica, proc } = offer.candidate;
   allocateShared(state, execution, host, gpu, offer.claim);
   if (offer.isOverflow || (offer.endsOthers && !hasCuda(proc))) host.overflowedAt = state.now;
   noteStart(session);

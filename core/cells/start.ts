@@ -1,4 +1,5 @@
-import { chooseAgain, holdGpus, sharesGpu } from '../gpus/keeping.ts';
+import { chooseAgain, sharesGpu } from '../gpus/choice.ts';
+import { holdGpus } from '../gpus/stuck.ts';
 import { couldEverFit } from '../hosts/admission.ts';
 import { fewestHostsOf } from '../hosts/spread.ts';
 import { isFailing, openKernel, waitStep } from '../kernels/kernel.ts';
@@ -46,6 +47,7 @@ export function startCells(state: State): void {
   while (hosts.length > 0) hosts.pop();
   marks.moves = false;
   if (hasRoom && state.reservations > 0) serveReserved(state);
+  if (hasRoom && state.lendsMemory && state.reservedGpus > 0) serveOnReservedGpus(state);
   if (cells.length === 1) {
     // The usual case: a single cell needs no list or sorting.
     startNext(state, state.executions.slots[cells.pop()!]!, hasRoom, only);
@@ -213,4 +215,11 @@ function serveReserved(state: State): void {
     if (execution.reserved.length === 0 || serve(state, execution, null) !== 'served') continue;
     stopWaiting(state, execution);
   }
+}
+
+/** The same for reserved GPUs. A cell's rank may have fallen while others were suspended for it. */
+function serveOnReservedGpus(state: State): void {
+  const ids = state.up.flatMap((id) => state.hosts[id]!.gpus.map((gpu) => gpu.reservedFor));
+  for (const execution of state.queue.select(({ id }) => ids.includes(id)))
+    if (serve(state, execution, null) === 'served') stopWaiting(state, execution);
 }

@@ -1,11 +1,19 @@
 import type { ExecutionParked, ExecutionResumed, SuspensionRefused } from '../events.ts';
-import { parkSuspended, sharesGpu, takeGpus } from '../gpus/keeping.ts';
-import { placesOfCell } from '../sharing/places.ts';
+import { sharesGpu } from '../gpus/choice.ts';
+import { parkSuspended } from '../gpus/parking.ts';
+import { takeGpus } from '../gpus/taking.ts';
+import { candidatesOfCell } from '../sharing/candidates.ts';
 import { readyOffer } from '../sharing/start.ts';
 import { type Execution, isLeasedLate } from '../state/execution.ts';
 import { hasCuda, processIn } from '../state/gpu.ts';
 import { devicesAreFree, devicesOf, type Host } from '../state/host.ts';
-import { allocate, allocateShared, holdDevices, release } from '../state/ledger.ts';
+import {
+  allocate,
+  allocateShared,
+  holdDevices,
+  isReservedAgainst,
+  release,
+} from '../state/ledger.ts';
 import { markHost } from '../state/marks.ts';
 import { fitsIn } from '../state/resources.ts';
 import { earlyOf, newTurn, shareToChange, URGENCY, userOf } from '../state/share.ts';
@@ -216,15 +224,15 @@ export function resume(state: State, execution: Execution): Served {
 }
 
 function regainShare(state: State, execution: Execution, host: Host): boolean {
-  const offer = readyOffer(state, execution, placesOfCell(state, execution));
-  if (offer !== undefined) allocateShared(state, execution, host, offer.place.gpu, offer.claim);
+  const offer = readyOffer(state, execution, candidatesOfCell(state, execution));
+  if (offer !== undefined) allocateShared(state, execution, host, offer.candidate.gpu, offer.claim);
   return offer !== undefined;
 }
 
 function regainWhole(state: State, execution: Execution, host: Host): boolean {
   const { need, container, id } = execution;
   const { devices } = execution.turn!;
-  if (host.reservedFor !== -1 && host.reservedFor !== id) return false;
+  if (isReservedAgainst(state, host, need, id)) return false;
   const proc = processIn(host, container);
   if (proc !== undefined && proc.held !== 0) {
     // GPUs are still booked for the paused process, because a heartbeat reported it on them. Free

@@ -1,5 +1,6 @@
-import { sharesGpu, stuckGpus } from '../gpus/keeping.ts';
+import { sharesGpu } from '../gpus/choice.ts';
 import { awaitsOwnGpu, ownGpuWaitMs } from '../gpus/own-gpu.ts';
+import { stuckGpus } from '../gpus/stuck.ts';
 import { couldHold, holdsReplica } from '../hosts/admission.ts';
 import { endNomination, mayProvision, nominate } from '../hosts/demand.ts';
 import {

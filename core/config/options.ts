@@ -139,12 +139,12 @@ export const OPTIONS = {
       meaning: "options of the policy's own, one by one with `--set policyOptions.NAME=VALUE`",
     },
     schedulerRevision: {
-      default: 3,
+      default: 4,
       min: 1,
-      max: 3,
+      max: 4,
       source: 'code',
       meaning:
-        'rules by which hosts start and cells choose replicas and GPUs; to repeat earlier runs, 1: those of 0.3.0, 2: those of 0.4.0',
+        'rules by which hosts start and cells choose replicas and GPUs; to repeat earlier runs, 1: those of 0.3.0, 2: of 0.4.0, 3: of 0.5.0',
     },
     seed: {
       default: 1,

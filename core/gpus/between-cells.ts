@@ -3,7 +3,7 @@ import type { Execution } from '../state/execution.ts';
 import type { TrackedProcess } from '../state/gpu.ts';
 import type { Host } from '../state/host.ts';
 import type { State } from '../state/state.ts';
-import { usedMbOf } from './keeping.ts';
+import { usedMbOf } from './processes.ts';
 
 /** Estimates what it would cost to take a GPU from a process whose user is still at work. */
 

@@ -7,7 +7,8 @@ import { fitsIn } from '../state/resources.ts';
 import type { Replica, Session } from '../state/session.ts';
 import type { State } from '../state/state.ts';
 import { untilSavedMs } from './between-cells.ts';
-import { gpusFor, isMovable, sharesGpu, suits, takenGpus, usedMbOf } from './keeping.ts';
+import { gpusFor, isMovable, sharesGpu, suits, takenGpus } from './choice.ts';
+import { usedMbOf } from './processes.ts';
 
 /**
  * A CUDA process is bound to its GPUs. These functions decide whether a cell can have its process's

@@ -2,7 +2,7 @@ import type { HostType } from '../config/options.ts';
 import type { Refusal } from '../reasons.ts';
 import type { Execution } from '../state/execution.ts';
 import { devicesServe, type Host } from '../state/host.ts';
-import { canAllocate, passesReservation } from '../state/ledger.ts';
+import { canAllocate, isReservedAgainst } from '../state/ledger.ts';
 import type { PlacementRequest } from '../state/placement.ts';
 import { fitsIn, type ResourceVector } from '../state/resources.ts';
 import { isAvoided, type Session } from '../state/session.ts';
@@ -126,8 +126,7 @@ export function refusalOf(
   if (need.memoryMb > host.idle.memoryMb) return 'idle-memory';
   if (need.vramMb > host.idle.vramMb) return 'idle-vram';
   if (state.config.deviceIds && !devicesServe(host, need.gpuMillis)) return 'idle-devices';
-  const isReserved = host.reservedFor !== -1 && host.reservedFor !== execution.id;
-  if (isReserved && !passesReservation(state, host, need)) return 'reserved';
+  if (isReservedAgainst(state, host, need, execution.id)) return 'reserved';
   if (isAvoided(session, host.id, state.now)) return 'avoided';
   if (isBackedOff(state, host, session) && !holdsReplica(session, host.id)) return 'failing';
   if (asMigration) {

@@ -1,4 +1,4 @@
-import { forgetProcess } from '../gpus/keeping.ts';
+import { forgetProcess } from '../gpus/processes.ts';
 import { type Container, newContainer } from '../state/container.ts';
 import type { Execution } from '../state/execution.ts';
 import type { Host } from '../state/host.ts';

@@ -1,4 +1,4 @@
-import { endProcess } from '../gpus/keeping.ts';
+import { endProcess } from '../gpus/processes.ts';
 import type { Execution } from '../state/execution.ts';
 import { processIn } from '../state/gpu.ts';
 import { markCell, markClaims, markHost } from '../state/marks.ts';

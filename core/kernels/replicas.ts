@@ -1,5 +1,5 @@
 import { backoffMs } from '../backoff.ts';
-import { forgetProcess } from '../gpus/keeping.ts';
+import { forgetProcess } from '../gpus/processes.ts';
 import type { Container } from '../state/container.ts';
 import { markClaims, markKernel } from '../state/marks.ts';
 import { isUsable, type Replica, readyReplicas, type Session } from '../state/session.ts';

@@ -1,6 +1,6 @@
 import { saveMs, untilSavedMs } from '../gpus/between-cells.ts';
-import { usedMbOf } from '../gpus/keeping.ts';
 import { loadEstimateMs } from '../gpus/own-gpu.ts';
+import { usedMbOf } from '../gpus/processes.ts';
 import { hasCuda, type TrackedProcess } from '../state/gpu.ts';
 import type { Host } from '../state/host.ts';
 import type { State } from '../state/state.ts';

@@ -1,12 +1,12 @@
 import { roomMb } from '../gpus/handover.ts';
-import { endProcess } from '../gpus/keeping.ts';
+import { endProcess } from '../gpus/processes.ts';
 import { leastBy } from '../least-by.ts';
 import type { Execution } from '../state/execution.ts';
 import { processIn } from '../state/gpu.ts';
 import type { State } from '../state/state.ts';
+import { type Candidate, isOpenTo, sizeMb } from './candidates.ts';
 import { gpuUseOf } from './need.ts';
 import type { Offer } from './offers.ts';
-import { isOpenTo, type Place, sizeMb } from './places.ts';
 
 /**
  * The GPU that a person picks where nothing schedules: the process's own, or for a new process the
@@ -15,22 +15,22 @@ import { isOpenTo, type Place, sizeMb } from './places.ts';
 export function plainOffer(
   state: State,
   cell: Execution,
-  places: readonly Place[],
+  candidates: readonly Candidate[],
 ): Offer | undefined {
   const { peakMb, roomyRuns } = gpuUseOf(state.sessions[cell.session]!);
   const needMb = roomyRuns > 0 ? peakMb : 0;
-  const freeMb = ({ host, gpu, proc }: Place): number => roomMb(host, gpu, proc);
-  const usable = places.filter(
+  const freeMb = ({ host, gpu, proc }: Candidate): number => roomMb(host, gpu, proc);
+  const usable = candidates.filter(
     (each) => isOpenTo(state, cell, each) && freeMb(each) >= Math.min(needMb, sizeMb(each)),
   );
-  const place = leastBy(usable, (each) => [
+  const candidate = leastBy(usable, (each) => [
     Number(each.isMove),
     -freeMb(each),
     each.host.gpus[each.gpu]!.cells,
   ]);
   return (
-    place && {
-      place,
+    candidate && {
+      candidate,
       claim: { needMb, spareMb: 0 },
       readyAt: state.now,
       endsOthers: false,

@@ -1,6 +1,6 @@
 import type { GpusKept, GpusMeasured, GpuVacated } from '../events.ts';
-import { endProcess } from '../gpus/keeping.ts';
 import { peakMbOf } from '../gpus/kept.ts';
+import { endProcess } from '../gpus/processes.ts';
 import { processIn } from '../state/gpu.ts';
 import { markHost } from '../state/marks.ts';
 import type { State } from '../state/state.ts';

@@ -1,12 +1,12 @@
 import { planHandover } from '../gpus/handover.ts';
-import { gpuHostOf } from '../gpus/keeping.ts';
+import { gpuHostOf } from '../gpus/taking.ts';
 import { hasCuda, processIn, type TrackedProcess } from '../state/gpu.ts';
 import type { Host } from '../state/host.ts';
 import { takeMarks } from '../state/marks.ts';
 import type { State } from '../state/state.ts';
+import { candidatesOf, cellsOn, LONG_CELL_MS, longCellsOn } from './candidates.ts';
 import { chargeSharers } from './charges.ts';
 import { gpuUseOf, withMarginMb } from './need.ts';
-import { cellsOn, LONG_CELL_MS, longCellsOn, placesOf } from './places.ts';
 
 /**
  * Looks after the shared GPUs of the hosts on which something has changed: updates the users'
@@ -53,12 +53,13 @@ function shouldLeave(state: State, host: Host, proc: TrackedProcess): boolean {
   if (!hasCome(state, host, since + LONG_CELL_MS)) return false;
   const claim = { needMb: withMarginMb(gpuUseOf(session).peakMb), spareMb: 0 };
   const longCells = longCellsOn(state, host, gpu);
-  return placesOf(state, session).some((place) => {
-    if (!place.isMove || longCellsOn(state, place.host, place.gpu) >= longCells) return false;
+  return candidatesOf(state, session).some((candidate) => {
+    if (!candidate.isMove || longCellsOn(state, candidate.host, candidate.gpu) >= longCells)
+      return false;
     const { blockers, steps } = planHandover(
-      gpuHostOf(state, place.host),
-      place.proc,
-      [place.gpu],
+      gpuHostOf(state, candidate.host),
+      candidate.proc,
+      [candidate.gpu],
       claim,
     );
     return blockers.length === 0 && steps.every(({ kind, of }) => kind !== 'end' || of === proc);

@@ -1,12 +1,12 @@
 import { type Handover, roomMb } from '../gpus/handover.ts';
-import { gpuHostOf } from '../gpus/keeping.ts';
+import { gpuHostOf } from '../gpus/taking.ts';
 import type { Execution } from '../state/execution.ts';
 import { hasCuda, type TrackedProcess } from '../state/gpu.ts';
 import type { Host } from '../state/host.ts';
 import type { State } from '../state/state.ts';
+import { type Candidate, cellsOn, expectedMs } from './candidates.ts';
 import { reloadMs, swapMs } from './costs.ts';
 import { gpuUseOf, isGrowing, withMarginMb } from './need.ts';
-import { cellsOn, expectedMs, type Place } from './places.ts';
 
 /** Makes cells wait where swapping processes would cost more than the work that it allows. */
 
@@ -30,7 +30,7 @@ export function waitingSince({ now }: State, cell: Execution): number {
 export function evictionAt(
   state: State,
   cell: Execution,
-  { host, gpu, proc }: Place,
+  { host, gpu, proc }: Candidate,
   { steps }: Handover<TrackedProcess>,
 ): number {
   let at = state.now;
@@ -57,7 +57,7 @@ export function evictionAt(
  * parking, each further one pushes another out to the disk. Such newcomers enter one at a time and
  * far apart. Returns when to try this cell again, or undefined if the host is not that full.
  */
-function overflowAt(state: State, cell: Execution, { host, proc }: Place): number | undefined {
+function overflowAt(state: State, cell: Execution, { host, proc }: Candidate): number | undefined {
   if (hasCuda(proc) || cell.state === 'suspended') return undefined;
   const inUse = host.processes.filter(
     (each) => (hasCuda(each) || each.claim !== undefined) && unusedAt(state, each) > state.now,
@@ -122,7 +122,11 @@ function unusedAt(state: State, proc: TrackedProcess): number {
 }
 
 /** The GPU's free memory, minus what parked processes need to return and running cells to grow. */
-export function uncommittedMb({ host, gpu, proc }: Pick<Place, 'host' | 'gpu' | 'proc'>): number {
+export function uncommittedMb({
+  host,
+  gpu,
+  proc,
+}: Pick<Candidate, 'host' | 'gpu' | 'proc'>): number {
   let mb = roomMb(host, gpu, proc);
   for (const other of host.processes) {
     if (other === proc || !other.cards.includes(gpu)) continue;
@@ -131,15 +135,15 @@ export function uncommittedMb({ host, gpu, proc }: Pick<Place, 'host' | 'gpu' | 
   return mb;
 }
 
-/** `overflowAt` for each place. The places of one host must follow each other. */
+/** `overflowAt` for each candidate. The candidates of one host must follow each other. */
 export function overflowsAt(
   state: State,
   cell: Execution,
-  places: readonly Place[],
+  candidates: readonly Candidate[],
 ): (number | undefined)[] {
   let at: number | undefined;
-  return places.map((place, index) => {
-    if (place.host !== places[index - 1]?.host) at = overflowAt(state, cell, place);
+  return candidates.map((candidate, index) => {
+    if (candidate.host !== candidates[index - 1]?.host) at = overflowAt(state, cell, candidate);
     return at;
   });
 }

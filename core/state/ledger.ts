@@ -5,6 +5,7 @@ import {
   allocateOn,
   countBits,
   countBound,
+  devicesAreFree,
   devicesServe,
   type Host,
   installedGpuMillis,
@@ -36,10 +37,26 @@ export function canAllocate(
     fitsIn(need, host.idle) &&
     isOpen &&
     !host.isSuspect &&
-    (host.reservedFor === -1 ||
-      host.reservedFor === executionId ||
-      passesReservation(state, host, need)) &&
+    !isReservedAgainst(state, host, need, executionId) &&
     (!state.config.deviceIds || devicesServe(host, need.gpuMillis))
+  );
+}
+
+/** Whether an allocation on the host could take what is kept for another waiting cell. */
+export function isReservedAgainst(
+  state: State,
+  host: Host,
+  need: Readonly<ResourceVector>,
+  executionId: number,
+): boolean {
+  if (host.reservedFor !== -1)
+    return host.reservedFor !== executionId && !passesReservation(state, host, need);
+  if (state.reservedGpus === 0 || !state.lendsMemory || need.gpuMillis === 0) return false;
+  return host.gpus.some(
+    ({ reservedFor }, gpu) =>
+      reservedFor !== -1 &&
+      reservedFor !== executionId &&
+      devicesAreFree(host, need.gpuMillis, 1 << gpu),
   );
 }
 
@@ -47,7 +64,7 @@ export function canAllocate(
  * Whether a notebook's cell without GPUs may run on a host that is reserved for a waiting cell. It
  * may while that cell lacks GPUs anyway, or if the cores and memory suffice for both.
  */
-export function passesReservation(state: State, host: Host, need: Readonly<ResourceVector>) {
+function passesReservation(state: State, host: Host, need: Readonly<ResourceVector>) {
   if (need.gpuMillis > 0 || !state.keepsKernels || !isRevised(state.config)) return false;
   const awaited = state.executions.slots.find(({ id }) => id === host.reservedFor)!.need;
   const { gpuMillis, cpuMillis, memoryMb } = host.idle;

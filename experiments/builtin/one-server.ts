@@ -1,5 +1,5 @@
 import type { PartialConfig } from '../../core/config/options.ts';
-import { PARKED_SHARE } from '../../core/gpus/keeping.ts';
+import { PARKED_SHARE } from '../../core/gpus/parking.ts';
 import { AUTO } from '../../core/policies/auto.ts';
 import { minutesText, summaryValue } from '../../sim/record/measures.ts';
 import type { Summary } from '../../sim/record/summary.ts';

@@ -1,7 +1,7 @@
 import { occupiedMb, occupies, roomMb } from '../../../core/gpus/handover.ts';
 import type { KeptGpus } from '../../../core/gpus/kept.ts';
+import { LONG_CELL_MS } from '../../../core/sharing/candidates.ts';
 import { raisedClaim, withMarginMb } from '../../../core/sharing/need.ts';
-import { LONG_CELL_MS } from '../../../core/sharing/places.ts';
 import { type Claim, isShareable } from '../../../core/state/gpu.ts';
 import type { GpuMemoryUse } from '../../wire/gpu-memory.ts';
 import type { GpuMeter } from './gpu-meter.ts';

@@ -1,7 +1,7 @@
+import { sharesGpu } from '../../../core/gpus/choice.ts';
 import { occupies, roomMb } from '../../../core/gpus/handover.ts';
-import { sharesGpu } from '../../../core/gpus/keeping.ts';
+import { type Candidate, candidatesOfCell, sizeMb } from '../../../core/sharing/candidates.ts';
 import { claimOf } from '../../../core/sharing/need.ts';
-import { type Place, placesOfCell, sizeMb } from '../../../core/sharing/places.ts';
 import type { Execution } from '../../../core/state/execution.ts';
 import { hasCuda, isShareable } from '../../../core/state/gpu.ts';
 import { canShare } from '../../../core/state/host.ts';
@@ -12,14 +12,15 @@ import type { Hosts } from '../hosts/hosts.ts';
 /** Why a cell that would share a GPU cannot start; '' for other cells. */
 export function memoryWait(state: State, hosts: Hosts, cell: Execution): string {
   if (!sharesGpu(state, cell)) return '';
-  const places = placesOfCell(state, cell);
-  if (places.length === 0) return '';
-  const shareable = places.filter(({ host, gpu }) => isShareable(host.gpus[gpu]));
+  const candidates = candidatesOfCell(state, cell);
+  if (candidates.length === 0) return '';
+  const shareable = candidates.filter(({ host, gpu }) => isShareable(host.gpus[gpu]));
   if (shareable.length === 0) {
-    const why = hosts.byNumber(places[0]!.host.id)?.gpuReport?.gpus[places[0]!.gpu]?.whyWhole;
+    const why = hosts.byNumber(candidates[0]!.host.id)?.gpuReport?.gpus[candidates[0]!.gpu]
+      ?.whyWhole;
     return why === undefined ? '' : `The GPU cannot be shared, because ${why}.`;
   }
-  const freeMb = ({ host, gpu, proc }: Place): number => Math.max(0, roomMb(host, gpu, proc));
+  const freeMb = ({ host, gpu, proc }: Candidate): number => Math.max(0, roomMb(host, gpu, proc));
   const open = shareable.filter(({ host, gpu }) => canShare(host, gpu));
   const [best] = open.sort((a, b) => freeMb(b) - freeMb(a));
   if (best === undefined) return 'A cell or job has asked for the whole GPU.';
@@ -32,7 +33,7 @@ export function memoryWait(state: State, hosts: Hosts, cell: Execution): string 
 }
 
 /** Explains a need that is much larger than the memory which the notebook holds now. */
-function originOf({ sessions }: State, { proc }: Place, cell: Execution): string {
+function originOf({ sessions }: State, { proc }: Candidate, cell: Execution): string {
   const { roomyRuns = 0, peakMb = 0 } = sessions[cell.session]!.gpuUse ?? {};
   if (roomyRuns > 0) return ' It gets a whole GPU, because an earlier cell ran out of memory.';
   return hasCuda(proc) && peakMb > 2 * proc.keptMb
@@ -41,7 +42,7 @@ function originOf({ sessions }: State, { proc }: Place, cell: Execution): string
 }
 
 /** Names what is in the way if that is not a running cell, which other sentences explain. */
-function holderOf({ host, gpu, proc }: Place, cell: Execution): string {
+function holderOf({ host, gpu, proc }: Candidate, cell: Execution): string {
   const { cells, reservedFor } = host.gpus[gpu]!;
   if (reservedFor !== -1 && reservedFor !== cell.id)
     return ' An earlier cell gets that memory first.';

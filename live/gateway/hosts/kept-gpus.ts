@@ -1,4 +1,4 @@
-import { agreesWithState } from '../../../core/gpus/keeping.ts';
+import { agreesWithState } from '../../../core/gpus/processes.ts';
 import type { KernelPosition } from '../../wire/messages.ts';
 import type { CoreLoop } from '../core-loop.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';

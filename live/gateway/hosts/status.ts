@@ -48,12 +48,14 @@ export function hostStatus(
 }
 
 /** The status fields about running, excluded and reserved GPUs. */
-function gpusOf({ boundGpuMillis, excludedDevices, reservedFor }: Host): Partial<HostStatus> {
+function gpusOf({ boundGpuMillis, excludedDevices, reservedFor, gpus }: Host): Partial<HostStatus> {
   const excluded = devicesIn(excludedDevices);
   return {
     gpusRunning: boundGpuMillis / 1000,
     ...(excluded.length === 0 ? {} : { excludedGpus: excluded }),
-    ...(reservedFor === -1 ? {} : { isReserved: true }),
+    ...(reservedFor === -1 && gpus.every((gpu) => gpu.reservedFor === -1)
+      ? {}
+      : { isReserved: true }),
   };
 }
 

@@ -1,4 +1,4 @@
-import { awaitedGpus } from '../../../core/gpus/keeping.ts';
+import { awaitedGpus } from '../../../core/gpus/choice.ts';
 import { devicesIn } from '../../../core/state/gpu.ts';
 import type { UnfitGpu } from '../../wire/unfit-gpu.ts';
 import type { Uses } from '../shared.ts';

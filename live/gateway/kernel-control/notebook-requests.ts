@@ -1,6 +1,6 @@
 import { z } from 'zod';
 import { NbosError } from '../../../core/errors.ts';
-import { heldGpus } from '../../../core/gpus/keeping.ts';
+import { heldGpus } from '../../../core/gpus/stuck.ts';
 import { processIn } from '../../../core/state/gpu.ts';
 import {
   CELL_OUTPUTS,

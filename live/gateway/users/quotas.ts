@@ -4,7 +4,7 @@ import { z } from 'zod';
 import type { Effect } from '../../../core/effects.ts';
 import { NbosError } from '../../../core/errors.ts';
 import type { Event } from '../../../core/events.ts';
-import { heldGpus } from '../../../core/gpus/keeping.ts';
+import { heldGpus } from '../../../core/gpus/stuck.ts';
 import { sharedGpuMillis } from '../../../core/sharing/charges.ts';
 import { isShareable, processIn } from '../../../core/state/gpu.ts';
 import { keptAfter } from '../../../core/state/share.ts';

@@ -1,5 +1,5 @@
-import { newProcess } from '../gpus/keeping.ts';
 import { blocksDrain } from '../gpus/own-gpu.ts';
+import { newProcess } from '../gpus/processes.ts';
 import type { Execution } from '../state/execution.ts';
 import { devicesIn, hasCuda, processIn, type TrackedProcess } from '../state/gpu.ts';
 import { canShare, devicesOf, type Host } from '../state/host.ts';
@@ -12,7 +12,7 @@ import { gpuUseOf } from './need.ts';
 /** A cell that has run this long is expected to go on for long. */
 export const LONG_CELL_MS = 60_000;
 
-export interface Place {
+export interface Candidate {
   readonly replica: number;
   readonly host: Host;
   readonly gpu: number;
@@ -23,7 +23,7 @@ export interface Place {
 }
 
 /** The GPUs on which the waiting cell could run, if they had room. */
-export function placesOfCell(state: State, execution: Execution): Place[] {
+export function candidatesOfCell(state: State, execution: Execution): Candidate[] {
   const session = state.sessions[execution.session]!;
   if (execution.state === 'suspended') {
     const { replica, ranOn, container, turn } = execution;
@@ -31,7 +31,7 @@ export function placesOfCell(state: State, execution: Execution): Place[] {
     const proc = processIn(host, container) ?? newProcess(container, session.id);
     return devicesIn(turn!.devices).map((gpu) => ({ replica, host, gpu, proc, isMove: false }));
   }
-  return placesOf(state, session).filter(
+  return candidatesOf(state, session).filter(
     ({ replica, host }) =>
       (execution.yielded & (1 << replica)) === 0 &&
       (host.state === 'up' || blocksDrain(state, execution, session.replicas[replica]!)),
@@ -39,11 +39,11 @@ export function placesOfCell(state: State, execution: Execution): Place[] {
 }
 
 /** The GPUs that the notebook can reach without losing a value, and that are large enough. */
-export function placesOf(state: State, session: Session): Place[] {
+export function candidatesOf(state: State, session: Session): Candidate[] {
   const lastHost = state.hosts[session.replicas[session.lastReplica]?.host ?? -1];
   const last = lastHost && processIn(lastHost, session.lastContainer);
   const isTied = lastHost !== undefined && (session.pinned || last?.canRestart === false);
-  const places: Place[] = [];
+  const candidates: Candidate[] = [];
   for (const [replica, { host: id, container, state: at }] of session.replicas.entries()) {
     if (at !== 'ready' || isBeingMoved(session, replica)) continue;
     const host = state.hosts[id]!;
@@ -53,22 +53,22 @@ export function placesOf(state: State, session: Session): Place[] {
     for (let gpu = 0; gpu < host.gpus.length; gpu++) {
       if ((host.excludedDevices & (1 << gpu)) !== 0) continue;
       const isMove = hasCuda(proc) ? !isPortable && proc.devices !== 1 << gpu : hasCuda(last);
-      if (!isMove || !isTied) places.push({ replica, host, gpu, proc, isMove });
+      if (!isMove || !isTied) candidates.push({ replica, host, gpu, proc, isMove });
     }
   }
   const { peakMb, roomyRuns } = gpuUseOf(session);
-  const largestMb = places.reduce((most, each) => Math.max(most, sizeMb(each)), 0);
+  const largestMb = candidates.reduce((most, each) => Math.max(most, sizeMb(each)), 0);
   const wantsLargest = roomyRuns > 0 && state.config.gpuSharing === 'managed';
   const leastMb = wantsLargest ? largestMb : Math.min(peakMb, largestMb);
-  return places.filter((each) => sizeMb(each) >= leastMb);
+  return candidates.filter((each) => sizeMb(each) >= leastMb);
 }
 
-export function sizeMb({ host, gpu }: Place): number {
+export function sizeMb({ host, gpu }: Candidate): number {
   return host.gpus[gpu]!.memoryMb;
 }
 
 /** Whether the cell may join the GPU: no cell has all of it, and none has reserved it. */
-export function isOpenTo(state: State, { id }: Execution, { host, gpu, proc }: Place): boolean {
+export function isOpenTo(state: State, { id }: Execution, { host, gpu, proc }: Candidate): boolean {
   const { cells, reservedFor } = host.gpus[gpu]!;
   if (reservedFor !== -1 && reservedFor !== id) return false;
   if (!canShare(host, gpu)) return false;

@@ -1,0 +1,53 @@
+import { suspend } from '../cells/suspension.ts';
+import { sharesGpu } from '../gpus/choice.ts';
+import { candidatesOfCell } from '../sharing/candidates.ts';
+import type { Execution } from '../state/execution.ts';
+import { URGENCY } from '../state/share.ts';
+import type { State } from '../state/state.ts';
+import { haveSameUser, isJobInLine } from './jobs.ts';
+import { Reservations } from './reservations.ts';
+import { preemptionForMemory } from './shared-gpu.ts';
+import { mostMbOf } from './victims.ts';
+import { preemptionForWholeGpus } from './whole-gpus.ts';
+
+/** The number of waiting cells that may preempt others in one pass. Bounds the work per event. */
+const MAX_CLAIMANTS = 64;
+
+/**
+ * Preemption under fair sharing. In queue order, each waiting cell reserves the GPUs that it can
+ * have soonest, and suspends the cells in its way. Every pass starts afresh, so that no reservation
+ * goes stale. Only a cell for which a suspension is under way keeps what it has reserved.
+ */
+export function makeWay(state: State): void {
+  if (state.queue.size + state.reservedGpus === 0 || !state.config.deviceIds) return;
+  if (state.policy.commit !== 'execution') return;
+  const waiting = state.queue.inOrder();
+  const reservations = new Reservations(state, waiting);
+  // Whole GPUs stand idle while they are reserved, so only one cell may reserve them in advance.
+  let mayAwait = true;
+  for (const cell of waiting.slice(0, MAX_CLAIMANTS)) {
+    if (reservations.served.has(cell) || cell.isOverQuota) continue;
+    const candidates = sharesGpu(state, cell) ? candidatesOfCell(state, cell) : [];
+    const isWhole = candidates.length === 0;
+    const least = (mayAwait || !isWhole) && hasWaitedTooLong(state, cell) ? 'later' : 'now';
+    const open = candidates.filter(({ host }) => !reservations.hosts.has(host));
+    const found = isWhole
+      ? preemptionForWholeGpus(state, cell, reservations.affectedHosts, least)
+      : preemptionForMemory(state, cell, open, reservations.gpus, least);
+    if (found === undefined || (!found.isDue && wouldOvertake(state, cell, waiting))) continue;
+    if (isWhole && !found.isDue) mayAwait = false;
+    reservations.add(cell, found, isWhole);
+    for (const victim of found.isDue ? found.victims : [])
+      if (victim.state === 'running') suspend(state, victim, mostMbOf(state, victim, cell));
+  }
+  reservations.apply();
+}
+
+function hasWaitedTooLong({ now, config }: State, { turn, waitingSince }: Execution): boolean {
+  return turn!.urgency <= URGENCY.starved || now - waitingSince >= config.timeSliceMs;
+}
+
+/** Whether a reservation in advance would put this job ahead of its user's earlier work. */
+function wouldOvertake(state: State, cell: Execution, waiting: readonly Execution[]): boolean {
+  return isJobInLine(cell) && waiting.find((each) => haveSameUser(state, each, cell)) !== cell;
+}

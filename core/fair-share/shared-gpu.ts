@@ -1,0 +1,83 @@
+import { planHandover } from '../gpus/handover.ts';
+import { gpuHostOf } from '../gpus/taking.ts';
+import { leastBy } from '../least-by.ts';
+import { type Candidate, cellsOn, sizeMb } from '../sharing/candidates.ts';
+import { claimOf } from '../sharing/need.ts';
+import { leaveAt } from '../sharing/offers.ts';
+import { evictionAt, overflowsAt } from '../sharing/thrashing.ts';
+import type { Execution } from '../state/execution.ts';
+import type { Gpu } from '../state/gpu.ts';
+import type { State } from '../state/state.ts';
+import { standingOf } from './ranks.ts';
+import {
+  type Consent,
+  fewestVictims,
+  holdsGpus,
+  type Preemption,
+  processesWithout,
+  type Victims,
+  verdictFor,
+} from './victims.ts';
+
+/** Finds the cheapest preemption for a cell that needs memory on a GPU which is not `taken`. */
+export function preemptionForMemory(
+  state: State,
+  claimant: Execution,
+  candidates: readonly Candidate[],
+  taken: ReadonlyMap<Gpu, Execution>,
+  least: Consent,
+): Preemption | undefined {
+  const mayMove = leaveAt(state, claimant, candidates) <= state.now;
+  const overflows = overflowsAt(state, claimant, candidates);
+  const possible = candidates
+    .filter((_, index) => (overflows[index] ?? 0) <= state.now)
+    .filter(({ host, gpu, isMove }) => !taken.has(host.gpus[gpu]!) && (mayMove || !isMove))
+    .flatMap((candidate) => {
+      const found = victimsOn(state, claimant, candidate, least);
+      return found === undefined ? [] : { ...candidate, ...found, gpus: 1 << candidate.gpu };
+    });
+  return leastBy(possible, ({ host, gpu, isMove, victims, isDue }) => [
+    Number(!isDue),
+    victims.filter((each) => each.state === 'running').length,
+    Number(isMove),
+    cellsOn(state, host, gpu).length,
+    -Math.min(...victims.map((each) => standingOf(state, each))),
+  ]);
+}
+
+function victimsOn(
+  state: State,
+  claimant: Execution,
+  candidate: Candidate,
+  least: Consent,
+): Victims | undefined {
+  const { host, gpu } = candidate;
+  const running = cellsOn(state, host, gpu).filter(holdsGpus);
+  // Without victims, a preemption only serves to take over a reservation.
+  const isUnreserved = host.gpus[gpu]!.reservedFor === -1 && host.reservedFor === -1;
+  if (isUnreserved && running.every((each) => verdictFor(state, each, claimant, least) === 'never'))
+    return undefined;
+  const fits = (victims: readonly Execution[]): boolean =>
+    running.every((each) => each.claim !== undefined || victims.includes(each)) &&
+    fitsWithout(state, claimant, candidate, victims);
+  const found = fewestVictims(state, claimant, running, least, fits);
+  return isUnreserved && found?.victims.length === 0 ? undefined : found;
+}
+
+/** Whether the cell could start at once if the cells `victims` were suspended. */
+function fitsWithout(
+  state: State,
+  claimant: Execution,
+  candidate: Candidate,
+  victims: readonly Execution[],
+): boolean {
+  const processes = processesWithout(state, candidate.host, victims);
+  const host = { ...gpuHostOf(state, candidate.host), processes };
+  const plan = planHandover(
+    host,
+    candidate.proc,
+    [candidate.gpu],
+    claimOf(state, claimant, sizeMb(candidate)),
+  );
+  return plan.blockers.length === 0 && evictionAt(state, claimant, candidate, plan) <= state.now;
+}

@@ -1,0 +1,149 @@
+import { isUnderWay } from '../state/execution.ts';
+import { bitsOf, hasCuda, processIn, type TrackedProcess } from '../state/gpu.ts';
+import type { Host } from '../state/host.ts';
+import { holdDevices } from '../state/ledger.ts';
+import { markHost } from '../state/marks.ts';
+import type { Session } from '../state/session.ts';
+import { chargeProcess } from '../state/share.ts';
+import type { State } from '../state/state.ts';
+import { type KeptGpus, type ProcessFacts, peakMbOf } from './kept.ts';
+
+/** Keeps the scheduler's records of the processes on GPUs, and corrects them from hosts' reports. */
+
+const NOBODY: readonly number[] = [];
+
+/** The process's GPU memory for tensors and caches, without its CUDA contexts. */
+export function usedMbOf({ config }: State, { keptMb, cards }: TrackedProcess): number {
+  return Math.max(0, keptMb - cards.length * config.gpuContextMb);
+}
+
+export function newProcess(container: number, session: number): TrackedProcess {
+  return {
+    container,
+    session,
+    cards: NOBODY,
+    devices: 0,
+    state: 'unbound',
+    isBusy: false,
+    claim: undefined,
+    keptMb: 0,
+    canPark: false,
+    canRestart: true,
+    turn: 0,
+    held: 0,
+    savingAt: -1,
+    usedAt: -1,
+    ranMs: 0,
+    isWorking: undefined,
+    charged: 0,
+    askedToLeaveAt: -1,
+  };
+}
+
+export function setGpus(proc: TrackedProcess, gpus: readonly number[]): void {
+  proc.cards = gpus;
+  proc.devices = bitsOf(gpus);
+}
+
+export function endProcess(proc: TrackedProcess, next: 'unbound' | 'ended' = 'unbound'): void {
+  proc.keptMb = 0;
+  setGpus(proc, NOBODY);
+  if (proc.state !== 'ended') proc.state = next;
+  proc.canRestart = true;
+}
+
+/** Records that CUDA has started in the process, on the GPUs that the scheduler assigned. */
+export function noteProcess(state: State, host: Host, container: number, facts: ProcessFacts) {
+  const proc = processIn(host, container);
+  if (proc === undefined || proc.devices === 0) return;
+  if (!hasCuda(proc)) proc.state = 'resident';
+  proc.keptMb = facts.usedMb + proc.cards.length * state.config.gpuContextMb;
+  proc.canPark = facts.canPark;
+  proc.canRestart = facts.canRestart;
+}
+
+/** Applies a host's report on a process's GPUs. `kept` is undefined if CUDA has not started. */
+export function noteKept(state: State, container: number, kept: KeptGpus | undefined): void {
+  if (agreesWithState(state, container, kept)) return;
+  const { host: id, session } = state.containers.get(container)!;
+  const host = state.hosts[id]!;
+  let proc = processIn(host, container);
+  if (proc === undefined) {
+    proc = newProcess(container, session);
+    const active = state.executions.slots[state.sessions[session]!.active];
+    proc.isBusy = active !== undefined && isUnderWay(active) && active.container === container;
+    host.processes.push(proc);
+  }
+  markHost(state, id);
+  if (kept === undefined) {
+    endProcess(proc);
+    return;
+  }
+  setGpus(proc, kept.cards);
+  proc.state = kept.state;
+  proc.keptMb = kept.keptMb;
+  proc.canPark = kept.canPark;
+  proc.canRestart = kept.canRestart;
+  proc.isBusy = isBusyAfter(state, proc, kept);
+}
+
+/**
+ * A cell without GPUs does not hold its process's GPUs once the host offers to park that process,
+ * which it does by reporting parking as the only way out.
+ */
+function isBusyAfter(state: State, proc: TrackedProcess, kept: KeptGpus): boolean {
+  const cell = state.executions.slots[state.sessions[proc.session]!.active];
+  const hasNoGpus =
+    cell?.state === 'running' && cell.container === proc.container && cell.need.gpuMillis === 0;
+  return hasNoGpus ? !kept.canPark || kept.canRestart || kept.state === 'stuck' : proc.isBusy;
+}
+
+/**
+ * Whether a host's report on a process's GPUs (`kept`) would leave the scheduler's record
+ * unchanged. Also true for a report that names GPUs the host lacks, so that such a report is
+ * ignored.
+ */
+export function agreesWithState(state: State, container: number, kept: KeptGpus | undefined) {
+  const known = state.containers.get(container);
+  if (!state.keepsGpus || known?.role !== 'replica') return true;
+  const host = state.hosts[known.host]!;
+  const proc = processIn(host, container);
+  if (kept === undefined) return !hasCuda(proc);
+  if (kept.cards.some((gpu) => !(gpu >= 0 && gpu * 1000 < host.spec.gpuMillis))) return true;
+  const peakMb = state.sessions[known.session]!.gpuUse?.peakMb;
+  if (state.sharesGpus && (peakMb !== peakMbOf(kept) || proc?.isWorking !== kept.isWorking))
+    return false;
+  return (
+    proc?.state === kept.state &&
+    proc.keptMb === kept.keptMb &&
+    proc.isBusy === isBusyAfter(state, proc, kept) &&
+    proc.canPark === kept.canPark &&
+    proc.canRestart === kept.canRestart &&
+    proc.cards.length === kept.cards.length &&
+    proc.cards.every((gpu, at) => gpu === kept.cards[at])
+  );
+}
+
+/** Removes the record of a process whose replica has gone, or which has died. */
+export function forgetProcess(state: State, host: Host, container: number): void {
+  const proc = processIn(host, container);
+  if (proc === undefined) return;
+  chargeProcess(state, state.sessions[proc.session]!, proc, 0);
+  host.processes.splice(host.processes.indexOf(proc), 1);
+  holdDevices(state, host, host.heldDevices & ~proc.held);
+  markHost(state, host.id);
+}
+
+/**
+ * Records that the process of the replica that ran the previous cell has ended. The host's agent
+ * restarts that process once another replica has run a cell, because its GPU memory is then
+ * outdated.
+ */
+export function restartLastExecutor(state: State, { replicas, lastReplica }: Session): void {
+  const replica = replicas[lastReplica];
+  const host = state.hosts[replica?.host ?? -1];
+  const proc = host && processIn(host, replica!.container);
+  if (proc === undefined || !hasCuda(proc)) return;
+  endProcess(proc);
+  markHost(state, host!.id);
+}

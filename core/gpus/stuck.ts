@@ -1,0 +1,91 @@
+import { bitsOf, devicesIn, isOnGpu, processIn, type TrackedProcess } from '../state/gpu.ts';
+import { countBits, type Host } from '../state/host.ts';
+import { holdDevices } from '../state/ledger.ts';
+import { markCell } from '../state/marks.ts';
+import type { Session } from '../state/session.ts';
+import type { State } from '../state/state.ts';
+import { parkedBudgetMb } from './parking.ts';
+
+/** Accounts for the GPUs that no cell has leased, but that a process cannot leave. */
+
+/**
+ * Books as allocated the GPUs that processes cannot give up: those of a process that can be neither
+ * parked nor restarted, and those that a process uses beyond its running cell's lease.
+ */
+export function holdGpus(state: State, host: Host): void {
+  if (host.heldDevices === 0 && !mayHold(host)) return;
+  const usable = host.freeDevices | host.heldDevices;
+  let held = 0;
+  let misbooked = 0;
+  const stuck = stuckProcesses(host.processes, parkedBudgetMb(state, host));
+  for (const proc of host.processes) {
+    proc.held = 0;
+    if (!isOnGpu(proc)) continue;
+    if (!proc.isBusy && !stuck.includes(proc)) continue;
+    proc.held = proc.devices & usable;
+    held |= proc.held;
+    if (proc.isBusy) continue;
+    for (const gpu of devicesIn(proc.devices & ~usable & ~host.excludedDevices))
+      if ((host.sharedMillis[gpu] ?? 0) === 0 && !host.gpus[gpu]?.cells) misbooked++;
+    // Retry this process's waiting cell explicitly. The cell can use the GPUs booked for its
+    // process, but the queue looks only at idle GPUs and would skip it.
+    const active = state.executions.slots[state.sessions[proc.session]!.active];
+    if (active?.state === 'gpu-wait') markCell(state, active.slot);
+  }
+  // If the scheduler gave a cell a GPU that an immovable process occupies, the host's agent used
+  // another GPU instead. Book one more GPU for each such case, to keep the idle count right.
+  if (misbooked > 0) held |= bitsOf(devicesIn(usable & ~held), misbooked);
+  holdDevices(state, host, held);
+}
+
+/**
+ * The processes that can be neither parked nor restarted. Those that cannot be restarted get the
+ * host's memory for parking before others, but may not all fit.
+ */
+export function stuckProcesses(
+  processes: readonly TrackedProcess[],
+  budgetMb: number,
+): TrackedProcess[] {
+  let pinnedMb = 0;
+  for (const proc of processes)
+    if (proc.state === 'parked' && !proc.canRestart) pinnedMb += proc.keptMb;
+  const stuck: TrackedProcess[] = [];
+  for (const proc of processes) {
+    if (proc.state === 'stuck') stuck.push(proc);
+    if (proc.state !== 'resident' || proc.canRestart) continue;
+    if (proc.canPark && pinnedMb + proc.keptMb <= budgetMb) pinnedMb += proc.keptMb;
+    else stuck.push(proc);
+  }
+  return stuck;
+}
+
+function mayHold({ processes, freeDevices }: Host): boolean {
+  for (let at = 0; at < processes.length; at++) {
+    const { state, canRestart, isBusy, devices } = processes[at]!;
+    if (state === 'stuck' || !canRestart || (isBusy && (devices & freeDevices) !== 0)) return true;
+  }
+  return false;
+}
+
+/** The number of the host's GPUs that other sessions' idle processes occupy and cannot free. */
+export function stuckGpus(host: Host, session: number): number {
+  let held = 0;
+  for (const proc of host.processes)
+    if (proc.session !== session && !proc.isBusy) held |= proc.held;
+  return countBits(held);
+}
+
+/**
+ * The number of GPUs that the session's processes occupy and cannot free, besides those allocated
+ * to a running cell. During a cell without GPUs, only a process that is reported stuck counts.
+ */
+export function heldGpus(state: State, session: Session): number {
+  const hasNoGpus = state.executions.slots[session.active]?.need.gpuMillis === 0;
+  let held = 0;
+  for (const { host, container } of session.replicas) {
+    const proc = host === -1 ? undefined : processIn(state.hosts[host]!, container);
+    if (proc && (proc.state === 'stuck' || !(proc.isBusy && hasNoGpus)))
+      held += countBits(proc.held);
+  }
+  return held;
+}

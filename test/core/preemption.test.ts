@@ -1,0 +1,61 @@
+import { throws } from 'node:assert';
+import { test } from 'uvu';
+import * as assert from 'uvu/assert';
+import type { PartialConfig } from '../../core/config/options.ts';
+import { shared } from '../../core/policies/shared.ts';
+import { delayOf } from '../../core/state/execution.ts';
+import { Engine } from '../../sim/engine.ts';
+import { configFor } from '../../sim/policy-file.ts';
+import { modelsOf } from '../../sim/scenarios.ts';
+import { type Notebook, traceOf } from '../sim/fair-share-kit.ts';
+import { markCells } from '../sim/live-cells.ts';
+import { SuspensionsServe } from '../support/suspensions-serve.ts';
+
+const SERVER = {
+  hosts: 1,
+  fixed: true,
+  gpusPerHost: 1,
+  gpuSizeMb: 24_000,
+  growthCells: 1,
+  peakShare: 0,
+};
+
+function notebook(user: string, atS: number, forS: number, gpus = 1): Notebook {
+  return { user, gpus, cells: [[1000 * atS, 1000 * forS]] };
+}
+
+/** The seconds until each notebook's cell starts. The notebooks in `whole` do not share. */
+function delaysS(notebooks: Notebook[], whole: number[], options: PartialConfig = {}): number[] {
+  const serving = new SuspensionsServe();
+  const delays: number[] = [];
+  const config = configFor(shared, SERVER, modelsOf(1), options);
+  const engine: Engine = new Engine(traceOf(notebooks), shared, config, {
+    before() {},
+    after(event, effects) {
+      if (event.at > 0) serving.after(engine.core.state, event, effects);
+      for (const each of effects)
+        if (each.kind === 'reply') delays[each.session] = delayOf(each.execution) / 1000;
+    },
+  });
+  markCells(engine, ({ session }) => ({ wholeGpus: whole.includes(session) }));
+  engine.advance(Infinity, Infinity);
+  return delays;
+}
+
+test('a short cell gets the GPU that was freed for it, although its rank has fallen', () => {
+  const day = [notebook('ann', 100, 3000), notebook('ann', 110, 3000), notebook('ann', 900, 5)];
+  assert.ok(delaysS(day, [0, 1])[2]! < 10);
+  throws(() => delaysS(day, [0, 1], { schedulerRevision: 3 }), /freed for session 2/);
+});
+
+for (const [kind, whole] of [
+  ['shares', []],
+  ['wants it whole', [2]],
+] as const)
+  test(`a cell that ${kind} stays off an idle GPU that is reserved for a larger cell`, () => {
+    const day = [notebook('ann', 100, 3000), notebook('bob', 900, 5, 2), notebook('cy', 900.5, 50)];
+    const [, large, small] = delaysS(day, [0, ...whole], { gpusPerHost: 2 });
+    assert.ok(large! < 10 && small! > 5, `${large} s and ${small} s`);
+  });
+
+test.run();
