@@ -55,6 +55,8 @@ export interface CreateRemote extends Partial<KernelListener> {
   successor?: string;
   /** identifies the notebook's file, for a gateway that cannot see it */
   notebook?: Notebook | undefined;
+  /** the kernel is needed for a moment, so no retained kernel is deleted to make room for it */
+  temporary?: boolean;
 }
 
 /**
@@ -120,6 +122,11 @@ export class RemoteKernel {
     return kernel;
   }
 
+  /** Like `close(true)`, for a kernel that another process has created. */
+  static discard(client: AdminClient, id: string, successor: string): Promise<void> {
+    return new RemoteKernel(client, id, '', { spec: '', env: {}, path: '', successor }).close(true);
+  }
+
   send(channel: Channel, given: JupyterMessage): void {
     const message = channel === 'stdin' ? this.#asAnswer(given) : given;
     const header = channel === 'shell' ? parseHeader(message.header) : undefined;
@@ -157,6 +164,13 @@ export class RemoteKernel {
     }
     const query = mayShutDown ? '?may_shut_down' : '';
     await this.#client.send(`/api/kernels/${this.id}/interrupt${query}`, { method: 'POST' });
+  }
+
+  async restart(): Promise<void> {
+    await this.#client.send(`/api/kernels/${this.id}/restart`, {
+      method: 'POST',
+      timeoutMs: CREATE_MS,
+    });
   }
 
   async rename(path: string): Promise<void> {
@@ -310,10 +324,10 @@ function endWhenSilent(socket: WebSocket): void {
 /** Creates the kernel first, because only that request takes `env`, and then its session. */
 async function made(
   client: AdminClient,
-  { spec, env, path, successor, notebook }: CreateRemote,
+  { spec, env, path, successor, notebook, temporary }: CreateRemote,
 ): Promise<{ id: string; jupyterSession: string }> {
   const post = { method: 'POST', timeoutMs: CREATE_MS };
-  const body = { ...(spec === '' ? {} : { name: spec }), env, successor, notebook };
+  const body = { ...(spec === '' ? {} : { name: spec }), env, successor, notebook, temporary };
   const { id } = await client.json<{ id: string }>('/api/kernels', { ...post, body });
   if (path === '') return { id, jupyterSession: '' };
   const named = { path, name: path.split('/').at(-1)!, type: 'notebook', kernel: { id } };

@@ -11,8 +11,10 @@ import { unwritable } from '../../../traces/files/output.ts';
 import { type Arguments, demandedText, printNote, printResult, textOf } from '../../arguments.ts';
 import { jupyterFolder } from './jupyter-folder.ts';
 import { PendingKernel } from './pending-kernel.ts';
-import { Relay, readConnectionFile } from './relay.ts';
+import { type Ending, Relay, type Relayed, readConnectionFile } from './relay.ts';
 import { NotebookFile } from './renames.ts';
+import { VsCodeKernel } from './vscode-kernel.ts';
+import { isOfVsCode } from './vscode-requests.ts';
 
 /** Names that Jupyter accepts for a kernelspec. */
 const NAME = /^[A-Za-z0-9._-]+$/;
@@ -126,8 +128,6 @@ export function uninstallKernelspec(given: Arguments): Promise<void> {
   return Promise.resolve();
 }
 
-type Ending = 'shutdown' | 'restart' | 'client-gone' | 'kernel-lost';
-
 /** `nbos kernelspec run FILE`: relays a connection file's sockets to a kernel of the gateway. */
 export async function runRelay(given: Arguments): Promise<void> {
   const onNote = (text: string): void => printNote(given, `nbos: ${text}`);
@@ -142,6 +142,39 @@ export async function runRelay(given: Arguments): Promise<void> {
   const spec = textOf(given, 'spec') ?? '';
   // Jupyter Server passes the notebook's path in JPY_SESSION_NAME.
   const name = process.env['JPY_SESSION_NAME'] ?? '';
+  const onLost = (error: NbosError): void => {
+    onNote(reasonOf(error));
+    resolveEnd('kernel-lost');
+  };
+  const onGone = (): void => resolveEnd('client-gone');
+  const wanted = { spec, env: kernelVariables(), path: '', awayMs: AWAY_MS, onLost };
+  const serve = async (kernel: Relayed, close: (ending: Ending) => Promise<void>) => {
+    process.removeAllListeners('SIGINT');
+    process.on('SIGINT', () => relay.interrupt().catch((error: Error) => onNote(error.message)));
+    for (const signal of ['SIGTERM', 'SIGHUP'])
+      process.removeAllListeners(signal).once(signal, onGone);
+    relay.attach(kernel);
+    const ending = await end;
+    await close(ending).catch((error: Error) => onNote(error.message));
+    await relay.close();
+    process.exit(ending === 'kernel-lost' ? 1 : 0);
+  };
+  if (isOfVsCode(file) || process.env['JPY_PARENT_PID']) whenOrphaned(onGone);
+  if (isOfVsCode(file)) {
+    const kernel = new VsCodeKernel({
+      relay,
+      client: new AdminClient(findSystem()),
+      wanted,
+      language: async () => (await describedSpec(spec)).language,
+      onNote,
+      onFailure: onLost,
+      onSuperseded: () => {
+        onNote('another window has opened this notebook, and has its kernel now');
+        onGone();
+      },
+    });
+    return serve(kernel, (ending) => kernel.close(ending));
+  }
   const notebook = name && (await NotebookFile.find(resolve(name), performance.timeOrigin));
   const renamed = async (): Promise<Record<string, string>> => {
     const path = notebook && (await notebook.locate());
@@ -151,19 +184,12 @@ export async function runRelay(given: Arguments): Promise<void> {
   };
   const create = async (): Promise<RemoteKernel> =>
     RemoteKernel.create(new AdminClient(findSystem()), {
-      spec,
-      env: { ...kernelVariables(), ...(await renamed()) },
-      path: '',
-      awayMs: AWAY_MS,
+      ...wanted,
+      env: { ...wanted.env, ...(await renamed()) },
       successor: basename(file),
       notebook: notebook ? await notebookAt(await notebook.locate()) : undefined,
       onMessage: (channel, message, header) => relay.answer(channel, message, header),
-      onLost: (error) => {
-        onNote(error.message);
-        resolveEnd('kernel-lost');
-      },
     });
-  whenOrphaned(() => resolveEnd('client-gone'));
   const kernel = await create().catch(async (error: unknown) => {
     // Scripts get the error. A notebook would never show it: Jupyter just starts another relay.
     if (!notebook || !mayPass(error)) throw error;
@@ -182,19 +208,12 @@ export async function runRelay(given: Arguments): Promise<void> {
     await relay.close();
     return process.exit(0);
   });
-  process.removeAllListeners('SIGINT');
-  process.on('SIGINT', () => relay.interrupt().catch((error: Error) => onNote(error.message)));
-  for (const signal of ['SIGTERM', 'SIGHUP'])
-    process.removeAllListeners(signal).once(signal, () => resolveEnd('client-gone'));
-  relay.attach(kernel);
   if (notebook) void notebook.follow((path) => kernel.rename(path));
-  const ending = await end;
   // Jupyter restarts a kernel by starting a new relay process. Tell the gateway when this is a
   // restart, because the next relay's kernel must then start without the old variables.
-  const closed = ending === 'client-gone' ? kernel.abandon() : kernel.close(ending === 'restart');
-  await closed.catch((error: Error) => onNote(error.message));
-  await relay.close();
-  process.exit(ending === 'kernel-lost' ? 1 : 0);
+  return serve(kernel, (ending) =>
+    ending === 'client-gone' ? kernel.abandon() : kernel.close(ending === 'restart'),
+  );
 }
 
 /** Whether the cause of an error can go away: hosts come up, or the user runs `nbos login`. */
@@ -236,7 +255,6 @@ function kernelVariables(): Record<string, string> {
 
 /** Calls `end` if the client that started this process exits without shutting it down. */
 function whenOrphaned(end: () => void): void {
-  if (!process.env['JPY_PARENT_PID']) return;
   const parent = process.ppid;
   setInterval(() => {
     if (process.ppid !== parent) end();

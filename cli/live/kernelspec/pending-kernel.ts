@@ -1,7 +1,7 @@
 import { randomUUID } from 'node:crypto';
 import { parseHeader } from '../../../live/jupyter/fields.ts';
-import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
 import type { Channel, JupyterMessage } from '../../../live/jupyter/message.ts';
+import { LocalAnswers } from './local-answers.ts';
 import type { Relay, Relayed } from './relay.ts';
 
 const MOST_QUEUED = 10_000;
@@ -18,7 +18,7 @@ interface Request {
  */
 export class PendingKernel implements Relayed {
   readonly session = randomUUID();
-  readonly #relay: Pick<Relay, 'answer'>;
+  readonly #local: LocalAnswers;
   readonly #language: string;
   /** false if waiting cannot help, so that cells end at once with the reason */
   readonly #waits: boolean;
@@ -27,7 +27,7 @@ export class PendingKernel implements Relayed {
 
   constructor(relay: Pick<Relay, 'answer'>, language: string, reason: string, waits = true) {
     this.#waits = waits;
-    this.#relay = relay;
+    this.#local = new LocalAnswers(relay, this.session);
     this.#language = language;
     this.#reason = reason;
   }
@@ -36,15 +36,7 @@ export class PendingKernel implements Relayed {
     const header = parseHeader(message.header);
     const request = { channel, message, isCell: header?.msg_type === 'execute_request' };
     if (header?.msg_type === 'kernel_info_request') {
-      this.#reply(request, 'kernel_info_reply', {
-        status: 'ok',
-        protocol_version: '5.3',
-        implementation: 'nbos',
-        implementation_version: '',
-        language_info: { name: this.#language },
-        banner: this.#reason,
-        help_links: [],
-      });
+      this.#local.info(channel, message, this.#language, this.#reason);
     } else if (this.#waits && this.#queue.length < MOST_QUEUED) {
       this.#queue.push(request);
       this.#show(request, 'display_data', `waiting: ${this.#reason}`);
@@ -77,7 +69,7 @@ export class PendingKernel implements Relayed {
   }
 
   #abort(request: Request): void {
-    this.#reply(request, 'execute_reply', { status: 'aborted' });
+    this.#local.aborted(request.channel, request.message);
   }
 
   #update(text: string): void {
@@ -86,21 +78,10 @@ export class PendingKernel implements Relayed {
 
   #show(request: Request, type: string, text: string): void {
     if (!request.isCell) return;
-    this.#emit('iopub', request, type, {
+    this.#local.emit('iopub', request.message, type, {
       data: { 'text/plain': `NotebookOS: ${text}` },
       metadata: {},
       transient: { display_id: `nbos-wait-${parseHeader(request.message.header)?.msg_id}` },
     });
-  }
-
-  #reply(request: Request, type: string, content: object): void {
-    this.#emit('iopub', request, 'status', { execution_state: 'busy' });
-    this.#emit(request.channel, request, type, content);
-    this.#emit('iopub', request, 'status', { execution_state: 'idle' });
-  }
-
-  #emit(channel: Channel, { message }: Request, type: string, content: object): void {
-    const header = newHeader(type, this.session);
-    this.#relay.answer(channel, messageOf({ header, parent: message.header, content }), header);
   }
 }

@@ -34,6 +34,9 @@ export interface Relayed {
 const MOST_SENDERS = 10_000;
 const LINGER_MS = 500;
 
+/** Why a relay's process ends. */
+export type Ending = 'shutdown' | 'restart' | 'client-gone' | 'kernel-lost';
+
 export interface RelayEvents {
   /** Called when a client requests a kernel shutdown or restart. The relay is still open then. */
   onShutdown(restart: boolean): void;

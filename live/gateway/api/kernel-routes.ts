@@ -51,6 +51,7 @@ export const CREATE = z.object({
   kernel_id: z.string().regex(KERNEL_ID, 'expected a UUID in lower case').nullish(),
   successor: z.string().max(SUCCESSOR_CHARS).optional(),
   notebook: z.object({ file: z.string().max(64), isBlank: z.boolean() }).optional(),
+  temporary: z.boolean().optional(),
 });
 export const RENAME = z.object({ path: z.string().min(1).max(4096) });
 
@@ -91,6 +92,7 @@ export function kernelRoutes({ service, workspace, limits, takesWork }: KernelPa
           kernel: wanted.kernel_id ?? undefined,
           successor: wanted.successor,
           notebook: wanted.notebook,
+          isTemporary: wanted.temporary,
         };
         const path = wanted.path || pathInside(notebook, workspace.folder);
         const session = { path, name: '', type: '', id: '' };

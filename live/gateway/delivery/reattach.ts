@@ -1,5 +1,6 @@
 import { shellWord } from '../../../core/config/shell-word.ts';
 import type { CellOutputs, RecentCell } from '../../api/notebook-status.ts';
+import { plainPath } from '../../api/session-path.ts';
 import { isFailure } from '../../log/queue-stop.ts';
 import { type Cell, isUnstarted } from '../kernels/cell.ts';
 import { cellTitle } from '../kernels/detached.ts';
@@ -98,12 +99,17 @@ function fetchNote(kernel: LiveKernel, missed: readonly Cell[], session: string)
   if (told.length === 0 || reattached.includes(session)) return '';
   const lines = told.slice(0, CELLS_NAMED).map((cell) => `  ${outcome(cell)}: ${cellTitle(cell)}`);
   if (told.length > CELLS_NAMED) lines.push(`  and ${told.length - CELLS_NAMED} more`);
-  const name = kernel.meta.path.split('/').at(-1) || 'NOTEBOOK.ipynb';
+  const name = plainPath(kernel.meta.path).split('/').at(-1) || 'NOTEBOOK.ipynb';
+  const id = kernel.id.slice(0, 8);
+  if (told.some((cell) => cell === kernel.running))
+    lines.push(
+      `This cell waits for the running one. Interrupt stops that, and nbos logs ${id} shows its output.`,
+    );
   return [
     'this page may lack the outputs of cells that ran while you were away:',
     ...lines,
-    'To fetch them, save the notebook, run this command, and reload the notebook from disk:',
-    `  nbos output ${kernel.id.slice(0, 8)} --into ${shellWord(name)}`,
+    'To fetch the outputs, save the notebook, run this command, and reload the notebook from disk:',
+    `  nbos output ${id} --into ${shellWord(name)}`,
   ].join('\n');
 }
 

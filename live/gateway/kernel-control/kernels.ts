@@ -195,11 +195,15 @@ export class Kernels implements KernelService {
   async #start(
     meta: KernelMeta,
     notice: KernelNotice | undefined,
-    request: Pick<CreateKernel, 'isJob' | 'onlyHost' | 'signal'> & { isFork?: true },
+    request: Pick<CreateKernel, 'isJob' | 'isTemporary' | 'onlyHost' | 'signal'> & {
+      isFork?: true;
+    },
   ): Promise<LiveKernel> {
     const { table, loop, log, quotas } = this.#options;
     quotas.admit(meta);
-    this.#delete(retainedBeyond(table, meta.userId, quotas.usageOf(meta.userId).kernels.most));
+    const { most } = quotas.usageOf(meta.userId).kernels;
+    // Each notebook may have a temporary kernel at once, as when an editor restores its tabs.
+    this.#delete(retainedBeyond(table, meta.userId, request.isTemporary ? 2 * most : most));
     const { state } = loop.core;
     const isDeferred =
       scalesToZero(state) &&

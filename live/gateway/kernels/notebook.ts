@@ -1,4 +1,5 @@
 import { basename, dirname, extname, isAbsolute, join } from 'node:path';
+import { plainPath } from '../../api/session-path.ts';
 import {
   cellIdsAt,
   fileIdAt,
@@ -9,6 +10,7 @@ import {
 import type { KernelMeta } from '../../log/entries.ts';
 import type { WorkspaceSettings } from '../users/folders.ts';
 import { type KernelFolder, kernelFolder, reachedPath } from './folders.ts';
+import { folderByName } from './notebook-search.ts';
 import type { CreateKernel } from './service.ts';
 
 /** Finds the folder and the notebook of a new kernel. `folderId` is as from `fileIdOf`. */
@@ -19,7 +21,10 @@ export type Locate = (
 /** Returns the function that finds a new kernel's working directory and notebook in a workspace. */
 export function locateIn(workspace: WorkspaceSettings, ofAccount?: readonly string[]): Locate {
   return async (request) => {
-    const folder = await kernelFolder(request, workspace, ofAccount);
+    const named = await kernelFolder(request, workspace, ofAccount);
+    const name = plainPath(request.path);
+    const isOfVsCode = name !== request.path && request.type === 'notebook' && named.notice === '';
+    const folder = isOfVsCode ? await folderByName(basename(name), named, workspace) : named;
     const folderId = await fileIdAt(reachedPath(folder.cwd, workspace));
     return { folder, folderId, notebook: await notebookOf(request, folder, workspace) };
   };

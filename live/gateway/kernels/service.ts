@@ -93,6 +93,8 @@ export interface CreateKernel extends SessionFields {
   successor?: string | undefined;
   /** the notebook as the client sees it, which counts if the gateway cannot see the file */
   notebook?: Notebook | undefined;
+  /** the client needs the kernel for a moment, so it displaces no retained kernel */
+  isTemporary?: boolean | undefined;
   /** the kernel of a job: it has one replica and no notebook, and `create` does not await it */
   isJob?: boolean;
   /** the scheduler's number of the only host on which the kernel may be placed */

@@ -72,6 +72,19 @@ test('cells outlive a client that is gone, and the next page is told once', asyn
   assert.is(await nextCellText(client), '0\n');
 });
 
+test("the note names a notebook of VS Code without its session's random ids", async () => {
+  const { id, kernel } = await training();
+  const path = `train-jvsc-${crypto.randomUUID().repeat(2)}.ipynb`;
+  await kit.controlPlane.kernels.annotate(id, { path, name: '', type: 'notebook', id: 's' });
+  await kit.controlPlane.kernels.leave(id, 'gone', USER);
+  kit.agents.end(id);
+  await until(() => kernel.cells.size === 0, 'both have run');
+  assert.match(
+    await nextCellText(new Client('second').attach(kit.controlPlane, id)),
+    '--into train.ipynb',
+  );
+});
+
 test('a shutdown stops cells, and the reopened notebook names them', async () => {
   const { id } = await training();
   await kit.controlPlane.kernels.leave(id, 'shutdown', USER);

@@ -61,6 +61,17 @@ function start(limits: Partial<GatewayLimits> = {}, files?: KitOptions['files'])
   kit = startKit({ limits, files });
 }
 
+test('a temporary kernel does not displace a retained one from the quota', async () => {
+  start({ kernelsPerUser: 1 });
+  const { kernels } = kit.controlPlane;
+  const id = await open();
+  await use(id);
+  await kernels.remove(id);
+  const unnamed = { spec: 'python3', user: OWNER, env: {}, path: '', name: '', type: '', id: '' };
+  await kernels.remove((await kernels.create({ ...unnamed, isTemporary: true })).id);
+  assert.is(await open(), id);
+});
+
 test('a notebook whose kernel was shut down gets it back, without a process until then', async () => {
   start();
   const id = await open();

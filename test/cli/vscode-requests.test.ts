@@ -1,0 +1,36 @@
+import { test } from 'uvu';
+import * as assert from 'uvu/assert';
+import { editorRequestOf, isOfVsCode } from '../../cli/live/kernelspec/vscode-requests.ts';
+import { messageOf, newHeader } from '../../live/jupyter/headers.ts';
+
+const read = (content: object, metadata = {}) =>
+  editorRequestOf(messageOf({ header: newHeader('execute_request', 's'), content, metadata }));
+
+test('VS Code is known by its connection file', () => {
+  assert.ok(isOfVsCode('/run/kernel-v3a1b2.json'));
+  assert.not.ok(isOfVsCode(`/run/kernel-${crypto.randomUUID()}.json`));
+});
+
+test('its setup code names a saved notebook', () => {
+  const setup = (code: string) => read({ code, store_history: false });
+  assert.equal(setup('try:\n    import ipywidgets as _VSCODE_ipywidgets'), { kind: 'probe' });
+  for (const [path, notebook] of [
+    ['/a b/é.ipynb', '/a b/é.ipynb'],
+    ['Untitled-1.ipynb', ''],
+    ['/a.py', ''],
+  ])
+    assert.equal(setup(`import os as _VSCODE_os\n__vsc_ipynb_file__ = "${path}"\n`), {
+      kind: 'setup',
+      notebook,
+    });
+});
+
+test('so does the id of a cell, which is all that other languages get', () => {
+  for (const server of ['', '//ssh-remote%2Bgpu']) {
+    const cellId = `vscode-notebook-cell:${server}/a%20b/%C3%A9%23.ipynb#W0`;
+    assert.equal(read({ code: '1' }, { cellId }), { kind: 'cell', notebook: '/a b/é#.ipynb' });
+  }
+  assert.equal(read({ code: '1' }), { kind: 'cell', notebook: '' });
+});
+
+test.run();
