@@ -5,31 +5,66 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { namesOf } from '../../cli/live/people/list.ts';
 
-function namesIn(text: string): string[] {
+async function namesIn(text: string | Buffer, column?: string): Promise<string[]> {
   const folder = mkdtempSync(join(tmpdir(), 'nbos-class-'));
   try {
     writeFileSync(join(folder, 'class.csv'), text);
-    return namesOf({ from: join(folder, 'class.csv') });
+    return await namesOf({ from: join(folder, 'class.csv'), column, quiet: true });
   } finally {
     rmSync(folder, { recursive: true });
   }
 }
 
-test('the headings of a spreadsheet choose the column, and become no users', () => {
+test('the headings of a spreadsheet choose the column, and become no users', async () => {
   for (const text of [
     'am12',
-    'am12,user',
+    '# the class\nam12\nAM12',
+    'name,link,until\nam12,https://example.org,2030-01-01',
+    'Name;Username;Group\r\nMiller, Ann;am12;1\r\n',
+    'Name, Vorname;Kennung\rMiller, Ann;am12',
+    'sep=;\nCS101;;\n;;\nNachname;Vorname;Anmeldename\nMüller;Ann;am12\n;;',
+    '#,Name,Login,Quiz 1; part a\n1,"Miller,\nAnn",am12',
+    `Student,ID,SIS User ID,SIS Login ID,Section,Quiz (7)\n,,,,,Manual Posting\n    Points Possible,,,,,10\n"Miller, Ann",5,77,am12,A,\n"Student, Test",6,,${'a'.repeat(40)},A,`,
     'name\nam12',
     'NetID,Name\nam12,Ann Miller',
     'Student ID;Name\nam12;Ann Miller',
     'Surname,Student no.,User name\nMiller,7,am12',
   ])
-    assert.equal(namesIn(text), ['am12'], text);
+    assert.equal(await namesIn(text), ['am12'], text);
 });
 
-test('a list without a column of user names, or with a gap in it, is refused', () => {
-  assert.throws(() => namesIn('Surname,First name\nMiller,Ann'), /none of the headings/);
-  assert.throws(() => namesIn('Surname,Login\nMiller'), /line 2/);
+test("Excel's encodings are read", async () => {
+  assert.equal(await namesIn(Buffer.from('Name;Login\r\nJ;jörg', 'latin1')), ['jörg']);
+  assert.equal(await namesIn(Buffer.from('\ufeffName\tLogin\r\nJ\tjörg', 'utf16le')), ['jörg']);
+});
+
+test('a user whose name is a heading hides nobody above', async () => {
+  assert.equal(await namesIn('ann\nlogin\nbob'), ['ann', 'login', 'bob']);
+});
+
+test('an unclear list is refused with the cause', async () => {
+  for (const [text, cause] of [
+    ['Alpha, Sam;salpha\nBeta, Sam;sbeta', 'column 2: "salpha", "sbeta"'],
+    ['Nachname;Vorname\nMiller;Ann', 'column 1: "Nachname", "Miller"'],
+    ['Name;Vorname\nMiller;Ann', 'no heading says'],
+    ['Nachname\nMiller', 'may be a heading'],
+    ['Teilnehmer\nann\nbob', 'may be a heading'],
+    ['user_id,login_id\n7,ann', 'several columns'],
+    ['Surname,Login\nMiller', 'line 2'],
+    ['Login,Points\nann,1\nTotal,1', 'line 3: this row has no user name'],
+    ['ann\nno name', 'line 2: "no name"'],
+    ['Name,Login\nAlpha, Sam,salpha', 'line 2: more fields'],
+    ['Student ID\n2.02E+07', 'formatted number'],
+    ['Name,Login\nAlpha,sam\nBeta,Sam', 'sam (lines 2 and 3)'],
+  ])
+    assert.match(await namesIn(text!).then(String, String), cause!);
+});
+
+test('--column settles it', async () => {
+  assert.equal(await namesIn('Alpha, Sam;salpha\nBeta, Sam;sbeta', '2'), ['salpha', 'sbeta']);
+  for (const column of ['konto', '2'])
+    assert.equal(await namesIn('Nachname;Konto\nMiller;am12', column), ['am12']);
+  assert.match(await namesIn('Login\nann', 'x').then(String, String), 'no column has the heading');
 });
 
 test.run();

@@ -13,7 +13,7 @@ const LINK = 'link';
 
 /** `nbos users add`. Skips users who have a link, so that a longer list can be given again. */
 export async function addPeople(given: Arguments): Promise<void> {
-  const names = namesOf(given);
+  const names = await namesOf(given);
   const createsAccounts = isSet(given, 'create-accounts');
   if (createsAccounts && process.getuid?.() !== 0)
     throw new NbosError('usage', '--create-accounts needs root', 'Run it with sudo on the server.');
@@ -43,7 +43,7 @@ export async function addPeople(given: Arguments): Promise<void> {
 
 /** `nbos users renew` */
 export async function renewPeople(given: Arguments): Promise<void> {
-  const names = namesOf(given);
+  const names = await namesOf(given);
   const client = connect();
   const renewed = await forEach(names, async (name) => ({
     name,
@@ -55,7 +55,7 @@ export async function renewPeople(given: Arguments): Promise<void> {
 
 /** `nbos users remove` */
 export async function removePeople(given: Arguments): Promise<void> {
-  const names = namesOf(given);
+  const names = await namesOf(given);
   const client = connect();
   const removed = await forEach(names, async (name) => {
     await client.removeToken(name);

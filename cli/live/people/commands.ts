@@ -10,7 +10,10 @@ import {
 
 const SEMESTER_DAYS = 183;
 const NAMES: OptionTable = { names: { type: 'string', array: true, describe: 'names of users' } };
-const FROM = { from: word('file with one name on each line, or CSV with a column "username"') };
+const FROM = {
+  from: word('file with one name on each line, or CSV with a column "username"'),
+  column: word('heading or number of the column of --from that has the user names'),
+};
 const DAYS = {
   days: count('days', 1, 'days for which the links work', { default: SEMESTER_DAYS }),
 };
