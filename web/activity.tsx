@@ -13,15 +13,20 @@ const kind = signal<Kind>('all');
 export function Activity({
   happenings,
   open,
+  viewer,
 }: {
   /** undefined while the page is loading */
   happenings: readonly Happening[] | undefined;
   /** ids of the open notebooks, whose names are clickable in the log */
   open: ReadonlySet<string>;
+  /** the signed-in user, whose own lines need no name */
+  viewer: string | undefined;
 }) {
   const lines = [...linesOf(happenings ?? []), ...deeds.value.map(ofDeed)]
     .filter((line) => kind.value === 'all' || line.kind === kind.value)
-    .filter(({ name, text }) => `${name} ${text}`.toLowerCase().includes(wanted.value))
+    .filter(({ user = '', name, text }) =>
+      `${user} ${name} ${text}`.toLowerCase().includes(wanted.value),
+    )
     .sort((a, b) => b.at - a.at)
     .slice(0, SHOWN_LINES);
   return (
@@ -57,6 +62,9 @@ export function Activity({
           <li key={line.key} class={line.isBad ? 'bad' : ''}>
             <time>{clockText(line.at)}</time>
             <span>
+              {line.user && line.user !== viewer && !line.name.startsWith(`${line.user}/`) && (
+                <b>{line.user}: </b>
+              )}
               {!open.has(line.notebook) ? (
                 <b>{line.name}</b>
               ) : (

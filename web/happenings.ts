@@ -29,6 +29,13 @@ const KIND_OF: Readonly<Record<HappeningKind, Kind>> = {
   resume: 'cells',
 };
 
+/** Jobs that the site starts for a user, by their program. */
+const OWN_PROGRAMS = new Map([
+  ['shell', 'terminal'],
+  ['nbgitpuller', 'course link'],
+  ['nbconvert', 'export'],
+]);
+
 /** One line of the activity log. */
 export interface Line {
   readonly key: string;
@@ -36,6 +43,8 @@ export interface Line {
   readonly kind: Kind;
   /** id of the notebook concerned; '' for a host event */
   readonly notebook: string;
+  /** the notebook's owner, if known */
+  readonly user?: string;
   readonly name: string;
   readonly text: string;
   readonly isBad: boolean;
@@ -69,14 +78,23 @@ function withoutChecks(happenings: readonly Happening[]): Happening[] {
 
 /** Converts an event to a log line, or to none if the user may not see the event's notebook. */
 function lineOf(happening: Happening): Line[] {
-  const { number, at, kind: what, host, notebook, path, detail } = happening;
+  const { number, at, kind: what, host, notebook, path, user = '', detail } = happening;
   if (notebook !== '' && path === undefined) return [];
   const text = (jobIdOf(path ?? '') && jobTextOf(happening)) || textOf(happening);
   const isLost = what === 'replica-lost' || (what === 'host-down' && detail === 'lost');
   const isBad = isLost || detail === 'aborted';
   const name =
-    path === undefined ? `Host ${host.replace(/^host /, '')}` : nameOf({ path, id: notebook });
-  return [{ notebook, name, key: String(number), at, kind: KIND_OF[what], text, isBad }];
+    path === undefined ? `Host ${host.replace(/^host /, '')}` : titleOf(path, notebook, user);
+  return [{ notebook, user, name, key: String(number), at, kind: KIND_OF[what], text, isBad }];
+}
+
+/** Beside its owner's name, a job is better known by its program than by its id. */
+function titleOf(path: string, id: string, user: string): string {
+  if (user === '') return nameOf({ path, id });
+  if (path === '') return 'unnamed kernel';
+  if (jobIdOf(path) === undefined) return nameOf({ path, id });
+  const program = path.slice(path.indexOf('(') + 1, -1);
+  return OWN_PROGRAMS.get(program) ?? `job ${program}`;
 }
 
 function jobTextOf({ kind, host, gpus, detail }: Happening): string | undefined {

@@ -1,9 +1,9 @@
 import { signal } from '@preact/signals';
 import type { ComponentChildren } from 'preact';
 import type { HostStatus, SystemStatus, UserUsage } from '../live/api/admin-types.ts';
-import { isShown, QUOTA_KINDS, QUOTAS } from '../live/api/quotas.ts';
 import { ClosedNotebooks } from './closed.tsx';
 import { GpuMemory } from './gpu-memory.tsx';
+import { freeGpusText, usageRows } from './home-text.ts';
 import { Jobs } from './jobs.tsx';
 import { usePolled } from './polled.ts';
 import type { NotebookRow } from './rows.ts';
@@ -52,20 +52,11 @@ export function Home({ status, notebooks }: { status: SystemStatus; notebooks: N
         </Card>
         <Card title="My usage">
           {usage &&
-            QUOTA_KINDS.filter((kind) =>
-              kind === 'gpus' ? usage.gpus.most > 0 : isShown(kind, usage),
-            ).map((kind) => (
-              <article key={kind}>
-                {QUOTAS[kind].column}: <b>{Number(usage[kind].used.toFixed(2))}</b>
-                {usage[kind].most > 0 && ` of ${usage[kind].most}`}
-                {kind === 'kernels' && ', for notebooks, jobs and terminals'}
+            usageRows(usage).map(([label, value]) => (
+              <article key={label}>
+                {label}: <b>{value}</b>
               </article>
             ))}
-          {Boolean(usage?.jobLogsMb) && (
-            <article>
-              job logs, MB: <b>{Number(usage!.jobLogsMb!.toFixed(2))}</b>
-            </article>
-          )}
         </Card>
         <ClosedNotebooks />
       </div>
@@ -82,27 +73,14 @@ function Card({ title, children }: { title: string; children: ComponentChildren 
   );
 }
 
-function FreeGpus({
-  id,
-  state,
-  gpus,
-  gpusCommitted,
-  excludedGpus = [],
-  gpuModels = [],
-  gpuMemory,
-}: HostStatus) {
-  const free = Math.max(0, Math.floor(gpus - gpusCommitted - excludedGpus.length));
-  // A real GPU that is in use may still have room for a cell, as its bar shows.
-  const count =
-    gpuMemory?.length && free < gpus && excludedGpus.length === 0
-      ? `${gpus - free} of ${gpus} in use`
-      : `${free} of ${gpus} free`;
+function FreeGpus(host: HostStatus) {
+  const { id, excludedGpus = [], gpuModels = [], gpuMemory, gpuUse } = host;
   return (
     <article>
-      {id}: <b>{state === 'up' || state === 'idle' ? count : 'out of service'}</b>
+      {id}: <b>{freeGpusText(host)}</b>
       {excludedGpus.length > 0 && `, ${excludedGpus.length} out of use`}
       <small>{gpuModels.join('; ')}</small>
-      <GpuMemory gpus={gpuMemory} />
+      <GpuMemory gpus={gpuMemory} use={gpuUse} />
     </article>
   );
 }

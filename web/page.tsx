@@ -111,7 +111,11 @@ export function Page() {
           </div>
           <div class="column">
             {open !== undefined && <Notebook key={open.id} row={open} cells={now?.cells ?? []} />}
-            <Activity happenings={now?.happenings} open={new Set(notebooks.map(({ id }) => id))} />
+            <Activity
+              viewer={told?.user?.id}
+              happenings={now?.happenings}
+              open={new Set(notebooks.map(({ id }) => id))}
+            />
           </div>
           <Workloads />
         </main>

@@ -54,6 +54,8 @@ export interface HostStatus {
   /** how the memory of each real GPU is used; omitted while the driver does not answer */
   gpuMemory?: readonly GpuMemoryUse[];
   gpusCommitted: number;
+  /** with `gpuMemory`: whether a further cell could use each GPU, if its memory fits */
+  gpuUse?: ('free' | 'shared' | 'taken' | 'excluded')[];
   /**
    * number of allocated GPUs that run cells now; the other allocated GPUs are reserved for open
    * notebooks

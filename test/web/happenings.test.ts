@@ -28,4 +28,14 @@ test('a cell that was first checked without a GPU is shown to start once', () =>
   );
 });
 
+test('a line names the person, and no id', () => {
+  const about = { number: 0, at: 0, host: 'h1', cell: 0, gpus: 0, notebook: 'k', detail: '' };
+  const paths = ['job 0123abcd (shell)', 'job 0123abcd (train.py)', ''];
+  const lines = linesOf(paths.map((path) => ({ ...about, kind: 'opened', user: 'ann', path })));
+  assert.equal(
+    lines.map(({ user, name }) => `${user}: ${name}`),
+    ['ann: terminal', 'ann: job train.py', 'ann: unnamed kernel'],
+  );
+});
+
 test.run();

@@ -181,7 +181,7 @@ class RecordViewBuilder {
           kind,
           host: this.#hostName(host),
           notebook: named?.id ?? '',
-          ...(named?.isKnown ? { path: named.path } : {}),
+          ...(named?.isKnown ? { path: named.path, user: named.user } : {}),
           cell: past?.cell ?? -1,
           gpus: (past?.need.gpuMillis ?? 0) / 1000,
           detail,

@@ -236,7 +236,7 @@ class ReplayViewBuilder {
       at: this.moment(at),
       host: this.hostId(host),
       notebook: this.notebookId(session),
-      ...(told === undefined ? {} : { path: told.path }),
+      ...(told === undefined ? {} : { path: told.path, user: told.user }),
       gpus: gpuMillis / 1000,
     };
   }

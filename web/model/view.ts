@@ -143,6 +143,8 @@ export interface Happening {
   readonly notebook: string;
   /** the notebook's path; omitted if this user may not see it */
   readonly path?: string;
+  /** the notebook's owner; omitted with `path` */
+  readonly user?: string;
   readonly cell: number;
   readonly gpus: number;
   /** extra information that depends on `kind`, such as a wait's reason code; see HappeningKind */

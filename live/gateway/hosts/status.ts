@@ -31,6 +31,8 @@ export function hostStatus(
       state !== 'down' && { gpuMemory: host.gpuReport.gpus }),
     gpusCommitted: allocated === undefined ? 0 : allocated.allocated.gpuMillis / 1000,
     ...(allocated === undefined ? {} : gpusOf(allocated)),
+    ...(allocated &&
+      host.gpuReport && { gpuUse: host.gpuReport.gpus.map((_, at) => useOf(allocated, at)) }),
     ...(controlPlane.drains.has(id) ? { isDrained: true } : {}),
     ...(host.isSuspect ? { isSuspect: true } : {}),
     replicas,
@@ -57,6 +59,12 @@ function gpusOf({ boundGpuMillis, excludedDevices, reservedFor, gpus }: Host): P
       ? {}
       : { isReserved: true }),
   };
+}
+
+function useOf({ gpus, freeDevices, excludedDevices }: Host, device: number) {
+  if (devicesIn(excludedDevices).includes(device)) return 'excluded';
+  if (devicesIn(freeDevices).includes(device)) return 'free';
+  return gpus[device]?.cells ? 'shared' : 'taken';
 }
 
 /** A warning if the disk is forecast to be full within `diskWarnDays`, or ''. */

@@ -1,0 +1,48 @@
+import type { HostStatus, UserUsage } from '../live/api/admin-types.ts';
+import { gbText } from '../live/wire/gpu-memory.ts';
+
+/** The wording of the home page. It leaves out figures on which nobody would act. */
+
+/** A limit on kernels or on saved variables is shown once this share of it is used. */
+const NEAR_LIMIT = 0.5;
+const MIN_SHOWN_MB = 100;
+
+/** How many of a host's GPUs a new cell could use. */
+export function freeGpusText(host: HostStatus): string {
+  const { state, gpus, gpusCommitted, excludedGpus = [], gpuUse = [] } = host;
+  if (state !== 'up' && state !== 'idle') return 'out of service';
+  const free = Math.max(0, Math.floor(gpus - gpusCommitted - excludedGpus.length));
+  const shared = gpuUse.filter((use) => use === 'shared').length;
+  if (shared === 0) return `${free} of ${gpus} free`;
+  return `${free === 0 ? `${shared} of ${gpus}` : `${free} of ${gpus} free, ${shared}`} open for sharing`;
+}
+
+/** The rows of "My usage", each a label and a value. */
+export function usageRows(usage: UserUsage): [string, string][] {
+  const { gpuHours, gpus, memoryMb, cpus, kernels, stateMb, jobLogsMb = 0 } = usage;
+  const isNear = ({ used, most }: typeof gpus): boolean => most > 0 && used >= most * NEAR_LIMIT;
+  const share = ({ used, most }: typeof gpus, text: (value: number) => string = rounded): string =>
+    most > 0 ? `${text(used)} of ${text(most)}` : text(used);
+  const rows: [isShown: boolean, label: string, value: string][] = [
+    [true, 'GPU time in the last 7 days', share(gpuHours, hoursText)],
+    [gpus.most > 0, 'GPUs', share(gpus)],
+    [memoryMb.used > 0 || memoryMb.most > 0, 'Memory', share(memoryMb, sizeText)],
+    [cpus.most > 0, 'CPU cores', share(cpus)],
+    [isNear(kernels), 'Open notebooks, terminals and jobs', share(kernels)],
+    [isNear(stateMb) || stateMb.used >= MIN_SHOWN_MB, 'Saved variables', share(stateMb, sizeText)],
+    [jobLogsMb >= MIN_SHOWN_MB, 'Job logs', sizeText(jobLogsMb)],
+  ];
+  return rows.filter(([isShown]) => isShown).map(([, label, value]) => [label, value]);
+}
+
+function rounded(value: number): string {
+  return String(Number(value.toFixed(1)));
+}
+
+function hoursText(hours: number): string {
+  return hours < 1 ? `${Math.round(hours * 60)} min` : `${rounded(hours)} h`;
+}
+
+function sizeText(mb: number): string {
+  return mb < 1024 ? `${Math.round(mb)} MB` : gbText(mb);
+}
