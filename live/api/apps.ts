@@ -6,6 +6,13 @@ export interface OpenPort {
   kernel: string;
   /** the notebook's path, or the name of the job or terminal */
   owner: string;
+  /**
+   * Who can connect to the port without the proxy: its container's neighbours, all users of its
+   * host, or other machines too. Hosts of version 0.5.0 do not say.
+   */
+  reach?: 'container' | 'host' | 'network';
+  /** the job or terminal as its user knows it, such as "Terminal 1"; else the notebook's path */
+  title?: string;
 }
 
 /**

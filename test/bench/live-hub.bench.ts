@@ -134,7 +134,7 @@ async function startOurs(folder: string, bin: string): Promise<Site> {
   return {
     pid: pid!,
     of: (user) => ({ url, token: tokens[user]!, path: `${user}/a.ipynb` }),
-    fillLogin: (page, user) => page.getByLabel('Token').fill(tokens[user]!),
+    fillLogin: (page, user) => page.getByLabel('sign-in link').fill(tokens[user]!),
     hibernate: (kernel) => ask(`${url}/nbos/kernels/${kernel}/sleep`, token, {}),
     stop: () => system.stop(),
   };

@@ -82,6 +82,9 @@ export const STYLE = `
 p.nbos-Row { margin-top: 10px; }
 .nbos-Row button.jp-mod-styled { background: var(--jp-layout-color2); color: inherit; }
 .nbos-Row a { color: var(--jp-content-link-color); text-decoration: underline; }
+p.nbos-Row:has(+ .nbos-Reach) { margin-bottom: 0; }
+.nbos-Reach { max-width: 36em; margin: 2px 0 16px; color: var(--jp-ui-font-color2); }
+.nbos-Reach[data-reach=network] { color: var(--jp-error-color1); }
 #nbos-apps { display: flex; flex: none; margin-left: auto; }
 #nbos-apps button {
   padding: 0 12px;

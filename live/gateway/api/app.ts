@@ -14,6 +14,7 @@ import { type Admission, type Admitted, cleanAddress, isPageOpened } from '../ht
 import { pageAfterLogin } from '../http/lab-paths.ts';
 import type { HttpLimits } from '../http/limits.ts';
 import type { HttpMetrics } from '../http/metrics.ts';
+import { fillsTab } from '../http/plain-page.ts';
 import type { Receiving } from '../http/receiving.ts';
 import {
   type ApiContext,
@@ -36,7 +37,7 @@ import { labRoutes } from '../lab/routes.ts';
 import { terminalRoutes } from '../lab/terminals.ts';
 import { Tools } from '../lab/tools.ts';
 import type { Leadership } from '../leadership/leadership.ts';
-import { signOutPage } from '../openid/pages.ts';
+import { refusalPage, signOutPage } from '../openid/pages.ts';
 import type { SignIn } from '../openid/sign-in.ts';
 import type { WorkspaceSettings } from '../users/folders.ts';
 import type { Users } from '../users/users.ts';
@@ -105,13 +106,29 @@ export interface AppParts extends ContentsParts {
 /** The HTTP application, with all routes except the WebSockets. */
 export function httpApp(parts: AppParts): App {
   const app: App = new Hono({ getPath: (request) => routingPath(pathnameOf(request.url)) });
-  app.onError((error, context) => refuse(context as ApiContext, refusalOf(error, parts.log)));
+  app.onError((error, context) =>
+    answerRefusal(context as ApiContext, refusalOf(error, parts.log)),
+  );
   guard(app, parts);
   register(app, guardedRoutes(parts));
   app.notFound((context) =>
-    refuse(context as ApiContext, new Refusal(404, `Not found: ${context.req.path.slice(0, 200)}`)),
+    answerRefusal(
+      context as ApiContext,
+      new Refusal(404, `Not found: ${context.req.path.slice(0, 200)}`),
+    ),
   );
   return app;
+}
+
+/** People get a page, and programs get JSON. */
+function answerRefusal(context: ApiContext, refusal: Refusal): Response | Promise<Response> {
+  if (!fillsTab(context.env.incoming) || context.req.path.startsWith('/api'))
+    return refuse(context, refusal);
+  const isSignedOut = refusal.extra['code'] === 'token-invalid' && !context.get('user');
+  const shown = isSignedOut
+    ? new Refusal(403, 'Sign in on the home page, and then open this address again.')
+    : refusal;
+  return refusalPage(context, 'This page did not open', shown);
 }
 
 /** The routes that need a token. `npm run docs` describes them in the reference. */
@@ -128,7 +145,7 @@ export function guardedRoutes(parts: AppParts): Route[] {
     ...kernelRoutes({ ...parts, takesWork: () => takesWork(parts.admin) }),
     ...sessionRoutes({ ...parts, takesWork: () => takesWork(parts.admin) }),
     ...contentsRoutes(parts),
-    ...appRoutes(parts.apps),
+    ...appRoutes(parts.apps, parts.jobs),
     ...adminRoutes(parts),
     ...tokenRoutes(parts),
     ...secretRoutes(parts.secrets, parts.limits),

@@ -6,7 +6,8 @@ import { type ApiContext, type ApiEnvironment, Refusal } from '../http/responses
 import { loginPage } from '../openid/pages.ts';
 
 const FORM_BYTES = 4096;
-const WRONG = 'This token is wrong or has expired. An administrator can make a new one.';
+const WRONG =
+  'This link is incomplete or has expired, or it works only once. Copy all of it, or ask for a new one.';
 
 const TEXT = `This is the gateway of NotebookOS. It runs the kernels of notebooks, which people
 open in JupyterLab, VS Code and other clients of Jupyter.
@@ -36,9 +37,10 @@ makes new ones with "nbos token add NAME". A link from "nbos login" works only o
 /** A login form for browsers, and instructions for other clients. Neither has secrets. */
 export function frontPage(context: ApiContext, status: 200 | 403): Response | Promise<Response> {
   context.set('route', '/');
-  const why = context.req.query('token') === undefined ? 'You are signed out.\n\n' : REFUSED;
+  const hasToken = context.req.query('token') !== undefined;
+  const why = hasToken ? REFUSED : 'You are signed out.\n\n';
   if (isPageOpened(context.env.incoming))
-    return loginPage(context, why.replaceAll('\n', ' '), pageAfterLogin(context.req.url));
+    return loginPage(context, hasToken ? WRONG : '', pageAfterLogin(context.req.url));
   return context.text(status === 403 ? why + TEXT : TEXT, status);
 }
 

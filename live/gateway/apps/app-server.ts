@@ -4,6 +4,7 @@ import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
 import { Periodic } from '../../async/periodic.ts';
 import { listen } from '../http/listen.ts';
+import { fillsTab, PAGE_POLICY, pageHtml, refusalContent } from '../http/plain-page.ts';
 import { Refusal, refusalOf, unavailable } from '../http/responses.ts';
 import type { Pass, Users } from '../users/users.ts';
 import { type AppSettings, addressesFor, appPortOf, checkAppUrl, whyNoApps } from './addresses.ts';
@@ -19,6 +20,10 @@ const OWN_HEADERS = {
   'content-type': 'text/plain; charset=utf-8',
   'x-content-type-options': 'nosniff',
   'cache-control': 'no-store',
+};
+const PAGE_HEADERS = {
+  'content-type': 'text/html; charset=utf-8',
+  'content-security-policy': PAGE_POLICY,
 };
 
 export interface AppServerParts extends AppSettings, PortServices, Omit<DoorParts, 'visits'> {
@@ -135,10 +140,15 @@ export class AppServer {
 
   #answer(request: IncomingMessage, response: ServerResponse, isUpgrade: boolean): void {
     this.#serve(request, response, isUpgrade)
-      .catch((error) => {
+      .catch(async (error) => {
         if (response.headersSent) throw error;
-        const { status, message, headers } = refusalOf(error, this.#parts.log);
-        response.writeHead(status, { ...OWN_HEADERS, ...headers }).end(`${message}\n`);
+        const refusal = refusalOf(error, this.#parts.log);
+        const { status, message, headers } = refusal;
+        const site = fillsTab(request) && (await this.addressesFor(request).catch(() => undefined));
+        const page =
+          site && (await pageHtml('This app did not open', refusalContent(refusal, site.gateway)));
+        response.writeHead(status, { ...OWN_HEADERS, ...(page && PAGE_HEADERS), ...headers });
+        response.end(`${page || message}\n`);
       })
       .catch(() => response.destroy());
   }

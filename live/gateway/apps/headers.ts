@@ -1,6 +1,6 @@
 import type { IncomingHttpHeaders, OutgoingHttpHeaders } from 'node:http';
 import { isLoopback } from '../http/secret-path.ts';
-import type { Target } from './target.ts';
+import { type Target, targetOf } from './target.ts';
 
 /** Decides which headers pass between a browser and an app. */
 
@@ -30,6 +30,10 @@ function without(headers: IncomingHttpHeaders, ...patterns: RegExp[]): IncomingH
   return Object.fromEntries(Object.entries(headers).filter(isKept));
 }
 
+/**
+ * A request looks as if it came through an ssh tunnel, because apps such as MLflow accept only
+ * local names. `admit` has checked its Host and Origin in their place.
+ */
 export function towardsApp(
   given: IncomingHttpHeaders,
   { target, origin }: Passage,
@@ -41,11 +45,17 @@ export function towardsApp(
     .join(';')
     .trim();
   const { host, protocol } = new URL(origin);
+  const local = `localhost:${target.port}`;
+  const from = referer?.startsWith(`${origin}/`) ? referer.slice(origin.length) : '';
   return {
     ...headers,
     ...(cookie && { cookie }),
-    ...(referer?.startsWith(`${origin}/`) && { referer }),
-    host,
+    ...(from && { referer: `${protocol}//${local}${targetOf(from)?.rest ?? from}` }),
+    // marimo compares the origin's scheme with X-Forwarded-Proto.
+    ...(headers.origin === origin && { origin: `${protocol}//${local}` }),
+    host: local,
+    // Gradio builds the addresses for its page from these.
+    'x-forwarded-host': host,
     'x-forwarded-proto': protocol.slice(0, -1),
     'x-forwarded-prefix': target.prefix,
   };

@@ -1,6 +1,9 @@
+import { jobIdOf } from '../../api/job-name.ts';
+import { plainPath } from '../../api/session-path.ts';
 import { isPageOpened } from '../http/admission.ts';
 import { type ApiContext, Refusal, type Route } from '../http/responses.ts';
 import { withoutSecret } from '../http/secret-path.ts';
+import type { Jobs } from '../jobs/jobs.ts';
 import type { AppServer } from './app-server.ts';
 import { BEGIN, ENTER, TICKET } from './door.ts';
 import { targetOf } from './target.ts';
@@ -9,7 +12,7 @@ import { targetOf } from './target.ts';
 const FIRST_ASSIGNED_PORT = 32_768;
 
 /** The gateway's part in web apps. It only redirects to their origin, and never serves one. */
-export function appRoutes(apps: AppServer): Route[] {
+export function appRoutes(apps: AppServer, jobs?: Pick<Jobs, 'list'>): Route[] {
   const originFor = async (context: ApiContext, path: string): Promise<string> => {
     if (targetOf(path) === undefined)
       throw new Refusal(404, 'The address of an app is /proxy/PORT/');
@@ -37,7 +40,14 @@ export function appRoutes(apps: AppServer): Route[] {
   const list = async (context: ApiContext): Promise<Response> => {
     await apps.addressesFor(context.env.incoming);
     const all = await apps.ports.list(context.get('user').id);
-    return context.json(all.filter(({ port }) => port < FIRST_ASSIGNED_PORT));
+    const own = jobs?.list({ ...context.get('user'), admin: false }) ?? [];
+    const titleOf = (owner: string): string => {
+      const terminal = own.find(({ record }) => record.id === jobIdOf(owner))?.record;
+      if (terminal?.labName === undefined) return plainPath(owner) || 'an unnamed notebook';
+      return `Terminal ${terminal.labName}${terminal.isHungUp ? ' (closed)' : ''}`;
+    };
+    const shown = all.filter(({ port }) => port < FIRST_ASSIGNED_PORT);
+    return context.json(shown.map((each) => ({ ...each, title: titleOf(each.owner) })));
   };
   return [
     { method: 'GET', path: '/proxy/:path{.+}', handle: open },

@@ -10,6 +10,7 @@ import { type Connected, PortLink } from './port-link.ts';
 import type { Target } from './target.ts';
 
 const LISTED = z.array(z.tuple([z.int().min(1), z.string().max(64)]));
+const PROGRAM_AND_REACH = /^(.*) \[(container|host|network)\]$/s;
 const MAX_LISTING_CHARS = 65_536;
 const LISTING_MS = 10_000;
 const LISTINGS_AT_ONCE = 4;
@@ -78,12 +79,10 @@ export class UserPorts extends Agent {
       if (text.length > MAX_LISTING_CHARS) break;
     }
     const owner = this.#services.service.sessionOf(kernel).path;
-    return LISTED.parse(JSON.parse(text)).map(([port, program]) => ({
-      port,
-      program,
-      kernel,
-      owner,
-    }));
+    return LISTED.parse(JSON.parse(text)).map(([port, label]) => {
+      const [, program = label, reach] = PROGRAM_AND_REACH.exec(label) ?? [];
+      return { port, program, kernel, owner, ...(reach && { reach }) } as OpenPort;
+    });
   }
 
   async #open(id: string, kernel: string, port: number): Promise<Connected> {

@@ -10,6 +10,9 @@ const REPOSITORY = /^((https?|git|file):\/\/(?![^/]*@)|ssh:\/\/\w|\w+@\w[\w.-]*:
 const BRANCH = /^(\w[\w./+@-]{0,200})?$/;
 /** A hidden folder such as .ssh or .ipython would make the repository's files act by themselves. */
 const FOLDER_NAME = /^[\p{L}\p{N}_][\p{L}\p{N}_ .+-]*$/u;
+/** Shells and interpreters search these folders, so a file there could replace a command. */
+const SEARCHED_FOLDER = /(^|\/)(s?bin|condabin|site-packages|node_modules)(\/|$)/i;
+const FAILURE = 'The course was not fetched';
 const MAX_FOLDER_CHARS = 200;
 const OPENED = /^\/?(?:(?:lab|doc|retro)\/)?(?:tree|notebooks|edit)\/([^?#]*)/;
 
@@ -48,6 +51,8 @@ export function courseOf(query: Record<string, string>): Course {
     !folder.split('/').every((name) => FOLDER_NAME.test(name))
   )
     throw wrong('a target that is no visible folder in your directory');
+  if (SEARCHED_FOLDER.test(folder))
+    throw wrong(`the target "${folder}", where its files could replace your commands`);
   const opened = named ?? `${folder}/${subpath}`;
   if (opened.split('/').includes('..')) throw wrong('a path that leaves your directory');
   return { repo, branch, folder, opened };
@@ -57,16 +62,16 @@ export function courseOf(query: Record<string, string>): Course {
 export function courseRoutes(tools: Tools, files: UserFiles): Route[] {
   const confirm = async (context: ApiContext): Promise<Response> => {
     const { repo, branch, folder } = courseOf(context.req.query());
-    const content = html`<p>This link fetches the repository</p>
+    const content = html`<p>This link copies</p>
       <pre>${repo}${branch && ` (branch ${branch})`}</pre>
       <p>into your folder <b>${folder}</b>. If you have it already, it is updated,
         and your own changes stay.</p>
-      <p>Continue only if you trust its authors: code that you run from it
+      <p class="help">Continue only if you trust its authors: code that you run from it
         can read and change your files.</p>
       <form method="post">
-        <button>Fetch and open</button> <a href="${context.get('basePath')}/lab">Cancel</a>
+        <p><button>Fetch and open</button> <a href="${context.get('basePath')}/lab">Cancel</a></p>
       </form>`;
-    return page(context, 200, content);
+    return page(context, 200, 'Get the course material', content);
   };
   const pull = async (context: ApiContext): Promise<Response> => {
     const { opened, ...course } = courseOf(context.req.query());
@@ -76,7 +81,15 @@ export function courseRoutes(tools: Tools, files: UserFiles): Route[] {
     return context.redirect(`/lab/tree/${names.map(encodeURIComponent).join('/')}`, 303);
   };
   return COURSE_ROUTES.flatMap((path): Route[] => [
-    { method: 'GET', path, handle: (context) => tools.answer(context, () => confirm(context)) },
-    { method: 'POST', path, handle: (context) => tools.answer(context, () => pull(context)) },
+    {
+      method: 'GET',
+      path,
+      handle: (context) => tools.answer(context, FAILURE, () => confirm(context)),
+    },
+    {
+      method: 'POST',
+      path,
+      handle: (context) => tools.answer(context, FAILURE, () => pull(context)),
+    },
   ]);
 }

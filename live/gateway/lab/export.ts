@@ -42,7 +42,8 @@ export function exportRoutes(tools: Tools, files: UserFiles): Route[] {
     {
       method: 'GET',
       path: '/nbconvert/:format/:path{.+}',
-      handle: (context) => tools.answer(context, () => convert(context)),
+      handle: (context) =>
+        tools.answer(context, 'The notebook was not exported', () => convert(context)),
     },
   ];
 }

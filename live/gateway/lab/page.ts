@@ -4,7 +4,7 @@ import type { UserFiles } from '../contents/user-files.ts';
 import { isPageOpened } from '../http/admission.ts';
 import { LAB_PAGE, LAB_PAGE_ROUTES } from '../http/lab-paths.ts';
 import { type ApiContext, Refusal, type Route } from '../http/responses.ts';
-import { noticePage, signOutPage } from '../openid/pages.ts';
+import { refusalPage, signOutPage } from '../openid/pages.ts';
 import { FIRST_USER } from '../users/users.ts';
 import type { Lab } from './lab.ts';
 import { EXTENSION_NAME, ownExtension } from './own-extension.ts';
@@ -31,7 +31,12 @@ export interface LabPageParts {
 export function labPageRoutes(parts: LabPageParts): Route[] {
   const handle = (context: ApiContext) =>
     labPage(context, parts).catch((error) => {
-      if (error instanceof NbosError) return noticePage(context, `${error.message}. ${error.hint}`);
+      if (error instanceof NbosError)
+        return refusalPage(
+          context,
+          'JupyterLab did not open',
+          new Refusal(503, `${error.message}. ${error.hint}`),
+        );
       throw error;
     });
   return [

@@ -7,13 +7,15 @@ import { type ApiContext, Refusal } from '../http/responses.ts';
 import type { Job } from '../jobs/job.ts';
 import type { Jobs } from '../jobs/jobs.ts';
 import { JOB_REQUEST } from '../jobs/record.ts';
-import { noticePage } from '../openid/pages.ts';
+import { refusalPage } from '../openid/pages.ts';
 import type { Lab } from './lab.ts';
 
 const START_MS = 120_000;
 const RUN_MS = 480_000;
 const MAX_WAITING = 8;
 const MAX_ERROR_CHARS = 2_000;
+/** With this exit code, the tool's stdout is a message for its user. */
+const EXPLAINED = 3;
 /** Causes of waiting that will not clear soon, so the browser's request fails at once. */
 const LASTING: readonly WaitCause[] = ['quota', 'start-failed', 'not-stored'];
 
@@ -34,12 +36,12 @@ export class Tools {
     this.#queue = new FileRequestQueue({ ...limits, filesAtOnce: 1, filesWaiting: MAX_WAITING });
   }
 
-  /** Answers one request of a user at a time, and shows a refusal to a browser as a page. */
-  answer(context: ApiContext, work: () => Promise<Response>): Promise<Response> {
+  /** Answers one request of a user at a time, and shows a refusal to a browser under `failure`. */
+  answer(context: ApiContext, failure: string, work: () => Promise<Response>): Promise<Response> {
     return this.#queue.take(context, work).catch((error) => {
       const isShown =
         error instanceof Refusal && context.req.header('sec-fetch-mode') === 'navigate';
-      if (isShown) return noticePage(context, error.message, error.status);
+      if (isShown) return refusalPage(context, failure, error);
       throw error;
     });
   }
@@ -59,14 +61,17 @@ export class Tools {
     const isStuck = (): boolean => LASTING.some((cause) => cause === job.status().cause);
     await job.waiters.until(() => job.state !== 'waiting' || isStuck(), START_MS);
     if (job.state !== 'waiting') await job.waiters.until(() => job.isOver, RUN_MS);
-    const { state, reason } = job.status();
+    const { state, reason, exitCode } = job.status();
     if (!job.isOver) {
       job.cancel();
-      throw new Refusal(503, `${name} was given up: ${reason || 'it took too long.'}`);
+      throw new Refusal(503, `The server could not do this now: ${reason || 'it took too long.'}`);
     }
     const { stdout, stderr } = await outputOf(job);
-    if (state !== 'succeeded')
-      throw new Refusal(409, `${name} failed.\n${String(stderr).slice(-MAX_ERROR_CHARS)}${reason}`);
+    if (state !== 'succeeded') {
+      const details = `${String(stderr).slice(-MAX_ERROR_CHARS)}${reason}`.trim();
+      const advice = exitCode === EXPLAINED ? String(stdout).slice(0, MAX_ERROR_CHARS) : '';
+      throw new Refusal(409, advice.trim() || `${name} failed.`, { extra: { details } });
+    }
     return promisify(gunzip)(stdout, { maxOutputLength: 2 * this.#limits.contentsBytes }).catch(
       () => {
         throw new Refusal(413, `The result is too large or incomplete: run ${name} in a terminal`);

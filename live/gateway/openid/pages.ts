@@ -1,41 +1,18 @@
-import { createHash } from 'node:crypto';
-import { html, raw } from 'hono/html';
+import { html } from 'hono/html';
 import type { ContentfulStatusCode } from 'hono/utils/http-status';
-import type { ApiContext } from '../http/responses.ts';
-
-const STYLE = `
-:root { color-scheme: light dark; font: 16px/1.5 system-ui, sans-serif }
-body { max-width: 40em; margin: 3em auto; padding: 0 1em }
-h1 { font-size: 1.3em }
-h2 { font-size: 1.1em; margin-top: 2em }
-input, button { font: inherit; padding: 0.2em 0.6em }
-[role=alert] { white-space: pre-line }
-pre { white-space: pre-wrap; overflow-wrap: anywhere; user-select: all }
-`;
-const STYLE_HASH = createHash('sha256').update(STYLE).digest('base64');
-/** The Content-Security-Policy of these pages: no scripts, external resources or framing. */
-const POLICY =
-  `default-src 'none'; style-src 'sha256-${STYLE_HASH}'; ` +
-  "form-action 'self'; frame-ancestors 'none'";
-
-type Content = ReturnType<typeof html>;
+import { type Content, PAGE_POLICY, pageHtml, refusalContent } from '../http/plain-page.ts';
+import type { ApiContext, Refusal } from '../http/responses.ts';
 
 /** A plain page without scripts. */
-export function page(context: ApiContext, status: ContentfulStatusCode, content: Content) {
-  context.header('content-security-policy', POLICY);
+export function page(
+  context: ApiContext,
+  status: ContentfulStatusCode,
+  title: string,
+  content: Content,
+) {
+  context.header('content-security-policy', PAGE_POLICY);
   context.header('cache-control', 'no-store');
-  return context.html(
-    html`<!doctype html>
-      <html lang="en">
-        <meta charset="utf-8" />
-        <meta name="viewport" content="width=device-width" />
-        <title>NotebookOS</title>
-        <style>${raw(STYLE)}</style>
-        <h1>NotebookOS</h1>
-        ${content}
-      </html>`,
-    status,
-  );
+  return context.html(pageHtml(title, content), status);
 }
 
 /** The sign-in page, for a browser without valid credentials. */
@@ -45,9 +22,9 @@ export function doorPage(
   trouble = '',
 ): Response | Promise<Response> {
   const content = html`<p role="alert">${trouble}</p>
-    <p><a href="${url}/nbos/sign-in">Sign in</a></p>
-    <p>If you have a token, open ${url}/?token=TOKEN.</p>`;
-  return page(context, 403, content);
+    <p><a class="button" href="${url}/nbos/sign-in">Sign in</a></p>
+    <p class="help">If you were sent a sign-in link, open that instead.</p>`;
+  return page(context, 403, 'Sign in', content);
 }
 
 /** The login form of a gateway without OpenID. It leads to `next`, or else to the root. */
@@ -56,40 +33,42 @@ export function loginPage(
   trouble: string,
   next: string,
 ): Response | Promise<Response> {
-  const content = html`<p role="alert">${trouble}</p>
+  const content = html`<p role="alert" class="trouble">${trouble}</p>
     <form method="post" action="${next ? context.get('basePath') : '.'}/">
       <input name="page" type="hidden" value="${next}" />
-      <label>Token <input name="token" type="password" required autofocus /></label>
-      <button>Log in</button>
+      <p>
+        <label>Paste your sign-in link
+          <input name="token" type="password" required autofocus /></label>
+      </p>
+      <p><button>Sign in</button></p>
     </form>
-    <p>
-      Paste the link or token that you got from an administrator or <code>nbos up</code>. If your
-      JupyterLab has the variable <code>NBOS_TOKEN</code>, that is your token. With a Unix account
-      on the server, try <code>nbos login</code> there. If your sign-in link has expired, ask an
-      administrator to renew it.
-    </p>`;
-  return page(context, 403, content);
+    <p class="help">Your instructor or administrator sends you this link, and can renew it.</p>
+    <details>
+      <summary>Other ways to sign in</summary>
+      <p>A token works here too. If you have ssh access to the server, run <code>nbos login</code>
+        there for a link that works once.</p>
+    </details>`;
+  return page(context, 403, 'Sign in', content);
 }
 
 /** Says why a page cannot be shown. */
-export function noticePage(
+export function refusalPage(
   context: ApiContext,
-  text: string,
-  status: ContentfulStatusCode = 503,
+  title: string,
+  refusal: Refusal,
 ): Response | Promise<Response> {
-  const content = html`<p role="alert">${text}</p>
-    <p><a href="${context.get('basePath')}/">See what runs</a></p>`;
-  return page(context, status, content);
+  for (const [name, value] of Object.entries(refusal.headers)) context.header(name, value);
+  return page(context, refusal.status, title, refusalContent(refusal, context.get('basePath')));
 }
 
 /** Asks before it signs out, because any site can make a browser open a page. */
 export function signOutPage(context: ApiContext, why = ''): Response | Promise<Response> {
   const content = html`<p role="alert">${why}</p>
     <form method="post" action="${context.get('basePath')}/nbos/sign-out">
-      <p>Your kernels and jobs go on. Close your other tabs of this site too.</p>
+      <p>Your notebooks and jobs keep running. Close your other tabs of this site too.</p>
       <p><button>Sign out</button></p>
     </form>`;
-  return page(context, why === '' ? 200 : 409, content);
+  return page(context, why === '' ? 200 : 409, 'Sign out', content);
 }
 
 /** The page on which a logged-in user creates tokens and signs out. */
@@ -100,7 +79,7 @@ export function accountPage(
 ): Response | Promise<Response> {
   const content = html`<p>You are signed in as ${context.get('user').id}.</p>
     <p><a href="${url}/lab">Open JupyterLab</a></p>
-    <p><a href="${url}/">See what runs</a></p>
+    <p><a href="${url}/">Go to the home page</a></p>
     <h2>Connect JupyterLab or another client</h2>
     <p role="alert">${trouble}</p>
     <form method="post" action="${url}/nbos/account">
@@ -123,7 +102,7 @@ export function accountPage(
       </p>
       <p><button>Sign out</button></p>
     </form>`;
-  return page(context, trouble === '' ? 200 : 409, content);
+  return page(context, trouble === '' ? 200 : 409, 'Your account', content);
 }
 
 /** The page that shows a newly created token, once. */
@@ -137,6 +116,6 @@ export function tokenPage(
     <p>Keep it now: it is not shown again. With it, any JupyterLab runs its kernels here:</p>
     <pre>export JUPYTER_GATEWAY_ALLOWED_ENVS=JPY_SESSION_NAME JUPYTER_GATEWAY_RETRY_MAX=1000
 JUPYTER_GATEWAY_AUTH_TOKEN=${token} jupyter lab --gateway-url=${url}</pre>
-    <p><a href="${url}/">See what runs</a></p>`;
-  return page(context, 200, content);
+    <p><a href="${url}/">Go to the home page</a></p>`;
+  return page(context, 200, 'Your new token', content);
 }

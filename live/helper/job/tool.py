@@ -2,6 +2,7 @@
 
 Arguments: this file's source, the package, its arguments as JSON, and other Pythons that may have
 the package. The result goes to stdout through gzip, whose checksum reveals lost output.
+After the exit code EXPLAINED, stdout has a message for the user instead.
 """
 
 from __future__ import annotations
@@ -17,8 +18,22 @@ import importlib.util  # noqa: E402
 import json  # noqa: E402
 import os  # noqa: E402
 import subprocess  # noqa: E402
+import tempfile  # noqa: E402
 from pathlib import Path  # noqa: E402
-from typing import Any  # noqa: E402
+from typing import Any, NoReturn  # noqa: E402
+from urllib.parse import unquote  # noqa: E402
+
+EXPLAINED = 3
+FAILURES = {
+    'nbconvert': 'This notebook could not be converted. Save it, and try again.',
+    'nbgitpuller': 'The course could not be copied into your folder. '
+                   'Try again, or send the details below to your instructor.',
+}
+
+
+def explain(message: str) -> NoReturn:
+    os.write(1, message.encode(errors='replace'))
+    sys.exit(EXPLAINED)
 
 
 def export(nbconvert: Any, format: str, sanitize: bool, path: str) -> str:
@@ -31,19 +46,59 @@ def export(nbconvert: Any, format: str, sanitize: bool, path: str) -> str:
     return f'{resources["output_extension"]}\n{text}'
 
 
+def foreign_repository(repo: str) -> Path | None:
+    """The Git directory of a repository on this machine that another account owns."""
+    path = unquote(repo.removeprefix('file://')) if repo.startswith('file://') else repo
+    for place in (f'{path}/.git', path, f'{path}.git') if os.path.isabs(path) else ():
+        if os.path.isfile(f'{place}/HEAD'):
+            return Path(place) if os.stat(place).st_uid != os.geteuid() else None
+    return None
+
+
+def read_through(view: Path, source: Path, urls: set[str]) -> None:
+    """Has Git read `urls` from `view`, a repository of this user's with the commits of `source`.
+
+    Git refuses another account's repository, whose hooks and configuration could run commands as
+    this user. `safe.directory` would trust both. The view has neither.
+    """
+    for name in ('objects', 'refs', 'packed-refs', 'shallow'):
+        if (source / name).exists():
+            (view / name).symlink_to(source / name)
+    with open(source / 'HEAD', 'rb') as head:
+        (view / 'HEAD').write_bytes(head.read(1024))
+    for at, url in enumerate(urls, int(os.environ.get('GIT_CONFIG_COUNT') or 0)):
+        os.environ[f'GIT_CONFIG_KEY_{at}'] = f'url.{view.as_uri()}.insteadOf'
+        os.environ[f'GIT_CONFIG_VALUE_{at}'] = url
+        os.environ['GIT_CONFIG_COUNT'] = str(at + 1)
+
+
+def check_reachable(repo: str, branch: str) -> None:
+    """nbgitpuller hides git's own message about a repository that cannot be reached."""
+    words = ['git', 'ls-remote', '--', repo, branch or 'HEAD']
+    listed = subprocess.run(words, stdout=subprocess.PIPE, check=False)
+    if listed.returncode:
+        explain(f'{repo} could not be read. The address may be wrong, or the course private. '
+                'Ask your instructor to check the link.')
+    if not listed.stdout:
+        lacking = f'branch "{branch}"' if branch else 'default branch'
+        explain(f'The course has no {lacking}. Ask your instructor to check the link.')
+
+
 def pull(nbgitpuller: Any, repo: str, folder: str, branch: str) -> str:
     os.environ['GIT_TERMINAL_PROMPT'] = '0'
+    origin = repo
     # nbgitpuller would update whichever repository holds the folder.
     if os.path.lexists(folder):
         words = ['git', 'config', '--file', f'{folder}/.git/config', 'remote.origin.url']
         origin = subprocess.run(words, capture_output=True, text=True, check=False).stdout.strip()
         if len({each.rstrip('/').removesuffix('.git') for each in (origin, repo)}) > 1:
-            sys.exit(f'You have a folder {folder} that is no copy of {repo}. Rename it first.')
-    # nbgitpuller hides git's own message about a repository that cannot be reached.
-    if subprocess.call(['git', 'ls-remote', '--', repo, 'HEAD'], stdout=subprocess.DEVNULL):
-        sys.exit(1)
-    for line in nbgitpuller.GitPuller(repo, folder, branch=branch or None).pull():
-        print(line.rstrip())
+            explain(f'You have a folder {folder} that is no copy of {repo}. Rename it first.')
+    with tempfile.TemporaryDirectory() as view:
+        if source := foreign_repository(repo):
+            read_through(Path(view), source, {repo, origin})
+        check_reachable(repo, branch)
+        for line in nbgitpuller.GitPuller(repo, folder, branch=branch or None).pull():
+            print(line.rstrip())
     return ''
 
 
@@ -53,7 +108,7 @@ def main(source: str, package: str, arguments: str, *others: str) -> None:
             with contextlib.suppress(OSError):
                 os.execv(python, [
                     python, '-I', '-c', source, source, package, arguments, *others[at + 1:]])
-        sys.exit(f'{package} is not installed. Run this in a terminal: pip install {package}')
+        explain(f'{package} is not installed. Run this in a terminal: pip install {package}')
     # jsonschema imports this optional package for a format that notebooks do not use. That import
     # takes longer than the rest of an export.
     hidden: Any = None
@@ -63,7 +118,8 @@ def main(source: str, package: str, arguments: str, *others: str) -> None:
         with contextlib.redirect_stdout(sys.stderr):
             result = tool(importlib.import_module(package), **json.loads(arguments))
     except Exception as error:
-        sys.exit(f'{type(error).__name__}: {error}')
+        print(error, file=sys.stderr)
+        explain(FAILURES[package])
     sys.stdout.buffer.write(gzip.compress(result.encode(errors='replace'), 1))
 
 

@@ -71,8 +71,8 @@ test.after(async () => void (await system?.stop()));
 check("a job's app has another origin, and passes large bodies and many requests", async () => {
   assert.is.not(new URL(app).origin, system.url);
   assert.equal(
-    (await listed(ann)).map((each) => each.port),
-    [port],
+    (await listed(ann)).map((each) => [each.port, each.reach]),
+    [[port, 'host']],
   );
   const body = randomBytes(3_000_000);
   const echoed = await fetch(app, { method: 'POST', headers: ann, body });

@@ -78,8 +78,9 @@ test('a course link names a repository and a visible folder of the user', () => 
       '--upload-pack=x',
       'https://example.org@example.net/a',
       'https://example.org/.ssh',
+      'https://example.org/bin.git',
     ],
-    targetPath: ['.', '../bob', '/tmp/a', 'a/.git'],
+    targetPath: ['.', '../bob', '/tmp/a', 'a/.git', 'bin', 'bin/', 'go/bin'],
     branch: ['-x'],
     urlpath: ['tree/../../logout'],
   };

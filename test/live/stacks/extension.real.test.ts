@@ -201,9 +201,9 @@ testWithPart(
     await choose('Open the Dashboard');
     const dashboard = await opened;
     await dashboard.waitForURL(`${system.url}/`);
-    await dashboard.getByLabel('Token').fill(system.token);
+    await dashboard.getByLabel('sign-in link').fill(system.token);
     await picture('login', dashboard);
-    await dashboard.getByRole('button', { name: 'Log in' }).click();
+    await dashboard.getByRole('button', { name: 'Sign in' }).click();
     await dashboard.getByText('train.ipynb').first().waitFor(WAIT);
     await dashboard.close();
   },

@@ -14,9 +14,9 @@ export async function kernelIsIdle(page: Page, timeout: number): Promise<void> {
 /** Opens `url`, and fills in the gateway's login form. */
 export async function logIn(page: Page, url: string, token: string): Promise<void> {
   await page.goto(url);
-  await page.getByLabel('Token').fill(token);
-  await page.getByRole('button', { name: 'Log in' }).click();
-  await page.getByLabel('Token').waitFor({ state: 'detached' });
+  await page.getByLabel('sign-in link').fill(token);
+  await page.getByRole('button', { name: 'Sign in' }).click();
+  await page.getByLabel('sign-in link').waitFor({ state: 'detached' });
 }
 
 /** Clicks through menus. */

@@ -213,7 +213,7 @@ check("the home page has the user's own work, and the dashboard behind a switch"
   await saved;
   await ann.goto(`${site.url}/`);
   await ann.getByRole('link', { name: 'ann/my ü.ipynb' }).waitFor();
-  for (const text of ['python ./wait.py', '2 of 2 free', 'GPU-hours in 7 days'])
+  for (const text of ['python ./wait.py', '2 of 2 free', 'GPU time in the last 7 days'])
     await ann.getByText(text).waitFor();
   await ann.getByRole('button', { name: 'Show the dashboard' }).click();
   await ann.getByRole('slider').first().waitFor();
@@ -560,8 +560,8 @@ check('a page says that its user is signed out, and when it can save again', asy
   const opening = bob.context().waitForEvent('page');
   await bob.getByRole('link', { name: 'sign in again' }).click();
   const tab = await opening;
-  await tab.getByLabel('Token').fill(site.tokens['bob']!);
-  await tab.getByRole('button', { name: 'Log in' }).click();
+  await tab.getByLabel('sign-in link').fill(site.tokens['bob']!);
+  await tab.getByRole('button', { name: 'Sign in' }).click();
   await bob.getByText('You are signed in again').waitFor();
   await tab.close();
 });

@@ -113,7 +113,7 @@ for kind in "plotly.v1", "unknown": display({f"application/vnd.{kind}+json": {}}
     const app = frameOf('/proxy/').url();
     await ann.goto(`${site.url}/logout`);
     await ann.getByRole('button', { name: 'Sign out' }).click();
-    await ann.getByLabel('Token').waitFor();
+    await ann.getByLabel('sign-in link').waitFor();
     await logIn(ann, app, site.tokens['bob']!);
     await ann.getByText('None of your notebooks').waitFor();
   });

@@ -6,6 +6,12 @@ import type { Application, Lab, NotebookPanel } from '../jupyterlab.ts';
 
 const LOCAL = /^(localhost|127\.0\.0\.1|0\.0\.0\.0|\[::1?\])$/;
 const IN_OUTPUTS = '.jp-OutputArea iframe[src], .jp-OutputArea a[href]';
+const REACH = {
+  container: '',
+  host: 'Other users of this server can connect to this port.',
+  network:
+    'Other users can connect to this port, and so can the network, unless a firewall blocks it. Start the app on 127.0.0.1 to keep the network out.',
+};
 
 /** Adds the button "Apps", and leads the frames and links of outputs to the user's web apps. */
 export function addApps(lab: Lab, app: Application, base: string): void {
@@ -27,13 +33,20 @@ export function addApps(lab: Lab, app: Application, base: string): void {
 
 async function showApps(lab: Lab, base: string): Promise<void> {
   const ports = await ask<OpenPort[]>(`${base}nbos/apps`);
-  const rows = ports.map(({ port, program, kernel, owner }) => (
-    <p class="nbos-Row" key={appPath(port, kernel)}>
-      <a href={base + appPath(port, kernel)} target="_blank" rel="noopener">
-        {program} on port {port}
-      </a>
-      {owner}
-    </p>
+  const rows = ports.map(({ port, program, kernel, title, reach }) => (
+    <div key={appPath(port, kernel)}>
+      <p class="nbos-Row">
+        <a href={base + appPath(port, kernel)} target="_blank" rel="noopener">
+          {program} on port {port}
+        </a>
+        {title}
+      </p>
+      {reach && (
+        <p class="nbos-Reach" data-reach={reach}>
+          {REACH[reach]}
+        </p>
+      )}
+    </div>
   ));
   const body = document.createElement('div');
   render(

@@ -49,7 +49,7 @@ def listeners(files: dict[str, str]) -> Iterator[tuple[int, str, str]]:
                 words = [int(digits[at : at + 8], 16) for at in range(0, len(digits), 8)]
                 address = socket.inet_ntop(family, struct.pack(f'={len(words)}I', *words))
                 pid = files[f'socket:[{fields[9]}]']
-                yield int(number, 16), LOOPBACK.get(address, address), pid
+                yield int(number, 16), address, pid
 
 
 def program_of(pid: str) -> str:
@@ -62,6 +62,10 @@ def program_of(pid: str) -> str:
             if name and not name.startswith(('python', '-')):
                 return name[:32]
     return 'python'
+
+
+def is_loopback(address: str) -> bool:
+    return address == '::1' or address.startswith(('127.', '::ffff:127.'))
 
 
 def upload(server: socket.socket) -> None:
@@ -77,7 +81,12 @@ def main(port: int, pids: list[str]) -> None:
     if port == 0:
         import json
 
-        programs = {number: program_of(pid) for number, _, pid in found}
+        exposed = {number for number, address, _ in found if not is_loopback(address)}
+        programs: dict[int, str] = {}
+        for number, _, pid in found:
+            reach = 'container' if not pids else 'network' if number in exposed else 'host'
+            # Gateways of 0.5.0 accept only pairs, so the reach is part of the program's label.
+            programs[number] = f'{program_of(pid)} [{reach}]'
         print('\n' + json.dumps(sorted(programs.items())[:MAX_LISTED]))
         return
     address = next((each for number, each, _ in found if number == port), None)
@@ -85,7 +94,7 @@ def main(port: int, pids: list[str]) -> None:
         print('no process of this kernel listens on it')
         return
     try:
-        server = socket.create_connection((address, port), CONNECT_SECONDS)
+        server = socket.create_connection((LOOPBACK.get(address, address), port), CONNECT_SECONDS)
     except OSError as error:
         print(error)
         return
