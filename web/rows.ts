@@ -255,7 +255,7 @@ export function faultsOf(hosts: readonly HostRow[], notebooks: readonly Notebook
   if (unsaved.length > 0)
     faults.push({
       what: `Variables are not saved correctly in ${unsaved.map(({ name }) => name).join(', ')}.`,
-      advice: 'They exist in one process only. Write them to files; the table gives the reasons.',
+      advice: `They exist in one process only. In ${unsaved[0]!.name}: ${unsaved[0]!.kernel!.saving!.reason}.`,
     });
   return faults;
 }

@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import pLimit from 'p-limit';
 import { inBackground } from '../async/background.ts';
 import { Periodic } from '../async/periodic.ts';
+import { DiskReserve } from '../files/disk-reserve.ts';
 import { keyProof } from '../keys/key-proof.ts';
 import type { LogEntry } from '../log/entries.ts';
 import { bracketed } from '../wire/addresses.ts';
@@ -35,6 +36,9 @@ import { Ticker } from './ticker.ts';
 import { DiskRoom } from './undo/disk-room.ts';
 import { Vitals } from './vitals.ts';
 
+/** Disk space held for the logs. One compaction of LevelDB can need half of it. */
+const LOG_RESERVE_BYTES = 64 * 2 ** 20;
+
 /**
  * Starts a host's agent: reopens the replicas on its disk, then connects to the gateway in the
  * background. Throws `data-locked`, `log-corrupt`, `port-taken`, `file-unwritable`.
@@ -47,8 +51,13 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
   for (const part of ['blobs', 'resting'])
     await mkdir(join(folder, part), { recursive: true, mode: 0o700 });
   await mkdir(root, { recursive: true, mode: 0o700 });
-  const store = await LevelStore.open(join(folder, 'log'), log);
-  const running = new RunningAgent(options, limits, store);
+  const reserve = new DiskReserve(folder, LOG_RESERVE_BYTES);
+  const waitsForRoom = (kernel: string): boolean => running.waitsForRoom(kernel);
+  const store = await LevelStore.open(join(folder, 'log'), log, waitsForRoom).catch((error) => {
+    reserve.close();
+    throw error;
+  });
+  const running = new RunningAgent(options, limits, store, reserve);
   try {
     const ended = await runtimes.endLeftovers(root);
     if (ended.length > 0) log.warn({ pids: ended }, 'ended processes that were left over');
@@ -74,6 +83,7 @@ class RunningAgent implements Agent {
   readonly #options: AgentOptions;
   readonly #limits: AgentLimits;
   readonly #store: LevelStore;
+  readonly #reserve: DiskReserve;
   readonly #faults: LinkFaults;
   #peers: PeerLinks | undefined;
   #blobs: PeerBlobs | undefined;
@@ -102,7 +112,8 @@ class RunningAgent implements Agent {
    */
   #watchesFrom = 0;
 
-  constructor(options: AgentOptions, limits: AgentLimits, store: LevelStore) {
+  constructor(options: AgentOptions, limits: AgentLimits, store: LevelStore, reserve: DiskReserve) {
+    this.#reserve = reserve;
     this.host = options.host;
     this.#options = options;
     this.#limits = limits;
@@ -190,6 +201,10 @@ class RunningAgent implements Agent {
     return `tcp://${bracketed(advertise)}:${port}`;
   }
 
+  waitsForRoom(kernel: string): boolean {
+    return !this.#closed && this.#replicas?.find(kernel)?.isIrreplaceable === true;
+  }
+
   async handOver(): Promise<void> {
     const { handOverMs, handOverQuietMs } = this.#limits;
     if (this.#closed || this.#replicas === undefined || handOverMs === 0) return;
@@ -234,6 +249,7 @@ class RunningAgent implements Agent {
     this.#blobs?.close();
     this.#peers?.close();
     this.#faults.close();
+    this.#reserve.close();
   }
 
   /**
@@ -388,6 +404,7 @@ class RunningAgent implements Agent {
     });
     if (!this.#isFullByFault) void this.#restarts?.poll();
     this.#diskRoom?.poll();
+    if (this.#replicas?.size) void this.#reserve.refill();
     this.#watchHosts();
   }
 

@@ -133,6 +133,8 @@ export interface Replica {
   tick(): void;
   /** Whether the replica needs a tick every `tickMs`. Otherwise one per heartbeat is enough. */
   readonly isBusy: boolean;
+  /** Whether the process has run cells, and no other replica could go on without a loss. */
+  readonly isIrreplaceable?: boolean;
   /** Reports a host as down. If the leader was there, an election starts at once. */
   hostGone(host: string): void;
   /**

@@ -1,3 +1,4 @@
+import { shortageOf } from '../log/losses.ts';
 import { caveatsOf, heldBy, lagOf, pinReason } from '../log/pins.ts';
 import type { StateReport } from '../wire/messages.ts';
 
@@ -33,7 +34,7 @@ export function savingStatus(language: string, report: StateReport): SavingStatu
   const lag = lagOf(report);
   const problems: [SavingState, string | false][] = [
     ['unsupported', language !== 'python' && 'only the variables of Python kernels are saved'],
-    ['not-saved', pinReason(report, 'unrecorded')],
+    ['not-saved', pinReason(report, 'unrecorded') || shortageOf(report)],
     ['failed', pinReason(report, 'unverified')],
     ['incomplete', report.unloaded ?? ''],
     ['pinned', heldBy(report)],

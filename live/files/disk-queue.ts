@@ -13,12 +13,29 @@ export const diskQueue = pLimit(2);
  */
 const MOST_UNSYNCED_BYTES = 4 << 20;
 
-/** Returns a function that appends to `file`, and syncs every MOST_UNSYNCED_BYTES. */
+/** A piece that consists of such blocks becomes a hole in its file. */
+const ZEROS = Buffer.alloc(64 << 10);
+
+function isAllZeros(piece: Uint8Array): boolean {
+  for (let at = 0; at < piece.length; at += ZEROS.length) {
+    const block = piece.subarray(at, at + ZEROS.length);
+    if (!ZEROS.subarray(0, block.length).equals(block)) return false;
+  }
+  return true;
+}
+
+/** Returns a function that appends to the new `file`, and syncs every MOST_UNSYNCED_BYTES. */
 export function inSteps(file: FileHandle): (piece: Uint8Array) => Promise<void> {
+  let size = 0;
   let unsynced = 0;
   return async (piece) => {
-    await file.writev([piece]);
-    unsynced += piece.byteLength;
+    const start = size;
+    size += piece.length;
+    if (isAllZeros(piece)) return file.truncate(size);
+    // A disk that is nearly full takes a part of the piece, and refuses only the next write.
+    for (let at = 0; at < piece.length; )
+      at += (await file.writev([piece.subarray(at)], start + at)).bytesWritten;
+    unsynced += piece.length;
     if (unsynced < MOST_UNSYNCED_BYTES) return;
     unsynced = 0;
     await diskQueue(() => file.datasync());

@@ -1,6 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import { link, open, rename, rm } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
+import { withReserve } from './disk-reserve.ts';
 
 export interface WriteOptions {
   /** the exact file mode, regardless of the umask; 0o600 by default */
@@ -15,7 +16,7 @@ export async function writeWhole(
   content: string | Uint8Array,
   options: WriteOptions = {},
 ): Promise<void> {
-  await written(path, content, options, (part) => rename(part, path));
+  await withReserve(path, () => written(path, content, options, (part) => rename(part, path)));
 }
 
 /** Creates a file atomically. Returns false, and changes nothing, if it already exists. */

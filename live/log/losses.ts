@@ -5,7 +5,9 @@ import {
   heldReasons,
   isExcluded,
   lagOf,
+  type Pin,
   type PinFields,
+  type PinKind,
   pinFieldsOf,
   pinReason,
   pinsOf,
@@ -63,6 +65,23 @@ export function lostWithProcess(state: Held): string {
     doubt && `The saved state had failed verification: ${doubt}.`,
   ];
   return sentences.filter(Boolean).join(' ');
+}
+
+/** The pins of the variables that are not saved for lack of disk space or memory. */
+export function shortagePins(state: PinFields): Pin[] {
+  return pinsOf(state).filter(({ kind }) => kind === 'disk' || kind === 'memory');
+}
+
+/** Names those variables with the cause, or returns ''. */
+export function shortageOf(state: PinFields): string {
+  const pins = shortagePins(state);
+  const clause = (cause: PinKind, resource: string): string[] => {
+    const names = pins.filter(({ kind }) => kind === cause).map((pin) => `\`${pin.variable}\``);
+    return names.length > 0
+      ? [`too little ${resource} is free to save ${firstFew(names, ', ')}`]
+      : [];
+  };
+  return [...clause('disk', 'disk space'), ...clause('memory', 'memory')].join('; ');
 }
 
 /** Sentences on what a kernel lacks after hibernation. */

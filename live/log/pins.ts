@@ -31,6 +31,10 @@ const RULES = {
   widget: { cost: 'loss', listedAt: 2 },
   /** A variable cannot be saved. */
   value: { cost: 'loss' },
+  /** A variable is not saved until the disk has room for it. */
+  disk: { cost: 'loss' },
+  /** A variable is not saved until memory has room for its copies. */
+  memory: { cost: 'loss' },
   /** A module of the user's writes or connects at its import. */
   import: { cost: 'loss' },
   /** A tensor is saved without its autograd graph. Also listed in `unreplicated`. */

@@ -251,5 +251,5 @@ class WithHelper(Plain):
 
     def collect(self) -> dict | None:
         """The delta since the last record, or None if nothing has changed."""
-        name = self.records.collect_record()
+        name = (self.records.collect_record() or {}).get('record')
         return name and self.delta_of({}, name)

@@ -14,6 +14,7 @@ import { bytesOf, streamNote } from '../../jupyter/headers.ts';
 import { refusalOf } from '../../jupyter/inbox.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import { lossNote } from '../../jupyter/notes.ts';
+import { mergeDeltas } from '../../log/delta.ts';
 import type { Delta, Unit } from '../../log/entries.ts';
 import { isReturn } from '../../wire/gpu-return.ts';
 import { factsOf, type ProcessFacts } from '../../wire/process-facts.ts';
@@ -48,6 +49,7 @@ import { StallGuard } from './stall-guard.ts';
 import type { StartQueue } from './start-queue.ts';
 import { type PickedRecord, splitReply } from './state/records.ts';
 import { StateExchange } from './state/state-exchange.ts';
+import { UnsavedNotes } from './state/unsaved-notes.ts';
 import { pauseExceptServers } from './tree/partial-pause.ts';
 
 /** What all kernel processes of a host share. */
@@ -121,8 +123,7 @@ export class ProcessRuntime implements KernelRuntime {
   #upkeep: Periodic | undefined;
   #guard: StallGuard | undefined;
   #setUpError = '';
-  /** The last error in saving the kernel's variables that was shown to the user, or ''. */
-  #toldError = '';
+  readonly #unsavedNotes = new UnsavedNotes();
   /** The GPUs that a kernel without the helper was last told. */
   #shownGpus: string | undefined;
   diedRecording = false;
@@ -313,7 +314,7 @@ export class ProcessRuntime implements KernelRuntime {
       const { reply, text } = splitReply(running.reply!, this.#limits.recordBytes);
       const picked = await this.#pick(record, text);
       this.#mayBeBusy ||= picked.delta?.pinned.length !== 0;
-      this.#tellUnrecorded(cell, header, picked.delta === null ? picked.helperError : '');
+      this.#tellUnsaved(cell, header, picked.delta, picked.helperError);
       const pickedAt = performance.now();
       const captureMs = picked.captureMs + pickedAt - repliedAt;
       this.#exits = this.#options.meta.language === 'python' && asksToExit(reply);
@@ -348,16 +349,10 @@ export class ProcessRuntime implements KernelRuntime {
       );
   }
 
-  /**
-   * Warns the user that variables are not being saved. The warning appears under the first affected
-   * cell, and again only if the error changes.
-   */
-  #tellUnrecorded({ request }: CellRun, header: Uint8Array, error: string): void {
-    if (error === this.#toldError || parseObject(bytesOf(request.content))?.['silent']) return;
-    this.#toldError = error;
-    if (error === '') return;
-    const text = `NotebookOS: the variables of this kernel are not being saved (${error}). They exist in this process only. Write your results to files, and ask the administrator to run \`nbos doctor\`.\n`;
-    this.#options.events.message('iopub', streamNote(text, header, 'nbos'));
+  #tellUnsaved({ request }: CellRun, header: Uint8Array, delta: Delta | null, error: string): void {
+    if (parseObject(bytesOf(request.content))?.['silent']) return;
+    const text = this.#unsavedNotes.after(delta, error);
+    if (text !== '') this.#options.events.message('iopub', streamNote(text, header, 'nbos'));
   }
 
   /** The cell has replied, but its `idle` is missing: the connection for outputs may be closed. */
@@ -406,8 +401,6 @@ export class ProcessRuntime implements KernelRuntime {
         return this.#collected(true);
       });
       const record = await this.#withRoom(first, true);
-      // The cell itself may have filled the disk, and its result must still fit into the log.
-      await this.#options.makeRoom?.(0, 0);
       if (record === undefined)
         return { delta: null, helperError: 'the helper left no record', captureMs: 0 };
       const { delta, error: helperError, gpu, captureMs } = record;
@@ -501,13 +494,13 @@ export class ProcessRuntime implements KernelRuntime {
     if (!this.#helper) return null;
     const record = await this.#withRoom(await this.#collected(flush, during), flush, during);
     if (record?.delta) this.rechecks = record.rechecks ?? [];
-    if (record?.unwrittenBytes === undefined) return record?.delta ?? null;
+    if (record?.delta || record?.unwrittenBytes === undefined) return record?.delta ?? null;
     throw new NbosError('kernel-failed', `changes not read: ${record.error}`);
   }
 
-  async #collected(flush: boolean, during?: Pause): Promise<PickedRecord | undefined> {
+  async #collected(flush: boolean, during?: Pause, extra = {}): Promise<PickedRecord | undefined> {
     return this.#exchange?.collected(async (again) => {
-      const answer = await this.#askToCollect({ ...again, flush }, during);
+      const answer = await this.#askToCollect({ ...again, ...extra, flush }, during);
       this.lastCollect = {
         cpuMs: Number(answer['cpuMs']) || 0,
         isQuiet: answer['isQuiet'] === true,
@@ -538,12 +531,19 @@ export class ProcessRuntime implements KernelRuntime {
     }
   }
 
-  /** Repeats a recording that failed on a full disk, as long as space can be freed. */
+  /** Repeats a recording that lacked disk space, as long as space can be freed. */
   async #withRoom(first: PickedRecord | undefined, flush: boolean, during?: Pause) {
     let record = first;
     for (let failures = 0; record?.unwrittenBytes && failures < MOST_RETRIES; failures++) {
       if (!(await this.#options.makeRoom?.(record.unwrittenBytes, failures))) break;
-      record = await this.#collected(flush, during);
+      const next = await this.#collected(flush, during, { hasMoreRoom: true });
+      // The helper reports each change once, so the earlier record's changes must be kept.
+      if (!record.delta) record = next;
+      else if (!next?.delta) return next ?? record;
+      else {
+        const { unwrittenBytes: _, gpu: _gpu, ...earlier }: PickedRecord = record;
+        record = { ...earlier, ...next, delta: mergeDeltas(record.delta, next.delta) };
+      }
     }
     return record;
   }

@@ -1,8 +1,10 @@
+import { setTimeout as sleep } from 'node:timers/promises';
 import { ClassicLevel } from 'classic-level';
 import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
 import type { Entry, HardState } from '../../../core/raft/index.ts';
 import { assertReadable } from '../../../core/raft/log/entry.ts';
+import { isDiskFull, withReserve } from '../../files/disk-reserve.ts';
 import type { LogStore, StoredGroup, StoredUpdate } from '../ports.ts';
 import {
   corrupt,
@@ -20,6 +22,10 @@ type Database = ClassicLevel<string, Buffer>;
 type Operation = { type: 'put'; key: string; value: Buffer } | { type: 'del'; key: string };
 
 const CHAINED_VALUE_BYTES = 4096;
+const FULL_DISK_RETRY_MS = 1_000;
+
+/** Whether a kernel's writes wait for room on a full disk, since failing would end its process. */
+type WaitsForRoom = (kernel: string) => boolean;
 
 /** The terms of a group's entries on disk, cached so that writes need no reads. */
 interface Known {
@@ -31,6 +37,7 @@ interface Known {
 }
 
 interface Waiting {
+  kernel: string;
   known: Known;
   resolve(): void;
   reject(error: NbosError): void;
@@ -44,6 +51,9 @@ export class LevelStore implements LogStore {
   readonly #folder: string;
   readonly #log: Logger;
   readonly #known = new Map<string, Known>();
+  readonly #waitsForRoom: WaitsForRoom;
+  /** The error of the batch that waits for room on the disk, if one does. */
+  #stalledBy: NbosError | undefined;
   #db: Database;
   #operations: Operation[] = [];
   #waiting: Waiting[] = [];
@@ -59,15 +69,21 @@ export class LevelStore implements LogStore {
   syncs = 0;
   #longestMs = 0;
 
-  private constructor(folder: string, db: Database, log: Logger) {
+  private constructor(folder: string, db: Database, log: Logger, waitsForRoom: WaitsForRoom) {
+    this.#waitsForRoom = waitsForRoom;
     this.#folder = folder;
     this.#db = db;
     this.#log = log;
   }
 
   /** Opens the host's database of Raft logs in `folder`. Throws `data-locked` or `log-corrupt`. */
-  static async open(folder: string, log: Logger): Promise<LevelStore> {
-    return new LevelStore(folder, await openDatabase(folder), log);
+  static async open(
+    folder: string,
+    log: Logger,
+    waitsForRoom: WaitsForRoom = () => false,
+  ): Promise<LevelStore> {
+    const db = await withReserve(folder, () => openDatabase(folder));
+    return new LevelStore(folder, db, log, waitsForRoom);
   }
 
   async kernels(): Promise<readonly string[]> {
@@ -135,7 +151,7 @@ export class LevelStore implements LogStore {
     // An update of only the commit index is safe to lose, so leave it for the next batch to write.
     if (!update.mustSync && onlyHardState(update)) return Promise.resolve();
     if (update.mustSync) this.#sync = true;
-    return this.#wait(known);
+    return this.#wait(known, kernel);
   }
 
   async remove(kernel: string): Promise<void> {
@@ -163,7 +179,7 @@ export class LevelStore implements LogStore {
   }
 
   async close(): Promise<void> {
-    await this.#settled();
+    while (this.#busy) await new Promise(setImmediate);
     if (this.#operations.length > 0 && !this.#failed)
       await this.#wait({ first: 1, terms: [], broken: false }).catch(() => undefined);
     await this.#db.close();
@@ -209,9 +225,9 @@ export class LevelStore implements LogStore {
     if (kept < known.terms.length) known.terms.length = kept;
   }
 
-  #wait(known: Known): Promise<void> {
+  #wait(known: Known, kernel = ''): Promise<void> {
     return new Promise((resolve, reject) => {
-      this.#waiting.push({ known, resolve, reject });
+      this.#waiting.push({ kernel, known, resolve, reject });
       if (this.#busy) return;
       this.#busy = true;
       queueMicrotask(() => void this.#flush());
@@ -228,11 +244,8 @@ export class LevelStore implements LogStore {
       try {
         if (this.#full)
           throw new NbosError('disk-full', `${this.#folder}: no space left (injected)`);
-        await this.#usable();
-        const since = performance.now();
-        await writeBatch(this.#db, operations, sync);
-        if (sync) this.syncs++;
-        if (sync) this.#longestMs = Math.max(this.#longestMs, performance.now() - since);
+        await this.#writeOrWait(operations, sync, waiting);
+        this.#stalledBy = undefined;
         for (const { resolve } of waiting) resolve();
       } catch (error) {
         this.#fail(waiting, error as Error);
@@ -241,16 +254,47 @@ export class LevelStore implements LogStore {
     this.#busy = false;
   }
 
+  /**
+   * Writes a batch, on a full disk with space from the reserve. When that is used up, repeats the
+   * batch as long as a kernel waits for room, and fails the writes of the others.
+   */
+  async #writeOrWait(operations: Operation[], sync: boolean, waiting: Waiting[]): Promise<void> {
+    for (; ; await sleep(FULL_DISK_RETRY_MS))
+      try {
+        return await withReserve(this.#folder, () => this.#write(operations, sync));
+      } catch (error) {
+        const all = [...waiting, ...this.#waiting];
+        const failing = all.filter(({ kernel }) => !this.#waitsForRoom(kernel));
+        if (!isDiskFull(error) || failing.length === all.length) throw error;
+        if (this.#stalledBy === undefined)
+          this.#log.error({ err: error }, 'the disk and its reserve are full: cells wait for room');
+        this.#stalledBy = error as NbosError;
+        refuse(failing, this.#stalledBy);
+      }
+  }
+
+  /** A batch only puts and deletes keys, so repeating it is safe whatever reached the disk. */
+  async #write(operations: Operation[], sync: boolean): Promise<void> {
+    await this.#usable();
+    const since = performance.now();
+    try {
+      await writeBatch(this.#db, operations, sync);
+    } catch (error) {
+      this.#failed = true;
+      throw failed((error as Error).message);
+    }
+    if (sync) this.syncs++;
+    if (sync) this.#longestMs = Math.max(this.#longestMs, performance.now() - since);
+  }
+
   /** A failed batch may be partly on disk, so all its groups stop until they are reloaded. */
   #fail(waiting: readonly Waiting[], error: Error): void {
     const reason = error instanceof NbosError ? error : failed(error.message);
     this.#log.error({ err: error, groups: waiting.length }, 'the log could not be written');
     this.#failed = true;
     // Also fail the writes queued since, which may depend on the lost ones.
-    for (const { known, reject } of [...waiting, ...this.#waiting]) {
-      known.broken = true;
-      reject(reason);
-    }
+    refuse([...waiting, ...this.#waiting], reason);
+    this.#stalledBy = undefined;
     this.#operations = [];
     this.#waiting = [];
   }
@@ -280,7 +324,17 @@ export class LevelStore implements LogStore {
   }
 
   async #settled(): Promise<void> {
-    while (this.#busy) await new Promise(setImmediate);
+    while (this.#busy) {
+      if (this.#stalledBy !== undefined) throw this.#stalledBy;
+      await new Promise(setImmediate);
+    }
+  }
+}
+
+function refuse(writes: readonly Waiting[], reason: NbosError): void {
+  for (const { known, reject } of writes) {
+    known.broken = true;
+    reject(reason);
   }
 }
 

@@ -4,6 +4,7 @@ import { JOB_SESSION } from '../../api/job-types.ts';
 import { inBackground } from '../../async/background.ts';
 import { filesOf, mergeDeltas } from '../../log/delta.ts';
 import type { Delta, StateEntry } from '../../log/entries.ts';
+import { shortagePins } from '../../log/losses.ts';
 import { isPinned, lagOf, pinFieldsOf, pinsOf } from '../../log/pins.ts';
 import type { KernelRuntime } from '../kernel/runtime.ts';
 import type { Group } from '../raft/group.ts';
@@ -67,6 +68,8 @@ export class Changes {
   #lastCollect: KernelRuntime['lastCollect'];
   #at: number | undefined;
   #asking = false;
+  /** Whether the previous check since the last cell took more than its share of the CPU. */
+  #wasCostly = false;
   /** The cells that were not saved when the last cell ended here, and the process that ran them. */
   #lag = { cells: '', generation: 0 };
   /** Sends one STATE entry at a time, even if a cell saves faster than hosts can copy the blobs. */
@@ -128,6 +131,7 @@ export class Changes {
   afterCell(n: number, generation: number | undefined): void {
     if (generation !== undefined) this.#lag = { cells: lagOf(this.#deps.table.log), generation };
     this.#unconfirmed = this.#unconfirmed.filter((each) => each.n > n);
+    this.#wasCostly = false;
     this.#at = this.#deps.now() + this.#deps.limits.collectAfterMs;
   }
 
@@ -153,7 +157,11 @@ export class Changes {
       })
       .finally(() => {
         this.#asking = false;
-        const pauseMs = Math.min((this.#lastCollect?.cpuMs ?? 0) / IDLE_CPU_SHARE, MOST_PAUSE_MS);
+        // While variables only wait for room, a check costs nothing until there is more.
+        const awaitsRoom = this.isQuiet && shortagePins(table.log).length > 0;
+        const cpuMs = awaitsRoom && !this.#wasCostly ? 0 : (this.#lastCollect?.cpuMs ?? 0);
+        this.#wasCostly = (this.#lastCollect?.cpuMs ?? 0) > IDLE_CPU_SHARE * limits.collectEveryMs;
+        const pauseMs = Math.min(cpuMs / IDLE_CPU_SHARE, MOST_PAUSE_MS);
         // Retry an interrupted save of unsaved cells sooner than a routine check for changes.
         if (gaveWay && lagOf(table.log) !== '') this.expectChange();
         else if (gaveWay || isPinned(table.log) || this.#failures > 0 || this.isAhead)

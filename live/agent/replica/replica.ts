@@ -10,7 +10,7 @@ import { filesOf } from '../../log/delta.ts';
 import type { AbortEntry, Delta, EndEntry, KernelMeta, LogEntry, Unit } from '../../log/entries.ts';
 import type { Applied, KernelLog } from '../../log/kernel-log.ts';
 import { allHeldBy } from '../../log/losses.ts';
-import { heldBy, keepLevelOf, lagOf } from '../../log/pins.ts';
+import { heldBy, isPinned, keepLevelOf, lagOf } from '../../log/pins.ts';
 import { framesOf } from '../../wire/codec.ts';
 import { MAX_VACATE_MS } from '../../wire/gpu-memory.ts';
 import type {
@@ -435,6 +435,12 @@ export class KernelReplica implements Replica, GroupMachine {
     return (
       this.#group.isBusy || this.#supervisor.isBusy || this.#teller.isBusy || this.#verifier.isBusy
     );
+  }
+
+  get isIrreplaceable(): boolean {
+    if (this.#dead || !this.#isExecutor || this.#process.generation === 0) return false;
+    const isUnsaved = this.#isCellInProcess || this.#changes.isAhead || isPinned(this.#log);
+    return isUnsaved || this.#group.voterHosts.length === 1;
   }
 
   tick(): void {

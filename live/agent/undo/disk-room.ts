@@ -1,7 +1,4 @@
-import { randomBytes } from 'node:crypto';
-import { existsSync, rmSync, statfsSync } from 'node:fs';
-import { writeFile } from 'node:fs/promises';
-import { join } from 'node:path';
+import { statfsSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import pLimit from 'p-limit';
 import { planTrims, unnamedBudget } from '../../log/history.ts';
@@ -16,8 +13,6 @@ const MB = 2 ** 20;
 const LOG_ROOM_BYTES = 8 * MB;
 /** Freed in addition, so that the next file fits too. Grows fourfold after each failure. */
 const SPARE_BYTES = 16 * MB;
-/** Size of the file that is deleted on a full disk, so that logs can record what is dropped. */
-const BALLAST_BYTES = MB;
 const POLL_MS = 5_000;
 /** Longest wait until hosts and store have deleted the files of dropped states. */
 const FREED_MS = 5_000;
@@ -29,14 +24,12 @@ export class DiskRoom {
   readonly #each: (work: (kernel: Kernel) => void) => void;
   readonly #log: Log;
   readonly #queue = pLimit(1);
-  #hasBallast: boolean;
   #pollAt = 0;
 
   constructor(folder: string, each: (work: (kernel: Kernel) => void) => void, log: Log) {
     this.#folder = folder;
     this.#each = each;
     this.#log = log;
-    this.#hasBallast = existsSync(this.#ballast);
   }
 
   /** Call often. Keeps the states within their share of the disk, which other programs fill too. */
@@ -46,16 +39,9 @@ export class DiskRoom {
     const holders = this.#holders('');
     const held = holders.reduce((sum, [, bytes]) => sum + bytes, 0);
     const excess = held - unnamedBudget(held, this.#free());
-    if (holders.length === 0) {
-      if (this.#hasBallast) this.#dropBallast();
-    } else if (this.#free() < LOG_ROOM_BYTES) void this.onDisk('', 0);
+    if (holders.length === 0) return;
+    if (this.#free() < LOG_ROOM_BYTES) void this.onDisk('', 0);
     else if (excess > SPARE_BYTES) void this.#queue(() => this.#drop(holders, 1, excess));
-    else if (!this.#hasBallast) {
-      this.#hasBallast = true;
-      writeFile(this.#ballast, randomBytes(BALLAST_BYTES), { mode: 0o600 }).catch(() =>
-        this.#dropBallast(),
-      );
-    }
   }
 
   /**
@@ -90,9 +76,6 @@ export class DiskRoom {
 
   async #drop(holders: [Kernel, number][], least: number, bytes: number): Promise<boolean> {
     if (holders.reduce((sum, [, has]) => sum + has, 0) < least) return false;
-    this.#dropBallast();
-    // A failed write to its log would stop the kernel.
-    if (this.#free(process.getuid?.() === 0 ? 'bfree' : 'bavail') < BALLAST_BYTES / 2) return false;
     const trims = planTrims(holders, bytes);
     const kernels = trims.map(([each]) => each.kernel);
     this.#log.warn(
@@ -114,17 +97,8 @@ export class DiskRoom {
     return all.filter(([, bytes]) => bytes > 0).sort((a, b) => rank(b) - rank(a));
   }
 
-  #free(blocks: 'bavail' | 'bfree' = 'bavail'): number {
+  #free(): number {
     const disk = orElse(() => statfsSync(this.#folder), undefined);
-    return disk?.blocks ? disk[blocks] * disk.bsize : Number.POSITIVE_INFINITY;
-  }
-
-  get #ballast(): string {
-    return join(this.#folder, 'ballast');
-  }
-
-  #dropBallast(): void {
-    this.#hasBallast = false;
-    orElse(() => rmSync(this.#ballast), undefined);
+    return disk?.blocks ? disk.bavail * disk.bsize : Number.POSITIVE_INFINITY;
   }
 }

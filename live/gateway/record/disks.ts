@@ -2,11 +2,14 @@ import { statfs } from 'node:fs/promises';
 import type { Registry } from 'prom-client';
 import type { FullDisk } from '../../api/disks.ts';
 import { Periodic } from '../../async/periodic.ts';
+import { DiskReserve } from '../../files/disk-reserve.ts';
 import { collectedBy } from './collected.ts';
 
 const POLL_MS = 10_000;
 const NEARLY_FULL_BYTES = 1e9;
 const FULL_BYTES = 1e6;
+/** Disk space held for the lists of users, tokens and jobs. */
+const RESERVE_BYTES = 16 * 2 ** 20;
 
 type Disk = FullDisk['disk'];
 
@@ -16,11 +19,14 @@ export class Disks {
   /** A hung network file system must not occupy more than one thread. */
   readonly #polling = new Set<Disk>();
   readonly #timer: Periodic;
+  readonly #reserve: DiskReserve;
 
   constructor(folders: Record<Disk, string>, registry: Registry, measure = freeBytesAt) {
     const help = 'Free space of the workspace and of the data directory of the gateway';
     collectedBy(registry, 'disk', ['nbos_disk_free_bytes', help], () => this.#freeBytes);
+    this.#reserve = new DiskReserve(folders.gateway, RESERVE_BYTES);
     const poll = (): void => {
+      void this.#reserve.refill();
       for (const disk of ['gateway', 'workspace'] as const) {
         if (this.#polling.has(disk)) continue;
         this.#polling.add(disk);
@@ -49,6 +55,7 @@ export class Disks {
 
   close(): void {
     this.#timer.stop();
+    this.#reserve.close();
   }
 }
 

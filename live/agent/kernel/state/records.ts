@@ -24,7 +24,7 @@ export interface PickedRecord extends ProcessFacts {
   /** The changes to the kernel's variables. Null if the Python helper could not determine them. */
   delta: Delta | null;
   error: string;
-  /** Size of the blob for which the disk had no room, if that is the error. */
+  /** The free disk space with which the helper could save more than it has. */
   unwrittenBytes?: number;
   /** The process's CUDA state as unvalidated CudaFacts. Undefined until it has loaded CUDA. */
   gpu?: unknown;

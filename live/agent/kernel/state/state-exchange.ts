@@ -40,7 +40,9 @@ export class StateExchange {
   async collected(
     ask: (content: object) => Promise<Record<string, unknown>>,
   ): Promise<PickedRecord | undefined> {
-    const { status, record, ename, evalue, unwrittenBytes } = await this.#taken(ask(this.#again()));
+    const answer = await this.#taken(ask(this.#again()));
+    const { status, record, recordText, ename, evalue, unwrittenBytes } = answer;
+    if (typeof recordText === 'string') return this.#taken(this.#fromText(recordText));
     if (status === 'ok') {
       const picked = await this.record(record);
       this.#isBehind ||= picked === undefined && typeof record === 'string';
@@ -87,11 +89,15 @@ export class StateExchange {
    */
   async recordOfCell(name: string, text: string | undefined): Promise<PickedRecord | undefined> {
     const record =
-      text === undefined
-        ? await this.record(name)
-        : await this.#taken(takeRecord({ ...this.folders, blobs: this.#blobs }, text, 'the reply'));
+      text === undefined ? await this.record(name) : await this.#taken(this.#fromText(text));
     await this.folders.refresh(record?.delta ? outsideOf(record.delta) : []);
     return record;
+  }
+
+  async #fromText(text: string): Promise<PickedRecord> {
+    if (text.length > this.#recordBytes)
+      throw new NbosError('kernel-failed', `a record has more than ${this.#recordBytes} bytes`);
+    return takeRecord({ ...this.folders, blobs: this.#blobs }, text, 'the reply');
   }
 
   async #taken<Result>(taking: Promise<Result>): Promise<Result> {

@@ -17,14 +17,13 @@ from typing import IO
 from ..budget import BUDGET, PutOff
 from ..kernel import CROWDED_INLINE_BYTES, HELPER, INLINE_BYTES
 from .maps import LIBC, map_blob
+from .sparse import append
 
 CHUNK_BYTES = 1 << 20
 # What waits in memory for the disk holds up the syncs of every other file of that disk.
 MOST_UNSYNCED_BYTES = 4 << 20
 # SYNC_FILE_RANGE_WAIT_BEFORE and SYNC_FILE_RANGE_WRITE
 WAIT_THEN_WRITE = 1 | 2
-# Disk space that blobs leave free, because a kernel stops when its log cannot be written.
-LOG_ROOM_BYTES = 8 << 20
 # Deleting a file of gigabytes at once cannot be interrupted, so it is shortened in such steps.
 DELETED_BYTES = 32 << 20
 PART = '.part'
@@ -50,6 +49,24 @@ class Unrecorded:
     """
 
     paths: set[str] = set()
+    is_capturing = False
+
+    @staticmethod
+    @contextlib.contextmanager
+    def capturing() -> Iterator[None]:
+        """Tracks the files that the block writes, and deletes them if the block fails."""
+        Unrecorded.is_capturing = True
+        try:
+            yield
+        except PutOff:
+            raise
+        except Exception:
+            BUDGET.begin(None)
+            Unrecorded.keep_only(set())
+            raise
+        finally:
+            Unrecorded.is_capturing = False
+        Unrecorded.hand_over()
 
     @staticmethod
     def keep_only(hashes: set[str]) -> None:
@@ -90,12 +107,8 @@ def room_fields(error: Exception) -> dict[str, int]:
 
 
 @contextlib.contextmanager
-def needing_room(folder: str, nbytes: int) -> Iterator[None]:
-    """Raises NoRoom, if possible before the disk is filled."""
-    disk = os.statvfs(folder)
-    blocks = disk.f_bfree if os.geteuid() == 0 else disk.f_bavail
-    if disk.f_blocks and blocks * disk.f_frsize < nbytes + LOG_ROOM_BYTES:
-        raise NoRoom(errno.ENOSPC, nbytes)
+def needing_room(nbytes: int) -> Iterator[None]:
+    """Raises NoRoom in place of the error of a full disk."""
     try:
         yield
     except OSError as error:
@@ -138,16 +151,16 @@ def spool(view, content_hash, is_still):
         return content_hash
     folder = os.path.join(HELPER.directory, 'spool')
     part = os.path.join(folder, '%x' % time.time_ns() + PART)
-    room = view.nbytes
     if content_hash is not None and is_still is not None:
         append_to_part(view, os.path.join(folder, content_hash + PART), part, is_still)
-        room = 0
     if content_hash is None or is_still is None or not is_still():
-        with needing_room(folder, room), spool_file(part, 'wb') as file:
+        with needing_room(view.nbytes), spool_file(part, 'wb') as file:
             content_hash = copy_and_hash(view, file)
+    # An existing file may belong to a record that the agent has not taken yet.
+    is_new = not os.path.exists(os.path.join(folder, content_hash))
     os.rename(part, os.path.join(folder, content_hash))
     Unrecorded.paths.discard(part)
-    if BUDGET.limit is not None:
+    if Unrecorded.is_capturing and is_new:
         Unrecorded.paths.add(os.path.join(folder, content_hash))
     return content_hash
 
@@ -163,8 +176,7 @@ def append_to_part(view: memoryview, begun: str, part: str, is_still: Callable[[
         written = os.path.getsize(begun)
         Unrecorded.rename(begun, part)
     try:
-        with needing_room(os.path.dirname(part), view.nbytes - written), \
-                spool_file(part, 'ab') as file:
+        with needing_room(view.nbytes - written), spool_file(part, 'ab') as file:
             write_all(file, view[written:])
     except PutOff:
         if is_still():
@@ -226,7 +238,8 @@ def whole_file(temporary, mode='wb'):
 def write_all(file, content):
     left = memoryview(content)
     while len(left) > 0:
-        left = left[file.write(left[:MOST_UNSYNCED_BYTES]):]
+        append(file, left[:MOST_UNSYNCED_BYTES])
+        left = left[MOST_UNSYNCED_BYTES:]
         BUDGET.check()
         if len(left) > 0:
             write_back(file)

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import ctypes
+import errno
 import mmap
 import os
 import stat
 import time
 import weakref
+from collections.abc import Iterator
 from typing import NamedTuple
 
 LIBC = ctypes.CDLL(None, use_errno=True)
@@ -19,6 +21,9 @@ READ_WRITE = mmap.PROT_READ | mmap.PROT_WRITE
 MEMORY_FILE_SYSTEMS = (0x01021994, 0x858458F6, 0x958458F6)
 # Some file systems keep times in whole seconds, so a younger file could change and keep its times.
 SETTLED_NS = 1_100_000_000
+# Limits on the maps for one sparse file, because a process can have only 65,530.
+MAX_EXTENTS = 64
+BYTES_AN_EXTENT = 1 << 20
 # start -> end of private maps of blob files. Blobs never change, so nobody else writes there.
 BLOB_MAPS: dict[int, int] = {}
 
@@ -35,11 +40,30 @@ def map_blob(path: str, size: int) -> mmap.mmap:
         content = mmap.mmap(-1, size, flags=mmap.MAP_PRIVATE, prot=READ_WRITE)
         start = ctypes.addressof(ctypes.c_char.from_buffer(content))
         flags = mmap.MAP_PRIVATE | MAP_FIXED
-        if LIBC.mmap(start, size, READ_WRITE, flags, file.fileno(), 0) != start:
-            raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+        for at, end in extents_of(file.fileno(), size):
+            if LIBC.mmap(start + at, end - at, READ_WRITE, flags, file.fileno(), at) != start + at:
+                raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
     BLOB_MAPS[start] = start + -(-size // mmap.PAGESIZE) * mmap.PAGESIZE
     weakref.finalize(content, BLOB_MAPS.pop, start, None)
     return content
+
+
+def extents_of(descriptor: int, size: int) -> Iterator[tuple[int, int]]:
+    """The parts of a file to map. Reading a mapped hole would take memory, and space on tmpfs."""
+    at = 0
+    for _ in range(min(MAX_EXTENTS, size // BYTES_AN_EXTENT)):
+        try:
+            data = os.lseek(descriptor, at, os.SEEK_DATA)
+            end = os.lseek(descriptor, data, os.SEEK_HOLE)
+        except OSError as error:
+            if error.errno == errno.ENXIO:
+                return
+            break
+        if end >= size or end % mmap.PAGESIZE:
+            break
+        yield data - data % mmap.PAGESIZE, end
+        at = end
+    yield at, size
 
 
 def is_in_blob(address: int, end: int) -> bool:

@@ -18,6 +18,7 @@ from ..budget import BUDGET
 from ..buffers.memory import untyped_storage
 from ..cgroups import host_room
 from ..kernel import HELPER
+from ..room import Disk
 from ..wire import Placeholder
 from .cards import CARDS, OTHER_LIBRARIES
 
@@ -94,6 +95,9 @@ class Copies:
         if nbytes <= self.room or nbytes < mmap.PAGESIZE:
             self.room -= nbytes
             return torch.empty(nbytes, dtype=torch.uint8, device='cpu')
+        disk = Disk()
+        if disk.free < disk.free_needed_for(nbytes):
+            raise OSError('neither memory nor disk has room for a copy')
         with tempfile.TemporaryFile(dir=os.path.join(HELPER.directory, 'spool')) as file:
             # A full disk must raise here: a write to the map would end the process.
             os.posix_fallocate(file.fileno(), 0, nbytes)

@@ -14,14 +14,17 @@ from ..budget import BUDGET, PutOff
 from ..gpu.copies import Copies, calls_cuda, watching_cards
 from ..naming import EXPORTS
 from ..pickling.made_again import leave_in_library
+from ..pickling.native_copies import guarding_memory
 from ..pickling.opaque import noting_opaque
 from ..pickling.own_dicts import find_shared
-from ..buffers.blobs import Unrecorded
+from ..buffers.blobs import NoRoom, Unrecorded
 from ..buffers.hashing import hex_of
 from ..buffers.packs import Pack
 from ..pickling.pickler import UNIT_SECONDS, SlowCodeWatch, dump_roots
 from ..pickling.reducers import GENERAL_HANDLERS, HANDLERS, classify
 from ..pickling.whole import RandomStates
+from ..room import NO_DISK, SHORTAGE
+from .disk_plan import units_without_room
 from .registry import Registry, UnitRecord, cell_numbers, unreplicated_names
 from ..pickling.shell_parts import parts_of_shell, reduce_shell_part
 from .units import (
@@ -96,7 +99,8 @@ class Pass:
     def handler_of(self, cls):
         """How objects of a type are taken apart, None for pickle's own way."""
         if cls not in self.handlers:
-            self.handlers[cls] = watching_cards(cls, noting_opaque(cls, classify(cls)))
+            handler = guarding_memory(cls, noting_opaque(cls, classify(cls)))
+            self.handlers[cls] = watching_cards(cls, handler)
         return self.handlers[cls]
 
     def __enter__(self):
@@ -159,9 +163,8 @@ def capture(user_ns, reached, registry, tracker, limits):
             raise PutOff
         # What was counted already is not counted again when units are joined.
         run.copies.bytes_left = sys.maxsize
-        with registry.undone_if_put_off():
+        with registry.undone_if_put_off(), Unrecorded.capturing():
             changed, dropped = record_units(run, question, dumps, limits)
-        Unrecorded.hand_over()
         registry.owes_all = False
         registry.bound.update((name, id(question.names[name])) for name in question.rebound)
         for name in question.deleted:
@@ -204,16 +207,46 @@ def record_units(run: Pass, question: Question, dumps: list, limits: dict) -> tu
     dropped += [record.id for record in registry.unloaded()
                 if not (record.roots or record.has_names) and remove_unit(registry, record.id)]
     dropped += drop_unreachable_classes(registry)
-    dropped += keep_limits(registry, units, limits)
-    travelling = [each for each in units if each.travels and registry.units.get(each.id) is each]
-    if Unrecorded.paths:
-        # Delete stale spool files first, so that repeatedly postponed saves do not fill the disk.
-        Unrecorded.keep_only({hex_of(each) for record in travelling
-                              for each in (record.digest, *record.hashes)})
-    changed = [unit_of(run, record) for record in travelling] + remainders(run)
+    in_table = {record.id for record in units if record.travels}
+    current = [record for record in units if registry.units.get(record.id) is record]
+    keep_limits(registry, current, limits)
+    changed = write_units(run, [record for record in current if record.travels]) + remainders(run)
+    dropped += [record.id for record in current if not record.travels and record.id in in_table]
     for record in units:
         record.hashes = list(map(hex_of, record.hashes))
     return changed, dropped
+
+
+def write_units(run: Pass, records: list[UnitRecord]) -> list[dict]:
+    """Writes the units that the disk has room for, and holds the others back."""
+    registry = run.registry
+    for record in units_without_room(run, records):
+        hold_back(registry, record, NO_DISK)
+    records = [record for record in records if record.travels]
+    if Unrecorded.paths:
+        # Delete stale spool files first, so that repeatedly postponed saves do not fill the disk.
+        Unrecorded.keep_only({hex_of(each) for record in records
+                              for each in (record.digest, *record.hashes)})
+    written: list[dict] = []
+    for record in records:
+        try:
+            written.append(unit_of(run, record))
+        except NoRoom as error:
+            if not record.has_names:
+                raise
+            SHORTAGE.of_quota(error.nbytes)
+            hold_back(registry, record, NO_DISK)
+            discard_blobs_except(registry, written)
+    return written
+
+
+def discard_blobs_except(registry: Registry, units: list[dict]) -> None:
+    """Deletes the new files that none of `units` needs."""
+    needed = {blob['hash'] for unit in units for blob in (unit['skeleton'], *unit['buffers'])}
+    useless = set(map(os.path.basename, Unrecorded.paths)) - needed
+    registry.blobs = {key: blob for key, blob in registry.blobs.items()
+                      if blob['hash'] not in useless}
+    Unrecorded.keep_only(needed)
 
 
 def shrink_unloaded(user_ns: dict, registry: Registry) -> None:
@@ -355,10 +388,8 @@ def drop_unreachable_classes(registry):
 
 
 def keep_limits(registry, units, limits):
-    """Keeps units that are over a limit from travelling, names listed; ids that the table had."""
+    """Keeps units that are over a limit from travelling, names listed."""
     quota, out_bytes = limits.get('quotaBytes') or 0, limits.get('outBytes', OUT_BYTES)
-    had = {record.id for record in units if record.travels}
-    units = [record for record in units if registry.units.get(record.id) is record]
     for record in units:
         record.travels = True
         registry.index.update(record)
@@ -370,7 +401,6 @@ def keep_limits(registry, units, limits):
             reason = f'the state of this kernel is over its quota of {quota} bytes'
             hold_back(registry, record, reason)
     keep_pieces(registry, units, limits.get('pieces', MOST_PIECES))
-    return [record.id for record in units if not record.travels and record.id in had]
 
 
 def keep_pieces(registry, units, most):
@@ -383,6 +413,7 @@ def keep_pieces(registry, units, most):
 
 def hold_back(registry: Registry, record: UnitRecord, reason: str) -> None:
     record.travels = False
+    record.witness = None
     record.reasons = {key: reason for kind, key in record.roots if kind == 'n'}
     registry.index.update(record)
 

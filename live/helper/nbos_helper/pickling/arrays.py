@@ -13,6 +13,7 @@ from ..buffers.memory import (
 )
 from ..file_identity import identity_of_mapped
 from ..internals import address_of_buffer
+from ..room import require_memory
 from .calls import Call
 from .pickler import SharedLate
 from ..wire import make_array_owner, make_array_view, make_memmap, set_array_state
@@ -26,6 +27,8 @@ def reduce_array(pickler, array):
     run, dtype, cls = pickler.run, array.dtype, type(array)
     owner = array if id(array) in run.cut else owner_of(numpy, array)
     if dtype.hasobject:
+        # NumPy pickles these as a list.
+        require_memory(array.nbytes)
         if cls is not numpy.ndarray or type(owner) is not numpy.ndarray or owner is array:
             return NotImplemented
         if not owner.dtype.hasobject or owner.dtype is not dtype:
@@ -35,6 +38,7 @@ def reduce_array(pickler, array):
         if cls is numpy.memmap and array.filename is not None and owner is array:
             return reduce_memmap(pickler, array)
         if '__reduce__' in own_methods(numpy, cls) or '__setstate__' in own_methods(numpy, cls):
+            require_memory(array.nbytes)
             # One that only says that it does not support pickling is taken as any other.
             with contextlib.suppress(NotImplementedError):
                 return array.__reduce_ex__(PICKLE_PROTOCOL)
@@ -72,6 +76,7 @@ def reduce_array_owner(numpy, pickler, array, cls):
         order = tuple(sorted(range(array.ndim), key=lambda axis: -abs(array.strides[axis])))
         stored = array.transpose(order)
         if not stored.flags.c_contiguous:
+            require_memory(array.nbytes)
             stored, order = numpy.ascontiguousarray(array), None
     if 'torch' in sys.modules and array.nbytes:
         meet_storage(pickler, array)

@@ -17,15 +17,19 @@ from ..tested_libraries import TESTED
 from .side_effects import PICKLING_METHODS
 
 
-def deciding_package(cls: type) -> str:
-    """The untested package whose code pickles the objects of a class, or ''."""
+def pickling_packages(cls: type) -> list[str]:
+    """The installed packages whose own code pickles the objects of a class."""
     if issubclass(cls, (type, enum.Enum)) or entry_for(REDUCERS, cls) is not None:
-        return ''
+        return []
     modules = [type_name(base, '__module__') for base in cls.__mro__[:-1]
                if not vars(base).keys().isdisjoint(PICKLING_METHODS)
                or base is cls and cls in copyreg.dispatch_table]
-    packages = [name.partition('.')[0].lstrip('_') for name in modules if is_of_package(name)]
-    return next((name for name in packages if name not in TESTED), '')
+    return [name.partition('.')[0].lstrip('_') for name in modules if is_of_package(name)]
+
+
+def deciding_package(cls: type) -> str:
+    """The untested package whose code pickles the objects of a class, or ''."""
+    return next((name for name in pickling_packages(cls) if name not in TESTED), '')
 
 
 def noting_opaque(cls: type, handler: Callable | None) -> Callable | None:

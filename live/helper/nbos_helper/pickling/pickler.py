@@ -22,6 +22,7 @@ from ..budget import BUDGET
 from ..buffers.memory import PICKLE_PROTOCOL
 from ..cgroups import host_room
 from ..naming import type_name
+from ..room import MAX_MEMORY_SHARE, MEMORY_CHECK_BYTES, NO_MEMORY, NoMemory
 from .set_order import FROZENSET_IN_PICKLE, SET_IN_PICKLE, orders_of_sets
 from ..wire import Placeholder, user_namespace
 from .side_effects import SideEffect
@@ -40,11 +41,6 @@ REDUCED_A_CHECK = 64
 REDUCED_BYTES = 64 * REDUCED_A_CHECK
 # The C pickler writes frames of about this size. A larger piece is one long string.
 FRAME_BYTES = 64 * 1024
-# Free memory is read each time that a pickle has grown by this much.
-ROOM_CHECK_BYTES = 1 << 20
-# The share of the free memory that one pickle may take. The rest allows for the pickler's memo,
-# which doubles in one step, and for a copy of the pickle.
-MAX_ROOM_SHARE = 1 / 3
 # With its memo, a pickle takes at most about this multiple of its size. Any further loss of free
 # memory has another cause, such as copies of GPU state or other processes.
 MAX_MEMORY_A_BYTE = 32
@@ -58,10 +54,6 @@ class TooSlow(BaseException):
 
 class SharedLate(Exception):
     """Found too late that two things share memory; the next attempt knows."""
-
-
-class NoRoom(Exception):
-    """Going on with this pickle could get the process killed for lack of memory."""
 
 
 class Findings:
@@ -106,7 +98,7 @@ class CountedFile(io.BytesIO):
     """Checks time and memory on writes, because the C pickler calls no hook for containers."""
 
     unspent = 0
-    check_at = ROOM_CHECK_BYTES
+    check_at = MEMORY_CHECK_BYTES
     first_room: 'int | None' = None
 
     def check_room(self, nbytes: int) -> None:
@@ -114,9 +106,9 @@ class CountedFile(io.BytesIO):
         if self.first_room is None:
             self.first_room = room
         taken = min(self.first_room - room, MAX_MEMORY_A_BYTE * self.tell())
-        if taken + nbytes > MAX_ROOM_SHARE * self.first_room:
-            raise NoRoom('too little memory is free to save it')
-        self.check_at = self.tell() + nbytes + ROOM_CHECK_BYTES
+        if taken + nbytes > MAX_MEMORY_SHARE * self.first_room:
+            raise NoMemory
+        self.check_at = self.tell() + nbytes + MEMORY_CHECK_BYTES
 
     def write(self, content) -> int:
         nbytes = memoryview(content).nbytes
@@ -153,7 +145,7 @@ class ReducerOverride:
         # At the end of the stack, Python 3.15 cannot match a tuple of classes.
         except RecursionError:
             raise
-        except SharedLate:
+        except (SharedLate, NoMemory):
             raise
         except BaseException as error:
             return self.refused(obj, error)
@@ -239,7 +231,7 @@ class PatientPickler(ReducerOverride, pickle._Pickler):
             super().save(obj, save_persistent_id)
         except RecursionError:
             raise
-        except (SharedLate, NoRoom):
+        except (SharedLate, NoMemory):
             raise
         except BaseException as error:
             BUDGET.raise_if_over()
@@ -287,8 +279,8 @@ def dump_roots(run, roots, items, careful):
         try:
             body, pickler = try_again(step, run, items)
             break
-        except NoRoom as raised:
-            body, pickler = pickle_placeholders(run, items, str(raised))
+        except NoMemory:
+            body, pickler = pickle_placeholders(run, items, NO_MEMORY)
             break
         except BaseException as raised:
             BUDGET.raise_if_over()

@@ -15,10 +15,11 @@ from typing import Any
 
 from ..buffers.memory import PICKLE_PROTOCOL
 from ..naming import is_of_library, type_name
+from ..room import NoMemory
 from ..support import TRANSIENT, entry_for
 from ..wire import Placeholder, is_blank, set_whole
 from .made_again import attributes_of, without_new
-from .pickler import NoRoom, SharedLate, StatePickler, pickle_with
+from .pickler import SharedLate, StatePickler, pickle_with
 from .refused import refusal_of
 from .side_effects import PICKLING_METHODS, reduce_watched
 
@@ -159,7 +160,7 @@ def can_travel(run: Any, owner: object, value: object) -> bool:
             _, pickler = pickle_with(StatePickler, run, value, False)
             run.probed[id(value)] = (value, not pickler.findings.notes, pickler.findings.notes)
         except Exception as error:
-            run.probed[id(value)] = (value, isinstance(error, (SharedLate, NoRoom)), [])
+            run.probed[id(value)] = (value, isinstance(error, (SharedLate, NoMemory)), [])
         finally:
             run.probed_owner = None
     return run.probed[id(value)][1]

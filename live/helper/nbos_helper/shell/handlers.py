@@ -147,10 +147,12 @@ def recording_seconds() -> float:
 def handle_collect(content):
     if content.get('all'):
         forget_captured()
+    if content.get('hasMoreRoom'):
+        HELPER.verified = False
     started, progress = recording_seconds(), Background.seen
     limit = Pauses.limit(content.get('pause'))
-    record = collect_record(bool(content.get('flush')), limit)
-    return {'record': record, 'gpu': cuda_facts(), 'isQuiet': Background.seen == progress,
+    record = collect_record(bool(content.get('flush')), limit) or {'record': None}
+    return {**record, 'gpu': cuda_facts(), 'isQuiet': Background.seen == progress,
             'cpuMs': (recording_seconds() - started) * 1000,
             'gaveWay': limit is not None and limit.has_ended_capture}
 

@@ -20,6 +20,7 @@ from ..process.module_variables import CODE
 from ..process.own_modules import OWN_VALUES, OwnValues, variable_name
 from ..process.untested import OPAQUE, Caveats, opaque_variables
 from ..process.world import Drift
+from ..room import NO_DISK, NO_MEMORY
 from ..wire import Placeholder
 
 NAMES_INNER_CLASS = re.compile(r"TypeError: cannot pickle '[^']*' object")
@@ -80,6 +81,10 @@ def pin_of(name: str, reason: str, value: object) -> Pin:
     cls = type(value)
     if reason == LIVE_GRAPH:
         return Pin('graph', name, reason)
+    if reason == NO_DISK:
+        return Pin('disk', name, reason)
+    if reason.endswith(NO_MEMORY):
+        return Pin('memory', name, NO_MEMORY)
     if name == OWN_VALUES:
         what = reason.partition(': ')[0]
         paths = (key for key, each in OwnValues.take().items() if holds_refused(each, what))

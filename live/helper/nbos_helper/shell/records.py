@@ -45,6 +45,7 @@ from ..process.streams import put_streams
 from ..process.torch_contexts import contexts_aside
 from ..process.untested import find_untested, untested_libraries
 from ..process.world import Drift
+from ..room import SHORTAGE
 from ..support import PLACES
 from ..gpu.cards import CARDS
 from ..gpu.parking import Parking, why_not_park
@@ -82,6 +83,8 @@ def capture_delta(reached, copies, goes_on=False, limit=None):
     # Before the capture, so that the mark of a callback that ends meanwhile stays.
     was_foreign = HELPER.foreign
     HELPER.verified, HELPER.foreign = reached is ALL_NAMES, False
+    if reached is ALL_NAMES:
+        SHORTAGE.clear()
     REGISTRY.loaded_places.clear()
     limits = {'quotaBytes': HELPER.quota_bytes, 'excluded': HELPER.excluded,
               'copies': copies, 'aliases': LastOutputs.take(), 'limit': limit}
@@ -106,6 +109,8 @@ def capture_delta(reached, copies, goes_on=False, limit=None):
     # The cause may pass, so the next idle check must try again.
     HELPER.verified &= not Problems.unsaved
     pins = find_pins(delta['unreplicated'], running)
+    if any(pin.kind == 'memory' for pin in pins):
+        SHORTAGE.of_memory()
     note_remarks(REGISTRY.remarks)
     failures = remaining_failures(HELPER.shell.user_ns, REGISTRY)
     if HELPER.cell is not None:
@@ -155,8 +160,23 @@ def add_record(reply, name, reached):
         text = json.dumps(record)
         if isinstance(reply, dict) and max(len(text), len(str(reply))) <= REPLY_RECORD_BYTES:
             reply['nbos_record'] = text
-        else:
+        elif not isinstance(reply, dict):
             put_record(name, record, text)
+        elif not is_spooled(name, text):
+            reply['nbos_record'] = text
+
+
+def is_spooled(name: str, text: str) -> bool:
+    """Writes a record. If that fails, as on a full disk, the caller sends it in its answer."""
+    try:
+        write_whole(record_path(name), text.encode())
+    except OSError:
+        return False
+    return True
+
+
+def record_path(name: str) -> str:
+    return os.path.join(HELPER.directory, 'spool', name + '.json')
 
 
 def save_beside_cell() -> None:
@@ -236,6 +256,7 @@ def make_record(take_delta):
     record = {'v': RECORD_FORMAT, 'delta': None}
     try:
         record['delta'] = take_delta()
+        record.update(SHORTAGE.take_request())
     except PutOff as error:
         record['error'] = str(error) or 'the values on the GPU cannot be read'
     except Exception as error:
@@ -259,8 +280,7 @@ def recheck_fields() -> dict[str, list[str]]:
 def put_record(name, record, text):
     """Raises OSError when there is no room; what the record says goes into the next one."""
     try:
-        path = os.path.join(HELPER.directory, 'spool', name + '.json')
-        write_whole(path, text.encode())
+        write_whole(record_path(name), text.encode())
     except OSError:
         if HELPER.unsent is None:
             HELPER.unsent = record['delta']
@@ -291,8 +311,8 @@ def forget_captured():
     HELPER.verified, HELPER.foreign = False, True
 
 
-def collect_record(is_flush: bool = False, limit: Limit | None = None) -> str | None:
-    """The name of a record of what changed while nothing ran, None for nothing.
+def collect_record(is_flush: bool = False, limit: Limit | None = None) -> dict | None:
+    """The name or the text of a record of what changed while nothing ran, None for nothing.
 
     Free when the last record looked at everything and nothing has run since. Only with
     `is_flush` does it look at units on cards that no cell has named, and at large state on cards
@@ -303,7 +323,7 @@ def collect_record(is_flush: bool = False, limit: Limit | None = None) -> str | 
     has_drifted = False
     with noting('changes to modules and packages could not be looked for'):
         has_drifted = Drift.look()
-    HELPER.verified &= not has_drifted
+    HELPER.verified &= not (has_drifted or SHORTAGE.has_eased())
     is_known = HELPER.verified and not HELPER.foreign and HELPER.unsent is None
     is_behind = bool(BACKLOG.cells or (is_flush and BACKLOG.unchecked))
     if is_known and not is_behind:
@@ -332,15 +352,16 @@ def collect_record(is_flush: bool = False, limit: Limit | None = None) -> str | 
             forget_captured()
             raise
         holds_the_same = (HELPER.pins, delta['unreplicated']) == told
-        if holds_the_same and not delta['units'] and not delta['dropped']:
+        request = SHORTAGE.take_request()
+        if holds_the_same and not (delta['units'] or delta['dropped'] or request):
             return None
         name = 'collect-%x' % time.time_ns()
         took = (time.perf_counter() - started) * 1000
-        record = {'v': RECORD_FORMAT, 'delta': delta, 'captureMs': took}
+        record = {'v': RECORD_FORMAT, 'delta': delta, 'captureMs': took, **request}
         if has_lagged or has_drifted:
             record.update(recheck_fields())
-        put_record(name, record, json.dumps(record))
-    return name
+        text = json.dumps(record)
+        return {'record': name} if is_spooled(name, text) else {'recordText': text}
 
 
 def forget_users_names():

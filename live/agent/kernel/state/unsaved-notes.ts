@@ -1,0 +1,27 @@
+import type { Delta } from '../../../log/entries.ts';
+import { shortageOf, shortagePins } from '../../../log/losses.ts';
+
+/** Warns the user, once for each cause, that variables are not being saved. */
+export class UnsavedNotes {
+  #toldError = '';
+  #toldVariables = new Set<string>();
+
+  /** The note under a cell with these changes, or ''. Without changes, `error` says why. */
+  after(delta: Delta | null, error: string): string {
+    if (delta !== null) {
+      this.#toldError = '';
+      return this.#aboutShortage(delta);
+    }
+    if (error === this.#toldError) return '';
+    this.#toldError = error;
+    return `NotebookOS: the variables of this kernel are not being saved (${error}). They exist in this process only. Write your results to files, and ask the administrator to run \`nbos doctor\`.\n`;
+  }
+
+  #aboutShortage(delta: Delta): string {
+    const variables = shortagePins(delta).map(({ variable }) => variable);
+    const isNews = variables.some((name) => !this.#toldVariables.has(name));
+    this.#toldVariables = new Set(variables);
+    if (!isNews) return '';
+    return `NotebookOS: ${shortageOf(delta)}. Your cells go on, but a crash would lose what is not saved. Saving resumes when there is room.\n`;
+  }
+}
