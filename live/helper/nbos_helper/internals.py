@@ -255,5 +255,11 @@ def buffer_at(address: int, nbytes: int) -> Any:
     return (ctypes.c_ubyte * nbytes).from_address(address)
 
 
+def struct_in_capsule(kind: Any, capsule: object, name: bytes) -> Any:
+    """The C structure that a PyCapsule points to. Valid while the capsule lives."""
+    prototype = ctypes.PYFUNCTYPE(ctypes.c_void_p, ctypes.py_object, ctypes.c_char_p)
+    return kind.from_address(prototype(('PyCapsule_GetPointer', ctypes.pythonapi))(capsule, name))
+
+
 IS_LAYOUT_KNOWN = check_layout()
 HAS_DICT_VERSIONS = IS_LAYOUT_KNOWN and not IS_FREE_THREADED and has_dict_versions()

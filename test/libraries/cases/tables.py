@@ -36,6 +36,30 @@ lazy = frame.lazy().group_by('kind', maintain_order=True).agg(total)
 # %%
 print(lazy.collect(), series.to_list(), frame.schema)
 
+# case: large Polars frames of every type, with nulls, slices and chunks
+# libraries: polars
+import hashlib, polars as pl
+n = pl.col('n')
+text = pl.format('a text longer than a view {}', n)
+full = pl.select(n=pl.int_range(40_000)).with_columns(
+    *(n.cast(kind, strict=False).alias(str(kind)) for kind in (
+        pl.Int16, pl.UInt32, pl.Int128, pl.Float32, pl.Date, pl.Time, pl.Duration('ms'),
+        pl.Datetime('us', 'UTC'), pl.Decimal(12, 2), pl.String)),
+    (n / 7).alias(''), text=text, raw=text.cast(pl.Binary), even=n % 2 == 0, nothing=None,
+    kind=(n % 5).cast(pl.String).cast(pl.Categorical), words=text.str.split(' '),
+    pair=pl.concat_list(n, -n).list.to_array(2), record=pl.struct(n, text.alias('t'), b=n % 3 == 0))
+holes = full.select(pl.when(n % 11 > 0).then(pl.all()).name.keep())
+frames = [full, holes, full[3:], holes[13:-5], holes[16:], holes.sort('n', descending=True),
+          pl.concat([holes[5:], full.filter(n % 3 == 0)], rechunk=False)]
+flags = pl.select(pl.int_range(900_000) % 3 == 0).to_series()[5:]
+# %%
+full[20_000, 'Float32'] = -1
+# %%
+for frame in frames:
+    print(frame.schema, frame['n'].flags, frame['n'].n_chunks(), flags.arg_true().sum())
+    print([hashlib.md5(repr(each.to_physical().to_list()).encode()).hexdigest()
+           for each in frame.cast({'kind': pl.String})])
+
 # case: Polars SQL contexts
 # classes: polars.SQLContext
 import polars as pl
