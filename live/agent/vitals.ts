@@ -2,7 +2,7 @@ import { statfs } from 'node:fs/promises';
 import type { Logger } from 'pino';
 import type { HostMemory, HostVitals } from '../wire/messages.ts';
 import { gatewayAnswers } from './links/standby-probe.ts';
-import { memoryRoom } from './memory-room.ts';
+import { memoryRoom } from './memory/room.ts';
 
 export interface VitalsDependencies {
   /** Directory of the host's logs and blobs. */

@@ -1,7 +1,7 @@
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { memoryRoom } from '../../../live/agent/memory-room.ts';
+import { memoryRoom } from '../../../live/agent/memory/room.ts';
 import { put, scratchFolder } from '../../traces/scratch.ts';
 
 const MB = 2 ** 20;

@@ -1,8 +1,8 @@
 import { statSync } from 'node:fs';
 import { join } from 'node:path';
-import type { HostMemory } from '../wire/messages.ts';
-import { KERNEL_FILES } from './gpu/devices-cgroup.ts';
-import { memoryCgroups, textOf } from './gpu/memory-limit.ts';
+import type { HostMemory } from '../../wire/messages.ts';
+import { KERNEL_FILES } from '../gpu/devices-cgroup.ts';
+import { memoryCgroups, textOf } from '../gpu/memory-limit.ts';
 
 const MB = 2 ** 20;
 
