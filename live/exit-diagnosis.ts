@@ -180,6 +180,11 @@ export function adviceFor(told: string): string {
     .advice;
 }
 
+/** Whether that one-line description says that the process was killed for lack of memory. */
+export function isOutOfMemory(told: string): boolean {
+  return Object.values(OUT_OF_MEMORY).some(({ means }) => told.includes(means));
+}
+
 /** One clause on how a process ended, with what that usually means. */
 export function describeExit(code: number | null, signal: string | null): string {
   return diagnoseExit({ code, signal }).cause;

@@ -65,7 +65,13 @@ const CHANGES = {
       reviewsPolicy: [true, 'the policy is chosen again when the site gains GPUs or stops renting'],
       sendsOptionsToHosts: [true, "hosts that join use the gateway's options and defaults"],
     },
-    limits: {},
+    limits: {
+      verifyIdleMs: [
+        1_800_000,
+        'an idle kernel is verified after half an hour, not after a minute',
+      ],
+      lagReplicas: [5, 'large state is saved in pauses with any number of replicas'],
+    },
   },
 } as const satisfies Record<string, Changes>;
 

@@ -10,6 +10,7 @@ import type { KernelDevices } from './gpu/device-guard.ts';
 import type { KernelEvents, KernelRuntime, RuntimeFactory } from './kernel/runtime.ts';
 import type { AgentLimits } from './limits.ts';
 import type { GatewayPlace } from './links/gateway-link.ts';
+import type { MemoryBudget } from './memory/budget.ts';
 import type { Blobs, LogStore, Peers, Replica, Room, Tell } from './ports.ts';
 import type { Saver } from './saving/saver.ts';
 
@@ -65,6 +66,7 @@ export interface ReplicaParts {
   /** folder for outputs that do not fit into memory */
   outputs: string;
   devices: KernelDevices;
+  memory: MemoryBudget;
   saver: Saver | undefined;
   /**
    * Creates the runtime of a kernel process without starting it. A replica's first runtime

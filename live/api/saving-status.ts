@@ -16,7 +16,7 @@ export interface SavingStatus {
 export const SAVING_LABELS = {
   saved: 'State saved',
   caveats: 'Saved with caveats',
-  verifying: 'Not verified yet',
+  verifying: 'State written',
   unverified: 'Not verified',
   lagging: 'Partly saved',
   pinned: 'Pinned',
@@ -32,6 +32,9 @@ export type SavingState = keyof typeof SAVING_LABELS;
 export function savingStatus(language: string, report: StateReport): SavingStatus {
   const { verification } = report;
   const lag = lagOf(report);
+  const check = report.verificationLacksMemory
+    ? 'will be verified when memory is free for a second process'
+    : 'will be verified before the kernel hibernates or moves';
   const problems: [SavingState, string | false][] = [
     ['unsupported', language !== 'python' && 'only the variables of Python kernels are saved'],
     ['not-saved', pinReason(report, 'unrecorded') || shortageOf(report)],
@@ -39,7 +42,7 @@ export function savingStatus(language: string, report: StateReport): SavingStatu
     ['incomplete', report.unloaded ?? ''],
     ['pinned', heldBy(report)],
     ['lagging', lag !== '' && `the changes of ${lag} are not saved yet`],
-    ['verifying', verification === 'pending' && 'no other process has loaded the last changes yet'],
+    ['verifying', verification === 'pending' && `the variables are written, and ${check}`],
     [
       'unverified',
       verification !== 'passed' &&

@@ -135,6 +135,13 @@ export function lagOf(state: PinFields): string {
   return pinReason(state, 'lag').replace(LAG_PREFIX, '');
 }
 
+/** The pin for the cells that lag in `state`, if any, and for the next one, numbered `count`. */
+export function lagThrough(state: PinFields, count: number): Pin {
+  const first = Number(/\d+/.exec(lagOf(state))?.[0] ?? count);
+  const cells = first === count ? `cell ${count}` : `cells ${first} to ${count}`;
+  return { kind: 'lag', reason: LAG_PREFIX + cells, variable: '' };
+}
+
 /** The pins of one cost, in the order in which users should read them. */
 export function pinsCosting(state: PinFields, cost: PinRules['cost']): Pin[] {
   const place = (pin: Pin): number => rulesOf(pin).listedAt ?? 0;

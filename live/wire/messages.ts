@@ -468,6 +468,8 @@ export interface StateReport extends PinFields, HistoryReport, ProcessFacts {
   unloaded?: string | undefined;
   /** Result of checking the saved variables. Absent if checks are off, and in version 0.2. */
   verification?: Verification | undefined;
+  /** A verification is due, and waits until a second process fits into memory. */
+  verificationLacksMemory?: true | undefined;
 }
 
 /** An agent's first message on each connection: its identity, capacity and kernels. */
@@ -533,6 +535,8 @@ export interface KernelPosition {
   pid: number;
   /** The memory that ending the process would free. Absent if the agent cannot measure it. */
   memoryMb?: number;
+  /** The expected size of a second process that verifies the variables. Absent up to 0.5.0. */
+  verifyMb?: number;
   /** The kernel's variables are being verified now, possibly in a second process on this host. */
   isVerifying?: true;
   /** Text for users on what the process is doing during a slow load of variables. */

@@ -116,9 +116,8 @@ function savedSentences({ state, variables }: NotebookStatus): string[] {
   const when = isInCell && saving?.state !== 'lagging' ? ', as they were before this cell' : '';
   return [
     `Saved variables: ${sizeText(bytes / 1e6)}${when}.`,
-    ...(saving?.state === 'verifying' || saving?.state === 'unverified'
-      ? [`Not verified: ${saving.reason}.`]
-      : []),
+    ...(saving?.state === 'verifying' ? [`All ${saving.reason}.`] : []),
+    ...(saving?.state === 'unverified' ? [`Not verified: ${saving.reason}.`] : []),
     ...(saving?.state === 'incomplete' ? [`Could not be loaded: ${saving.reason}.`] : []),
     ...(pin === '' ? [] : pinSentences(pin, state)),
     ...(caveats ? [`A new process may differ: ${caveats.join('; ')}.`] : []),

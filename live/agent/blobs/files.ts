@@ -14,6 +14,7 @@ import { join } from 'node:path';
 import pMap from 'p-map';
 import { NbosError } from '../../../core/errors.ts';
 import { diskQueue, inSteps } from '../../files/disk-queue.ts';
+import { withReserve } from '../../files/disk-reserve.ts';
 import { syncFolder } from '../../files/write-whole.ts';
 import { noteChecked } from './checked.ts';
 
@@ -93,7 +94,8 @@ export class BlobFiles {
 
   /** Creates the kernel's directory. Incoming blobs are accepted from now until `remove`. */
   async prepare(kernel: string): Promise<void> {
-    await mkdir(this.directory(kernel), { recursive: true, mode: 0o700 });
+    const folder = this.directory(kernel);
+    await withReserve(folder, () => mkdir(folder, { recursive: true, mode: 0o700 }));
   }
 
   /** Whether the blob exists. If so, also protects it from garbage collection for a while. */

@@ -3,6 +3,7 @@ import type { GpuWork, KeptGpus } from '../../../core/gpus/kept.ts';
 import type { Claim } from '../../../core/state/gpu.ts';
 import { inBackground } from '../../async/background.ts';
 import type { GpuReport } from '../../wire/gpu-memory.ts';
+import { spareMb } from '../../wire/memory-reserve.ts';
 import type { HostMemory } from '../../wire/messages.ts';
 import type { ShownDevices } from '../kernel/cuda.ts';
 import { AGENT_LIMITS, type AgentLimits } from '../limits.ts';
@@ -16,8 +17,6 @@ import { type Background, SharedGpus } from './shared-gpus.ts';
 
 /** Interval of memory readings while a cell runs on a shared GPU. Otherwise it is `gpuLookMs`. */
 const READ_MS = 400;
-/** The part of the host's memory that parking leaves available where GPUs are shared. */
-const HOST_RESERVE_SHARE = 0.2;
 
 /** Demands that a kernel's process release devices for which it has no lease. */
 export interface DeviceClaim {
@@ -392,10 +391,10 @@ export class DeviceGuard {
       inBackground(this.#log, 'the memory of the GPUs was not read', this.read());
     if (host !== undefined && this.#limits.parkedMb < 0) {
       const parked = this.gpus.view([]).processes.filter(({ state }) => state === 'parked');
-      const spareMb = Math.max(0, host.availableMb - HOST_RESERVE_SHARE * host.totalMb);
+      const freeMb = Math.max(0, spareMb(host));
       // A process that is being parked fills host memory before it counts as parked.
       if (this.#accesses.size === 0)
-        this.#parkableMb = Math.floor(parked.reduce((sum, each) => sum + each.keptMb, spareMb));
+        this.#parkableMb = Math.floor(parked.reduce((sum, each) => sum + each.keptMb, freeMb));
     }
     const gpus = this.#shared.memoryUse();
     const isStale = !this.#meter.isCurrent;

@@ -127,6 +127,7 @@ export class ProcessRuntime implements KernelRuntime {
   /** The GPUs that a kernel without the helper was last told. */
   #shownGpus: string | undefined;
   diedRecording = false;
+  wantsVerification = false;
   facts: ProcessFacts = {};
   rechecks: readonly string[] = [];
   readonly #owner: KernelOwner = {
@@ -292,6 +293,7 @@ export class ProcessRuntime implements KernelRuntime {
       };
     });
     this.#guard?.cellBegins();
+    this.wantsVerification = false;
     if (!isReturn(cell.request)) this.#lastHeader = header;
     if (this.#helper) this.#mark.set(this.#exchange!.folders.spool, record);
     else this.#mark.clear();
@@ -585,6 +587,10 @@ export class ProcessRuntime implements KernelRuntime {
       return true;
     }
     if (channel !== 'iopub') return false;
+    if (type === 'nbos_verify') {
+      this.wantsVerification = true;
+      return true;
+    }
     if (type === 'nbos_saved') {
       this.#saved(message);
       return true;

@@ -27,6 +27,8 @@ export interface KernelRuntime {
    * changed their objects without changing their pickled bytes.
    */
   readonly rechecks?: readonly string[];
+  /** Whether the last cell has called `nbos.verify()`. */
+  readonly wantsVerification?: boolean;
   /**
    * About the latest `collect`: its CPU time, and whether the user's threads and children had slept
    * since the recording before it.

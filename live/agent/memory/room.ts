@@ -28,7 +28,8 @@ export function memoryRoom(hasContainers: boolean, files = KERNEL_FILES): HostMe
   const meminfo = textOf(join(files.proc, 'meminfo'));
   const machine = textOf(join(files.proc, 'sys/kernel/random/boot_id')).trim();
   const total = fieldOf(meminfo, 'MemTotal:') * 1024;
-  let nearest = { pool: machine, total, available: fieldOf(meminfo, 'MemAvailable:') * 1024 };
+  const free = fieldOf(meminfo, 'MemAvailable:') * 1024 + zfsCacheBytes(files.proc);
+  let nearest = { pool: machine, total, available: Math.min(free, total) };
   if (Number.isNaN(nearest.available)) return undefined;
   for (const { folder, version } of hasContainers ? [] : memoryCgroups(files)) {
     const { limits, usage, caches } = LAYOUTS[version];
@@ -47,6 +48,14 @@ export function memoryRoom(hasContainers: boolean, files = KERNEL_FILES): HostMe
     totalMb: Math.round(nearest.total / MB),
     availableMb: Math.round(nearest.available / MB),
   };
+}
+
+/** The part of its cache that ZFS gives up on demand. `MemAvailable` leaves it out. */
+function zfsCacheBytes(proc: string): number {
+  const stats = textOf(join(proc, 'spl/kstat/zfs/arcstats'));
+  // Each line has a name, a type and a value.
+  const bytesOf = (name: string): number => fieldOf(stats, `${name}\\s+\\d+`);
+  return Math.max(0, bytesOf('size') - bytesOf('c_min')) || 0;
 }
 
 function fieldOf(text: string, name: string): number {

@@ -26,8 +26,8 @@ export interface BacklogDependencies {
 const MB = 2 ** 20;
 
 /**
- * Decides when to save the variables that take too long to be saved with their cell: large state on
- * GPUs, and any large state of a kernel with one replica. Until then the saved state lags.
+ * Decides when to save the variables that take too long to be saved with their cell, whether they
+ * are on GPUs or in host memory. Until then the saved state lags.
  */
 export class Backlog {
   readonly #deps: BacklogDependencies;

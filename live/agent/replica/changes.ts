@@ -5,7 +5,7 @@ import { inBackground } from '../../async/background.ts';
 import { filesOf, mergeDeltas } from '../../log/delta.ts';
 import type { Delta, StateEntry } from '../../log/entries.ts';
 import { shortagePins } from '../../log/losses.ts';
-import { isPinned, lagOf, pinFieldsOf, pinsOf } from '../../log/pins.ts';
+import { isPinned, lagOf, lagThrough, NO_PINS, pinFieldsOf, pinsOf } from '../../log/pins.ts';
 import type { KernelRuntime } from '../kernel/runtime.ts';
 import type { Group } from '../raft/group.ts';
 import type { Logger } from '../raft/options.ts';
@@ -41,6 +41,9 @@ interface Change {
    */
   readonly generation: number;
   readonly isOfRunningCell: boolean;
+  readonly at: number;
+  /** Set for the changes of a cell that replies first. They must commit after its END entry. */
+  postponed?: 'until-end' | 'sendable';
 }
 
 /** Most doublings of the backoff after failures. */
@@ -53,6 +56,10 @@ const MOST_PAUSE_MS = 3_600_000;
  * renewed. The value is half of the smallest allowed `blobKeepMs`.
  */
 const SLOW_COPY_MS = 5_000;
+/** The assumed speed of copying blobs to other hosts, that of gigabit Ethernet. */
+const COPIED_BYTES_PER_MS = 100_000;
+/** With more large changes than this on their way to other hosts, a cell waits for them. */
+const MAX_LARGE_PENDING = 3;
 
 /**
  * Commits the changes to variables that happen before or after the end of a cell, as STATE log
@@ -101,8 +108,9 @@ export class Changes {
   /** Whether the kernel's saving may lag behind its cells, even without state on a GPU. */
   get mayLag(): boolean {
     const { limits, table } = this.#deps;
-    const { replicas, visits, sessionType } = table.log.meta ?? {};
-    return limits.saveWithCellMs > 0 && replicas === 1 && !visits && sessionType !== JOB_SESSION;
+    const { replicas = 1, visits, sessionType } = table.log.meta ?? {};
+    const isAllowed = limits.saveWithCellMs > 0 && replicas <= limits.lagReplicas;
+    return isAllowed && !visits && sessionType !== JOB_SESSION;
   }
 
   /** Whether the latest check found that no thread or child of the user had run. */
@@ -132,7 +140,34 @@ export class Changes {
     if (generation !== undefined) this.#lag = { cells: lagOf(this.#deps.table.log), generation };
     this.#unconfirmed = this.#unconfirmed.filter((each) => each.n > n);
     this.#wasCostly = false;
-    this.#at = this.#deps.now() + this.#deps.limits.collectAfterMs;
+    const { now, limits, log, kernel } = this.#deps;
+    this.#at = now() + limits.collectAfterMs;
+    const own = this.#pending().find(({ postponed }) => postponed === 'until-end');
+    if (own === undefined) return;
+    own.postponed = 'sendable';
+    inBackground(log, 'a cell is not on other hosts yet', this.#send(), { kernel });
+  }
+
+  /**
+   * Lets the cell numbered `count` reply first, if copying its changes and earlier ones to other
+   * hosts would take longer than saving may. Then returns the delta for its END entry, which only
+   * says that the saved state lags.
+   */
+  postpone(delta: Delta, count: number, runMs: number): Delta | undefined {
+    const { table, group, limits, now } = this.#deps;
+    if (!this.mayLag || group.voterHosts.length === 1) return undefined;
+    const pending = this.#pending();
+    if (pending.some(({ isOfRunningCell, at }) => isOfRunningCell || now() - at > limits.maxLagMs))
+      return undefined;
+    const budgetMs = Math.max(limits.saveWithCellMs, (runMs * limits.saveShare) / 2);
+    const large = [...pending.map((each) => each.delta), delta].filter(
+      (each) => table.newBytesOf(each) > budgetMs * COPIED_BYTES_PER_MS,
+    );
+    if (large.length === 0 || large.length > MAX_LARGE_PENDING) return undefined;
+    this.#add(delta, false).postponed = 'until-end';
+    const lag = lagThrough(this.lostCells === '' ? table.log : NO_PINS, count);
+    const others = pinsOf(delta).filter(({ kind }) => kind !== 'lag');
+    return { ...delta, units: [], dropped: [], ...pinFieldsOf([lag, ...others]) };
   }
 
   /**
@@ -215,13 +250,22 @@ export class Changes {
   }
 
   #propose(delta: Delta, isOfRunningCell: boolean): Promise<void> {
-    const { process, table } = this.#deps;
-    this.#n = Math.max(this.#n + 1, table.log.applied);
-    this.#unconfirmed = [
-      ...this.#pending(),
-      { n: this.#n, delta, generation: process.generation, isOfRunningCell },
-    ];
+    this.#add(delta, isOfRunningCell);
     return this.#send();
+  }
+
+  #add(delta: Delta, isOfRunningCell: boolean): Change {
+    const { process, table, now } = this.#deps;
+    this.#n = Math.max(this.#n + 1, table.log.applied);
+    const change = {
+      n: this.#n,
+      delta,
+      generation: process.generation,
+      isOfRunningCell,
+      at: now(),
+    };
+    this.#unconfirmed = [...this.#pending(), change];
+    return change;
   }
 
   #send(): Promise<void> {
@@ -241,6 +285,9 @@ export class Changes {
     // the blobs again to restart that period, so that they last until the entry commits.
     if (!table.log.running && now() - from > SLOW_COPY_MS)
       await table.keep(whole, group.voterHosts);
+    // This entry must not clear the lag of a cell that has ended meanwhile.
+    if (this.#pending().some(({ postponed }) => postponed === 'until-end')) return;
+    if (this.#pending().some((each) => each.postponed && each.n > n)) return this.#sendPending();
     const entry: StateEntry = { v: 1, type: 'state', epoch, executor: group.member, n, delta };
     if (pending.some((each) => each.isOfRunningCell)) entry.history = table.historyLimits;
     if (this.#pending().some((each) => each.n === n)) await group.propose([entry]);
@@ -253,6 +300,7 @@ export class Changes {
   confirmed(n: number | undefined): boolean {
     const at = this.#pending().findIndex((each) => each.n === n);
     this.#unconfirmed = this.#unconfirmed.slice(at + 1);
+    if (at >= 0) this.#lag.cells = lagOf(this.#deps.table.log);
     return at >= 0;
   }
 

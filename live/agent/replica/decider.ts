@@ -93,11 +93,14 @@ export class Decider {
     const { reply, helperError, runMs, captureMs } = result;
     const own = result.delta ?? table.unchanged(helperError);
     const from = now();
-    let whole = { n: 0, delta: own };
-    await this.#untilDecided(start, async () => {
-      const { n } = changes;
-      whole = { n, delta: await table.keep(changes.complete(own), group.voterHosts) };
-    });
+    const mayPostpone = result.delta !== null && !result.exits && table.isInForce(start);
+    const lagging = mayPostpone ? changes.postpone(own, start.count, runMs) : undefined;
+    let whole = { n: 0, delta: lagging ?? own };
+    if (lagging === undefined)
+      await this.#untilDecided(start, async () => {
+        const { n } = changes;
+        whole = { n, delta: await table.keep(changes.complete(own), group.voterHosts) };
+      });
     const { cell, attempt, epoch } = start;
     const entry: EndEntry = {
       ...{ v: 1, type: 'end', cell, attempt, epoch },

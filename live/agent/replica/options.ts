@@ -39,8 +39,9 @@ const KERNEL = {
   undoMb: [2_048, "most disk space for a kernel's earlier states, on each of its hosts", OR_ZERO],
   saveWithCellMs: [
     0,
-    'most that saving adds to a short cell of a kernel with one replica; more is saved in a pause; 0: no limit',
+    'most that saving adds to a short cell; more is saved in a pause; 0: no limit',
   ],
+  lagReplicas: [1, 'most replicas of a kernel to which saveWithCellMs applies'],
   maxLagMs: [
     300_000,
     'time without a long enough pause after which such a kernel is saved although a cell waits',

@@ -120,12 +120,13 @@ export class KernelReplica implements Replica, GroupMachine {
       peers,
       changes: this.#changes,
       cellPhase: () => (!this.#cell ? 'none' : this.#isCellInProcess ? 'running' : 'preparing'),
-      makeTemporary: (niced) =>
+      memory: options.memory,
+      makeTemporary: (niced, onDeath) =>
         new Supervisor({
           ...supervised,
           devices: new DeviceGuard(0, undefined, log).devicesOf(kernel),
           make: (_, events) => options.makeRuntime(table.log.meta!, niced, false, events, true),
-          tell: () => undefined,
+          tell: (event) => event.type === 'died' && onDeath(event.exit),
         }),
       onChange: () => this.#dead || this.#reporter.tellState(),
     });
@@ -361,6 +362,7 @@ export class KernelReplica implements Replica, GroupMachine {
     if (hasRun) this.#lastRunIn = this.#process.generation;
     if (!hasRun) this.#process.changed();
     else if (isCommitted) this.#recorded(entry.delta, true, this.#process.rechecks);
+    if (hasRun && this.#process.wantsVerification) this.#verifier.request();
     const ranIn = hasRun ? this.#process.generation : undefined;
     if (isCommitted && isOwn) this.#changes.afterCell(entry.n ?? 0, ranIn);
     if (isCommitted && hasRun) this.#backlog.afterCell(entry.timings);
@@ -544,6 +546,7 @@ export class KernelReplica implements Replica, GroupMachine {
       isWanted() && (await this.#backlog.flushInPause()) && isWanted();
     await this.#supervisor.idle();
     if (!(await save())) return false;
+    this.#verifier.request();
     while (isWanted() && this.#verifier.status === 'pending') await this.#ticks.wait(0);
     // The second save finds what has changed during the verification.
     if (!(await save()) || this.#verifier.status !== 'passed') return false;
@@ -704,12 +707,14 @@ export class KernelReplica implements Replica, GroupMachine {
   }
 
   /**
-   * Saves the unsaved cells of a kernel's only replica. Call before the agent begins to shut down.
+   * Saves the unsaved cells of a kernel. Call before the agent begins to shut down.
    * Interrupts a running cell first, because killing its process would lose the unsaved cells.
    */
   async saveLast(): Promise<void> {
     const { mayLag, lostCells } = this.#changes;
-    if (this.#dead || !mayLag || lagOf(this.#log) === '' || lostCells !== '') return;
+    if (this.#dead || !mayLag || lagOf(this.#log) === '') return;
+    if (!this.#isExecutor) return this.#awaitExecutorsSave();
+    if (lostCells !== '') return;
     const { log, now } = this.#options;
     const until = now() + MAX_INTERRUPT_MS;
     if (this.#cell !== undefined) await this.interrupt();
@@ -718,6 +723,20 @@ export class KernelReplica implements Replica, GroupMachine {
     await Promise.race([this.#flush(false), late]).catch((err: unknown) =>
       log.warn({ kernel: this.kernel, err }, 'the last cells were not saved'),
     );
+  }
+
+  /** When a whole site stops, the executor's last save needs this replica's vote and disk. */
+  async #awaitExecutorsSave(): Promise<void> {
+    const { peers, now } = this.#options;
+    const from = now();
+    const isSaving = (): boolean => {
+      const executor = this.#group.members.find(({ member }) => member === this.#log.executor);
+      if (this.#dead || executor === undefined || this.#process.state === 'resting') return false;
+      const isHeard = now() - peers.lastContact(executor.host) < MAX_INTERRUPT_MS;
+      const limitMs = this.#log.running ? MAX_INTERRUPT_MS : MAX_LAST_SAVE_MS;
+      return isHeard && lagOf(this.#log) !== '' && now() - from < limitMs;
+    };
+    while (isSaving()) await this.#ticks.wait(0);
   }
 
   /**

@@ -16,7 +16,10 @@ import type {
 import type { AgentOptions, FreshReplica } from '../agent-options.ts';
 import type { PeerBlobs } from '../blobs/blobs.ts';
 import type { DeviceGuard } from '../gpu/device-guard.ts';
+import { shieldKernels, unshieldKernels } from '../kernel/users/oom-rank.ts';
 import type { PeerLinks } from '../links/peers.ts';
+import { MemoryBudget } from '../memory/budget.ts';
+import { memoryRoom } from '../memory/room.ts';
 import type { Processes } from '../pool.ts';
 import type { Replica, Room, Tell } from '../ports.ts';
 import type { LevelStore } from '../raft/log-store.ts';
@@ -76,12 +79,28 @@ export class Replicas {
   readonly #replied = new Map<string, number>();
   readonly #resting: Resting;
   readonly #watchdog: Watchdog;
+  readonly #memory: MemoryBudget;
   #heartbeats = 0;
 
   constructor(deps: ReplicasDependencies) {
     this.#deps = deps;
     this.#watchdog = new Watchdog(() => deps.peers.hosts().length > 0, deps.options.log);
     this.#resting = new Resting(deps.options.folder);
+    const { hasContainers = false, userGroups } = deps.options.runtimes;
+    this.#memory = new MemoryBudget({
+      poolsOf: (user) =>
+        [memoryRoom(hasContainers), userGroups?.poolOf(user)].filter((pool) => pool !== undefined),
+      shield: (totalMb) =>
+        totalMb === undefined
+          ? unshieldKernels(this.#pids())
+          : shieldKernels(this.#pids(), totalMb),
+    });
+  }
+
+  /** The kernels' main processes, as far as this agent can see them. */
+  #pids(): number[] {
+    const positions = Array.from(this.#replicas.values(), (replica) => replica.position());
+    return positions.filter(({ memoryMb }) => memoryMb !== undefined).map(({ pid }) => pid);
   }
 
   /** Reopens all kernels with a log on this host. One failure does not affect the others. */
@@ -331,7 +350,13 @@ export class Replicas {
     this.each((replica) => {
       const position = replica.position();
       const { member, role, applied, process, pid, store, startFailure } = position;
-      const facts = [store?.since, startFailure, position.memoryMb, position.isVerifying];
+      const facts = [
+        store?.since,
+        startFailure,
+        position.memoryMb,
+        position.isVerifying,
+        position.verifyMb,
+      ];
       const { kept, hasClaim, exhaustedCell, wantsGpu, mayRunCallback } = position;
       const onGpus = [
         kept && JSON.stringify(kept),
@@ -349,7 +374,7 @@ export class Replicas {
     return found;
   }
 
-  /** Saves the cells that are not saved yet, of all kernels with one replica. Never rejects. */
+  /** Saves the cells that are not saved yet, of all kernels. Never rejects. */
   async saveLast(): Promise<void> {
     await Promise.all([...this.#replicas.values()].map((replica) => replica.saveLast?.()));
   }
@@ -407,6 +432,7 @@ export class Replicas {
     const replica = await options.openReplica(
       {
         ...{ kernel, store, peers, blobs, niced, saver, room, devices: guard.devicesOf(kernel) },
+        memory: this.#memory,
         rests: this.#resting.has(kernel),
         tell: (notice, frames) => {
           if (notice.t === 'replica-failed') this.#heardFailure(kernel, notice);

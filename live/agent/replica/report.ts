@@ -39,7 +39,9 @@ export class Reporter {
   readonly #deps: ReporterDependencies;
   #told = '';
   #toldSavedMs = 0;
-  #measured: { mb: number | undefined; at: number; pid: number; when: string } | undefined;
+  #measured:
+    | { mb: number | undefined; verifyMb: number; at: number; pid: number; when: string }
+    | undefined;
 
   constructor(deps: ReporterDependencies) {
     this.#deps = deps;
@@ -61,16 +63,18 @@ export class Reporter {
     return { kernel, member, role, applied, process: state, pid, ...facts };
   }
 
-  #memory(): Pick<KernelPosition, 'memoryMb' | 'isVerifying'> {
+  #memory(): Pick<KernelPosition, 'memoryMb' | 'verifyMb' | 'isVerifying'> {
     const { group, process, verifier, now } = this.#deps;
     const { pid } = process;
     const when = `${group.applied} ${process.state}`;
     const last = this.#measured;
     const everyMs = last?.when === when ? MEASURE_IDLE_MS : MEASURE_MS;
-    if (last?.pid !== pid || now() - last.at >= everyMs)
-      this.#measured = { mb: process.memoryMb(), at: now(), pid, when };
-    const { mb } = this.#measured!;
-    return { ...(mb && { memoryMb: mb }), ...(verifier.isBusy && { isVerifying: true }) };
+    if (last?.pid !== pid || now() - last.at >= everyMs) {
+      const mb = process.memoryMb();
+      this.#measured = { mb, verifyMb: mb ? verifier.sizeMb(mb) : 0, at: now(), pid, when };
+    }
+    const { mb, verifyMb } = this.#measured!;
+    return { ...(mb && { memoryMb: mb, verifyMb }), ...(verifier.isBusy && { isVerifying: true }) };
   }
 
   /** Builds the full report for the gateway: the kernel's members, cells, outputs and variables. */
@@ -156,6 +160,7 @@ export class Reporter {
       ...(history.named.length > 0 && { hasNamedStates: true }),
       ...(lost && { unloaded: `${shown}: ${lost.message.slice(0, MESSAGE_CHARS)}` }),
       ...(verification && { verification }),
+      ...(verifier.lacksMemory && { verificationLacksMemory: true }),
       ...process.facts,
     };
   }

@@ -57,6 +57,14 @@ export class KernelTable {
     return filesOf([...this.#log.units.values(), ...this.#log.history.pastUnits()]);
   }
 
+  /** The size of the blob files that `delta` adds to the current state. */
+  newBytesOf({ units }: Delta): number {
+    const files = filesOf(units);
+    if (files.length === 0) return 0;
+    const known = new Set(filesOf([...this.#log.units.values()]).map(({ hash }) => hash));
+    return files.reduce((sum, { hash, bytes }) => sum + (known.has(hash) ? 0 : bytes), 0);
+  }
+
   /** Restores a snapshot, or the initial state if undefined. Returns the previous log. */
   restore(state: unknown): KernelLog {
     const before = this.#log;

@@ -2,12 +2,15 @@ import pLimit from 'p-limit';
 import { backoffMs } from '../../../core/backoff.ts';
 import { NbosError } from '../../../core/errors.ts';
 import { inBackground } from '../../async/background.ts';
+import { isOutOfMemory } from '../../exit-diagnosis.ts';
 import { SLOW_BYTES_PER_MS } from '../../limits.ts';
 import { isUnnamed } from '../../log/delta.ts';
 import type { Delta } from '../../log/entries.ts';
 import { type PinKind, pinsOf } from '../../log/pins.ts';
 import type { DescribeRequest, Verification } from '../../wire/messages.ts';
 import type { CompareOutcome } from '../kernel/runtime.ts';
+import type { MemoryBudget, MemoryGrant } from '../memory/budget.ts';
+import { secondProcessMb } from '../memory/load-size.ts';
 import type { Peers } from '../ports.ts';
 import type { Group } from '../raft/group.ts';
 import type { Logger } from '../raft/options.ts';
@@ -26,13 +29,14 @@ export interface VerifierDependencies {
   readonly group: Group;
   readonly peers: Peers;
   readonly ticks: Ticks;
+  readonly memory: MemoryBudget;
   readonly limits: ReplicaLimits;
   readonly log: Logger;
   now(): number;
   /** State of this replica's cell. `preparing`: its code has not been sent to the process yet. */
   cellPhase(): 'none' | 'preparing' | 'running';
   /** Creates an unstarted process that is invisible to the gateway and to clients. */
-  makeTemporary(niced: boolean): Supervisor;
+  makeTemporary(niced: boolean, onDeath: (exit: string) => void): Supervisor;
   onChange(): void;
 }
 
@@ -49,6 +53,10 @@ interface Originals {
   failures: number;
   /** Why an urgent attempt has failed, or ''. */
   problem: string;
+  /** Whether a temporary process should verify without waiting for `verifyIdleMs`. */
+  isRequested?: boolean;
+  /** Whether the last attempt found too little memory for a temporary process. */
+  lacksMemory?: boolean;
 }
 
 type State = { readonly is: 'idle' | 'stopped' } | Run;
@@ -66,6 +74,7 @@ interface Run {
   /** Resolves once the verifier has left this state. */
   done?: Promise<void>;
   temporary?: Supervisor;
+  grant?: MemoryGrant;
 }
 
 /**
@@ -80,6 +89,9 @@ const UNVERIFIED = new RegExp(
 );
 const UNITS_PER_REQUEST = 200;
 const MOST_DOUBLINGS = 4;
+/** The longest wait after a first failure. */
+const MAX_RETRY_MS = 60_000;
+const NO_MEMORY = 'too little memory is free for a second process';
 /** How long a standby waits for its log to reach the changes that it is asked about. */
 const CATCH_UP_MS = 5_000;
 /**
@@ -135,6 +147,23 @@ export class Verifier {
     return this.#latest?.generation === this.#deps.process.generation;
   }
 
+  /** Whether the verification waits until a temporary process fits into memory. */
+  get lacksMemory(): boolean {
+    return this.#work?.lacksMemory === true;
+  }
+
+  /** The expected size of a temporary process, for a kernel's process of `originalMb`. */
+  sizeMb(originalMb: number | undefined): number {
+    return secondProcessMb([...this.#deps.table.log.units.values()], originalMb);
+  }
+
+  /** Verifies in the background as soon as the kernel is idle and saved. */
+  request(): void {
+    if (!this.hasOriginals) return;
+    this.#latest!.isRequested = true;
+    this.#latest!.dueAt = Math.min(this.#latest!.dueAt, this.#deps.now());
+  }
+
   /** The current process's originals, if some of them are not verified. */
   get #work(): Originals | undefined {
     return this.hasOriginals && this.#latest!.pending.size > 0 ? this.#latest : undefined;
@@ -167,6 +196,7 @@ export class Verifier {
     for (const { id, kind, names } of units)
       if (kind === 'ambient' ? !UNVERIFIED.test(id) : !names.every(isUnnamed))
         originals.pending.add(id);
+    originals.lacksMemory = false;
     originals.changedAt = now();
     originals.dueAt = now() + limits.collectAfterMs;
   }
@@ -189,6 +219,7 @@ export class Verifier {
     if (state.is === 'running') {
       state.temporary?.tick();
       if (this.#isObsolete(state) || now() > state.deadline) state.abort.abort();
+      else if (state.grant?.renew(state.isUrgent) === false) this.#yieldMemory(state);
     } else if (state.is === 'idle' && work && now() >= work.dueAt && cellPhase() === 'none') {
       // Do not verify while background work runs or cells are not saved: the live variables would
       // differ from the saved ones.
@@ -224,7 +255,7 @@ export class Verifier {
       await ticks.wait(0);
     const { state, isSpared } = process;
     if (table.log.applied < index || table.log.executor === group.member) return undefined;
-    if (state === 'resting' || state === 'dead') return undefined;
+    if (state === 'resting' || state === 'dead' || process.lacksMemory()) return undefined;
     return !isUrgent && (isSpared || state === 'starting') ? undefined : process.describe(ids);
   }
 
@@ -234,6 +265,11 @@ export class Verifier {
     this.#deps.ticks.tick();
     this.forget();
     await this.#temporaryEnded;
+  }
+
+  #yieldMemory({ originals, abort }: Run): void {
+    originals.lacksMemory = true;
+    abort.abort(new NbosError('change-refused', NO_MEMORY));
   }
 
   #isObsolete({ originals, isUrgent }: Run): boolean {
@@ -246,7 +282,14 @@ export class Verifier {
     const { now, limits, table, onChange } = this.#deps;
     const abort = new AbortController();
     const aborted = new Promise<never>((_, reject) => {
-      abort.signal.onabort = () => reject(new NbosError('kernel-timeout', 'it took too long'));
+      abort.signal.onabort = () => {
+        const { reason } = abort.signal;
+        reject(
+          reason instanceof NbosError
+            ? reason
+            : new NbosError('kernel-timeout', 'it took too long'),
+        );
+      };
     });
     const deadline = now() + limits.verifyMs + table.log.stateBytes / SLOW_BYTES_PER_MS;
     const run: Run = { is: 'running', originals, isUrgent, deadline, abort, aborted };
@@ -267,19 +310,20 @@ export class Verifier {
     log.warn({ kernel, err: error }, 'variables could not be verified');
     const { originals } = run;
     const doublings = Math.min(originals.failures++, MOST_DOUBLINGS);
-    originals.dueAt = now() + backoffMs(limits.verifyIdleMs, doublings);
+    originals.dueAt = now() + backoffMs(Math.min(limits.verifyIdleMs, MAX_RETRY_MS), doublings);
+    originals.isRequested ||= run.isUrgent;
     if (run.isUrgent) originals.problem = `its variables could not be verified: ${error.message}`;
   }
 
   async #verifyAll(run: Run): Promise<void> {
-    const { table, limits, now } = this.#deps;
+    const { table } = this.#deps;
     const { originals } = run;
     if (!(await this.#collect(run))) return;
     for (let round = 0; round < MOST_ROUNDS && originals.pending.size > 0; round++) {
       const versions = new Map([...originals.pending].map((id) => [id, this.#versionOf(id)]));
       const outcomes = await this.#compareAll(run, versions);
       if (outcomes === undefined) {
-        originals.dueAt = now() + limits.collectEveryMs;
+        originals.dueAt = this.#nextTryAt(originals);
         return;
       }
       // Commit any differences that the comparison found before counting the variables as verified.
@@ -293,10 +337,21 @@ export class Verifier {
       }
     }
     originals.failures = 0;
+    originals.isRequested = false;
     if (originals.pending.size > 0 && !run.isUrgent) originals.dueAt = Number.POSITIVE_INFINITY;
     else
       for (const id of [...originals.pending])
         originals.pending.delete(id) && this.#skipped.add(id);
+  }
+
+  /** When to look again for a process that can load the variables. Only a standby may come early. */
+  #nextTryAt({ changedAt, isRequested }: Originals): number {
+    const { group, limits, now } = this.#deps;
+    const mayBeSooner = isRequested || group.members.length > 1;
+    return Math.max(
+      now() + limits.collectEveryMs,
+      mayBeSooner ? 0 : changedAt + limits.verifyIdleMs,
+    );
   }
 
   /** Commits the latest changes. False if that gave way to the user, and must be tried later. */
@@ -318,7 +373,7 @@ export class Verifier {
 
   /**
    * Compares the given units (groups of variables) with their copies in another process. Undefined
-   * if no standby has copies, and the kernel has not been idle long enough for a temporary process.
+   * if no standby has copies, and a temporary process is not due or does not fit.
    */
   async #compareAll(run: Run, versions: ReadonlyMap<string, number>) {
     const outcomes = new Map<string, CompareOutcome>();
@@ -340,7 +395,7 @@ export class Verifier {
   }
 
   async #describeElsewhere(run: Run, ids: readonly string[]): Promise<string | undefined> {
-    const { kernel, group, peers, table, limits, log, now } = this.#deps;
+    const { kernel, group, peers, table, log, now } = this.#deps;
     const standbys = run.temporary ? [] : group.members.filter(({ host }) => host !== peers.host);
     // Prefer a standby that has loaded the kernel to one that must start or import first.
     for (const isUrgent of run.isUrgent ? [false, true] : [false])
@@ -352,24 +407,39 @@ export class Verifier {
         this.#throwIfOver(run);
         if (copies !== undefined) return copies;
       }
-    if (!run.isUrgent && now() - run.originals.changedAt < limits.verifyIdleMs) return undefined;
+    if (!run.isUrgent && !run.temporary && !this.#admitsTemporary(run.originals)) return undefined;
     const { process } = run.temporary ?? (await this.#startTemporary(run));
     const copies = await process.describe(ids);
     if (copies !== undefined) return copies;
     throw new NbosError('kernel-failed', 'the helper did not start in a second process');
   }
 
+  /** Whether a temporary process is due in the background and fits. Updates `lacksMemory`. */
+  #admitsTemporary(originals: Originals): boolean {
+    const { memory, process, table, limits, now } = this.#deps;
+    if (!originals.isRequested && now() - originals.changedAt < limits.verifyIdleMs) return false;
+    originals.lacksMemory = !memory.fits(table.log.meta!.userId, this.sizeMb(process.memoryMb()));
+    return !originals.lacksMemory;
+  }
+
   /** Creates a temporary process to load the saved variables. It is stopped when `run` ends. */
   #startTemporary(run: Run): Promise<Supervisor> {
-    const { makeTemporary, log, kernel } = this.#deps;
+    const { makeTemporary, memory, process, table, log, kernel } = this.#deps;
     return new Promise((resolve) => {
       const held = temporarySlots(async () => {
         if (run.abort.signal.aborted) return;
-        const temporary = makeTemporary(!run.isUrgent);
+        // An urgent attempt is refused only by the least size, since the expected one is a guess.
+        const mb = this.sizeMb(run.isUrgent ? 0 : process.memoryMb());
+        const grant = memory.grant(table.log.meta!.userId, mb, run.isUrgent);
+        if (grant === undefined) return this.#yieldMemory(run);
+        const temporary = makeTemporary(!run.isUrgent, (exit) => {
+          if (isOutOfMemory(exit)) this.#yieldMemory(run);
+        });
+        run.grant = grant;
         run.temporary = temporary;
         resolve(temporary);
         this.#temporaryEnded = run.aborted.catch(() => temporary.stop(false));
-        await this.#temporaryEnded;
+        await this.#temporaryEnded.finally(grant.release);
       });
       inBackground(log, 'a temporary process did not end', held, { kernel });
     });

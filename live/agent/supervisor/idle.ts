@@ -145,10 +145,12 @@ function measured(context: Context, countedMb: number, size: Size | undefined): 
   // this much fits into the host memory allowed for GPU state (`parkedMb`).
   if (!state.process?.eviction && (ledger.kept()?.keptMb ?? 0) > countedMb) return;
   const reason = size === undefined ? '' : whyNotPark(context, size);
-  if (reason !== '')
+  if (reason !== '' && reason !== state.process?.parkingRefusal)
     context.effects.push({ kind: 'warn', message: 'a process was not parked', reason });
+  if (state.process) state.process.parkingRefusal = reason;
+  if (reason !== '') return;
   // Beside a cell, the Python helper saves by itself, unless the cell keeps it from answering.
-  else if (runsWithoutGpus(state) && size === undefined) state.stuckUntil = now + limits.gpuParkMs;
+  if (runsWithoutGpus(state) && size === undefined) state.stuckUntil = now + limits.gpuParkMs;
   else if (runsWithoutGpus(state)) park(context);
   // The cell has just ended, and its changes must commit first. The neighbour asks again.
   else if (!isIdle(state)) return;

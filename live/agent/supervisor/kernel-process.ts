@@ -11,6 +11,7 @@ import type { ProcessFacts } from '../../wire/process-facts.ts';
 import type { KernelDevices } from '../gpu/device-guard.ts';
 import { type CudaFacts, type KernelCuda, NO_CUDA } from '../kernel/cuda.ts';
 import type { KernelRuntime, PortBridge } from '../kernel/runtime.ts';
+import type { MemoryBudget } from '../memory/budget.ts';
 import type { Logger } from '../raft/options.ts';
 import type { SupervisorEvent } from './events.ts';
 import { Lane, ProcessEnded } from './lane.ts';
@@ -25,6 +26,7 @@ export interface ProcessDependencies {
   /** The kernel's replicated log, which lists the variables that the process should have. */
   readonly table: { readonly log: KernelLog };
   readonly devices: KernelDevices;
+  readonly memory: Pick<MemoryBudget, 'fits'>;
   readonly limits: SupervisorLimits;
   readonly log: Logger;
   now(): number;
@@ -52,6 +54,8 @@ export type ClientChannel = 'shell' | 'control' | 'stdin';
  * takes CPU time from cells on the same host.
  */
 const STANDBY_MS = 200;
+/** A standby loads less than this without measuring its host's memory. */
+const MIN_BUDGETED_MB = 1;
 /** The longest pause between attempts to fetch missing blob files. */
 const MAX_FETCH_PAUSE_MS = 5_000;
 const UNFETCHED_ADVICE =
@@ -91,6 +95,9 @@ export class KernelProcess {
   readonly #units = new ProcessUnits();
   readonly #spare: Spare;
   #pause: AbortController | undefined;
+  #isStandby = false;
+  /** What `lacksMemory` said when the variables last changed. */
+  #awaitsMemory = false;
   #oneByOne = false;
   #undoRevision = -1;
   /**
@@ -150,7 +157,16 @@ export class KernelProcess {
    */
   get isSpared(): boolean {
     const isAsked = this.#waiting.length > 0 || this.#life?.loading !== undefined;
-    return this.state === 'behind' && !isAsked && this.#spare.putsOff(this.#units.imports);
+    if (this.state !== 'behind' || isAsked) return false;
+    return this.#awaitsMemory || this.#spare.putsOff(this.#units.imports);
+  }
+
+  /** Whether this is a standby whose host has no spare memory for the changed variables. */
+  lacksMemory(): boolean {
+    const { memory, table } = this.#deps;
+    if (!this.#isStandby || !this.#isBehind) return false;
+    const mb = this.#spare.growthMb(this.#units.lacking(table.log.units), this.#units.imports);
+    return mb >= MIN_BUDGETED_MB && !memory.fits(table.log.meta!.userId, mb);
   }
 
   get cards(): KernelCuda | undefined {
@@ -163,6 +179,10 @@ export class KernelProcess {
 
   get rechecks(): readonly string[] {
     return this.#up?.rechecks ?? [];
+  }
+
+  get wantsVerification(): boolean {
+    return this.#up?.wantsVerification === true;
   }
 
   get facts(): ProcessFacts {
@@ -347,6 +367,7 @@ export class KernelProcess {
       this.#inStep(life);
       return;
     }
+    this.#awaitsMemory = this.lacksMemory();
     const { isSpared } = this;
     if (isSpared) this.#tellReady(life);
     life.isSyncing = true;
@@ -491,6 +512,9 @@ export class KernelProcess {
   }
 
   prioritize(): void {
+    if (this.#awaitsMemory) this.changed();
+    this.#isStandby = false;
+    this.#awaitsMemory = false;
     this.#beSpare(false);
     this.#life?.runtime.prioritize();
   }
@@ -500,6 +524,7 @@ export class KernelProcess {
    * variables, but not one that is no Raft voter yet, because it may have been added to run a cell.
    */
   standBy(isNext: boolean, isVoter: boolean): void {
+    this.#isStandby = isVoter;
     this.#beSpare(!isNext && isVoter);
     this.#life?.runtime.standBy(isNext);
   }

@@ -1,5 +1,6 @@
 import type { Unit } from '../../log/entries.ts';
 import type { KernelLog } from '../../log/kernel-log.ts';
+import { loadMb } from '../memory/load-size.ts';
 import type { SupervisorLimits } from './options.ts';
 
 /** Id of the unit of saved state in which the Python helper lists the imported modules. */
@@ -8,6 +9,8 @@ export const IMPORTS = 'ambient:imports';
  * Average bytes per module in the saved list of imports, to estimate their number from its size.
  */
 const BYTES_A_MODULE = 28;
+/** A rough size of one imported module in memory. */
+const MB_A_MODULE = 0.15;
 
 /**
  * A spare is any standby but the first. Libraries such as PyTorch take hundreds of MB per process,
@@ -36,6 +39,13 @@ export class Spare {
     if (wanted.version === loaded?.version || this.#isHeavy(loaded)) return false;
     // Also postpone while a cell runs: its list of imports is incomplete, and may yet become large.
     return running !== undefined || this.#isHeavy(wanted);
+  }
+
+  /** Estimates what loading `units` adds to a process that has the imports `loaded`. */
+  growthMb(units: readonly Unit[], loaded: Unit | undefined): number {
+    const listBytes = (imports: Unit | undefined): number => imports?.skeleton.bytes ?? 0;
+    const newBytes = listBytes(units.find(({ id }) => id === IMPORTS)) - listBytes(loaded);
+    return loadMb(units) + (Math.max(0, newBytes) / BYTES_A_MODULE) * MB_A_MODULE;
   }
 
   /** Fetches the blob files of all saved variables to this host, without loading them. */

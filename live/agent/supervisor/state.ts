@@ -46,6 +46,8 @@ export interface Process {
    * cannot be parked and is killed.
    */
   eviction?: string | undefined;
+  /** Why the last attempt to park the process was refused, or ''. Only a new reason is logged. */
+  parkingRefusal?: string;
 }
 
 /** The GPUs leased to a cell. The lease stays in place if the kernel's process is replaced. */

@@ -133,6 +133,11 @@ export class ProcessUnits {
     return { units: inLoadingOrder(wanted), dropped, lost };
   }
 
+  /** The units of `table` that the process does not have in that version. */
+  lacking(table: ReadonlyMap<string, Unit>): readonly Unit[] {
+    return differenceOf(table, this.#have).units;
+  }
+
   /** Records the process's own changes. It may save a failed unit again without loading it. */
   markRecorded(delta: Delta): void {
     const failed = [...this.#failed].filter(([id]) => !delta.dropped.includes(id));

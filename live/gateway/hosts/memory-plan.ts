@@ -1,7 +1,7 @@
+import { reserveMb as reserveOf, spareMb } from '../../wire/memory-reserve.ts';
+
 /** Chooses the processes that end when memory is short. All sizes are in MB. */
 
-/** Memory is short when less than this share of it is available. */
-const RESERVE_SHARE = 0.1;
 /** Kernels idle for less than this keep their processes, because they would soon be woken again. */
 export const MIN_IDLE_MS = 60_000;
 /** Room for a verification is less urgent, so two people who take turns do not evict each other. */
@@ -26,29 +26,35 @@ export interface MemoryState {
   readonly availableMb: number;
   /** The size of each kernel that will soon be loaded into a second process for verification. */
   readonly verifyMb: readonly number[];
+  /** The GPU memory of each process that a waiting cell needs parked, and that does not fit. */
+  readonly parkMb?: readonly number[];
 }
 
-export function isShort({ totalMb, availableMb }: Omit<MemoryState, 'verifyMb'>): boolean {
-  return availableMb < totalMb * RESERVE_SHARE;
+export function isShort(memory: Omit<MemoryState, 'verifyMb'>): boolean {
+  return spareMb(memory) < 0;
 }
 
 /** The candidates that should end now. */
 export function chooseToEnd<Each extends Candidate>(
-  { totalMb, availableMb, verifyMb }: MemoryState,
+  { totalMb, availableMb, verifyMb, parkMb = [] }: MemoryState,
   candidates: readonly Each[],
 ): Each[] {
   const idleFor = (ms: number): Each[] =>
     candidates
       .filter(({ idleMs }) => idleMs >= ms)
       .sort((a, b) => a.keepLevel - b.keepLevel || b.idleMs - a.idleMs);
-  const reserveMb = totalMb * RESERVE_SHARE;
+  const reserveMb = reserveOf({ totalMb });
+  const idle = idleFor(MIN_IDLE_MS);
+  // One parked process may be enough for the cell, so make room for the smallest.
+  const toParkMb = Math.min(...parkMb) + reserveMb - availableMb;
+  if (toParkMb > 0 && toParkMb <= sizeOf(idle)) return fewest(idle, toParkMb);
+
   const longIdle = idleFor(MIN_IDLE_FOR_VERIFYING_MS);
   // A verification needs all of its memory at once, so make room for the largest one that can fit.
   const goals = verifyMb.flatMap((mb) => [mb + reserveMb, mb]);
   const goalMb = Math.max(0, ...goals.filter((mb) => mb <= availableMb + sizeOf(longIdle)));
   if (goalMb > reserveMb) return fewest(longIdle, goalMb - availableMb);
 
-  const idle = idleFor(MIN_IDLE_MS);
   const lackingMb = reserveMb - availableMb;
   const gains = sizeOf(idle) >= Math.min(lackingMb, availableMb * MIN_GAIN_SHARE);
   return gains ? fewest(idle, lackingMb) : [];
@@ -56,10 +62,10 @@ export function chooseToEnd<Each extends Candidate>(
 
 /** Chooses candidates that free `lackingMb`. Spares unneeded candidates, starting from the last. */
 function fewest<Each extends Candidate>(ordered: readonly Each[], lackingMb: number): Each[] {
-  let spareMb = sizeOf(ordered) - lackingMb;
+  let excessMb = sizeOf(ordered) - lackingMb;
   const chosen: Each[] = [];
   for (const each of ordered.toReversed())
-    if (each.mb <= spareMb) spareMb -= each.mb;
+    if (each.mb <= excessMb) excessMb -= each.mb;
     else chosen.unshift(each);
   return chosen;
 }

@@ -25,6 +25,8 @@ interface Processes extends Candidate {
 interface Pool extends MemoryState {
   availableMb: number;
   readonly verifyMb: number[];
+  /** Absent for a user's limit, against which parked memory does not count. */
+  readonly parkMb?: number[];
   readonly candidates: Processes[];
 }
 
@@ -71,7 +73,12 @@ function poolsOf(kernels: readonly LiveKernel[], hosts: readonly LiveHost[], mom
   // Agents on one machine report the same memory, which must be freed only once.
   const measured = hosts.filter(({ id, memory }) => memory && moment.view.isHeard(id));
   for (const { id, memory } of measured.sort((a, b) => b.memory!.at - a.memory!.at)) {
-    const pool = pools.get(memory!.pool) ?? { ...memory!, verifyMb: [], candidates: [] };
+    const pool = pools.get(memory!.pool) ?? {
+      ...memory!,
+      verifyMb: [],
+      parkMb: [],
+      candidates: [],
+    };
     pools.set(memory!.pool, pool);
     poolOf.set(id, pool);
     // A user's limit is a pool too: the user's idle kernels make room for the busy ones.
@@ -91,11 +98,20 @@ function poolsOf(kernels: readonly LiveKernel[], hosts: readonly LiveHost[], mom
   return [...pools.values()];
 }
 
+/** Whether a cell waits for GPUs, on a site whose parking is limited only by spare memory. */
+function awaitsParking({ core }: View): boolean {
+  return core.queue.size > 0 && core.config.parking && core.config.parkedMb < 0;
+}
+
 function addProcess(pool: Pool, kernel: LiveKernel, replica: Member, moment: Moment): void {
   const { host, position, rest, ready } = replica;
   const { now, dateMs, view } = moment;
   if (rest.isCold && (rest.endingSince !== undefined || now - (rest.endedAt ?? 0) < SETTLE_MS))
     pool.availableMb += rest.freesMb ?? 0;
+  const kept = position?.kept;
+  // A process that can be parked is stuck only for lack of host memory.
+  if (kept?.state === 'stuck' && kept.canPark && !kernel.isNeeded && awaitsParking(view))
+    pool.parkMb?.push(kept.keptMb);
   const mb = position?.memoryMb;
   if (mb === undefined || !ready || kernel.isRetained || cannotSleep(kernel)) return;
 
@@ -104,10 +120,12 @@ function addProcess(pool: Pool, kernel: LiveKernel, replica: Member, moment: Mom
   const hasStandby = [...kernel.members.values()].some((each) => each !== replica && each.ready);
   // A verification that is already running is included in the host's reported memory use.
   const awaitsRoom = isFront && isPending && !hasStandby && !position!.isVerifying;
-  if (awaitsRoom && !kernel.isNeeded) pool.verifyMb.push(mb);
+  const verifyMb = position!.verifyMb ?? mb;
+  // An agent of 0.5.0 gives no size, and starts its second process whether that fits or not.
+  if (awaitsRoom && !kernel.isNeeded && position!.verifyMb === undefined) pool.verifyMb.push(mb);
 
   // Verification needs either the standbys, or room for a second process.
-  if (isPending && (!isFront || (awaitsRoom && mb > pool.availableMb))) return;
+  if (isPending && (!isFront || (awaitsRoom && verifyMb > pool.availableMb))) return;
   const isBeingVerified = isPending && (kernel.life.relief?.keepLevel ?? STANDBYS_ONLY) >= 0;
   const hasRefused = now < kernel.life.sleepAgainAt && !isBeingVerified;
   const isMoving = (view.core.sessions[kernel.session]?.migrations.length ?? 0) > 0;

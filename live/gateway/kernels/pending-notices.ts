@@ -19,7 +19,7 @@ export type KernelNotice =
   /** A pin has kept the kernel from hibernating: for the memory of `host`, or else by the timer. */
   | { kind: 'stayed-awake'; pin: string; host: string | undefined }
   /** The cell runs in a new process, which lacks the unsaved values that `lost` describes. */
-  | { kind: 'left-behind'; lost: string; hasMoved: boolean }
+  | { kind: 'left-behind'; lost: string; hasMoved: boolean; exit?: string | undefined }
   | HostsLost;
 
 /** Identifies one process of a kernel. */
@@ -48,7 +48,7 @@ export class PendingNotices {
   /** No cell has run since a restart, so a wake brings no variables back. */
   #isEmptied = false;
   /** The process that has values which are not saved, and their description. */
-  #holder: (Process & { lost: string }) | undefined;
+  #holder: (Process & { lost: string; exit?: string }) | undefined;
   /** The last notice about a pin that kept the kernel awake. */
   #toldAwake = '';
 
@@ -98,7 +98,12 @@ export class PendingNotices {
   heldBy(process: Process | undefined, lost: string): void {
     if (process === undefined || (this.#holder && !isSame(this.#holder, process))) return;
     const { member, announcedPid } = process;
-    this.#holder = lost === '' ? undefined : { member, announcedPid, lost };
+    this.#holder = lost === '' ? undefined : { ...this.#holder, member, announcedPid, lost };
+  }
+
+  /** Records why a process has died, for the notice about its unsaved values. */
+  processDied(process: Process, exit: string): void {
+    if (this.#holder && isSame(this.#holder, process)) this.#holder.exit ??= exit;
   }
 
   /** Call when the user has discarded the unsaved values, or another message reports the loss. */
@@ -113,7 +118,8 @@ export class PendingNotices {
     if (holder !== undefined && process !== undefined && !isSame(holder, process)) {
       this.forgetHeld();
       const hasMoved = holder.member !== process.member;
-      if (!isLossTold) this.add({ kind: 'left-behind', lost: holder.lost, hasMoved });
+      if (!isLossTold)
+        this.add({ kind: 'left-behind', lost: holder.lost, hasMoved, exit: holder.exit });
     }
     if (this.#hasSlept) this.#all = this.#all.filter(({ kind }) => kind !== 'stayed-awake');
   }
@@ -180,7 +186,8 @@ function sentencesOf(notice: Exclude<KernelNotice, { text: string }>): string {
     }
     case 'left-behind': {
       const what = notice.hasMoved ? 'has moved to another host' : 'has a new process';
-      return `this kernel ${what}. ${notice.lost}`;
+      const cause = notice.exit ? ` The cause: ${notice.exit.split(LAST_WORDS)[0]}.` : '';
+      return `this kernel ${what}. ${notice.lost}${cause}`;
     }
     case 'hosts-lost': {
       const hosts = notice.isPerCell

@@ -2,6 +2,7 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { memoryRoom } from '../../../live/agent/memory/room.ts';
+import { spareMb } from '../../../live/wire/memory-reserve.ts';
 import { put, scratchFolder } from '../../traces/scratch.ts';
 
 const MB = 2 ** 20;
@@ -34,5 +35,14 @@ for (const [line, mount, limit, usage, cache] of LAYOUTS)
     assert.equal([ofMachine.totalMb, ofMachine.availableMb], [8_000, 300]);
     assert.is.not(ofMachine.pool, pool);
   });
+
+test("ZFS's cache counts as available, down to its least size", () => {
+  const files = { proc: scratchFolder(), cgroups: '' };
+  put(join(files.proc, 'meminfo'), 'MemTotal: 262144000 kB\nMemAvailable: 20480000 kB\n');
+  assert.is(spareMb(memoryRoom(false, files)!), 20_000 - 8_192, 'the reserve is bounded');
+  const stats = `name type data\nc_min  4  ${8_000 * MB}\nl2_size  4  1\nsize  4  ${208_000 * MB}\n`;
+  put(join(files.proc, 'spl/kstat/zfs/arcstats'), stats);
+  assert.is(memoryRoom(false, files)!.availableMb, 220_000);
+});
 
 test.run();

@@ -1,52 +1,11 @@
-import { spawnSync } from 'node:child_process';
-import {
-  closeSync,
-  existsSync,
-  mkdirSync,
-  mkdtempSync,
-  openSync,
-  readdirSync,
-  rmSync,
-  statfsSync,
-  symlinkSync,
-  writeSync,
-} from 'node:fs';
+import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, symlinkSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { testWithPart } from '../../skip.ts';
+import { fill, freeMbOf, smallDisk } from './small-machine.ts';
 import { NO_POOL, System } from './system.ts';
-
-const MB = 1024 * 1024;
-/** A file system of so many MB; `end` takes it away again. */
-function smallDisk(megabytes: number): { folder: string; end: () => void } {
-  const folder = mkdtempSync(join(tmpdir(), 'nbos-disk-'));
-  const words = ['-t', 'tmpfs', '-o', `size=${megabytes}m`, 'nbos-test', folder];
-  const mounted = spawnSync('mount', words, { encoding: 'utf8' });
-  const end = (): void => {
-    spawnSync('umount', ['-l', folder]);
-    rmSync(folder, { recursive: true, force: true });
-  };
-  if (mounted.status === 0) return { folder, end };
-  rmSync(folder, { recursive: true, force: true });
-  throw new Error(`no tmpfs: ${mounted.stderr}`);
-}
-
-/** Writes a file until nothing more goes in. */
-function fill(file: string): void {
-  const handle = openSync(file, 'w');
-  try {
-    for (let bytes = MB; bytes >= 1; )
-      try {
-        writeSync(handle, Buffer.alloc(bytes));
-      } catch {
-        bytes = Math.floor(bytes / 16);
-      }
-  } finally {
-    closeSync(handle);
-  }
-}
 
 const HOSTS = ['h1', 'h2', 'h3', 'h4'];
 
@@ -108,11 +67,11 @@ export function diskCases(name: string, missing: string, place: () => Promise<Di
 
 async function giveWay(system: System, folder: string, hasLogs: boolean): Promise<void> {
   const { id, client } = await system.notebook();
-  const freeMb = (): number => (statfsSync(folder).bavail * statfsSync(folder).bsize) / MB;
+  const freeMb = (): number => freeMbOf(folder);
   const run = async (code: string): Promise<string> => {
     const { text, reply } = await client.run(code);
     assert.is(reply['status'], 'ok', text);
-    assert.not.match(text, /not being saved/);
+    assert.not.match(text, /not being saved|too little/);
     return text;
   };
   const store = async (value: number): Promise<void> => {

@@ -235,9 +235,23 @@ onSite('a user who never pauses is saved too', [...ONE_HOST, ...IMPATIENT], asyn
   assert.match(await notebook.run('print(len(rows))'), /^50000/);
 });
 
+onSite(
+  'three replicas lag too, and a stop saves first',
+  ['--hosts', '3', ...NO_PAUSES],
+  async (site) => {
+    const { system } = site;
+    const notebook = await site.open();
+    await notebook.run(LARGE);
+    await notebook.change('last');
+    await system.again([]);
+    const client = await system.untilAvailable('it is back', () => system.client(notebook.id));
+    assert.match((await client.run('print(rows[0])')).text, /^last$/m);
+  },
+);
+
 for (const [what, words] of [
   ['on a site without saveWithCellMs', [...ONE_HOST, '--set', 'saveWithCellMs=0']],
-  ['with three replicas', ['--hosts', '3']],
+  ['with three replicas on an older site', ['--hosts', '3', '--set', 'lagReplicas=1']],
 ] as const)
   onSite(`${what}, large state is saved with its cell`, [...words, ...NO_PAUSES], async (site) => {
     const notebook = await site.open();

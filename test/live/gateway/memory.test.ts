@@ -22,14 +22,21 @@ const SOCKET = { pinned: ['s: socket'], pinKinds: ['value'] };
 const caveat = (kind: string) => ({ pinned: [`x: ${kind}`], pinKinds: [kind] });
 
 /** The places of the chosen among candidates of [MB, idle minutes, keep level], of 10,000 MB. */
-function chosen(availableMb: number, rows: number[][], verifyMb: number[] = []): number[] {
+function chosen(
+  availableMb: number,
+  rows: number[][],
+  verifyMb: number[] = [],
+  parkMb: number[] = [],
+): number[] {
   const candidates = rows.map(([mb = 0, minutes = 0, keepLevel = 0], at) => ({
     at,
     mb,
     keepLevel,
     idleMs: minutes * MINUTE_MS,
   }));
-  return chooseToEnd({ totalMb: 10_000, availableMb, verifyMb }, candidates).map(({ at }) => at);
+  return chooseToEnd({ totalMb: 10_000, availableMb, verifyMb, parkMb }, candidates).map(
+    ({ at }) => at,
+  );
 }
 
 test('a shortage ends the longest idle kernels, and no more than it needs', () => {
@@ -57,6 +64,14 @@ test('room for a verification is made early, and only if it can be made', () => 
   assert.equal(chosen(3_000, two, [6_000]), []);
   assert.equal(chosen(3_000, two, [6_000, 2_500]), [0]);
   assert.equal(chosen(3_000, [[1_000, 3]], [2_500]), [], 'its user only pauses');
+});
+
+test('idle kernels make room for parking, but only if that is enough', () => {
+  const two = [3, 2].map((minutes) => [1_000, minutes]);
+  assert.equal(chosen(1_900, two, [], [800]), []);
+  assert.equal(chosen(1_900, two, [], [2_500, 1_500]), [0]);
+  assert.equal(chosen(1_900, two, [], [2_500]), [0, 1]);
+  assert.equal(chosen(1_900, two, [], [3_000]), []);
 });
 
 let kit: Kit;

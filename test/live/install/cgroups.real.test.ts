@@ -29,7 +29,7 @@ async function limitMemory(server: Server, max: Person): Promise<void> {
   assert.match(await server.cell(max, LARGE), OVER_LIMIT);
   // These strings fit into the limit, but not together with their pickle.
   await server.cell(max, 'rows = [str(n) * 8 for n in range(3_000_000)]');
-  await server.until('nbos status --json | grep "too little memory is free to save it"');
+  await server.until('nbos status --json | grep "too little memory is free to save"');
   assert.match(await server.cell(max, 'print(len(rows)); del rows'), '3000000');
   await server.run('nbos quota max --memory-mb default');
   await server.until(

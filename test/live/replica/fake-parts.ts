@@ -183,7 +183,8 @@ export class FakeBlobs implements Blobs {
     quorum: number,
   ): Promise<void> {
     const { world, name } = this.#host;
-    await new Promise<void>((resolve) => world.after(5, resolve));
+    const isNew = blobs.some(({ hash }) => !this.#host.blobs.has(hash));
+    await new Promise<void>((resolve) => world.after(isNew ? this.#host.copyMs : 5, resolve));
     const reached = hosts.filter((host) => host === name || world.connected(name, host));
     if (reached.length < quorum) throw new NbosError('peer-unreachable', 'too few hosts');
     for (const host of reached) for (const { hash } of blobs) world.host(host).blobs.add(hash);

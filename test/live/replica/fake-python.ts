@@ -27,6 +27,8 @@ export interface FakePythonDependencies {
 
 /** A variable with this value has a file, which takes a while to reach the other hosts. */
 export const LARGE = 1e15;
+/** The file of a variable with this value counts as 400 MB. */
+export const HUGE = 2e15;
 
 let pids = 1000;
 
@@ -150,7 +152,10 @@ export class FakePython implements KernelRuntime {
       this.versions.set(name, (this.versions.get(name) ?? 0) + 1);
       const unit = unitOf(name, this.versions.get(name)!, text);
       const { inline: _inline, ...file } = unit.skeleton;
-      units.push(value === LARGE ? { ...unit, buffers: [file] } : unit);
+      const huge = { ...file, bytes: 400e6 };
+      if (value === HUGE)
+        units.push({ ...unit, skeleton: { ...unit.skeleton, ...huge }, buffers: [huge] });
+      else units.push(value === LARGE ? { ...unit, buffers: [file] } : unit);
     }
     for (const name of [...this.#told.keys()]) {
       if (this.vars.has(name)) continue;

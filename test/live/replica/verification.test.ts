@@ -1,6 +1,8 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { KernelRuntime } from '../../../live/agent/kernel/runtime.ts';
+import { diagnoseExit } from '../../../live/exit-diagnosis.ts';
+import { NEWEST_DEFAULTS } from '../../../live/site-defaults.ts';
 import type { StateReport } from '../../../live/wire/messages.ts';
 import { notices, runCell } from './driver.ts';
 import { type FakePython, unitOf } from './fake-python.ts';
@@ -177,6 +179,45 @@ test('a cell does not wait for a verification, which ends its temporary process'
   assert.equal(states('h1'), ['ready', 'ready']);
   assert.is((await runCell(world, 1, 'sleep 200', 1, 1_000))?.type, 'end');
   assert.equal(states('h1'), ['ready', 'dead']);
+});
+
+test('on a new site, a pause of some minutes starts no second process', async () => {
+  await start({ hosts: 1, limits: NEWEST_DEFAULTS.limits });
+  await runCell(world, 0, 'x=1', 1);
+  await world.run(300_000);
+  assert.equal([told().verification, states('h1')], ['pending', ['ready']]);
+});
+
+test('only a verification that somebody waits for may use the reserve of memory', async () => {
+  await start({ hosts: 1, limits: { verifyIdleMs: 1_000 } });
+  const { ram } = world.host('h1');
+  ram.availableMb = 900;
+  await runCell(world, 0, 'x=1', 1);
+  await world.run(10_000);
+  assert.equal([told().verificationLacksMemory, states('h1')], [true, ['ready']]);
+  assert.is((await flush())?.verification, 'passed');
+
+  ram.availableMb = 200;
+  await runCell(world, 1, 'x=2', 1);
+  assert.match((await flush())!.pinned[0]!, 'too little memory');
+  assert.equal(states('h1'), ['ready', 'dead']);
+  ram.availableMb = 2_000;
+  await world.run(10_000);
+  assert.equal([told().verification, told().pinned], ['passed', []]);
+});
+
+test('a temporary process that Linux kills is not restarted, and blames no variable', async () => {
+  await start({ hosts: 1, limits: { verifyIdleMs: 10_000 } });
+  describes = () => new Promise(() => undefined);
+  await runCell(world, 0, 'x=1', 1);
+  await world.run(15_000);
+  made.get('h1')![1]!.die(diagnoseExit({ code: 137, outOfMemory: true }).cause);
+  await world.run(1_000);
+  assert.equal([told().verification, told().verificationLacksMemory], ['pending', true]);
+  assert.equal(
+    states('h1').filter((state) => state !== 'dead'),
+    ['ready'],
+  );
 });
 
 test('a verification that times out pins the kernel until a later one passes', async () => {

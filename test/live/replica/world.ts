@@ -2,6 +2,7 @@ import { pino } from 'pino';
 import * as assert from 'uvu/assert';
 import type { Payload } from '../../../core/raft/index.ts';
 import { DeviceGuard, type KernelDevices } from '../../../live/agent/gpu/device-guard.ts';
+import { MemoryBudget } from '../../../live/agent/memory/budget.ts';
 import type { Replica } from '../../../live/agent/ports.ts';
 import { GROUP_LIMITS } from '../../../live/agent/raft/options.ts';
 import { reopenReplica, startReplica } from '../../../live/agent/replica/open.ts';
@@ -243,6 +244,10 @@ export class Host {
     });
   }
 
+  /** How long a new blob takes to reach the other hosts. */
+  copyMs = 5;
+  readonly ram = { totalMb: 10_000, availableMb: 10_000 };
+
   #options(): Parameters<typeof reopenReplica>[0] {
     const { world } = this;
     const life = ++this.#life;
@@ -255,6 +260,7 @@ export class Host {
       blobs: new FakeBlobs(this),
       outputs: new FakeOutputs(),
       devices: this.devices,
+      memory: new MemoryBudget({ poolsOf: () => [this.ram], shield: () => undefined }),
       room: () => undefined,
       tell: (notice) => {
         if (!alive()) return;

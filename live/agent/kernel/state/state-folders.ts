@@ -1,6 +1,7 @@
 import { randomUUID } from 'node:crypto';
 import { mkdir } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
+import { withReserve } from '../../../files/disk-reserve.ts';
 import type { StateFolders } from '../place.ts';
 import { removeTree } from '../remove-tree.ts';
 
@@ -12,7 +13,7 @@ import { removeTree } from '../remove-tree.ts';
 export async function ownFolders(blobs: string): Promise<StateFolders> {
   const home = join(dirname(blobs), '..', 'spool', randomUUID());
   const spool = join(home, 'spool');
-  await mkdir(spool, { recursive: true, mode: 0o700 });
+  await withReserve(spool, () => mkdir(spool, { recursive: true, mode: 0o700 }));
   return {
     ...{ home, spool, shown: blobs },
     show: async () => {},

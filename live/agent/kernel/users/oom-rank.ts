@@ -5,6 +5,39 @@ import { orElse } from '../tree/tree.ts';
 /** The values of `oom_score_adj` that the helper gives a kernel, and a process that only verifies. */
 const KERNEL_SCORE = 500;
 const TEMPORARY_SCORE = 1000;
+/** A kernel is shielded from this total score on, which leaves it room to grow. */
+const SHIELDED_FROM_SCORE = 750;
+
+/** The usual adjustment, by process id, of the kernels that `shieldKernels` has set to 0. */
+const shielded = new Map<number, number>();
+
+function scoreOf(pid: number): number {
+  return Number.parseInt(
+    orElse(() => readFileSync(`/proc/${pid}/oom_score_adj`, 'utf8'), ''),
+    10,
+  );
+}
+
+function setScore(pid: number, score: number): void {
+  orElse(() => writeFileSync(`/proc/${pid}/oom_score_adj`, String(score)), undefined);
+}
+
+/** Until `unshieldKernels`, Linux kills a temporary process before any of these kernels. */
+export function shieldKernels(pids: readonly number[], totalMb: number): void {
+  for (const pid of pids) {
+    const score = scoreOf(pid);
+    const total = score + (1000 * (residentMb([pid]) ?? 0)) / totalMb;
+    if (!(score >= KERNEL_SCORE && total >= SHIELDED_FROM_SCORE)) continue;
+    shielded.set(pid, score);
+    setScore(pid, 0);
+  }
+}
+
+/** Restores the adjustments of those shielded kernels that are among the living `pids`. */
+export function unshieldKernels(pids: readonly number[]): void {
+  for (const [pid, score] of shielded) if (pids.includes(pid)) setScore(pid, score);
+  shielded.clear();
+}
 
 /**
  * Makes Linux's OOM killer compare users instead of processes. It kills the process with the
@@ -12,11 +45,7 @@ const TEMPORARY_SCORE = 1000;
  * rest of the user's memory as adjustment, each user's largest process scores that user's total.
  */
 export function rankProcesses(pids: readonly number[], userMb: number, hostMb: number): void {
-  const all = pids.map((pid) => {
-    const file = `/proc/${pid}/oom_score_adj`;
-    const score = Number(orElse(() => readFileSync(file, 'utf8'), ''));
-    return { file, score, mb: residentMb([pid]) ?? 0 };
-  });
+  const all = pids.map((pid) => ({ pid, score: scoreOf(pid), mb: residentMb([pid]) ?? 0 }));
   const lasting = all.filter(({ score }) => score !== TEMPORARY_SCORE);
   const temporaryMb = all.reduce(
     (sum, { score, mb }) => sum + (score === TEMPORARY_SCORE ? mb : 0),
@@ -25,6 +54,7 @@ export function rankProcesses(pids: readonly number[], userMb: number, hostMb: n
   const largestMb = lasting.reduce((most, { mb }) => Math.max(most, mb), 0);
   const restMb = Math.max(0, userMb - temporaryMb - largestMb);
   const wanted = Math.min(TEMPORARY_SCORE - 1, KERNEL_SCORE + Math.round((1000 * restMb) / hostMb));
-  for (const { file, score } of lasting)
-    if (score !== wanted) orElse(() => writeFileSync(file, String(wanted)), undefined);
+  for (const { pid, score } of lasting)
+    if (shielded.has(pid)) shielded.set(pid, wanted);
+    else if (score !== wanted) setScore(pid, wanted);
 }

@@ -1,3 +1,4 @@
+import type { MemoryPool } from '../../../wire/memory-reserve.ts';
 import type { UserLimits, UserLoad } from '../../../wire/user-load.ts';
 import { residentMb } from '../tree/resident.ts';
 import type { ProcessTree } from '../tree/tree.ts';
@@ -91,6 +92,14 @@ export class UserGroup {
       rankProcesses(this.#controllers.members(this.name).slice(0, MAX_RANKED), memoryMb, hostMb);
     }
     this.#limitMemory();
+  }
+
+  /** The user's memory limit and what is left of it. Undefined without a limit. */
+  pool(): MemoryPool | undefined {
+    const totalMb = this.#limits.memoryMb;
+    if (totalMb === 0) return undefined;
+    const usedMb = this.#controllers.counters(this.name).memoryMb - this.#parkedMb();
+    return { totalMb, availableMb: totalMb - usedMb };
   }
 
   /** The user's load since the last call. */

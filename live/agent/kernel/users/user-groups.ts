@@ -1,5 +1,6 @@
 import { createHash } from 'node:crypto';
 import { Periodic } from '../../../async/periodic.ts';
+import type { MemoryPool } from '../../../wire/memory-reserve.ts';
 import type { UserLimits, UserLoad } from '../../../wire/user-load.ts';
 import { USER_CGROUP } from '../tree/tree.ts';
 import type { Controllers } from './controllers.ts';
@@ -41,6 +42,10 @@ export class UserGroups {
 
   limit(user: string, limits: UserLimits): void {
     this.#attempt(user, () => this.#groups.get(user)?.limit(limits));
+  }
+
+  poolOf(user: string): MemoryPool | undefined {
+    return this.#groups.get(user)?.pool();
   }
 
   /** The load of each user who has a process, since the last call. */

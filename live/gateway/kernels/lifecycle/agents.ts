@@ -32,6 +32,7 @@ export function noticed(context: Context, notice: ReplicaNotice): void {
       startFailed(context, replica, notice.message);
       break;
     case 'process-died':
+      kernel.notices.processDied(replica, notice.exit);
       died(context, replica);
       if (isBoundToProcess(kernel)) stateDied(context, notice.exit);
       break;

@@ -52,7 +52,7 @@ function verifyNow(context: Context): void {
   askToVerify(context, kernel.original!);
 }
 
-/** A drain waits for verification, which an agent begins by itself only after a minute of rest. */
+/** A drain waits for verification, which an agent begins by itself only after `verifyIdleMs`. */
 function delaysDrain({ kernel, view }: Context): boolean {
   if (kernel.report.verification !== 'pending' || kernel.running !== undefined) return false;
   return view.core.hosts[view.numberOf(kernel.original?.host ?? '')]?.state === 'draining';

@@ -42,6 +42,16 @@ def user_save():
     tell_agent('nbos_saved', {'record': name})
 
 
+def user_verify() -> None:
+    """Has another process load the saved variables and compare them, in the pause after this cell.
+
+    Returns at once. The toolbar and `nbos.status()['saving']` show the result.
+    """
+    if HELPER.cell is None or not on_main_thread():
+        raise NbosUnavailable('nbos.verify() works in the main thread of a running cell')
+    tell_agent('nbos_verify', {})
+
+
 def user_exclude(*names):
     """Keeps variables out of what is saved: `nbos.exclude('cache', 'model')`.
 
@@ -193,12 +203,12 @@ def flush_output():
 
 def add_user_module():
     module = types.ModuleType('nbos', 'What a notebook can ask of NotebookOS; see help(nbos).')
-    for function in (user_save, user_exclude, user_include, user_output, user_status):
+    for function in (user_save, user_verify, user_exclude, user_include, user_output, user_status):
         name = function.__name__[len('user_'):]
         function.__name__ = function.__qualname__ = name
         function.__module__ = 'nbos'
         setattr(module, name, function)
-    module.__all__ = ['save', 'exclude', 'include', 'output', 'status']
+    module.__all__ = ['save', 'verify', 'exclude', 'include', 'output', 'status']
     module.__spec__ = importlib_spec('nbos')
     sys.modules['nbos'] = module
 

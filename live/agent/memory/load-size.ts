@@ -1,0 +1,21 @@
+import { filesOf } from '../../log/delta.ts';
+import type { Unit } from '../../log/entries.ts';
+
+/** Estimates of the memory that loading saved variables takes. */
+
+const MB = 2 ** 20;
+/** An ipykernel with the helper and no variables. */
+const BARE_PROCESS_MB = 64;
+/** A load holds a pickle's bytes and the objects made from them. */
+const COPIES_OF_PICKLE = 2;
+
+/** The least that these units add to a process. Buffers do not count, as their files are mapped. */
+export function loadMb(units: readonly Unit[]): number {
+  return (COPIES_OF_PICKLE * units.reduce((sum, { skeleton }) => sum + skeleton.bytes, 0)) / MB;
+}
+
+/** The size of a second process with these units. `originalMb` is the size of the first one. */
+export function secondProcessMb(units: readonly Unit[], originalMb = 0): number {
+  const mappedMb = filesOf(units).reduce((sum, { bytes }) => sum + bytes, 0) / MB;
+  return Math.ceil(loadMb(units) + Math.max(BARE_PROCESS_MB, originalMb - mappedMb));
+}

@@ -1,0 +1,159 @@
+// time-limit: 900 s
+import { mkdirSync, rmSync, statSync, truncateSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { test } from 'uvu';
+import * as assert from 'uvu/assert';
+import { testWithPart } from '../../skip.ts';
+import { ownCache } from '../own-cache.ts';
+import { missingKernel } from './parts.ts';
+import {
+  fill,
+  freeMbOf,
+  MB,
+  missingCgroup,
+  onSmallMachine,
+  oomScoreOf,
+  type SmallMachine,
+} from './small-machine.ts';
+import type { System } from './system.ts';
+
+/** Saving and verifying take only spare disk and memory, and never cost a kernel. */
+
+/** A library that, like FAISS, copies its native memory twice to pickle it. */
+const INDEX_LIBRARY = `import ctypes
+class Index:
+    def __init__(self, mb): self.this = ctypes.create_string_buffer(mb << 20); ctypes.memset(self.this, 7, mb << 20)
+    def __getstate__(self): return {'this': bytes(bytearray(self.this))}
+    def __setstate__(self, state): self.this = ctypes.create_string_buffer(state['this'])
+`;
+
+async function open(system: System) {
+  const { id, client } = await system.notebook();
+  const run = async (code: string): Promise<string> => {
+    const { text, reply } = await client.run(code, { metadata: { cellId: 'a' } });
+    return reply['status'] === 'ok' ? text.trim() : `${reply['ename']}: ${reply['evalue']}`;
+  };
+  const until = (saving: RegExp) =>
+    system.until(String(saving), async () => {
+      const { state, reason } = (await system.kernel(id)).saving ?? {};
+      return saving.test(`${state}: ${reason}`);
+    });
+  const pid = Number(await run('import nbos, os, numpy as np; print(os.getpid())'));
+  const crash = async (): Promise<void> => {
+    system.kill(pid);
+    const pidNow = async () => (await system.kernel(id)).replicas[0]!.pid;
+    await system.until('a new process', async () => ![0, pid].includes(await pidNow()));
+  };
+  return { pid, run, until, crash };
+}
+
+function scenario(what: string, diskMb: number, body: (machine: SmallMachine) => Promise<void>) {
+  testWithPart(test, missingKernel || missingCgroup, what, () => onSmallMachine({ diskMb }, body));
+}
+
+ownCache();
+
+scenario('a full disk ends no process, and saving resumes', 100, async ({ system, disk }) => {
+  const ann = await open(system);
+  const bob = await open(system);
+  const reserve = join(system.data, 'hosts/h1/ballast');
+  const checkpoint = join(disk, 'checkpoint');
+  await system.untilAvailable('the reserve is full', async () => statSync(reserve).size >= 5 * MB);
+  const train = `weights = np.arange(1e5); open('${checkpoint}', 'wb').write(bytes(200 << 20))`;
+  assert.match(await ann.run(train), 'No space left');
+  await ann.until(/^not-saved: too little disk space is free to save `weights`$/);
+  for (let n = 0; n < 10; n++)
+    assert.is(await bob.run(`n = '${n}' * 2000; print(os.getpid())`), `${bob.pid}`);
+  fill(checkpoint);
+  const added = await system.nbos(['users', 'add', 'cy']);
+  assert.is(added.status, 0, added.stderr);
+  assert.match(await ann.run(`os.remove('${checkpoint}'); print(os.getpid())`), `${ann.pid}`);
+  await ann.until(/^verifying/);
+
+  truncateSync(reserve, 0);
+  fill(checkpoint);
+  const waiting = bob.run(`print(os.getpid()) # ${'more than a page '.repeat(500)}`);
+  await system.until('the log waits', async () => system.output.includes('cells wait for room'));
+  rmSync(checkpoint);
+  assert.is(await waiting, `${bob.pid}`);
+  await ann.crash();
+  assert.is(await ann.run('print(weights[-1])'), '99999.0');
+});
+
+scenario('a save leaves users their disk, and zeros take none', 200, async ({ system, disk }) => {
+  const { run, until, crash } = await open(system);
+  let shown = await run('features, small = np.arange(2e7), np.arange(1e5)');
+  await until(/^not-saved: .* `features`$/);
+  shown += await run("replay = np.zeros(270 << 20, 'uint8'); replay[9 << 20:17 << 20] = 7");
+  await system.until(
+    'it is saved',
+    async () => (await system.status()).kernels[0]!.stateBytes > 270 * MB,
+  );
+  shown += await run('pass');
+  assert.is(shown.match(/too little disk space is free to save `features`/g)?.length, 1);
+  await crash();
+  const after = await run('print(int(replay.sum()) >> 20, replay.argmax() >> 20, small[-1])');
+  assert.match(after, /^56 9 99999.0$/m, after);
+  assert.match(
+    after,
+    /Lost with the old process: features: too little disk.* The cause: .*SIGKILL/,
+  );
+  assert.ok(freeMbOf(disk) > 170, `${freeMbOf(disk)} MB are free`);
+});
+
+scenario(
+  "a library's pickling waits for room for its copies",
+  0,
+  async ({ system, memory, disk }) => {
+    const packages = join(disk, 'site-packages');
+    mkdirSync(packages);
+    writeFileSync(join(packages, 'vectors.py'), INDEX_LIBRARY);
+    const { run, until, pid } = await open(system);
+    memory.limit(memory.usedMb() + 500);
+    await run(`import sys; sys.path.append('${packages}'); import vectors
+large, small = vectors.Index(200), vectors.Index(2)`);
+    await until(/^not-saved: too little memory is free to save `large`$/);
+    memory.limit(3_000);
+    await until(/^verifying/);
+    assert.equal([await run('print(os.getpid())'), memory.kills()], [`${pid}`, 0]);
+  },
+);
+
+scenario(
+  'a verification waits for memory, and gives it back',
+  0,
+  async ({ system, memory, disk }) => {
+    const { run, until, pid } = await open(system);
+    const hold = join(disk, 'hold');
+    writeFileSync(hold, '');
+    await run(`class Slow:
+    def __setstate__(self, state):
+        import os, time
+        while os.path.exists('${hold}'): time.sleep(0.05)
+        vars(self).update(state)
+slow = Slow(); slow.data = np.full(400 << 20, 0, 'uint8')`);
+    await until(/^verifying: the variables are written/);
+    const usedMb = memory.usedMb();
+    memory.limit(usedMb + 100);
+    await run('nbos.verify()');
+    await until(/^verifying: .* when memory is free/);
+    assert.not.ok(memory.hasVerifyingProcess());
+
+    memory.limit(usedMb + 400);
+    await system.until('it begins', async () => memory.hasVerifyingProcess());
+    await system.until('the large kernel ranks behind it', async () => oomScoreOf(pid) === 0);
+    memory.limit(memory.usedMb() + 50);
+    await system.until(
+      'it ends',
+      async () => !memory.hasVerifyingProcess() && oomScoreOf(pid) >= 500,
+    );
+
+    memory.limit(3_000);
+    rmSync(hold);
+    await run('nbos.verify()');
+    await until(/^saved/);
+    assert.is(memory.kills(), 0);
+  },
+);
+
+test.run();
