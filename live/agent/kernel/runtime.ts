@@ -224,6 +224,8 @@ export interface StateUpdate extends Partial<ShownDevices> {
    * because no cell has run in another process.
    */
   keepsExcluded?: boolean;
+  /** Another replica runs the cells, so loading must change no file. */
+  isStandby?: boolean;
   /** modules whose import has timed out twice: the variables that need them are left out */
   hungImports?: readonly string[];
   /** The kernel's latest Jupyter execution count. */

@@ -156,6 +156,7 @@ export class KernelReplica implements Replica, GroupMachine {
         silentMs: () => silenceOf(this.#group.voterHosts, peers, now()),
         gatewaySilentMs: () => peers.gatewaySilentMs(),
       },
+      isExecutor: () => this.#isExecutor,
       saving: () => this.#backlog,
       ensure: async (units) => {
         await ensure(units);

@@ -30,6 +30,8 @@ export interface ProcessDependencies {
   readonly limits: SupervisorLimits;
   readonly log: Logger;
   now(): number;
+  /** Whether this replica ran the latest cell, or runs one now. */
+  isExecutor(): boolean;
   /** Resolves once the blob files of these units (groups of variables) are on this host. */
   ensure(units: readonly Unit[]): Promise<void>;
   tell(event: ProcessEvent): void;
@@ -405,6 +407,7 @@ export class KernelProcess {
       ...update,
       ...(gpus && devices.shown(gpus)),
       ...(table.log.revision === this.#undoRevision && { keepsExcluded: true }),
+      ...(!this.#deps.isExecutor() && { isStandby: true }),
       hungImports: this.#units.hungImports,
     });
     if (life !== this.#life) return;

@@ -64,6 +64,8 @@ class Attempt(NamedTuple):
 class Sandbox:
     # '' unless this process is confined.
     scratch = ''
+    # The only directory that may be changed now, or '' for all. See also load_guard.py.
+    writable = ''
     attempts: list[Attempt] = []
 
 
@@ -102,7 +104,7 @@ def confine(scratch: str) -> None:
     """Without Landlock, only what Python code does is refused."""
     # Do not resolve symlinks: a kernel with its own account can reach the scratch directory only
     # through a file descriptor's path.
-    Sandbox.scratch = os.path.abspath(scratch)
+    Sandbox.scratch = Sandbox.writable = os.path.abspath(scratch)
     temporary = os.path.join(Sandbox.scratch, 'tmp')
     os.makedirs(temporary, exist_ok=True)
     tempfile.tempdir = os.environ['TMPDIR'] = temporary
@@ -121,7 +123,7 @@ def is_below(path: str, folder: str) -> bool:
 
 def is_outside(path: str) -> bool:
     path = os.path.realpath(path)
-    return path != os.devnull and not is_below(path, os.path.realpath(Sandbox.scratch))
+    return path != os.devnull and not is_below(path, os.path.realpath(Sandbox.writable))
 
 
 def changed_path(event: str, arguments: tuple) -> str:
@@ -169,7 +171,7 @@ def describe(event: str, arguments: tuple) -> tuple[str, str]:
     if event in PROGRAMS:
         # Refuse programs that user code starts, because their writes would fail unnoticed.
         # Libraries may start programs, which they do to query the machine.
-        caller = sys._getframe(2)
+        caller = sys._getframe(3)
         while caller.f_back and caller.f_globals.get('__name__') in ('subprocess', 'os'):
             caller = caller.f_back
         is_users = caller is next(callers(), None) and not is_library(caller)
@@ -187,18 +189,30 @@ def describe(event: str, arguments: tuple) -> tuple[str, str]:
 
 
 def audit(event: str, arguments: tuple) -> None:
+    if event in WATCHED:
+        attempt, path = attempt_of(event, arguments)
+        if attempt is not None:
+            refuse(attempt, path)
+
+
+def attempt_of(event: str, arguments: tuple) -> tuple[Attempt | None, str]:
+    """For an audit hook: what a call attempts, or None if it is harmless, and its path."""
     # The kernel's own threads keep its history and its sockets.
-    if event not in WATCHED or threading.current_thread() is not threading.main_thread():
-        return
+    if threading.current_thread() is not threading.main_thread():
+        return None, ''
     what, path = describe(event, arguments)
     if not what:
-        return
+        return None, ''
     frames = list(callers())
     importing = next((each for each in frames if each.f_code.co_name == '<module>'
                       and each.f_globals.get('__name__') not in (None, '__main__')), None)
     is_own = (importing is not None and is_library(importing)) or (
         bool(path and frames) and is_library(frames[0]) and is_cache(path))
+    module = '' if importing is None else importing.f_globals.get('__name__', '')
+    return Attempt(what, not is_own, module), path
+
+
+def refuse(attempt: Attempt, path: str) -> None:
     if len(Sandbox.attempts) < MAX_ATTEMPTS:
-        module = '' if importing is None else importing.f_globals.get('__name__', '')
-        Sandbox.attempts.append(Attempt(what, not is_own, module))
+        Sandbox.attempts.append(attempt)
     raise PermissionError(errno.EACCES, 'NotebookOS allows this only in a cell', path or None)

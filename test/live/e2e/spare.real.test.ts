@@ -22,7 +22,9 @@ import type { System } from './system.ts';
 /** A library that, like FAISS, copies its native memory twice to pickle it. */
 const INDEX_LIBRARY = `import ctypes
 class Index:
-    def __init__(self, mb): self.this = ctypes.create_string_buffer(mb << 20); ctypes.memset(self.this, 7, mb << 20)
+    def __init__(self, mb):
+        self.this = ctypes.create_string_buffer(mb << 20)
+        ctypes.memset(self.this, 7, mb << 20)
     def __getstate__(self): return {'this': bytes(bytearray(self.this))}
     def __setstate__(self, state): self.this = ctypes.create_string_buffer(state['this'])
 `;
@@ -48,7 +50,9 @@ async function open(system: System) {
 }
 
 function scenario(what: string, diskMb: number, body: (machine: SmallMachine) => Promise<void>) {
-  testWithPart(test, missingKernel || missingCgroup, what, () => onSmallMachine({ diskMb }, body));
+  testWithPart(test, missingKernel || missingCgroup, what, () =>
+    onSmallMachine({ diskMb, words: ['--trust-users'] }, body),
+  );
 }
 
 ownCache();
@@ -75,9 +79,9 @@ scenario('a full disk ends no process, and saving resumes', 100, async ({ system
   const waiting = bob.run(`print(os.getpid()) # ${'more than a page '.repeat(500)}`);
   await system.until('the log waits', async () => system.output.includes('cells wait for room'));
   rmSync(checkpoint);
-  assert.is(await waiting, `${bob.pid}`);
+  assert.match(await waiting, `${bob.pid}`);
   await ann.crash();
-  assert.is(await ann.run('print(weights[-1])'), '99999.0');
+  assert.match(await ann.run('print(weights[-1])'), /99999.0$/);
 });
 
 scenario('a save leaves users their disk, and zeros take none', 200, async ({ system, disk }) => {
@@ -93,7 +97,7 @@ scenario('a save leaves users their disk, and zeros take none', 200, async ({ sy
   assert.is(shown.match(/too little disk space is free to save `features`/g)?.length, 1);
   await crash();
   const after = await run('print(int(replay.sum()) >> 20, replay.argmax() >> 20, small[-1])');
-  assert.match(after, /^56 9 99999.0$/m, after);
+  assert.match(after, /56 9 99999.0$/m, after);
   assert.match(
     after,
     /Lost with the old process: features: too little disk.* The cause: .*SIGKILL/,

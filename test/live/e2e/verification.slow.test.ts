@@ -84,6 +84,26 @@ withSystem(
   },
 );
 
+withSystem(
+  'a standby changes no file',
+  ['--hosts', '3', '--workspace', WORKSPACE],
+  async (system) => {
+    const { id, client } = await system.notebook();
+    await client.run(`import os
+class Notes:
+    def __setstate__(self, state): vars(self).update(state)
+notes = Notes(); notes.file = open('notes.txt', 'w')`);
+    await untilSaving(system, id, 'saved');
+    await client.run(`class Results:
+    def __init__(self, path): self.path, self.file = path, open(path, 'w')
+    def __reduce__(self): return Results, (self.path,)
+results = Results('results.csv'); print('0,0.9', file=results.file, flush=True)`);
+    await untilSaving(system, id, 'failed');
+    assert.match((await system.kernel(id)).saving!.reason, 'loading it writes to results.csv');
+    assert.is((await client.run("print(open('results.csv').read(), end='')")).text, '0,0.9\n');
+  },
+);
+
 const SINGLE = ['--hosts', '2', '--set', 'replicas=1', '--workspace', WORKSPACE];
 test.after(() => rmSync(WORKSPACE, { recursive: true, force: true }));
 

@@ -117,23 +117,46 @@ LARGE = 'import os; w1, w2 = os.urandom(40000), os.urandom(40000)\n'
 
 
 def no_room(kernel):
-    """A spool that cannot be written costs the record, not the cell."""
-    spool = os.path.join(kernel.directory, 'spool')
-    os.rename(spool, spool + '.away')
-    reply, shown = kernel.execute(LARGE + '1 + 1', {'record': 'lost', 'count': 4})
-    os.rename(spool + '.away', spool)
-    return [reply['status'], text_of(reply, shown), os.listdir(spool)]
+    """A record that cannot be written to the spool travels in the reply."""
+    blocker = os.path.join(kernel.directory, 'spool', 'blocked.json.part')
+    os.mkdir(blocker)
+    reply, shown = kernel.execute(LARGE + '1 + 1', {'record': 'blocked', 'count': 4})
+    os.rmdir(blocker)
+    return [text_of(reply, shown), 'w1' in names_in(kernel.record('blocked'))]
 
 
-def after_no_room(kernel):
-    """What such a cell changed is in the next record."""
-    spool = os.path.join(kernel.directory, 'spool')
-    os.rename(spool, spool + '.away')
-    kernel.execute(LARGE + 'unsaved = 1', {'record': 'lost', 'count': 5})
-    os.rename(spool + '.away', spool)
-    kernel.execute('pass', {'record': 'next', 'count': 6})
-    units = kernel.record('next')['delta']['units']
-    return 'unsaved' in [name for unit in units for name in unit['names']]
+def spooled_blobs(kernel):
+    names = os.listdir(os.path.join(kernel.directory, 'spool'))
+    return [name for name in names if not name.endswith('.json')]
+
+
+def names_in(record):
+    return [name for unit in record['delta']['units'] for name in unit['names']]
+
+
+# Makes the helper's writes of more than a megabyte fail, as under a quota that statvfs hides.
+QUOTA = """def _set_quota(is_on):
+    import errno, gc
+    blobs = next(each for each in gc.get_objects() if type(each) is dict and 'Unrecorded' in each
+                 and 'write_all' in each)
+    append = blobs.setdefault('real_append', blobs['append'])
+    def limited(file, view):
+        append(file, view)
+        if file.tell() > 1 << 20: raise OSError(errno.EDQUOT, 'Disk quota exceeded')
+    blobs['append'] = limited if is_on else append
+"""
+
+
+def failed_write(kernel):
+    """A variable whose write fails leaves no file, and costs no other variable."""
+    code = 'import numpy; _set_quota(True); fits = 1; parts = [numpy.ones(n << 16) for n in (1, 4)]'
+    kernel.execute(QUOTA + code, {'record': 'quota', 'count': 5})
+    files = spooled_blobs(kernel)
+    first = kernel.record('quota')
+    kernel.execute('_set_quota(False); del _set_quota; parts;', {'record': 'next', 'count': 6})
+    written = len(spooled_blobs(kernel))
+    return [files, 'fits' in names_in(first), first['delta']['pinKinds'], written,
+            'parts' in names_in(kernel.record('next'))]
 
 
 def is_told_unloaded(kernel, name):
@@ -327,7 +350,7 @@ if __name__ == '__main__':
     found = {}
     try:
         for case in (setup_answer, unseen, answers_in_cell, loaded_in_cell, whole_before_reply,
-                     own_failures, no_room, after_no_room, tampered, devices, bad_requests,
+                     own_failures, no_room, failed_write, tampered, devices, bad_requests,
                      counted_before, syntax_warnings, hung_import, displays, interrupts,
                      without_proc, lazy_modules):
             found[case.__name__] = case(kernel)

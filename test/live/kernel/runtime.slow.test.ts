@@ -103,7 +103,7 @@ kernelTest(
   'a change between cells that cannot be written is an error, and comes later',
   async (kernel) => {
     await kernel.run('x = 1');
-    await kernel.ask('execute_request', { code: 'x = 2', silent: true });
+    await kernel.ask('execute_request', { code: 'x = bytes(100_000)', silent: true });
     const spool = spoolOf(kernel);
     rmSync(spool, { recursive: true });
     assert.match(String(await kernel.runtime.collect().catch(String)), /changes not read/);

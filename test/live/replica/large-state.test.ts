@@ -1,5 +1,6 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
+import { REPLICA_LIMITS } from '../../../live/agent/replica/options.ts';
 import { lagOf } from '../../../live/log/pins.ts';
 import { NEWEST_DEFAULTS, siteDefaults } from '../../../live/site-defaults.ts';
 import { runCell, sound, started } from './driver.ts';
@@ -9,7 +10,7 @@ import type { World } from './world.ts';
 const COPY_MS = 4_000;
 
 async function withSlowNetwork({ limits } = NEWEST_DEFAULTS): Promise<World> {
-  const world = await started({ limits });
+  const world = await started({ limits: { lagReplicas: REPLICA_LIMITS.lagReplicas, ...limits } });
   world.host('h1').copyMs = COPY_MS;
   return world;
 }

@@ -28,6 +28,7 @@ from .units import LAST_ERROR, LAST_OUTPUTS, PACKED_FORMAT, PATCHED_FORMAT, SKEL
 from ..wire import Placeholder
 from ..wire.cards import WAITS_FOR_GPU, NeedsCards, Uploads
 from ..wire.files import SAVED_FILES
+from ..load_guard import guarding_load
 from ..sandbox import Attempt, Sandbox
 
 # Of a name whose value was lost with what led to it.
@@ -181,14 +182,16 @@ class LoadedUnit:
         try:
             for class_id, _ in self.outer['classes']:
                 wire.LOADING.class_of(class_id)
-            items = load_pickle(self.outer['body'], self.buffers, self.patch)
+            with guarding_load(self.outer):
+                items = load_pickle(self.outer['body'], self.buffers, self.patch)
             self.items, self.error = items, None
         except Exception as error:
             self.error = error
         finally:
             self.busy = False
-        if Sandbox.scratch:
+        if Sandbox.scratch or Sandbox.attempts[attempts:]:
             self.blame(Sandbox.attempts[attempts:])
+            del Sandbox.attempts[attempts:]
 
     def blame(self, refused: list[Attempt]) -> None:
         """Sets `error` according to the operations that the sandbox refused during the load.

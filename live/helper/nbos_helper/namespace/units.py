@@ -288,6 +288,7 @@ def finish_dump(run, dump, reasons):
         **({'needsGpu': True} if findings.needs_gpu else {}),
         **({'files': findings.files} if findings.files else {}),
         **({'loadWrites': True} if findings.load_writes else {}),
+        **({'loadRunsCode': True} if findings.load_runs_code else {}),
         'names': names,
         'classes': classes,
         'refers': (sorted(findings.classes), sorted(findings.globals)),

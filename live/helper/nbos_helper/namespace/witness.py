@@ -82,6 +82,7 @@ class Kinds(dict):
         if self.run.handler_of(cls) is share_freely and not issubclass(cls, CHANGEABLE):
             self[cls] = LEAF
             return LEAF
+        handler = self.run.handler_of(cls)
         is_plain = (
             cls.__basicsize__ == Plain.__basicsize__ and cls.__itemsize__ == 0
             and cls not in copyreg.dispatch_table
@@ -90,7 +91,7 @@ class Kinds(dict):
             and not hasattr(cls, '__getnewargs__') and not hasattr(cls, '__getnewargs_ex__')
             and all(not {'__slots__', '__getattribute__'} & vars(base).keys()
                     for base in cls.__mro__[:-1])
-            and self.run.handler_of(cls) is None
+            and getattr(handler, 'wraps', handler) is None
         )
         if not is_plain:
             raise Unsuitable(cls)

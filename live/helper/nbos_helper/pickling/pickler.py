@@ -70,6 +70,8 @@ class Findings:
         self.writes = set()
         # met an object that its library cannot open in a sandbox, without writing
         self.load_writes = False
+        # met an object that code of the user's, or of an untested library, loads
+        self.load_runs_code = False
         # path -> FileIdentity, of the files that were met open or mapped
         self.files = {}
         # classes of untested libraries whose own code has pickled their objects

@@ -12,6 +12,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from ..cell_names import ALL_NAMES, names_reached
+from ..load_guard import LoadGuard
 from ..problems import MAY_LOSE_SETTINGS, noting
 from ..process.recorded import REGISTRY
 from ..process_tree import mark_descendants
@@ -158,6 +159,7 @@ def handle_collect(content):
 
 
 def handle_apply(update: dict) -> dict:
+    LoadGuard.is_standby = bool(update.get('isStandby'))
     with lent_for(update):
         result = apply_update(update)
     after_update(update)

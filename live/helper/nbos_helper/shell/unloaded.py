@@ -13,7 +13,7 @@ from ..buffers.blobs import BlobRefused
 from ..gpu.cards import CARDS
 from ..kernel import HELPER, no_output
 from ..library_tables import LIBRARIES
-from ..namespace.apply import apply_state, unit_to_retry
+from ..namespace.apply import LoadActs, apply_state, unit_to_retry
 from ..namespace.units import is_output
 from ..naming import module_names
 from ..problems import ImportRefused, error_text, noting
@@ -112,6 +112,9 @@ def retry_before_cell() -> None:
     on_cards = [each for each in REGISTRY.unloaded() if 0 < each.cards <= len(CARDS.lease) and (
         each.unloaded.is_resaved if each.is_waiting else each.id in Retry.awaiting_lease)]
     is_due = has_work() and (surroundings() != Retry.seen or has_new_module())
+    if HELPER.cell is not None:
+        # A standby that takes over loads what it was not allowed to load before.
+        is_due |= any(isinstance(each.unloaded.error, LoadActs) for each in failed_records())
     if not (is_due or on_cards):
         return
     with loading():

@@ -29,6 +29,7 @@ def user_save():
 
     Returns None once the variables are written down on this host; copies on other hosts follow
     at once, in the background. Raises RuntimeError outside a cell and in other threads.
+    A variable for which disk or memory has no room is left out, as `nbos.status()` shows.
     """
     if HELPER.cell is None or not HELPER.directory:
         raise NbosUnavailable('nbos.save() works inside a running cell')
