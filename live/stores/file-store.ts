@@ -21,6 +21,7 @@ export class FileStore implements ObjectStore {
   readonly name: string;
   readonly #root: string;
   #prepared: Promise<void> | undefined;
+  #preparedAt = 0;
   /** Directories known to be durable, along with their parents. */
   readonly #folders = new Set<string>();
 
@@ -102,6 +103,11 @@ export class FileStore implements ObjectStore {
   }
 
   #prepare(): Promise<void> {
+    // The files of a process that died just before this one started were too young at first.
+    if (Date.now() - this.#preparedAt > OLD_PART_MS) {
+      this.#prepared = undefined;
+      this.#preparedAt = Date.now();
+    }
     this.#prepared ??= this.#makeRoot().catch((error: unknown) => {
       this.#prepared = undefined;
       throw error;

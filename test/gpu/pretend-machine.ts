@@ -44,7 +44,7 @@ export function setMachine(settings: Readonly<Record<string, number>>): void {
  */
 export async function onPretendMachine(
   words: readonly string[],
-  { cards = 2, ...shape }: MachineShape = {},
+  { cards = 2, showsOutput, ...shape }: MachineShape & { showsOutput?: boolean } = {},
   env: Record<string, string> = {},
 ): Promise<{ status: number; output: string }> {
   const folder = mkdtempSync(join(tmpdir(), 'nbos-cards-'));
@@ -59,6 +59,7 @@ export async function onPretendMachine(
     for (const stream of [child.stdout, child.stderr])
       stream.setEncoding('utf8').on('data', (text: string) => {
         output += text;
+        if (showsOutput) process.stdout.write(text);
       });
     const [status] = await once(child, 'close');
     return { status, output };

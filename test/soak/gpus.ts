@@ -23,6 +23,8 @@ const USERS = 10;
 /** The others use the driver directly, so that the test fits a small machine. */
 const TORCH_USERS = 3;
 const GPUS = 4;
+/** A user's model of 4 GB, with the contexts of the kernel, a script and two jobs. */
+const MAX_USER_MB = 6_500;
 const CELL_MS = 600_000;
 /** A condition counts as a fault once it has lasted this long. Parking takes a few seconds. */
 const GRACE_MS = 20_000;
@@ -160,7 +162,7 @@ async function soak(): Promise<void> {
   const workspace = mkdtempSync(join(tmpdir(), 'nbos-gpu-soak-'));
   const system = await System.up([
     ...['--hosts', '1', '--replicas', '1', '--policy', policy, ...LONG_HOST_TIMEOUT],
-    ...['timeSliceMs=5s', 'parkedMb=30000'].flatMap((option) => ['--set', option]),
+    ...['timeSliceMs=5s', `parkedMb=${USERS * MAX_USER_MB}`].flatMap((option) => ['--set', option]),
     ...['--trust-users', '--workspace', workspace, '--python', process.env['NBOS_TEST_PYTHON']!],
     ...['--gpu-device', ...(await nvidiaGpus()).map(({ uuid }) => uuid)],
   ]);

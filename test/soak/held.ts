@@ -20,6 +20,12 @@ export interface Held {
 const RECORDS =
   /(^|\/)(hosts\/\w+\/log|gateway\/(journal|run[^/]*|job-logs|(stored-kernels|kernel-hosts|jobs|quotas)\.json)|lock|logs|witness-\w+)(\/|$)/;
 
+/**
+ * A killed agent leaves its upload here. Nobody can tell that from another host's upload, so the
+ * store removes it only after an hour, which its own test checks.
+ */
+const UPLOADS = /^store\/\.parts\//;
+
 /** A probe collects all garbage, which takes long on a busy machine. */
 const PROBE_MS = 600_000;
 
@@ -92,7 +98,7 @@ function isSocket(name: string): boolean {
 
 function filesBelow(folder: string): string[] {
   const all = readdirSync(folder, { recursive: true, encoding: 'utf8' });
-  return all.filter((path) => !RECORDS.test(path));
+  return all.filter((path) => !RECORDS.test(path) && !UPLOADS.test(path));
 }
 
 /** Without stdin, stdout and stderr, which are sockets or files as the parent has chosen. */

@@ -23,6 +23,18 @@ export const WORK = [
   'table = {i: str(i) for i in range(20_000)}',
 ];
 
+export const HAS_GPUS = process.env['NBOS_TEST_PRETEND'] === '1';
+
+/** Each process loads a model once. A GPU may be too full for that, but must fail in no other way. */
+const GPU_WORK = `import tiny
+try:
+    if globals().get('model_in') != os.getpid():
+        tiny.load(1_200); model_in = os.getpid()
+    tiny.step(100); print('on a GPU')
+except RuntimeError as error:
+    assert 'out of memory' in str(error), error
+`;
+
 function longWork(seconds: number): string {
   return `import time\nfor i in range(${seconds}): time.sleep(1)`;
 }
@@ -48,6 +60,9 @@ export class Notebook {
   queues = 0;
   /** cells during which the debugger was switched on */
   debuggers = 0;
+  /** cells that computed on a GPU */
+  gpuCells = 0;
+  #gpuWork = '';
   /** cells that the site ended, with the times of their request and their reply */
   readonly failures: { from: number; to: number; text: string }[] = [];
   readonly #system: System;
@@ -81,6 +96,7 @@ export class Notebook {
     const { id } = (await response.json()) as { id: string };
     const client = await NotebookClient.open(system.url, token, id);
     const notebook = new Notebook(system, token, id, client);
+    if (HAS_GPUS && gpus > 0) notebook.#gpuWork = GPU_WORK;
     const { outcome } = await notebook.#run('import os\ndone = []');
     if (outcome !== 'ok') throw new Error(`the first cell of kernel ${id}: ${outcome}`);
     return notebook;
@@ -109,7 +125,8 @@ export class Notebook {
   async cell(work: string): Promise<number> {
     const { id, code } = this.#witness.mark(this.outcomes.push('') - 1);
     const from = Date.now();
-    const { outcome, text } = await this.#run(`${code}done.append(${id})\n${work}`);
+    const { outcome, text } = await this.#run(`${code}done.append(${id})\n${this.#gpuWork}${work}`);
+    if (text.includes('on a GPU\n')) this.gpuCells++;
     this.outcomes[id] = outcome;
     this.replyMs.push(Date.now() - from);
     if (!['ok', 'not accepted'].includes(outcome))

@@ -2,7 +2,8 @@
  * Notebooks and jobs of several users on a system that is damaged all the time:
  * `npm run soak -- MINUTES [NOTEBOOKS] [HOSTS]`. Exits with 1 when a cell or job was lost, ran too
  * often or failed without need, when a cell ran after a failed one, or when the system holds more
- * processes, sockets, timers or files at the end than at the start.
+ * processes, sockets, timers or files at the end than at the start. The hosts share pretend GPUs
+ * where this machine can have them.
  */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -11,6 +12,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { counted } from '../../core/text.ts';
 import type { TokenRecord } from '../../live/api/admin-types.ts';
 import { percentile } from '../bench/live-peers.ts';
+import { missingMachine, onPretendMachine, setMachine } from '../gpu/pretend-machine.ts';
 import { System } from '../live/e2e/system.ts';
 import {
   AS_SERVICE,
@@ -26,10 +28,12 @@ import {
 import { growth, type Held, held, probeInto } from './held.ts';
 import { JOB_USERS, SoakJobs } from './jobs.ts';
 import { keepLogs } from './keep-logs.ts';
-import { ARCHIVED_AFTER_MS, ASLEEP_AFTER_MS, Notebook, pick, WORK } from './notebook.ts';
+import { ARCHIVED_AFTER_MS, ASLEEP_AFTER_MS, HAS_GPUS, Notebook, pick, WORK } from './notebook.ts';
 import { UNDO_STATES } from './time-travel.ts';
 
 const USERS = ['ann', 'ben', 'cem', 'dia', 'eva'];
+/** Each host has room for three of the notebooks' models. */
+const GPU_SIZES_MB = [4_096, 2_560];
 /** Longer than an unused HTTP connection stays open. */
 const POLL_MS = 15_000;
 /** What is still there after so many polls counts as left behind. */
@@ -53,6 +57,11 @@ async function start(workspace: string, site: Site): Promise<System> {
     process.once(signal, () => void system.stop().finally(() => process.exit(130)));
   const up = ['up', '--port', '0', '--enable-faults', '--split', '--hosts', String(site.hosts)];
   if (!site.hasStore) up.push('--store', 'none');
+  if (HAS_GPUS) {
+    // Parking then copies nothing, so the models take no memory of this machine.
+    setMachine({ park_mb_per_s: 4_000 });
+    up.push('--gpu-device', 'nvidia', '--python', process.env['NBOS_TEST_PYTHON']!);
+  }
   await system.start([...up, ...users, ...options], AS_SERVICE);
   return system;
 }
@@ -62,11 +71,11 @@ async function tokenOf(system: System, name: string): Promise<string> {
   return (await system.json<TokenRecord>('/nbos/tokens', request)).token!;
 }
 
-/** The users take turns, and every third notebook needs a GPU. */
+/** The users take turns, and every second notebook needs a GPU. */
 async function open(system: System, tokens: readonly string[], count: number) {
   const notebooks: Notebook[] = [];
   for (let at = 0; at < count; at++)
-    notebooks.push(await Notebook.open(system, tokens[at % tokens.length]!, Number(at % 3 === 0)));
+    notebooks.push(await Notebook.open(system, tokens[at % tokens.length]!, Number(at % 2 === 0)));
   return notebooks;
 }
 
@@ -156,7 +165,7 @@ function reportCells(notebooks: readonly Notebook[]): void {
   console.log(`${outcomes.length} cells: ${tally(outcomes)}`);
   console.log(`until the reply: median ${p50} ms, 99th percentile ${p99} ms, longest ${most} ms`);
   console.log(`woken from sleep: ${notebooks.reduce((sum, { wakes }) => sum + wakes, 0)} times`);
-  for (const what of ['undos', 'forks', 'queues', 'debuggers'] as const)
+  for (const what of ['undos', 'forks', 'queues', 'debuggers', 'gpuCells'] as const)
     console.log(`${what} checked: ${notebooks.reduce((sum, each) => sum + each[what], 0)}`);
   console.log(`from the store: ${notebooks.reduce((sum, each) => sum + each.restores, 0)} times`);
 }
@@ -176,6 +185,12 @@ if (!(minutes > 0 && count >= 1) || site === undefined) {
     'Expected numbers above 0, and 1 to 4 hosts: npm run soak -- MINUTES [NOTEBOOKS] [HOSTS]',
   );
   process.exit(2);
+}
+if (missingMachine !== '') console.log(`the GPUs are simulated, and not shared: ${missingMachine}`);
+else if (!HAS_GPUS) {
+  const cardMb = Array.from({ length: hosts }, () => GPU_SIZES_MB).flat();
+  const machine = { cards: cardMb.length, cardMb, showsOutput: true };
+  process.exit((await onPretendMachine(process.argv.slice(1), machine)).status);
 }
 const workspace = mkdtempSync(join(tmpdir(), 'nbos-soak-'));
 const system = await start(workspace, site);

@@ -167,7 +167,13 @@ export class Replicas {
       refuseOlder(before, member);
       await this.#setAside(meta.kernel, meta);
       await this.#purge(meta.kernel);
-      await this.#open(meta.kernel, niced, pooled, { meta, member, members, joins });
+      try {
+        await this.#open(meta.kernel, niced, pooled, { meta, member, members, joins });
+      } catch (error) {
+        // No request to stop follows for a replica that never existed, as on a full disk.
+        await this.#deps.blobs.remove(meta.kernel);
+        throw error;
+      }
     });
   }
 

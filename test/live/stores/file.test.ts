@@ -50,6 +50,12 @@ test('empty folders go with their last object; old parts of processes that died 
   await store.put('a/b/e', contentOf(Buffer.from('x')));
   await store.remove(['a/b/e', 'a/d']);
   assert.equal((await readdir(folder)).sort(), ['.parts']);
+  const { now } = Date;
+  Date.now = () => now() + 2 * 3_600_000;
+  await store.put('a/d', contentOf(Buffer.from('x'))).finally(() => {
+    Date.now = now;
+  });
+  assert.equal(await readdir(join(folder, '.parts')), []);
 });
 
 test('a place that is no folder is told of', async () => {
