@@ -21,6 +21,7 @@ import type {
 } from '../../../live/wire/messages.ts';
 import type { UserLoad } from '../../../live/wire/user-load.ts';
 import { FakeCommand, type Say } from './fake-command.ts';
+import { FakeGpus, type FakeMachine } from './fake-gpus.ts';
 import {
   type Change,
   changeMembers,
@@ -94,11 +95,31 @@ export class FakeAgents {
   readonly #cut = new Set<string>();
   readonly #gone = new Set<string>();
   readonly #timer: NodeJS.Timeout;
+  #realGpus: FakeGpus | undefined;
 
   constructor(count: number, beatMs = 20) {
     this.hosts = Array.from({ length: count }, (_, index) => `h${index + 1}`);
     for (const host of this.hosts) this.pooled.set(host, new Set());
     this.#timer = setInterval(() => this.#heartbeat(), beatMs);
+  }
+
+  /** Gives the hosts GPUs with memory, in place of simulated ones. */
+  installGpus(machine: FakeMachine): void {
+    const isRunning = (kernel: string): boolean => this.groups.get(kernel)?.run !== undefined;
+    this.#realGpus = new FakeGpus(machine, this.kept, isRunning);
+  }
+
+  #gpuReport(host: string): Pick<AgentHello, 'gpuReport'> {
+    if (this.#realGpus === undefined) return {};
+    const withProcess = [...this.groups].filter(([, { members }]) =>
+      [...members.values()].some((each) => each.host === host && each.process === 'ready'),
+    );
+    return {
+      gpuReport: this.#realGpus.report(
+        host,
+        withProcess.map(([kernel]) => kernel),
+      ),
+    };
   }
 
   close(): void {
@@ -234,6 +255,7 @@ export class FakeAgents {
       }
     for (const host of this.hosts.filter((each) => this.#hears(each)))
       this.#say(() => {
+        const gpus = this.#gpuReport(host);
         const positions = this.#logs.reports(host).map((report) => {
           const kept = this.kept.get(`${host} ${report.kernel}`);
           const { startFailure } = this;
@@ -251,7 +273,7 @@ export class FakeAgents {
             ...(this.users && { users: this.users() }),
           },
         };
-        const beat = { t: 'agent-beat' as const, at: Date.now(), positions, ...memory };
+        const beat = { t: 'agent-beat' as const, at: Date.now(), positions, ...memory, ...gpus };
         this.controlPlane?.notice(host, beat, []);
       });
   }
@@ -274,7 +296,8 @@ export class FakeAgents {
       store: this.hasStore ? 'shelf:' : 'none',
       suspends: !this.isOld,
       checksNeed: !this.isOld,
-      hasSimulatedGpus: true,
+      hasSimulatedGpus: this.#realGpus === undefined,
+      ...this.#gpuReport(host),
       pooled: [...this.pooled.get(host)!],
     };
   }
@@ -340,6 +363,9 @@ export class FakeAgents {
         const { content } = this.groups.get(request.kernel)!.log.open.get(run.start.cell)!.submit;
         if (content.includes('unparkable'))
           return { refused: 'unparkable', reason: 'it has a process group' };
+        const { canPark, keptMb: usedMb } = this.kept.get(`${host} ${request.kernel}`) ?? {};
+        if (this.#realGpus?.park(host, request.kernel) === false)
+          return { refused: canPark ? 'large' : 'unparkable', usedMb };
         if (!run.isSuspended) run.suspendedAt = Date.now();
         run.isSuspended = true;
         return { devices: run.start.devices };
@@ -350,6 +376,7 @@ export class FakeAgents {
         if (run.isSuspended)
           run.suspendedMs = (run.suspendedMs ?? 0) + Date.now() - run.suspendedAt!;
         run.isSuspended = false;
+        this.#realGpus?.use(host, request.kernel, run.start.devices, true);
         if (run.fails !== undefined) setImmediate(() => run.end(run.fails!));
         return { isResumed: true };
       }
@@ -559,7 +586,7 @@ export class FakeAgents {
       const yields = (): void => {
         this.beforeYield?.();
         this.apply(kernel, { v: 1, type: 'yield', cell, attempt, epoch, gpus }, group);
-        const { host } = group.members.get(member)!;
+        const { host = '' } = group.members.get(member) ?? {};
         this.#tellGateway(host, { t: 'yielded', kernel, cell, attempt, member, gpus });
       };
       this.#say(yields);
@@ -576,6 +603,8 @@ export class FakeAgents {
       this.output(kernel, start, message, group);
     };
     this.begun.add(msgId);
+    const executor = group.members.get(start.executor);
+    if (executor) this.#realGpus?.use(executor.host, kernel, start.devices);
     const key = `${kernel} ${start.cell}`;
     this.runs.set(key, (this.runs.get(key) ?? 0) + 1);
     runCell(group, start, say, (entry) => this.apply(kernel, entry, group));

@@ -3,9 +3,10 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { FIRST_SEED, seedCount, seedsWith } from '../../seeds.ts';
 import { inVirtualTime } from '../../virtual-time.ts';
-import { type Extra, Swarm } from './swarm/swarm.ts';
+import { type Extra, type Site, Swarm } from './swarm/swarm.ts';
 
-const SEEDS = seedCount(2_000);
+/** for each of the two kinds of site */
+const SEEDS = seedCount(1_000);
 const REGRESSIONS = Object.values({
   'the scheduler is told of a running cell whose GPUs are taken': [100661, 101303],
   'a cell is placed on a replica that its log is leaving': [200746],
@@ -47,12 +48,15 @@ const DISK_REGRESSIONS = Object.values({
   'the next gateway runs the cells behind a failure that no log has': [343_470, 343_538],
   'a move ends the replica on which an adopted cell runs': [344_329],
 }).flat();
+const NEW_SITE_REGRESSIONS = Object.values({
+'two cells are suspended and resumed without end': [1_200_023],
+}).flat();
 const FAILURES_SHOWN = 20;
 
 /** What was done, and what the gateway asked of its agents. */
-function live(seed: number, extra?: Extra): Promise<string[]> {
+function live(seed: number, site: Site, extra?: Extra): Promise<string[]> {
   return inVirtualTime(async () => {
-    const swarm = new Swarm(seed, extra);
+    const swarm = new Swarm(seed, site, extra);
     try {
       await swarm.live();
       return swarm.history;
@@ -65,10 +69,10 @@ function live(seed: number, extra?: Extra): Promise<string[]> {
   });
 }
 
-async function liveAll(seeds: Iterable<number>, extra?: Extra): Promise<void> {
+async function liveAll(seeds: Iterable<number>, site: Site, extra?: Extra): Promise<void> {
   const failures: string[] = [];
   for (const seed of seeds)
-    await live(seed, extra).catch((error) => {
+    await live(seed, site, extra).catch((error) => {
       if (SEEDS === 1) throw error;
       const found = error.actual === undefined ? '' : JSON.stringify(error.actual);
       failures.push(`NBOS_SEED=${seed} ${error.message} ${found}`.slice(0, 250));
@@ -77,17 +81,31 @@ async function liveAll(seeds: Iterable<number>, extra?: Extra): Promise<void> {
 }
 
 test('kernels keep their cells and variables through random lives and failures', () =>
-  liveAll(seedsWith(SEEDS, REGRESSIONS)));
+  liveAll(seedsWith(SEEDS, REGRESSIONS), 'old'));
 
 test('jobs beside them end as their commands did, and run no more often than allowed', () =>
-  liveAll(seedsWith(Math.ceil(SEEDS / 10), JOB_REGRESSIONS), 'jobs'));
+  liveAll(seedsWith(Math.ceil(SEEDS / 10), JOB_REGRESSIONS), 'old', 'jobs'));
 
 test('they keep them when the disks of hosts become full, too', () =>
-  liveAll(seedsWith(Math.ceil(SEEDS / 10), DISK_REGRESSIONS), 'full disks'));
+  liveAll(seedsWith(Math.ceil(SEEDS / 10), DISK_REGRESSIONS), 'old', 'full disks'));
+
+test('all that holds on a new site, with shared GPUs of unequal size and little RAM', () =>
+  liveAll(seedsWith(SEEDS, NEW_SITE_REGRESSIONS), 'new'));
+
+for (const extra of ['jobs', 'full disks'] as const)
+  test(`it holds on a new site with ${extra}`, () =>
+    liveAll(seedsWith(Math.ceil(SEEDS / 4), NEW_SITE_REGRESSIONS), 'new', extra));
+
+test('cells of a new site share GPUs and take turns, and kernels hibernate', async () => {
+  let history = '';
+  for (let seed = 1; seed <= 10; seed++) history += await live(seed, 'new');
+  for (const event of ['a GPU is shared', 'suspend-cell', 'resume-cell', 'rest-replica'])
+    assert.ok(history.includes(event), event);
+});
 
 test('cells are suspended and resumed, and kernels are forked, in those lives', async () => {
   let history = '';
-  for (const seed of [5, 11, 17, 23, 29]) history += await live(seed);
+  for (const seed of [5, 11, 17, 23, 29]) history += await live(seed, 'old');
   assert.match(history, 'suspend-cell');
   assert.match(history, 'resume-cell');
   assert.match(history, 'forked');
@@ -95,7 +113,8 @@ test('cells are suspended and resumed, and kernels are forked, in those lives', 
 
 test('a seed repeats its run', async () => {
   for (let seed = FIRST_SEED; seed < FIRST_SEED + Math.min(SEEDS, 10); seed++)
-    assert.equal(await live(seed), await live(seed));
+    for (const site of ['old', 'new'] as const)
+      assert.equal(await live(seed, site), await live(seed, site));
 });
 
 test.run();

@@ -1,12 +1,15 @@
 import { pino } from 'pino';
 import * as assert from 'uvu/assert';
 import { NbosError } from '../../../../core/errors.ts';
+import { autoPolicy } from '../../../../core/policies/auto.ts';
 import { batchFcfs } from '../../../../core/policies/batch-fcfs.ts';
 import { lcp } from '../../../../core/policies/lcp.ts';
 import { reservation } from '../../../../core/policies/reservation.ts';
 import type { ControlPlane } from '../../../../live/gateway/control-plane.ts';
 import { HostPool } from '../../../../live/gateway/hosts/host-pool.ts';
 import type { LiveKernel } from '../../../../live/gateway/kernels/kernel.ts';
+import { NEWEST_RELEASE } from '../../../../live/site-defaults.ts';
+import { SuspensionsServe } from '../../../support/suspensions-serve.ts';
 import {
   controlPlaneOver,
   fileInMemory,
@@ -22,6 +25,7 @@ import { Notebook } from './notebook.ts';
 import { Sweep } from './sweep.ts';
 
 const STEPS = 40;
+const MAX_HISTORY = 100_000;
 const PATHS = ['/a.ipynb', '/b.ipynb', '/c.ipynb'];
 /** More than there are hosts, so that cells must give way. */
 const CROWD = [...PATHS, '/d.ipynb', '/e.ipynb', '/f.ipynb'];
@@ -61,6 +65,17 @@ const KINDS: readonly (KitOptions & { name: string })[] = [
   { name: 'fair turns', config: { queueOrder: 'fair', timeSliceMs: 100, parkMs: 0, unparkMs: 0 } },
 ];
 
+const NEW_SITE: (typeof KINDS)[number] = {
+  name: 'a new site',
+  defaults: NEWEST_RELEASE,
+  policy: autoPolicy({ fixed: true }),
+  // A life lasts seconds, so turns and their costs are shortened with it.
+  config: { timeSliceMs: 100, parkMs: 0, unparkMs: 0, parkGbPerS: 1_000, unparkGbPerS: 1_000 },
+};
+/** Kernels of a new site hibernate for memory, and after `keepAwakeDays`. */
+const NEW_IDLE_LIMITS = { keepAwakeDays: 3 * SECOND.days, forgetAfterDays: 4 * SECOND.days };
+const RAM_MB = 32_000;
+
 /** Numbers from 0 to below `n`, the same for the same seed. */
 function drawsOf(seed: number): (n: number) => number {
   let state = (seed * 0x9e3779b9) >>> 0;
@@ -74,6 +89,8 @@ function drawsOf(seed: number): (n: number) => number {
 
 /** What a life has besides notebooks. Without it, a seed draws what it always has. */
 export type Extra = 'jobs' | 'full disks';
+/** A new site with real GPUs, or one of the KINDS with the defaults of 0.3.0. */
+export type Site = 'new' | 'old';
 type About = { kernel?: string; member?: number };
 type Action = (notebook: Notebook) => unknown;
 
@@ -88,7 +105,7 @@ export class Swarm {
   #controlPlane: ControlPlane;
   readonly #draw: (n: number) => number;
   readonly #options: KitOptions;
-  /** why the scheduler has refused events, which a gateway only logs */
+  /** events that the scheduler has refused, and failed checks of its steps. A gateway only logs them. */
   readonly #refusals: string[] = [];
   readonly #actions: [string, Action][];
   /** every notebook that has had a kernel, the newest of each path last */
@@ -102,19 +119,21 @@ export class Swarm {
   #gateways = 1;
   readonly #happened = new Set<string>();
   readonly #sweep: Sweep | undefined;
+  readonly #site: Site;
 
-  constructor(seed: number, extra?: Extra) {
+  constructor(seed: number, site: Site, extra?: Extra) {
     const draw = drawsOf(seed);
-    const kind = KINDS[seed % KINDS.length]!;
+    const kind = site === 'new' ? NEW_SITE : KINDS[seed % KINDS.length]!;
+    this.#site = site;
     this.#draw = draw;
     const hosts = kind.provisioner ? 4 : [1, 2, 2, 3, 4, 4][draw(6)]!;
     this.agents = new FakeAgents(hosts, HEARTBEAT_MS);
     // Reservations would leave no room for all notebooks and a fork.
     if (kind.policy === reservation && hosts < 3) this.agents.gpus = 8;
-    const replicas = kind.policy !== undefined || hosts < 3 ? 1 : 3;
+    const replicas = (site === 'old' && kind.policy !== undefined) || hosts < 3 ? 1 : 3;
     const limits = {
       ...LIMITS,
-      ...(draw(3) > 0 ? IDLE_LIMITS : {}),
+      ...(draw(3) > 0 ? { new: NEW_IDLE_LIMITS, old: IDLE_LIMITS }[site] : {}),
       gpusPerUser: draw(4) === 0 ? 2 : 0,
       keepDeletedDays: draw(4) === 0 ? 3 * SECOND.days : 7,
     };
@@ -129,19 +148,24 @@ export class Swarm {
         { level: process.env['NBOS_LOG'] ?? 'error' },
         { write: (line) => this.#logged(line) },
       ),
-      witness: ({ drains, table }) => {
+      witness: ({ drains, table, loop }) => {
+        const serving = new SuspensionsServe();
         drains.recall(this.#drained ? [this.#drained] : []);
         for (const id of this.#deleted) table.markRemoved(id);
-        return { removed: (id) => void this.#deleted.add(id) };
+        return {
+          observers: [(event, effects) => serving.after(loop.core.state, event, effects)],
+          removed: (id) => void this.#deleted.add(id),
+        };
       },
     };
-    this.agents.isOld = !this.#isSingle && draw(8) === 0;
+    this.agents.isOld = site === 'old' && !this.#isSingle && draw(8) === 0;
     this.agents.hasStore = this.#isPerCell || draw(2) === 0;
     this.agents.savesAlone = !this.#isPerCell && draw(4) > 0;
     this.agents.startMs = [1, 1, 40, 300][draw(4)]!;
     this.agents.saveMs = [1, 40, 300][draw(3)]!;
     this.#sweep = extra === 'jobs' ? new Sweep(this.agents, draw) : undefined;
     this.#actions = this.#chooseActions();
+    if (site === 'new') this.#equipHosts();
     if (extra === 'full disks')
       for (const most of [1, 8]) this.#actions.push(['fill a disk', () => this.#fillDisk(most)]);
     this.history.push(
@@ -151,6 +175,22 @@ export class Swarm {
     this.#sweep?.open(this.#controlPlane);
     this.agents.connect(this.#controlPlane);
     this.#delayProposals();
+  }
+
+  /** Unequal GPUs, models that do not all fit, and RAM that other programs take and give back. */
+  #equipHosts(): void {
+    const { agents } = this;
+    const oneOf = (...values: number[]): number => values[this.#draw(values.length)]!;
+    const sizes = agents.hosts.map((host) => [host, [oneOf(8_000, 24_000), oneOf(8_000, 12_000)]]);
+    const machine = {
+      sizesMb: Object.fromEntries(sizes),
+      parkableMb: oneOf(0, 8_000, 30_000, 90_000),
+    };
+    agents.installGpus({ ...machine, drawModelMb: () => oneOf(600, 600, 3_000, 7_000, 11_000) });
+    const memory = { totalMb: RAM_MB, otherMb: 0, processMb: 1_000 };
+    agents.memory = memory;
+    this.#actions.push(['take or free RAM', () => (memory.otherMb = oneOf(0, 0.8, 0.9) * RAM_MB)]);
+    this.history.push(JSON.stringify(machine));
   }
 
   /** A kernel's log is on one host at a time. */
@@ -209,6 +249,11 @@ export class Swarm {
   #delayProposals(): void {
     const request = this.agents.request.bind(this.agents);
     this.agents.request = async (host, asked) => {
+      // Requests that follow each other without end would keep virtual time from passing.
+      if (this.history.length > MAX_HISTORY) {
+        this.#refusals.push(`the gateway asks without end: ${this.history.slice(-4)}`);
+        await new Promise(() => undefined);
+      }
       const gateways = this.#gateways;
       if (asked.t === 'propose' && this.#draw(8) === 0) await pause(this.#draw(300));
       if (this.#isSingle && this.#gateways > gateways) throw new NbosError('link-lost', 'closed');
@@ -316,10 +361,13 @@ export class Swarm {
   }
 
   get #isFairShare(): boolean {
-    return this.#options.config?.queueOrder === 'fair';
+    return this.#site === 'new' || this.#options.config?.queueOrder === 'fair';
   }
 
   #hinted(code: string): string {
+    // Most cells of a new site ask for nothing, and get a share of a GPU if they need one.
+    if (this.#site === 'new' && this.#draw(3) > 0)
+      return this.#draw(4) === 0 ? code : `# reaches 1 cards\n${code}`;
     const hints = ['gpus=2', 'gpus=2', 'gpus=1', 'gpus=2 background', 'gpus=2\n# unparkable'];
     return `# nbos: ${hints[this.#draw(hints.length)]}\n${code}`;
   }
@@ -548,12 +596,15 @@ export class Swarm {
   #logged(line: string): void {
     if (process.env['NBOS_LOG']) process.stdout.write(line);
     const { err } = JSON.parse(line);
-    if (err?.code === 'event-invalid') this.#refusals.push(err.message);
+    if (['event-invalid', 'ERR_ASSERTION'].includes(err?.code)) this.#refusals.push(err.message);
   }
 
   /** What must hold after every step. */
   #check(): void {
     assert.equal(this.#refusals, []);
+    const { hosts } = this.#controlPlane.loop.core.state;
+    if (hosts.some((host) => host?.gpus.some(({ cells }) => cells > 1)))
+      this.history.push('  a GPU is shared');
     this.#sweep?.check();
     assert.equal(disagreements(this.#controlPlane), []);
     const { used, most } = this.#controlPlane.quotas.usageOf(USER.id).gpus;
