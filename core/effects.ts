@@ -2,7 +2,7 @@ import type { TimerKind } from './events.ts';
 import type { Step } from './gpus/handover.ts';
 import type { Reason } from './reasons.ts';
 import type { Execution } from './state/execution.ts';
-import type { Claim } from './state/gpu.ts';
+import type { MemoryClaim } from './state/gpu.ts';
 
 /**
  * An action that the scheduler asks its driver (simulator or gateway) to perform. `step` returns
@@ -137,7 +137,7 @@ export interface GpuPlan {
   /** the steps of `planHandover`, each with the session whose process takes it */
   readonly steps: readonly Step<number>[];
   /** set if the cell shares its GPU */
-  readonly claim?: Claim;
+  readonly claim?: MemoryClaim;
 }
 /** Tells the driver the new speed (work per unit of wall time) of a running execution. */
 export interface SetRate {

@@ -1,6 +1,6 @@
 import type { GpuWork, KeptGpus, ProcessFacts } from './gpus/kept.ts';
 import type { JobFacts } from './job-facts.ts';
-import type { GpuMemory } from './state/gpu.ts';
+import type { GpuMemory, Repeat } from './state/gpu.ts';
 import type { ResourceVector } from './state/resources.ts';
 
 /**
@@ -197,8 +197,12 @@ export interface CellSubmitted {
    */
   isJob?: boolean;
   job?: JobFacts | undefined;
-  /** the cell must not share a GPU; jobs never do */
+  /** the cell must not share a GPU */
   wholeGpus?: boolean | undefined;
+  /** set if the same code has failed on a shared GPU before */
+  repeat?: Repeat | undefined;
+  /** equal for one user's jobs that run the same program, and so need about the same memory */
+  sweep?: string | undefined;
 }
 export interface ContainerStarted {
   kind: 'container-started';
@@ -271,7 +275,7 @@ export interface SessionAdopted {
  * Takes over a cell that is already running. The `execute` effect reports its execution id and
  * ticket, but the driver must not start the cell again. The usual outcome events follow.
  */
-export interface ExecutionAdopted {
+export interface ExecutionAdopted extends Pick<CellSubmitted, 'sweep'> {
   kind: 'execution-adopted';
   at: number;
   session: number;
@@ -373,7 +377,7 @@ export interface SessionReset {
   at: number;
   session: number;
 }
-/** The session's cell ran out of memory on a GPU that it shared. Its next run gets more room. */
+/** The session's cell ran out of memory on a GPU that it shared. */
 export interface MemoryExhausted {
   kind: 'memory-exhausted';
   at: number;

@@ -41,8 +41,7 @@ import { PLACEMENTS } from './placements/index.ts';
 import type { Policy } from './policies/policy.ts';
 import { armPolicyTimer, runPolicyTimer } from './policy-timer.ts';
 import { settle } from './settle.ts';
-import { forgetPeak } from './sharing/need.ts';
-import { gpusMeasured, gpuVacated, observeKept } from './sharing/reports.ts';
+import { gpusMeasured, gpuVacated, observeKept, sessionReset } from './sharing/reports.ts';
 import { markHost } from './state/marks.ts';
 import { ZERO } from './state/resources.ts';
 import { newSession } from './state/session.ts';
@@ -137,7 +136,7 @@ const HANDLERS: Handlers = {
   'gpus-measured': (state, event) => gpusMeasured(state, event),
   'gpu-vacated': (state, event) => gpuVacated(state, event),
   'memory-exhausted': (state, event) => exhausted(state, event),
-  'session-reset': (state, { session }) => forgetPeak(state, session),
+  'session-reset': (state, { session }) => sessionReset(state, session),
   'kernel-stored': (state, { session, on }) => {
     const known = state.sessions[session];
     if (known?.state !== 'open' || known.active !== -1 || !state.keepsKernels) return;

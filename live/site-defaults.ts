@@ -71,6 +71,7 @@ const CHANGES = {
         'an idle kernel is verified after half an hour, not after a minute',
       ],
       lagReplicas: [5, 'large state is saved in pauses with any number of replicas'],
+      jobsShareGpus: [1, 'terminals, and jobs without --gpus, share a GPU like cells'],
     },
   },
 } as const satisfies Record<string, Changes>;

@@ -295,7 +295,7 @@ export class SimCluster {
     run.rateSince = run.startAt;
     run.sharedGpu = -1;
     if (effect.cards?.claim === undefined) this.scheduleEnd(execution, run);
-    else this.shared!.awaitCode(run);
+    else this.shared!.awaitCode(run, effect.cards);
   }
 
   private chargeDevices(effect: Execute, run: Run, at: number): void {
@@ -452,7 +452,7 @@ export class SimCluster {
     run.suspension = { kind: 'execution-resumed', cards: cards && workOf(cards) };
     this.push(run.rateSince, KIND.suspension, execution, ticket);
     if (cards?.claim === undefined) this.scheduleEnd(execution, run);
-    else this.shared!.awaitCode(run);
+    else this.shared!.awaitCode(run, cards);
   }
 
   /** Forgets the downloaded data sets and network transfers of a host that is gone. */

@@ -56,6 +56,8 @@ export class Engine {
   /** whether the policy has a function that could read a job's model, user, priority or deadline */
   private readonly readsJobs: boolean;
   /** set for a trace of batch jobs, which get whole GPUs as they do on a live site */
+  /** true while the events of one report are dispatched, which the scheduler must see together */
+  private isBatching = false;
   private readonly wholeGpus: true | undefined;
   /**
    * for each session: ids of its containers whose processes the policy ended while the kernel was
@@ -132,7 +134,7 @@ export class Engine {
   dispatch(event: Event): void {
     const { at } = event;
     this.observer.before(at);
-    const effects = this.core.step(event, this.hasMore(at));
+    const effects = this.core.step(event, this.isBatching || this.hasMore(at));
     this.events++;
     this.effects += effects.length;
     // An index loop, for speed: it runs for every event. Performing an effect never extends
@@ -223,7 +225,9 @@ export class Engine {
     if (run.ticket !== b) return undefined;
     if (kind === KIND.observed) return shared.observed(run, at);
     if (kind === KIND.exhausted) return shared.exhausted(run, at);
-    shared.codeStarted(run, at);
+    this.isBatching = true;
+    for (const report of shared.codeStarted(run, at)) this.dispatch(report);
+    this.isBatching = false;
     return undefined;
   }
 

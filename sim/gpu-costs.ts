@@ -60,7 +60,7 @@ export class GpuCosts {
   loadMs({ session, cell, container }: Execute, plan: GpuPlan, now: number): number {
     const config = this.#config;
     const isCurrent = this.#container[session] === container;
-    let ms = this.#clearMs(session, plan, now);
+    let ms = this.clearMs(session, plan, now);
     const { start } = plan;
     const isInPlace = isCurrent && (start === 'kept' || start === 'restored');
     // The cell comes before a save that was put off.
@@ -78,11 +78,11 @@ export class GpuCosts {
   }
 
   /** Time until the other processes have freed the GPUs. They do so in parallel. */
-  #clearMs(session: number, { steps, claim }: GpuPlan, now: number): number {
+  clearMs(session: number, { steps, claim }: GpuPlan, now: number): number {
     let clearMs = claim === undefined ? 0 : Math.max(0, this.#settledAt[session]! - now);
     let copyMs = 0;
     for (const { kind, of } of steps) {
-      if (of === session) continue;
+      if (of === session || kind === 'trim') continue;
       if (kind === 'copy')
         copyMs = this.#isPutOff(of) && now < this.#idleAt[of]! ? this.#copyMs(of) : 0;
       else if (kind === 'save') this.#startSave(of, now);
@@ -126,7 +126,7 @@ export class GpuCosts {
 
   resumeMs(run: Run, plan: GpuPlan | undefined, now: number): number {
     const { unparkMs, unparkGbPerS } = this.#config;
-    const clearMs = plan === undefined ? 0 : this.#clearMs(run.session, plan, now);
+    const clearMs = plan === undefined ? 0 : this.clearMs(run.session, plan, now);
     return Math.round(clearMs + unparkMs + this.runningMb(run) / unparkGbPerS);
   }
 

@@ -38,6 +38,8 @@ export interface Run {
   ownRate: number;
   /** the GPU that the cell shares; -1 if it shares none */
   sharedGpu: number;
+  /** how long its code has waited for the memory of a neighbour's short cell */
+  roomWaitMs: number;
   /** the run time that neighbours had added by `rateSince` */
   slowedMs: number;
   rateSince: number;
@@ -81,6 +83,7 @@ export function newRun(execution: number): Run {
     rate: 1,
     ownRate: 1,
     sharedGpu: -1,
+    roomWaitMs: 0,
     slowedMs: 0,
     rateSince: 0,
     endAt: 0,

@@ -1,5 +1,7 @@
-import { occupiedMb, occupies } from '../core/gpus/handover.ts';
+import { occupiedMb, occupies, planHandover, type Step } from '../core/gpus/handover.ts';
 import type { ProcessFacts } from '../core/gpus/kept.ts';
+import { gpuHostOf } from '../core/gpus/taking.ts';
+import { processIn, type TrackedProcess } from '../core/state/gpu.ts';
 import { MAX_DEVICES } from '../core/state/host.ts';
 import type { State } from '../core/state/state.ts';
 import { counted } from '../core/text.ts';
@@ -46,10 +48,17 @@ export class SharedGpus {
   /** The memory of the run's process from the start of the cell's code to its end. */
   peakMb(run: Run): number {
     const { seed, peakShare } = this.#state.config;
-    return this.#memoryMb(
+    const mb = this.#memoryMb(
       run,
       1 + peakShare * uniform(seed, STREAMS.peak, run.session, run.cell, 0),
     );
+    if (!this.#keepsCache(run)) return mb;
+    return Math.max(mb, processIn(this.#state.hosts[run.host]!, run.container)?.keptMb ?? 0);
+  }
+
+  /** As PyTorch does, a process keeps a cell's peak as its cache. Plain sharing is spared that. */
+  #keepsCache({ sharedGpu }: Run): boolean {
+    return this.#state.lendsMemory && sharedGpu !== -1;
   }
 
   /** A notebook is taken to fit the host's largest GPU, because the trace shows that it ran. */
@@ -85,6 +94,23 @@ export class SharedGpus {
     return mb <= memoryMb || memoryMb === 0;
   }
 
+  /** The steps by which idle neighbours make room for the run's peak; undefined if they cannot. */
+  planRoom(run: Run): readonly Step<TrackedProcess>[] | undefined {
+    const host = gpuHostOf(this.#state, this.#state.hosts[run.host]!);
+    const running = [...this.runsBeside(run)];
+    const processes = host.processes.map((each) => {
+      const theirs = running.find(({ container }) => container === each.container);
+      return theirs === undefined
+        ? each
+        : { ...each, keptMb: Math.max(each.keptMb, this.peakMb(theirs)) };
+    });
+    const own = processIn(host, run.container);
+    if (own === undefined) return undefined;
+    const claim = { needMb: this.peakMb(run), spareMb: 0 };
+    const { steps, isShort } = planHandover({ ...host, processes }, own, [run.sharedGpu], claim);
+    return isShort ? undefined : steps.filter(({ of }) => of !== own);
+  }
+
   /** Observes the run's memory, and returns the highest that its session has shown so far. */
   observe(run: Run): number {
     this.#seenMb[run.session] = Math.max(this.#seenMb[run.session]!, this.peakMb(run));
@@ -95,7 +121,14 @@ export class SharedGpus {
   completed(run: Run, { canPark, canRestart }: ProcessFacts): ProcessFacts {
     const peakMb = this.observe(run);
     const usedMb = Math.max(0, this.#memoryMb(run, 1) - this.#state.config.gpuContextMb);
+    const cacheMb = this.#keepsCache(run) ? this.peakMb(run) - this.#memoryMb(run, 1) : 0;
     this.#cells[run.session]!++;
-    return { usedMb, peakMb, canPark, canRestart };
+    return {
+      usedMb: usedMb + cacheMb,
+      ...(cacheMb > 0 && { cacheMb }),
+      peakMb,
+      canPark,
+      canRestart,
+    };
   }
 }

@@ -1,6 +1,9 @@
-import type { VacateGpu } from '../core/effects.ts';
+import type { GpuPlan, VacateGpu } from '../core/effects.ts';
 import type { Event } from '../core/events.ts';
-import { hasCuda, processIn } from '../core/state/gpu.ts';
+import { SHORT_CELL_MS } from '../core/gpus/booking.ts';
+import { Debts } from '../core/gpus/debts.ts';
+import type { Step } from '../core/gpus/handover.ts';
+import { hasCuda, processIn, type TrackedProcess } from '../core/state/gpu.ts';
 import type { State } from '../core/state/state.ts';
 import { KIND, PRIORITY } from './event-kinds.ts';
 import type { GpuCosts } from './gpu-costs.ts';
@@ -10,6 +13,7 @@ import type { SharedGpus } from './shared-gpus.ts';
 
 /** A host reports a running cell's memory this long after the cell's code has begun. */
 const OBSERVE_MS = 2_000;
+const ROOM_POLL_MS = 500;
 
 interface Parts {
   readonly state: State;
@@ -26,6 +30,8 @@ export class SharedRuns {
   /** by session: when its idle process was asked to leave its GPU, and when it can */
   readonly #moves = new Map<number, { askedAt: number; dueAt: number }>();
 
+  readonly #debts = new Debts<number>();
+
   constructor(parts: Parts) {
     this.#parts = parts;
   }
@@ -35,25 +41,79 @@ export class SharedRuns {
   }
 
   /** Leaves the run's end open until its code starts or resumes, at `rateSince`. */
-  awaitCode(run: Run): void {
+  awaitCode(run: Run, { steps }: GpuPlan): void {
+    for (const { kind, of } of steps) {
+      // The scheduler has already assumed the step, and noted the process's earlier size.
+      const beforeMb = kind === 'trim' ? this.#parts.state.sessions[of]!.gpuUse!.neededMb! : 0;
+      this.#debts.givesCache(of, beforeMb, beforeMb);
+    }
     run.sharedGpu = this.#parts.state.executions.slots[run.execution]!.sharedDevice;
     run.endAt = Number.POSITIVE_INFINITY;
     run.releaseAt = -1;
+    run.roomWaitMs = 0;
     this.#push(run.rateSince, KIND.codeStarted, run);
   }
 
-  codeStarted(run: Run, now: number): void {
-    const { gpus, state } = this.#parts;
+  /** Returns the host's reports on the processes that had to give way for the cell's memory. */
+  codeStarted(run: Run, now: number): Event[] {
+    const { gpus } = this.#parts;
     // A policy has suspended the cell while its model loaded.
-    if (run.endAt <= now) return;
-    if (run.doneMs === 0 && !gpus.fits(run)) {
-      run.endAt = now;
-      this.#push(now + state.config.oomRetryMs, KIND.exhausted, run);
-      return;
-    }
+    if (run.endAt <= now) return [];
+    const isResumed = run.doneMs > 0 || (this.#parts.state.lendsMemory && now > run.startAt);
+    if (!isResumed && !gpus.fits(run)) return this.#askForRoom(run, now);
     gpus.runsBeside(run).add(run);
     this.#setSpeeds(run, now);
     if (run.endAt > now + OBSERVE_MS) this.#push(now + OBSERVE_MS, KIND.observed, run);
+    return [];
+  }
+
+  /** As a host does for a failed allocation: idle neighbours give way, or a short cell ends. */
+  #askForRoom(run: Run, now: number): Event[] {
+    const { gpus, state } = this.#parts;
+    const steps = state.lendsMemory ? gpus.planRoom(run) : undefined;
+    if (steps?.length) return this.#giveWay(run, steps, now);
+    const mayWait =
+      state.lendsMemory &&
+      run.roomWaitMs < SHORT_CELL_MS &&
+      [...gpus.runsBeside(run)].some(({ startAt }) => now - startAt < SHORT_CELL_MS);
+    if (mayWait) {
+      run.roomWaitMs += ROOM_POLL_MS;
+      this.#delay(run, ROOM_POLL_MS);
+    } else {
+      run.endAt = now;
+      this.#push(now + state.config.oomRetryMs, KIND.exhausted, run);
+    }
+    return [];
+  }
+
+  #giveWay(run: Run, steps: readonly Step<TrackedProcess>[], at: number): Event[] {
+    const plan = {
+      start: 'kept',
+      steps: steps.map(({ kind, of }) => ({ kind, of: of.session })),
+    } as const;
+    this.#delay(run, Math.round(this.#parts.costs.clearMs(run.session, plan, at)));
+    const work = { process: 'kept' as const, parkings: 0, restarts: 0, ...run.cards };
+    const reports = [this.#reportOn(run, at)];
+    for (const { kind, of } of steps) {
+      if (kind === 'park') work.parkings++;
+      else if (kind === 'end') work.restarts++;
+      else if (kind !== 'trim') continue;
+      const { container, cards, keptMb, cacheMb = 0, canPark, canRestart } = of;
+      this.#debts.givesCache(of.session, keptMb, cacheMb);
+      const owedMb = this.#debts.owedMb(of.session);
+      const state = kind === 'park' ? 'parked' : 'resident';
+      const kept = { state, cards, keptMb: keptMb - cacheMb, owedMb, canPark, canRestart } as const;
+      reports.push({ kind: 'cards-kept', at, container, kept: kind === 'end' ? undefined : kept });
+    }
+    run.cards = work;
+    return reports;
+  }
+
+  #delay(run: Run, ms: number): void {
+    run.deviceLoadMs += ms;
+    run.startAt += ms;
+    run.rateSince = run.startAt;
+    this.#push(run.startAt, KIND.codeStarted, run);
   }
 
   /** Takes the run off its GPU, so that its neighbours speed up. */
@@ -65,7 +125,11 @@ export class SharedRuns {
   released(run: Run, now: number): void {
     progress(run, run.endAt);
     this.stop(run, now);
-    if (run.keeps !== undefined) run.keeps = this.#parts.gpus.completed(run, run.keeps);
+    if (run.keeps === undefined) return;
+    const keeps = this.#parts.gpus.completed(run, run.keeps);
+    this.#debts.cellEnded(run.session, keeps.usedMb + this.#parts.state.config.gpuContextMb);
+    const owedMb = this.#debts.owedMb(run.session);
+    run.keeps = owedMb === 0 ? keeps : { ...keeps, owedMb };
   }
 
   /** The running cell's memory without its CUDA context. */
@@ -75,8 +139,11 @@ export class SharedRuns {
 
   /** The host's report on a running cell; undefined if the cell has stopped meanwhile. */
   observed(run: Run, at: number): Event | undefined {
+    return this.#parts.gpus.runsBeside(run).has(run) ? this.#reportOn(run, at) : undefined;
+  }
+
+  #reportOn(run: Run, at: number): Event {
     const { gpus, costs } = this.#parts;
-    if (!gpus.runsBeside(run).has(run)) return undefined;
     const kept = {
       state: 'resident',
       cards: [run.sharedGpu],

@@ -4,7 +4,7 @@ import type { Effect, Execute } from '../core/effects.ts';
 import type { Event, ExecutionReleased } from '../core/events.ts';
 import { devicesIn } from '../core/state/gpu.ts';
 import type { State } from '../core/state/state.ts';
-import { HostGpus } from '../live/agent/gpu/host-gpus.ts';
+import { HostGpus } from '../live/agent/gpu/ledger/host-gpus.ts';
 import type { Observer } from '../sim/engine.ts';
 import { workOf } from '../sim/gpu-costs.ts';
 
@@ -67,7 +67,7 @@ export class AgentLedgers implements Observer {
     assert.equal(taken.toSorted(), allocated, `${name}: the agent chose other cards`);
     if (allocated.length > 0 && gpus.keptBy(kernel)?.state === 'parked')
       gpus.restored(kernel, taken);
-    const { parkings, restarts } = gpus.workFor(kernel);
+    const { parkings, restarts } = gpus.requests.workFor(kernel);
     const work = workOf(run.cards!);
     const assumed = [work?.parkings ?? 0, work?.restarts ?? 0];
     assert.equal([parkings, restarts], assumed, `${name}: parkings and restarts`);
@@ -76,7 +76,7 @@ export class AgentLedgers implements Observer {
   }
 
   #giveWay(gpus: HostGpus, kernel: string, name: string): void {
-    const asked = gpus.askedBy(kernel);
+    const asked = gpus.requests.askedBy(kernel);
     assert.ok(asked.length > 0, `${name}: the agent would yield`);
     for (const { kernel: other, way } of asked) {
       const runs = [...this.#runs.values()].some((run) => `${run.container}` === other);

@@ -137,7 +137,7 @@ const MAY_DISCARD = {
     'ask_psutil attributes_of checked_source module_names namespace_of sets_up take',
   'a value that needs the module reports it': 'give import_named import_now',
   'no value depends on it':
-    'do_execute empty_caches find_fields flush_output make_array_view no_output trace_of versions_of',
+    'do_execute cached_bytes empty_caches find_fields flush_output make_array_view no_output trace_of versions_of',
 };
 
 test('the helper reports exceptions through problems.py, unless they can hide no lost state', () => {

@@ -1,5 +1,6 @@
 import { NbosError } from '../errors.ts';
 import type { ExecutionAdopted, ReplicaAdopted, SessionAdopted } from '../events.ts';
+import { newProcess } from '../gpus/processes.ts';
 import { placeContainer, stopContainer } from '../hosts/containers.ts';
 import {
   claim,
@@ -10,10 +11,10 @@ import {
   stopAwaitingHosts,
 } from '../kernels/kernel.ts';
 import { armReclamation } from '../kernels/reclamation.ts';
-import { claimOf } from '../sharing/need.ts';
+import { memoryRules } from '../sharing/need.ts';
 import { newContainer } from '../state/container.ts';
 import { allocateExecution, type Execution, STEP } from '../state/execution.ts';
-import { devicesIn } from '../state/gpu.ts';
+import { devicesIn, processIn } from '../state/gpu.ts';
 import { canShare, devicesAreFree, devicesServe, type Host } from '../state/host.ts';
 import { allocate, allocateShared, holdDevices } from '../state/ledger.ts';
 import { markHost, markKernel } from '../state/marks.ts';
@@ -152,6 +153,7 @@ export function adoptExecution(state: State, event: ExecutionAdopted): void {
   execution.submittedAt = event.submittedAt;
   execution.expectedMs = -1;
   execution.mayShare = mayShare;
+  execution.sweep = event.sweep;
   execution.attempt = event.attempt;
   // How the cell spent its time under the previous scheduler is unknown, so report all of that time
   // as the step `gateway`.
@@ -168,7 +170,8 @@ export function adoptExecution(state: State, event: ExecutionAdopted): void {
     return;
   }
   if (sharedGpu !== undefined) {
-    const claim = claimOf(state, execution, host!.gpus[sharedGpu]!.memoryMb);
+    const proc = processIn(host!, container) ?? newProcess(container, event.session);
+    const claim = memoryRules(state).claimOf(state, execution, host!, sharedGpu, proc);
     allocateShared(state, execution, host!, sharedGpu, claim);
   } else if (allocates) allocate(state, execution, host!, event.devices);
   else execution.host = host!.id;

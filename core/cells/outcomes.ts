@@ -9,11 +9,13 @@ import type {
 } from '../events.ts';
 import { noteProcess, restartLastExecutor } from '../gpus/processes.ts';
 import { stopContainer, stopOtherParts } from '../hosts/containers.ts';
-import { gpuUseOf, noteEnd, noteExhausted } from '../sharing/need.ts';
+import { memoryRules } from '../sharing/need.ts';
 import { reactToError } from '../sharing/plain.ts';
+import { observeEnd } from '../sharing/reports.ts';
 import { type Execution, STEP } from '../state/execution.ts';
 import { devicesOf } from '../state/host.ts';
 import { markCell } from '../state/marks.ts';
+import { gpuUseOf } from '../state/session.ts';
 import { fact, type State } from '../state/state.ts';
 import { answer, noteReason, retry } from './answer.ts';
 import { chooseExecutor } from './election.ts';
@@ -72,10 +74,7 @@ export function released(state: State, event: ExecutionReleased): void {
   const host = endRun(state, session, execution);
   countGpuWork(state, execution, event);
   if (event.keeps !== undefined) noteProcess(state, host, execution.container, event.keeps);
-  if (state.sharesGpus && execution.need.gpuMillis > 0) {
-    if (event.keeps?.peakMb !== undefined) gpuUseOf(session).peakMb = event.keeps.peakMb;
-    noteEnd(session, event.runMs);
-  }
+  if (state.sharesGpus && execution.need.gpuMillis > 0) observeEnd(state, execution, event);
   if (execution.replica !== session.lastReplica) restartLastExecutor(state, session);
   execution.state = 'replying';
   session.lastReplica = execution.replica;
@@ -130,12 +129,14 @@ export function exhausted(state: State, { session: id, repeat }: MemoryExhausted
   const session = state.sessions[id];
   if (session === undefined) return;
   state.totals.oomErrors++;
-  noteExhausted(session);
+  memoryRules(state).exhausted?.(gpuUseOf(session));
   const execution = repeat && current(state, repeat.execution, repeat.ticket);
   if (!execution) return;
   const isPlain = state.config.gpuSharing === 'plain';
   loseRun(state, execution);
   if (isPlain) reactToError(state, execution, repeat.neededMb);
+  if (state.lendsMemory)
+    execution.repeat = execution.repeat ? 'keeps-lacking-memory' : 'lacked-memory';
   noteReason(execution, 'out-of-memory');
   retry(state, execution, !isPlain);
 }

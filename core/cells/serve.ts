@@ -7,14 +7,14 @@ import { obtainContainer } from '../hosts/pool.ts';
 import { mostClaimed } from '../hosts/subscription.ts';
 import { startMove } from '../kernels/moves.ts';
 import { type Candidate, candidatesOfCell } from '../sharing/candidates.ts';
-import { noteStart } from '../sharing/need.ts';
+import { memoryRules } from '../sharing/need.ts';
 import { readyOffer, wantsOtherHost } from '../sharing/start.ts';
 import { type Execution, enterStep, STEP } from '../state/execution.ts';
 import { hasCuda } from '../state/gpu.ts';
 import type { Host } from '../state/host.ts';
 import { allocate, allocateShared, bind } from '../state/ledger.ts';
 import { fitsIn } from '../state/resources.ts';
-import { avoidsHosts, isUsable, type Session } from '../state/session.ts';
+import { avoidsHosts, gpuUseOf, isUsable, type Session } from '../state/session.ts';
 import { fact, type State } from '../state/state.ts';
 import type { Served, WaitClass } from '../state/wait-queue.ts';
 import { noteReason } from './answer.ts';
@@ -70,7 +70,7 @@ function serveShared(
   const { host, gpu, replica, proc } = offer.candidate;
   allocateShared(state, execution, host, gpu, offer.claim);
   if (offer.isOverflow || (offer.endsOthers && !hasCuda(proc))) host.overflowedAt = state.now;
-  noteStart(session);
+  memoryRules(state).started?.(gpuUseOf(session));
   beginRun(state, session, execution, replica, state.containers.get(proc.container)!);
   return 'served';
 }

@@ -3,6 +3,7 @@ import { holdGpus } from '../gpus/stuck.ts';
 import { couldEverFit } from '../hosts/admission.ts';
 import { fewestHostsOf } from '../hosts/spread.ts';
 import { isFailing, openKernel, waitStep } from '../kernels/kernel.ts';
+import { rebookCells } from '../sharing/review.ts';
 import { type Execution, enterStep } from '../state/execution.ts';
 import type { Host } from '../state/host.ts';
 import { release } from '../state/ledger.ts';
@@ -38,6 +39,7 @@ export function startCells(state: State): void {
   for (let at = 0; state.keepsGpus && at < hosts.length; at++) {
     holdGpus(state, state.hosts[hosts[at]!]!);
     if (state.sharesGpus) markSharedGpus(state, hosts[at]!);
+    if (state.lendsMemory) rebookCells(state, state.hosts[hosts[at]!]!);
     if (!state.isFairShare) endVainReservation(state, state.hosts[hosts[at]!]!);
   }
   const hasRoom = state.queue.size > 0 && (hosts.length > 0 || marks.moves);

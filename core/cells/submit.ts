@@ -32,7 +32,10 @@ export function submit(state: State, event: CellSubmitted): void {
   execution.expectedMs = event.expectedMs;
   execution.moves = event.moves === true;
   execution.job = event.job;
-  execution.mayShare = state.sharesGpus && !event.wholeGpus && !event.isJob && !execution.moves;
+  const isWhole = event.wholeGpus || execution.moves || (event.isJob && !state.lendsMemory);
+  execution.mayShare = state.sharesGpus && !isWhole;
+  execution.repeat = event.repeat;
+  execution.sweep = event.sweep;
   if (state.isFairShare) execution.turn = newTurn(event.background === true, event.isJob);
   execution.steps[STEP.gateway] = event.at - event.submittedAt;
   execution.step = STEP.queue;

@@ -1,10 +1,9 @@
 import { planHandover } from '../gpus/handover.ts';
 import { gpuHostOf } from '../gpus/taking.ts';
 import { leastBy } from '../least-by.ts';
-import { type Candidate, cellsOn, sizeMb } from '../sharing/candidates.ts';
-import { claimOf } from '../sharing/need.ts';
-import { leaveAt } from '../sharing/offers.ts';
-import { evictionAt, overflowsAt } from '../sharing/thrashing.ts';
+import { type Candidate, cellsOn, claimOf } from '../sharing/candidates.ts';
+import { leaveAt, startAt } from '../sharing/offers.ts';
+import { overflowsAt } from '../sharing/thrashing.ts';
 import type { Execution } from '../state/execution.ts';
 import type { Gpu } from '../state/gpu.ts';
 import type { State } from '../state/state.ts';
@@ -77,7 +76,7 @@ function fitsWithout(
     host,
     candidate.proc,
     [candidate.gpu],
-    claimOf(state, claimant, sizeMb(candidate)),
+    claimOf(state, claimant, candidate),
   );
-  return plan.blockers.length === 0 && evictionAt(state, claimant, candidate, plan) <= state.now;
+  return plan.blockers.length === 0 && startAt(state, claimant, candidate, plan) <= state.now;
 }

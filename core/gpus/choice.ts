@@ -82,11 +82,21 @@ export function chooseGpus(state: State, host: Host, container: number, gpuMilli
   const free = devicesIn(host.freeDevices);
   const awaited = state.isFairShare ? awaitedGpus(state, host) : 0;
   const isAwaited = (gpu: number): number => (awaited >>> gpu) & 1;
+  const isSmall = (gpu: number): number => Number(state.lendsMemory && isSmallGpu(host, gpu));
   free.sort(
     (a, b) =>
-      isAwaited(a) - isAwaited(b) || effort[a]! - effort[b]! || turn[a]! - turn[b]! || a - b,
+      isSmall(a) - isSmall(b) ||
+      isAwaited(a) - isAwaited(b) ||
+      effort[a]! - effort[b]! ||
+      turn[a]! - turn[b]! ||
+      a - b,
   );
   return bitsOf(free, count);
+}
+
+/** Whether the GPU has under half the memory of its host's largest, as one for a display has. */
+export function isSmallGpu({ gpus }: Host, gpu: number): boolean {
+  return gpus.some(({ memoryMb }) => memoryMb > 2 * gpus[gpu]!.memoryMb);
 }
 
 /** The host's GPUs that suspended cells wait for, as a bit set. */

@@ -11,9 +11,16 @@ export type WayOut = 'park' | 'restart';
 /** The cost of freeing a GPU, cheapest first. */
 export const EFFORT = { none: 0, park: 1, restart: 2, impossible: 3 } as const;
 
+type Endable = Pick<GpuProcess, 'keepLevel' | 'turn'>;
+
+/** The order in which processes are ended: the smallest loss first, and then the longest idle. */
+export function byEndOrder(a: Endable, b: Endable): number {
+  return (a.keepLevel ?? 0) - (b.keepLevel ?? 0) || a.turn - b.turn;
+}
+
 /**
  * Chooses the parked processes (those whose GPU state is in host memory) that must end so that the
- * process `proc` can be parked within `budgetMb`. Takes those idle longest first. Returns
+ * process `proc` can be parked within `budgetMb`. Returns
  * undefined if not enough memory can be freed.
  * @param parked the other processes that are parked, or about to be
  */
@@ -27,7 +34,7 @@ export function displacedBy<K extends GpuProcess>(
   for (const each of parked) excess += each.keptMb;
   const displaced: K[] = [];
   if (excess <= 0) return displaced;
-  for (const each of [...parked].sort((a, b) => a.turn - b.turn)) {
+  for (const each of [...parked].sort(byEndOrder)) {
     // A restartable process does not evict one that was used more recently.
     const yields = each.canRestart && (!proc.canRestart || each.turn < proc.turn);
     if (excess <= 0 || !yields || !mayEnd(each)) continue;

@@ -1,12 +1,13 @@
 import {
-  type Claim,
   type GpuMemory,
   type GpuProcess,
   hasCuda,
   isOnGpu,
   isShareable,
+  type MemoryClaim,
 } from '../state/gpu.ts';
-import { displacedBy, wayOut } from './giving-way.ts';
+import { contextMbOf } from './booking.ts';
+import { byEndOrder, displacedBy, wayOut } from './giving-way.ts';
 
 /**
  * Plans the handover of GPUs to a cell. The scheduler calls `planHandover` with its own records and
@@ -15,6 +16,7 @@ import { displacedBy, wayOut } from './giving-way.ts';
  */
 
 /**
+ * - `trim`: empty the cache of the process's GPU library
  * - `copy`: copy unsaved values from the GPU to host memory
  * - `park`: move the process's whole GPU state to host memory
  * - `save`: write the copied values to disk
@@ -24,7 +26,7 @@ import { displacedBy, wayOut } from './giving-way.ts';
  *
  * `copy` and `save` do nothing for a process whose state is saved.
  */
-export type StepKind = 'copy' | 'park' | 'save' | 'end' | 'restore' | 'load';
+export type StepKind = 'trim' | 'copy' | 'park' | 'save' | 'end' | 'restore' | 'load';
 
 export interface Step<P> {
   readonly kind: StepKind;
@@ -35,9 +37,6 @@ export interface Step<P> {
 const TO_PARK: readonly StepKind[] = ['copy', 'park', 'save'];
 const TO_END: readonly StepKind[] = ['copy', 'save', 'end'];
 
-/** A process whose need is unknown does not start with less than this part of a GPU's memory. */
-const MIN_UNKNOWN_SHARE = 0.1;
-
 /** A host's GPUs and the kernel processes on them. */
 export interface GpuHost<P> {
   readonly gpus: readonly GpuMemory[];
@@ -46,28 +45,55 @@ export interface GpuHost<P> {
   readonly parkedBudgetMb: number;
   /** whether a parked process can be restored on other GPUs */
   readonly parkedMoves: boolean;
+  /** replaces `demandOf` where a run of an earlier revision is repeated */
+  readonly demandOf?: typeof demandOf | undefined;
+}
+
+/** The memory of a GPU that a process should find, including what it holds there. */
+export interface Demand {
+  /** idle neighbours are trimmed and parked for this much */
+  readonly wantedMb: number;
+  /** idle neighbours are ended for this much, and running ones are waited for */
+  readonly neededMb: number;
+  /** the cell waits for this much even where idle neighbours that cannot give way have it */
+  readonly leastMb: number;
+}
+
+function demandOf(
+  { gpus }: GpuHost<GpuProcess>,
+  own: GpuProcess,
+  gpu: number,
+  { needMb, spareMb }: MemoryClaim,
+): Demand {
+  const wantedMb = needMb + spareMb || -Infinity;
+  // A resident process never waits for idle ones, because two could wait for each other.
+  if (occupies(own, gpu)) return { wantedMb, neededMb: needMb || -Infinity, leastMb: -Infinity };
+  const leastMb = own.state === 'parked' ? own.keptMb : Math.max(needMb, contextMbOf(gpus[gpu]!));
+  return { wantedMb: Math.max(wantedMb, leastMb), neededMb: Math.max(needMb, leastMb), leastMb };
 }
 
 export interface Handover<P> {
   /**
    * Each process takes its steps in order, and different processes work in parallel. `restore` and
-   * `load` wait until every `park` and `end` is done.
+   * `load` wait until every `trim`, `park` and `end` is done.
    */
   readonly steps: readonly Step<P>[];
   /** the processes that keep the cell from starting; if there are any, perform no step */
   readonly blockers: readonly P[];
+  /** true if the steps free less than the claim needs. Without blockers, a cell starts anyway. */
+  readonly isShort: boolean;
 }
 
 /**
  * Returns the steps that let a cell of the process `own` start on the GPUs `cards`. Without a
  * `claim`, all other processes must leave those GPUs. With one, the cell shares the first GPU, and
- * idle processes leave only until the claim fits, the longest idle first.
+ * idle processes give way only until the claim fits: by the cheapest step, the longest idle first.
  */
 export function planHandover<P extends GpuProcess>(
   host: GpuHost<P>,
   own: P,
   cards: readonly number[],
-  claim?: Claim,
+  claim?: MemoryClaim,
 ): Handover<P> {
   const plan = new Plan(host, own);
   const isSameCount = own.cards.length === cards.length;
@@ -79,7 +105,7 @@ export function planHandover<P extends GpuProcess>(
   else for (const gpu of cards) plan.clear(gpu);
   if (!survives) plan.steps.push({ kind: 'load', of: own });
   else if (own.state === 'parked') plan.steps.push({ kind: 'restore', of: own });
-  return { steps: plan.steps, blockers: plan.blockers };
+  return { steps: plan.steps, blockers: plan.blockers, isShort: plan.isShort };
 }
 
 /** Whether the process has memory on the GPU, or a running cell that may put some there. */
@@ -110,6 +136,7 @@ export function roomMb(
 class Plan<P extends GpuProcess> {
   readonly steps: Step<P>[] = [];
   readonly blockers: P[] = [];
+  isShort = false;
   readonly #host: GpuHost<P>;
   readonly #own: P;
 
@@ -127,29 +154,42 @@ class Plan<P extends GpuProcess> {
       if (!this.#evict(other, this.#host.parkedBudgetMb, true)) this.blockers.push(other);
   }
 
-  makeRoom(gpu: number, claim: Claim): void {
-    const { memoryMb } = this.#host.gpus[gpu]!;
-    const others = this.#remainingOn(gpu).sort((a, b) => a.turn - b.turn);
-    const neededMb = claim.needMb || MIN_UNKNOWN_SHARE * memoryMb;
-    // Cells rarely grow at the same moment, so they share one reserve.
-    const spareMb = Math.max(claim.spareMb, ...others.map((each) => each.claim?.spareMb ?? 0));
-    const wantedMb = Math.max(neededMb, claim.needMb + spareMb);
-    let freeMb = roomMb(this.#host, gpu, this.#own);
+  makeRoom(gpu: number, claim: MemoryClaim): void {
+    const host = this.#host;
+    const { wantedMb, neededMb, leastMb } = (host.demandOf ?? demandOf)(
+      host,
+      this.#own,
+      gpu,
+      claim,
+    );
+    let freeMb = roomMb(host, gpu, this.#own);
     if (freeMb >= wantedMb) return;
-    const budgetMb = this.#host.parkedBudgetMb - this.#swapReserveMb();
+    const others = this.#remainingOn(gpu).sort((a, b) => a.turn - b.turn);
+    for (const other of others) if (freeMb < wantedMb) freeMb += this.#trim(other);
+    const restMb = (other: P): number => occupiedMb(other) - this.#trimmedMb(other);
+    const budgetMb = host.parkedBudgetMb - this.#swapReserveMb();
     for (const other of others)
-      if (freeMb < wantedMb && this.#evict(other, budgetMb, false)) freeMb += occupiedMb(other);
+      if (freeMb < wantedMb && this.#evict(other, budgetMb, false)) freeMb += restMb(other);
     // A healthy process ends only for memory that the cell is known to need.
-    for (const other of others)
+    for (const other of others.sort(byEndOrder))
       if (freeMb < neededMb && !this.#leaves(other) && this.#evict(other, budgetMb, true))
-        freeMb += occupiedMb(other);
+        freeMb += restMb(other);
     if (freeMb >= neededMb) return;
-    // A cell that is alone on the GPU starts anyway, because waiting frees no memory of outside
-    // programs. A resident process also does not wait for idle processes that cannot be evicted,
-    // because that could deadlock.
+    this.isShort = true;
+    // A cell that is alone on the GPU starts anyway: waiting frees no memory of outside programs.
     const staying = this.#remainingOn(gpu).filter((each) => occupiedMb(each) > 0);
-    if (!occupies(this.#own, gpu) || staying.some((each) => each.claim !== undefined))
+    if (freeMb < leastMb || staying.some((each) => each.claim !== undefined))
       this.blockers.push(...staying);
+  }
+
+  /** Empties the cache of an idle process, and returns the memory that this frees. */
+  #trim(proc: P): number {
+    if (proc.claim === undefined && proc.cacheMb) this.steps.push({ kind: 'trim', of: proc });
+    return this.#trimmedMb(proc);
+  }
+
+  #trimmedMb(proc: P): number {
+    return proc.cacheMb && this.#has('trim', proc) ? proc.cacheMb : 0;
   }
 
   /**
@@ -166,7 +206,9 @@ class Plan<P extends GpuProcess> {
   #evict(proc: P, budgetMb: number, mayEnd: boolean): boolean {
     if (proc.claim !== undefined) return false;
     const isEndable = (each: P): boolean => mayEnd && !each.isBusy && each !== this.#own;
-    const displaced = displacedBy(proc, this.#parked(), budgetMb, isEndable);
+    const parked = this.#parked();
+    const trimmedMb = [proc, ...parked].reduce((sum, each) => sum + this.#trimmedMb(each), 0);
+    const displaced = displacedBy(proc, parked, budgetMb + trimmedMb, isEndable);
     const way = wayOut(proc, displaced !== undefined);
     if (way === 'park') {
       for (const each of displaced!) this.end(each);

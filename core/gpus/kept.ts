@@ -22,14 +22,31 @@ export interface KeptGpus {
    * loss
    */
   readonly canRestart: boolean;
-  /** the kernel's highest memory on one GPU, with its CUDA context; only shared GPUs need it */
+  /** the part of `keptMb` that is a library's cache, which the idle process can empty */
+  readonly cacheMb?: number | undefined;
+  /** its size before it gave memory to a neighbour, which its next cells may take back */
+  readonly owedMb?: number | undefined;
+  /** set if only child processes have started CUDA, so that a new process would load nothing */
+  readonly isInChildren?: true | undefined;
+  /** how much its user would lose if it were ended; processes with a higher level are ended last */
+  readonly keepLevel?: number | undefined;
+  /** the kernel's highest memory on one GPU, with its CUDA context. No present rule uses it. */
   readonly peakMb?: number | undefined;
   /** set while threads or children of the process compute on its GPUs outside a cell */
   readonly isWorking?: true | undefined;
 }
 
-export function peakMbOf({ peakMb = 0, keptMb, cards }: KeptGpus): number {
-  return Math.max(peakMb, Math.ceil(keptMb / Math.max(1, cards.length)));
+/** The memory that the notebook's next cell takes on one GPU, in this process or in a new one. */
+export function neededMbOf({
+  keptMb,
+  cards,
+  cacheMb = 0,
+  owedMb = 0,
+  isInChildren,
+}: Omit<KeptGpus, 'state'>): number {
+  return isInChildren
+    ? 0
+    : Math.ceil(Math.max(owedMb, keptMb - cacheMb) / Math.max(1, cards.length));
 }
 
 /** The work that a host did to start a cell, for reports. */
@@ -49,7 +66,8 @@ export interface GpuWork {
 }
 
 /** A process's GPU memory use, and whether it can be parked or restarted. */
-export interface ProcessFacts extends Pick<KeptGpus, 'canPark' | 'canRestart' | 'peakMb'> {
+export interface ProcessFacts
+  extends Pick<KeptGpus, 'canPark' | 'canRestart' | 'cacheMb' | 'owedMb' | 'peakMb'> {
   /** memory of the process's tensors and caches on all its GPUs, excluding CUDA contexts */
   readonly usedMb: number;
 }

@@ -6,7 +6,9 @@ import { markHost } from '../state/marks.ts';
 import type { Session } from '../state/session.ts';
 import { chargeProcess } from '../state/share.ts';
 import type { State } from '../state/state.ts';
-import { type KeptGpus, type ProcessFacts, peakMbOf } from './kept.ts';
+import { withMarginMb } from './booking.ts';
+import { type KeptGpus, neededMbOf, type ProcessFacts } from './kept.ts';
+import { peakMbOf } from './revision3.ts';
 
 /** Keeps the scheduler's records of the processes on GPUs, and corrects them from hosts' reports. */
 
@@ -27,6 +29,8 @@ export function newProcess(container: number, session: number): TrackedProcess {
     isBusy: false,
     claim: undefined,
     keptMb: 0,
+    cacheMb: undefined,
+    keepLevel: undefined,
     canPark: false,
     canRestart: true,
     turn: 0,
@@ -47,6 +51,7 @@ export function setGpus(proc: TrackedProcess, gpus: readonly number[]): void {
 
 export function endProcess(proc: TrackedProcess, next: 'unbound' | 'ended' = 'unbound'): void {
   proc.keptMb = 0;
+  proc.cacheMb = undefined;
   setGpus(proc, NOBODY);
   if (proc.state !== 'ended') proc.state = next;
   proc.canRestart = true;
@@ -58,6 +63,7 @@ export function noteProcess(state: State, host: Host, container: number, facts: 
   if (proc === undefined || proc.devices === 0) return;
   if (!hasCuda(proc)) proc.state = 'resident';
   proc.keptMb = facts.usedMb + proc.cards.length * state.config.gpuContextMb;
+  proc.cacheMb = facts.cacheMb;
   proc.canPark = facts.canPark;
   proc.canRestart = facts.canRestart;
 }
@@ -81,6 +87,11 @@ export function noteKept(state: State, container: number, kept: KeptGpus | undef
   }
   setGpus(proc, kept.cards);
   proc.state = kept.state;
+  if (state.lendsMemory) {
+    if (kept.keptMb > withMarginMb(proc.keptMb)) proc.grewAt = state.now;
+    proc.cacheMb = kept.cacheMb;
+  }
+  proc.keepLevel = kept.keepLevel;
   proc.keptMb = kept.keptMb;
   proc.canPark = kept.canPark;
   proc.canRestart = kept.canRestart;
@@ -110,13 +121,16 @@ export function agreesWithState(state: State, container: number, kept: KeptGpus 
   const proc = processIn(host, container);
   if (kept === undefined) return !hasCuda(proc);
   if (kept.cards.some((gpu) => !(gpu >= 0 && gpu * 1000 < host.spec.gpuMillis))) return true;
-  const peakMb = state.sessions[known.session]!.gpuUse?.peakMb;
-  if (state.sharesGpus && (peakMb !== peakMbOf(kept) || proc?.isWorking !== kept.isWorking))
-    return false;
+  const use = state.sessions[known.session]!.gpuUse;
+  const knowsNeed = state.lendsMemory
+    ? use?.neededMb === neededMbOf(kept) && proc?.cacheMb === kept.cacheMb
+    : use?.peakMb === peakMbOf(kept);
+  if (state.sharesGpus && (!knowsNeed || proc?.isWorking !== kept.isWorking)) return false;
   return (
     proc?.state === kept.state &&
     proc.keptMb === kept.keptMb &&
     proc.isBusy === isBusyAfter(state, proc, kept) &&
+    proc.keepLevel === kept.keepLevel &&
     proc.canPark === kept.canPark &&
     proc.canRestart === kept.canRestart &&
     proc.cards.length === kept.cards.length &&

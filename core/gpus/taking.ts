@@ -3,11 +3,14 @@ import type { Execution } from '../state/execution.ts';
 import { bitsOf, devicesIn, hasCuda, processIn, type TrackedProcess } from '../state/gpu.ts';
 import { devicesOf, type Host } from '../state/host.ts';
 import { markHost, markSharedGpus } from '../state/marks.ts';
+import { gpuUseOf } from '../state/session.ts';
 import type { State } from '../state/state.ts';
+import { bookingOf } from './booking.ts';
 import { gpusFor } from './choice.ts';
 import { type GpuHost, type Handover, planHandover, type Step } from './handover.ts';
 import { parkedBudgetMb } from './parking.ts';
 import { endProcess, newProcess, setGpus } from './processes.ts';
+import { demandByPeak } from './revision3.ts';
 import { holdGpus } from './stuck.ts';
 
 /** Plans the handover for a cell that starts or resumes, and assumes its result in the state. */
@@ -60,6 +63,10 @@ function enterRun(
   const handover = planHandover(isUnchecked ? { ...view, processes: [] } : view, own, cards, claim);
   const plan = assumeHandover(state, host, own, cards, handover);
   own.claim = claim;
+  if (claim !== undefined && state.lendsMemory) {
+    own.claim = bookingOf(claim, 0, own.keptMb);
+    own.claimedAt = state.now;
+  }
   return claim === undefined ? plan : { start: plan.start, steps: plan.steps, claim };
 }
 
@@ -67,7 +74,8 @@ function enterRun(
 export function gpuHostOf(state: State, host: Host): GpuHost<TrackedProcess> {
   const { gpus, processes } = host;
   const { parkedMoves } = state.config;
-  return { gpus, processes, parkedBudgetMb: parkedBudgetMb(state, host), parkedMoves };
+  const demandOf = state.lendsMemory ? undefined : demandByPeak;
+  return { gpus, processes, parkedBudgetMb: parkedBudgetMb(state, host), parkedMoves, demandOf };
 }
 
 /** Changes the records of the host's processes as the handover will change the processes. */
@@ -86,7 +94,8 @@ function assumeHandover(
   const outdated = blockers.filter(({ claim }) => claim === undefined);
   const all = [...outdated.map((of) => ({ kind: 'end' as const, of })), ...steps];
   for (const { kind, of } of all) {
-    if (kind === 'park') of.state = 'parked';
+    if (kind === 'trim') assumeTrimmed(state, of);
+    else if (kind === 'park') of.state = 'parked';
     else if (kind === 'end') endProcess(of, 'ended');
     else if (kind === 'restore') of.state = 'resident';
     else if (kind === 'load') of.state = 'unbound';
@@ -95,6 +104,13 @@ function assumeHandover(
   }
   if (own.devices !== bitsOf(cards)) setGpus(own, cards);
   return { start, steps: all.map(({ kind, of }) => ({ kind, of: of.session })) };
+}
+
+function assumeTrimmed({ sessions }: State, proc: TrackedProcess): void {
+  const use = gpuUseOf(sessions[proc.session]!);
+  use.neededMb = Math.max(use.neededMb ?? 0, proc.keptMb);
+  proc.keptMb -= proc.cacheMb!;
+  proc.cacheMb = undefined;
 }
 
 function startOf(own: TrackedProcess, steps: readonly Step<TrackedProcess>[]): GpuPlan['start'] {

@@ -1,11 +1,17 @@
 import { blocksDrain } from '../gpus/own-gpu.ts';
 import { newProcess } from '../gpus/processes.ts';
 import type { Execution } from '../state/execution.ts';
-import { devicesIn, hasCuda, processIn, type TrackedProcess } from '../state/gpu.ts';
+import {
+  devicesIn,
+  hasCuda,
+  type MemoryClaim,
+  processIn,
+  type TrackedProcess,
+} from '../state/gpu.ts';
 import { canShare, devicesOf, type Host } from '../state/host.ts';
-import { isBeingMoved, type Session } from '../state/session.ts';
+import { gpuUseOf, isBeingMoved, type Session } from '../state/session.ts';
 import type { State } from '../state/state.ts';
-import { gpuUseOf } from './need.ts';
+import { memoryRules } from './need.ts';
 
 /** Lists the GPUs that a notebook could use, and what runs on them. */
 
@@ -31,7 +37,7 @@ export function candidatesOfCell(state: State, execution: Execution): Candidate[
     const proc = processIn(host, container) ?? newProcess(container, session.id);
     return devicesIn(turn!.devices).map((gpu) => ({ replica, host, gpu, proc, isMove: false }));
   }
-  return candidatesOf(state, session).filter(
+  return candidatesOf(state, session, execution).filter(
     ({ replica, host }) =>
       (execution.yielded & (1 << replica)) === 0 &&
       (host.state === 'up' || blocksDrain(state, execution, session.replicas[replica]!)),
@@ -39,7 +45,7 @@ export function candidatesOfCell(state: State, execution: Execution): Candidate[
 }
 
 /** The GPUs that the notebook can reach without losing a value, and that are large enough. */
-export function candidatesOf(state: State, session: Session): Candidate[] {
+export function candidatesOf(state: State, session: Session, cell?: Execution): Candidate[] {
   const lastHost = state.hosts[session.replicas[session.lastReplica]?.host ?? -1];
   const last = lastHost && processIn(lastHost, session.lastContainer);
   const isTied = lastHost !== undefined && (session.pinned || last?.canRestart === false);
@@ -56,11 +62,21 @@ export function candidatesOf(state: State, session: Session): Candidate[] {
       if (!isMove || !isTied) candidates.push({ replica, host, gpu, proc, isMove });
     }
   }
-  const { peakMb, roomyRuns } = gpuUseOf(session);
+  const rules = memoryRules(state);
+  const use = gpuUseOf(session);
   const largestMb = candidates.reduce((most, each) => Math.max(most, sizeMb(each)), 0);
-  const wantsLargest = roomyRuns > 0 && state.config.gpuSharing === 'managed';
-  const leastMb = wantsLargest ? largestMb : Math.min(peakMb, largestMb);
+  const wantsLargest = rules.wantsLargest(state, use, cell);
+  const leastMb = wantsLargest ? largestMb : Math.min(rules.sizeMb(use), largestMb);
   return candidates.filter((each) => sizeMb(each) >= leastMb);
+}
+
+/** The memory that the cell gets if it starts there. */
+export function claimOf(
+  state: State,
+  cell: Execution,
+  { host, gpu, proc }: Candidate,
+): MemoryClaim {
+  return memoryRules(state).claimOf(state, cell, host, gpu, proc);
 }
 
 export function sizeMb({ host, gpu }: Candidate): number {
@@ -93,5 +109,14 @@ export function expectedMs({ now, sessions }: State, cell: Execution): number {
 }
 
 export function longCellsOn(state: State, host: Host, gpu: number): number {
-  return cellsOn(state, host, gpu).filter((each) => expectedMs(state, each) >= LONG_CELL_MS).length;
+  const isLong = (cell: Execution): boolean =>
+    expectedMs(state, cell) >= LONG_CELL_MS && !isOffGpu(state, cell);
+  return cellsOn(state, host, gpu).filter(isLong).length;
+}
+
+/** Whether the cell has long had a share of a GPU and holds nothing there, like an idle prompt. */
+export function isOffGpu({ lendsMemory, hosts, now }: State, cell: Execution): boolean {
+  if (!lendsMemory || cell.claim === undefined || now - cell.executedAt < LONG_CELL_MS)
+    return false;
+  return !hasCuda(processIn(hosts[cell.ranOn]!, cell.container));
 }

@@ -1,91 +1,131 @@
+import { bookingOf, contextMbOf, withMarginMb } from '../gpus/booking.ts';
+import { occupiedMb, occupies } from '../gpus/handover.ts';
+import { type KeptGpus, neededMbOf, type ProcessFacts } from '../gpus/kept.ts';
+import { loadEstimateMs } from '../gpus/own-gpu.ts';
+import { PEAK_RULES } from '../gpus/revision3.ts';
 import type { Execution } from '../state/execution.ts';
-import type { Claim, TrackedProcess } from '../state/gpu.ts';
-import type { GpuUse, Session } from '../state/session.ts';
+import { hasCuda, type MemoryClaim, type TrackedProcess } from '../state/gpu.ts';
+import type { Host } from '../state/host.ts';
+import { markHost } from '../state/marks.ts';
+import { type GpuUse, gpuUseOf } from '../state/session.ts';
 import type { State } from '../state/state.ts';
+import { MAX_MEASURING_MS, sweepMb } from './sweeps.ts';
 
-/** Learns from observation how much GPU memory a notebook needs. */
+/** Decides how much memory a cell gets on a shared GPU, from what hosts have measured. */
 
-/** The margin above a process's peak, as a part of that peak. */
-const MARGIN_SHARE = 0.05;
-/** The part of a GPU that is kept free for a process whose need is unknown. */
-const UNKNOWN_SHARE = 1 / 3;
-/** A process counts as growing if its latest cell raised its peak by more than this part. */
-const GROWTH_SHARE = 0.2;
-/**
- * After an out-of-memory error, this many cells get a whole GPU unless one reaches a new peak
- * first. Users often run a small cell or two before they repeat the failed one.
- */
-const ROOMY_RUNS = 3;
+/** The time that a cell has to take the memory which it was promised. */
+const PROMISE_MS = 60_000;
+/** The room for a usual CUDA context. A failure to create one cannot ask for room. */
+const CONTEXT_ROOM_MB = 512;
+/** Idle neighbours keep this part of a GPU beside a cell that failed for an unknown reason. */
+const IDLE_SHARE = 0.25;
 
-export function withMarginMb(peakMb: number): number {
-  return Math.ceil(peakMb * (1 + MARGIN_SHARE));
+/** The rules that differ between revisions of the scheduler. */
+interface MemoryRules {
+  /** The memory that the cell gets if it starts on this GPU in the process `proc`. */
+  claimOf(
+    state: State,
+    cell: Execution,
+    host: Host,
+    gpu: number,
+    proc: TrackedProcess,
+  ): MemoryClaim;
+  /** The memory that the notebook would need on another GPU; 0 if unknown. */
+  sizeMb(use: GpuUse): number;
+  wantsLargest(state: State, use: GpuUse, cell: Execution | undefined): boolean;
+  /** Updates what a running cell books. Returns when that changes by itself, or -1. */
+  rebook(state: State, cell: Execution, proc: TrackedProcess): number;
+  observed(state: State, proc: TrackedProcess, kept: KeptGpus): void;
+  ended(use: GpuUse, proc: TrackedProcess | undefined, keeps: ProcessFacts | undefined): void;
+  /** The user has restarted the kernel. */
+  reset(use: GpuUse): void;
+  isGrowing?(use: GpuUse): boolean;
+  started?(use: GpuUse): void;
+  exhausted?(use: GpuUse): void;
 }
 
-export function gpuUseOf(session: Session): GpuUse {
-  session.gpuUse ??= { peakMb: 0, earlierPeakMb: 0, roomyRuns: 0, lastRunMs: 0, usualRunMs: 0 };
-  return session.gpuUse;
+const MEASURED_RULES: MemoryRules = {
+  claimOf,
+  sizeMb: ({ neededMb = 0 }) => neededMb,
+  wantsLargest: (_state, _use, cell) => cell?.repeat === 'keeps-lacking-memory',
+  rebook,
+  observed(state, proc, kept) {
+    const session = state.sessions[proc.session]!;
+    gpuUseOf(session).neededMb = neededMbOf(kept);
+    if (proc.claim !== undefined) rebook(state, state.executions.slots[session.active]!, proc);
+  },
+  ended(use, proc, keeps) {
+    if (!hasCuda(proc)) use.neededMb = 0;
+    else if (keeps !== undefined) use.neededMb = Math.max(keeps.owedMb ?? 0, neededMbOf(proc!));
+  },
+  reset(use) {
+    use.neededMb = 0;
+  },
+};
+
+export function memoryRules({ lendsMemory }: State): MemoryRules {
+  return lendsMemory ? MEASURED_RULES : PEAK_RULES;
 }
 
-/** The memory that the cell gets if it starts on a GPU of `memoryMb`. */
-export function claimOf(state: State, execution: Execution, memoryMb: number): Claim {
-  const use = gpuUseOf(state.sessions[execution.session]!);
-  const { peakMb, earlierPeakMb, roomyRuns } = use;
-  if (roomyRuns > 0) return { needMb: memoryMb, spareMb: 0 };
-  const { gpuMillis } = execution.need;
-  const askedMb = gpuMillis < 1000 ? Math.floor((memoryMb * gpuMillis) / 1000) : 0;
-  const needMb = Math.min(memoryMb, Math.max(askedMb, withMarginMb(peakMb)));
-  if (needMb === 0) return { needMb, spareMb: Math.floor(UNKNOWN_SHARE * memoryMb) };
-  const mayGrow = isGrowing(use) && execution.suspensions === 0;
-  return {
+function claimOf(
+  state: State,
+  cell: Execution,
+  host: Host,
+  gpu: number,
+  proc: TrackedProcess,
+): MemoryClaim {
+  const { memoryMb, outsideMb } = host.gpus[gpu]!;
+  const usableMb = Math.max(0, memoryMb - outsideMb);
+  const use = gpuUseOf(state.sessions[cell.session]!);
+  const repeat = cell.state === 'suspended' ? undefined : cell.repeat;
+  const knownMb = Math.min(usableMb, comingMb(cell, use, gpu, proc));
+  const forMs = PROMISE_MS + Math.round(loadEstimateMs(state, knownMb));
+  // The turn must last until the cell is past the point at which it failed.
+  if (repeat === 'keeps-lacking-memory')
+    return { needMb: usableMb, spareMb: 0, forMs: forMs + 2 * use.lastRunMs };
+  const wantedMb = Math.max(
+    hasCuda(proc) ? 0 : CONTEXT_ROOM_MB,
+    repeat === undefined
+      ? 0
+      : usableMb - runningMb(host, gpu) - (repeat === 'failed' ? IDLE_SHARE * memoryMb : 0),
+  );
+  const claim = (needMb: number): MemoryClaim => ({
     needMb,
-    spareMb: mayGrow ? Math.ceil((peakMb - earlierPeakMb) * (1 + GROWTH_SHARE)) : 0,
-  };
+    spareMb: Math.max(0, Math.floor(wantedMb - needMb)),
+  });
+  const { gpuMillis } = cell.need;
+  const askedMb = gpuMillis < 1000 ? Math.floor((usableMb * gpuMillis) / 1000) : 0;
+  if (askedMb > knownMb) return claim(askedMb);
+  if (hasCuda(proc) || knownMb > 0) return { ...claim(knownMb), forMs };
+  const siblingMb = Math.min(usableMb, sweepMb(state, cell));
+  if (siblingMb > 0) return { ...claim(siblingMb), forMs: MAX_MEASURING_MS };
+  // Unless a newcomer books its context, a cell that was suspended for it returns at once.
+  return { ...claim(contextMbOf(host.gpus[gpu]!)), forMs };
 }
 
-export function isGrowing({ peakMb, earlierPeakMb }: GpuUse): boolean {
-  return peakMb > earlierPeakMb * (1 + GROWTH_SHARE);
+/** The size that the process is known to reach on this GPU; 0 if it already holds that much. */
+function comingMb(
+  cell: Execution,
+  { neededMb = 0 }: GpuUse,
+  gpu: number,
+  proc: TrackedProcess,
+): number {
+  if (occupies(proc, gpu)) return neededMb > proc.keptMb ? neededMb : 0;
+  if (proc.state !== 'parked') return neededMb;
+  // A suspended cell returns only to what it booked before, or it would be suspended for nothing.
+  return Math.max(neededMb, cell.state === 'suspended' ? withMarginMb(proc.keptMb) : proc.keptMb);
 }
 
-/** Records a process's highest use of a GPU, and raises the claim of its running cell to match. */
-export function observePeak(state: State, proc: TrackedProcess, peakMb: number): void {
-  gpuUseOf(state.sessions[proc.session]!).peakMb = peakMb;
-  if (proc.claim === undefined || state.config.gpuSharing === 'plain') return;
-  proc.claim = raisedClaim(proc.claim, peakMb);
+function runningMb({ processes }: Host, gpu: number): number {
+  const running = processes.filter((each) => each.claim !== undefined && occupies(each, gpu));
+  return running.reduce((sum, each) => sum + occupiedMb(each), 0);
 }
 
-/**
- * The claim of a running cell whose process has reached `peakMb`. Growth uses up the spare room.
- */
-export function raisedClaim({ needMb, spareMb }: Claim, peakMb: number): Claim {
-  const raisedMb = Math.max(needMb, withMarginMb(peakMb));
-  return { needMb: raisedMb, spareMb: Math.max(0, spareMb - (raisedMb - needMb)) };
-}
-
-/**
- * Forgets a notebook's peak memory. Keeps `roomyRuns`, because users often restart the kernel after
- * an out-of-memory error, and the repeated cell still needs a whole GPU.
- */
-export function forgetPeak({ sessions }: State, session: number): void {
-  const use = sessions[session]?.gpuUse;
-  if (use === undefined) return;
-  use.peakMb = 0;
-  use.earlierPeakMb = 0;
-}
-
-export function noteStart(session: Session): void {
-  const use = gpuUseOf(session);
-  use.earlierPeakMb = use.peakMb;
-  use.roomyRuns = Math.max(0, use.roomyRuns - 1);
-}
-
-export function noteEnd(session: Session, ranMs: number): void {
-  const use = gpuUseOf(session);
-  use.usualRunMs = Math.min(use.lastRunMs, ranMs);
-  use.lastRunMs = ranMs;
-  // `roomyRuns` equals ROOMY_RUNS only if the cell that just ended ran out of memory.
-  if (use.roomyRuns < ROOMY_RUNS && use.peakMb > use.earlierPeakMb) use.roomyRuns = 0;
-}
-
-export function noteExhausted(session: Session): void {
-  gpuUseOf(session).roomyRuns = ROOMY_RUNS;
+function rebook(state: State, cell: Execution, proc: TrackedProcess): number {
+  const claim = cell.claim!;
+  const booking = bookingOf(claim, state.now - proc.claimedAt!, proc.keptMb);
+  if (booking.needMb < proc.claim!.needMb) markHost(state, cell.ranOn);
+  proc.claim = booking;
+  const expires = claim.forMs !== undefined && booking.needMb > withMarginMb(proc.keptMb);
+  return expires ? proc.claimedAt! + claim.forMs : -1;
 }

@@ -1,28 +1,38 @@
-import { planHandover } from '../gpus/handover.ts';
+import { contextMbOf } from '../gpus/booking.ts';
+import { isSmallGpu } from '../gpus/choice.ts';
+import { type Handover, planHandover } from '../gpus/handover.ts';
 import { gpuHostOf } from '../gpus/taking.ts';
 import { leastBy } from '../least-by.ts';
 import type { Execution } from '../state/execution.ts';
-import { type Claim, hasCuda } from '../state/gpu.ts';
+import { hasCuda, type MemoryClaim, processIn, type TrackedProcess } from '../state/gpu.ts';
+import { gpuUseOf } from '../state/session.ts';
 import type { State } from '../state/state.ts';
 import {
   type Candidate,
   cellsOn,
+  claimOf,
   expectedMs,
+  isOffGpu,
   isOpenTo,
   LONG_CELL_MS,
   longCellsOn,
   sizeMb,
 } from './candidates.ts';
 import { moveMs, unsavedMs } from './costs.ts';
-import { claimOf, gpuUseOf } from './need.ts';
+import { sweepReadyAt } from './sweeps.ts';
 import { evictionAt, overflowsAt, uncommittedMb, waitingSince } from './thrashing.ts';
 
 /** Chooses the GPU on which a cell starts beside others, and when. */
 
+/** A newcomer avoids GPUs with less than this part of the emptiest one's free memory. */
+const ROOMY_SHARE = 2 / 3;
+/** When a GPU is chosen, each newcomer on it is guessed to take this part of it. */
+const NEWCOMER_SHARE = 0.25;
+
 /** A GPU that has room for a cell. */
 export interface Offer {
   readonly candidate: Candidate;
-  readonly claim: Claim;
+  readonly claim: MemoryClaim;
   /** the cell should wait until then, because the GPU may soon be had more cheaply */
   readonly readyAt: number;
   /** whether another notebook's process must end */
@@ -97,7 +107,8 @@ function hasTurn(state: State, { id }: Execution, { host, gpu }: Candidate): boo
 }
 
 function busyMs(state: State, { host, gpu }: Candidate): number {
-  return Math.max(0, ...cellsOn(state, host, gpu).map((each) => expectedMs(state, each)));
+  const cells = cellsOn(state, host, gpu).filter((each) => !isOffGpu(state, each));
+  return Math.max(0, ...cells.map((each) => expectedMs(state, each)));
 }
 
 function offersAt(state: State, cell: Execution, candidates: readonly Candidate[]): Offer[] {
@@ -106,7 +117,7 @@ function offersAt(state: State, cell: Execution, candidates: readonly Candidate[
   for (const [index, candidate] of candidates.entries()) {
     if (!isOpenTo(state, cell, candidate)) continue;
     const { host, proc, gpu } = candidate;
-    const claim = claimOf(state, cell, sizeMb(candidate));
+    const claim = claimOf(state, cell, candidate);
     const overflowAt = overflows[index];
     const isOverflow = overflowAt !== undefined;
     if (isOverflow && overflowAt > state.now && !hasTurn(state, cell, candidate)) {
@@ -116,27 +127,67 @@ function offersAt(state: State, cell: Execution, candidates: readonly Candidate[
     }
     const plan = planHandover(gpuHostOf(state, host), proc, [gpu], claim);
     if (plan.blockers.length > 0) continue;
+    const readyAt = startAt(state, cell, candidate, plan);
+    if (readyAt === Infinity) continue;
     const endsOthers = plan.steps.some(({ kind, of }) => kind === 'end' && of !== proc);
     offers.push({
       candidate,
       claim,
       isOverflow,
       endsOthers,
-      readyAt: evictionAt(state, cell, candidate, plan),
+      readyAt,
     });
   }
   return offers;
 }
 
+/** When the cell may start by this plan. */
+export function startAt(
+  state: State,
+  cell: Execution,
+  candidate: Candidate,
+  plan: Handover<TrackedProcess>,
+): number {
+  const { host, gpu } = candidate;
+  return Math.max(evictionAt(state, cell, candidate, plan), sweepReadyAt(state, cell, host, gpu));
+}
+
+/** Whether nothing is known of a cell's memory, except that it needs a CUDA context. */
+export function isNewcomer({ host, gpu }: Candidate, claim: MemoryClaim | undefined): boolean {
+  return claim !== undefined && claim.needMb <= contextMbOf(host.gpus[gpu]!);
+}
+
+/** The GPU's free memory once the newcomers that have not been measured yet have taken theirs. */
+function likelyFreeMb(state: State, candidate: Candidate): number {
+  const { host, gpu } = candidate;
+  if (!state.lendsMemory) return uncommittedMb(candidate);
+  const newcomers = cellsOn(state, host, gpu).filter(
+    (each) =>
+      isNewcomer(candidate, each.claim) &&
+      !hasCuda(processIn(host, each.container)) &&
+      !isOffGpu(state, each),
+  );
+  return uncommittedMb(candidate) - newcomers.length * NEWCOMER_SHARE * sizeMb(candidate);
+}
+
 function firstOf(state: State, cell: Execution, offers: readonly Offer[]): Offer | undefined {
   if (offers.length <= 1) return offers[0];
   const { lastReplica, stays } = state.sessions[cell.session]!;
-  return leastBy(offers, ({ candidate, readyAt: at, endsOthers }) => [
+  const roomyMb =
+    ROOMY_SHARE * Math.max(...offers.map(({ candidate }) => likelyFreeMb(state, candidate)));
+  // An error costs a user more than a slow cell does, so room comes before calm.
+  const isCramped = (candidate: Candidate, claim: MemoryClaim): boolean =>
+    state.lendsMemory &&
+    (isSmallGpu(candidate.host, candidate.gpu) || isNewcomer(candidate, claim)) &&
+    likelyFreeMb(state, candidate) < roomyMb;
+  return leastBy(offers, ({ candidate, claim, readyAt: at, endsOthers }) => [
     at,
     Number(stays === 'sticky' && candidate.replica !== lastReplica),
     Number(endsOthers),
+    Number(roomyMb > 0 && isCramped(candidate, claim)),
     longCellsOn(state, candidate.host, candidate.gpu),
-    -uncommittedMb(candidate),
+    -likelyFreeMb(state, candidate),
+    state.lendsMemory ? candidate.host.gpus[candidate.gpu]!.cells : 0,
     Number(candidate.replica !== lastReplica),
   ]);
 }

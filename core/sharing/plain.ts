@@ -3,9 +3,9 @@ import { endProcess } from '../gpus/processes.ts';
 import { leastBy } from '../least-by.ts';
 import type { Execution } from '../state/execution.ts';
 import { processIn } from '../state/gpu.ts';
+import { gpuUseOf } from '../state/session.ts';
 import type { State } from '../state/state.ts';
 import { type Candidate, isOpenTo, sizeMb } from './candidates.ts';
-import { gpuUseOf } from './need.ts';
 import type { Offer } from './offers.ts';
 
 /**

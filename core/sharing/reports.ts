@@ -1,10 +1,11 @@
-import type { GpusKept, GpusMeasured, GpuVacated } from '../events.ts';
-import { peakMbOf } from '../gpus/kept.ts';
+import type { ExecutionReleased, GpusKept, GpusMeasured, GpuVacated } from '../events.ts';
 import { endProcess } from '../gpus/processes.ts';
+import type { Execution } from '../state/execution.ts';
 import { processIn } from '../state/gpu.ts';
 import { markHost } from '../state/marks.ts';
+import { gpuUseOf } from '../state/session.ts';
 import type { State } from '../state/state.ts';
-import { observePeak } from './need.ts';
+import { memoryRules } from './need.ts';
 
 /** Handles what hosts report about the memory of shared GPUs. */
 
@@ -22,7 +23,24 @@ export function observeKept(state: State, { container, kept }: GpusKept): void {
   const proc = host && processIn(host, container);
   if (proc === undefined || kept === undefined) return;
   proc.isWorking = kept.isWorking;
-  observePeak(state, proc, peakMbOf(kept));
+  memoryRules(state).observed(state, proc, kept);
+}
+
+/** Learns from the end of a cell with GPUs. */
+export function observeEnd(
+  state: State,
+  cell: Execution,
+  { keeps, runMs }: ExecutionReleased,
+): void {
+  const use = gpuUseOf(state.sessions[cell.session]!);
+  use.usualRunMs = Math.min(use.lastRunMs, runMs);
+  use.lastRunMs = runMs;
+  memoryRules(state).ended(use, processIn(state.hosts[cell.ranOn]!, cell.container), keeps);
+}
+
+export function sessionReset(state: State, session: number): void {
+  const use = state.sessions[session]?.gpuUse;
+  if (use !== undefined) memoryRules(state).reset(use);
 }
 
 export function gpuVacated(state: State, { container }: GpuVacated): void {

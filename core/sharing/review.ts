@@ -1,29 +1,26 @@
+import { withMarginMb } from '../gpus/booking.ts';
+import { isSmallGpu } from '../gpus/choice.ts';
 import { planHandover } from '../gpus/handover.ts';
 import { gpuHostOf } from '../gpus/taking.ts';
 import { hasCuda, processIn, type TrackedProcess } from '../state/gpu.ts';
 import type { Host } from '../state/host.ts';
 import { takeMarks } from '../state/marks.ts';
+import { gpuUseOf } from '../state/session.ts';
 import type { State } from '../state/state.ts';
 import { candidatesOf, cellsOn, LONG_CELL_MS, longCellsOn } from './candidates.ts';
 import { chargeSharers } from './charges.ts';
-import { gpuUseOf, withMarginMb } from './need.ts';
+import { memoryRules } from './need.ts';
 
 /**
  * Looks after the shared GPUs of the hosts on which something has changed: updates the users'
- * charges, and asks idle notebooks to leave the GPUs of long cells.
+ * charges and what cells book, and asks idle notebooks to leave the GPUs of long cells.
  */
 export function reviewSharedGpus(state: State): void {
   for (const id of takeMarks(state.marks.sharedGpus)) {
     const host = state.hosts[id]!;
     if (state.isFairShare) chargeSharers(state, host);
     if (state.config.gpuSharing !== 'managed' || host.state !== 'up') continue;
-    for (const cell of state.runs!.on(id)) {
-      const proc = processIn(host, cell.container);
-      if (proc?.claim === undefined || proc.claim.spareMb === 0) continue;
-      // A long cell has reached its size, and needs no more room to grow.
-      if (hasCuda(proc) && hasCome(state, host, cell.executedAt + LONG_CELL_MS))
-        proc.claim = { needMb: proc.claim.needMb, spareMb: 0 };
-    }
+    rebookCells(state, host);
     for (const proc of host.processes) {
       if (!shouldLeave(state, host, proc)) continue;
       proc.askedToLeaveAt = state.now;
@@ -38,6 +35,17 @@ export function reviewSharedGpus(state: State): void {
   }
 }
 
+/** Updates what the host's running cells book, since promises of memory expire. */
+export function rebookCells(state: State, host: Host): void {
+  const changes = state.runs!.on(host.id).map((cell) => {
+    const proc = processIn(host, cell.container);
+    return proc?.claim === undefined ? -1 : memoryRules(state).rebook(state, cell, proc);
+  });
+  // A restored snapshot lists the runs in another order, and must set the same timers.
+  if (state.lendsMemory) changes.sort((a, b) => a - b);
+  for (const at of changes) reviewBy(state, host, at);
+}
+
 function shouldLeave(state: State, host: Host, proc: TrackedProcess): boolean {
   if (!hasCuda(proc) || !proc.canRestart || proc.cards.length !== 1) return false;
   const session = state.sessions[proc.session]!;
@@ -50,12 +58,13 @@ function shouldLeave(state: State, host: Host, proc: TrackedProcess): boolean {
   );
   if (cells.length === 0) return false;
   const since = Math.min(...cells.map(({ executedAt }) => executedAt));
-  if (!hasCome(state, host, since + LONG_CELL_MS)) return false;
-  const claim = { needMb: withMarginMb(gpuUseOf(session).peakMb), spareMb: 0 };
+  if (!isDueElseWake(state, host, since + LONG_CELL_MS)) return false;
+  const claim = { needMb: withMarginMb(memoryRules(state).sizeMb(gpuUseOf(session))), spareMb: 0 };
   const longCells = longCellsOn(state, host, gpu);
   return candidatesOf(state, session).some((candidate) => {
     if (!candidate.isMove || longCellsOn(state, candidate.host, candidate.gpu) >= longCells)
       return false;
+    if (state.lendsMemory && isSmallGpu(candidate.host, candidate.gpu)) return false;
     const { blockers, steps } = planHandover(
       gpuHostOf(state, candidate.host),
       candidate.proc,
@@ -67,11 +76,13 @@ function shouldLeave(state: State, host: Host, proc: TrackedProcess): boolean {
 }
 
 /** Whether the time `at` has come. If not, makes sure that the host is looked at again by then. */
-export function hasCome(state: State, host: Host, at: number): boolean {
-  if (at <= state.now) return true;
-  if (host.reviewAt <= state.now || at < host.reviewAt) {
-    host.reviewAt = at;
-    state.effects.push({ kind: 'set-timer', timer: 'sharing', key: host.id, at });
-  }
-  return false;
+export function isDueElseWake(state: State, host: Host, at: number): boolean {
+  reviewBy(state, host, at);
+  return at <= state.now;
+}
+
+function reviewBy({ now, effects }: State, host: Host, at: number): void {
+  if (at <= now || (host.reviewAt > now && host.reviewAt <= at)) return;
+  host.reviewAt = at;
+  effects.push({ kind: 'set-timer', timer: 'sharing', key: host.id, at });
 }

@@ -4,7 +4,7 @@ import type { State } from '../state/state.ts';
 import { type Candidate, longCellsOn } from './candidates.ts';
 import { bestOffer, isWorthLeaving, leaveAt, type Offer } from './offers.ts';
 import { plainOffer } from './plain.ts';
-import { hasCome } from './review.ts';
+import { isDueElseWake } from './review.ts';
 
 /** The offer that lets the cell start now, if any. Sets a timer if an offer will be ready later. */
 export function readyOffer(
@@ -17,7 +17,7 @@ export function readyOffer(
     cell,
     candidates,
   );
-  return offer && hasCome(state, offer.candidate.host, offer.readyAt) ? offer : undefined;
+  return offer && isDueElseWake(state, offer.candidate.host, offer.readyAt) ? offer : undefined;
 }
 
 /** Whether the cell should rather have an idle GPU on a host without a replica of its kernel. */
@@ -33,7 +33,7 @@ export function wantsOtherHost(
   if (pinned || candidates.some(({ proc }) => !proc.canRestart)) return false;
   if (replicas.some((each) => each.state === 'recovering')) return false;
   if (offer === undefined)
-    return hasCome(state, candidates[0]!.host, leaveAt(state, cell, candidates));
+    return isDueElseWake(state, candidates[0]!.host, leaveAt(state, cell, candidates));
   if (stays !== undefined) return false;
   const { candidate } = offer;
   return hasCuda(candidate.proc)

@@ -1,12 +1,14 @@
+import { withMarginMb } from '../gpus/booking.ts';
 import { type Handover, roomMb } from '../gpus/handover.ts';
 import { gpuHostOf } from '../gpus/taking.ts';
 import type { Execution } from '../state/execution.ts';
 import { hasCuda, type TrackedProcess } from '../state/gpu.ts';
 import type { Host } from '../state/host.ts';
+import { gpuUseOf } from '../state/session.ts';
 import type { State } from '../state/state.ts';
 import { type Candidate, cellsOn, expectedMs } from './candidates.ts';
 import { reloadMs, swapMs } from './costs.ts';
-import { gpuUseOf, isGrowing, withMarginMb } from './need.ts';
+import { memoryRules } from './need.ts';
 
 /** Makes cells wait where swapping processes would cost more than the work that it allows. */
 
@@ -64,14 +66,16 @@ function overflowAt(state: State, cell: Execution, { host, proc }: Candidate): n
   );
   const typical = typicalOf(state, inUse);
   if (typical === undefined || typical.keptMb === 0) return undefined;
-  // Assume that a new or growing notebook will reach at least the typical size on this host.
+  const rules = memoryRules(state);
   const sizeMb = (each: TrackedProcess): number => {
     const use = gpuUseOf(state.sessions[each.session]!);
-    const mb = each.keptMb || use.peakMb;
-    return mb === 0 || isGrowing(use) ? Math.max(mb, typical.keptMb) : mb;
+    const mb = each.keptMb || rules.sizeMb(use);
+    return rules.isGrowing && (mb === 0 || rules.isGrowing(use))
+      ? Math.max(mb, typical.keptMb)
+      : mb;
   };
   const ownMb = sizeMb(proc);
-  const needMb = withMarginMb(Math.max(ownMb, gpuUseOf(state.sessions[proc.session]!).peakMb));
+  const needMb = withMarginMb(ownMb);
   if (host.gpus.some((_, gpu) => uncommittedMb({ host, gpu, proc }) >= needMb)) return undefined;
   const usedMb = inUse.reduce((sum, each) => sum + sizeMb(each), 0);
   if (usedMb + ownMb <= capacityMb(state, host, typical)) return undefined;
@@ -86,12 +90,11 @@ function inLineSince(state: State, cell: Execution, { overflowedAt = 0 }: Host):
 }
 
 /** The process of median size, if possible among those that have stopped growing. */
-function typicalOf(
-  { sessions }: State,
-  processes: readonly TrackedProcess[],
-): TrackedProcess | undefined {
+function typicalOf(state: State, processes: readonly TrackedProcess[]): TrackedProcess | undefined {
   const known = processes.filter(hasCuda).sort((a, b) => a.keptMb - b.keptMb);
-  const settled = known.filter(({ session }) => !isGrowing(gpuUseOf(sessions[session]!)));
+  const settled = known.filter(
+    ({ session }) => !memoryRules(state).isGrowing?.(gpuUseOf(state.sessions[session]!)),
+  );
   const sample = settled.length > 0 ? settled : known;
   return sample[Math.floor(sample.length / 2)];
 }
@@ -107,7 +110,10 @@ function capacityMb(
   const reservedMb = Math.max(keptMb, Math.min(RESERVED_PROCESSES * keptMb, parkedMb / 2));
   let mb = Math.max(0, parkedMb - reservedMb);
   // One process on each GPU must have room for its peak, or every cell would evict a neighbour.
-  const peakMb = Math.max(keptMb, withMarginMb(gpuUseOf(state.sessions[session]!).peakMb));
+  const peakMb = Math.max(
+    keptMb,
+    withMarginMb(memoryRules(state).sizeMb(gpuUseOf(state.sessions[session]!))),
+  );
   for (const { memoryMb } of host.gpus)
     mb += keptMb * (1 + Math.floor(Math.max(0, memoryMb - peakMb) / keptMb));
   return mb;

@@ -2,7 +2,7 @@ import { DELAY_STEPS, RUN_STEPS } from '../cell-steps.ts';
 import { assert } from '../errors.ts';
 import type { JobFacts } from '../job-facts.ts';
 import type { Reason } from '../reasons.ts';
-import type { Claim } from './gpu.ts';
+import type { MemoryClaim, Repeat } from './gpu.ts';
 import type { Lease } from './host.ts';
 import { type ResourceVector, ZERO } from './resources.ts';
 import type { Turn } from './share.ts';
@@ -146,7 +146,10 @@ export interface Execution extends Lease {
   /** false if the cell must have its GPUs to itself; see `sharesGpu` */
   mayShare: boolean;
   /** set while the cell shares the GPU `sharedDevice`: the memory with which it started there */
-  claim: Claim | undefined;
+  claim: MemoryClaim | undefined;
+  /** see `CellSubmitted` */
+  repeat: Repeat | undefined;
+  sweep: string | undefined;
 }
 
 /**
@@ -211,6 +214,8 @@ function newExecution(slot: number): Execution {
     turn: undefined,
     mayShare: false,
     claim: undefined,
+    repeat: undefined,
+    sweep: undefined,
     devices: 0,
     sharedDevice: -1,
   };
@@ -270,6 +275,8 @@ export function allocateExecution(table: ExecutionTable): Execution {
   execution.parts = undefined;
   execution.job = undefined;
   execution.turn = undefined;
+  execution.repeat = undefined;
+  execution.sweep = undefined;
   return execution;
 }
 

@@ -9,6 +9,8 @@ export interface GpuMemory {
    * not report memory by process
    */
   isExclusive: boolean;
+  /** the smallest CUDA context that its host has measured, if any */
+  contextMb?: number | undefined;
 }
 
 /** The scheduler's record of a GPU that cells can share. Plain data. */
@@ -27,13 +29,21 @@ export function isShareable(gpu: GpuMemory | undefined): boolean {
   return gpu !== undefined && gpu.memoryMb > 0 && !gpu.isExclusive;
 }
 
-/** The memory that a cell gets on a GPU that it shares. */
-export interface Claim {
-  /** promised to the process, with its CUDA context and a margin; 0 while its need is unknown */
+/** The memory that a cell gets on a GPU that it shares, whatever its process holds there. */
+export interface MemoryClaim {
+  /** promised to the process, with its CUDA context; 0 if it is not known to be about to take any */
   readonly needMb: number;
-  /** room to grow beyond that. Idle neighbours are parked for it, but no cell waits for it. */
+  /** room beyond that. Idle neighbours give way for it, but none is ended and no cell waits. */
   readonly spareMb: number;
+  /** how long the promise lasts; absent: as long as the cell */
+  readonly forMs?: number;
 }
+
+/**
+ * Why a cell is run again: it `failed` after using CUDA, it `lacked-memory`, or it
+ * `keeps-lacking-memory` although idle neighbours gave way.
+ */
+export type Repeat = 'failed' | 'lacked-memory' | 'keeps-lacking-memory';
 
 /**
  * - `unbound`: CUDA is not known to have started; `cards` lists the GPUs of the latest lease
@@ -51,10 +61,13 @@ export interface GpuProcess {
   cards: readonly number[];
   /** a cell is in progress in the process, which therefore must not be ended */
   isBusy: boolean;
-  /** set while its cell runs on a shared GPU */
-  claim: Claim | undefined;
+  /** what it books while its cell runs on a shared GPU; see `bookingOf` */
+  claim: MemoryClaim | undefined;
   /** the process's memory on all its GPUs, including CUDA contexts */
   keptMb: number;
+  /** see `KeptGpus` */
+  cacheMb?: number | undefined;
+  keepLevel?: number | undefined;
   canPark: boolean;
   canRestart: boolean;
   /**
@@ -102,6 +115,10 @@ export interface TrackedProcess extends GpuProcess {
   charged?: number;
   /** when it was last sent the effect `vacate-gpu` */
   askedToLeaveAt?: number;
+  /** when its running cell started or resumed on a shared GPU */
+  claimedAt?: number;
+  /** when a report last showed its memory growing */
+  grewAt?: number;
 }
 
 /** Ids in a bit set of devices. */

@@ -1,6 +1,6 @@
 import { isRevised } from '../config/config.ts';
 import type { Execution, Part } from './execution.ts';
-import { type Claim, processIn } from './gpu.ts';
+import { type MemoryClaim, processIn } from './gpu.ts';
 import {
   allocateOn,
   countBits,
@@ -111,7 +111,7 @@ export function allocateShared(
   execution: Execution,
   host: Host,
   gpu: number,
-  claim: Claim,
+  claim: MemoryClaim,
 ): void {
   execution.host = host.id;
   execution.sharedDevice = gpu;

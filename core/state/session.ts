@@ -31,14 +31,20 @@ export interface Avoided {
   until: number;
 }
 
-/** What the scheduler has observed of a notebook's cells on shared GPUs. */
-export interface GpuUse {
+/** What only `gpus/revision3.ts` and plain sharing remember of a notebook. */
+interface PeakRecord {
   /** the highest memory of its process on one GPU, with the CUDA context; 0 if unknown */
   peakMb: number;
   /** `peakMb` when the latest cell started */
   earlierPeakMb: number;
   /** the number of further cells that get a whole GPU, because one ran out of memory */
   roomyRuns: number;
+}
+
+/** What the scheduler has observed of a notebook's cells on shared GPUs. */
+export interface GpuUse extends PeakRecord {
+  /** see `neededMbOf`; it outlives the process, and is absent or 0 if unknown */
+  neededMb?: number;
   lastRunMs: number;
   /** the run time of the shorter of its last two cells */
   usualRunMs: number;
@@ -176,6 +182,11 @@ export function newSession(
     nominated: -1,
     migrated: 0,
   };
+}
+
+export function gpuUseOf(session: Session): GpuUse {
+  session.gpuUse ??= { peakMb: 0, earlierPeakMb: 0, roomyRuns: 0, lastRunMs: 0, usualRunMs: 0 };
+  return session.gpuUse;
 }
 
 export function readyReplicas(session: Session): number {

@@ -6,7 +6,7 @@ import type { KernelStore } from '../stores/kernel-store.ts';
 import type { HostAddress, HostOptions, MemberAddress } from '../wire/messages.ts';
 import type { Nearby } from '../wire/nearby.ts';
 import type { GpuAccess } from './gpu/access.ts';
-import type { KernelDevices } from './gpu/device-guard.ts';
+import type { KernelDevices } from './gpu/kernel-devices.ts';
 import type { KernelEvents, KernelRuntime, RuntimeFactory } from './kernel/runtime.ts';
 import type { AgentLimits } from './limits.ts';
 import type { GatewayPlace } from './links/gateway-link.ts';

@@ -1,5 +1,5 @@
 import type { Entry, HardState, Message, Snapshot } from '../../core/raft/index.ts';
-import type { Claim } from '../../core/state/gpu.ts';
+import type { MemoryClaim } from '../../core/state/gpu.ts';
 import type { JupyterMessage } from '../jupyter/message.ts';
 import type { Blob, KernelMeta, LogEntry } from '../log/entries.ts';
 import type {
@@ -151,7 +151,7 @@ export interface Replica {
   bridge(port: number): Promise<PortBridge>;
   /** Pauses the cell with this attempt number and frees its GPUs, unless it uses over `mostMb`. */
   suspend(attempt: number, mostMb: number): Promise<SuspendAnswer>;
-  resume(attempt: number, claim?: Claim): Promise<ResumeAnswer>;
+  resume(attempt: number, claim?: MemoryClaim): Promise<ResumeAnswer>;
   /**
    * Replaces the idle process, unless that would lose state or a cell arrives first. Resolves true
    * if the process was replaced.

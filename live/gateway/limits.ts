@@ -95,6 +95,11 @@ const GATEWAY = {
     "most GPUs that one user's cells hold at once; 0: unlimited",
     { type: 'number' },
   ],
+  jobsShareGpus: [
+    0,
+    '1: where cells share GPUs, so do terminals and jobs without --gpus N; new sites have 1',
+    { min: 0, max: 1 },
+  ],
   gpuQuotaCountsKernels: [
     1,
     '1: gpusPerUser also limits the GPUs that open kernels were started with; new sites have 0',

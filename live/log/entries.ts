@@ -1,5 +1,5 @@
 import type { GpuWork } from '../../core/gpus/kept.ts';
-import type { Claim } from '../../core/state/gpu.ts';
+import type { MemoryClaim } from '../../core/state/gpu.ts';
 import type { ResourceVector } from '../../core/state/resources.ts';
 import type { GracePeriod } from './grace-period.ts';
 
@@ -204,7 +204,9 @@ export interface StartEntry {
   /** Ids of the GPUs on the executor's host that are leased to the cell. */
   devices: readonly number[];
   /** The cell shares its GPU, and gets this memory. Agents before 0.5.0 lend it the whole GPU. */
-  claim?: Claim;
+  claim?: MemoryClaim;
+  /** The host must not choose other devices, because the scheduler plans each GPU's memory. */
+  isAssigned?: true;
   /**
    * Lowest sequence number that the executor may give its next output message: one more than the
    * highest that clients have received.

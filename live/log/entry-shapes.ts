@@ -135,7 +135,10 @@ const SHAPES: Readonly<Record<LogEntryType, Shape>> = {
     executor: isFromOne,
     count: isCount,
     devices: (devices) => areAll(devices, isCount),
-    claim: optional((claim) => hasShape(claim, { needMb: isDuration, spareMb: isDuration })),
+    claim: optional((claim) =>
+      hasShape(claim, { needMb: isDuration, spareMb: isDuration, forMs: optional(isDuration) }),
+    ),
+    isAssigned: optional((value) => value === true),
     firstOutput: optional(isCount),
     startedAt: optional(isDuration),
     patience: optional((gracePeriod) => hasShape(gracePeriod, GRACE_PERIOD_SHAPE)),

@@ -19,6 +19,8 @@ export interface GpuReport {
   readonly gpus: readonly GpuMemoryUse[];
   /** the driver does not answer, and `gpus` is its last reading */
   readonly isStale: boolean;
+  /** the smallest CUDA context that the host has measured */
+  readonly contextMb?: number | undefined;
   /** host memory that parked processes may fill, unless the option `parkedMb` fixes it */
   readonly parkableMb?: number | undefined;
 }

@@ -1,6 +1,6 @@
 import type { GpuWork, KeptGpus } from '../../core/gpus/kept.ts';
 import type { Message } from '../../core/raft/index.ts';
-import type { Claim } from '../../core/state/gpu.ts';
+import type { MemoryClaim } from '../../core/state/gpu.ts';
 import type { Grant, GrantRequest, HostEnvironment } from '../grants/grant.ts';
 import type { Delta, KernelMeta, LogEntry, Unreplicated } from '../log/entries.ts';
 import type { PinFields } from '../log/pins.ts';
@@ -118,7 +118,7 @@ export type GatewayRequest =
    */
   | { t: 'suspend-cell'; kernel: string; member: number; attempt: number; mostMb: number }
   /** Resumes a suspended cell. Answered once the cell has its GPUs back and runs. */
-  | { t: 'resume-cell'; kernel: string; member: number; attempt: number; claim?: Claim }
+  | { t: 'resume-cell'; kernel: string; member: number; attempt: number; claim?: MemoryClaim }
   /**
    * Replaces an idle process as soon as no state would be lost, so that the next cell can use
    * another GPU. Answers whether the process was replaced. Only for agents that send a `gpuReport`.

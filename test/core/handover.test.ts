@@ -1,7 +1,7 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { type GpuHost, planHandover } from '../../core/gpus/handover.ts';
-import type { Claim, GpuProcess } from '../../core/state/gpu.ts';
+import type { GpuProcess, MemoryClaim } from '../../core/state/gpu.ts';
 
 type Named = GpuProcess & { name: string };
 const GPU = { memoryMb: 24_000, outsideMb: 0, isExclusive: false };
@@ -21,13 +21,18 @@ function proc(name: string, gb: number, more: Partial<GpuProcess> = {}): Named {
   };
 }
 
-function claim(needGb: number, spareGb = 0): Claim {
+function claim(needGb: number, spareGb = 0): MemoryClaim {
   return { needMb: 1000 * needGb, spareMb: 1000 * spareGb };
 }
 
 const NEW = proc('me', 0, { state: 'unbound', cards: [] });
 
-function plan(own: Named, others: Named[], asked?: Claim, host: Partial<GpuHost<Named>> = {}) {
+function plan(
+  own: Named,
+  others: Named[],
+  asked?: MemoryClaim,
+  host: Partial<GpuHost<Named>> = {},
+) {
   const all = {
     gpus: [GPU, GPU],
     processes: [own, ...others],

@@ -33,9 +33,7 @@ export class Lab {
     await notebook.printed('%%gpus 0\nimport tiny');
     if (modelMb === 0) return notebook;
     await notebook.printed(`model = tiny.load(${modelMb})`);
-    // After a cell without growth, the scheduler keeps no more room for the notebook to grow.
     await this.until('it is measured', async () => (await this.kept(notebook))?.peakMb);
-    await notebook.printed('tiny.step()');
     return notebook;
   }
 

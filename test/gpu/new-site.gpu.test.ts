@@ -13,8 +13,11 @@ onPretend(test, 'a newcomer runs beside a training, within a cap, and then gives
     const ann = await lab.notebook(2_000);
     const stop = await lab.train(ann);
     const bob = await lab.notebook();
-    const fraction = await bob.printed(`import torch
+    const fraction = await bob.printed(`import time, torch
 weights = torch.arange(4).cuda()
+# The cap comes once the training is no longer a short cell.
+for _ in range(600):
+    if torch.cuda.get_per_process_memory_fraction() == 1: time.sleep(0.1)
 print(torch.cuda.get_per_process_memory_fraction())`);
     assert.ok(Number(fraction) < 1 - 2_000 / 8_192, `the newcomer may take ${fraction}`);
     await stop();

@@ -54,7 +54,8 @@ onPretend(
   async () => {
     const ann = await lab.notebook(2_500);
     const bob = await lab.notebook(2_500);
-    const cy = await lab.notebook(2_500);
+    const cy = await lab.notebook();
+    await cy.printed('%%gpus 0.4\nmodel = tiny.load(2500)');
     assert.is((await lab.kept(ann))?.state, 'parked');
     await bob.printed('tiny.step()');
     await ann.printed('tiny.step()');
@@ -82,7 +83,7 @@ onPretend(test, 'an error that sharing has caused says so, and the next run has 
   const bob = await lab.notebook();
   await bob.printed('runs = 0');
   const code = 'runs += 1; model = tiny.load(6000); print(runs)';
-  assert.match(await bob.failure(code), 'it shared. Other notebooks had used or booked 3.3 GB');
+  assert.match(await bob.failure(code), 'it shared. Others had used or booked 3.3 GB');
   assert.is(await bob.printed(code), '2');
   await lab.untilState(ann, 'parked');
   assert.not.match(await bob.failure(code), 'shared', 'this error is its own');
@@ -98,7 +99,7 @@ onPretend(test, 'a tensor that is larger than the GPU is not blamed on neighbour
 
 onPretend(
   test,
-  'a restart forgets the peak, so a small cell leaves its neighbour alone',
+  'a restart forgets the size, so a small cell leaves its neighbour alone',
   async () => {
     const bob = await lab.notebook(7_000);
     await lab.host.system.json(`/api/kernels/${bob.id}/restart`, { method: 'POST' });
@@ -109,23 +110,78 @@ onPretend(
   },
 );
 
-onPretend(test, 'idle neighbours are parked while a cell grows', async () => {
-  const ann = await lab.notebook(3_000);
+onPretend(
+  test,
+  'the same code gets room after any error, and no error is blamed on the GPU',
+  async () => {
+    const ann = await lab.notebook(3_000);
+    const bob = await lab.notebook(10);
+    assert.not.match(
+      await bob.failure("tiny.step(); raise OSError('429 RESOURCE_EXHAUSTED')"),
+      'GPU',
+    );
+    const code =
+      "try: tiny.load(5000)\nexcept RuntimeError: raise ValueError('no model') from None";
+    await bob.failure(code);
+    assert.equal(await statesOf(ann), ['resident']);
+    await bob.printed(code);
+    await lab.untilState(ann, 'parked');
+  },
+);
+
+onPretend(test, "an idle notebook gives PyTorch's cache, and gets the room back", async () => {
+  const step = "len([torch.empty(500 << 20, dtype=torch.uint8, device='cuda') for _ in range(12)])";
+  const ann = await lab.notebook();
+  await ann.printed(`import torch; ${step}`);
+  await lab.until('its cache is known', async () => (await lab.kept(ann))?.cacheMb === 6_000);
   const bob = await lab.notebook();
-  // Grows to the brim, without ever failing, and then waits for room.
-  await bob.printed(`import time
-blocks = []
-while len(blocks) < 24:
-    time.sleep(0.2)
-    try: blocks.append(tiny.load(250))
-    except RuntimeError: pass`);
-  await lab.untilState(ann, 'parked');
-  await ann.printed('tiny.step()');
+  await bob.printed('%%gpus 0.5\nmodel = tiny.load(3000)');
+  await lab.until('it is owed', async () => (await lab.kept(ann))?.owedMb === 6_414);
+  assert.equal(await statesOf(ann), ['resident']);
+  await ann.printed(step);
+  await lab.untilState(bob, 'parked');
 });
 
-onPretend(test, "PyTorch cannot take a running cell's peak, until that cell ends", async () => {
-  const ann = await lab.notebook(4_000);
-  const stop = await lab.train(ann, 'tiny.free(model)');
+onPretend(test, 'a script that has ended holds nothing, although its cell goes on', async () => {
+  const ann = await lab.notebook();
+  const script = `import tiny; tiny.load(7000); tiny.train_until('measured')`;
+  lab.start(ann, `import sys\n!{sys.executable} -c "${script}"; sleep 3600`);
+  await lab.until('it is measured', async () => (await lab.kept(ann))?.keptMb === 7_414);
+  await (await lab.notebook()).printed("%%gpus 0\nopen('measured', 'w').close()");
+  await lab.untilState(ann, undefined);
+  await lab.notebook(7_000);
+  await lab.interrupt(ann);
+});
+
+onPretend(
+  test,
+  'a job shares unless it asks for a GPU, and says if sharing made it fail',
+  async () => {
+    const job = (mb: number, ...flags: string[]) =>
+      lab.host.system.nbos([
+        'run',
+        '--cwd',
+        '.',
+        ...flags,
+        '--',
+        'python',
+        '-c',
+        `import tiny; tiny.load(${mb})`,
+      ]);
+    const ann = await lab.notebook(3_000);
+    const stop = await lab.train(ann);
+    assert.is((await job(100)).status, 0);
+    assert.match(
+      (await job(6_000)).stderr,
+      /this job ran out of memory on a GPU that it shared.*--gpus 1/,
+    );
+    await stop();
+    assert.is((await job(6_000, '--gpus', '1')).status, 0);
+  },
+);
+
+onPretend(test, "PyTorch cannot take a running cell's fraction, until that cell ends", async () => {
+  const stop = await lab.train(await lab.notebook(), '%%gpus 0.5');
   const cell = lab.start(
     await lab.notebook(),
     `import time, torch

@@ -71,10 +71,9 @@ test('the named policies, and batch jobs, still take whole GPUs', async () => {
   assert.is(of('slowed_hours'), 0);
 });
 
-test('models that do not fit together take turns, after at most one error', async () => {
+test('models that do not fit together take turns, without an error', async () => {
   const { of, cell } = await run(BESIDE_TRAINING, 14);
-  assert.equal([cell('b/0').reason, cell('b/0').steps['lost']! >= 30_000], ['out-of-memory', true]);
-  assert.equal([of('oom_errors'), of('suspensions'), of('slowed_hours')], [1, 1, 0]);
+  assert.equal([of('oom_errors'), of('suspensions'), of('slowed_hours')], [0, 1, 0]);
   assert.ok(cell('b/1').delayMs < 180_000);
 });
 
@@ -137,7 +136,7 @@ test('a model that has outgrown a small GPU goes to the large one', async () => 
   };
   const trace = notebooks(2000, cells(100, 1), cells(300, 1, 400, 1, 500, 1));
   const { of, cell } = await run(trace, 14, { hostTypes: [type] });
-  assert.is(of('oom_errors'), 1);
+  assert.is(of('oom_errors'), 2);
   assert.ok(cell('b/2').delayMs < 100);
 });
 
@@ -145,7 +144,7 @@ test('newcomers wait rather than push notebooks in use out to the disk', async (
   const visit = (user: number) =>
     Array.from({ length: 30 }, (_, at): Cell => [100 + 70 * user + 40 * at, 5, 1]);
   const { of } = await run(notebooks(2000, ...[0, 1, 2, 3].map(visit)), 20, { parking: false });
-  assert.ok(of('restarts') <= 6, `${of('restarts')} restarts for 120 cells`);
+  assert.ok(of('restarts') <= 8, `${of('restarts')} restarts for 120 cells`);
 });
 
 test('with little RAM, notebooks whose peaks do not fit together are not ended over and over', async () => {

@@ -1,4 +1,5 @@
 import type { UnfitGpu } from '../../wire/unfit-gpu.ts';
+import type { GpuReading } from './ledger/gpu-meter.ts';
 
 /** A health problem of a GPU. */
 export type GpuFinding = Pick<UnfitGpu, 'cause' | 'reason'>;
@@ -9,17 +10,6 @@ export interface GpuUser {
   readonly id: string;
   /** Host pid of the process, or of the container's first process. */
   readonly pid: number;
-}
-
-/** What the driver shows of one GPU's memory. */
-export interface GpuReading {
-  /** MB of each kernel that has any, by its id. Undefined if the driver cannot tell. */
-  readonly heldMb: ReadonlyMap<string, number> | undefined;
-  /** MB of the other processes that the driver lists. */
-  readonly foreignMb: number;
-  readonly freeMb: number;
-  /** Whether the GPU's compute mode admits one process at most. */
-  readonly isExclusive: boolean;
 }
 
 /** What a container needs at its creation so that it can be given devices later. */

@@ -6,7 +6,7 @@ import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
 import { KeyedQueue } from '../../async/keyed-queue.ts';
 import { treeMembers } from '../kernel/tree/trees.ts';
-import type { GpuAccess, GpuCreation, GpuFinding, GpuReading, GpuUser } from './access.ts';
+import type { GpuAccess, GpuCreation, GpuFinding, GpuUser } from './access.ts';
 import { cdiNames } from './cdi.ts';
 import type { DeviceNode } from './device-node.ts';
 import {
@@ -19,6 +19,7 @@ import {
   prepareAccess,
 } from './devices-cgroup.ts';
 import type { Gpu, GpuInventory } from './discovery.ts';
+import type { GpuReading } from './ledger/gpu-meter.ts';
 import {
   askNvidia,
   fieldsOf,

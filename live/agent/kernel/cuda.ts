@@ -32,6 +32,8 @@ export interface CudaFacts {
    */
   readonly state: (typeof STATES)[number];
   readonly usedMb: number;
+  /** The memory that emptying the caches of its libraries would free; absent if there is none. */
+  readonly cacheMb?: number;
   /** False if something is known to prevent moving the kernel's GPU state to host memory. */
   readonly canPark: boolean;
   /**
@@ -89,6 +91,8 @@ export interface KernelCuda {
   waiter(): Promise<Waiter>;
   /** Changes the GPU memory that PyTorch may take in the running cell. */
   limit(limitMb: number): Promise<void>;
+  /** Empties the caches of the process's libraries. Afterwards `facts` has no `cacheMb`. */
+  trim(): Promise<void>;
   /**
    * Whether the process can use these GPUs. False if CUDA has already started with none visible.
    */
@@ -196,11 +200,13 @@ export class HelperCuda implements KernelCuda {
    * validated, because user code can forge it.
    */
   learn(told: unknown): void {
-    const { state, usedMb, canPark, unsaved, callbacksNeedGpu } = (told ?? {}) as CudaFacts;
+    const { state, usedMb, cacheMb, canPark, unsaved, callbacksNeedGpu } = (told ??
+      {}) as CudaFacts;
     if (STATES.includes(state) && UNSAVED.includes(unsaved) && isCount(usedMb))
       this.#facts = {
         state,
         usedMb,
+        ...(cacheMb && isCount(cacheMb) && { cacheMb }),
         canPark: canPark === true,
         unsaved,
         ...(callbacksNeedGpu === true && { callbacksNeedGpu }),
@@ -253,6 +259,13 @@ export class HelperCuda implements KernelCuda {
 
   async limit(limitMb: number): Promise<void> {
     await this.#askBriefly('limit', { limitMb }, LEND_MS);
+  }
+
+  async trim(): Promise<void> {
+    const usedMb = (await this.#askBriefly('trim', {}, MEASURE_MS))?.['usedMb'];
+    // A process that has not answered is not asked again, but parked or ended.
+    const { cacheMb: _, ...facts } = this.#facts;
+    this.#facts = { ...facts, ...(isCount(usedMb) && { usedMb: usedMb as number }) };
   }
 
   async finds(shown: ShownDevices): Promise<boolean> {

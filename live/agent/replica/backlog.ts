@@ -2,7 +2,7 @@ import { inBackground } from '../../async/background.ts';
 import { isUnnamed } from '../../log/delta.ts';
 import type { CellTimings } from '../../log/entries.ts';
 import { heldBy, lagOf, pinFields } from '../../log/pins.ts';
-import type { KernelDevices } from '../gpu/device-guard.ts';
+import type { KernelDevices } from '../gpu/kernel-devices.ts';
 import type { Logger } from '../raft/options.ts';
 import type { KernelProcess } from '../supervisor/kernel-process.ts';
 import type { GpuParameters } from '../supervisor/runner.ts';

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
 import { type Message, NOBODY, type RoleStatus } from '../../../core/raft/index.ts';
-import type { Claim } from '../../../core/state/gpu.ts';
+import type { MemoryClaim } from '../../../core/state/gpu.ts';
 import { inBackground } from '../../async/background.ts';
 import { readField } from '../../jupyter/fields.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
@@ -527,7 +527,7 @@ export class KernelReplica implements Replica, GroupMachine {
     return this.#supervisor.suspend(attempt, mostMb);
   }
 
-  resume(attempt: number, claim?: Claim): Promise<ResumeAnswer> {
+  resume(attempt: number, claim?: MemoryClaim): Promise<ResumeAnswer> {
     return this.#supervisor.resume(attempt, claim);
   }
 

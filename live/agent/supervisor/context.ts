@@ -1,6 +1,6 @@
 import { assert } from '../../../core/errors.ts';
 import type { KernelLog } from '../../log/kernel-log.ts';
-import type { GpuLedger } from '../gpu/device-guard.ts';
+import type { GpuLedger } from '../gpu/kernel-devices.ts';
 import type { CudaFacts } from '../kernel/cuda.ts';
 import type { SupervisorEffect } from './events.ts';
 import type { SupervisorLimits } from './options.ts';

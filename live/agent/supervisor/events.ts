@@ -1,14 +1,14 @@
 import type { GpuWork } from '../../../core/gpus/kept.ts';
 import type { AbortReason, Delta, HistoryChange } from '../../log/entries.ts';
 import type { ResumeAnswer, SuspendAnswer } from '../../wire/messages.ts';
-import type { DeviceClaim } from '../gpu/device-guard.ts';
+import type { Violation } from '../gpu/kernel-devices.ts';
 import type { GpuNeed, ParkAnswer, Size } from '../kernel/cuda.ts';
 import type { CellResult } from '../kernel/runtime.ts';
 import type { Cell, SuspensionRequest, Task } from './state.ts';
 
 /** The inputs of the supervisor's state machine, which `step` handles one at a time. */
 export type SupervisorEvent =
-  | { kind: 'tick'; claim: DeviceClaim | undefined }
+  | { kind: 'tick'; claim: Violation | undefined }
   /**
    * `wake` starts a process at once. `needed` does so only if the replica is hibernated or has
    * failed to start too often. `rest` ends the process until one is needed.

@@ -1,5 +1,6 @@
-import { type PinKind, pinReason } from '../../log/pins.ts';
-import type { DeviceClaim } from '../gpu/device-guard.ts';
+import { keepLevelOf, type PinKind, pinReason } from '../../log/pins.ts';
+import type { Violation } from '../gpu/kernel-devices.ts';
+import type { GivingWay } from '../gpu/ledger/requests.ts';
 import { type Context, hasCuda, note, perform } from './context.ts';
 import type { Size, TaskResult } from './events.ts';
 import { measure, whyNotPark } from './park.ts';
@@ -26,7 +27,8 @@ export function tickIdle(context: Context): void {
   describe(context);
   if (state.task !== undefined) return;
   // A short cell is left to end, because saving is simpler and cheaper between cells.
-  if (runsWithoutGpus(state) && isLongCell(context) && ledger.wayOut() === 'park') giveWay(context);
+  const keepsProcess = ledger.wayOut() === 'park' || ledger.wayOut() === 'trim';
+  if (runsWithoutGpus(state) && isLongCell(context) && keepsProcess) giveWay(context);
   if (!isIdle(state) || !facts.isLoaded) return;
   // The child process that tied this kernel to its GPUs may have ended.
   const mayBeVacant = !hasCuda(context) && kept.state !== 'parked';
@@ -65,14 +67,19 @@ export function describe(context: Context): void {
   const canRestart = isFree && !hasNoGpus && !replica.held();
   const has = (kind: PinKind): boolean => pinReason(replica.log(), kind) !== '';
   const background = has('activity') ? 'activity' : has('widget') ? 'widgets' : 'nothing';
-  ledger.describe({ usedMb, canPark: isFree && canPark, canRestart }, background);
+  // A thread that works would fail for the cache that it gave, since it cannot wait for a turn.
+  const cacheMb = background === 'activity' ? 0 : (facts.cuda.cacheMb ?? 0);
+  const keepLevel = keepLevelOf(replica.log());
+  // Until the reading after a trim, the ledger would take the emptied cache for tensors.
+  const sizes = state.task?.to !== 'trim' && { usedMb, cacheMb };
+  ledger.describe({ ...sizes, keepLevel, canPark: isFree && canPark, canRestart }, background);
 }
 
 /**
  * Handles a kernel that was found using a GPU without a lease. Parks or restarts its processes
  * where possible, and kills them as a last resort.
  */
-export function claimed(context: Context, { letsGo, exit }: DeviceClaim): void {
+export function claimed(context: Context, { letsGo, exit }: Violation): void {
   const { state, replica, facts, limits, now } = context;
   if (state.process === undefined) return;
   if (!letsGo || !facts.cuda.canPark) evict(context, exit, letsGo);
@@ -98,7 +105,7 @@ function evict(context: Context, why: string, mayBeSilent: boolean): void {
   replaceProcess(context, { is: 'died', why });
 }
 
-function wayOut({ state, ledger }: Context): 'park' | 'restart' | undefined {
+function wayOut({ state, ledger }: Context): GivingWay | undefined {
   return state.process?.eviction === undefined ? ledger.wayOut() : 'park';
 }
 
@@ -107,6 +114,7 @@ function giveWay(context: Context): void {
   // If the kernel is already parked (its GPU state is in host memory), park it again: a background
   // job may have started CUDA since. Skip measuring and saving, which a parked process cannot do.
   if (way === 'park' && context.ledger.kept()?.state === 'parked') park(context);
+  else if (way === 'trim') perform(context, { to: 'trim' });
   else if (way === 'park') measure(context);
   else if (way === 'restart') perform(context, { to: 'verify' });
 }

@@ -8,7 +8,7 @@ import type { Delta, Unit } from '../../log/entries.ts';
 import type { KernelLog } from '../../log/kernel-log.ts';
 import type { ProcessState } from '../../wire/messages.ts';
 import type { ProcessFacts } from '../../wire/process-facts.ts';
-import type { KernelDevices } from '../gpu/device-guard.ts';
+import type { KernelDevices } from '../gpu/kernel-devices.ts';
 import { type CudaFacts, type KernelCuda, NO_CUDA } from '../kernel/cuda.ts';
 import type { KernelRuntime, PortBridge } from '../kernel/runtime.ts';
 import type { MemoryBudget } from '../memory/budget.ts';

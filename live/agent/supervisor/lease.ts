@@ -1,5 +1,5 @@
 import { type KernelMeta, type SubmitEntry, usualNeed } from '../../log/entries.ts';
-import type { Asked, Taken } from '../gpu/host-gpus.ts';
+import type { Asked, Taken } from '../gpu/ledger/records.ts';
 import { type Context, hasCuda } from './context.ts';
 import type { Cell } from './state.ts';
 
@@ -26,10 +26,17 @@ export function awaitLateLease(context: Context, cell: Cell, gpus: readonly numb
   context.ledger.awaitLease(cell.start.cell, gpus, askedOf(context, cell, gpus.length));
 }
 
-function askedOf({ replica }: Context, { submit, start }: Cell, gpus: number): Asked {
+function askedOf(
+  { replica, ledger }: Context,
+  { submit, start, lateGpus }: Cell,
+  gpus: number,
+): Asked {
   if (start.claim !== undefined) return { shared: true, vramMb: 0, claim: start.claim };
   const { gpuMillis, vramMb } = needOf(submit, gpus, replica.log().meta);
-  return { shared: gpuMillis < MILLIS_PER_GPU, vramMb: vramMb / Math.max(1, gpus) };
+  const shared = gpuMillis < MILLIS_PER_GPU;
+  const [gpu = -1] = lateGpus ?? start.devices;
+  const partMb = shared ? ledger.partMb(gpu, gpuMillis / MILLIS_PER_GPU) : undefined;
+  return { shared, vramMb: partMb ?? vramMb / Math.max(1, gpus), isAssigned: start.isAssigned };
 }
 
 /**

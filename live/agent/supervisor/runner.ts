@@ -1,11 +1,11 @@
 import { NbosError } from '../../../core/errors.ts';
-import type { Claim } from '../../../core/state/gpu.ts';
+import type { MemoryClaim } from '../../../core/state/gpu.ts';
 import { inBackground } from '../../async/background.ts';
 import { DEATH_LOGGED } from '../../exit-diagnosis.ts';
 import type { StartEntry } from '../../log/entries.ts';
 import { isReturn } from '../../wire/gpu-return.ts';
 import type { ResumeAnswer, SuspendAnswer } from '../../wire/messages.ts';
-import type { GpuLedger } from '../gpu/device-guard.ts';
+import type { GpuLedger } from '../gpu/kernel-devices.ts';
 import type { CellRun, KernelEvents, KernelRuntime } from '../kernel/runtime.ts';
 import { BetweenCells } from './between-cells.ts';
 import type { Context, ReplicaView } from './context.ts';
@@ -131,7 +131,7 @@ export class Supervisor {
     return this.#ask(attempt, { to: 'suspend', mostMb });
   }
 
-  resume(attempt: number, claim?: Claim): Promise<ResumeAnswer> {
+  resume(attempt: number, claim?: MemoryClaim): Promise<ResumeAnswer> {
     return this.#ask(attempt, { to: 'resume', claim });
   }
 

@@ -1,3 +1,4 @@
+import { workOf } from '../../api/job-types.ts';
 import { inBackground } from '../../async/background.ts';
 import { isOverWithin } from '../../async/within.ts';
 import { parseObject, readField } from '../../jupyter/fields.ts';
@@ -7,8 +8,12 @@ import { gbText } from '../../wire/gpu-memory.ts';
 import type { KernelProcess, ProcessDependencies } from './kernel-process.ts';
 import type { Cell } from './state.ts';
 
-/** The errors of PyTorch, CuPy, JAX, TensorFlow, cuBLAS and the driver. They share no code. */
-const OUT_OF_MEMORY = /out.?of.?memory|resource.?exhausted|ALLOC_FAILED|cudaErrorMemoryAllocation/i;
+/**
+ * The errors of PyTorch, CuPy, JAX, TensorFlow, cuBLAS and the driver, which share no code. A match
+ * only explains an error, and counts towards a turn if the user repeats the cell twice.
+ */
+const OUT_OF_MEMORY =
+  /out.?of.?memory|OOM when allocating|failed to allocate memory|ALLOC_FAILED|cudaErrorMemoryAllocation/i;
 /** A script's failure does not fail the cell that runs it, and shows only in the output. */
 const PRINTED_BY_SCRIPT = 'CUDA out of memory';
 const TORCH_SIZES = /Tried to allocate ([\d.]+) GiB.*?total capacity of ([\d.]+) GiB/;
@@ -28,21 +33,22 @@ const NO_LIMIT_MB = 2 ** 30;
 /** Follows a cell that runs on a shared GPU: its memory limit, and an out-of-memory error. */
 export class SharedRun {
   readonly cell: Cell;
-  /** The cell has run out of memory while other kernels held some. */
+  /** The cell has run out of memory while other kernels held some, or beside a larger GPU. */
   isExhausted = false;
   readonly #deps: ProcessDependencies;
   readonly #process: KernelProcess;
   readonly #before: { usedMb: number; kept: string };
-  #limitMb: number | undefined;
+  #limitMb: number;
   #neighbours = { mb: 0, at: Number.NEGATIVE_INFINITY };
-  #checkAt = 0;
+  #checkAt: number;
   #hasPrintedError = false;
 
   constructor(deps: ProcessDependencies, process: KernelProcess, cell: Cell) {
     this.cell = cell;
     this.#deps = deps;
     this.#process = process;
-    this.#limitMb = deps.devices.limitMb();
+    this.#checkAt = deps.now() + CHECK_MS;
+    this.#limitMb = deps.devices.limitMb() ?? NO_LIMIT_MB;
     this.#before = { usedMb: process.cuda.usedMb, kept: JSON.stringify(deps.devices.kept()) };
     this.#noteNeighbours();
   }
@@ -53,7 +59,7 @@ export class SharedRun {
   }
 
   /**
-   * Updates the cell's memory limit, which depends on the cells that started earlier on its GPU.
+   * Updates the cell's memory limit, which depends on the other cells on its GPU.
    * Call while the cell runs and no task is under way.
    */
   tick(): void {
@@ -62,7 +68,7 @@ export class SharedRun {
     this.#checkAt = now() + CHECK_MS;
     this.#noteNeighbours();
     const { cards } = this.#process;
-    if (this.#limitMb === undefined || cards === undefined) return;
+    if (cards === undefined) return;
     const limitMb = devices.limitMb() ?? NO_LIMIT_MB;
     if (limitMb === this.#limitMb) return;
     this.#limitMb = limitMb;
@@ -76,24 +82,47 @@ export class SharedRun {
 
   heard({ header, content }: JupyterMessage): void {
     const bytes = Buffer.from(content.buffer, content.byteOffset, content.byteLength);
-    if (bytes.includes(PRINTED_BY_SCRIPT) && readField(header, 'msg_type') === 'stream')
-      this.#hasPrintedError = true;
+    if (!bytes.includes(PRINTED_BY_SCRIPT) || readField(header, 'msg_type') !== 'stream') return;
+    // A job is told at once, below its error, because a terminal may stay open for days.
+    if (this.#isJob && !this.#hasPrintedError) queueMicrotask(() => this.#explain(0));
+    this.#hasPrintedError = true;
+  }
+
+  get #isJob(): boolean {
+    return workOf(this.#deps.table.log.meta) === 'job';
   }
 
   /** Measures what the cell has left on the GPU, and explains an error that sharing has caused. */
   async finish(reply: JupyterMessage, captureMs: number): Promise<void> {
-    const { devices, kernel, tell, now } = this.#deps;
+    const { devices } = this.#deps;
     const { ename = '', evalue = '' } = parseObject(reply.content) ?? {};
-    const hasFailed = this.#hasPrintedError || OUT_OF_MEMORY.test(`${ename} ${evalue}`);
     const { state, usedMb } = this.#process.cuda;
+    const usesCuda = state === 'on' || devices.kept() !== undefined;
+    const hasFailed =
+      this.#hasPrintedError || (usesCuda && OUT_OF_MEMORY.test(`${ename} ${evalue}`));
     // Asking the driver takes tens of milliseconds, which most cells of PyTorch can do without.
-    if (hasFailed || (state === 'on' && (usedMb === 0 || usedMb !== this.#before.usedMb)))
-      await isOverWithin(devices.read(), MAX_READ_MS);
+    const mayHaveChanged = usesCuda && (usedMb === 0 || usedMb !== this.#before.usedMb);
+    if ((hasFailed || mayHaveChanged) && (await isOverWithin(devices.read(), MAX_READ_MS)))
+      devices.measureContext(usedMb);
+    if (!hasFailed || this.#isJob) return;
+    devices.ranOutOfMemory();
+    if (!exceedsGpu(String(evalue)) || devices.hasLargerGpu()) this.#explain(captureMs);
+  }
+
+  /** Says why memory ran out `agoMs` ago, unless the cell had the largest GPU to itself. */
+  #explain(agoMs: number): void {
+    const { devices, kernel, tell, now } = this.#deps;
     this.#noteNeighbours();
-    if (!hasFailed || now() - this.#neighbours.at > NEIGHBOUR_MS + captureMs) return;
-    if (exceedsGpu(String(evalue))) return;
+    const wasShared = now() - this.#neighbours.at <= NEIGHBOUR_MS + agoMs;
+    if (!wasShared && !devices.hasLargerGpu()) return;
     this.isExhausted = true;
-    const text = `NotebookOS: this cell ran out of memory on a GPU that it shared. Other notebooks had used or booked ${gbText(this.#neighbours.mb)} of it. Run the cell again, and it gets the whole GPU.\n`;
+    const where = wasShared
+      ? `a GPU that it shared. Others had used or booked ${gbText(this.#neighbours.mb)} of it`
+      : "one of this server's smaller GPUs";
+    const advice = this.#isJob
+      ? 'For a whole GPU, use nbos run --gpus 1.'
+      : 'Run it again unchanged, and idle notebooks give way. If it fails twice, its next run gets a turn on the largest GPU.';
+    const text = `NotebookOS: this ${this.#isJob ? 'job' : 'cell'} ran out of memory on ${where}. ${advice}\n`;
     const message = streamNote(text, bytesOf(this.cell.submit.header), kernel);
     tell({ type: 'message', channel: 'iopub', message });
   }

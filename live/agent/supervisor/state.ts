@@ -1,5 +1,5 @@
 import type { GpuWork } from '../../../core/gpus/kept.ts';
-import type { Claim } from '../../../core/state/gpu.ts';
+import type { MemoryClaim } from '../../../core/state/gpu.ts';
 import type { StartEntry, SubmitEntry } from '../../log/entries.ts';
 import type { HistoryCommand } from '../../log/history-command.ts';
 import type { SuspendAnswer } from '../../wire/messages.ts';
@@ -139,7 +139,7 @@ export interface Suspended {
  */
 export type SuspensionRequest =
   | { readonly to: 'suspend'; readonly mostMb: number }
-  | { readonly to: 'resume' | 'resume-alone'; readonly claim?: Claim | undefined };
+  | { readonly to: 'resume' | 'resume-alone'; readonly claim?: MemoryClaim | undefined };
 
 /**
  * An asynchronous operation that the Supervisor performs for the state machine. `cell` is undefined
@@ -156,6 +156,8 @@ export type Task = { readonly cell?: Cell | undefined } & (
    * Asks the driver whether the kernel's processes have left their GPUs, and frees the GPUs if so.
    */
   | { readonly to: 'vacate' }
+  /** Empties the cache of the process's GPU libraries. */
+  | { readonly to: 'trim' }
   | { readonly to: 'open' | 'restore' | 'probe'; readonly gpus: readonly number[] }
   /** Copies unsaved GPU state to host memory, from where it is written in the background. */
   | { readonly to: 'save'; readonly before?: 'park' }

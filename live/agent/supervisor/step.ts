@@ -65,7 +65,7 @@ function record(context: Context, event: SupervisorEvent): void {
       if (!state.cell && !state.task) replaceProcess(context, { is: 'voluntary' });
       break;
     case 'reset':
-      context.ledger.forgetPeak();
+      context.ledger.forgetMemory();
       drop(context);
       replaceProcess(context, { is: 'outdated' });
       break;

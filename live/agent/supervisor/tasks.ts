@@ -1,6 +1,6 @@
 import { isOverWithin } from '../../async/within.ts';
 import type { HistoryCommand } from '../../log/history-command.ts';
-import type { KernelDevices } from '../gpu/device-guard.ts';
+import type { KernelDevices } from '../gpu/kernel-devices.ts';
 import { type KernelCuda, NO_NEED, type ParkAnswer, UNCHECKED } from '../kernel/cuda.ts';
 import type { CommandResult, Size, TaskResult } from './events.ts';
 import type { KernelProcess } from './kernel-process.ts';
@@ -51,6 +51,11 @@ export async function performTask(parts: TaskParts, task: Task): Promise<TaskRes
       return { is: 'watched', isBlocked: (await process.cards?.isBlocked(process.pid)) === true };
     case 'vacate':
       await devices.vacateNow();
+      break;
+    case 'trim':
+      devices.givesCache();
+      await process.cards?.trim();
+      await devices.read();
       break;
     case 'open': {
       await devices.open?.(process.pid, task.gpus);

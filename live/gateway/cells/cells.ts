@@ -21,7 +21,7 @@ import {
 } from '../kernels/cell.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import { cellKey } from '../kernels/line.ts';
-import { fairShareFieldsOf, wantsWholeGpus } from '../kernels/request.ts';
+import { fairShareFieldsOf } from '../kernels/request.ts';
 import { gracePeriodOf } from '../limits.ts';
 import type { Uses } from '../shared.ts';
 import type { Allowance } from './allowance.ts';
@@ -31,6 +31,7 @@ import type { Prompts } from './prompts.ts';
 import type { Proposals } from './proposals.ts';
 import { remember, sendReply } from './replies.ts';
 import type { SavedFirst } from './saved-first.ts';
+import { SharingTerms } from './sharing-terms.ts';
 import { abortOf, type CellEffect, type CellEvent, step } from './step.ts';
 import type { SuspensionNotices } from './suspension-notices.ts';
 import type { WaitNotices } from './wait-notices.ts';
@@ -61,6 +62,7 @@ const LAST_OUTPUTS_MS = 100;
  * events for `step`, and performs the effects that it returns.
  */
 export class Cells {
+  readonly #sharing = new SharingTerms();
   readonly #options: CellsOptions;
   /**
    * cells that were returned to the scheduler because running them on another replica could lose a
@@ -172,6 +174,7 @@ export class Cells {
     return {
       ...start,
       ...(claim && { claim }),
+      ...(loop.core.state.lendsMemory && start.devices.length > 0 && { isAssigned: true }),
       startedAt: Date.now(),
       patience: waits ? ENDLESS_GRACE : gracePeriodOf(limits),
     };
@@ -183,12 +186,10 @@ export class Cells {
     const asked = { session: kernel.session, cell: cell.cell, need: currentNeed(cell), ...moves };
     const submittedAt = submittedAtOf(loop, cell);
     const turn = loop.core.state.isFairShare && fairShareFieldsOf(cell.submit);
-    const isWhole =
-      loop.core.state.sharesGpus && (kernel.isJob || wantsWholeGpus(kernel.meta, cell.submit));
     loop.post({
       kind: 'cell-submitted',
       ...asked,
-      ...(isWhole && { wholeGpus: true }),
+      ...(loop.core.state.sharesGpus && this.#sharing.of(kernel, cell)),
       ...turn,
       expectedMs: -1,
       submittedAt,
@@ -213,6 +214,7 @@ export class Cells {
     this.#options.notices.ended(kernel, cell);
     this.#options.suspensionNotices.ended(kernel, cell);
     kernel.own.line.cells.delete(cell.cell);
+    this.#sharing.answered(this.#options.loop.core.state, kernel, cell);
     remember(kernel, cell);
     noteAnswered(kernel, cell);
     kernel.audience.replay.decided(cell.cell);

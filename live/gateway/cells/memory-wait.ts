@@ -1,7 +1,13 @@
 import { sharesGpu } from '../../../core/gpus/choice.ts';
 import { occupies, roomMb } from '../../../core/gpus/handover.ts';
-import { type Candidate, candidatesOfCell, sizeMb } from '../../../core/sharing/candidates.ts';
-import { claimOf } from '../../../core/sharing/need.ts';
+import {
+  type Candidate,
+  candidatesOfCell,
+  claimOf,
+  sizeMb,
+} from '../../../core/sharing/candidates.ts';
+import { isNewcomer } from '../../../core/sharing/offers.ts';
+import { MAX_JOBS_PER_GPU, sweepMb, sweepReadyAt } from '../../../core/sharing/sweeps.ts';
 import type { Execution } from '../../../core/state/execution.ts';
 import { hasCuda, isShareable } from '../../../core/state/gpu.ts';
 import { canShare } from '../../../core/state/host.ts';
@@ -24,21 +30,31 @@ export function memoryWait(state: State, hosts: Hosts, cell: Execution): string 
   const open = shareable.filter(({ host, gpu }) => canShare(host, gpu));
   const [best] = open.sort((a, b) => freeMb(b) - freeMb(a));
   if (best === undefined) return 'A cell or job has asked for the whole GPU.';
-  const { needMb } = claimOf(state, cell, sizeMb(best));
-  const needs =
-    needMb === 0
-      ? 'Its need for GPU memory is not known yet'
-      : `It needs ${gbText(needMb)} of GPU memory`;
+  const turns = open.map(({ host, gpu }) => sweepReadyAt(state, cell, host, gpu));
+  if (turns.every((at) => at === Infinity))
+    return `At most ${MAX_JOBS_PER_GPU} of your jobs share one GPU.`;
+  if (turns.every((at) => at > state.now))
+    return 'It starts once the GPU memory of your previous job has been measured.';
+  const claim = claimOf(state, cell, best);
+  const { needMb } = claim;
+  const isThere = needMb === 0 && occupies(best.proc, best.gpu);
+  if (isThere) return 'An earlier cell gets its turn on this GPU first.';
+  const needs = isNewcomer(best, claim)
+    ? 'It needs GPU memory to start CUDA'
+    : `It needs ${gbText(needMb)} of GPU memory`;
   return `${needs}, and ${gbText(freeMb(best))} of ${gbText(sizeMb(best))} are free.${originOf(state, best, cell)}${holderOf(best, cell)}`;
 }
 
-/** Explains a need that is much larger than the memory which the notebook holds now. */
-function originOf({ sessions }: State, { proc }: Candidate, cell: Execution): string {
-  const { roomyRuns = 0, peakMb = 0 } = sessions[cell.session]!.gpuUse ?? {};
-  if (roomyRuns > 0) return ' It gets a whole GPU, because an earlier cell ran out of memory.';
-  return hasCuda(proc) && peakMb > 2 * proc.keptMb
-    ? " The need is this notebook's peak so far, which a restart of the kernel resets."
-    : '';
+/** Explains a need that is larger than the memory which the notebook holds now. */
+function originOf(state: State, { proc }: Candidate, cell: Execution): string {
+  if (cell.state === 'suspended') return '';
+  if (cell.repeat === 'keeps-lacking-memory')
+    return ' It gets a whole GPU, because it has run out of memory twice. Changed code does not wait for that.';
+  if (cell.sweep !== undefined && sweepMb(state, cell) > 0)
+    return ' That is what a running job of the same program holds.';
+  const isOwed =
+    hasCuda(proc) && (state.sessions[cell.session]!.gpuUse?.neededMb ?? 0) > proc.keptMb;
+  return isOwed ? ' That includes the cache which this notebook has emptied for a neighbour.' : '';
 }
 
 /** Names what is in the way if that is not a running cell, which other sentences explain. */

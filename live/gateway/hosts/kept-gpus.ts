@@ -11,6 +11,7 @@ export function reportKept(
   { member, kept, exhaustedCell }: KernelPosition,
 ): void {
   const { running } = kernel;
+  if (running !== undefined && kept !== undefined) running.usesCuda = true;
   if (running !== undefined && running.cell === exhaustedCell && !running.isExhausted) {
     running.isExhausted = true;
     loop.post({ kind: 'memory-exhausted', session: kernel.session });

@@ -18,11 +18,12 @@ export function reportGpuMemory(loop: CoreLoop, host: LiveHost): void {
   const known = loop.core.state.hosts[host.number];
   if (known === undefined || !loop.core.state.sharesGpus) return;
   const gpus = known.gpus.map((_, gpu) => memoryOf(host.gpuReport, gpu));
-  const isSame = known.gpus.every(({ memoryMb, outsideMb, isExclusive }, at) => {
+  const isSame = known.gpus.every(({ memoryMb, outsideMb, isExclusive, contextMb }, at) => {
     const now = gpus[at]!;
     // The scheduler must never count on memory that the host would refuse.
     const isNear = now.outsideMb <= outsideMb && outsideMb - now.outsideMb <= OUTSIDE_STEP_MB;
-    return now.memoryMb === memoryMb && now.isExclusive === isExclusive && isNear;
+    const hasNewContext = now.contextMb !== undefined && now.contextMb !== contextMb;
+    return !hasNewContext && now.memoryMb === memoryMb && now.isExclusive === isExclusive && isNear;
   });
   const { parkableMb } = host.gpuReport ?? {};
   const before = known.parkableMb ?? -1;
@@ -35,7 +36,13 @@ function memoryOf(report: GpuReport | undefined, gpu: number): GpuMemory {
   const use = report?.gpus[gpu];
   if (use === undefined) return UNMEASURED;
   const outsideMb = Math.ceil(use.outsideMb / OUTSIDE_STEP_MB) * OUTSIDE_STEP_MB;
-  return { memoryMb: use.totalMb, outsideMb, isExclusive: use.whyWhole !== undefined };
+  const { contextMb } = report!;
+  return {
+    memoryMb: use.totalMb,
+    outsideMb,
+    isExclusive: use.whyWhole !== undefined,
+    ...(contextMb && { contextMb }),
+  };
 }
 
 /** On a shared GPU, an outside program only reduces the free memory. */

@@ -7,6 +7,7 @@ import { messageOf, newHeader } from '../../jupyter/headers.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import type { JobRecord } from './record.ts';
 import { rulesOf } from './roles.ts';
+import { sweepOf } from './sharing.ts';
 
 /**
  * The code of a job's cell. It runs a Python program from the request's metadata. The program is
@@ -35,6 +36,7 @@ export function cellOf(record: JobRecord): JupyterMessage {
     env,
     isLogin,
     outlivesShell,
+    hasGpu: gpus > 0,
     notebookProgram,
     toolProgram: record.isTool ? program('tool.py') : '',
     shellProgram: isInteractive && terminal ? program('shell.py') : '',
@@ -48,6 +50,9 @@ export function cellOf(record: JobRecord): JupyterMessage {
         gpus,
         background,
         job: !isInteractive,
+        sharesGpu: record.sharesGpu,
+        // A job that asks for a fraction has said what it needs.
+        sweep: record.sharesGpu && !isInteractive && gpus === 1 ? sweepOf(record) : undefined,
         notices: true,
         hasRetries: restarts < record.retries,
       },

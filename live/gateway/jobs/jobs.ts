@@ -19,6 +19,7 @@ import { QueuePass } from './queue.ts';
 import { fromStored, type JobRecord, type JobRequest, newKernelId } from './record.ts';
 import { diskBytesOf, expired, trimLogs } from './retention.ts';
 import { rulesOf } from './roles.ts';
+import { sharesGpu } from './sharing.ts';
 import { isHeld } from './state.ts';
 import { JobStore, type JobsFile } from './store.ts';
 import { Variables } from './variables.ts';
@@ -158,6 +159,7 @@ export class Jobs {
       user,
       environment,
       gpus,
+      ...(sharesGpu(controlPlane, request, gpus) && { sharesGpu: true }),
       cwd: folder.cwd,
       kernel: newKernelId(id),
       isSent: false,

@@ -90,6 +90,8 @@ const RECORD = z.object({
   isHungUp: z.literal(true).optional(),
   /** the gateway runs the job for a request, such as a notebook's export */
   isTool: z.literal(true).optional(),
+  /** the job shares its GPU like a cell */
+  sharesGpu: z.literal(true).optional(),
   closedFor: z.enum(CLOSED_FOR).optional(),
   envNames: z.array(z.string()).optional(),
   /** the encrypted values of `envNames`, until the job ends */

@@ -66,7 +66,15 @@ const RULES: Record<JobRole, Rules> = {
   },
 };
 
-export type RoleFields = Pick<JobRecord, 'kind' | 'gpus' | 'labName' | 'isTool'>;
+/** A terminal that shares its GPU holds none of it at a prompt, so it can stay like any other. */
+const SHARING_TERMINAL: Rules = {
+  ...RULES['gpu-terminal'],
+  clientMs: DAY_MS,
+  outlivesShell: true,
+  greeting: 'this terminal shares a GPU. Programs in tmux or nohup go on after exit.',
+};
+
+export type RoleFields = Pick<JobRecord, 'kind' | 'gpus' | 'labName' | 'isTool' | 'sharesGpu'>;
 
 export function roleOf({ kind, gpus, labName, isTool }: RoleFields): JobRole {
   if (isTool) return 'tool';
@@ -76,5 +84,6 @@ export function roleOf({ kind, gpus, labName, isTool }: RoleFields): JobRole {
 }
 
 export function rulesOf(job: RoleFields): Rules {
-  return RULES[roleOf(job)];
+  const role = roleOf(job);
+  return role === 'gpu-terminal' && job.sharesGpu ? SHARING_TERMINAL : RULES[role];
 }

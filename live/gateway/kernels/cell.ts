@@ -62,6 +62,8 @@ export interface Cell {
   devices: readonly number[];
   /** the scheduler has been told that the cell ran out of memory on a shared GPU */
   isExhausted?: true;
+  /** a heartbeat during the cell has shown its kernel with GPU memory */
+  usesCuda?: true;
   /** lower bound on the sequence number of the cell's first output */
   firstOutput: number;
   /** index of the cell's run in the scheduler's execution slots; -1 before its first run */

@@ -74,6 +74,13 @@ export function wantsWholeGpus({ wholeGpus }: KernelMeta, submit: SubmitEntry): 
   return gpus >= 1 || (gpus === 0 && wholeGpus === true);
 }
 
+/** The scheduler's fields for a job that shares its GPU; undefined for other requests. */
+export function jobSharingOf({ metadata }: SubmitEntry): { sweep?: string } | undefined {
+  const { sharesGpu, sweep } = nbosOf(parse(metadata)) as Record<string, unknown>;
+  if (sharesGpu !== true) return undefined;
+  return typeof sweep === 'string' ? { sweep: sweep.slice(0, 64) } : {};
+}
+
 /** The approximate size of a whole request. */
 export function requestBytes(request: SubmitEntry | JupyterMessage): number {
   const { header, metadata, content, buffers } = request;

@@ -73,7 +73,7 @@ class Command:
         self.job = job
         self.terminal = job.get('terminal')
         program = job['shellProgram']
-        self.shell: Any = load(program)['Shell'](job['outlivesShell']) if program else None
+        self.shell: Any = load(program)['Shell'](job) if program else None
         self.activity: dict | None = None
         self.is_hung_up = False
         self.is_stopped = False

@@ -42,9 +42,20 @@ fi
 SYSTEM_PATH = {'', '/usr/local/sbin', '/usr/local/bin', '/usr/sbin', '/usr/bin', '/sbin', '/bin'}
 
 
+def gpu_tmux_folder() -> str | None:
+    """Terminals with a GPU meet in a tmux server of their own, since the usual one has no GPU."""
+    path = f'/tmp/nbos-gpu-tmux-{os.getuid()}'
+    with contextlib.suppress(OSError):
+        os.makedirs(path, 0o700, exist_ok=True)
+        if os.lstat(path).st_uid == os.getuid():
+            return path
+    return None
+
+
 class Shell:
-    def __init__(self, outlives_shell: bool) -> None:
-        self.outlives_shell = outlives_shell
+    def __init__(self, job: dict) -> None:
+        self.outlives_shell = job['outlivesShell']
+        self.has_gpu = job['hasGpu']
         self.folder: Any = None
         self.sampled_at = 0.0
         self.cpu_seconds: dict[int, float] = {}
@@ -69,6 +80,8 @@ class Shell:
         if not self.outlives_shell:
             # A tmux server has the GPUs and the lifetime of the terminal that has started it.
             env['TMUX_TMPDIR'] = self.folder.name
+        elif self.has_gpu:
+            env['TMUX_TMPDIR'] = gpu_tmux_folder() or self.folder.name
         own = [each for each in env.get('PATH', '').split(':') if each not in SYSTEM_PATH]
         env.update(ENV=file.name, NOTEBOOKOS_PATH=':'.join(own) or '/usr/local/bin')
         return [program, '--posix', '-l'] if is_bash else [program, '-l']

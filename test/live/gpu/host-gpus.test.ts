@@ -4,7 +4,8 @@ import * as assert from 'uvu/assert';
 import { NbosError } from '../../../core/errors.ts';
 import type { GpuAccess, GpuUser } from '../../../live/agent/gpu/access.ts';
 import { DeviceGuard } from '../../../live/agent/gpu/device-guard.ts';
-import { type GpuMemory, HostGpus } from '../../../live/agent/gpu/host-gpus.ts';
+import { HostGpus } from '../../../live/agent/gpu/ledger/host-gpus.ts';
+import type { LedgerSettings } from '../../../live/agent/gpu/ledger/records.ts';
 
 const WHOLE = { shared: false, vramMb: 0 };
 const shareOf = (vramMb: number) => ({ shared: true, vramMb });
@@ -80,18 +81,18 @@ test('a device that is kept without a lease is asked back before another kernel 
   gpus.take('k1', 1, [0, 1], WHOLE);
   gpus.bind('k1', [0, 1]);
   assert.is(gpus.take('k2', 1, [0], WHOLE), 'busy');
-  assert.not(gpus.wayOut('k1'), 'a lease is not asked back');
+  assert.not(gpus.requests.wayOut('k1'), 'a lease is not asked back');
   assert.equal(gpus.release('k1', 1), [0, 1]);
   assert.equal(gpus.release('k1', 1), []);
   assert.equal(gpus.take('k1', 2, [1], WHOLE), [0], 'its own it may have again');
   assert.is(gpus.take('k2', 1, [0], WHOLE), 'busy');
-  assert.not(gpus.wayOut('k1'), 'no process gives way during its cell');
+  assert.not(gpus.requests.wayOut('k1'), 'no process gives way during its cell');
   gpus.release('k1', 2);
   assert.is(gpus.take('k2', 1, [0, 1], WHOLE), 'busy');
-  assert.ok(gpus.wayOut('k1'));
+  assert.ok(gpus.requests.wayOut('k1'));
   assert.is(gpus.take('k2', 1, [0], WHOLE), 'busy', 'it has not ended yet');
   gpus.unbind('k1');
-  assert.not(gpus.wayOut('k1'), 'its next process has nothing');
+  assert.not(gpus.requests.wayOut('k1'), 'its next process has nothing');
   assert.equal(gpus.take('k2', 1, [0], WHOLE), [0]);
 });
 
@@ -106,14 +107,14 @@ test('contexts of CUDA and shares must fit into the memory of a device', () => {
   assert.equal(gpus.take('k3', 1, [0], shareOf(4_500)), [0], 'three contexts fit');
   gpus.release('k3', 1);
   assert.is(gpus.take('k3', 1, [0], shareOf(4_501)), 'busy');
-  assert.not(gpus.wayOut('k1'));
-  assert.ok(gpus.wayOut('k2'), 'a context that only waits makes room');
+  assert.not(gpus.requests.wayOut('k1'));
+  assert.ok(gpus.requests.wayOut('k2'), 'a context that only waits makes room');
   gpus.unbind('k2');
   assert.equal(gpus.take('k3', 1, [0], shareOf(4_501)), [0]);
 });
 
 /** A host whose kernels k0, k1, … each keep the GPU of their number, with 1,000 MB on it. */
-function kept(count: number, memory: Partial<GpuMemory> = {}): HostGpus {
+function kept(count: number, memory: Partial<LedgerSettings> = {}): HostGpus {
   const gpus = new HostGpus(count, { memoryMb: [], contextMb: 0, parkedMb: 10_000, ...memory });
   for (let gpu = 0; gpu < count; gpu++) {
     gpus.take(`k${gpu}`, 0, [gpu]);
@@ -129,10 +130,10 @@ test('a keeper that cannot let go is passed over, and the one idle longest is pa
   gpus.describe('k0', { canPark: false, canRestart: false });
   assert.is(gpus.keptBy('k0')?.state, 'stuck');
   assert.is(gpus.take('new', 1, [0]), 'busy');
-  assert.equal(gpus.askedBy('new'), [{ kernel: 'k1', way: 'park' }]);
+  assert.equal(gpus.requests.askedBy('new'), [{ kernel: 'k1', way: 'park' }]);
   gpus.parked('k1');
   assert.equal(gpus.take('new', 1, [0]), [1]);
-  assert.equal(gpus.workFor('new'), { process: 'kept', parkings: 1, restarts: 0 });
+  assert.equal(gpus.requests.workFor('new'), { process: 'kept', parkings: 1, restarts: 0 });
   assert.is(gpus.take('k1', 1, [2]), 'restart-process', 'its own GPU is leased');
   gpus.describe('k1', { canRestart: false });
   assert.is(gpus.take('k1', 1, [2]), 'busy', 'it would lose something');
@@ -144,10 +145,14 @@ test('parked memory has a budget, beyond which the kernel idle longest ends', ()
   const gpus = kept(2, { parkedMb: 1_500 });
   gpus.parked('k0');
   assert.is(gpus.take('new', 1, [0, 1]), 'busy');
-  assert.equal(gpus.askedBy('new'), [{ kernel: 'k0', way: 'restart' }]);
+  assert.equal(gpus.requests.askedBy('new'), [{ kernel: 'k0', way: 'restart' }]);
   gpus.describe('k0', { canRestart: false });
   gpus.take('new', 1, [0, 1]);
-  assert.equal(gpus.askedBy('new'), [{ kernel: 'k1', way: 'restart' }], 'no variable is lost');
+  assert.equal(
+    gpus.requests.askedBy('new'),
+    [{ kernel: 'k1', way: 'restart' }],
+    'no variable is lost',
+  );
 });
 
 test('what an idle process keeps of a GPU is not handed out as a share', () => {

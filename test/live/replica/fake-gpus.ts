@@ -236,6 +236,10 @@ export class GpuProcess implements KernelCuda {
     return this.#call();
   }
 
+  trim(): Promise<void> {
+    return this.#call();
+  }
+
   copy(): Promise<void> {
     return this.#call();
   }

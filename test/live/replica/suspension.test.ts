@@ -1,6 +1,6 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { HostGpus } from '../../../live/agent/gpu/host-gpus.ts';
+import { HostGpus } from '../../../live/agent/gpu/ledger/host-gpus.ts';
 import { GRACE_PERIOD } from '../../../live/log/grace-period.ts';
 import { decisionOf, nextEpoch, started } from './driver.ts';
 import { startOf, submitOf } from './world.ts';
@@ -81,7 +81,7 @@ test("a host's ledger gives a suspended cell its own GPUs back, and never ends i
   assert.is(gpus.reclaim('long', 0), undefined);
   gpus.release('quick', 0);
   assert.is(gpus.reclaim('long', 0), undefined);
-  assert.equal(gpus.askedBy('long'), [{ kernel: 'quick', way: 'restart' }]);
+  assert.equal(gpus.requests.askedBy('long'), [{ kernel: 'quick', way: 'restart' }]);
   gpus.unbind('quick');
   assert.equal(gpus.reclaim('long', 0), [1]);
 });

@@ -1,7 +1,8 @@
 import { pino } from 'pino';
 import * as assert from 'uvu/assert';
 import type { Payload } from '../../../core/raft/index.ts';
-import { DeviceGuard, type KernelDevices } from '../../../live/agent/gpu/device-guard.ts';
+import { DeviceGuard } from '../../../live/agent/gpu/device-guard.ts';
+import type { KernelDevices } from '../../../live/agent/gpu/kernel-devices.ts';
 import { MemoryBudget } from '../../../live/agent/memory/budget.ts';
 import type { Replica } from '../../../live/agent/ports.ts';
 import { GROUP_LIMITS } from '../../../live/agent/raft/options.ts';

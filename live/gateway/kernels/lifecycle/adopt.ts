@@ -9,7 +9,7 @@ import { gracePeriodOf } from '../../limits.ts';
 import { currentNeed, deviceBits } from '../cell.ts';
 import type { LiveKernel } from '../kernel.ts';
 import type { Member } from '../life.ts';
-import { fairShareFieldsOf, wantsWholeGpus } from '../request.ts';
+import { fairShareFieldsOf, jobSharingOf, wantsWholeGpus } from '../request.ts';
 import { missing, resetApplied, returned } from './agents.ts';
 import { annotated, takeLoggedMeta } from './annotation.ts';
 import { dismissSurplus } from './changes.ts';
@@ -146,6 +146,7 @@ export function adoptRun(context: Context, { cell, submittedAt }: Of<'run-adopte
     ...place,
     ...isSuspended,
     ...((hasClaim || mayShare) && { isShared: true }),
+    ...(context.kernel.isJob && jobSharingOf(cell.submit)),
     ...fairShareFieldsOf(cell.submit),
     attempt: 1,
   });

@@ -18,6 +18,8 @@ class MemoryCap:
         # The memory fraction that this class last set. A fraction that the user set is left alone.
         self.fraction = 1.0
         self.is_queued = False
+        # A cell runs on a shared GPU. A limit that arrives after its end must not stay.
+        self.is_in_cell = False
 
     def set(self, limit_mb: int | None) -> None:
         """None lifts the cap. This neither imports PyTorch nor starts CUDA."""

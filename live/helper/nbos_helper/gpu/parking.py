@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-import contextlib
 import os
 import sys
 
 from ..cgroups import host_room
 from ..naming import loaded
 from ..process_tree import descendants
-from .cards import CARDS, torch_cuda
+from .caches import empty_caches
+from .cards import CARDS
 from .checkpointer import OLD_DRIVER, has_thread, is_stopped, read, uses_cuda
 from .torch_settings import TorchCuda
 
@@ -114,13 +114,3 @@ def unparked(outcome: dict) -> None:
         f'process {pid} could not use its GPU while that was lent to another notebook. A job runs '
         'on a GPU reliably only while a cell waits for it.'
         for pid, _ in outcome.get('parked', ()) if pid != os.getpid())
-
-
-def empty_caches() -> None:
-    """Memory that the libraries keep for later would be parked too."""
-    with contextlib.suppress(Exception):
-        if torch_cuda() is not None:
-            torch_cuda().empty_cache()
-        cupy = loaded('cupy')
-        if cupy is not None:
-            cupy.get_default_memory_pool().free_all_blocks()

@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 from ..gpu.blocked import is_blocked, waits_in_driver
+from ..gpu.caches import handle_trim
 from ..gpu.cards import CARDS
 from ..gpu.checkpointer import living
 from ..gpu.children import number_gpus_in_children
@@ -87,6 +88,7 @@ def prepare_cards(cell: dict) -> None:
         CARDS.is_metered = cell['isMetered']
         CARDS.home = CARDS.lease if cell.get('isShared') else ()
         MEMORY_CAP.set(cell.get('limitMb'))
+        MEMORY_CAP.is_in_cell = True
     HELPER.copy_bytes = cell.get('copyBytes', HELPER.copy_bytes)
     CARDS.notes += cell.get('notes') or ()
     Parking.refusal = ''
@@ -116,6 +118,7 @@ def end_on_cards(reply: dict) -> None:
         CARDS.notes.append(HAD_NONE)
     CARDS.notes += SecondGpu.notes(len(CARDS.lease), reply, HELPER.shell.user_ns)
     CARDS.synchronize()
+    MEMORY_CAP.is_in_cell = False
     MEMORY_CAP.set(None)
     if not CARDS.error:
         return
@@ -194,7 +197,7 @@ def handle_blocked(content: dict) -> dict:
 
 
 def handle_limit(content: dict) -> dict:
-    if MEMORY_CAP.limit_mb is not None:
+    if MEMORY_CAP.is_in_cell:
         MEMORY_CAP.set(content['limitMb'])
     return {}
 
@@ -223,4 +226,5 @@ def add_gpu_requests(answering: Callable) -> None:
     kernel.control_handlers['nbos_unparked_request'] = answering(handle_unparked)
     kernel.control_handlers['nbos_blocked_request'] = answering(handle_blocked)
     kernel.control_handlers['nbos_limit_request'] = answering(handle_limit)
+    kernel.control_handlers['nbos_trim_request'] = answering(handle_trim)
     kernel.do_inspect = not_while_parked(kernel.do_inspect)

@@ -47,6 +47,7 @@ from ..process.untested import find_untested, untested_libraries
 from ..process.world import Drift
 from ..room import SHORTAGE
 from ..support import PLACES
+from ..gpu.caches import cached_bytes
 from ..gpu.cards import CARDS
 from ..gpu.parking import Parking, why_not_park
 from ..gpu.unleased import Unleased
@@ -247,7 +248,7 @@ def cuda_facts() -> dict:
     # Looking at the children costs time, so a kernel without CUDA leaves that to `measure`.
     obstacle = CARDS.error or (why_not_park() if CARDS.has_started else Parking.refusal)
     return {'state': CARDS.state(), 'usedMb': CARDS.used_bytes >> 20, 'unsaved': BACKLOG.need(),
-            'canPark': not obstacle,
+            'canPark': not obstacle, 'cacheMb': cached_bytes() >> 20,
             'callbacksNeedGpu': Unleased.callbacks_need_gpu and not CARDS.has_started}
 
 

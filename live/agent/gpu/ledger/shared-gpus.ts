@@ -1,18 +1,16 @@
-import { occupiedMb, occupies, roomMb } from '../../../core/gpus/handover.ts';
-import type { KeptGpus } from '../../../core/gpus/kept.ts';
-import { LONG_CELL_MS } from '../../../core/sharing/candidates.ts';
-import { raisedClaim, withMarginMb } from '../../../core/sharing/need.ts';
-import { type Claim, isShareable } from '../../../core/state/gpu.ts';
-import type { GpuMemoryUse } from '../../wire/gpu-memory.ts';
+import { contextMbOf, promisedMb, SHORT_CELL_MS } from '../../../../core/gpus/booking.ts';
+import { Debts } from '../../../../core/gpus/debts.ts';
+import { occupiedMb, occupies, roomMb } from '../../../../core/gpus/handover.ts';
+import type { KeptGpus } from '../../../../core/gpus/kept.ts';
+import { isShareable, type MemoryClaim } from '../../../../core/state/gpu.ts';
+import type { GpuMemoryUse } from '../../../wire/gpu-memory.ts';
 import type { GpuMeter } from './gpu-meter.ts';
-import type { HostGpus, Lease } from './host-gpus.ts';
+import type { HostGpus } from './host-gpus.ts';
+import type { Lease } from './records.ts';
 
 /** What can use a kernel's GPU between cells. `activity` is threads and children. */
 export type Background = 'nothing' | 'widgets' | 'activity';
 
-/** A growing cell gets room for this many more rises like its last, since parking takes time. */
-const RISES_AHEAD = 6;
-const MAX_SPARE_SHARE = 1 / 3;
 /** A parked process does not return in the short gaps between a neighbour's cells. */
 const CALM_MS = 2_000;
 
@@ -24,21 +22,19 @@ interface Habits {
   usedAt: number;
 }
 
-/** The decisions that a host makes by itself as the memory on its GPUs changes. */
+/** Protects the processes that share a GPU from each other, and reports what they hold. */
 export class SharedGpus {
   readonly #gpus: HostGpus;
   readonly #meter: GpuMeter;
-  readonly #contextMb: number;
+  readonly debts = new Debts<string>();
   readonly #habits = new Map<string, Habits>();
-  readonly #boundAt = new WeakMap<Lease, number>();
   #working: readonly string[] = [];
   /** Whether the scheduler has ever given a cell of this host a shared lease. */
   isInUse = false;
 
-  constructor(gpus: HostGpus, meter: GpuMeter, contextMb: number) {
+  constructor(gpus: HostGpus, meter: GpuMeter) {
     this.#gpus = gpus;
     this.#meter = meter;
-    this.#contextMb = contextMb;
   }
 
   note(kernel: string, habits: Partial<Habits>): void {
@@ -49,6 +45,7 @@ export class SharedGpus {
 
   forget(kernel: string): void {
     this.#habits.delete(kernel);
+    this.debts.forget(kernel);
   }
 
   /** The kernel's shared lease, if it has one. */
@@ -56,52 +53,54 @@ export class SharedGpus {
     return this.#gpus.leases.find((each) => each.kernel === kernel && each.claim !== undefined);
   }
 
-  /** After a reading: raises the claims of running cells, and parks idle neighbours of growing ones. */
-  follow(): void {
-    for (const lease of this.#gpus.leases) {
-      const { kernel, devices, claim } = lease;
-      if (claim === undefined || this.#meter.heldMb(kernel, devices[0]!) === 0) continue;
-      if (!this.#boundAt.has(lease)) this.#boundAt.set(lease, performance.now());
-      const isLong = performance.now() - this.#boundAt.get(lease)! > LONG_CELL_MS;
-      const { needMb, spareMb } = raisedClaim(claim, this.#meter.peakMb(kernel));
-      lease.claim = { needMb, spareMb: isLong ? 0 : spareMb };
-      this.#gpus.withdraw(kernel);
-      // A single rise in memory is usually a model being loaded, and predicts no further growth.
-      const growth = this.#meter.growth(kernel);
-      if (growth.length < 2) continue;
-      const mostMb = MAX_SPARE_SHARE * this.#meter.gpus()[devices[0]!]!.memoryMb;
-      const aheadMb = Math.min(RISES_AHEAD * Math.min(...growth.slice(-2)), mostMb);
-      const { steps } = this.#gpus.plan(kernel, devices, { needMb, spareMb: aheadMb });
-      if (steps.every(({ kind }) => kind !== 'end')) this.#gpus.perform(kernel, steps);
-    }
-  }
-
   /**
    * A restore that finds too little memory destroys the process. So it does not begin beside a
    * growing process, and no process that may grow begins beside it.
    */
-  mustWait(kernel: string, gpu: number, claim: Claim): boolean {
+  mustWait(kernel: string, gpu: number, claim: MemoryClaim): boolean {
     const isParked = (each: string): boolean => this.#gpus.keptBy(each)?.state === 'parked';
     const others = this.#gpus.residentsOn(gpu).filter((each) => each !== kernel);
-    if (claim.spareMb > 0 && others.some(isParked)) return true;
+    if ((claim.spareMb > 0 || !this.#gpus.processes.has(kernel)) && others.some(isParked))
+      return true;
     const isGrowing = (each: string): boolean =>
-      this.#meter.growth(each).length > 0 &&
+      this.#meter.isGrowing(each) &&
       (this.leaseOf(each) !== undefined || this.#habits.get(each)?.background === 'activity');
     return isParked(kernel) && others.some(isGrowing);
   }
 
-  /** The most that the kernel's libraries may allocate beside the cells that began before it. */
+  /**
+   * The most that the kernel's libraries may allocate beside the cells that began before it, and
+   * beside what any cell was promised and has yet to take. A short cell that has its memory sets no
+   * limit, so that an allocation can fail and wait for that cell.
+   */
   limitMb(kernel: string): number | undefined {
     const own = this.leaseOf(kernel);
     if (own === undefined) return undefined;
     const { leases } = this.#gpus;
     const gpu = own.devices[0]!;
-    const earlier = leases.slice(0, leases.indexOf(own)).map((each) => each.kernel);
+    const now = performance.now();
+    const isProtected = ({ kernel: other, claim, at }: Lease, index: number): boolean => {
+      const isEarlier = index < leases.indexOf(own);
+      if (claim === undefined || (isEarlier && now - at >= SHORT_CELL_MS)) return true;
+      // A later cell that was promised only a context may never start CUDA.
+      const ignoredMb = isEarlier ? 0 : contextMbOf(this.#meter);
+      return promisedMb(claim, now - at) > Math.max(ignoredMb, this.#meter.heldMb(other, gpu));
+    };
+    const kernels = leases
+      .filter(
+        (each, index) => each !== own && each.devices.includes(gpu) && isProtected(each, index),
+      )
+      .map((each) => each.kernel);
+    if (kernels.length === 0) return undefined;
     const { gpus, processes: all } = this.#gpus.view([gpu]);
-    const processes = all.filter((each) => earlier.includes(each.kernel) && occupies(each, gpu));
+    const processes = all.filter((each) => kernels.includes(each.kernel) && occupiedMb(each) > 0);
     if (processes.length === 0) return undefined;
-    const leftMb = Math.max(roomMb({ gpus, processes }, gpu), own.claim!.needMb);
-    return Math.max(0, leftMb - this.#contextMb);
+    const leftMb = Math.max(
+      roomMb({ gpus, processes }, gpu),
+      own.claim!.needMb,
+      this.#meter.heldMb(kernel, gpu),
+    );
+    return Math.max(0, leftMb - (this.#meter.contextMb ?? 0));
   }
 
   /** The memory that other kernels use or were promised on the GPU of the kernel's shared lease. */
@@ -125,7 +124,7 @@ export class SharedGpus {
     const isTaken = (gpu: number): boolean => this.#gpus.awaitedBy(gpu).length > 0 || isFull(gpu);
     if (sinceMs(kernel) < CALM_MS || cards.some(isTaken)) return false;
     const claim = {
-      needMb: withMarginMb(Math.max(keptMb, this.#meter.peakMb(kernel))),
+      needMb: Math.max(keptMb, this.debts.owedMb(kernel)),
       spareMb: 0,
     };
     const shares = this.#habits.get(kernel)?.shares === true;
@@ -155,7 +154,15 @@ export class SharedGpus {
     const peakMb = this.#meter.peakMb(kernel);
     if (kept === undefined || peakMb === 0) return kept;
     const isWorking = this.#working.includes(kernel) && this.mayWork(kernel);
-    return { ...kept, peakMb, ...(isWorking && { isWorking }) };
+    const owedMb = this.debts.owedMb(kernel);
+    const isInChildren = this.#gpus.processes.get(kernel)!.visible === undefined;
+    return {
+      ...kept,
+      peakMb,
+      ...(owedMb > kept.keptMb && { owedMb }),
+      ...(isInChildren && { isInChildren }),
+      ...(isWorking && { isWorking }),
+    };
   }
 
   memoryUse(): GpuMemoryUse[] {

@@ -1,0 +1,29 @@
+import type { GpuMemory, MemoryClaim } from '../state/gpu.ts';
+
+/** What a process books of a shared GPU. The scheduler, agents and the simulator all use this. */
+
+/** A running process books this part of its memory on top, for its small changes of size. */
+const MARGIN_SHARE = 0.05;
+/** With less free memory than this, a process cannot start CUDA and do anything with it. */
+const MIN_CONTEXT_MB = 256;
+/** A failed allocation waits for neighbours' cells until they have run for this long. */
+export const SHORT_CELL_MS = 10_000;
+
+/** The memory that a process needs to start CUDA on the GPU. */
+export function contextMbOf({ contextMb = 0 }: Pick<GpuMemory, 'contextMb'>): number {
+  return Math.max(MIN_CONTEXT_MB, contextMb);
+}
+
+export function withMarginMb(mb: number): number {
+  return Math.ceil(mb * (1 + MARGIN_SHARE));
+}
+
+/** The memory that is still promised to a cell that got its claim `ageMs` ago. */
+export function promisedMb({ needMb, forMs = Infinity }: MemoryClaim, ageMs: number): number {
+  return ageMs < forMs ? needMb : 0;
+}
+
+/** A running process books what it holds with a margin, or what it is promised if that is more. */
+export function bookingOf(claim: MemoryClaim, ageMs: number, heldMb: number): MemoryClaim {
+  return { needMb: Math.max(promisedMb(claim, ageMs), withMarginMb(heldMb)), spareMb: 0 };
+}

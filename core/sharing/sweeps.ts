@@ -1,0 +1,47 @@
+import { type Execution, isUnderWay } from '../state/execution.ts';
+import { hasCuda, processIn } from '../state/gpu.ts';
+import type { Host } from '../state/host.ts';
+import { userOf } from '../state/share.ts';
+import type { State } from '../state/state.ts';
+
+/** Paces jobs on shared GPUs. Nobody repeats a failed job, so a sweep measures before it adds one. */
+
+/** A job has been measured once its memory has not grown for this long. */
+const STEADY_MS = 10_000;
+/** A sweep waits at most this long for a job to start CUDA and stop growing. */
+export const MAX_MEASURING_MS = 600_000;
+/** More jobs of one user would only slow each other and notebooks, and fill the host's memory. */
+export const MAX_JOBS_PER_GPU = 4;
+
+/** The memory of the largest job of the same sweep that is under way; 0 if none has any. */
+export function sweepMb({ executions, hosts }: State, { sweep }: Execution): number {
+  if (sweep === undefined) return 0;
+  const siblings = executions.slots.filter((each) => each.sweep === sweep && isUnderWay(each));
+  return Math.max(
+    0,
+    ...siblings.map((each) => processIn(hosts[each.ranOn]!, each.container)?.keptMb ?? 0),
+  );
+}
+
+/** When the job may join its user's jobs on this GPU; Infinity while there are too many. */
+export function sweepReadyAt(state: State, job: Execution, host: Host, gpu: number): number {
+  if (job.sweep === undefined || job.state === 'suspended') return state.now;
+  const user = userOf(state.sessions[job.session]!);
+  const jobs = state
+    .runs!.on(host.id)
+    .filter(
+      (each) =>
+        each.sweep !== undefined &&
+        each.sharedDevice === gpu &&
+        userOf(state.sessions[each.session]!) === user,
+    );
+  if (jobs.length >= MAX_JOBS_PER_GPU) return Infinity;
+  const siblings = jobs.filter(({ sweep }) => sweep === job.sweep);
+  return Math.max(state.now, ...siblings.map((each) => measuredAt(host, each)));
+}
+
+function measuredAt(host: Host, { container, executedAt }: Execution): number {
+  const proc = processIn(host, container);
+  const steadyAt = hasCuda(proc) ? (proc!.grewAt ?? executedAt) + STEADY_MS : Infinity;
+  return Math.min(steadyAt, executedAt + MAX_MEASURING_MS);
+}

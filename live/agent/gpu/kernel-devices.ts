@@ -1,0 +1,146 @@
+import type { GpuWork, KeptGpus } from '../../../core/gpus/kept.ts';
+import type { MemoryClaim } from '../../../core/state/gpu.ts';
+import type { ShownDevices } from '../kernel/cuda.ts';
+import type { Asked, Described, Taken } from './ledger/records.ts';
+import type { GivingWay } from './ledger/requests.ts';
+import type { Background } from './ledger/shared-gpus.ts';
+
+/** Demands that a kernel's process release devices for which it has no lease. */
+export interface Violation {
+  /**
+   * True if the process may be restarted instead of killed, provided that no state would be lost.
+   */
+  readonly letsGo: boolean;
+  /** The reason shown to the user if the process is killed for using the GPUs. */
+  readonly exit: string;
+}
+
+/** One kernel's view of the host's GPUs. Methods without a comment are described in HostGpus
+ * and SharedGpus. */
+export interface KernelDevices {
+  /** Most host memory, in MB per GPU, for copies of GPU variables that are waiting to be saved. */
+  readonly copyMb: number;
+  take(cell: number, allocated: readonly number[], asked: Asked): Taken;
+  /** After `take` returned `busy`: whether other processes are freeing the GPUs for the cell. */
+  awaitsOthers(): boolean;
+  /**
+   * What was done to give the cell its GPUs: how many other processes were parked (moved to host
+   * memory) or restarted, and whether its own was restored or rebuilt. Undefined if nothing was.
+   */
+  work(): GpuWork | undefined;
+  shown(devices: readonly number[]): ShownDevices;
+  /**
+   * The [old, new] GPU UUID pairs with which the driver restores the parked process on `devices`.
+   * Empty if the process stays on the GPUs that it had.
+   */
+  pairs(devices: readonly number[]): string[][];
+  /**
+   * Whether these GPUs have enough free memory to restore the process's GPU state from host memory.
+   * A restore without enough memory destroys the process.
+   */
+  fits(devices: readonly number[]): Promise<boolean>;
+  release(cell: number): void;
+  roomToSuspendMb(cell: number): number | undefined;
+  suspend(cell: number, usedMb: number | undefined): readonly number[];
+  reclaim(cell: number, claim?: MemoryClaim): readonly number[] | undefined;
+  /** Whether the running cell has a shared lease. */
+  isShared(): boolean;
+  /** Whether the driver reports the memory of each process. */
+  isMetered(): boolean;
+  /** While the driver fails, a process that left its GPU could not return to it. */
+  isDriverFailing(): boolean;
+  limitMb(): number | undefined;
+  neighboursMb(): number;
+  /** Whether this host has a GPU with more memory than that of the kernel's shared lease. */
+  hasLargerGpu(): boolean;
+  /** This share of a GPU's memory, without a CUDA context; undefined if its size is unknown. */
+  partMb(gpu: number, share: number): number | undefined;
+  /**
+   * An allocation of `neededMb` has failed in one of the kernel's processes. Idle neighbours give
+   * way, and a neighbour's short cell is waited for. Resolves true if the allocation is worth a
+   * retry, and false if nothing more can be done or `signal` is aborted.
+   */
+  makeRoom(neededMb: number, signal: AbortSignal): Promise<boolean>;
+  measureContext(allocatorMb: number): void;
+  ranOutOfMemory(): void;
+  /** Call before the process empties its cache for a neighbour. */
+  givesCache(): void;
+  hasRoomToReturn(idleMs: number): boolean;
+  /** Forgets how much memory the kernel has needed, because its user has restarted it. */
+  forgetMemory(): void;
+  /** Reads the memory of all processes now. */
+  read(): Promise<void>;
+  /** Sends a heartbeat now, so that the scheduler places the next cell with current facts. */
+  announce(): void;
+  withdraw(): void;
+  /**
+   * Lets a process open the cell's devices until they are released. Rejects `gpu-lease-failed`.
+   * Undefined if the GPUs are only simulated.
+   */
+  readonly open?: ((pid: number, devices: readonly number[]) => Promise<void>) | undefined;
+  /**
+   * While `work` runs, lets the process open the GPUs that hold its state. A parked process (whose
+   * GPU state is in host memory) gets this access only if `parked` is true.
+   */
+  withAccess<Result>(pid: number, work: () => Promise<Result>, parked?: boolean): Promise<Result>;
+  bind(devices: readonly number[], isObserved?: boolean): void;
+  describe(facts: Described, background?: Background): void;
+  /**
+   * GPU memory of the kernel's processes in MB as the driver reports it, minus their CUDA contexts.
+   * 0 if unknown.
+   */
+  measureMb(): Promise<number>;
+  kept(): KeptGpus | undefined;
+  /** Whether the running cell has leased all GPUs on which the process keeps state. */
+  leasesAll(): boolean;
+  awaitLease(cell: number, devices: readonly number[], asked: Asked): void;
+  hasDeadGpu(): boolean;
+  wayOut(): GivingWay | undefined;
+  /** Clears the request to free this kernel's GPUs. A cell that still needs them must ask again. */
+  dropRequest(): void;
+  parked(): void;
+  restored(devices: readonly number[]): void;
+  /**
+   * Reports a failed CUDA checkpoint. After failures in `parkingFailures` kernels in a row, this
+   * host stops parking (moving GPU state to host memory) for `parkingOffMs`.
+   */
+  checkpointFailed(): void;
+  /**
+   * Marks the kernel's GPUs as free if the last poll found none of its processes using them. For
+   * kernels in which only child processes have used CUDA.
+   */
+  vacate(): void;
+  /** Asks the driver now, and marks the kernel's GPUs as free if its processes use none of them. */
+  vacateNow(): Promise<void>;
+  /**
+   * Call when the kernel's process is ending. Other cells can lease its GPUs at once, but get
+   * access to them only after the promise `ended` settles.
+   */
+  unbind(ended?: Promise<unknown>): void;
+  /**
+   * Call on each tick with the pid of the kernel's process, or 0 if there is none. Returns, once,
+   * any demand that the process release GPUs that it uses without a lease.
+   */
+  watch(pid: number, now: number): Violation | undefined;
+  /** How long all GPUs that the kernel has leased exclusively have been at 0 % utilization. */
+  idleMs?(): number;
+  /** Used and total memory of the GPUs that the running cell has to itself, at the last poll. */
+  memory?(): { usedMb: number; totalMb: number } | undefined;
+  /** Drops the kernel's leases and other GPU records when its replica leaves this host. */
+  forget(ended?: Promise<unknown>): void;
+}
+
+/** The synchronous methods of KernelDevices that the supervisor's state machine uses. */
+export type GpuLedger = Omit<
+  KernelDevices,
+  | 'read'
+  | 'makeRoom'
+  | 'announce'
+  | 'open'
+  | 'withAccess'
+  | 'fits'
+  | 'measureMb'
+  | 'vacateNow'
+  | 'watch'
+  | 'forget'
+>;

@@ -1,0 +1,145 @@
+import { isDeepStrictEqual } from 'node:util';
+import type { GpuMemory } from '../../../../core/state/gpu.ts';
+
+/** What the driver shows of one GPU's memory. */
+export interface GpuReading {
+  /** MB of each kernel that has any, by its id. Undefined if the driver cannot tell. */
+  readonly heldMb: ReadonlyMap<string, number> | undefined;
+  /** MB of the other processes that the driver lists. */
+  readonly foreignMb: number;
+  readonly freeMb: number;
+  /** Whether the GPU's compute mode admits one process at most. */
+  readonly isExclusive: boolean;
+}
+
+/** A process counts as growing for this long after it has reached a new high. */
+const GROWING_MS = 3_000;
+/** A smaller rise between two readings is no growth. */
+const MIN_GROWTH_MB = 64;
+
+/** What a process holds beyond this and its allocator belongs to another library. */
+const MAX_CONTEXT_MB = 1_024;
+
+interface Usage {
+  peakMb: number;
+  /** Its highest memory since its latest lease began, and when that last rose. */
+  highMb: number;
+  grewAt: number;
+}
+
+/** The driver's figures for each kernel's GPU memory, whatever library has allocated it. */
+export class GpuMeter {
+  readonly #memoryMb: readonly number[];
+  readonly #usage = new Map<string, Usage>();
+  #readings: readonly GpuReading[] = [];
+  #earlier: readonly GpuReading[] = [];
+  /** False while the driver does not answer. The last reading then stays in use. */
+  isCurrent = false;
+  #failures = 0;
+  /** The least that a PyTorch process here has held beyond its allocator's memory. */
+  contextMb: number | undefined;
+
+  constructor(memoryMb: readonly number[]) {
+    this.#memoryMb = memoryMb;
+  }
+
+  /** Takes a reading of all GPUs, or undefined if the driver has not answered. */
+  record(readings: readonly GpuReading[] | undefined): void {
+    this.isCurrent = readings !== undefined && readings.length > 0;
+    this.#failures = readings === undefined ? this.#failures + 1 : 0;
+    if (readings === undefined) return;
+    this.#earlier = this.#readings;
+    this.#readings = readings;
+  }
+
+  /** Updates a kernel's peak from the last reading, and returns its memory on all GPUs. */
+  observe(kernel: string): number {
+    const held = this.#readings.map((_, gpu) => this.heldMb(kernel, gpu));
+    const usage = this.#usage.get(kernel) ?? { peakMb: 0, highMb: 0, grewAt: -Infinity };
+    const mb = Math.max(...held);
+    if (mb >= usage.highMb + MIN_GROWTH_MB) usage.grewAt = performance.now();
+    usage.highMb = Math.max(usage.highMb, mb);
+    usage.peakMb = Math.max(usage.peakMb, mb);
+    if (mb > 0) this.#usage.set(kernel, usage);
+    return held.reduce((sum, each) => sum + each, 0);
+  }
+
+  heldMb(kernel: string, gpu: number): number {
+    return this.#readings[gpu]?.heldMb?.get(kernel) ?? 0;
+  }
+
+  /** The most that any of the kernel's processes have had on one GPU, with the CUDA context. */
+  peakMb(kernel: string): number {
+    return this.#usage.get(kernel)?.peakMb ?? 0;
+  }
+
+  /** Measures growth from this size on, so that a return to an earlier peak counts. */
+  rebase(kernel: string, mb: number): void {
+    const usage = this.#usage.get(kernel);
+    if (usage !== undefined) usage.highMb = mb;
+  }
+
+  /** Learns the size of a CUDA context from an idle process, right after a reading. */
+  measureContext(kernel: string, allocatorMb: number): void {
+    const mb = Math.max(...this.#readings.map((_, gpu) => this.heldMb(kernel, gpu))) - allocatorMb;
+    if (this.isCurrent && allocatorMb > 0 && mb > 0 && mb <= MAX_CONTEXT_MB)
+      this.contextMb = Math.min(this.contextMb ?? mb, mb);
+  }
+
+  isGrowing(kernel: string): boolean {
+    return performance.now() - (this.#usage.get(kernel)?.grewAt ?? -Infinity) < GROWING_MS;
+  }
+
+  /** Whether the last two readings were equal. */
+  get isSteady(): boolean {
+    return this.isCurrent && isDeepStrictEqual(this.#readings, this.#earlier);
+  }
+
+  freeMb(gpu: number): number {
+    return this.#readings[gpu]?.freeMb ?? 0;
+  }
+
+  forget(kernel: string): void {
+    this.#usage.delete(kernel);
+  }
+
+  /** Whether the driver has stopped answering, as after an update. One failure may be chance. */
+  get isFailing(): boolean {
+    return this.#failures > 1;
+  }
+
+  get tellsProcesses(): boolean {
+    return this.#readings.some(({ heldMb }) => heldMb !== undefined);
+  }
+
+  /** Why the GPU cannot be shared, or undefined if it can. */
+  whyWhole(gpu: number): string | undefined {
+    const reading = this.#readings[gpu];
+    if (reading?.isExclusive) return 'it is in an exclusive compute mode';
+    return reading?.heldMb ? undefined : 'the driver does not report the memory of each process';
+  }
+
+  /** All memory of the GPU that is not free. */
+  usedMb(gpu: number, reading = this.#readings[gpu]!): number {
+    return Math.max(0, this.#memoryMb[gpu]! - reading.freeMb);
+  }
+
+  gpus(): GpuMemory[] {
+    return this.#readings.map((reading, gpu) => ({
+      memoryMb: this.#memoryMb[gpu]!,
+      // In a single reading, a kernel that is just exiting looks like an outside program.
+      outsideMb: Math.min(
+        ...[reading, this.#earlier[gpu] ?? reading].map((each) => this.#outsideMb(gpu, each)),
+      ),
+      isExclusive: this.whyWhole(gpu) !== undefined,
+      contextMb: this.contextMb,
+    }));
+  }
+
+  /** Includes what the driver lists for no process: a display, and its own reserve. */
+  #outsideMb(gpu: number, reading: GpuReading): number {
+    if (reading.heldMb === undefined) return 0;
+    const ownMb = [...reading.heldMb.values()].reduce((sum, mb) => sum + mb, 0);
+    return Math.max(reading.foreignMb, this.usedMb(gpu, reading) - ownMb);
+  }
+}

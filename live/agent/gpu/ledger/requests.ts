@@ -1,0 +1,89 @@
+import type { Handover } from '../../../../core/gpus/handover.ts';
+import type { GpuWork } from '../../../../core/gpus/kept.ts';
+import type { KernelOnGpus } from './records.ts';
+
+/** How a process is asked to give way. `trim` empties its cache. */
+export type GivingWay = 'trim' | 'park' | 'restart';
+
+const NO_WORK: GpuWork = { process: 'kept', parkings: 0, restarts: 0 };
+
+/** The pending requests that processes give way, and a tally of what they did for each kernel. */
+export class Requests {
+  /** by kernel: a pending request to free its GPUs, and the kernel that made the request */
+  readonly #wanted = new Map<string, { way: GivingWay; by: string }>();
+  /**
+   * By kernel id: how many other processes were moved off their GPUs for the kernel's next cell,
+   * and whether the kernel's own process was restored or rebuilt.
+   */
+  readonly #work = new Map<string, GpuWork>();
+
+  ask(kernel: string, way: GivingWay, by: string): void {
+    this.#wanted.set(kernel, { way, by });
+  }
+
+  /**
+   * Hands steps to the kernels' supervisors, which copy and save while they park or end. Steps
+   * that depend on earlier ones are left out, so the caller plans again until none is left.
+   */
+  perform(by: string, steps: Handover<KernelOnGpus>['steps']): void {
+    const trims = steps.filter(({ kind }) => kind === 'trim');
+    for (const { of } of trims) this.ask(of.kernel, 'trim', by);
+    if (trims.length > 0) return;
+    let awaitsHostMemory = false;
+    for (const { kind, of } of steps) {
+      if (kind !== 'park' && kind !== 'end') continue;
+      if ((kind === 'park' && awaitsHostMemory) || this.#wanted.get(of.kernel)?.by === by) return;
+      awaitsHostMemory ||= of.state === 'parked';
+      this.ask(of.kernel, kind === 'park' ? 'park' : 'restart', by);
+    }
+  }
+
+  note(kernel: string, work: Partial<GpuWork>): void {
+    this.#work.set(kernel, { ...(this.#work.get(kernel) ?? NO_WORK), ...work });
+  }
+
+  /**
+   * If the kernel was asked to free its GPUs, clears the request, counts the parking or restart for
+   * the requesting kernel and returns true.
+   */
+  gaveWay(kernel: string, how: 'parkings' | 'restarts'): boolean {
+    const by = this.#wanted.get(kernel)?.by;
+    if (by !== undefined) this.note(by, { [how]: (this.#work.get(by)?.[how] ?? 0) + 1 });
+    return this.#wanted.delete(kernel);
+  }
+
+  /**
+   * Returns and resets the tally of process moves and restarts that were needed to give the
+   * kernel's cell its GPUs.
+   */
+  workFor(kernel: string): GpuWork {
+    const work = this.#work.get(kernel) ?? NO_WORK;
+    this.#work.delete(kernel);
+    return work;
+  }
+
+  /** Cancels this kernel's requests that other processes free their GPUs. */
+  withdraw(kernel: string): void {
+    for (const [other, { by }] of this.#wanted) if (by === kernel) this.#wanted.delete(other);
+  }
+
+  /** How the kernel's process has been asked to free its GPUs; undefined if it has not. */
+  wayOut(kernel: string): GivingWay | undefined {
+    return this.#wanted.get(kernel)?.way;
+  }
+
+  dropRequest(kernel: string): void {
+    this.#wanted.delete(kernel);
+  }
+
+  /** The kernels that were asked to free GPUs for this kernel's cell, and how each is to do so. */
+  askedBy(kernel: string): { kernel: string; way: GivingWay }[] {
+    const asked = [...this.#wanted].filter(([, { by }]) => by === kernel);
+    return asked.map(([other, { way }]) => ({ kernel: other, way }));
+  }
+
+  forget(kernel: string): void {
+    this.withdraw(kernel);
+    this.#work.delete(kernel);
+  }
+}

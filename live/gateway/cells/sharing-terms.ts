@@ -1,0 +1,39 @@
+import type { CellSubmitted } from '../../../core/events.ts';
+import type { State } from '../../../core/state/state.ts';
+import { parseObject } from '../../jupyter/fields.ts';
+import { bytesOf } from '../../jupyter/headers.ts';
+import type { Cell } from '../kernels/cell.ts';
+import type { LiveKernel } from '../kernels/kernel.ts';
+import { isCounted, jobSharingOf, sourceOf, wantsWholeGpus } from '../kernels/request.ts';
+import { type CodeOutcome, Repeats } from './repeats.ts';
+
+/** Tells the scheduler on what terms a cell or job shares a GPU. */
+export class SharingTerms {
+  readonly #repeats = new WeakMap<LiveKernel, Repeats>();
+
+  of(kernel: LiveKernel, { submit }: Cell): Pick<CellSubmitted, 'wholeGpus' | 'repeat' | 'sweep'> {
+    if (kernel.isJob) return jobSharingOf(submit) ?? { wholeGpus: true };
+    if (wantsWholeGpus(kernel.meta, submit)) return { wholeGpus: true };
+    const repeat = this.#repeats.get(kernel)?.repeatOf(sourceOf(submit).code);
+    return repeat === undefined ? {} : { repeat };
+  }
+
+  answered({ lendsMemory, sessions }: State, kernel: LiveKernel, cell: Cell): void {
+    if (!lendsMemory || kernel.isJob || cell.attempt === 0) return;
+    const usesCuda = cell.usesCuda || Boolean(sessions[kernel.session]?.gpuUse?.neededMb);
+    const outcome = outcomeOf(cell, usesCuda && cell.devices.length > 0);
+    if (outcome !== 'fine' && !this.#repeats.has(kernel)) this.#repeats.set(kernel, new Repeats());
+    const repeats = this.#repeats.get(kernel);
+    if (repeats !== undefined && isCounted(cell.submit))
+      repeats.ended(sourceOf(cell.submit).code, outcome);
+  }
+}
+
+function outcomeOf({ decision, isExhausted }: Cell, usedCuda: boolean): CodeOutcome {
+  if (isExhausted) return 'lacked-memory';
+  if (!usedCuda || decision === undefined) return 'fine';
+  if (decision.type === 'abort')
+    return decision.entry.reason === 'executor-died' ? 'failed' : 'fine';
+  const { status, ename } = parseObject(bytesOf(decision.reply.content)) ?? {};
+  return status === 'error' && ename !== 'KeyboardInterrupt' ? 'failed' : 'fine';
+}

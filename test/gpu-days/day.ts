@@ -1,0 +1,75 @@
+import { Dice } from '../random-run.ts';
+
+/** What a cell does with GPU memory, as with PyTorch: freed tensors stay in its cache. */
+export type MemoryStep =
+  /** replaces the model by one of this size */
+  | { readonly to: 'load'; readonly mb: number }
+  /** allocates so much in blocks, and frees it */
+  | { readonly to: 'batch'; readonly mb: number }
+  /** allocates one tensor that no GPU can hold, or blocks until that fails, and catches the error */
+  | { readonly to: 'overshoot' | 'fill' }
+  | { readonly to: 'empty-cache' };
+
+export const BLOCK_MB = 200;
+
+export interface Person {
+  /** a script has one cell, and exits after it */
+  readonly isScript: boolean;
+  /** its process holds a value that a restart would lose */
+  readonly isPinned: boolean;
+}
+
+/** A person starts a cell, which takes these steps and then computes. Without steps, the cell ends. */
+export interface Action {
+  readonly person: number;
+  readonly steps?: readonly MemoryStep[];
+  readonly pauseMs: number;
+}
+
+export interface Day {
+  readonly gpusMb: readonly number[];
+  /** what the driver and a display keep of each GPU */
+  readonly reserveMb: number;
+  readonly canPark: boolean;
+  readonly people: readonly Person[];
+  readonly actions: readonly Action[];
+}
+
+/** A day on one server. Every person's work fits the largest GPU when that is empty. */
+export function randomDay(seed: number, { mostPeople = 6, cells = 14 } = {}): Day {
+  const dice = new Dice(seed);
+  const isCrowded = seed % 2 === 0;
+  const people = Array.from({ length: dice.between(2, mostPeople) }, (_, at) => ({
+    isScript: at > 1 && dice.chance(30),
+    isPinned: dice.chance(30),
+  }));
+  const blocks = (most: number): number => BLOCK_MB * dice.between(1, most);
+  const load = (): MemoryStep => ({ to: 'load', mb: blocks(isCrowded ? 18 : 3) });
+  const stepsOf = (): MemoryStep[] =>
+    dice.of<MemoryStep[]>([
+      [load()],
+      [{ to: 'batch', mb: blocks(isCrowded ? 16 : 4) }],
+      [{ to: 'batch', mb: blocks(16) }, { to: 'empty-cache' }],
+      [{ to: isCrowded ? 'fill' : 'overshoot' }, { to: 'batch', mb: BLOCK_MB }],
+      [{ to: 'load', mb: 0 }, { to: 'empty-cache' }],
+      [],
+    ]);
+  const actions: Action[] = [];
+  const running = new Set<number>();
+  const end = (person: number): void => {
+    if (running.delete(person)) actions.push({ person, pauseMs: 4_000 });
+  };
+  for (let cell = 0; cell < cells; cell++) {
+    const person = dice.between(0, people.length - 1);
+    const isNew = actions.every((each) => each.person !== person);
+    end(person);
+    if (people[person]!.isScript && !isNew) continue;
+    const steps = [...(isNew ? [load()] : []), ...stepsOf()];
+    actions.push({ person, steps, pauseMs: dice.chance(10) ? 70_000 : 6_000 });
+    running.add(person);
+    if (dice.chance(65)) end(person);
+  }
+  for (const person of running) end(person);
+  const gpusMb = dice.of([[8_192], [8_192], [8_192, 8_192], [6_144, 8_192]]);
+  return { gpusMb, reserveMb: dice.of([0, 300]), canPark: dice.chance(60), people, actions };
+}

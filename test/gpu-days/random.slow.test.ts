@@ -1,0 +1,103 @@
+import { test } from 'uvu';
+import * as assert from 'uvu/assert';
+import { withMarginMb } from '../../core/gpus/booking.ts';
+import { seedCount, seedsWith } from '../seeds.ts';
+import { inVirtualTime } from '../virtual-time.ts';
+import { type Day, type MemoryStep, randomDay } from './day.ts';
+import { Machine, TorchProcess } from './machine.ts';
+import { type Kernel, Site } from './site.ts';
+
+const SEEDS = seedCount(300);
+/** The third run of a cell gets a turn on a whole GPU. */
+const MAX_RUNS = 3;
+
+/** Lives the day as plain processes, all on the smallest GPU, less the margin of running cells. */
+async function fitsPlainly({ gpusMb, reserveMb, people, actions }: Day): Promise<boolean> {
+  const sizeMb = Math.min(...gpusMb);
+  const machine = new Machine([sizeMb], reserveMb + withMarginMb(sizeMb) - sizeMb);
+  let fits = true;
+  const refused = (mb: number): void => {
+    fits &&= mb > Math.max(...gpusMb);
+  };
+  const processes = people.map((_, id) => new TorchProcess(machine, `${id}`, { refused }));
+  for (const { person, steps } of actions)
+    if (steps !== undefined)
+      await processes[person]!.run(0, steps).catch(() => assert.not.ok(fits));
+    else if (people[person]!.isScript) machine.processes.delete(`${person}`);
+  return fits;
+}
+
+/** Repeats a cell until it succeeds. Only a process that cannot give way or move excuses failure. */
+async function insist(
+  site: Site,
+  day: Day,
+  kernel: Kernel,
+  steps: readonly MemoryStep[],
+  isOver: () => boolean,
+): Promise<void> {
+  let isExcused = false;
+  for (let runs = 0; runs < MAX_RUNS; runs++) {
+    isExcused = site.kernels.some(
+      (each) => each !== kernel && each.phase !== 'closed' && !each.canLeave,
+    );
+    if (await kernel.run(steps, isOver)) return;
+  }
+  const isTrapped =
+    day.people[kernel.session]!.isPinned &&
+    day.gpusMb[kernel.process.gpu]! < Math.max(...day.gpusMb);
+  assert.ok(isExcused || isTrapped, `a cell of ${kernel.session} keeps failing`);
+}
+
+/** Lives the day here. A person whose cell waits falls behind, and catches up later. */
+async function liveHere(day: Day): Promise<string[]> {
+  const site = new Site(day);
+  for (const person of day.people) await site.open(person);
+  let reached = -1;
+  const clock = async (): Promise<void> => {
+    for (reached = 0; reached < day.actions.length; reached++)
+      await site.pass(day.actions[reached]!.pauseMs);
+  };
+  const live = async (kernel: Kernel): Promise<void> => {
+    for (const [at, { person, steps }] of day.actions.entries()) {
+      if (person !== kernel.session || steps === undefined) continue;
+      const end = day.actions.findIndex((each, index) => index > at && each.person === person);
+      await site.until(() => reached >= at);
+      await insist(site, day, kernel, steps, () => reached >= end);
+    }
+    await site.until(() => day.people[kernel.session]!.isScript || reached === day.actions.length);
+    kernel.close();
+  };
+  await Promise.all([clock(), ...site.kernels.map(live)]);
+  return site.seen;
+}
+
+test('a day that fits as plain processes is left alone, and in any other everybody finishes', async () => {
+  const failures: string[] = [];
+  const reached = new Map<string, number>();
+  for (const seed of seedsWith(SEEDS, [])) {
+    const day = randomDay(seed);
+    try {
+      const fits = await inVirtualTime(() => fitsPlainly(day));
+      const seen = await inVirtualTime(() => liveHere(day));
+      const kinds = new Set(seen.map((each) => each.split(' ')[0]!));
+      for (const each of [fits ? 'fits' : 'crowded', ...kinds])
+        reached.set(each, (reached.get(each) ?? 0) + 1);
+      // A move away from a training is for speed, not for memory.
+      if (fits)
+        assert.ok(
+          [...kinds].every((kind) => kind === 'move'),
+          `it fits, but: ${seen}`,
+        );
+    } catch (error) {
+      if (SEEDS === 1) console.log(JSON.stringify(day), error);
+      failures.push(`NBOS_SEED=${seed} npm test -- gpu-days/random: ${(error as Error).message}`);
+    }
+  }
+  console.log('days:', JSON.stringify(Object.fromEntries(reached)));
+  assert.ok(failures.length === 0, failures.join('\n'));
+  if (SEEDS >= 75)
+    for (const each of ['fits', 'trim', 'park', 'end', 'wait', 'suspend', 'error'])
+      assert.ok(reached.has(each), `no day reaches: ${each}`);
+});
+
+test.run();

@@ -1,0 +1,195 @@
+import * as assert from 'uvu/assert';
+import type { CellSubmitted } from '../../core/events.ts';
+import { vectorForGpus } from '../../core/state/resources.ts';
+import { Repeats } from '../../live/gateway/cells/repeats.ts';
+import { sweepOf } from '../../live/gateway/jobs/sharing.ts';
+import { virtualSuite } from '../virtual-time.ts';
+import type { MemoryStep } from './day.ts';
+import { type Kernel, Site } from './site.ts';
+
+const test = virtualSuite('the rules of GPU memory');
+const EMPTY: MemoryStep = { to: 'empty-cache' };
+const load = (mb: number): MemoryStep => ({ to: 'load', mb });
+const batch = (mb: number): MemoryStep => ({ to: 'batch', mb });
+
+async function server(gpusMb = [8_192], canPark = true) {
+  const site = new Site({ gpusMb, reserveMb: 0, canPark });
+  /** Starts a cell that has run for over a minute, and returns the function that ends it. */
+  const train = async (
+    kernel: Kernel,
+    steps: MemoryStep[],
+    fields: Partial<CellSubmitted> = {},
+  ) => {
+    let isOver = false;
+    const cell = kernel.run(steps, () => isOver, fields);
+    await site.pass(70_000);
+    return async (): Promise<void> => {
+      isOver = true;
+      assert.ok(await cell);
+    };
+  };
+  return { site, train, ann: await site.open(), bob: await site.open() };
+}
+
+test('a spike that was freed books nothing', async () => {
+  const { site, train, ann, bob } = await server();
+  await train(ann, [load(200), batch(7_400), EMPTY]);
+  assert.ok(await bob.run([load(6_000)]));
+  assert.equal(site.seen, []);
+});
+
+test('a training that fills the GPU is suspended once for a newcomer, and returns', async () => {
+  const { site, train, ann, bob } = await server([2_048]);
+  const stop = await train(ann, [load(1_600)]);
+  assert.ok(await bob.run([load(100)]));
+  await stop();
+  assert.equal(site.seen, ['wait 1', 'suspend 0', 'park 1']);
+});
+
+test('an idle cache is emptied first, and its owner waits for it rather than fail', async () => {
+  const { site, train, ann, bob } = await server([8_192], false);
+  await ann.run([load(200), batch(6_000)]);
+  const stop = await train(bob, [load(3_000)]);
+  assert.equal(site.seen, ['trim 0']);
+  const cell = ann.run([batch(6_000)]);
+  await site.pass(30_000);
+  await stop();
+  assert.ok(await cell);
+  assert.equal(site.seen, ['trim 0', 'wait 0', 'end 1']);
+});
+
+test('the cache of an oversized batch is not owed, and a smaller batch is an ordinary cell', async () => {
+  const { site, train, ann, bob } = await server([8_192], false);
+  await ann.run([load(200), batch(9_000)]);
+  await train(bob, [load(3_000)]);
+  assert.ok(await ann.run([batch(400)]));
+  assert.equal(site.seen, ['error 0', 'trim 0']);
+});
+
+test('a newcomer is capped at what a running cell books', async () => {
+  const { site, train, ann, bob } = await server();
+  await train(ann, [load(200)], { need: vectorForGpus(500) });
+  assert.not.ok(await bob.run([load(5_000)]));
+  assert.ok(await bob.run([load(3_000)]));
+  assert.equal(site.seen, ['error 1']);
+});
+
+test('a parked process does not return to memory that a running cell was promised', async () => {
+  const { site, train, ann, bob } = await server();
+  await bob.run([load(5_000)]);
+  await site.pass(2_000);
+  await train(ann, [load(200)], { need: vectorForGpus(500) });
+  const unaware = { shared: true, vramMb: 0, claim: { needMb: 0, spareMb: 0 } };
+  assert.is(bob.devices.take(99, [0], unaware), 'busy', 'the host refuses by itself');
+  assert.ok(await bob.run([]));
+  assert.equal(site.seen, ['park 1', 'wait 1', 'suspend 0']);
+});
+
+test('a failed allocation waits for a short cell, and an abort ends that wait', async () => {
+  const { site, ann, bob } = await server();
+  await bob.run([load(200)]);
+  const endsAt = performance.now() + 6_000;
+  const short = ann.run([load(6_000)], () => performance.now() >= endsAt);
+  await site.pass(1_000);
+  assert.is(await bob.devices.makeRoom(4_000, AbortSignal.timeout(500)), false);
+  assert.ok(performance.now() < endsAt);
+  assert.equal(await Promise.all([short, bob.run([load(4_000)])]), [true, true]);
+  assert.equal(site.seen, ['park 0']);
+});
+
+test('without asking for room, a repeat parks idle neighbours, and only a turn ends them', async () => {
+  for (const [canPark, seen] of [
+    [true, ['error 1', 'park 0']],
+    [false, ['error 1', 'error 1', 'end 0']],
+  ] as const) {
+    const { site, ann, bob } = await server([8_192], canPark);
+    await ann.run([load(3_000)]);
+    await site.pass(2_000);
+    bob.asksForRoom = false;
+    while (!(await bob.run([load(5_000)])));
+    assert.equal(site.seen, seen);
+  }
+});
+
+test('a repeat after any other error parks only neighbours that hold much', async () => {
+  for (const [mb, seen] of [
+    [1_000, []],
+    [3_000, ['park 0']],
+  ] as const) {
+    const { site, ann, bob } = await server();
+    await ann.run([load(mb)]);
+    await site.pass(2_000);
+    await bob.run([], undefined, { repeat: 'failed' });
+    assert.equal(site.seen, seen);
+  }
+});
+
+test('only the same code is a repeat, and other code in between postpones its turn', () => {
+  const repeats = new Repeats();
+  repeats.ended('train()', 'lacked-memory');
+  repeats.ended('train()', 'lacked-memory');
+  assert.equal(
+    [repeats.repeatOf('train()'), repeats.repeatOf('size = 8')],
+    ['keeps-lacking-memory', undefined],
+  );
+  repeats.ended('size = 8', 'fine');
+  assert.is(repeats.repeatOf('train()'), 'lacked-memory');
+  repeats.ended('train()', 'fine');
+  assert.is(repeats.repeatOf('train()'), undefined);
+});
+
+test('a newcomer prefers room beside a training to a calm GPU that is small or full', async () => {
+  for (const [gpusMb, idleMb] of [
+    [[2_048, 24_576], 0],
+    [[4_096, 4_096], 1_900],
+  ] as const) {
+    const { site, train, ann, bob } = await server([...gpusMb]);
+    await train(ann, [load(100)]);
+    if (idleMb > 0) await (await site.open()).run([load(idleMb)]);
+    assert.ok(await bob.run([load(2_000)]));
+    assert.equal([bob.process.gpu, site.seen], [ann.process.gpu, []]);
+  }
+});
+
+test('a whole GPU is the large one, and a notebook that outgrows the small one gets there', async () => {
+  const { train, ann, bob } = await server([2_048, 24_576]);
+  const stop = await train(ann, [load(3_000)], { wholeGpus: true });
+  await bob.run([load(100)]);
+  await stop();
+  const tries = [];
+  for (let run = 0; run < 3; run++) tries.push(await bob.run([load(3_000)]));
+  assert.equal(tries, [false, false, true]);
+});
+
+test('a sweep adds jobs as they are measured, and only while they fit', async () => {
+  for (const [mb, together] of [
+    [100, 8],
+    [3_000, 4],
+  ] as const) {
+    const { site } = await server([8_192, 8_192]);
+    const jobs: Kernel[] = [];
+    while (jobs.length < 9) jobs.push(await site.open({ isScript: true }));
+    const running = (): number => jobs.filter(({ phase }) => phase === 'running').length;
+    let isOver = false;
+    const ended = jobs.map((job) =>
+      job.run([load(mb)], () => isOver, { sweep: 'lr' }).finally(() => job.close()),
+    );
+    await site.pass(5_000);
+    assert.is(running(), 2);
+    await site.pass(50_000);
+    assert.is(running(), together);
+    isOver = true;
+    assert.ok((await Promise.all(ended)).every(Boolean));
+  }
+});
+
+test("a sweep is one user's runs of one program", () => {
+  const keyOf = (line: string, id = 'ann'): string =>
+    sweepOf({ user: { id, admin: false }, kind: 'command', command: line.split(' ') });
+  assert.is(keyOf('python train.py --lr 0.1'), keyOf('python train.py model=vit'));
+  assert.is(keyOf('python -m train 0.1 --net a'), keyOf('python -m train 0.02 --net b'));
+  assert.is.not(keyOf('python train.py'), keyOf('python test.py'));
+  assert.is.not(keyOf('python train.py'), keyOf('python train.py', 'bob'));
+});
+
+test.run();

@@ -1,0 +1,397 @@
+import { setTimeout as sleep } from 'node:timers/promises';
+import { pino } from 'pino';
+import * as assert from 'uvu/assert';
+import type { Effect, Execute } from '../../core/effects.ts';
+import type { CellSubmitted, Event } from '../../core/events.ts';
+import { occupiedMb } from '../../core/gpus/handover.ts';
+import { agreesWithState } from '../../core/gpus/processes.ts';
+import { shared } from '../../core/policies/shared.ts';
+import { Core } from '../../core/scheduler.ts';
+import { devicesIn, type MemoryClaim } from '../../core/state/gpu.ts';
+import { vectorForGpus } from '../../core/state/resources.ts';
+import { DeviceGuard } from '../../live/agent/gpu/device-guard.ts';
+import type { KernelDevices } from '../../live/agent/gpu/kernel-devices.ts';
+import { Repeats } from '../../live/gateway/cells/repeats.ts';
+import { configFor } from '../../sim/policy-file.ts';
+import { SuspensionsServe } from '../support/suspensions-serve.ts';
+import type { Day, MemoryStep, Person } from './day.ts';
+import { CONTEXT_MB, Machine, OutOfMemory, TorchProcess } from './machine.ts';
+
+const TICK_MS = 250;
+const YIELD_MS = 2_000;
+const PARKED_MB = 100_000;
+const MAX_DAY_MS = 3_600_000;
+const NEED = vectorForGpus(1000);
+const NO_TIMES = {
+  stateReadMs: 0,
+  electionMs: 0,
+  deviceLoadMs: 0,
+  deviceUnloadMs: 0,
+  stateCommitMs: 0,
+};
+
+type Untimed<E> = E extends Event ? Omit<E, 'at'> : never;
+
+/**
+ * One server in virtual time, with the real scheduler and the real ledger of its agent. `Kernel`
+ * stands in for the gateway and the supervisor between the two.
+ */
+export class Site {
+  readonly machine: Machine;
+  readonly guard: DeviceGuard;
+  readonly core: Core;
+  readonly canPark: boolean;
+  readonly kernels: Kernel[] = [];
+  /** Everything that a plain process would not have met, such as `trim 0` or `wait 1`. */
+  readonly seen: string[] = [];
+  readonly #serving = new SuspensionsServe();
+  #measured = '';
+  #ticked: Promise<void> | undefined;
+
+  constructor({ gpusMb, reserveMb, canPark }: Pick<Day, 'gpusMb' | 'reserveMb' | 'canPark'>) {
+    this.canPark = canPark;
+    this.machine = new Machine(gpusMb, reserveMb);
+    this.guard = new DeviceGuard(gpusMb.length, this.machine, pino({ level: 'silent' }), {
+      parkedMb: PARKED_MB,
+    });
+    const server = {
+      hosts: 1,
+      fixed: true,
+      replicas: 1,
+      gpusPerHost: gpusMb.length,
+      parkedMb: PARKED_MB,
+    };
+    this.core = Core.create(configFor(shared, server), shared);
+    this.post({ kind: 'cluster-started' });
+    this.post({ kind: 'host-up', host: 0 });
+  }
+
+  async open(person: Partial<Person> = {}): Promise<Kernel> {
+    const session = this.kernels.length;
+    const kernel = new Kernel(this, session, person);
+    this.kernels.push(kernel);
+    this.post({
+      kind: 'session-opened',
+      session,
+      need: NEED,
+      gpuType: '',
+      user: person.isScript ? 99 : session,
+    });
+    await this.pass(3 * TICK_MS);
+    return kernel;
+  }
+
+  post(untimed: Untimed<Event>): void {
+    const event = { ...untimed, at: performance.now() } as Event;
+    const effects = this.core.step(event);
+    this.core.check();
+    this.#serving.after(this.core.state, event, effects);
+    for (const effect of effects) this.#perform(effect);
+  }
+
+  #perform(effect: Effect): void {
+    if (effect.kind === 'set-timer')
+      setTimeout(
+        () => this.post({ kind: 'timer', timer: effect.timer, key: effect.key }),
+        effect.at - performance.now(),
+      );
+    else if (effect.kind === 'start-container')
+      setTimeout(() => this.post({ kind: 'container-started', container: effect.container }));
+    else if (effect.kind === 'reply')
+      assert.is(effect.status, 'completed', effect.execution.reason);
+    else if ('session' in effect) this.kernels[effect.session]?.orders.push(effect);
+  }
+
+  /** The site works only while somebody waits, so that its failures reach a test. */
+  async until(holds: () => unknown): Promise<void> {
+    while (!holds()) await (this.#ticked ??= this.#tick());
+  }
+
+  pass(ms: number): Promise<void> {
+    const until = performance.now() + ms;
+    return this.until(() => performance.now() >= until);
+  }
+
+  async #tick(): Promise<void> {
+    await sleep(TICK_MS);
+    assert.ok(performance.now() < MAX_DAY_MS, 'somebody never finishes');
+    for (const kernel of this.kernels) await kernel.tick();
+    this.heartbeat();
+    this.#ticked = undefined;
+  }
+
+  heartbeat(): void {
+    this.guard.report(undefined);
+    const { gpus } = this.guard.gpus.view([]);
+    if (JSON.stringify(gpus) !== this.#measured)
+      this.post({ kind: 'gpus-measured', host: 0, gpus });
+    this.#measured = JSON.stringify(gpus);
+    for (const { session, devices } of this.kernels) {
+      const container = this.core.state.sessions[session]!.replicas[0]?.container ?? -1;
+      const kept = devices.kept();
+      if (!agreesWithState(this.core.state, container, kept))
+        this.post({ kind: 'cards-kept', container, kept });
+    }
+  }
+}
+
+export class Kernel {
+  readonly session: number;
+  readonly devices: KernelDevices;
+  readonly orders: Effect[] = [];
+  process: TorchProcess;
+  /** False for a library whose failed allocations do not ask for room. */
+  asksForRoom = true;
+  phase: 'idle' | 'starting' | 'running' | 'suspended' | 'closed' = 'idle';
+  readonly #site: Site;
+  readonly #person: Partial<Person>;
+  readonly #repeats = new Repeats();
+  #cell = 0;
+  #gpu = -1;
+  /** The model that the next process loads. */
+  #savedMb = 0;
+
+  constructor(site: Site, session: number, person: Partial<Person>) {
+    this.#site = site;
+    this.session = session;
+    this.#person = person;
+    this.devices = site.guard.devicesOf(`${session}`);
+    this.process = this.#newProcess();
+  }
+
+  #newProcess(): TorchProcess {
+    return new TorchProcess(this.#site.machine, `${this.session}`, {
+      limitMb: this.devices.limitMb,
+      makeRoom: async (mb) =>
+        this.asksForRoom && this.devices.makeRoom(mb, new AbortController().signal),
+      refused: (mb) => this.#checkRefusal(mb),
+      awake: () => this.#site.until(() => this.phase !== 'suspended'),
+    });
+  }
+
+  get canLeave(): boolean {
+    return this.#site.canPark || !this.#person.isPinned;
+  }
+
+  #note(what: string): void {
+    this.#site.seen.push(`${what} ${this.session}`);
+  }
+
+  /** Runs a cell that goes on until `isOver`. Returns false if it has run out of memory. */
+  async run(
+    steps: readonly MemoryStep[],
+    isOver = (): boolean => true,
+    fields: Partial<CellSubmitted> = {},
+  ): Promise<boolean> {
+    const { session, devices } = this;
+    const site = this.#site;
+    const code = JSON.stringify(steps);
+    const cell = {
+      session,
+      cell: ++this.#cell,
+      need: NEED,
+      expectedMs: -1,
+      submittedAt: performance.now(),
+    };
+    site.post({
+      kind: 'cell-submitted',
+      ...cell,
+      isJob: this.#person.isScript === true,
+      repeat: this.#repeats.repeatOf(code),
+      ...fields,
+    });
+    const { execution, ticket } = await this.#start();
+    const startedAt = performance.now();
+    const isFine = await this.#execute(steps);
+    await site.until(() => this.phase === 'running' && (!isFine || isOver()));
+    this.phase = 'starting';
+    await devices.read();
+    devices.measureContext(this.process.reservedMb);
+    if (this.process.gpu !== -1) devices.bind([this.#gpu]);
+    if (!isFine) devices.ranOutOfMemory();
+    this.#repeats.ended(code, isFine ? 'fine' : 'lacked-memory');
+    this.phase = 'idle';
+    this.#describe();
+    devices.release(this.#cell);
+    site.heartbeat();
+    site.post({
+      kind: 'execution-released',
+      execution,
+      ticket,
+      ...NO_TIMES,
+      runMs: performance.now() - startedAt,
+    });
+    this.orders.length = 0;
+    site.post({ kind: 'execution-replied', execution, ticket, stateCommitMs: 0, replyMs: 0 });
+    return isFine;
+  }
+
+  async #execute(steps: readonly MemoryStep[]): Promise<boolean> {
+    let isRunning = true;
+    const work = async (): Promise<boolean> => {
+      try {
+        if (this.#savedMb > 0)
+          await this.process.run(this.#gpu, [{ to: 'load', mb: this.#savedMb }]);
+        this.#savedMb = 0;
+        await this.process.run(this.#gpu, steps);
+        return true;
+      } catch (error) {
+        if (!(error instanceof OutOfMemory)) throw error;
+        assert.is(this.#savedMb, 0, `${this.session} failed for the memory that it gave`);
+        this.#note('error');
+        return false;
+      } finally {
+        isRunning = false;
+      }
+    };
+    return (await Promise.all([work(), this.#site.until(() => !isRunning)]))[0];
+  }
+
+  async #start(): Promise<Execute> {
+    const site = this.#site;
+    const isOrdered = (): boolean => this.orders.some(({ kind }) => kind === 'execute');
+    for (;;) {
+      if (!isOrdered()) this.#note('wait');
+      await site.until(isOrdered);
+      const order = this.orders
+        .splice(0, this.orders.findIndex(({ kind }) => kind === 'execute') + 1)
+        .pop() as Execute;
+      if (await this.#lease(devicesIn(order.devices), order.cards!.claim)) return order;
+      this.#note('yield');
+      this.phase = 'idle';
+      this.devices.release(this.#cell);
+      site.post({ kind: 'execution-yielded', execution: order.execution, ticket: order.ticket });
+    }
+  }
+
+  async #lease(gpus: number[], claim: MemoryClaim | undefined): Promise<boolean> {
+    const asked = { shared: claim !== undefined, vramMb: 0, claim, isAssigned: true };
+    for (let until = performance.now() + YIELD_MS; performance.now() < until; ) {
+      const taken = this.devices.take(this.#cell, gpus, asked);
+      if (typeof taken !== 'string') {
+        this.phase = 'starting';
+        this.#gpu = taken[0]!;
+        return this.#enter();
+      }
+      if (taken === 'restart-process') this.#end('move');
+      if (this.devices.awaitsOthers()) until = performance.now() + YIELD_MS;
+      await this.#site.pass(TICK_MS);
+    }
+    return false;
+  }
+
+  async #enter(): Promise<boolean> {
+    if (this.process.isParked) {
+      if (!(await this.devices.fits([this.#gpu]))) return false;
+      this.process.isParked = false;
+      assert.ok(this.#site.machine.freeOn(this.#gpu) >= 0, 'a restore found too little memory');
+      this.devices.restored([this.#gpu]);
+    }
+    this.phase = 'running';
+    return true;
+  }
+
+  async tick(): Promise<void> {
+    if (this.phase === 'closed') return;
+    assert.is(this.devices.watch(this.session + 1, performance.now()), undefined);
+    this.#describe();
+    if (this.phase === 'idle') await this.#giveWay();
+    const [order] = this.orders;
+    if (order !== undefined && order.kind !== 'execute' && (await this.#obey(order)))
+      if (this.orders[0] === order) this.orders.shift();
+  }
+
+  #describe(): void {
+    const { reservedMb: usedMb, cacheMb } = this.process;
+    const sizes = this.phase === 'idle' && { usedMb, cacheMb };
+    this.devices.describe({
+      ...sizes,
+      canPark: this.#site.canPark,
+      canRestart: !this.#person.isPinned,
+    });
+  }
+
+  async #giveWay(): Promise<void> {
+    const { devices, process } = this;
+    const way = devices.wayOut();
+    if (way === 'restart') this.#end('end');
+    else if (way === 'park') {
+      this.#note('park');
+      process.isParked = true;
+      devices.parked();
+    } else if (way === 'trim') {
+      this.#note('trim');
+      devices.givesCache();
+      process.emptyCache();
+      await devices.read();
+      this.#describe();
+    }
+    devices.dropRequest();
+  }
+
+  /** Returns false if the order must be tried again. */
+  async #obey(order: Effect): Promise<boolean> {
+    const { devices, process } = this;
+    const site = this.#site;
+    if (order.kind === 'vacate-gpu' && this.phase === 'idle' && this.orders.length === 1) {
+      this.#end('move');
+      site.post({ kind: 'gpu-vacated', container: order.container });
+    } else if (order.kind === 'park-execution') {
+      const run = { execution: order.execution, ticket: order.ticket };
+      await devices.read();
+      if (!site.canPark || this.phase !== 'running' || process.gpu === -1)
+        site.post({
+          kind: 'suspension-refused',
+          ...run,
+          why: site.canPark ? 'busy' : 'unparkable',
+        });
+      else {
+        this.#note('suspend');
+        this.phase = 'suspended';
+        process.isParked = true;
+        devices.suspend(this.#cell, process.reservedMb);
+        site.post({ kind: 'execution-parked', ...run, usedMb: process.reservedMb });
+      }
+    } else if (order.kind === 'resume-execution') {
+      if (devices.reclaim(this.#cell, order.cards!.claim) === undefined) return false;
+      if (await this.#enter())
+        site.post({ kind: 'execution-resumed', execution: order.execution, ticket: order.ticket });
+      else devices.suspend(this.#cell, process.reservedMb);
+      return this.phase === 'running';
+    }
+    return true;
+  }
+
+  #end(why: 'end' | 'move'): void {
+    assert.not.ok(this.#person.isPinned, 'a pinned process was ended');
+    this.#note(why);
+    this.#savedMb ||= this.process.modelMb;
+    this.process = this.#newProcess();
+    this.devices.unbind();
+  }
+
+  /** Fails if the allocation would have fitted without the idle neighbours that could give way. */
+  #checkRefusal(mb: number): void {
+    const { machine, guard, kernels } = this.#site;
+    const { gpus, processes } = guard.gpus.view([this.#gpu]);
+    // Until a cell has ended, the host does not know the size of a context.
+    if (!this.asksForRoom || (mb === CONTEXT_MB && gpus[0]!.contextMb === undefined)) return;
+    let freeMb = machine.freeOn(this.#gpu);
+    for (const { session, process, canLeave } of kernels.filter(
+      (each) => each !== this && each.phase !== 'closed',
+    )) {
+      const running = processes.find(({ kernel, claim }) => kernel === `${session}` && claim);
+      const heldMb = process.mbOn(this.#gpu);
+      if (running !== undefined) freeMb -= Math.max(0, occupiedMb(running) - heldMb);
+      else if (heldMb > 0) freeMb += canLeave ? heldMb : process.cacheMb;
+    }
+    assert.ok(freeMb < mb, `${this.session} was refused ${mb} MB that idle neighbours could give`);
+  }
+
+  close(): void {
+    this.phase = 'closed';
+    this.#site.machine.processes.delete(`${this.session}`);
+    this.devices.forget();
+    this.#site.post({ kind: 'session-closed', session: this.session });
+  }
+}
