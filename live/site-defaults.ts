@@ -66,6 +66,7 @@ const CHANGES = {
       sendsOptionsToHosts: [true, "hosts that join use the gateway's options and defaults"],
     },
     limits: {
+      askForRoom: [1, 'a failed GPU allocation is tried again after idle notebooks have given way'],
       verifyIdleMs: [
         1_800_000,
         'an idle kernel is verified after half an hour, not after a minute',

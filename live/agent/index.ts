@@ -45,6 +45,7 @@ export { helperSource } from './kernel/injection.ts';
 export { localPlace } from './kernel/local/local-place.ts';
 export { KernelFactory } from './kernel/processes.ts';
 export { removeTree } from './kernel/remove-tree.ts';
+export { roomLibrary } from './kernel/room/library.ts';
 export type { CellResult, KernelRuntime, RuntimeFactory } from './kernel/runtime.ts';
 export { AGENT_LIMITS, type AgentLimits, GPU_LIMITS } from './limits.ts';
 export { replicaOpener } from './replica/open.ts';

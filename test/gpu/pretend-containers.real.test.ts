@@ -18,6 +18,7 @@ testWithPart(
         'gpu/rebuilding',
         'gpu/sharing',
         'gpu/between',
+        'gpu/room',
       ],
       {},
       { NBOS_TEST_CONTAINERS: '1' },

@@ -168,7 +168,11 @@ export class KernelReplica implements Replica, GroupMachine {
           command,
         ),
       make: (first, events) =>
-        makeRuntime(table.log.meta ?? this.#meta, niced && !this.#isExecutor, first, events),
+        makeRuntime(table.log.meta ?? this.#meta, niced && !this.#isExecutor, first, {
+          ...events,
+          ...(options.limits.askForRoom > 0 &&
+            options.devices.open && { allocationFailed: options.devices.makeRoom }),
+        }),
       tell: (event) => this.#hear(event),
       conclude: (start, outcome) => {
         // Defer the proposal: this may run while a log entry is applied, when proposing is not

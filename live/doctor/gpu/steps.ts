@@ -1,6 +1,6 @@
 import { NbosError } from '../../../core/errors.ts';
 import { counted } from '../../../core/text.ts';
-import { type Gpu, nvidiaUsers } from '../../agent/index.ts';
+import { type Gpu, nvidiaUsers, roomLibrary } from '../../agent/index.ts';
 import { parkingDriver } from '../features.ts';
 import type { Notebook } from './notebook.ts';
 import type { Step, Trial } from './trial.ts';
@@ -124,6 +124,30 @@ const PYTORCH: Step = {
     trial.evidence.simulator['rebuildMs'] = Math.round(performance.now() - startedAt);
     trial.evidence.facts['pytorch'] = answer;
     return `version ${answer.torch} for CUDA ${answer.cuda} copies to the GPU and back`;
+  },
+};
+
+const ROOM: Step = {
+  name: 'room',
+  after: 'PyTorch',
+  cure: 'Users must repeat a cell that runs out of memory. To switch the attempt off: --set askForRoom=0.',
+  async whyNot(trial) {
+    if (!trial.hasPassed('sharing')) return 'it needs the step "sharing"';
+    if (trial.host.gpus[0]!.isUnified) return "it would fill the host's memory";
+    const library = await roomLibrary();
+    return 'failure' in library && `failed allocations cannot ask for room: ${library.failure}`;
+  },
+  async run(trial) {
+    const others = trial.host.gpus.length - 1;
+    if (others > 0) await hold(trial, 'other GPUs', others);
+    const mb = sampleMb(trial);
+    const idle = await trial.notebook('idle');
+    await idle.run(`block = trial.fill(${mb})`, 'shared');
+    await untilOnGpu(trial, idle);
+    await (await trial.notebook('first')).run(`trial.exceed_free_memory(${mb >> 1})`, 'shared');
+    if (others > 0) await release(trial, 'other GPUs');
+    for (const name of ['idle', 'other GPUs']) await trial.close(name);
+    return 'an allocation above the free memory succeeded, because an idle notebook gave way';
   },
 };
 
@@ -259,6 +283,7 @@ export const STEPS: readonly Step[] = [
   PARKING,
   SHARING,
   PYTORCH,
+  ROOM,
   LOADER,
   COMPUTE,
   TURNS,

@@ -47,7 +47,7 @@ export interface Step {
   /** advice after a failure */
   readonly cure?: string;
   /** Why the step cannot run on this host, if it cannot. */
-  whyNot?(trial: Trial): string | false;
+  whyNot?(trial: Trial): string | false | Promise<string | false>;
   /** Returns what was proved, or throws. */
   run(trial: Trial): Promise<string>;
 }
@@ -94,7 +94,7 @@ export class Trial {
       this.evidence.simulator[feature.option] = false;
       return ['skipped', `it needs driver ${feature.driver}, and this is ${driver}`];
     }
-    const whyNot = step.whyNot?.(this);
+    const whyNot = await step.whyNot?.(this);
     if (whyNot) return ['skipped', whyNot];
     const late = new AbortController();
     const timer = setTimeout(() => late.abort(), STEP_MS);

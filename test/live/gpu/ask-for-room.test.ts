@@ -1,4 +1,4 @@
-// The wrapper of cudaMalloc and its channel, between stand-ins for two CUDA runtimes and the ledger.
+// The wrapper of cudaMalloc and its channel, with stand-ins for two CUDA runtimes and the ledger.
 import { execFile, execFileSync } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdirSync, mkdtempSync, symlinkSync, writeFileSync } from 'node:fs';
