@@ -170,8 +170,8 @@ export class KernelReplica implements Replica, GroupMachine {
       make: (first, events) =>
         makeRuntime(table.log.meta ?? this.#meta, niced && !this.#isExecutor, first, {
           ...events,
-          ...(options.limits.askForRoom > 0 &&
-            options.devices.open && { allocationFailed: options.devices.makeRoom }),
+          ...(this.#options.limits.askForRoom > 0 &&
+            this.#options.devices.open && { allocationFailed: this.#options.devices.makeRoom }),
         }),
       tell: (event) => this.#hear(event),
       conclude: (start, outcome) => {
