@@ -13,6 +13,14 @@ const KEY = 'key';
 const PORTS = { shell_port: 1, control_port: 2, iopub_port: 3, stdin_port: 4, hb_port: 5 };
 /** The extension's probe for ipywidgets has this form. */
 const PROBE = 'import sys as _VSCODE_sys\nprint(_VSCODE_sys.version_info[0]); del _VSCODE_sys';
+/** Its setup code also makes a module with functions, which must not keep a kernel from saving. */
+const INJECT = `def inject():
+    import sys
+    sys.modules['vscode'] = type(sys)('vscode')
+    sys.modules['vscode'].chat = type(sys)('chat')
+    sys.modules['vscode'].chat.send = lambda: sys
+inject()
+del inject`;
 
 interface Answer {
   text: string;
@@ -52,7 +60,7 @@ export class VsCodeWindow {
     });
     this.probed = await this.#silently(PROBE);
     await this.#silently(
-      `__vsc_ipynb_file__ = "${this.#path}"\n%config Completer.use_jedi = False`,
+      `${INJECT}\n__vsc_ipynb_file__ = "${this.#path}"\n%config Completer.use_jedi = False`,
     );
     await this.done(await this.#send('shell', 'kernel_info_request'));
     await this.#system.until('the kernel is idle', async () => this.states.at(-1) === 'idle');

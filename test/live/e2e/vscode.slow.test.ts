@@ -93,6 +93,8 @@ check('with a quota of one kernel, variables come back until a Restart', async (
   const path = saved('idle.ipynb');
   const first = await open(path);
   await first.run('loss = 7');
+  const slept = await system.nbos(['sleep', 'idle.ipynb']);
+  assert.is(slept.status, 0, slept.stderr);
   await first.close();
   const second = await open(path);
   assert.match(await second.run("print('loss', loss)"), /has the kernel back.*loss 7/s);
