@@ -123,10 +123,13 @@ export class Reconciler {
 
   /**
    * Requeues a cell that the gateway thinks is running, but that its replica reports as declined.
-   * This happens when the replica's `yielded` notice is lost with a connection.
+   * This happens when the replica's `yielded` notice is lost with a connection, perhaps together
+   * with the notice of its start.
    */
   #takeYield(kernel: LiveKernel, { member, nextAttempt, open }: KernelReport): void {
-    const cell = kernel.running;
+    const isProposed = (each: Cell): boolean =>
+      each.attempt > 0 && each.ticket > 0 && each !== kernel.line.deferred;
+    const cell = kernel.running ?? kernel.waiting().find(isProposed);
     if (cell?.executor !== member || nextAttempt <= cell.attempt) return;
     // The usual reason is the need for GPUs, which must not make the cell leave this replica.
     const gpus = cell.submit.onDemand && cell.devices.length === 0 ? 1 : 0;

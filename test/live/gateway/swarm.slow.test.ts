@@ -50,6 +50,7 @@ const DISK_REGRESSIONS = Object.values({
 }).flat();
 const NEW_SITE_REGRESSIONS = Object.values({
 'two cells are suspended and resumed without end': [1_200_023],
+  'a cell starts and asks for a GPU while its host is cut off': [1_200_121],
 }).flat();
 const FAILURES_SHOWN = 20;
 
