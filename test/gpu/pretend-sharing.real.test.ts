@@ -12,4 +12,8 @@ testWithPart(test, missingMachine, 'GPUs of different sizes are shared', () =>
   passOnPretendMachine(['gpu/two-shared'], { cardMb: [4_096, 8_192] }),
 );
 
+testWithPart(test, missingMachine, 'random days pass on a driver that cannot park', () =>
+  passOnPretendMachine(['gpu/days.gpu'], { driver: 550 }),
+);
+
 test.run();

@@ -5,7 +5,7 @@ import { PROJECT_ROOT } from '../skip.ts';
 export const GATE_FILE = 'gpu/new-site.gpu';
 
 /** The other GPU test files in two groups, which CI runs in different slices. */
-export const SHARING_FILES = ['sharing', 'shared-turns', 'two-shared', 'between-cells', 'room'].map(
+export const SHARING_FILES = ['sharing', 'shared-turns', 'two-shared', 'between-cells', 'days', 'room'].map(
   (name) => `gpu/${name}.gpu`,
 );
 
