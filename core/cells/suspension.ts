@@ -1,7 +1,7 @@
-import { noteKept } from '../gpus/processes.ts';
 import type { ExecutionParked, ExecutionResumed, SuspensionRefused } from '../events.ts';
 import { sharesGpu } from '../gpus/choice.ts';
 import { parkSuspended } from '../gpus/parking.ts';
+import { noteKept } from '../gpus/processes.ts';
 import { takeGpus } from '../gpus/taking.ts';
 import { candidatesOfCell } from '../sharing/candidates.ts';
 import { readyOffer } from '../sharing/start.ts';

@@ -26,7 +26,7 @@ export function makeWay(state: State): void {
   // Whole GPUs stand idle while they are reserved, so only one cell may reserve them in advance.
   let mayAwait = true;
   for (const cell of waiting.slice(0, MAX_CLAIMANTS)) {
-    if (reservations.served.has(cell) || cell.isOverQuota) continue;
+    if (reservations.served.has(cell) || cell.isOverQuota || isHeldBack(state, cell)) continue;
     const candidates = sharesGpu(state, cell) ? candidatesOfCell(state, cell) : [];
     const isWhole = candidates.length === 0;
     const least = (mayAwait || !isWhole) && hasWaitedTooLong(state, cell) ? 'later' : 'now';
@@ -41,6 +41,11 @@ export function makeWay(state: State): void {
       if (victim.state === 'running') suspend(state, victim, mostMbOf(state, victim, cell));
   }
   reservations.apply();
+}
+
+/** A suspended cell that was just taken over from another scheduler cannot resume yet. */
+function isHeldBack({ now, config }: State, { state, turn }: Execution): boolean {
+  return config.schedulerRevision >= 4 && state === 'suspended' && now < turn!.refusedUntil;
 }
 
 function hasWaitedTooLong({ now, config }: State, { turn, waitingSince }: Execution): boolean {

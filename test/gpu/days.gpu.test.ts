@@ -47,8 +47,14 @@ function codeOf(steps: readonly MemoryStep[]): string {
 async function fitsPlainly({ people, actions }: Day): Promise<boolean> {
   const python = await pythonWithTorch();
   const processes = people.map(() => {
-    const child = spawn(python, ['-W', 'ignore', '-c', PLAIN_KERNEL], { stdio: ['pipe', 'pipe', 'inherit'] });
-    return { child, ended: once(child, 'exit'), lines: createInterface(child.stdout)[Symbol.asyncIterator]() };
+    const child = spawn(python, ['-W', 'ignore', '-c', PLAIN_KERNEL], {
+      stdio: ['pipe', 'pipe', 'inherit'],
+    });
+    return {
+      child,
+      ended: once(child, 'exit'),
+      lines: createInterface(child.stdout)[Symbol.asyncIterator](),
+    };
   });
   try {
     for (const { person, steps } of actions) {
@@ -92,7 +98,9 @@ async function liveHere(lab: Lab, { people, actions }: Day, folder: string): Pro
       const code = `${codeOf(steps)}; print('has ${at}.', flush=True)
 while not os.path.exists('${join(folder, `${end}`)}'): time.sleep(0.1)`;
       open[person]!++;
-      lives[person] = lives[person]!.then(() => insist(person, code)).finally(() => open[person]!--);
+      lives[person] = lives[person]!.then(() => insist(person, code)).finally(
+        () => open[person]!--,
+      );
       // A failure is thrown at the end of the day.
       lives[person].catch(() => undefined);
     }
@@ -107,20 +115,24 @@ while not os.path.exists('${join(folder, `${end}`)}'): time.sleep(0.1)`;
 }
 
 for (const seed of seedsWith(seedCount(2, 2), []))
-  onPretend(test, `the day of NBOS_SEED=${seed} is no worse here than as plain processes`, async () => {
-    const day = randomDay(seed, { mostPeople: 3, cells: 8 });
-    const fits = await fitsPlainly(day);
-    const folder = mkdtempSync(join(tmpdir(), 'nbos-day-'));
-    const lab = await Lab.up(1, ['timeSliceMs=1h']);
-    try {
-      const printed = await liveHere(lab, day, folder);
-      const gaveWay = /parked"|"owedMb"|"rebuilt"/.test(await lab.journal());
-      console.log(JSON.stringify({ seed, fits, gaveWay, waited: WAITS.test(printed) }));
-      if (fits) assert.not.ok(gaveWay || /out of memory|GPU memory/.test(printed), printed);
-    } finally {
-      await lab.stop();
-      rmSync(folder, { recursive: true });
-    }
-  });
+  onPretend(
+    test,
+    `the day of NBOS_SEED=${seed} is no worse here than as plain processes`,
+    async () => {
+      const day = randomDay(seed, { mostPeople: 3, cells: 8 });
+      const fits = await fitsPlainly(day);
+      const folder = mkdtempSync(join(tmpdir(), 'nbos-day-'));
+      const lab = await Lab.up(1, ['timeSliceMs=1h']);
+      try {
+        const printed = await liveHere(lab, day, folder);
+        const gaveWay = /parked"|"owedMb"|"rebuilt"/.test(await lab.journal());
+        console.log(JSON.stringify({ seed, fits, gaveWay, waited: WAITS.test(printed) }));
+        if (fits) assert.not.ok(gaveWay || /out of memory|GPU memory/.test(printed), printed);
+      } finally {
+        await lab.stop();
+        rmSync(folder, { recursive: true });
+      }
+    },
+  );
 
 test.run();

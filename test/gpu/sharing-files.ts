@@ -5,9 +5,14 @@ import { PROJECT_ROOT } from '../skip.ts';
 export const GATE_FILE = 'gpu/new-site.gpu';
 
 /** The other GPU test files in two groups, which CI runs in different slices. */
-export const SHARING_FILES = ['sharing', 'shared-turns', 'two-shared', 'between-cells', 'days', 'room'].map(
-  (name) => `gpu/${name}.gpu`,
-);
+export const SHARING_FILES = [
+  'sharing',
+  'shared-turns',
+  'two-shared',
+  'between-cells',
+  'days',
+  'room',
+].map((name) => `gpu/${name}.gpu`);
 
 export const OTHER_FILES = readdirSync(join(PROJECT_ROOT, 'test'), { recursive: true })
   .map(String)

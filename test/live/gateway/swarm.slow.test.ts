@@ -49,7 +49,7 @@ const DISK_REGRESSIONS = Object.values({
   'a move ends the replica on which an adopted cell runs': [344_329],
 }).flat();
 const NEW_SITE_REGRESSIONS = Object.values({
-'two cells are suspended and resumed without end': [1_200_023],
+  'two cells are suspended and resumed without end': [1_200_023],
   'a cell starts and asks for a GPU while its host is cut off': [1_200_121],
 }).flat();
 const FAILURES_SHOWN = 20;

@@ -103,7 +103,14 @@ export class Sweep {
       const [code, retries] = [draw(2) * 3, draw(3)];
       const command = ['exit', `${code}`, `${draw(draw(3) === 0 ? 3_000 : 200)}`];
       const size = draw(2) === 0 && { cpus: 4 + draw(12) };
-      const request = JOB_REQUEST.parse({ command, retries, gpus: draw(3), ...size });
+      const asked = draw(3);
+      const shares = asked === 1 && retries > 0 && this.#controlPlane.limits.jobsShareGpus === 1;
+      const request = JOB_REQUEST.parse({
+        command,
+        retries,
+        gpus: shares ? undefined : asked,
+        ...size,
+      });
       await this.#jobs.submit(request, USERS[draw(2)]!).then(
         ({ record }) => this.#expected.set(record.id, { code, mostRuns: 1 + retries }),
         (error) => assert.ok(this.#disk.isFull, error.stack),
@@ -156,7 +163,11 @@ export class Sweep {
 
   check(): void {
     const cpus = new Map<string, number>();
+    const listed = new Set(this.#all().map(({ record }) => record.id));
     for (const [id, expected] of this.#expected) {
+      const mayBeDeleted =
+        expected.isBusy !== undefined && this.#controlPlane.limits.keptTerminals === 0;
+      if (mayBeDeleted && !listed.has(id)) continue;
       const job = this.#jobs.get(id, ADMIN);
       const status = job.status();
       const { state, exitCode, reason, endedAt, host } = status;
