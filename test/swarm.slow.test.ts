@@ -167,13 +167,16 @@ function checkDrained(state: State): void {
   assert.ok(totals.allocatedGpuMs <= totals.provisionedGpuMs, 'more allocated than provisioned');
 }
 
+/** A new site gets as many runs as all other kinds together. */
+const SEEDS = seedCount(700);
+
 for (const [kind, draw, play, count] of [
-  ['runs', randomRun, run, seedCount(300)],
-  ['runs with jobs over several hosts', randomGangRun, run, seedCount(100)],
-  ['runs with pinned kernels on crowded cards', randomGpuRun, runWithAgents, seedCount(100)],
-  ['runs in which users take turns', randomFairShareRun, runWithFairShare, seedCount(100)],
-  ['runs on shared GPUs', randomSharingRun, runWithFairShare, seedCount(100)],
-  ['runs of a new site', randomNewSiteRun, runAsNewSite, seedCount(700)],
+  ['runs', randomRun, run, Math.ceil((SEEDS * 3) / 7)],
+  ['runs with jobs over several hosts', randomGangRun, run, Math.ceil(SEEDS / 7)],
+  ['runs with pinned kernels on crowded cards', randomGpuRun, runWithAgents, Math.ceil(SEEDS / 7)],
+  ['runs in which users take turns', randomFairShareRun, runWithFairShare, Math.ceil(SEEDS / 7)],
+  ['runs on shared GPUs', randomSharingRun, runWithFairShare, Math.ceil(SEEDS / 7)],
+  ['runs of a new site', randomNewSiteRun, runAsNewSite, SEEDS],
 ] as const)
   test(`${count} random ${kind} from seed ${FIRST_SEED}`, () => {
     const failures: string[] = [];

@@ -39,10 +39,10 @@ const POLL_MS = 15_000;
 /** What is still there after so many polls counts as left behind. */
 const MOST_POLLS = 10;
 
-async function start(workspace: string, site: Site): Promise<System> {
+async function start(workspace: string, home: string, site: Site): Promise<System> {
   probeInto(workspace);
   // Terminals are login shells, and must not run the developer's profile.
-  process.env['HOME'] = mkdtempSync(join(workspace, '.home-'));
+  process.env['HOME'] = home;
   const options = [
     'maxSubscriptionRatio=1000',
     `hibernateAfterMin=${ASLEEP_AFTER_MS / 60_000}`,
@@ -193,7 +193,9 @@ else if (!HAS_GPUS) {
   process.exit((await onPretendMachine(process.argv.slice(1), machine)).status);
 }
 const workspace = mkdtempSync(join(tmpdir(), 'nbos-soak-'));
-const system = await start(workspace, site);
+// Not in the workspace, because the system keeps secrets in the home directory.
+const home = mkdtempSync(join(tmpdir(), 'nbos-soak-home-'));
+const system = await start(workspace, home, site);
 const wrong: string[] = [];
 try {
   if (site.hasVoters) await useVoters(system, workspace);
@@ -230,7 +232,7 @@ try {
 } finally {
   if (wrong.length > 0) keepLogs(system);
   const left = await system.stop();
-  rmSync(workspace, { recursive: true });
+  for (const folder of [workspace, home]) rmSync(folder, { recursive: true });
   if (left.length > 0) wrong.push(`processes left behind: ${left.join(' ')}`);
 }
 for (const each of wrong) console.log(`WRONG ${each}`);
