@@ -9,14 +9,25 @@ import { shownBy } from '../../notebooks/shown.ts';
 import { seedCount, seedsWith } from '../../seeds.ts';
 import { testWithPart } from '../../skip.ts';
 import { ownCache } from '../own-cache.ts';
-import { FIRST_CELL, PROBES, repairCode, type Step, stepsOf, writeFiles } from './like-plain.ts';
+import {
+  FIRST_CELL,
+  PROBES,
+  repairCode,
+  type Step,
+  stepsOf,
+  tightDayOf,
+  writeFiles,
+} from './like-plain.ts';
+import { Neighbour } from './neighbour.ts';
 import { NotebookClient } from './notebook-client.ts';
 import { missingKernel } from './parts.ts';
+import { missingCgroup, onSmallMachine } from './small-machine.ts';
 import { LONG_HOST_TIMEOUT, System } from './system.ts';
 
 /**
  * Runs a random notebook on a plain ipykernel and on one server, while its modules, packages and
- * files change. Only the second kernel hibernates and crashes.
+ * files change. Only the second kernel hibernates and crashes. In the second test, its server
+ * also has little memory, a small disk, and a neighbour that fills either.
  */
 
 const PROBE_CELL = `import json as _json
@@ -73,16 +84,22 @@ class Pair {
     assert.ok(answer.ok || (!force && answer.status === 409), await answer.text());
   }
 
+  /** Waits until the kernel is in none of the `passing` states, and returns its state. */
+  saved(passing: readonly string[]): Promise<string> {
+    return this.#system.until(`it is not ${passing}`, async () => {
+      const { state } = (await this.#system.kernel(this.#id)).saving!;
+      return !passing.includes(state) && state;
+    });
+  }
+
   async crash(): Promise<void> {
     const system = this.#system;
     const replica = async () => (await system.kernel(this.#id)).replicas[0]!;
     const pid = Number(
       /^pid (\d+)$/m.exec((await this.#ours('print("pid", os.getpid())')).text)![1],
     );
-    await system.until(
-      'all cells are saved',
-      async () => (await system.kernel(this.#id)).saving?.state !== 'lagging',
-    );
+    // A crash loses what has found no room, as the status says.
+    if ((await this.saved(['lagging'])) === 'not-saved') return;
     system.kill(pid);
     await system.until('a new process is ready', async () => {
       const now = await replica();
@@ -101,16 +118,30 @@ function filesIn(folder: string): Record<string, string> {
   );
 }
 
-async function perform(pair: Pair, folders: readonly string[], step: Step): Promise<void> {
+async function perform(
+  pair: Pair,
+  folders: readonly string[],
+  step: Step,
+  neighbour?: Neighbour,
+): Promise<void> {
   if (step.is === 'cell') await pair.cell(step.code);
   else if (step.is === 'change') for (const folder of folders) step.make(folder);
   else if (step.is === 'hibernate') await pair.hibernate(false);
   else if (step.is === 'crash') await pair.crash();
+  else if (step.is === 'fill disk') neighbour!.fillDisk();
+  else if (step.is === 'fill memory') await neighbour!.fillMemory();
+  else if (step.is === 'make room') await neighbour!.leave();
   else await pair.compare(false);
   assert.equal(filesIn(folders[0]!), filesIn(folders[1]!), `the files after ${step.name}`);
 }
 
-async function runSeed(system: System, server: StockServer, workspace: string, seed: number) {
+async function runSeed(
+  system: System,
+  server: StockServer,
+  workspace: string,
+  seed: number,
+  neighbour?: Neighbour,
+) {
   const folders = ['ours', 'plain'].map((side) => join(workspace, `${side}-${seed}`));
   const { id, client } = await system.notebook();
   const plainId = await server.kernel();
@@ -124,13 +155,16 @@ async function runSeed(system: System, server: StockServer, workspace: string, s
       await each.run(`import os; os.chdir(${JSON.stringify(folders[at])})`);
     }
     await pair.cell(FIRST_CELL);
-    for (const step of stepsOf(seed)) {
+    for (const step of neighbour ? tightDayOf(seed).steps : stepsOf(seed)) {
       done.push(step.name);
-      await perform(pair, folders, step);
+      await perform(pair, folders, step, neighbour);
     }
     await pair.compare(false);
     done.push('repair');
     for (const folder of folders) repairCode(folder);
+    await neighbour?.leave();
+    if (neighbour) await pair.cell('table, rows = table[-9:].copy(), rows[-9:]');
+    await pair.saved(['not-saved']);
     await pair.hibernate(true);
     await pair.compare(true);
     assert.equal(filesIn(folders[0]!), filesIn(folders[1]!), 'the files at the end');
@@ -159,5 +193,34 @@ testWithPart(test, missingKernel, 'a notebook is as on a plain kernel, or is tol
     rmSync(workspace, { recursive: true, force: true });
   }
 });
+
+/** What a plain kernel with the first cell takes, and the neighbour's interpreter. */
+const PLAIN_MB = 80;
+
+testWithPart(
+  test,
+  missingKernel || missingCgroup,
+  'the same with a tenth of the memory to spare',
+  async () => {
+    const workspace = mkdtempSync(join(tmpdir(), 'nbos-like-plain-'));
+    const server = await StockServer.start('python3', workspace);
+    try {
+      for (const seed of seedsWith(seedCount(4), [])) {
+        const { diskMb, memoryMb, valuesMb } = tightDayOf(seed);
+        await onSmallMachine({ diskMb, words: ['--workspace', workspace] }, async (machine) => {
+          // The service's own memory comes on top, as does the disk, which is a tmpfs.
+          machine.memory.limit(machine.memory.usedMb() + diskMb + memoryMb);
+          const neighbour = new Neighbour(machine, 0.9 * memoryMb - PLAIN_MB - valuesMb);
+          await runSeed(machine.system, server, workspace, seed, neighbour).finally(() =>
+            neighbour.leave(),
+          );
+        });
+      }
+    } finally {
+      server.stop();
+      rmSync(workspace, { recursive: true, force: true });
+    }
+  },
+);
 
 test.run();

@@ -7,7 +7,7 @@ import seedrandom from 'seedrandom';
 export type Step = { readonly name: string } & (
   | { readonly is: 'cell'; readonly code: string }
   | { readonly is: 'change'; make(folder: string): void }
-  | { readonly is: 'hibernate' | 'crash' | 'compare' }
+  | { readonly is: 'hibernate' | 'crash' | 'compare' | 'fill disk' | 'fill memory' | 'make room' }
 );
 
 interface Probe {
@@ -37,6 +37,7 @@ def record(value):
 `;
 
 export const FIRST_CELL = `import logging, numpy, sys
+table, rows = numpy.zeros(1), []
 sys.path.append(os.path.abspath('site-packages'))
 import fitter, nets
 net, mode, model, numbers, tracker = nets.Net(), nets.Mode.EXACT, fitter.Model(), [], None
@@ -52,6 +53,7 @@ const FITTER_MISSING = /`model`.* could not be loaded/;
 
 export const PROBES: readonly Probe[] = [
   { code: 'numbers' },
+  { code: 'table.sum(), table.size, len(rows), rows[-1:]' },
   ...[
     'net.weights',
     'mode.name',
@@ -154,4 +156,27 @@ export function stepsOf(seed: number): Step[] {
     const [name, make] = pick(Object.entries(changesWith(n)));
     return { is, name, make };
   });
+}
+
+/** A small machine, and the steps of `stepsOf` mixed with large values and a neighbour's actions. */
+export function tightDayOf(seed: number) {
+  const random = seedrandom.alea(`tight ${seed}`);
+  const between = (least: number, most: number) => least + Math.floor(random() * (most - least));
+  const diskMb = between(60, 160);
+  const memoryMb = between(900, 1_400);
+  const tableMb = between(10, 150);
+  const rowsMb = between(5, 100);
+  const cell = (code: string): Step => ({ is: 'cell', code, name: code });
+  const extras = (n: number): Step[] => [
+    cell(`table = None; table = numpy.arange(${tableMb} << 17) + ${n}`),
+    cell(`table[-1] += ${n}`),
+    cell(`rows = None; rows = [f'{n + ${n}:0960}' for n in range(${rowsMb} << 10)]`),
+    cell("if 'nbos' in sys.modules: sys.modules['nbos'].verify()"),
+    ...(['fill disk', 'fill memory', 'make room'] as const).map((is) => ({ is, name: is })),
+  ];
+  const steps = stepsOf(seed).flatMap((step) => {
+    const all = extras(between(1, 100));
+    return [all[between(0, all.length)]!, step];
+  });
+  return { diskMb, memoryMb, valuesMb: tableMb + rowsMb, steps };
 }
