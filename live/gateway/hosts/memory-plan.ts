@@ -4,8 +4,8 @@ import { reserveMb as reserveOf, spareMb } from '../../wire/memory-reserve.ts';
 
 /** Kernels idle for less than this keep their processes, because they would soon be woken again. */
 export const MIN_IDLE_MS = 60_000;
-/** Room for a verification is less urgent, so two people who take turns do not evict each other. */
-const MIN_IDLE_FOR_VERIFYING_MS = 600_000;
+/** The idle time for less urgent needs, so that two people who take turns keep their processes. */
+const MIN_LONG_IDLE_MS = 600_000;
 /**
  * If hibernating all idle kernels would still leave a host short of memory, they hibernate only if
  * that raises the host's available memory by at least this fraction.
@@ -20,14 +20,21 @@ export interface Candidate {
   readonly keepLevel: number;
 }
 
+/** A process whose GPU memory could move to host memory. */
+export interface Parking {
+  readonly mb: number;
+  /** True if the process is idle, and has no other way to free its GPUs. */
+  readonly isOnlyWay: boolean;
+}
+
 export interface MemoryState {
   readonly totalMb: number;
   /** Includes the memory of processes that are ending. */
   readonly availableMb: number;
   /** The size of each kernel that will soon be loaded into a second process for verification. */
   readonly verifyMb: readonly number[];
-  /** The GPU memory of each process that a waiting cell needs parked, and that does not fit. */
-  readonly parkMb?: readonly number[];
+  /** The processes that are on GPUs while a cell waits for GPUs. */
+  readonly toPark?: readonly Parking[];
 }
 
 export function isShort(memory: Omit<MemoryState, 'verifyMb'>): boolean {
@@ -36,7 +43,7 @@ export function isShort(memory: Omit<MemoryState, 'verifyMb'>): boolean {
 
 /** The candidates that should end now. */
 export function chooseToEnd<Each extends Candidate>(
-  { totalMb, availableMb, verifyMb, parkMb = [] }: MemoryState,
+  { totalMb, availableMb, verifyMb, toPark = [] }: MemoryState,
   candidates: readonly Each[],
 ): Each[] {
   const idleFor = (ms: number): Each[] =>
@@ -45,11 +52,14 @@ export function chooseToEnd<Each extends Candidate>(
       .sort((a, b) => a.keepLevel - b.keepLevel || b.idleMs - a.idleMs);
   const reserveMb = reserveOf({ totalMb });
   const idle = idleFor(MIN_IDLE_MS);
+  const longIdle = idleFor(MIN_LONG_IDLE_MS);
   // One parked process may be enough for the cell, so make room for the smallest.
-  const toParkMb = Math.min(...parkMb) + reserveMb - availableMb;
-  if (toParkMb > 0 && toParkMb <= sizeOf(idle)) return fewest(idle, toParkMb);
+  for (const { mb, isOnlyWay } of toPark.toSorted((a, b) => a.mb - b.mb)) {
+    const missingMb = mb + reserveMb - availableMb;
+    const givers = isOnlyWay ? idle : longIdle;
+    if (missingMb > 0 && missingMb <= sizeOf(givers)) return fewest(givers, missingMb);
+  }
 
-  const longIdle = idleFor(MIN_IDLE_FOR_VERIFYING_MS);
   // A verification needs all of its memory at once, so make room for the largest one that can fit.
   const goals = verifyMb.flatMap((mb) => [mb + reserveMb, mb]);
   const goalMb = Math.max(0, ...goals.filter((mb) => mb <= availableMb + sizeOf(longIdle)));

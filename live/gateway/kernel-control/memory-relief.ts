@@ -1,6 +1,11 @@
 import { keepLevelOf } from '../../log/pins.ts';
 import type { LiveHost } from '../hosts/hosts.ts';
-import { type Candidate, chooseToEnd, type MemoryState } from '../hosts/memory-plan.ts';
+import {
+  type Candidate,
+  chooseToEnd,
+  type MemoryState,
+  type Parking,
+} from '../hosts/memory-plan.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { Member } from '../kernels/life.ts';
 import type { View } from '../kernels/lifecycle/context.ts';
@@ -26,7 +31,7 @@ interface Pool extends MemoryState {
   availableMb: number;
   readonly verifyMb: number[];
   /** Absent for a user's limit, against which parked memory does not count. */
-  readonly parkMb?: number[];
+  readonly toPark?: Parking[];
   readonly candidates: Processes[];
 }
 
@@ -76,7 +81,7 @@ function poolsOf(kernels: readonly LiveKernel[], hosts: readonly LiveHost[], mom
     const pool = pools.get(memory!.pool) ?? {
       ...memory!,
       verifyMb: [],
-      parkMb: [],
+      toPark: [],
       candidates: [],
     };
     pools.set(memory!.pool, pool);
@@ -110,8 +115,9 @@ function addProcess(pool: Pool, kernel: LiveKernel, replica: Member, moment: Mom
     pool.availableMb += rest.freesMb ?? 0;
   const kept = position?.kept;
   // A process that can be parked is stuck only for lack of host memory.
-  if (kept?.state === 'stuck' && kept.canPark && !kernel.isNeeded && awaitsParking(view))
-    pool.parkMb?.push(kept.keptMb);
+  const isOnlyWay = kept?.state === 'stuck' && !kernel.isNeeded;
+  if (kept?.canPark && kept.state !== 'parked' && awaitsParking(view))
+    pool.toPark?.push({ mb: kept.keptMb, isOnlyWay });
   const mb = position?.memoryMb;
   if (mb === undefined || !ready || kernel.isRetained || cannotSleep(kernel)) return;
 

@@ -34,7 +34,8 @@ function chosen(
     keepLevel,
     idleMs: minutes * MINUTE_MS,
   }));
-  return chooseToEnd({ totalMb: 10_000, availableMb, verifyMb, parkMb }, candidates).map(
+  const toPark = parkMb.map((mb) => ({ mb, isOnlyWay: true }));
+  return chooseToEnd({ totalMb: 10_000, availableMb, verifyMb, toPark }, candidates).map(
     ({ at }) => at,
   );
 }
@@ -122,6 +123,25 @@ async function leave(mb: number): Promise<void> {
 
 const asleep = (): string =>
   [...kit.controlPlane.table].map(({ isAsleep }) => Number(isAsleep)).join('');
+
+scenario('an idle kernel hibernates once a cell waits for a parking', {}, async () => {
+  await notebook(5);
+  const { id } = await notebook(5, SOCKET);
+  const waiter = await notebook(0);
+  const cards = Array.from({ length: kit.agents.gpus }, (_, gpu) => gpu);
+  kit.agents.kept.set(`h1 ${id}`, {
+    state: 'stuck',
+    cards,
+    keptMb: 400,
+    canPark: true,
+    canRestart: false,
+  });
+  await leave(1_200);
+  assert.is(asleep(), '000');
+  new Client('w').attach(kit.controlPlane, waiter.id).run('%%gpus 1\nprint 1');
+  await pause(10_000);
+  assert.is(asleep(), '100');
+});
 
 scenario('with memory to spare, a kernel hibernates after three days', {}, async () => {
   const { run } = await notebook(3 * DAY_MINUTES + 1);

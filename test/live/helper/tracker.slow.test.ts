@@ -24,6 +24,7 @@ const SEEN = {
   refusals: ['damaged', 'forged', 'short'],
   written_between: '.cc',
   hot: 'cccccccc..',
+  cancelled: '.c.c',
   together: true,
   drawn: 0,
 };

@@ -19,6 +19,7 @@ from typing import IO
 from unittest import mock
 
 sys.path.insert(0, os.path.join(os.path.dirname(__file__), '..', '..', '..', 'live', 'helper'))
+from nbos_helper.budget import BUDGET  # noqa: E402
 from nbos_helper.buffers import blobs, maps, pages, tracker as buffer_tracker  # noqa: E402
 from nbos_helper.buffers.hashing import hex_of  # noqa: E402
 from nbos_helper.kernel import HELPER  # noqa: E402
@@ -331,6 +332,21 @@ def unchanged_reads(tracker):
     return sha256.call_count
 
 
+def cancelled(tracker: BufferTracker) -> list[bool]:
+    """Whether a buffer that a cancelled capture never read is watched, and then found changed."""
+    memory = mmap.mmap(-1, 3 * MB, flags=mmap.MAP_PRIVATE)
+    where = place(memory), len(memory)
+    with BUDGET:
+        tracker.hashes({where: memoryview(memory)})
+        BUDGET.is_over = True
+        tracker.finish()
+    seen = [tracker.entry(*where).tracked]
+    for value in (1, 1, 2):
+        memory[MB] = value
+        seen.append(fingerprint(tracker, *where, memoryview(memory))[0])
+    return seen
+
+
 if __name__ == '__main__':
     seed = int(sys.argv[2])
     if sys.argv[1] != 'pages':
@@ -342,7 +358,7 @@ if __name__ == '__main__':
     found = {'pages': tracker.pages, 'reason': getattr(tracker, 'reason', '')}
     for case in (plain, same_bytes_written, read_into, forked, mapped_again,
                  freed_and_given_anew, neighbours, shared, blob_map, mapped_weights,
-                 written_between, hot):
+                 written_between, hot, cancelled):
         found[case.__name__] = ''.join('c' if seen else '.' for seen in case(tracker))
     found['manyMaps'] = many_maps(tracker)
     found['refusals'] = refusals()

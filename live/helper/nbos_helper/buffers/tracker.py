@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import bisect
+import contextlib
 import mmap
 
 from ..budget import BUDGET
@@ -54,6 +55,8 @@ class BufferTracker:
         # False makes `hashes` read every buffer, whatever its pages say.
         self.trusts_pages = True
         self.hashers = Hashers()
+        # The buffers that the running capture has to read.
+        self.reading: list[KnownBuffer] = []
         # Watched page ranges do not overlap: their starts in order, and whose they are.
         self.starts = []
         self.owners = {}
@@ -84,11 +87,21 @@ class BufferTracker:
                 # Protected first, read second: a write in between is seen next time.
                 self.protect(entries[place], place[0], views[place])
             entries[place].hash, digest.view = digest, views[place]
+            self.reading.append(entries[place])
         self.hashers.begin(list(unread.values()))
         return {**found, **unread}
 
     def finish(self) -> None:
+        """Stops watching buffers that a cancelled capture has not reached: it knows nothing of
+        them, and their protection would only slow the next cell."""
         self.hashers.finish()
+        reading, self.reading = self.reading, []
+        for known in reading:
+            if known.tracked and isinstance(known.hash, Digest) and known.hash.hashed_bytes == 0:
+                known.hash = None
+                self.release(known)
+                with contextlib.suppress(OSError):
+                    self.pages_of.unprotect(known.start, known.end)
 
     def read_blob(self, blob: dict) -> bytes | mmap.mmap:
         """As `read_blob` of blobs.py. A map is watched at once, so that no cell hashes it again."""
