@@ -71,7 +71,7 @@ const CHANGES = {
         1_800_000,
         'an idle kernel is verified after half an hour, not after a minute',
       ],
-      lagReplicas: [5, 'large state is saved in pauses with any number of replicas'],
+      lagReplicas: [5, 'large state is replicated late, so a lost host can lose the last cells'],
       jobsShareGpus: [1, 'terminals, and jobs without --gpus, share a GPU like cells'],
     },
   },

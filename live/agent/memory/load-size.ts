@@ -10,8 +10,16 @@ const BARE_PROCESS_MB = 64;
 const COPIES_OF_PICKLE = 2;
 
 /** The least that these units add to a process. Buffers do not count, as their files are mapped. */
-export function loadMb(units: readonly Unit[]): number {
+function loadMb(units: readonly Unit[]): number {
   return (COPIES_OF_PICKLE * units.reduce((sum, { skeleton }) => sum + skeleton.bytes, 0)) / MB;
+}
+
+/** What these units add if their libraries copy the buffers too, as Polars does. */
+export function copyingLoadMb(units: readonly Unit[]): number {
+  const buffers = units.flatMap((unit) => unit.buffers);
+  return (
+    loadMb(units) + (COPIES_OF_PICKLE * buffers.reduce((sum, { bytes }) => sum + bytes, 0)) / MB
+  );
 }
 
 /** The size of a second process with these units. `originalMb` is the size of the first one. */

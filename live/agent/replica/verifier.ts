@@ -418,7 +418,10 @@ export class Verifier {
   #admitsTemporary(originals: Originals): boolean {
     const { memory, process, table, limits, now } = this.#deps;
     if (!originals.isRequested && now() - originals.changedAt < limits.verifyIdleMs) return false;
-    originals.lacksMemory = !memory.fits(table.log.meta!.userId, this.sizeMb(process.memoryMb()));
+    const originalMb = process.memoryMb() ?? 0;
+    // Some libraries copy their buffers, so work that nobody has asked for needs room for that.
+    const mb = Math.max(this.sizeMb(originalMb), originals.isRequested ? 0 : originalMb);
+    originals.lacksMemory = !memory.fits(table.log.meta!.userId, mb);
     return !originals.lacksMemory;
   }
 

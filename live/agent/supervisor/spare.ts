@@ -1,6 +1,6 @@
 import type { Unit } from '../../log/entries.ts';
 import type { KernelLog } from '../../log/kernel-log.ts';
-import { loadMb } from '../memory/load-size.ts';
+import { copyingLoadMb } from '../memory/load-size.ts';
 import type { SupervisorLimits } from './options.ts';
 
 /** Id of the unit of saved state in which the Python helper lists the imported modules. */
@@ -45,7 +45,7 @@ export class Spare {
   growthMb(units: readonly Unit[], loaded: Unit | undefined): number {
     const listBytes = (imports: Unit | undefined): number => imports?.skeleton.bytes ?? 0;
     const newBytes = listBytes(units.find(({ id }) => id === IMPORTS)) - listBytes(loaded);
-    return loadMb(units) + (Math.max(0, newBytes) / BYTES_A_MODULE) * MB_A_MODULE;
+    return copyingLoadMb(units) + (Math.max(0, newBytes) / BYTES_A_MODULE) * MB_A_MODULE;
   }
 
   /** Fetches the blob files of all saved variables to this host, without loading them. */

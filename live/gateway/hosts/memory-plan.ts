@@ -1,3 +1,4 @@
+import { byEndOrder } from '../../../core/gpus/giving-way.ts';
 import { reserveMb as reserveOf, spareMb } from '../../wire/memory-reserve.ts';
 
 /** Chooses the processes that end when memory is short. All sizes are in MB. */
@@ -49,7 +50,7 @@ export function chooseToEnd<Each extends Candidate>(
   const idleFor = (ms: number): Each[] =>
     candidates
       .filter(({ idleMs }) => idleMs >= ms)
-      .sort((a, b) => a.keepLevel - b.keepLevel || b.idleMs - a.idleMs);
+      .sort((a, b) => byEndOrder(placeOf(a), placeOf(b)));
   const reserveMb = reserveOf({ totalMb });
   const idle = idleFor(MIN_IDLE_MS);
   const longIdle = idleFor(MIN_LONG_IDLE_MS);
@@ -78,6 +79,11 @@ function fewest<Each extends Candidate>(ordered: readonly Each[], lackingMb: num
     if (each.mb <= excessMb) excessMb -= each.mb;
     else chosen.unshift(each);
   return chosen;
+}
+
+/** A candidate's place in the order that also decides which process ends for a GPU. */
+function placeOf({ keepLevel, idleMs }: Candidate) {
+  return { keepLevel, turn: -idleMs };
 }
 
 function sizeOf(candidates: readonly Candidate[]): number {

@@ -36,9 +36,10 @@ async function open(system: System) {
     return reply['status'] === 'ok' ? text.trim() : `${reply['ename']}: ${reply['evalue']}`;
   };
   const until = (saving: RegExp) =>
-    system.until(String(saving), async () => {
+    system.untilAvailable(String(saving), async () => {
       const { state, reason } = (await system.kernel(id)).saving ?? {};
-      return saving.test(`${state}: ${reason}`);
+      assert.match(`${state}: ${reason}`, saving, `${state}: ${reason}`);
+      return true;
     });
   const pid = Number(await run('import nbos, os, numpy as np; print(os.getpid())'));
   const crash = async (): Promise<void> => {
@@ -86,6 +87,8 @@ scenario('a full disk ends no process, and saving resumes', 100, async ({ system
 
 scenario('a save leaves users their disk, and zeros take none', 200, async ({ system, disk }) => {
   const { run, until, crash } = await open(system);
+  await run('features = np.arange(1e5)');
+  await run('%keep earlier');
   let shown = await run('features, small = np.arange(2e7), np.arange(1e5)');
   await until(/^not-saved: .* `features`$/);
   shown += await run("replay = np.zeros(270 << 20, 'uint8'); replay[9 << 20:17 << 20] = 7");
@@ -95,6 +98,7 @@ scenario('a save leaves users their disk, and zeros take none', 200, async ({ sy
   );
   shown += await run('pass');
   assert.is(shown.match(/too little disk space is free to save `features`/g)?.length, 1);
+  assert.match(await run('nbos.save(); nbos.save()'), /^NotebookOS: .* left out `features`.*$/);
   await crash();
   const after = await run('print(int(replay.sum()) >> 20, replay.argmax() >> 20, small[-1])');
   assert.match(after, /56 9 99999.0$/m, after);
@@ -103,6 +107,8 @@ scenario('a save leaves users their disk, and zeros take none', 200, async ({ sy
     /Lost with the old process: features: too little disk.* The cause: .*SIGKILL/,
   );
   assert.ok(freeMbOf(disk) > 170, `${freeMbOf(disk)} MB are free`);
+  await run('%undo earlier');
+  assert.match(await run('print(len(features))'), /100000$/);
 });
 
 scenario(
@@ -113,9 +119,9 @@ scenario(
     mkdirSync(packages);
     writeFileSync(join(packages, 'vectors.py'), INDEX_LIBRARY);
     const { run, until, pid } = await open(system);
-    memory.limit(memory.usedMb() + 500);
+    memory.limit(memory.usedMb() + 300);
     await run(`import sys; sys.path.append('${packages}'); import vectors
-large, small = vectors.Index(200), vectors.Index(2)`);
+large, small = vectors.Index(120), vectors.Index(2)`);
     await until(/^not-saved: too little memory is free to save `large`$/);
     memory.limit(3_000);
     await until(/^verifying/);

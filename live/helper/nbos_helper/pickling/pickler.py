@@ -419,10 +419,19 @@ class SlowCodeWatch:
             # the work is on another thread
             outermost = None
         if outermost is None or outermost is not self.frame:
-            self.frame, self.since = outermost, time.monotonic()
-        elif time.monotonic() - self.since >= self.seconds * 0.75:
+            self.frame, self.since = outermost, unqueued_seconds()
+        elif unqueued_seconds() - self.since >= self.seconds * 0.75:
             self.frame = None
             raise TooSlow(f'pickling it took longer than {self.seconds:g} s')
+
+
+def unqueued_seconds() -> float:
+    """A clock that stops while this thread waits for a CPU, which is no fault of its code."""
+    try:
+        with open('/proc/thread-self/schedstat') as file:
+            return time.monotonic() - int(file.read().split()[1]) / 1e9
+    except OSError:
+        return time.monotonic()
 
 
 def package_of_frame(frame):

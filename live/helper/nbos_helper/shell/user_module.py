@@ -29,7 +29,7 @@ def user_save():
 
     Returns None once the variables are written down on this host; copies on other hosts follow
     at once, in the background. Raises RuntimeError outside a cell and in other threads.
-    A variable for which disk or memory has no room is left out, as `nbos.status()` shows.
+    A variable for which disk or memory has no room is left out, with a warning.
     """
     if HELPER.cell is None or not HELPER.directory:
         raise NbosUnavailable('nbos.save() works inside a running cell')
@@ -37,10 +37,15 @@ def user_save():
         raise NbosUnavailable('nbos.save() works in the main thread: others are still writing')
     name = 'save-%x' % time.time_ns()
     Changes.is_due = True
+    known = set(HELPER.pins) if HELPER.cell.get('hasSaved') else set()
+    HELPER.cell['hasSaved'] = True
     record = write_record(name, ALL_NAMES)
     if record['delta'] is None:
         raise NbosUnavailable('nbos.save() could not save: %s' % record['error'])
     tell_agent('nbos_saved', {'record': name})
+    for pin in HELPER.pins:
+        if pin.kind in ('disk', 'memory') and pin not in known:
+            say(f'NotebookOS: nbos.save() has left out `{pin.name}`: {pin.reason}.\n')
 
 
 def user_verify() -> None:
