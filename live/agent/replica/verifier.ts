@@ -435,7 +435,8 @@ export class Verifier {
         const mb = this.sizeMb(run.isUrgent ? 0 : process.memoryMb());
         const grant = memory.grant(table.log.meta!.userId, mb, run.isUrgent);
         if (grant === undefined) return this.#yieldMemory(run);
-        const temporary = makeTemporary(!run.isUrgent, (exit) => {
+        const isNiced = !run.isUrgent && !run.originals.isRequested;
+        const temporary = makeTemporary(isNiced, (exit) => {
           if (isOutOfMemory(exit)) this.#yieldMemory(run);
         });
         run.grant = grant;

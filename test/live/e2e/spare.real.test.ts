@@ -144,7 +144,7 @@ scenario(
 slow = Slow(); slow.data = np.full(400 << 20, 0, 'uint8')`);
     await until(/^verifying: the variables are written/);
     const usedMb = memory.usedMb();
-    memory.limit(usedMb + 100);
+    memory.limit(usedMb + 50);
     await run('nbos.verify()');
     await until(/^verifying: .* when memory is free/);
     assert.not.ok(memory.hasVerifyingProcess());
