@@ -67,7 +67,8 @@ async function containersOn(host: string): Promise<string[]> {
 
 async function allReady(kernel: string): Promise<void> {
   const ask = async (): Promise<boolean> => {
-    const { replicas } = await machines.system.kernel(kernel);
+    const { replicas, pinKinds } = await machines.system.kernel(kernel);
+    if (pinKinds?.includes('lag')) return false;
     return replicas.length === 3 && replicas.every(({ process }) => process === 'ready');
   };
   await machines.system.until('three replicas run', ask, 60_000).catch(async (error: Error) => {

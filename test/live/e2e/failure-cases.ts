@@ -63,7 +63,8 @@ function allReady(kernel: string, limitMs = 60_000) {
   return system.until(
     'three replicas run',
     async () => {
-      const { replicas } = await system.kernel(kernel);
+      const { replicas, pinKinds } = await system.kernel(kernel);
+      if (pinKinds?.includes('lag')) return false;
       return replicas.length === 3 && replicas.every((replica) => replica.process === 'ready');
     },
     limitMs,
