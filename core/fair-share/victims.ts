@@ -1,6 +1,7 @@
 import { stoodStillMs } from '../cells/suspension.ts';
 import { gpusFor } from '../gpus/choice.ts';
 import { roomToSuspendMb } from '../gpus/parking.ts';
+import { isOffGpu } from '../sharing/candidates.ts';
 import type { Execution } from '../state/execution.ts';
 import { isOnGpu, processIn, type TrackedProcess } from '../state/gpu.ts';
 import type { Host } from '../state/host.ts';
@@ -140,12 +141,14 @@ export function verdictFor(
     return claimant.turn!.urgency === URGENCY.starved && least === 'later' ? 'later' : 'never';
   // If the waiting cell's GPU state cannot be moved to host memory, that cell can never be
   // suspended, so a cell that it preempts would wait until it ends. Allow that only if the running
-  // cell is background work or the waiting cell is starving.
+  // cell is background work or an idle shell, or the waiting cell is starving.
   const { lastReplica, lastContainer, replicas } = state.sessions[claimant.session]!;
   const host = state.hosts[replicas[lastReplica]?.host ?? -1];
   const own = claimant.state === 'suspended' ? undefined : host && processIn(host, lastContainer);
   const isUnparkable = own !== undefined && isOnGpu(own) && !own.canPark;
-  const isTolerated = victim.turn!.isBackground || claimant.turn!.urgency === URGENCY.starved;
+  const isIdleShell = victim.turn!.prompt === 'open' && isOffGpu(state, victim);
+  const isTolerated =
+    isIdleShell || victim.turn!.isBackground || claimant.turn!.urgency === URGENCY.starved;
   const canWait = !givesWayAtOnce(victim) && awaitsNewHost(state, claimant);
   return (isUnparkable || canWait) && !isTolerated ? 'never' : verdict;
 }

@@ -142,6 +142,7 @@ export class ControlPlane {
   readonly #archived: ArchivedKernels;
   readonly suspensionNotices: SuspensionNotices;
   readonly quotas: Quotas;
+  readonly prompts: Prompts;
   readonly allowance: Allowance;
   readonly lifecycle: LifecycleRunner;
   readonly waiters = new Waiters();
@@ -248,6 +249,7 @@ export class ControlPlane {
     const savedFirst = new SavedFirst({ ...base, delivery, isLost });
     const archived = new ArchivedKernels({ ...base, file: files?.archived });
     this.#archived = archived;
+    this.prompts = new Prompts(loop);
     const low = {
       ...base,
       quotas: this.quotas,
@@ -257,7 +259,7 @@ export class ControlPlane {
       delivery,
       savedFirst,
       suspensionNotices,
-      prompts: new Prompts(loop),
+      prompts: this.prompts,
       archived,
     };
     const cells = new Cells({

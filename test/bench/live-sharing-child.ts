@@ -1,20 +1,22 @@
 /** Runs on the pretend machine of live-sharing.bench.ts, and prints its results as JSON. */
-import { execFile } from 'node:child_process';
+
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { promisify } from 'node:util';
 import seedrandom from 'seedrandom';
 import { TraceBuilder } from '../../traces/native/build.ts';
 import { writeNativeTrace } from '../../traces/native/writer.ts';
 import { readReport } from '../../traces/runs/run-folder.ts';
-import { pythonWithTorch } from '../gpu/device.ts';
 import { Lab } from '../gpu/lab.ts';
 import { CELL_MS, type Notebook } from '../gpu/one-host.ts';
 import { setMachine } from '../gpu/pretend-machine.ts';
+import { NotebookClient } from '../live/e2e/notebook-client.ts';
+import { PROJECT_ROOT } from '../skip.ts';
 import { type BenchResult, costRatio, median } from './bench.ts';
+import { StockServer } from './live-peers.ts';
 
+const JUPYTER = join(PROJECT_ROOT, '.cache/jupyter/bin/python');
 const START_MS = 300;
 const PARK_MB_PER_S = 4_000;
 /** Of an unsaved model, only a tensor of this size really changes, so that six fit this machine. */
@@ -42,29 +44,39 @@ const WORK_MS = sum(USERS.flat().map(({ workMs }) => workMs));
 const settingsOf = (options: object): string[] =>
   Object.entries(options).map((each) => each.join('='));
 
-/** The time that each user has spent in cells; undefined for one who ran out of memory. */
+/** The time that each user of a plain Jupyter server spends in cells; undefined after an error. */
 async function plain(modelMb: number): Promise<(number | undefined)[]> {
-  const python = await pythonWithTorch();
-  const runs = USERS.map(async (cells) => {
-    const code = `import time, tiny
-spent = 0
-for at, cell in enumerate(${JSON.stringify(cells)}):
-    time.sleep(cell['pauseMs'] / 1000); began = time.time()
-    if at == 0: tiny.load(${modelMb})
-    tiny.step(cell['workMs']); spent += time.time() - began
-print(spent * 1000)`;
-    try {
-      return Number((await promisify(execFile)(python, ['-c', code])).stdout);
-    } catch (error) {
-      if (String(error).includes('CUDA out of memory')) return undefined;
-      throw error;
+  const server = await StockServer.start(JUPYTER);
+  const clients: NotebookClient[] = [];
+  const kernels: string[] = [];
+  try {
+    for (const _ of USERS) {
+      kernels.push(await server.kernel());
+      clients.push(await NotebookClient.open(server.url, server.token, kernels.at(-1)!));
+      await clients.at(-1)!.run('import time, tiny', { limitMs: CELL_MS });
     }
-  });
-  return Promise.all(runs);
+    const runs = clients.map((client, user) =>
+      work({ client }, user, `tiny.malloc(${modelMb})`, 'pass').then(
+        ({ spentMs }) => spentMs,
+        (error) =>
+          String(error).includes('CUDA out of memory') ? undefined : Promise.reject(error),
+      ),
+    );
+    return await Promise.all(runs);
+  } finally {
+    for (const client of clients) client.close();
+    await Promise.all(kernels.map((kernel) => server.remove(kernel)));
+    server.stop();
+  }
 }
 
 /** Runs a user's cells, and repeats those that run out of memory. */
-async function work({ client }: Notebook, user: number, load: string, change: string) {
+async function work(
+  { client }: Pick<Notebook, 'client'>,
+  user: number,
+  load: string,
+  change: string,
+) {
   const seen = { spentMs: 0, errors: 0, delaysMs: [] as number[] };
   for (const [at, { pauseMs, workMs }] of USERS[user]!.entries()) {
     await sleep(pauseMs);
@@ -72,7 +84,8 @@ async function work({ client }: Notebook, user: number, load: string, change: st
     const sentAt = Date.now();
     let cell = await client.run(code, { limitMs: CELL_MS });
     while (cell.reply['status'] !== 'ok') {
-      if (!cell.text.includes('out of memory') || ++seen.errors > 5) throw new Error(cell.text);
+      const error = `${cell.reply['evalue']} ${cell.text}`;
+      if (!error.includes('out of memory') || ++seen.errors > 5) throw new Error(error);
       cell = await client.run(code, { limitMs: CELL_MS });
     }
     seen.spentMs += Date.now() - sentAt;
@@ -112,8 +125,8 @@ async function live(modelMb: number, options: object, isUnsaved = false) {
       await notebooks.at(-1)!.printed(isUnsaved ? 'import time, torch' : 'import time');
     }
     const load = isUnsaved
-      ? `w = torch.zeros(${TENSOR_MB} << 18).cuda(); tiny.load(${modelMb - TENSOR_MB})`
-      : `tiny.load(${modelMb})`;
+      ? `w = torch.zeros(${TENSOR_MB} << 18).cuda(); tiny.malloc(${modelMb - TENSOR_MB})`
+      : `tiny.malloc(${modelMb})`;
     const users = await Promise.all(
       notebooks.map((each, user) => work(each, user, load, isUnsaved ? CHANGE : 'pass')),
     );

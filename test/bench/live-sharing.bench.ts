@@ -1,11 +1,13 @@
+import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { missingMachine, onPretendMachine } from '../gpu/pretend-machine.ts';
 import { PROJECT_ROOT } from '../skip.ts';
 import type { BenchResult } from './bench.ts';
 
-/** Six users on one pretend GPU of 8 GB: as plain processes, as notebooks, and simulated. */
+/** Six users on one pretend GPU of 8 GB: under plain Jupyter, here, and simulated. */
 export async function run(): Promise<BenchResult[] | string> {
   if (missingMachine !== '') return missingMachine;
+  if (!existsSync(join(PROJECT_ROOT, '.cache/jupyter'))) return 'run .ci/install jupyter';
   const child = join(PROJECT_ROOT, 'dist/test/bench/live-sharing-child.js');
   const { status, output } = await onPretendMachine([child], { cards: 1 });
   if (status !== 0) throw new Error(output);

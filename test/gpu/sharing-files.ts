@@ -11,6 +11,7 @@ export const SHARING_FILES = [
   'two-shared',
   'between-cells',
   'days',
+  'terminal',
   'room',
 ].map((name) => `gpu/${name}.gpu`);
 

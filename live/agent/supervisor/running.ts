@@ -124,7 +124,10 @@ function measured(context: Context, cell: Cell, size: Size | undefined): void {
   }
   const [request, { usedMb }] = [cell.requests[0]!, size];
   const reason = whyNotPark(context, size, cell);
-  if (reason !== '') refuseToPark(context, cell, reason);
+  // A shell at its prompt has nothing to park, and is only paused where the driver could not.
+  const holdsNothing = context.ledger.isShared() && context.ledger.kept() === undefined;
+  if (reason !== '' && size.reason === '' && holdsNothing) suspend(context, cell, undefined);
+  else if (reason !== '') refuseToPark(context, cell, reason);
   else if (request.to === 'suspend' && usedMb > request.mostMb)
     answer(context, cell, { refused: 'large', usedMb });
   else perform(context, { to: 'park', cell, usedMb });

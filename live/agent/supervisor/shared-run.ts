@@ -94,16 +94,19 @@ export class SharedRun {
 
   /** Measures what the cell has left on the GPU, and explains an error that sharing has caused. */
   async finish(reply: JupyterMessage, captureMs: number): Promise<void> {
-    const { devices } = this.#deps;
+    const { devices, log, kernel } = this.#deps;
     const { ename = '', evalue = '' } = parseObject(reply.content) ?? {};
     const { state, usedMb } = this.#process.cuda;
     const usesCuda = state === 'on' || devices.kept() !== undefined;
     const hasFailed =
       this.#hasPrintedError || (usesCuda && OUT_OF_MEMORY.test(`${ename} ${evalue}`));
-    // Asking the driver takes tens of milliseconds, which most cells of PyTorch can do without.
-    const mayHaveChanged = usesCuda && (usedMb === 0 || usedMb !== this.#before.usedMb);
-    if ((hasFailed || mayHaveChanged) && (await isOverWithin(devices.read(), MAX_READ_MS)))
-      devices.measureContext(usedMb);
+    // Asking the driver takes tens of milliseconds, so the reply waits for that only if the size is
+    // known to have changed. Of libraries other than PyTorch, that is not known.
+    const isMeasured = state === 'on' && devices.kept() !== undefined;
+    if (hasFailed || (usesCuda && (!isMeasured || usedMb !== this.#before.usedMb))) {
+      if (await isOverWithin(devices.read(), MAX_READ_MS)) devices.measureContext(usedMb);
+    } else if (usesCuda && usedMb === 0)
+      inBackground(log, 'the memory of the GPUs was not read', devices.read(), { kernel });
     if (!hasFailed || this.#isJob) return;
     devices.ranOutOfMemory();
     if (!exceedsGpu(String(evalue)) || devices.hasLargerGpu()) this.#explain(captureMs);

@@ -18,11 +18,12 @@ interface Stop {
 
 /**
  * Tells the scheduler which cells wait for their users: at `input()` or pdb, which ask on the stdin
- * channel, or at a breakpoint of Jupyter's debugger.
+ * channel, at a breakpoint of Jupyter's debugger, or at the prompt of a shell that shares a GPU.
  */
 export class Prompts {
   readonly #loop: CoreLoop;
   readonly #stops = new WeakMap<Cell, Stop>();
+  readonly #idleShells = new WeakSet<Cell>();
 
   constructor(loop: CoreLoop) {
     this.#loop = loop;
@@ -56,13 +57,20 @@ export class Prompts {
     this.align(kernel);
   }
 
+  setShellIdle(kernel: LiveKernel, isIdle: boolean): void {
+    if (kernel.running === undefined) return;
+    if (isIdle) this.#idleShells.add(kernel.running);
+    else this.#idleShells.delete(kernel.running);
+    this.align(kernel);
+  }
+
   /** Tells the scheduler whether the running cell waits for its user, if that has changed. */
   align({ running: cell, session, routing: { pendingInput } }: LiveKernel): void {
     const turn = cell && executionOf(this.#loop, cell)?.turn;
     if (cell === undefined || turn === undefined) return;
     const stop = this.#stops.get(cell);
     const isQuiet = stop?.unanswered === 0 && this.#loop.now() - stop.activeAt >= DEBUGGER_QUIET_MS;
-    const on = pendingInput !== undefined || isQuiet;
+    const on = pendingInput !== undefined || isQuiet || this.#idleShells.has(cell);
     if (on !== (turn.prompt === 'open')) this.#loop.post({ kind: 'cell-prompted', session, on });
   }
 }

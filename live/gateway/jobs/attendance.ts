@@ -4,7 +4,7 @@ import type { ClosedFor } from '../../api/job-types.ts';
 import type { JobRecord } from './record.ts';
 import { rulesOf } from './roles.ts';
 
-/** A drain leaves a prompt alone for this long after its last command or keystroke. */
+/** A prompt counts as in use for this long after its last command or keystroke. */
 const QUIET_MS = 5_000;
 
 /** What runs in a shell, as `live/helper/job/shell.py` reports it. */
@@ -30,6 +30,11 @@ export class Attendance {
 
   get activity(): Activity | undefined {
     return this.#activity;
+  }
+
+  /** Whether the job is a shell that only shows prompts, and nobody types. */
+  get isIdle(): boolean {
+    return this.#activity?.isBusy === false && Date.now() - this.#usedAt > QUIET_MS;
   }
 
   clientSeen(hasTyped: boolean): void {

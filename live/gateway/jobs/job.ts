@@ -255,6 +255,7 @@ export class Job {
       this.#askShell();
       this.#checkAttendance();
     }
+    this.#reportPrompt();
     const { is } = this.machine.phase;
     if (is !== 'beginning' && is !== 'ending') return;
     const progress = this.#parts.store.progressOf(this.#change);
@@ -380,6 +381,15 @@ export class Job {
     if (!activity.hasShell && !this.record.isHungUp) this.step({ kind: 'hung-up' });
   }
 
+  /** An idle shell gives way at once to a cell that wants its GPU whole, and takes no turns. */
+  #reportPrompt(): void {
+    const { sharesGpu, terminal, cancelledAt, isHungUp } = this.record;
+    const kernel = sharesGpu && terminal && this.#kernel;
+    if (!kernel) return;
+    const mustAct = cancelledAt !== undefined || (isHungUp && this.#attendance.activity?.hasShell);
+    this.#parts.controlPlane.prompts.setShellIdle(kernel, this.#attendance.isIdle && !mustAct);
+  }
+
   #checkAttendance(): void {
     const { record } = this;
     const { limits, drains } = this.#parts.controlPlane;
@@ -441,6 +451,7 @@ export class Job {
   /** Resolves with false if the command cannot take the input now. The client then repeats it. */
   async input(input: JobInput): Promise<boolean> {
     this.#attendance.clientSeen(Boolean(input.data));
+    this.#reportPrompt();
     if (Object.keys(input).length === 0) return true;
     if (!(await this.waiters.until(() => this.#isReachable, INPUT_REPLY_MS))) return false;
     const id = this.#control(input);

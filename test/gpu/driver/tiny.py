@@ -23,6 +23,15 @@ def load(mb: int) -> int:
     return pointer.value
 
 
+def malloc(mb: int) -> None:
+    """Allocates as PyTorch does: through the CUDA runtime, and once more after a failure."""
+    driver()
+    ctypes.CDLL('libcudart.so.13', ctypes.RTLD_GLOBAL)
+    arguments = ctypes.byref(ctypes.c_void_p()), ctypes.c_size_t(mb << 20)
+    allocate = ctypes.CDLL(None).cudaMalloc
+    check(allocate(*arguments) and allocate(*arguments))
+
+
 def free(pointer: int) -> None:
     check(driver().cuMemFree_v2(ctypes.c_uint64(pointer)))
 

@@ -1,0 +1,39 @@
+// time-limit: 600 s
+import { test } from 'uvu';
+import * as assert from 'uvu/assert';
+import { TerminalClient } from '../live/e2e/terminal-client.ts';
+import { Lab } from './lab.ts';
+import { onPretend } from './one-host.ts';
+
+const SCRIPT = `python -c 'import tiny; tiny.load(5000); print("loaded", 6 * 7)'`;
+
+onPretend(
+  test,
+  'a terminal shares a GPU, holds nothing at its prompt, and keeps its tmux',
+  async () => {
+    const lab = await Lab.up(1, ['timeSliceMs=1h', 'parking=false']);
+    const { system } = lab.host;
+    try {
+      const first = await TerminalClient.open(system, 1);
+      assert.match(await first.run(SCRIPT), 'loaded 42');
+      const tmux = `tmux -L test-${first.job}`;
+      await first.run(`${tmux} new -d -s kept`);
+
+      const ann = await lab.notebook();
+      await ann.printed('%%gpus 1\nmodel = tiny.load(100)');
+      const stop = await lab.train(ann);
+      assert.match(await first.run(SCRIPT), 'loaded 42');
+      first.type('exit');
+      await lab.until('it is closed', async () => first.isDisconnected);
+
+      const second = await TerminalClient.open(system, 1);
+      assert.match(await second.run(`${tmux} ls; ${tmux} kill-server`), 'kept: 1 windows');
+      for (const each of [first, second]) each.close();
+      await stop();
+    } finally {
+      await lab.stop();
+    }
+  },
+);
+
+test.run();
