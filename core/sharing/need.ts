@@ -1,4 +1,4 @@
-import { bookingOf, contextMbOf, withMarginMb } from '../gpus/booking.ts';
+import { bookingOf, CONTEXT_ROOM_MB, contextMbOf, withMarginMb } from '../gpus/booking.ts';
 import { occupiedMb, occupies } from '../gpus/handover.ts';
 import { type KeptGpus, neededMbOf, type ProcessFacts } from '../gpus/kept.ts';
 import { loadEstimateMs } from '../gpus/own-gpu.ts';
@@ -15,8 +15,6 @@ import { MAX_MEASURING_MS, sweepMb } from './sweeps.ts';
 
 /** The time that a cell has to take the memory which it was promised. */
 const PROMISE_MS = 60_000;
-/** The room for a usual CUDA context. A failure to create one cannot ask for room. */
-const CONTEXT_ROOM_MB = 512;
 /** Idle neighbours keep this part of a GPU beside a cell that failed for an unknown reason. */
 const IDLE_SHARE = 0.25;
 

@@ -5,6 +5,7 @@ import { Repeats } from '../../live/gateway/cells/repeats.ts';
 import { sweepOf } from '../../live/gateway/jobs/sharing.ts';
 import { virtualSuite } from '../virtual-time.ts';
 import type { MemoryStep } from './day.ts';
+import { CONTEXT_MB } from './machine.ts';
 import { type Kernel, Site } from './site.ts';
 
 const test = virtualSuite('the rules of GPU memory');
@@ -109,6 +110,23 @@ test('without asking for room, a repeat parks idle neighbours, and only a turn e
     while (!(await bob.run([load(5_000)])));
     assert.equal(site.seen, seen);
   }
+});
+
+test('after an error, idle caches are emptied for any code', async () => {
+  const { site, ann, bob } = await server();
+  await ann.run([load(200), batch(6_000)]);
+  bob.asksForRoom = false;
+  assert.equal([await bob.run([load(3_000)]), await bob.run([load(2_800)])], [false, true]);
+  assert.equal(site.seen, ['error 1', 'trim 0']);
+});
+
+test('no allocation fails for a neighbour that has not started CUDA', async () => {
+  const { site, ann, bob } = await server();
+  await (await site.open()).run([load(200)]);
+  await ann.run([load(200)]);
+  const claim = { needMb: CONTEXT_MB, spareMb: 0 };
+  assert.equal(bob.devices.take(1, [0], { shared: true, vramMb: 0, claim }), [0]);
+  assert.ok(await ann.run([load(7_700)]));
 });
 
 test('a repeat after any other error parks only neighbours that hold much', async () => {

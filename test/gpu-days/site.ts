@@ -208,7 +208,7 @@ export class Kernel {
     await devices.read();
     devices.measureContext(this.process.reservedMb);
     if (this.process.gpu !== -1) devices.bind([this.#gpu]);
-    if (!isFine) devices.ranOutOfMemory();
+    if (!isFine) devices.ranOutOfMemory(true);
     this.#repeats.ended(code, isFine ? 'fine' : 'lacked-memory');
     this.phase = 'idle';
     this.#describe();

@@ -24,7 +24,8 @@ def batch(mb): len([block(${BLOCK_MB}) for _ in range(mb // ${BLOCK_MB})])
 def load(mb):
     for pointer in models.pop(os.getpid(), ()): torch.cuda.caching_allocator_delete(pointer)
     models[os.getpid()] = pointers = []
-    for _ in range(mb // ${BLOCK_MB}): pointers.append(torch.cuda.caching_allocator_alloc(${BLOCK_MB} << 20))
+    for _ in range(mb // ${BLOCK_MB}):
+        pointers.append(torch.cuda.caching_allocator_alloc(${BLOCK_MB} << 20))
 def catching(function, mb):
     try: function(mb)
     except torch.OutOfMemoryError: refusals.append(function.__name__)`;

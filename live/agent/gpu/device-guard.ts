@@ -94,7 +94,9 @@ export class DeviceGuard {
     let waitsForCalm = false;
     const mustWait = (gpu: number | undefined, claim: MemoryClaim | undefined): boolean => {
       waitsForCalm =
-        gpu !== undefined && claim !== undefined && shared.mustWait(kernel, gpu, claim);
+        gpu !== undefined &&
+        claim !== undefined &&
+        (shared.askForCaches(kernel, gpu) || shared.mustWait(kernel, gpu, claim));
       return waitsForCalm;
     };
     const givesCache = (): void => {
@@ -138,7 +140,10 @@ export class DeviceGuard {
       makeRoom: (neededMb, signal) =>
         makeRoom({ gpus, meter: this.#meter, read: () => sizes.read() }, kernel, neededMb, signal),
       measureContext: (allocatorMb) => this.#meter.measureContext(kernel, allocatorMb),
-      ranOutOfMemory: () => shared.debts.ranOutOfMemory(kernel),
+      ranOutOfMemory: (hasLacked) => {
+        shared.debts.ranOutOfMemory(kernel);
+        shared.note(kernel, { hasLacked });
+      },
       givesCache,
       forgetMemory: () => {
         this.#meter.forget(kernel);

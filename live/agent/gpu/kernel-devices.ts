@@ -62,7 +62,8 @@ export interface KernelDevices {
    */
   makeRoom(neededMb: number, signal: AbortSignal): Promise<boolean>;
   measureContext(allocatorMb: number): void;
-  ranOutOfMemory(): void;
+  /** `hasLacked` is true if the memory of neighbours could have helped. */
+  ranOutOfMemory(hasLacked: boolean): void;
   /** Call before the process empties its cache for a neighbour. */
   givesCache(): void;
   hasRoomToReturn(idleMs: number): boolean;

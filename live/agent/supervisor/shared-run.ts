@@ -1,3 +1,4 @@
+import { CONTEXT_ROOM_MB } from '../../../core/gpus/booking.ts';
 import { workOf } from '../../api/job-types.ts';
 import { inBackground } from '../../async/background.ts';
 import { isOverWithin } from '../../async/within.ts';
@@ -15,7 +16,7 @@ import type { Cell } from './state.ts';
 const OUT_OF_MEMORY =
   /out.?of.?memory|OOM when allocating|failed to allocate memory|ALLOC_FAILED|cudaErrorMemoryAllocation/i;
 /** A script's failure does not fail the cell that runs it, and shows only in the output. */
-const PRINTED_BY_SCRIPT = 'CUDA out of memory';
+const PRINTED_BY_SCRIPT = ['CUDA out of memory', 'CUDA error: out of memory'];
 const TORCH_SIZES = /Tried to allocate ([\d.]+) GiB.*?total capacity of ([\d.]+) GiB/;
 
 /** Whether PyTorch's error is about one allocation that even an empty GPU could not serve. */
@@ -28,6 +29,7 @@ const MAX_READ_MS = 500;
 const CHECK_MS = 500;
 /** A neighbour that left this shortly before an error was seen may still have caused it. */
 const NEIGHBOUR_MS = 3_000;
+const HELP_AGAIN_MS = 30_000;
 const NO_LIMIT_MB = 2 ** 30;
 
 /** Follows a cell that runs on a shared GPU: its memory limit, and an out-of-memory error. */
@@ -41,6 +43,7 @@ export class SharedRun {
   #limitMb: number;
   #neighbours = { mb: 0, at: Number.NEGATIVE_INFINITY };
   #checkAt: number;
+  #helpAt = 0;
   #hasPrintedError = false;
 
   constructor(deps: ProcessDependencies, process: KernelProcess, cell: Cell) {
@@ -82,10 +85,24 @@ export class SharedRun {
 
   heard({ header, content }: JupyterMessage): void {
     const bytes = Buffer.from(content.buffer, content.byteOffset, content.byteLength);
-    if (!bytes.includes(PRINTED_BY_SCRIPT) || readField(header, 'msg_type') !== 'stream') return;
-    // A job is told at once, below its error, because a terminal may stay open for days.
-    if (this.#isJob && !this.#hasPrintedError) queueMicrotask(() => this.#explain(0));
+    if (!PRINTED_BY_SCRIPT.some((text) => bytes.includes(text))) return;
+    if (readField(header, 'msg_type') !== 'stream') return;
+    if (this.#isJob && this.#deps.now() >= this.#helpAt) {
+      this.#helpAt = this.#deps.now() + HELP_AGAIN_MS;
+      queueMicrotask(() => this.#helpJob());
+    }
     this.#hasPrintedError = true;
+  }
+
+  /**
+   * A terminal may stay open for days, so it is told at once. It has no cell to repeat, so it also
+   * gets the room in which its next program can start CUDA.
+   */
+  #helpJob(): void {
+    const { devices, log, kernel } = this.#deps;
+    if (!this.isExhausted) this.#explain(0);
+    const made = devices.makeRoom(CONTEXT_ROOM_MB, AbortSignal.timeout(HELP_AGAIN_MS));
+    inBackground(log, 'no room was made for a job', made, { kernel });
   }
 
   get #isJob(): boolean {
@@ -108,8 +125,8 @@ export class SharedRun {
     } else if (usesCuda && usedMb === 0)
       inBackground(log, 'the memory of the GPUs was not read', devices.read(), { kernel });
     if (!hasFailed || this.#isJob) return;
-    devices.ranOutOfMemory();
     if (!exceedsGpu(String(evalue)) || devices.hasLargerGpu()) this.#explain(captureMs);
+    devices.ranOutOfMemory(this.isExhausted);
   }
 
   /** Says why memory ran out `agoMs` ago, unless the cell had the largest GPU to itself. */

@@ -1,8 +1,13 @@
-import { bookingOf } from '../../../../core/gpus/booking.ts';
+import { bookingOf, contextMbOf } from '../../../../core/gpus/booking.ts';
 import { displacedBy, type WayOut, wayOut } from '../../../../core/gpus/giving-way.ts';
 import { type GpuHost, type Handover, planHandover } from '../../../../core/gpus/handover.ts';
 import type { KeptGpus } from '../../../../core/gpus/kept.ts';
-import { type GpuProcess, isShareable, type MemoryClaim } from '../../../../core/state/gpu.ts';
+import {
+  type GpuProcess,
+  hasCuda,
+  isShareable,
+  type MemoryClaim,
+} from '../../../../core/state/gpu.ts';
 import { GpuChoice } from './gpu-choice.ts';
 import type {
   Asked,
@@ -186,6 +191,18 @@ export class HostGpus {
     return { gpus: this.#measured, processes, parkedBudgetMb, parkedMoves };
   }
 
+  /**
+   * The view without other kernels that book only a CUDA context. They may never start CUDA, so no
+   * allocation of this kernel must fail for them.
+   */
+  certainView(kernel: string, gpu: number): GpuHost<KernelOnGpus> {
+    const host = this.view([gpu]);
+    const contextMb = contextMbOf(host.gpus[gpu] ?? {});
+    const isCertain = (proc: KernelOnGpus): boolean =>
+      proc.kernel === kernel || hasCuda(proc) || (proc.claim?.needMb ?? 0) > contextMb;
+    return { ...host, processes: host.processes.filter(isCertain) };
+  }
+
   #bookingOf({ kernel, claim, at, room, shared, vramMb, devices }: Lease): MemoryClaim {
     if (claim !== undefined) {
       const now = performance.now();
@@ -198,8 +215,12 @@ export class HostGpus {
   }
 
   /** The steps that other kernels must take before this one can use the GPUs. */
-  plan(kernel: string, gpus: readonly number[], claim?: MemoryClaim): Handover<KernelOnGpus> {
-    const host = this.view(gpus);
+  plan(
+    kernel: string,
+    gpus: readonly number[],
+    claim?: MemoryClaim,
+    host = this.view(gpus),
+  ): Handover<KernelOnGpus> {
     const own = host.processes.find((each) => each.kernel === kernel) ?? { ...UNBOUND, kernel };
     const plan = planHandover(host, own, gpus, claim);
     return { ...plan, steps: plan.steps.filter(({ of }) => of !== own) };

@@ -58,7 +58,11 @@ function advance({ gpus, meter }: RoomParts, kernel: string, neededMb: number): 
   const isShared = another === undefined && (lease === undefined || lease.claim !== undefined);
   if (!isShared || !meter.isCurrent || !isShareable(meter.gpus()[gpu])) return 'never';
   const needMb = meter.heldMb(kernel, gpu) + neededMb;
-  const { steps, isShort } = gpus.plan(kernel, [gpu], { needMb, spareMb: 0 });
+  const claim = { needMb, spareMb: 0 };
+  const forAll = gpus.plan(kernel, [gpu], claim);
+  const { steps, isShort } = forAll.isShort
+    ? gpus.plan(kernel, [gpu], claim, gpus.certainView(kernel, gpu))
+    : forAll;
   gpus.requests.withdraw(kernel);
   if (isShort) return fitsAfterShortCells(gpus, kernel, gpu, needMb) ? 'soon' : 'never';
   // Work between cells has passed no queue, so no process is ended for it.
@@ -72,7 +76,7 @@ function advance({ gpus, meter }: RoomParts, kernel: string, neededMb: number): 
 function fitsAfterShortCells(gpus: HostGpus, kernel: string, gpu: number, needMb: number): boolean {
   const others = gpus.leases.filter((each) => each.kernel !== kernel && each.devices.includes(gpu));
   const long = others.filter(({ at }) => performance.now() - at >= SHORT_CELL_MS);
-  const host = gpus.view([gpu]);
+  const host = gpus.certainView(kernel, gpu);
   const processes = host.processes.filter((proc) =>
     long.some((each) => each.kernel === proc.kernel),
   );

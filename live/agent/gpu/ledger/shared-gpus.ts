@@ -1,4 +1,4 @@
-import { contextMbOf, promisedMb, SHORT_CELL_MS } from '../../../../core/gpus/booking.ts';
+import { promisedMb, SHORT_CELL_MS } from '../../../../core/gpus/booking.ts';
 import { Debts } from '../../../../core/gpus/debts.ts';
 import { occupiedMb, occupies, roomMb } from '../../../../core/gpus/handover.ts';
 import type { KeptGpus } from '../../../../core/gpus/kept.ts';
@@ -18,6 +18,8 @@ interface Habits {
   background: Background;
   /** Whether its last lease had a claim. */
   shares: boolean;
+  /** Whether its last cell ran out of memory beside neighbours. */
+  hasLacked?: boolean;
   /** When it last held a lease or was parked. */
   usedAt: number;
 }
@@ -54,6 +56,19 @@ export class SharedGpus {
   }
 
   /**
+   * After a kernel has run out of memory, asks its idle neighbours to empty their caches before its
+   * next cell, whatever code that runs. Returns true until they have.
+   */
+  askForCaches(kernel: string, gpu: number): boolean {
+    if (!this.#habits.get(kernel)?.hasLacked) return false;
+    const { steps } = this.#gpus.plan(kernel, [gpu], { needMb: 0, spareMb: Infinity });
+    const trims = steps.filter(({ kind }) => kind === 'trim');
+    this.#gpus.requests.perform(kernel, trims);
+    this.note(kernel, { hasLacked: trims.length > 0 });
+    return trims.length > 0;
+  }
+
+  /**
    * A restore that finds too little memory destroys the process. So it does not begin beside a
    * growing process, and no process that may grow begins beside it.
    */
@@ -82,9 +97,7 @@ export class SharedGpus {
     const isProtected = ({ kernel: other, claim, at }: Lease, index: number): boolean => {
       const isEarlier = index < leases.indexOf(own);
       if (claim === undefined || (isEarlier && now - at >= SHORT_CELL_MS)) return true;
-      // A later cell that was promised only a context may never start CUDA.
-      const ignoredMb = isEarlier ? 0 : contextMbOf(this.#meter);
-      return promisedMb(claim, now - at) > Math.max(ignoredMb, this.#meter.heldMb(other, gpu));
+      return promisedMb(claim, now - at) > this.#meter.heldMb(other, gpu);
     };
     const kernels = leases
       .filter(
@@ -92,8 +105,8 @@ export class SharedGpus {
       )
       .map((each) => each.kernel);
     if (kernels.length === 0) return undefined;
-    const { gpus, processes: all } = this.#gpus.view([gpu]);
-    const processes = all.filter((each) => kernels.includes(each.kernel) && occupiedMb(each) > 0);
+    const { gpus, processes: all } = this.#gpus.certainView(kernel, gpu);
+    const processes = all.filter((each) => kernels.includes(each.kernel));
     if (processes.length === 0) return undefined;
     const leftMb = Math.max(
       roomMb({ gpus, processes }, gpu),
@@ -107,7 +120,7 @@ export class SharedGpus {
   neighboursMb(kernel: string): number {
     const gpu = this.leaseOf(kernel)?.devices[0];
     if (gpu === undefined) return 0;
-    const { processes } = this.#gpus.view([gpu]);
+    const { processes } = this.#gpus.certainView(kernel, gpu);
     const others = processes.filter((each) => each.kernel !== kernel && occupies(each, gpu));
     return others.reduce((sum, each) => sum + occupiedMb(each), 0);
   }
