@@ -491,10 +491,12 @@ export class ProcessRuntime implements KernelRuntime {
     };
   }
 
-  async collect(flush = false, during?: Pause): Promise<Delta | null> {
+  async collect(flush = false, during?: Pause, isLast = false): Promise<Delta | null> {
     this.#usable('collect state');
     if (!this.#helper) return null;
-    const record = await this.#withRoom(await this.#collected(flush, during), flush, during);
+    const extra = isLast ? { isLast } : {};
+    const first = await this.#collected(flush, during, extra);
+    const record = await this.#withRoom(first, flush, during, extra);
     if (record?.delta) this.rechecks = record.rechecks ?? [];
     if (record?.delta || record?.unwrittenBytes === undefined) return record?.delta ?? null;
     throw new NbosError('kernel-failed', `changes not read: ${record.error}`);
@@ -534,11 +536,11 @@ export class ProcessRuntime implements KernelRuntime {
   }
 
   /** Repeats a recording that lacked disk space, as long as space can be freed. */
-  async #withRoom(first: PickedRecord | undefined, flush: boolean, during?: Pause) {
+  async #withRoom(first: PickedRecord | undefined, flush: boolean, during?: Pause, extra = {}) {
     let record = first;
     for (let failures = 0; record?.unwrittenBytes && failures < MOST_RETRIES; failures++) {
       if (!(await this.#options.makeRoom?.(record.unwrittenBytes, failures))) break;
-      const next = await this.#collected(flush, during, { hasMoreRoom: true });
+      const next = await this.#collected(flush, during, { ...extra, hasMoreRoom: true });
       // The helper reports each change once, so the earlier record's changes must be kept.
       if (!record.delta) record = next;
       else if (!next?.delta) return next ?? record;

@@ -50,9 +50,9 @@ export interface KernelRuntime {
   /**
    * Collects the changes to variables that have not been reported yet, or null for none. Call
    * between cells. All GPU state is checked only with `flush`. In a `pause`, the process may give
-   * way: the result is then null, and `lastCollect` says so.
+   * way: the result is then null, and `lastCollect` says so. `isLast`: the process is about to end.
    */
-  collect(flush?: boolean, pause?: Pause): Promise<Delta | null>;
+  collect(flush?: boolean, pause?: Pause, isLast?: boolean): Promise<Delta | null>;
   /**
    * Fingerprints this process's copies of the units (groups of variables) in `ids`, or of only the
    * first few, as text for `compare`. Undefined without the Python helper. `waiting` lists the

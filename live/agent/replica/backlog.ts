@@ -1,7 +1,7 @@
 import { inBackground } from '../../async/background.ts';
 import { isUnnamed } from '../../log/delta.ts';
 import type { CellTimings } from '../../log/entries.ts';
-import { heldBy, lagOf, pinFields } from '../../log/pins.ts';
+import { heldBy, lagOf, pinFields, pinReason } from '../../log/pins.ts';
 import type { KernelDevices } from '../gpu/kernel-devices.ts';
 import type { Logger } from '../raft/options.ts';
 import type { KernelProcess } from '../supervisor/kernel-process.ts';
@@ -207,6 +207,13 @@ export class Backlog {
         ? changes.collect()
         : devices.withAccess(process.pid, () => changes.collect({ flush: true }));
     await (unsaved === 'cells' ? this.#timed(saved, 0) : saved);
+  }
+
+  /** After `flush`, when the process must end: tries again what the disk had no spare room for. */
+  async saveHeldBack(): Promise<void> {
+    const { process, changes, devices, table } = this.#deps;
+    if (pinReason(table.log, 'disk') === '') return;
+    await devices.withAccess(process.pid, () => changes.collect({ flush: true, isLast: true }));
   }
 
   /** As `flush`, but gives way to a cell where saving may lag, and then resolves false. */

@@ -26,6 +26,8 @@ export interface ChangesDependencies {
 export interface CollectOptions {
   /** Also checks the GPU state that no cell has named, and large GPU state that lags. */
   readonly flush?: boolean;
+  /** The process is about to end, so the save may take the disk space that it leaves to users. */
+  readonly isLast?: boolean;
   /** If given, a cell or a client's message cancels the save once the save has run this long. */
   readonly insistMs?: number | undefined;
   /** Wraps the request to the process, to give it access to its GPUs. */
@@ -215,7 +217,12 @@ export class Changes {
    * Commits all changes since the last cell to the log. Resolves false if the process gave way
    * instead. Rejects on failure.
    */
-  async collect({ flush = false, insistMs, around }: CollectOptions = {}): Promise<boolean> {
+  async collect({
+    flush = false,
+    isLast,
+    insistMs,
+    around,
+  }: CollectOptions = {}): Promise<boolean> {
     const { process } = this.#deps;
     const { generation, isCurrent } = process;
     if (!isCurrent) return true;
@@ -223,7 +230,7 @@ export class Changes {
     const pause = givesWay ? { signal: process.beginPause(), insistMs } : undefined;
     const { delta, gaveWay } = await process.useInTurn(async (runtime) => {
       if (pause?.signal.aborted && insistMs === 0) return { delta: null, gaveWay: true };
-      const request = () => runtime.collect(flush, pause);
+      const request = () => runtime.collect(flush, pause, isLast);
       const delta = await (around?.(request) ?? request());
       this.#lastCollect = runtime.lastCollect;
       return { delta, gaveWay: givesWay && runtime.lastCollect?.gaveWay === true };

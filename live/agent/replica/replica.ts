@@ -10,7 +10,7 @@ import { filesOf } from '../../log/delta.ts';
 import type { AbortEntry, Delta, EndEntry, KernelMeta, LogEntry, Unit } from '../../log/entries.ts';
 import type { Applied, KernelLog } from '../../log/kernel-log.ts';
 import { allHeldBy } from '../../log/losses.ts';
-import { heldBy, isPinned, keepLevelOf, lagOf } from '../../log/pins.ts';
+import { heldBy, isPinned, keepLevelOf, lagOf, pinReason } from '../../log/pins.ts';
 import { framesOf } from '../../wire/codec.ts';
 import { MAX_VACATE_MS } from '../../wire/gpu-memory.ts';
 import type {
@@ -582,7 +582,7 @@ export class KernelReplica implements Replica, GroupMachine {
     const keeps = this.#isExecutor && !this.#meta.visits;
     if (keeps && this.#cell === undefined) {
       const { nextAttempt } = this.#log;
-      await (force ? this.#flush(false) : this.#collectLast()).catch((error: unknown) => {
+      await (force ? this.#flushBeforeEnd() : this.#collectLast()).catch((error: unknown) => {
         if (!force) throw error;
         this.#options.log.warn({ kernel: this.kernel, err: error }, 'a process ends regardless');
       });
@@ -601,6 +601,7 @@ export class KernelReplica implements Replica, GroupMachine {
    */
   async #collectLast(): Promise<void> {
     const before = heldBy(this.#log.condition);
+    if (pinReason(this.#log, 'disk') !== '') await this.#flushBeforeEnd();
     await this.#flush(true);
     const held = heldBy(this.#log.condition) || this.#verifier.problem;
     if ((before === '' && held !== '') || this.#verifier.status === 'failed')
@@ -622,6 +623,11 @@ export class KernelReplica implements Replica, GroupMachine {
     await this.#supervisor.idle();
     if (!this.#isExecutor || this.#cell !== undefined) return;
     await (verifies ? this.#backlog.flushAndVerify() : this.#backlog.flush());
+  }
+
+  async #flushBeforeEnd(): Promise<void> {
+    await this.#flush(false);
+    if (this.#isExecutor && this.#cell === undefined) await this.#backlog.saveHeldBack();
   }
 
   async fork(source: ForkSource): Promise<ForkedState> {
@@ -717,7 +723,8 @@ export class KernelReplica implements Replica, GroupMachine {
    */
   async saveLast(): Promise<void> {
     const { mayLag, lostCells } = this.#changes;
-    if (this.#dead || !mayLag || lagOf(this.#log) === '') return;
+    const isHeldBack = this.#process.generation > 0 && pinReason(this.#log, 'disk') !== '';
+    if (this.#dead || !(isHeldBack || (mayLag && lagOf(this.#log) !== ''))) return;
     if (!this.#isExecutor) return this.#awaitExecutorsSave();
     if (lostCells !== '') return;
     const { log, now } = this.#options;
@@ -725,7 +732,7 @@ export class KernelReplica implements Replica, GroupMachine {
     if (this.#cell !== undefined) await this.interrupt();
     while (this.#cell !== undefined && now() < until) await this.#ticks.wait(0);
     const late = sleep(MAX_LAST_SAVE_MS, undefined, { ref: false });
-    await Promise.race([this.#flush(false), late]).catch((err: unknown) =>
+    await Promise.race([this.#flushBeforeEnd(), late]).catch((err: unknown) =>
       log.warn({ kernel: this.kernel, err }, 'the last cells were not saved'),
     );
   }
@@ -739,7 +746,8 @@ export class KernelReplica implements Replica, GroupMachine {
       if (this.#dead || executor === undefined || this.#process.state === 'resting') return false;
       const isHeard = now() - peers.lastContact(executor.host) < MAX_INTERRUPT_MS;
       const limitMs = this.#log.running ? MAX_INTERRUPT_MS : MAX_LAST_SAVE_MS;
-      return isHeard && lagOf(this.#log) !== '' && now() - from < limitMs;
+      const isUnsaved = lagOf(this.#log) !== '' || pinReason(this.#log, 'disk') !== '';
+      return isHeard && isUnsaved && now() - from < limitMs;
     };
     while (isSaving()) await this.#ticks.wait(0);
   }

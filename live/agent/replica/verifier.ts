@@ -311,6 +311,8 @@ export class Verifier {
     const { originals } = run;
     const doublings = Math.min(originals.failures++, MOST_DOUBLINGS);
     originals.dueAt = now() + backoffMs(Math.min(limits.verifyIdleMs, MAX_RETRY_MS), doublings);
+    // The next attempt measures the free memory first, so a first shortage needs no backoff.
+    if (run.isUrgent && originals.lacksMemory && doublings === 0) originals.dueAt = now();
     originals.isRequested ||= run.isUrgent;
     if (run.isUrgent) originals.problem = `its variables could not be verified: ${error.message}`;
   }

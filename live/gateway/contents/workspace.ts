@@ -606,7 +606,7 @@ function refusalFor(path: string, error: unknown): Refusal {
       `${path} is on another file system: copy instead, or use mv in a terminal`,
     );
   if (code === 'ENOSPC' || code === 'EDQUOT')
-    return new Refusal(507, `No space is left to save ${path}`);
+    return new Refusal(507, `No space is left to save ${path}. Delete files, and empty the trash.`);
   if (['EIO', 'ESTALE', 'EMFILE', 'ENFILE'].includes(code))
     return new Refusal(503, `The file system failed for ${path}: ${code}`);
   return denied(path);

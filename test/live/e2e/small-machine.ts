@@ -128,7 +128,9 @@ export async function onSmallMachine(
   try {
     mkdirSync(system.data, { mode: 0o700 });
     const flags = ['--port', '0', '--hosts', '1', ...NO_POOL, ...LONG_HOST_TIMEOUT];
-    await system.start(['up', ...flags, ...words], memory.prefix);
+    const workspace = words.includes('--workspace') ? [] : ['--workspace', join(disk, 'work')];
+    mkdirSync(join(disk, 'work'));
+    await system.start(['up', ...flags, ...workspace, ...words], memory.prefix);
     await body({ system, memory, disk });
   } finally {
     await system.stop();

@@ -15,22 +15,24 @@ import {
   oomScoreOf,
   type SmallMachine,
 } from './small-machine.ts';
-import type { System } from './system.ts';
+import { isAlive, type System } from './system.ts';
 
 /** Saving and verifying take only spare disk and memory, and never cost a kernel. */
 
 /** A library that, like FAISS, copies its native memory twice to pickle it. */
-const INDEX_LIBRARY = `import ctypes
+const INDEX_LIBRARY = `import ctypes, time
 class Index:
     def __init__(self, mb):
         self.this = ctypes.create_string_buffer(mb << 20)
         ctypes.memset(self.this, 7, mb << 20)
-    def __getstate__(self): return {'this': bytes(bytearray(self.this))}
+    def __getstate__(self):
+        if len(self.this) > 9 << 20 and not hasattr(Index, 'is_quick'): time.sleep(3)
+        return {'this': bytes(bytearray(self.this))}
     def __setstate__(self, state): self.this = ctypes.create_string_buffer(state['this'])
 `;
 
-async function open(system: System) {
-  const { id, client } = await system.notebook();
+async function open(system: System, env = {}) {
+  const { id, client } = await system.notebook({ KERNEL_GPUS: '0', ...env });
   const run = async (code: string): Promise<string> => {
     const { text, reply } = await client.run(code, { metadata: { cellId: 'a' } });
     return reply['status'] === 'ok' ? text.trim() : `${reply['ename']}: ${reply['evalue']}`;
@@ -47,7 +49,7 @@ async function open(system: System) {
     const pidNow = async () => (await system.kernel(id)).replicas[0]!.pid;
     await system.until('a new process', async () => ![0, pid].includes(await pidNow()));
   };
-  return { pid, run, until, crash };
+  return { id, pid, run, until, crash };
 }
 
 function scenario(what: string, diskMb: number, body: (machine: SmallMachine) => Promise<void>) {
@@ -121,11 +123,18 @@ scenario(
     const { run, until, pid } = await open(system);
     memory.limit(memory.usedMb() + 300);
     await run(`import sys; sys.path.append('${packages}'); import vectors
+vectors.Index.is_quick = True
 large, small = vectors.Index(120), vectors.Index(2)`);
     await until(/^not-saved: too little memory is free to save `large`$/);
     memory.limit(3_000);
     await until(/^verifying/);
     assert.equal([await run('print(os.getpid())'), memory.kills()], [`${pid}`, 0]);
+    await run('del large, vectors.Index.is_quick; slow = vectors.Index(10); nbos.save()');
+    assert.is(
+      await run("print(nbos.status()['unreplicated'])"),
+      '{}',
+      'a library may take seconds',
+    );
   },
 );
 
@@ -165,5 +174,22 @@ slow = Slow(); slow.data = np.full(400 << 20, 0, 'uint8')`);
     assert.is(memory.kills(), 0);
   },
 );
+
+scenario('a last save before a shutdown or a stop takes the disk', 120, async ({ system }) => {
+  const content = { nbformat: 4, nbformat_minor: 5, metadata: {}, cells: [] };
+  const body = JSON.stringify({ type: 'notebook', content });
+  await system.json('/api/contents/a.ipynb', { method: 'PUT', body });
+  const first = await open(system, { JPY_SESSION_NAME: 'a.ipynb' });
+  await first.run('x = np.arange(1e7)');
+  await first.until(/^not-saved/);
+  await system.json(`/api/kernels/${first.id}`, { method: 'DELETE' });
+  await system.until('its process has ended', async () => !isAlive(first.pid));
+  const second = await open(system, { JPY_SESSION_NAME: 'a.ipynb' });
+  assert.match(await second.run('y = np.ones(1 << 20); print(x[-1])'), '9999999.0');
+  await second.until(/^not-saved: .*`y`$/);
+  await system.again([]);
+  const client = await system.untilAvailable('it is back', () => system.client(second.id));
+  assert.match((await client.run('print(y.sum())')).text, '1048576.0');
+});
 
 test.run();

@@ -22,6 +22,6 @@ export class UnsavedNotes {
     const isNews = variables.some((name) => !this.#toldVariables.has(name));
     this.#toldVariables = new Set(variables);
     if (!isNews) return '';
-    return `NotebookOS: ${shortageOf(delta)}. Your cells go on, but a crash would lose what is not saved. Saving resumes when there is room.\n`;
+    return `NotebookOS: ${shortageOf(delta)}. Your cells go on, but a crash or a shutdown can lose what is not saved. Saving resumes when there is room.\n`;
   }
 }

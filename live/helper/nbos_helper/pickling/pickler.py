@@ -21,7 +21,7 @@ from .memo import Memo
 from ..budget import BUDGET
 from ..buffers.memory import PICKLE_PROTOCOL
 from ..cgroups import host_room
-from ..naming import type_name
+from ..naming import is_installed, type_name
 from ..room import MAX_MEMORY_SHARE, MEMORY_CHECK_BYTES, NO_MEMORY, NoMemory
 from .set_order import FROZENSET_IN_PICKLE, SET_IN_PICKLE, orders_of_sets
 from ..wire import Placeholder, user_namespace
@@ -34,6 +34,8 @@ DEEP_STACK_BYTES = 512 * 1024 * 1024
 CHANGED_TRIES = 3
 # For one call of user code, `__getstate__` for one.
 UNIT_SECONDS = 2.0
+# An installed library gets this multiple, because one call may copy gigabytes.
+LIBRARY_FACTOR = 15
 # The start of the stored reason for an object that has no description of its own.
 UNPICKLABLE = 'object of type '
 # After every REDUCED_A_CHECK objects that need a reducer, the budget is charged REDUCED_BYTES.
@@ -421,8 +423,15 @@ class SlowCodeWatch:
         if outermost is None or outermost is not self.frame:
             self.frame, self.since = outermost, unqueued_seconds()
         elif unqueued_seconds() - self.since >= self.seconds * 0.75:
-            self.frame = None
-            raise TooSlow(f'pickling it took longer than {self.seconds:g} s')
+            self.end_if_overdue(is_installed(outermost.f_code.co_filename))
+
+    def end_if_overdue(self, is_library: bool) -> None:
+        seconds = self.seconds * (LIBRARY_FACTOR if is_library else 1)
+        if is_library and unqueued_seconds() - self.since < seconds:
+            BUDGET.check()
+            return
+        self.frame = None
+        raise TooSlow(f'pickling it took longer than {seconds:g} s')
 
 
 def unqueued_seconds() -> float:

@@ -43,6 +43,7 @@ from ..process.libraries import Changes
 from ..process.set_up import Unrepeated, look_before, note_set_up
 from ..process.untested import expect_imports, take_caveat_notes
 from ..process.world import has_uncompared, take_change_notes
+from ..room import Disk
 from ..sandbox import confine
 from .shortcuts import can_skip_announcement, take_shortcuts
 from .lease import (
@@ -148,11 +149,18 @@ def recording_seconds() -> float:
 def handle_collect(content):
     if content.get('all'):
         forget_captured()
-    if content.get('hasMoreRoom'):
+    if content.get('hasMoreRoom') or content.get('isLast'):
         HELPER.verified = False
+    if content.get('isLast') and not CARDS.is_parked:
+        units = REGISTRY.index.notable.values()
+        BACKLOG.unchecked |= {each.id for each in units if each.cards and not each.travels}
     started, progress = recording_seconds(), Background.seen
     limit = Pauses.limit(content.get('pause'))
-    record = collect_record(bool(content.get('flush')), limit) or {'record': None}
+    Disk.is_last_save = bool(content.get('isLast'))
+    try:
+        record = collect_record(bool(content.get('flush')), limit) or {'record': None}
+    finally:
+        Disk.is_last_save = False
     return {**record, 'gpu': cuda_facts(), 'isQuiet': Background.seen == progress,
             'cpuMs': (recording_seconds() - started) * 1000,
             'gaveWay': limit is not None and limit.has_ended_capture}
