@@ -75,10 +75,10 @@ static int is_answered(int link) {
   return ppoll(&(struct pollfd){link, POLLIN}, 1, &(struct timespec){MAX_WAIT_S}, &blocked) == 1;
 }
 
-static int gets_room(size_t bytes) {
+static int gets_room(size_t mb) {
   char request[32], answer = 'n';
   int callers_errno = errno;
-  int length = snprintf(request, sizeof request, "%zu\n", (bytes >> 20) + 1);
+  int length = snprintf(request, sizeof request, "%zu\n", mb);
   int link = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
   if (link >= 0) {
     int is_sent = connect_to_agent(link) == 0 && send(link, request, length, MSG_NOSIGNAL) == length;
@@ -88,6 +88,9 @@ static int gets_room(size_t bytes) {
   errno = callers_errno;
   return answer == 'y';
 }
+
+// The agent knows the size of a CUDA context.
+int nbos_ask_for_context(void) { return gets_room(0); }
 
 int cudaMalloc(void **pointer, size_t bytes) {
   static __thread void *last_caller;
@@ -103,7 +106,7 @@ int cudaMalloc(void **pointer, size_t bytes) {
   int is_repeat = failed_bytes == bytes && runtime.clear_error;
   int result = runtime.allocate(pointer, bytes);
   for (int tries = 0; result == OUT_OF_MEMORY && is_repeat && tries < MAX_TRIES; tries++) {
-    if (!gets_room(bytes)) break;
+    if (!gets_room((bytes >> 20) + 1)) break;
     runtime.clear_error();
     result = runtime.allocate(pointer, bytes);
   }

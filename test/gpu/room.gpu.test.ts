@@ -41,6 +41,13 @@ onPretend(test, "a cell's script and a job get room too", async () => {
   assert.match(job.stdout, /^6000$/m, job.stdout + job.stderr);
 });
 
+onPretend(test, 'a script starts CUDA on a GPU that an idle neighbour has filled', async () => {
+  const ann = await lab.notebook(10);
+  const bob = await lab.notebook(7_250);
+  assert.is(await ann.printed(`import sys\n!{sys.executable} -c "${TORCH}; print(mb(10))"`), '10');
+  await lab.untilState(bob, 'parked');
+});
+
 test.run();
 
 const two = suite('a second GPU');

@@ -120,7 +120,7 @@ check('malformed requests, and those above the limit, do not reach the ledger', 
   let asked = 0;
   const { channel, top, printed } = await open(async () => ++asked < 0);
   symlinkSync(channel.path, join(top, 's'));
-  for (const request of ['-1\n', '0\n', '17 5\n', '9'.repeat(999)]) {
+  for (const request of ['-1\n', '\n', '17 5\n', '9'.repeat(999)]) {
     const link = connect(join(top, 's')).resume();
     link.write(request);
     await once(link, 'close');

@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { SHORT_CELL_MS } from '../../../../core/gpus/booking.ts';
+import { contextMbOf, SHORT_CELL_MS } from '../../../../core/gpus/booking.ts';
 import { roomMb } from '../../../../core/gpus/handover.ts';
 import { isShareable } from '../../../../core/state/gpu.ts';
 import type { GpuMeter } from './gpu-meter.ts';
@@ -23,6 +23,7 @@ type Progress = 'free' | 'giving-way' | 'soon' | 'never';
 
 /**
  * Makes room for an allocation of `neededMb` that has failed in one of the kernel's processes.
+ * With 0, the room is for a CUDA context that one of them is about to create.
  * Resolves true if the allocation should be tried again. Never rejects for an abort.
  */
 export async function makeRoom(
@@ -39,7 +40,7 @@ export async function makeRoom(
       if (signal.aborted) return false;
       // The process stands still now, and asks again if the allocation fails after it has resumed.
       if (parts.gpus.isSuspended(kernel)) return true;
-      const progress = advance(parts, kernel, neededMb);
+      const progress = advance(parts, kernel, neededMb || contextMbOf(parts.meter));
       if (progress === 'free') return true;
       if (progress === 'giving-way')
         patientUntil = Math.max(patientUntil, performance.now() + BOOKED_MS);

@@ -12,7 +12,7 @@ export const MAX_REQUESTS_PER_MINUTE = 60;
 /** A backstop: the ledger has its own, shorter limits for each kind of wait. */
 const MAX_WAIT_MS = 300_000;
 
-/** Frees this much memory on the GPU of the kernel's running cell. False if it cannot. */
+/** Frees `mb` on the kernel's GPU, or with 0 enough for a CUDA context. False if it cannot. */
 export type MakeGpuRoom = (mb: number, signal: AbortSignal) => Promise<boolean>;
 
 /**
@@ -85,7 +85,7 @@ export class RoomChannel {
     });
     link.once('data', (request) => {
       link.on('data', () => link.destroy());
-      const mb = Number(/^([1-9]\d{0,8})\n$/.exec(request.toString('latin1'))?.[1]);
+      const mb = Number(/^(\d{1,9})\n$/.exec(request.toString('latin1'))?.[1]);
       if (Number.isNaN(mb) || !this.#admit()) return void link.destroy();
       this.#queue(() => !gone.signal.aborted && this.#makeRoom(mb, gone.signal)).then(
         (hasRoom) => link.end(hasRoom ? 'y' : 'n'),

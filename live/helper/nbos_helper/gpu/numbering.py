@@ -73,10 +73,33 @@ def wrap_allocations() -> None:
         return
 
 
+class ContextRequest:
+    """Asks for room just before a child's PyTorch creates its CUDA context, which is no cudaMalloc.
+
+    A kernel's own context is part of its cell's claim.
+    """
+
+    is_queued = False
+
+    def find_spec(self, *_: object) -> None:
+        """Notices the import of `torch.cuda`, after which PyTorch imports further modules."""
+        names = getattr(sys.modules.get('torch.cuda'), '__dict__', {})
+        if not self.is_queued and 'empty_cache' in names and '_lazy_call' in names:
+            self.is_queued = True
+            names['_lazy_call'](self.ask)
+
+    def ask(self) -> None:
+        try:
+            __import__('ctypes').CDLL(os.environ[ROOM] + '.so').nbos_ask_for_context()
+        except (KeyError, OSError):
+            return
+
+
 def start_child() -> None:
     """Also maps a value that the child was started with, as in `CUDA_VISIBLE_DEVICES=0 python`."""
     if ROOM in os.environ:
         wrap_allocations()
+        sys.meta_path.insert(0, ContextRequest())
     os.environ.__class__ = LeasedEnvironment
     if VISIBLE in os.environ:
         os.environ[VISIBLE] = os.environ[VISIBLE]

@@ -609,7 +609,8 @@ export class Swarm {
     assert.equal(disagreements(this.#controlPlane), []);
     const { used, most } = this.#controlPlane.quotas.usageOf(USER.id).gpus;
     // A lost host may return with a running cell, whose quota has gone to another meanwhile.
-    const isExact = most > 0 && this.#gateways === 1 && !(this.#site === 'new' && this.#hasLostHosts);
+    const isExact =
+      most > 0 && this.#gateways === 1 && !(this.#site === 'new' && this.#hasLostHosts);
     if (isExact) assert.ok(used <= most, `${used} of ${most} GPUs`);
     for (const notebook of this.#notebooks) {
       if (this.#deleted.has(notebook.kernel)) {
