@@ -195,7 +195,7 @@ export class Changes {
       .finally(() => {
         this.#asking = false;
         // While variables only wait for room, a check costs nothing until there is more.
-        const awaitsRoom = this.isQuiet && shortagePins(table.log).length > 0;
+        const awaitsRoom = shortagePins(table.log).length > 0;
         const cpuMs = awaitsRoom && !this.#wasCostly ? 0 : (this.#lastCollect?.cpuMs ?? 0);
         this.#wasCostly = (this.#lastCollect?.cpuMs ?? 0) > IDLE_CPU_SHARE * limits.collectEveryMs;
         const pauseMs = Math.min(cpuMs / IDLE_CPU_SHARE, MOST_PAUSE_MS);

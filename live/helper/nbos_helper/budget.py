@@ -9,6 +9,8 @@ import math
 import time
 from collections.abc import Callable
 
+from .cgroups import host_room, private_bytes
+
 # Up to this many bytes, only CPU time counts against a capture's limit. A small state is thus saved
 # with its cell even on a busy machine or a slow disk.
 SMALL_BYTES = 1 << 20
@@ -16,6 +18,13 @@ SMALL_BYTES = 1 << 20
 # quarter of the time, because even a cell that only reads a variable pays for its objects.
 MAX_OBJECT_BYTES_A_SECOND = 8 << 20
 MAX_BUFFER_BYTES_A_SECOND = 400 << 20
+# A capture whose pickles take this much watches the free memory, at this interval.
+WATCHED_COPY_BYTES = 16 << 20
+WATCH_SECONDS = 0.005
+# It gives way when others leave less than this share of what was free beside its copies.
+MIN_ROOM_SHARE = 0.75
+# With this multiple of its copies free, it is in nobody's way.
+AMPLE_ROOM_FACTOR = 4
 
 
 class PutOff(Exception):
@@ -44,7 +53,8 @@ class Budget:
         self.limit = limit
         # Stays true, because the user's pickling code may swallow the exception.
         self.is_over = False
-        self.object_bytes = self.buffer_bytes = 0
+        self.object_bytes = self.buffer_bytes = self.copied_bytes = self.most_total = 0
+        self.least_room, self.watch_at = 0.0, math.inf
         if limit is not None:
             self.began, self.cpu_began = time.monotonic(), time.thread_time()
 
@@ -68,10 +78,27 @@ class Budget:
         self.buffer_bytes += nbytes
         self.check()
 
+    def hold_copies(self, nbytes: int) -> None:
+        """Counts copies that live until the capture ends."""
+        self.copied_bytes += nbytes
+        if self.limit is not None and self.copied_bytes >= WATCHED_COPY_BYTES:
+            self.least_room = AMPLE_ROOM_FACTOR * self.copied_bytes
+            self.watch_at = min(self.watch_at, time.monotonic())
+
+    def is_crowded(self) -> bool:
+        """Whether other processes are taking memory, and may soon need that of the copies."""
+        if self.watch_at == math.inf or time.monotonic() < self.watch_at:
+            return False
+        self.watch_at = time.monotonic() + WATCH_SECONDS
+        room, own = host_room(), private_bytes('self')
+        # The sum changes only through other processes.
+        self.most_total = max(self.most_total, room + own)
+        return room < min(self.least_room, MIN_ROOM_SHARE * (self.most_total - own))
+
     def check(self) -> None:
         """Raises PutOff if the capture must end now."""
         if self.limit is not None and not self.is_over:
-            self.is_over = self.exceeds(self.limit)
+            self.is_over = self.exceeds(self.limit) or self.is_crowded()
         self.raise_if_over()
 
     def raise_if_over(self) -> None:

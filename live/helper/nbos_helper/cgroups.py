@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import mmap
 import sys
 from collections.abc import Iterator
 from pathlib import Path
@@ -43,6 +44,14 @@ def host_room(root: str = '/', *, is_parking: bool = False) -> int:
                     numbers = numbers_in(folder / 'memory.stat')
                     rooms.append(most - sum(numbers.get(name, 0) for name in used))
     return max(0, min(rooms))
+
+
+def private_bytes(process: int | str) -> int:
+    """The memory of a process without mapped files, or 0 if that cannot be read."""
+    with contextlib.suppress(OSError):
+        _, resident, shared, *_ = Path(f'/proc/{process}/statm').read_text().split()
+        return (int(resident) - int(shared)) * mmap.PAGESIZE
+    return 0
 
 
 def zfs_cache_bytes(root: str) -> int:

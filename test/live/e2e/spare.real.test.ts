@@ -91,7 +91,7 @@ scenario('a save leaves users their disk, and zeros take none', 200, async ({ sy
   const { run, until, crash } = await open(system);
   await run('features = np.arange(1e5)');
   await run('%keep earlier');
-  let shown = await run('features, small = np.arange(2e7), np.arange(1e5)');
+  let shown = await run('features, small = np.arange(2.4e7), np.arange(1e5)');
   await until(/^not-saved: .* `features`$/);
   shown += await run("replay = np.zeros(270 << 20, 'uint8'); replay[9 << 20:17 << 20] = 7");
   await system.until(
@@ -185,8 +185,12 @@ scenario('a last save before a shutdown or a stop takes the disk', 120, async ({
   await system.json(`/api/kernels/${first.id}`, { method: 'DELETE' });
   await system.until('its process has ended', async () => !isAlive(first.pid));
   const second = await open(system, { JPY_SESSION_NAME: 'a.ipynb' });
-  assert.match(await second.run('y = np.ones(1 << 20); print(x[-1])'), '9999999.0');
+  assert.match(await second.run('y = np.ones(1 << 19); print(x[-1])'), '9999999.0');
   await second.until(/^not-saved: .*`y`$/);
+  await second.run('nbos.save()');
+  await second.until(/^verifying/);
+  await second.run('y *= 2');
+  await second.until(/^not-saved/);
   await system.again([]);
   const client = await system.untilAvailable('it is back', () => system.client(second.id));
   assert.match((await client.run('print(y.sum())')).text, '1048576.0');

@@ -25,6 +25,7 @@ const SEEN = {
   written_between: '.cc',
   hot: 'cccccccc..',
   cancelled: '.c.c',
+  givesWay: [false, false, true],
   together: true,
   drawn: 0,
 };

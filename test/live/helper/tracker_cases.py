@@ -5,6 +5,7 @@ A case gives the list of `changed` answers, after a first look that is always a 
 
 from __future__ import annotations
 
+import contextlib
 import ctypes
 import hashlib
 import json
@@ -19,6 +20,7 @@ from typing import IO
 from unittest import mock
 
 sys.path.insert(0, os.path.join(os.path.dirname(__file__), '..', '..', '..', 'live', 'helper'))
+from nbos_helper import budget  # noqa: E402
 from nbos_helper.budget import BUDGET  # noqa: E402
 from nbos_helper.buffers import blobs, maps, pages, tracker as buffer_tracker  # noqa: E402
 from nbos_helper.buffers.hashing import hex_of  # noqa: E402
@@ -347,6 +349,21 @@ def cancelled(tracker: BufferTracker) -> list[bool]:
     return seen
 
 
+def gives_way() -> list[bool]:
+    """Whether a capture with copies of 100 MB ends, as it and then a neighbour take memory."""
+    seen = []
+    with BUDGET, mock.patch.object(budget, 'WATCH_SECONDS', 0):
+        BUDGET.begin(budget.Limit(1, is_awaited=lambda: False))
+        BUDGET.hold_copies(100 * MB)
+        for room, own in ((500, 100), (300, 300), (200, 300)):
+            with mock.patch.multiple(budget, host_room=mock.Mock(return_value=room * MB),
+                                     private_bytes=mock.Mock(return_value=own * MB)), \
+                    contextlib.suppress(budget.PutOff):
+                BUDGET.check()
+            seen.append(BUDGET.is_over)
+    return seen
+
+
 if __name__ == '__main__':
     seed = int(sys.argv[2])
     if sys.argv[1] != 'pages':
@@ -362,6 +379,7 @@ if __name__ == '__main__':
         found[case.__name__] = ''.join('c' if seen else '.' for seen in case(tracker))
     found['manyMaps'] = many_maps(tracker)
     found['refusals'] = refusals()
+    found['givesWay'] = gives_way()
     found['together'] = together(tracker)
     found['drawn'] = drawn(tracker, seed)
     found['unchangedReads'] = unchanged_reads(tracker)

@@ -122,6 +122,8 @@ class CountedFile(io.BytesIO):
         self.unspent += min(written, FRAME_BYTES)
         if self.unspent >= FRAME_BYTES:
             self.unspent = 0
+            # The unit's skeleton will be a second copy.
+            BUDGET.hold_copies(2 * max(written, FRAME_BYTES))
             BUDGET.spend_on_objects(FRAME_BYTES)
         return written
 

@@ -156,11 +156,8 @@ def handle_collect(content):
         BACKLOG.unchecked |= {each.id for each in units if each.cards and not each.travels}
     started, progress = recording_seconds(), Background.seen
     limit = Pauses.limit(content.get('pause'))
-    Disk.is_last_save = bool(content.get('isLast'))
-    try:
+    with Disk.insisting(bool(content.get('isLast'))):
         record = collect_record(bool(content.get('flush')), limit) or {'record': None}
-    finally:
-        Disk.is_last_save = False
     return {**record, 'gpu': cuda_facts(), 'isQuiet': Background.seen == progress,
             'cpuMs': (recording_seconds() - started) * 1000,
             'gaveWay': limit is not None and limit.has_ended_capture}

@@ -10,6 +10,7 @@ import types
 from ..cell_names import ALL_NAMES
 from ..kernel import HELPER, on_main_thread
 from ..process.libraries import Changes
+from ..room import Disk
 from ..support import adapter
 from .backlog import BACKLOG
 from .records import write_record
@@ -39,7 +40,8 @@ def user_save():
     Changes.is_due = True
     known = set(HELPER.pins) if HELPER.cell.get('hasSaved') else set()
     HELPER.cell['hasSaved'] = True
-    record = write_record(name, ALL_NAMES)
+    with Disk.insisting():
+        record = write_record(name, ALL_NAMES)
     if record['delta'] is None:
         raise NbosUnavailable('nbos.save() could not save: %s' % record['error'])
     tell_agent('nbos_saved', {'record': name})
