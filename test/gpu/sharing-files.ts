@@ -11,7 +11,7 @@ export const SHARING_FILES = [
   'two-shared',
   'between-cells',
   'days',
-  'terminal',
+  'without-parking',
   'room',
 ].map((name) => `gpu/${name}.gpu`);
 

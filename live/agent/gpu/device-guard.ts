@@ -132,6 +132,7 @@ export class DeviceGuard {
       isDriverFailing: () => this.#meter.isFailing,
       limitMb: () => shared.limitMb(kernel),
       neighboursMb: () => shared.neighboursMb(kernel),
+      stuckMb: () => shared.stuckMb(kernel),
       hasRoomToReturn: (idleMs) => shared.hasRoomToReturn(kernel, idleMs),
       hasLargerGpu: () =>
         shared.leaseOf(kernel)?.devices.some((gpu) => memoryMb[gpu]! < Math.max(...memoryMb)) ===

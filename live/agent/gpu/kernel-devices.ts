@@ -51,6 +51,7 @@ export interface KernelDevices {
   isDriverFailing(): boolean;
   limitMb(): number | undefined;
   neighboursMb(): number;
+  stuckMb(): number;
   /** Whether this host has a GPU with more memory than that of the kernel's shared lease. */
   hasLargerGpu(): boolean;
   /** This share of a GPU's memory, without a CUDA context; undefined if its size is unknown. */

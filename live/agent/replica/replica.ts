@@ -171,7 +171,9 @@ export class KernelReplica implements Replica, GroupMachine {
         makeRuntime(table.log.meta ?? this.#meta, niced && !this.#isExecutor, first, {
           ...events,
           ...(this.#options.limits.askForRoom > 0 &&
-            this.#options.devices.open && { allocationFailed: this.#options.devices.makeRoom }),
+            this.#options.devices.open && {
+              allocationFailed: (mb, signal) => this.#supervisor.makeRoom(mb, signal),
+            }),
         }),
       tell: (event) => this.#hear(event),
       conclude: (start, outcome) => {

@@ -120,6 +120,12 @@ export class Supervisor {
     return this.#lastSharedRun?.cell === this.state.cell ? this.#lastSharedRun : undefined;
   }
 
+  /** See `KernelDevices.makeRoom`. */
+  makeRoom(neededMb: number, signal: AbortSignal): Promise<boolean> {
+    const room = this.#deps.devices.makeRoom(neededMb, signal);
+    return this.sharedRun?.explainWait(room) ?? room;
+  }
+
   /** Resolves when the save, parking or replacement that is under way between cells has ended. */
   async idle(): Promise<void> {
     const { task } = this.state;

@@ -30,6 +30,8 @@ const CHECK_MS = 500;
 /** A neighbour that left this shortly before an error was seen may still have caused it. */
 const NEIGHBOUR_MS = 3_000;
 const HELP_AGAIN_MS = 30_000;
+/** Longer than the wait for a short cell, which needs no explanation. */
+const ROOM_NOTICE_MS = 12_000;
 const NO_LIMIT_MB = 2 ** 30;
 
 /** Follows a cell that runs on a shared GPU: its memory limit, and an out-of-memory error. */
@@ -44,6 +46,7 @@ export class SharedRun {
   #neighbours = { mb: 0, at: Number.NEGATIVE_INFINITY };
   #checkAt: number;
   #helpAt = 0;
+  #hasExplainedWait = false;
   #hasPrintedError = false;
 
   constructor(deps: ProcessDependencies, process: KernelProcess, cell: Cell) {
@@ -131,7 +134,7 @@ export class SharedRun {
 
   /** Says why memory ran out `agoMs` ago, unless the cell had the largest GPU to itself. */
   #explain(agoMs: number): void {
-    const { devices, kernel, tell, now } = this.#deps;
+    const { devices, now } = this.#deps;
     this.#noteNeighbours();
     const wasShared = now() - this.#neighbours.at <= NEIGHBOUR_MS + agoMs;
     if (!wasShared && !devices.hasLargerGpu()) return;
@@ -142,8 +145,30 @@ export class SharedRun {
     const advice = this.#isJob
       ? 'For a whole GPU, use nbos run --gpus 1.'
       : 'Run it again unchanged, and idle notebooks give way. If it fails twice, its next run gets a turn on the largest GPU.';
-    const text = `NotebookOS: this ${this.#isJob ? 'job' : 'cell'} ran out of memory on ${where}. ${advice}\n`;
-    const message = streamNote(text, bytesOf(this.cell.submit.header), kernel);
+    const stuckMb = devices.stuckMb();
+    const caveat =
+      stuckMb > 0
+        ? ` But ${gbText(stuckMb)} stay with idle notebooks that can be neither parked nor restarted; nbos status lists them as stuck.`
+        : '';
+    this.#say(
+      `this ${this.#isJob ? 'job' : 'cell'} ran out of memory on ${where}. ${advice}${caveat}`,
+    );
+  }
+
+  /** Tells the user, once in a cell, why an allocation takes long. */
+  async explainWait(room: Promise<boolean>): Promise<boolean> {
+    // Batch clients send no cell id, and would store the note as output.
+    if (parseObject(bytesOf(this.cell.submit.metadata))?.['cellId'] === undefined) return room;
+    if (!(await isOverWithin(room, ROOM_NOTICE_MS)) && !this.#hasExplainedWait) {
+      this.#hasExplainedWait = true;
+      this.#say('an allocation waits for other notebooks to free GPU memory.');
+    }
+    return room;
+  }
+
+  #say(text: string): void {
+    const { kernel, tell } = this.#deps;
+    const message = streamNote(`NotebookOS: ${text}\n`, bytesOf(this.cell.submit.header), kernel);
     tell({ type: 'message', channel: 'iopub', message });
   }
 }

@@ -125,6 +125,18 @@ export class SharedGpus {
     return others.reduce((sum, each) => sum + occupiedMb(each), 0);
   }
 
+  /** The memory of idle neighbours on the GPU of the kernel's shared lease that cannot leave it. */
+  stuckMb(kernel: string): number {
+    const gpus = this.#gpus;
+    const gpu = this.leaseOf(kernel)?.devices[0] ?? -1;
+    const idle = gpus.residentsOn(gpu).filter((each) => gpus.leasedTo(each).length === 0);
+    const stuck = idle.map((each) => gpus.keptBy(each)!).filter(({ state }) => state === 'stuck');
+    return stuck.reduce(
+      (sum, { keptMb, cacheMb = 0, cards }) => sum + (keptMb - cacheMb) / cards.length,
+      0,
+    );
+  }
+
   /** Whether a parked process fits back, if only neighbours that have idled `idleMs` are parked. */
   hasRoomToReturn(kernel: string, idleMs: number): boolean {
     const { cards = [], keptMb = 0 } = this.#gpus.keptBy(kernel) ?? {};
