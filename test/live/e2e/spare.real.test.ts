@@ -196,4 +196,16 @@ scenario('a last save before a shutdown or a stop takes the disk', 120, async ({
   assert.match((await client.run('print(y.sum())')).text, '1048576.0');
 });
 
+scenario('a large list that is saved is checked without a copy', 0, async ({ system, memory }) => {
+  const { run, until } = await open(system);
+  await run("texts = [f'{n:0999}' for n in range(60_000)]");
+  await system.until(
+    'it is saved',
+    async () => (await system.status()).kernels[0]!.stateBytes > MB,
+  );
+  memory.limit(memory.usedMb() + 80);
+  assert.is(await run('lr = 0.01; nbos.save()'), '');
+  await until(/^verifying/);
+});
+
 test.run();

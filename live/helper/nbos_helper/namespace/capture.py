@@ -35,6 +35,8 @@ from .witness import Witness, find_witness
 
 # A kernel's log names every buffer in about 170 bytes, and agents read that list whole.
 MOST_PIECES = 60_000
+# A pickle of this size gets a witness with its first save, so that the next check needs no copy.
+WITNESSED_AT_ONCE_BYTES = 16 << 20
 
 
 class Pass:
@@ -316,6 +318,8 @@ def settle(run, question, group, taken):
         record.is_restless = known.is_restless or known.witness is not None
         if not record.is_restless:
             run.unwitnessed.append((record, dump))
+    elif len(dump.skeleton) >= WITNESSED_AT_ONCE_BYTES:
+        run.unwitnessed.append((record, dump))
     return record, True
 
 
@@ -344,7 +348,7 @@ def take_patch(run, unit_id, patch):
 
 
 def witness_of(run, record, dump):
-    """For a unit that was pickled more than once, so that this is not done each time."""
+    """For a unit that is large or was pickled more than once, so that it is not pickled again."""
     is_plain = not (dump.careful or record.hashes or record.reasons or record.cards or record.files)
     if not is_plain or any(kind == 'c' for kind, _ in record.roots):
         return False
