@@ -1,6 +1,6 @@
 /**
  * Runs the benches of this folder, all but those of the live system, or those named:
- * `npm run bench -- event-loop`. With `--live` those of the live system. Exits with 1 when a target
+ * `npm run bench -- tiresias`. With `--live` those of the live system. Exits with 1 when a target
  * is missed. Run it on a machine that does nothing else.
  */
 import { readdirSync } from 'node:fs';
