@@ -8,7 +8,7 @@ export type KernelNotice =
   | { kind: 'forgets' }
   | { kind: 'forked'; notebook: string; when: string }
   /** `loss` names the cells that the last shutdown ended. `isByName`: the file may be another. */
-  | { kind: 'reopened'; loss: string | undefined; isByName: boolean }
+  | { kind: 'reopened'; loss: string | undefined; isByName: boolean; lacksUnsaved?: boolean }
   /** The notebook was reopened in another directory. */
   | { kind: 'moved'; from: string }
   /** A returning host has made a kernel of its outdated log. */
@@ -117,7 +117,9 @@ export class PendingNotices {
     const holder = this.#holder;
     if (holder !== undefined && process !== undefined && !isSame(holder, process)) {
       this.forgetHeld();
-      const hasMoved = holder.member !== process.member;
+      for (const each of this.#all) if (each.kind === 'reopened') each.lacksUnsaved = true;
+      // A reopened kernel has new replicas, even on the same host.
+      const hasMoved = holder.member !== process.member && !this.has('reopened');
       if (!isLossTold)
         this.add({ kind: 'left-behind', lost: holder.lost, hasMoved, exit: holder.exit });
     }
@@ -160,7 +162,7 @@ function sentencesOf(notice: Exclude<KernelNotice, { text: string }>): string {
         : 'this notebook has the kernel back that it had before';
       return notice.loss
         ? `${back}. ${notice.loss} Cells that begin with "# nbos: detach" continue after a shutdown.`
-        : `${back}, with its variables. Restart the kernel to begin without them.`;
+        : `${back}, with its ${notice.lacksUnsaved ? 'saved ' : ''}variables. Restart the kernel to begin without them.`;
     }
     case 'moved':
       return `this notebook has moved from ${notice.from}. Its kernel keeps its working directory until you restart it.`;

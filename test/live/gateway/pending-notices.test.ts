@@ -1,0 +1,18 @@
+import { test } from 'uvu';
+import * as assert from 'uvu/assert';
+import { noticeText, PendingNotices } from '../../../live/gateway/kernels/pending-notices.ts';
+
+function noticesOnReopening(unsaved: string): string {
+  const notices = new PendingNotices();
+  notices.heldBy({ member: 1 }, unsaved);
+  notices.add({ kind: 'reopened', loss: undefined, isByName: false });
+  notices.cellStarts({ member: 2 }, false);
+  return notices.take().map(noticeText).join('');
+}
+
+test('a reopened notebook is promised all its variables only if all were saved', () => {
+  assert.match(noticesOnReopening(''), 'with its variables');
+  assert.match(noticesOnReopening('Lost: x.'), /its saved variables.*new process\. Lost: x/s);
+});
+
+test.run();
