@@ -66,7 +66,9 @@ testWithPart(
     const cluster = JSON.parse(readFileSync(join(site.system.data, 'cluster.json'), 'utf8'));
     await site.stop();
     site = new Site();
-    const older = JSON.stringify({ ...cluster, site: undefined, refusesOpenNetworks: undefined });
+    for (const newer of ['site', 'refusesOpenNetworks', 'defaults', 'chosen'])
+      delete cluster[newer];
+    const older = JSON.stringify(cluster);
     writeFileSync(join(site.make('data', 0, 0, 0o700), 'cluster.json'), older);
     await start('open');
     assert.match(await visitAnn(), 'reached');

@@ -99,7 +99,7 @@ for (const extra of ['jobs', 'full disks'] as const)
 
 test('cells of a new site share GPUs and take turns, and kernels hibernate', async () => {
   let history = '';
-  for (let seed = 1; seed <= 10; seed++) history += await live(seed, 'new');
+  for (let seed = 1; seed <= 40; seed++) history += await live(seed, 'new');
   for (const event of ['a GPU is shared', 'suspend-cell', 'resume-cell', 'rest-replica'])
     assert.ok(history.includes(event), event);
 });
