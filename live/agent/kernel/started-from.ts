@@ -3,6 +3,8 @@ import { basename, join } from 'node:path';
 import { within } from '../../async/within.ts';
 
 const PACKAGES = /^(site|dist)-packages$/;
+/** What NotebookOS and Python put into a package directory by themselves. */
+const OWN_FILES = /^(_nbos_gpus\.|__pycache__$)/;
 /**
  * Timeout of checking a package directory for changes. After a timeout the directory counts as
  * changed, so the prewarmed process that uses it is replaced.
@@ -54,8 +56,8 @@ function checked(folder: string): Promise<number> {
 /** When packages or .pth files of the folder changed last, ms since the epoch. */
 async function latestOf(folder: string): Promise<number> {
   const names = await readdir(folder).catch(() => []);
-  // An empty directory is no change: a user's first kernel creates it without installing anything.
-  if (names.length === 0) return 0;
+  // A user's first kernel creates the directory without installing anything.
+  if (names.every((name) => OWN_FILES.test(name))) return 0;
   const links = names.filter((name) => name.endsWith('.pth')).map((name) => join(folder, name));
   const found = await Promise.all(
     [folder, ...links].map((path) => stat(path).catch(() => undefined)),
