@@ -150,7 +150,8 @@ test('scenarios compares each policy with culling-saved on the same cluster', as
 });
 
 test('the map shows wins and losses, and auto chooses for each cluster', async () => {
-  const study = findStudy('map', { seeds: 1 });
+  // In a class this small, chance decides a single day.
+  const study = findStudy('map', { seeds: 8 });
   const spec = { synthesize: { profile: 'class', sessions: 6, hours: 2 } } as const;
   const matrices = study.matrices.slice(2).map((each) => ({
     ...each,
