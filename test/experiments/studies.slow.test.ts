@@ -184,10 +184,7 @@ test('the map shows wins and losses, and auto chooses for each cluster', async (
   assert.match(text, /GPU, small class, slow .* yes$/m);
   assert.match(text, /GPU, small class, usual .*×\) *$/m);
   assert.match(text, /above, MISSED/);
-  assert.match(
-    finalFiles(out)['report.html']!,
-    /GPU, usual: (auto|notebookos);.*GPU, slow: culling-saved;/,
-  );
+  assert.match(finalFiles(out)['report.html']!, /GPU, usual: auto;.*GPU, slow: plain-sharing;/);
 });
 
 test('the study of sharing judges its goals, and reports a miss', async () => {
