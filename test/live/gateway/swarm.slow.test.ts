@@ -97,20 +97,26 @@ for (const extra of ['jobs', 'full disks'] as const)
   test(`it holds on a new site with ${extra}`, () =>
     liveAll(seedsWith(Math.ceil(SEEDS / 4), NEW_SITE_REGRESSIONS), 'new', extra));
 
-test('cells of a new site share GPUs and take turns, and kernels hibernate', async () => {
+/** These would take most of the time of a batch of fresh seeds, and find nothing new. */
+const withFixedSeeds = process.env['NBOS_SEED'] ? test.skip : test;
+
+withFixedSeeds('cells of a new site share GPUs and take turns, and kernels hibernate', async () => {
   let history = '';
   for (let seed = 1; seed <= 40; seed++) history += await live(seed, 'new');
   for (const event of ['a GPU is shared', 'suspend-cell', 'resume-cell', 'rest-replica'])
     assert.ok(history.includes(event), event);
 });
 
-test('cells are suspended and resumed, and kernels are forked, in those lives', async () => {
-  let history = '';
-  for (const seed of [5, 11, 17, 23, 29]) history += await live(seed, 'old');
-  assert.match(history, 'suspend-cell');
-  assert.match(history, 'resume-cell');
-  assert.match(history, 'forked');
-});
+withFixedSeeds(
+  'cells are suspended and resumed, and kernels are forked, in those lives',
+  async () => {
+    let history = '';
+    for (const seed of [5, 11, 17, 23, 29]) history += await live(seed, 'old');
+    assert.match(history, 'suspend-cell');
+    assert.match(history, 'resume-cell');
+    assert.match(history, 'forked');
+  },
+);
 
 test('a seed repeats its run', async () => {
   for (let seed = FIRST_SEED; seed < FIRST_SEED + Math.min(SEEDS, 10); seed++)
