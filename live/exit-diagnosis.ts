@@ -180,7 +180,7 @@ export function adviceFor(told: string): string {
     .advice;
 }
 
-/** Whether that one-line description says that the process was killed for lack of memory. */
+/** Whether an agent's description of a process's exit blames a lack of host memory. */
 export function isOutOfMemory(told: string): boolean {
   return Object.values(OUT_OF_MEMORY).some(({ means }) => told.includes(means));
 }

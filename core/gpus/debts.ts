@@ -29,7 +29,7 @@ export class Debts<Kernel> {
     this.#debts.set(kernel, { beforeMb, afterMb: keptMb - cacheMb, cells: OWED_CELLS });
   }
 
-  /** A debt also ends when the process has its size again, or has freed memory by itself. */
+  /** Emptied cache is no longer owed to a process that has regrown, or has freed memory itself. */
   cellEnded(kernel: Kernel, keptMb: number): void {
     const debt = this.#debts.get(kernel);
     if (debt === undefined) return;

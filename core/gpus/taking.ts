@@ -13,7 +13,8 @@ import { endProcess, newProcess, setGpus } from './processes.ts';
 import { demandByPeak } from './revision3.ts';
 import { holdGpus } from './stuck.ts';
 
-/** Plans the handover for a cell that starts or resumes, and assumes its result in the state. */
+// Plans which processes must leave the GPUs of a cell that starts or resumes, and updates the
+// scheduler's records as if they had already left.
 
 const AS_IT_IS: GpuPlan = { start: 'kept', steps: [] };
 

@@ -16,7 +16,7 @@ const ACCOUNT_HEADINGS = [
   /^(user(name|id)|(sis)?login(name|id)?|account(name)?|netid|uid|((be)?nutzer|anmelde)name|((be)?nutzer)?kennung|nomdutilisateur|nombredeusuario)$/,
   /^(student|matriculation|matrikel)(id|no|nr|number|nummer)$/,
 ];
-/** These mean user names only in the first column, and the next ones only in a single column. */
+/** Headings that mark user names only in the first column (FIRST) or the only column (ONLY). */
 const FIRST_HEADING = /^(user|email)$/;
 const ONLY_HEADING = /^(name|id)$/;
 /** Headings of other columns. They show that a row is a header, and not a user. */
@@ -93,11 +93,11 @@ function columnsIn(row: readonly string[], wanted: string | undefined): number[]
   }
   const all = words.filter(Boolean).join();
   if (ONLY_HEADING.test(all)) return where(Boolean);
-  // `nbos users add` prints these three columns.
+  // A list that `nbos users add` printed (name,link,until) has the user names first.
   return FIRST_HEADING.test(words[0]!) || all === 'name,link,until' ? [0] : [];
 }
 
-/** Whether a row above the headings is no person. Otherwise they are not headings either. */
+/** Whether a row above a possible header can be skipped, because it names no person. */
 function isTitle(row: readonly string[], headings: readonly string[]): boolean {
   const filled = row.filter(Boolean);
   return (

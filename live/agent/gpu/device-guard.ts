@@ -21,7 +21,8 @@ import { UseWatch } from './use-watch.ts';
 const MAX_ASSUMED_SHARE = 0.9;
 
 /**
- * Joins a host's ledger, device permissions and watches, and gives each kernel its view of them.
+ * Controls which kernels may use this host's GPUs: it records leases, sets device permissions and
+ * monitors actual use. Each kernel gets an interface to its own leases.
  */
 export class DeviceGuard {
   readonly gpus: HostGpus;

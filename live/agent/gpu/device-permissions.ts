@@ -45,7 +45,7 @@ export class DevicePermissions {
     return Array.from(this.#accesses, ({ kernel }) => kernel);
   }
 
-  /** Leaves these GPUs open between cells. */
+  /** Lets the kernel's process keep its access to these GPUs between cells. */
   setHome(kernel: string, ids: readonly number[]): void {
     this.#homes.set(kernel, ids);
   }

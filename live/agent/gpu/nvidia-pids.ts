@@ -44,7 +44,8 @@ async function listsProbe(uuid: string, places: NvidiaPlaces): Promise<boolean |
   try {
     const [printed] = await Promise.race([once(probe.stdout, 'data'), ended]);
     const pid = Number(String(printed));
-    // A process of the host may have the probe's number by chance.
+    // If the driver listed this pid before the probe started, it is another process's, outside the
+    // container, and finding it again would prove nothing.
     if (Number.isNaN(pid) || others.has(pid)) return undefined;
     return (await nvidiaUsers(places)).has(pid);
   } finally {

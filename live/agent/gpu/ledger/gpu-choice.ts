@@ -2,7 +2,7 @@ import { EFFORT, survey, type WayOut } from '../../../../core/gpus/giving-way.ts
 import type { GpuProcess } from '../../../../core/state/gpu.ts';
 import type { Asked, Lease, LedgerSettings, ProcessRecord, Taken } from './records.ts';
 
-/** What choosing reads of the ledger; see `HostGpus`. */
+/** The parts of `HostGpus` that are needed to choose a cell's GPUs. */
 export interface LedgerView {
   readonly count: number;
   readonly leases: readonly Lease[];

@@ -22,8 +22,8 @@ export class Requests {
   }
 
   /**
-   * Hands steps to the kernels' supervisors, which copy and save while they park or end. Steps
-   * that depend on earlier ones are left out, so the caller plans again until none is left.
+   * Asks other kernels to free GPU memory for the kernel `by`: to empty their caches, park or end.
+   * Skips steps that must wait for earlier ones, so the caller plans again until none is left.
    */
   perform(by: string, steps: Handover<KernelOnGpus>['steps']): void {
     const trims = steps.filter(({ kind }) => kind === 'trim');
