@@ -1,25 +1,20 @@
 import { askPlace, askTarget } from '../asking/choices.ts';
-import { chooseGpus, sharesGpu } from '../gpus/choice.ts';
-import { awaitsOwnGpu, homeOf } from '../gpus/own-gpu.ts';
+import { chooseGpus } from '../gpus/choice.ts';
 import { admitsExecution, admitsMigration, chooseHost, isBarredFrom } from '../hosts/admission.ts';
 import { placeContainer, startContainer } from '../hosts/containers.ts';
 import { obtainContainer } from '../hosts/pool.ts';
 import { mostClaimed } from '../hosts/subscription.ts';
 import { startMove } from '../kernels/moves.ts';
-import { type Candidate, candidatesOfCell } from '../sharing/candidates.ts';
-import { memoryRules } from '../sharing/need.ts';
-import { readyOffer, wantsOtherHost } from '../sharing/start.ts';
 import { type Execution, enterStep, STEP } from '../state/execution.ts';
-import { hasCuda } from '../state/gpu.ts';
 import type { Host } from '../state/host.ts';
-import { allocate, allocateShared, bind } from '../state/ledger.ts';
+import { allocate, bind } from '../state/ledger.ts';
 import { fitsIn } from '../state/resources.ts';
-import { avoidsHosts, gpuUseOf, isUsable, type Session } from '../state/session.ts';
+import { avoidsHosts, isUsable, type Session } from '../state/session.ts';
 import { fact, type State } from '../state/state.ts';
 import type { Served, WaitClass } from '../state/wait-queue.ts';
 import { noteReason } from './answer.ts';
-import { awaitsPinned, chooseExecutor } from './election.ts';
 import { serveGang } from './gang.ts';
+import { lend, prospectOf } from './loans.ts';
 import { beginRun } from './run.ts';
 import { resume } from './suspension.ts';
 
@@ -35,7 +30,7 @@ export function serve(
   group: WaitClass | null = null,
 ): Served {
   const session = state.sessions[execution.session]!;
-  if (execution.state === 'suspended') return resume(state, execution);
+  if (execution.state === 'suspended') return serveOnKernel(state, session, execution, only, group);
   if (execution.parts !== undefined) return serveGang(state, session, execution);
   if (!state.keepsKernels) return serveInContainer(state, session, execution, only);
   if (!isUsable(session)) return 'blocked-self';
@@ -46,68 +41,31 @@ export function serve(
     beginRun(state, session, execution, 0, state.containers.get(replica.container)!);
     return 'served';
   }
-  const candidates = sharesGpu(state, execution) ? candidatesOfCell(state, execution) : [];
-  const served =
-    candidates.length > 0
-      ? serveShared(state, session, execution, candidates)
-      : serveWhole(state, session, execution, only, group);
+  const served = serveOnKernel(state, session, execution, only, group);
   // A cell of the same size may still fit on a shared GPU.
   const mayOthersFit = state.sharesGpus && execution.need.gpuMillis <= 1000;
   return served === 'blocked-class' && mayOthersFit ? 'blocked-self' : served;
 }
 
-/** Starts the cell on a shared GPU, or moves its kernel to a host that has an idle GPU. */
-function serveShared(
-  state: State,
-  session: Session,
-  execution: Execution,
-  candidates: readonly Candidate[],
-): Served {
-  const offer = readyOffer(state, execution, candidates);
-  const migrates = wantsOtherHost(state, execution, candidates, offer);
-  if (migrates && migrate(state, session, execution, null, null) === 'served') return 'served';
-  if (offer === undefined) return 'blocked-self';
-  const { host, gpu, replica, proc } = offer.candidate;
-  allocateShared(state, execution, host, gpu, offer.claim);
-  if (offer.isOverflow || (offer.endsOthers && !hasCuda(proc))) host.overflowedAt = state.now;
-  memoryRules(state).started?.(gpuUseOf(session));
-  beginRun(state, session, execution, replica, state.containers.get(proc.container)!);
-  return 'served';
-}
-
-function serveWhole(
+/** Starts or resumes the cell on GPUs that are lent to it, or moves its kernel to idle GPUs. */
+function serveOnKernel(
   state: State,
   session: Session,
   execution: Execution,
   only: Host | null,
   group: WaitClass | null,
 ): Served {
-  const home = homeOf(state, session, execution);
-  if (home !== undefined) {
-    const replica = session.replicas[session.lastReplica]!;
-    allocate(state, execution, state.hosts[replica.host]!, home.devices);
-    beginRun(
-      state,
-      session,
-      execution,
-      session.lastReplica,
-      state.containers.get(replica.container)!,
-    );
+  const { loan, migratesTo } = prospectOf(state, session, execution);
+  if (migratesTo === 'changed') return migrate(state, session, execution, only, group);
+  if (migratesTo === 'any' && migrate(state, session, execution, null, null) === 'served')
     return 'served';
+  if (loan === undefined) return 'blocked-self';
+  lend(state, execution, loan);
+  if (execution.state === 'suspended') resume(state, execution);
+  else {
+    const { container } = session.replicas[loan.replica]!;
+    beginRun(state, session, execution, loan.replica, state.containers.get(container)!);
   }
-  if (awaitsOwnGpu(state, session, execution)) return 'blocked-self';
-  if (awaitsPinned(state, session, execution)) return 'blocked-self';
-  const index = chooseExecutor(state, session, execution);
-  if (index === -1) {
-    // Wait for a replica's process to restart: that is faster than starting one on another host.
-    if (session.replicas.some(({ state: at }) => at === 'recovering')) return 'blocked-self';
-    return state.policy.migrates ? migrate(state, session, execution, only, group) : 'blocked-self';
-  }
-  const replica = session.replicas[index]!;
-  const host = state.hosts[replica.host]!;
-  const { gpuMillis } = execution.need;
-  allocate(state, execution, host, chooseGpus(state, host, replica.container, gpuMillis));
-  beginRun(state, session, execution, index, state.containers.get(replica.container)!);
   return 'served';
 }
 

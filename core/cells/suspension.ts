@@ -1,25 +1,14 @@
 import type { ExecutionParked, ExecutionResumed, SuspensionRefused } from '../events.ts';
-import { sharesGpu } from '../gpus/choice.ts';
 import { parkSuspended } from '../gpus/parking.ts';
 import { noteKept } from '../gpus/processes.ts';
 import { takeGpus } from '../gpus/taking.ts';
-import { candidatesOfCell } from '../sharing/candidates.ts';
-import { readyOffer } from '../sharing/start.ts';
 import { type Execution, isLeasedLate } from '../state/execution.ts';
 import { hasCuda, processIn } from '../state/gpu.ts';
-import { devicesAreFree, devicesOf, type Host } from '../state/host.ts';
-import {
-  allocate,
-  allocateShared,
-  holdDevices,
-  isReservedAgainst,
-  release,
-} from '../state/ledger.ts';
+import { devicesOf, type Host } from '../state/host.ts';
+import { release } from '../state/ledger.ts';
 import { markHost } from '../state/marks.ts';
-import { fitsIn } from '../state/resources.ts';
 import { earlyOf, newTurn, shareToChange, URGENCY, userOf } from '../state/share.ts';
 import { fact, type State } from '../state/state.ts';
-import type { Served } from '../state/wait-queue.ts';
 import { noteReason } from './answer.ts';
 import { rateOf, updateRates } from './rates.ts';
 
@@ -205,14 +194,11 @@ export function gpusToResume(state: State, { turn, ranOn, container }: Execution
   return hasCuda(proc) ? proc!.devices | turn!.devices : turn!.devices;
 }
 
-/** Gives a suspended cell its GPUs back if they are free, also on a host that is being drained. */
-export function resume(state: State, execution: Execution): Served {
+/** Continues a suspended cell, to which its GPUs have been lent again. */
+export function resume(state: State, execution: Execution): void {
   const { need, slot, ticket, session, cell } = execution;
   const turn = execution.turn!;
   const host = state.hosts[execution.ranOn]!;
-  if (state.now < turn.refusedUntil || execution.isOverQuota) return 'blocked-self';
-  const regain = sharesGpu(state, execution) ? regainShare : regainWhole;
-  if (host.isSuspect || !regain(state, execution, host)) return 'blocked-self';
   execution.state = 'running';
   countRunning(state, host, execution, 1);
   beginTurn(state, execution);
@@ -225,32 +211,6 @@ export function resume(state: State, execution: Execution): Served {
   state.effects.push({ kind: 'resume-execution', ...about, rate: execution.rate, cards });
   fact(state, 'resume', host.id, session, cell, need.gpuMillis, '');
   if (state.policy.rate !== undefined) updateRates(state, [host.id], execution);
-  return 'served';
-}
-
-function regainShare(state: State, execution: Execution, host: Host): boolean {
-  const offer = readyOffer(state, execution, candidatesOfCell(state, execution));
-  if (offer !== undefined) allocateShared(state, execution, host, offer.candidate.gpu, offer.claim);
-  return offer !== undefined;
-}
-
-function regainWhole(state: State, execution: Execution, host: Host): boolean {
-  const { need, container, id } = execution;
-  const { devices } = execution.turn!;
-  if (isReservedAgainst(state, host, need, id)) return false;
-  const proc = processIn(host, container);
-  if (proc !== undefined && proc.held !== 0) {
-    // GPUs are still booked for the paused process, because a heartbeat reported it on them. Free
-    // them, so that they can be allocated to the cell below.
-    holdDevices(state, host, host.heldDevices & ~proc.held);
-    markHost(state, host.id);
-  }
-  const fits =
-    fitsIn(need, host.idle) &&
-    devicesAreFree(host, need.gpuMillis, devices) &&
-    (gpusToResume(state, execution) & ~devices & ~host.freeDevices) === 0;
-  if (fits) allocate(state, execution, host, devices);
-  return fits;
 }
 
 /** Handles the report that a suspended cell runs again, and records how long it was paused. */
