@@ -27,6 +27,9 @@ interface Changes {
   readonly limits?: Readonly<Record<string, Row<number>>>;
 }
 
+/** From this value of `gpuSyncMb`, only the time that saving takes puts GPU state off. */
+export const NO_GPU_SYNC_LIMIT_MB = 1_000_000;
+
 /** The behaviour of 0.3.0 and all earlier releases. */
 const FIRST: Behaviour = {
   policy: 'notebookos',
@@ -72,6 +75,8 @@ const CHANGES = {
         'an idle kernel is verified after half an hour, not after a minute',
       ],
       lagReplicas: [5, 'large state is replicated late, so a lost host can lose the last cells'],
+      gpuSyncMb: [NO_GPU_SYNC_LIMIT_MB, 'GPU state is saved by the same rule as other state'],
+      slowSaveMs: [5_000, 'after short cells, a slow save waits for an idle minute'],
       jobsShareGpus: [1, 'terminals, and jobs without --gpus, share a GPU like cells'],
     },
   },

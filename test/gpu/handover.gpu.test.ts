@@ -3,7 +3,7 @@ import { existsSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { ifParking, LAGGING, OneHost } from './one-host.ts';
+import { COPIED_MB, ifParking, LAGGING, OneHost, onPretend } from './one-host.ts';
 
 /** Stands for a slow disk: no record is completed while the file `slow` exists. */
 const SLOW_DISK = `import sys
@@ -73,5 +73,35 @@ ifParking(test)('the write of a model gives way to cells, and keeps no outdated 
     await host.stop();
   }
 });
+
+onPretend(
+  ifParking(test),
+  'a new site saves a model in a pause, and a slow one seldom',
+  async () => {
+    const host = await OneHost.up(
+      ['slowSaveMs=1', 'saveShare=0', 'saveIdleMs=1h', 'collectAfterMs=1'],
+      1,
+      [],
+    );
+    try {
+      const ann = await host.notebook();
+      const lags = async () =>
+        (await host.system.kernel(ann.id)).pinKinds?.includes('lag') === true;
+      await ann.printed('import time, torch; w = torch.zeros(256 << 18).cuda()');
+      await host.system.until('the cell lags', lags);
+      await host.system.until('a pause has saved it', async () => !(await lags()));
+      const copiedMb = await ann.printed(`w[:1].copy_(torch.ones(1)); print(${COPIED_MB})`);
+      // Another notebook's start is a long pause for this one.
+      await (await host.notebook()).printed('1');
+      assert.is(await ann.printed(`print(${COPIED_MB})`), copiedMb);
+      assert.ok(await lags());
+      await host.evict();
+      assert.is((await host.system.nbos(['sleep', ann.id])).status, 0);
+      assert.is(await ann.printed('print(w.is_cuda, w[:2].cpu().tolist())'), 'True [1.0, 0.0]');
+    } finally {
+      await host.stop();
+    }
+  },
+);
 
 test.run();

@@ -2,6 +2,7 @@ import { inBackground } from '../../async/background.ts';
 import { isUnnamed } from '../../log/delta.ts';
 import type { CellTimings } from '../../log/entries.ts';
 import { heldBy, lagOf, pinFields, pinReason } from '../../log/pins.ts';
+import { NO_GPU_SYNC_LIMIT_MB } from '../../site-defaults.ts';
 import type { KernelDevices } from '../gpu/kernel-devices.ts';
 import type { Logger } from '../raft/options.ts';
 import type { KernelProcess } from '../supervisor/kernel-process.ts';
@@ -31,12 +32,13 @@ const MB = 2 ** 20;
  */
 export class Backlog {
   readonly #deps: BacklogDependencies;
-  /** Duration of the last save of a large GPU state. */
+  /** Duration of the last save of a lagging state. */
   #saveMs = 0;
   /** Whether a cell has cancelled the last save of a large GPU state, or may still cancel it. */
   #wasCutShort = false;
-  /** Total running time of cells since the last save of a large GPU state began. */
+  /** Total running time of cells since the last save of a lagging state began. */
   #ranMs = 0;
+  #lastCellAt = 0;
   /** How long the last cell spent copying its state to host memory. */
   #copyMs = 0;
   /** Since when cells have been waiting for a pause, not counting a save that had to give up. */
@@ -74,7 +76,8 @@ export class Backlog {
     const notes = [...earlierNotes, ...this.#lostCells()];
     if (devices.open === undefined && notes.length === 0) return { devices: shown };
     // If the kernel's process ends after each cell, all GPU state must be saved before the reply.
-    const later = table.log.meta?.visits ? {} : { syncBytes: limits.gpuSyncMb * MB };
+    const hasNoLimit = table.log.meta?.visits || limits.gpuSyncMb >= NO_GPU_SYNC_LIMIT_MB;
+    const later = hasNoLimit ? {} : { syncBytes: limits.gpuSyncMb * MB };
     const copyBytes = devices.copyMb * Math.max(1, shown.length) * MB;
     const saveAfterMs = this.#saveAfterMs;
     const sharing = devices.open && {
@@ -124,19 +127,32 @@ export class Backlog {
     return lagMs >= limits.maxLagMs && earnedMs >= this.#neededMs ? earnedMs : 0;
   }
 
+  /** False while a slow save would be out of proportion to the short cells that it saves. */
+  get isSaveDue(): boolean {
+    const { slowSaveMs, saveShare, saveIdleMs } = this.#deps.limits;
+    if (slowSaveMs === 0 || this.#saveMs <= slowSaveMs || !this.#lags) return true;
+    const isEarned = saveShare * this.#ranMs >= this.#saveMs;
+    return isEarned || this.#insistMs > 0 || this.#deps.now() >= this.#lastCellAt + saveIdleMs;
+  }
+
   /**
    * Commits the changes since the last save, unless a cell or a client needs the process first.
    * Resolves false in that case. Rejects on failure.
    */
   async saveInPause(): Promise<boolean> {
-    const { process, changes, devices, now } = this.#deps;
+    const { process, changes, devices, limits, now } = this.#deps;
     if (!this.#waitsForPause) return changes.collect({ insistMs: 0 });
     const from = now();
+    const ranMs = this.#ranMs;
     const insistMs = this.#insistMs;
     if (insistMs > 0) this.#lagsSince = from;
     const around: CollectOptions['around'] = (request) =>
       process.cuda.unsaved === 'copied' ? request() : devices.withAccess(process.pid, request);
     const isSaved = await changes.collect({ insistMs, around });
+    if (isSaved && limits.slowSaveMs > 0) {
+      this.#saveMs = now() - from;
+      this.#ranMs -= Math.min(ranMs, this.#ranMs);
+    }
     // Allow for twice the time, because a save that has to give up may have been for nothing.
     if (isSaved || insistMs > 0) this.#neededMs = 2 * (now() - from);
     if (isSaved && this.#lagsSince !== undefined) this.#lagsSince = Math.max(this.#lagsSince, from);
@@ -159,6 +175,7 @@ export class Backlog {
     const { process, log, kernel, now } = this.#deps;
     this.#lagsSince = this.#lags ? (this.#lagsSince ?? now()) : undefined;
     this.#ranMs += runMs - captureMs;
+    this.#lastCellAt = now();
     this.#copyMs = captureMs;
     this.#exit = '';
     const { unsaved, state } = process.cuda;

@@ -42,6 +42,10 @@ const KERNEL = {
     'most that saving adds to a short cell; more is saved in a pause; 0: no limit',
   ],
   lagReplicas: [1, 'most replicas of a kernel to which saveWithCellMs applies'],
+  slowSaveMs: [
+    0,
+    'a save in a pause that takes longer is repeated only within saveShare, or after saveIdleMs; 0: in every pause',
+  ],
   maxLagMs: [
     300_000,
     'time without a long enough pause after which such a kernel is saved although a cell waits',

@@ -54,6 +54,7 @@ class Budget:
         # Stays true, because the user's pickling code may swallow the exception.
         self.is_over = False
         self.object_bytes = self.buffer_bytes = self.copied_bytes = self.most_total = 0
+        self.gpu_bytes = 0
         self.least_room, self.watch_at = 0.0, math.inf
         if limit is not None:
             self.began, self.cpu_began = time.monotonic(), time.thread_time()
@@ -76,6 +77,11 @@ class Budget:
     def spend_on_buffers(self, nbytes: int) -> None:
         """Call before the bytes are read, so that a hopeless capture does not begin with them."""
         self.buffer_bytes += nbytes
+        self.check()
+
+    def spend_on_copies(self, nbytes: int) -> None:
+        """Call before GPU memory is copied. The copies count again when they are hashed."""
+        self.gpu_bytes += nbytes
         self.check()
 
     def hold_copies(self, nbytes: int) -> None:
@@ -108,9 +114,10 @@ class Budget:
     def exceeds(self, limit: Limit) -> bool:
         if limit.is_awaited is not None and not limit.is_awaited():
             return False
-        if self.object_bytes + self.buffer_bytes <= SMALL_BYTES:
+        if self.object_bytes + self.buffer_bytes + self.gpu_bytes <= SMALL_BYTES:
             return time.thread_time() - self.cpu_began > limit.seconds
-        return (self.object_bytes > limit.object_bytes or self.buffer_bytes > limit.buffer_bytes
+        return (self.object_bytes > limit.object_bytes
+                or max(self.buffer_bytes, self.gpu_bytes) > limit.buffer_bytes
                 or time.monotonic() - self.began > limit.seconds)
 
 

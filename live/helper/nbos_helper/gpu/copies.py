@@ -67,6 +67,7 @@ class Copies:
         if self.is_put_off:
             # The copies must be complete before the lease ends.
             BUDGET.lift()
+        BUDGET.spend_on_copies(nbytes)
 
     def of_storage(self, torch: Any, key: tuple, tensor: Any) -> Any:
         """The storage of a tensor in host memory; None in a capture that is put off."""
@@ -75,7 +76,6 @@ class Copies:
         storage = untyped_storage(tensor)
         with CARDS.lock:
             self.meet(storage.nbytes())
-            BUDGET.check()
             if not self.is_put_off or (self.may_stage and not CARDS.is_parked):
                 try:
                     flat = torch.empty(0, dtype=torch.uint8, device=tensor.device)
@@ -94,6 +94,7 @@ class Copies:
             self.room = min(HELPER.copy_bytes, host_room() // 2)
         if nbytes <= self.room or nbytes < mmap.PAGESIZE:
             self.room -= nbytes
+            BUDGET.hold_copies(nbytes)
             return torch.empty(nbytes, dtype=torch.uint8, device='cpu')
         disk = Disk()
         if disk.free < disk.free_needed_for(nbytes):

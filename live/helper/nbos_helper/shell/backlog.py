@@ -1,13 +1,13 @@
 """Which cells are not saved yet, and when they are.
 
 A small state is saved with its cell. Otherwise the cell is *put off*, and the saved state is that
-of an earlier cell, whole. There are two causes:
+of an earlier cell, whole. That happens when the capture exceeds the budget that the agent gave the
+cell. A `collect` in the next pause repeats it, and gives way when the user needs the kernel.
 
-* Large state on a card. It is copied to host memory while the cell has its lease, and a later
-  `collect` hashes and writes it. Where that takes too large a share of the time, it is not copied.
-  If the `collect` gives way to the user, the copies are dropped once the card may have changed.
-* The capture has exceeded the budget that the agent gave the cell. A `collect` in the next pause
-  repeats it, and gives way when the user needs the kernel.
+Sites with defaults before 0.6.0 also limit GPU state by its size (`syncBytes`). More is copied to
+host memory while the cell has its lease, and a later `collect` hashes and writes it. Where that
+takes too large a share of the time, it is not copied. If the `collect` gives way to the user, the
+copies are dropped once the card may have changed.
 """
 
 from __future__ import annotations
@@ -52,6 +52,10 @@ class Pauses:
 def size_of(registry: Any, unit_ids: set[str]) -> int:
     """The total size in bytes, at their last save, of the GPU units among `unit_ids`."""
     return sum(each.nbytes for each in map(registry.units.get, unit_ids) if each and each.cards)
+
+
+def note_failure(copies: Copies) -> None:
+    CARDS.notes.append(f'the values on the GPU could not be saved ({copies.error}).')
 
 
 class Backlog:
@@ -100,6 +104,10 @@ class Backlog:
     def for_cell(self, registry: Any, cell: dict) -> tuple[Copies, Limit | None]:
         """Raises PutOff when the cell is too short to pay for saving those before it."""
         ran_seconds = time.monotonic() - self.began
+        has_size_limit = 'syncBytes' in cell
+        if CARDS.lease and not has_size_limit:
+            # The GPU can be read again, so a pause can save what a parked process could not.
+            self.is_on_cards = False
         is_due = ran_seconds * 1000 >= cell.get('saveAfterMs', 0)
         if self.copies is not None or (self.is_on_cards and not (is_due and CARDS.lease)):
             raise PutOff
@@ -116,7 +124,11 @@ class Backlog:
         if seconds < 2 * self.failed_seconds:
             raise PutOff
         self.failed_seconds = seconds
-        return copies, Limit(seconds)
+        limit = Limit(seconds)
+        # Copying has its own cost, so do not begin with GPU state that is known to be too large.
+        if not has_size_limit and size_of(registry, self.reached) > limit.buffer_bytes:
+            raise PutOff
+        return copies, limit
 
     def for_collect(self, is_flush: bool) -> Copies:
         """Raises PutOff if unsaved large GPU state has no copy in host memory, unless flushing."""
@@ -156,12 +168,14 @@ class Backlog:
             return
         self.is_on_cards = True
         if copies.error:
-            CARDS.notes.append(f'the values on the GPU could not be saved ({copies.error}).')
+            note_failure(copies)
         elif copies.may_stage:
             self.copies = copies
 
-    def cards_failed(self) -> None:
+    def cards_failed(self, copies: Copies | None) -> None:
         """Call when a `collect` could not read GPU memory."""
+        if copies is not None and copies.error:
+            note_failure(copies)
         self.copies, self.is_on_cards = None, bool(self.cells)
 
     def may_need_cards(self, registry: Any) -> bool:

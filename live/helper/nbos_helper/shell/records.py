@@ -345,7 +345,7 @@ def collect_record(is_flush: bool = False, limit: Limit | None = None) -> dict |
                 limit.has_ended_capture = True
                 return None
             HELPER.verified = False
-            BACKLOG.cards_failed()
+            BACKLOG.cards_failed(copies)
             if is_flush:
                 raise RuntimeError('the values on the GPU cannot be read now') from None
             return None
