@@ -15,6 +15,18 @@ import type { State } from '../../../core/state/state.ts';
 import { gbText } from '../../wire/gpu-memory.ts';
 import type { Hosts } from '../hosts/hosts.ts';
 
+/** Why a job waits for its user's other jobs, whatever memory is free; otherwise ''. */
+export function sweepWait(state: State, job: Execution): string {
+  if (job.sweep === undefined || !sharesGpu(state, job)) return '';
+  const turns = candidatesOfCell(state, job)
+    .filter(({ host, gpu }) => isShareable(host.gpus[gpu]) && canShare(host, gpu))
+    .map(({ host, gpu }) => sweepReadyAt(state, job, host, gpu));
+  if (turns.length === 0 || turns.some((at) => at <= state.now)) return '';
+  return turns.every((at) => at === Infinity)
+    ? `At most ${MAX_JOBS_PER_GPU} of your jobs share one GPU.`
+    : 'It starts once the GPU memory of your previous job has been measured.';
+}
+
 /** Why a cell that would share a GPU cannot start; '' for other cells. */
 export function memoryWait(state: State, hosts: Hosts, cell: Execution): string {
   if (!sharesGpu(state, cell)) return '';
@@ -30,11 +42,6 @@ export function memoryWait(state: State, hosts: Hosts, cell: Execution): string 
   const open = shareable.filter(({ host, gpu }) => canShare(host, gpu));
   const [best] = open.sort((a, b) => freeMb(b) - freeMb(a));
   if (best === undefined) return 'A cell or job has asked for the whole GPU.';
-  const turns = open.map(({ host, gpu }) => sweepReadyAt(state, cell, host, gpu));
-  if (turns.every((at) => at === Infinity))
-    return `At most ${MAX_JOBS_PER_GPU} of your jobs share one GPU.`;
-  if (turns.every((at) => at > state.now))
-    return 'It starts once the GPU memory of your previous job has been measured.';
   const claim = claimOf(state, cell, best);
   const { needMb } = claim;
   const isThere = needMb === 0 && occupies(best.proc, best.gpu);

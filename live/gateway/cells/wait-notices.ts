@@ -26,7 +26,7 @@ import { concernsJobs, isWarning, noticeText } from '../kernels/pending-notices.
 import { isCounted, isInteractive } from '../kernels/request.ts';
 import type { Allowance } from './allowance.ts';
 import type { Forecast } from './forecast.ts';
-import { memoryWait } from './memory-wait.ts';
+import { memoryWait, sweepWait } from './memory-wait.ts';
 import { outlookOf } from './outlook.ts';
 
 const POLL_MS = 500;
@@ -234,6 +234,9 @@ export class WaitNotices {
     const { state } = this.#core;
     const execution = state.executions.slots[state.sessions[session]?.active ?? -1];
     if (execution?.state !== 'gpu-wait') return [];
+    // The forecast knows only turns, so its estimate would be wrong for such a job.
+    const pacing = sweepWait(state, execution);
+    if (pacing !== '') return [pacing];
     return [
       memoryWait(state, this.#hosts, execution),
       ...unfitNotices(this.#hosts.all()),
